@@ -266,7 +266,7 @@ struct uploader_options {
 	 * Identifies the remote, so that being fenced from one does not affect another. NULL:
 	 * fencing applies to any remote. This and HOST are borrowed for the call.
 	 */
-	const char *place;
+	const char *remote_name;
 	/*
 	 * TAKE_OVER continues another store's manifests. A former owner that was fenced stays
 	 * fenced unless TAKE_BACK is set.
@@ -364,9 +364,9 @@ MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *
  * of segments that are shorter in SOURCE; only then is the remote opened. -EBADMSG the journal or
  * the remote is corrupt; or their errors.
  */
-typedef int upload_place_fn(void *arg, struct reterr *err, struct block_store **ret);
+typedef int upload_remote_fn(void *arg, struct reterr *err, struct block_store **ret);
 MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct uuid *store,
-				    uint64_t block_size, upload_place_fn *place_of, void *arg,
+				    uint64_t block_size, upload_remote_fn *remote_of, void *arg,
 				    struct reterr *err);
 
 /*
@@ -400,10 +400,10 @@ MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *
  * Checks a remote that should hold objects. -ENOMEDIUM it is an empty bucket, perhaps on the wrong
  * server; or the remote's errors.
  */
-MUST_CHECK int cloud_check_place(struct block_store *place, struct reterr *err);
+MUST_CHECK int cloud_check_remote(struct block_store *remote, struct reterr *err);
 
 /* Whether SEGMENT was removed by the store that uploads to REMOTE: its objects may be deleted. */
-bool cloud_is_removed(struct block_store *place, const struct uuid *segment);
+bool cloud_is_removed(struct block_store *remote, const struct uuid *segment);
 
 struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */
@@ -451,14 +451,14 @@ MUST_CHECK int cloud_check(struct segment_source *source, struct block_store *st
  * Returns 1, with FINDING, if the manifest chain is broken or lacks the newest manifest in SOURCE's
  * journal. Returns 0 if it is intact or belongs to a store other than STORE.
  */
-MUST_CHECK int cloud_chain_check(struct segment_source *source, struct block_store *place,
+MUST_CHECK int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 				 const struct uuid *store, uint64_t block_size,
 				 struct reterr *finding, struct reterr *err);
 /*
  * Records in the journal that the uploader must write a full manifest when it starts. No uploader
  * may be running. -EROFS another store owns the remote; -E2BIG too many segments.
  */
-MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *place,
+MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 				 const struct uuid *store, uint64_t block_size, struct reterr *err);
 
 #endif

@@ -285,7 +285,7 @@ static int classify_missing(struct store_cloud *cloud, const struct uuid *segmen
 
 	if (r != -ENOENT || !cloud->options.in_cloud)
 		return r;
-	if (cloud_check_place(cloud->remote, &why) == -ENOMEDIUM)
+	if (cloud_check_remote(cloud->remote, &why) == -ENOMEDIUM)
 		return reterr_set(err, -EIO, "%s", why.text);
 	if (cloud_is_removed(cloud->remote, segment))
 		return reterr_set(err, -EIO,
@@ -645,7 +645,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.keep_ms = settings->bucket_keep_ms,
 		.store = stats.store,
 		.host = host,
-		.place = remote,
+		.remote_name = remote,
 		.take_over = take_over,
 		.take_back = take_back,
 		.member = cloud->member,

@@ -148,12 +148,12 @@ int upload_refuse_empty_member(struct reterr *err)
 	return r;
 }
 
-int cloud_check_place(struct block_store *place, struct reterr *err)
+int cloud_check_remote(struct block_store *remote, struct reterr *err)
 {
 	struct block_store_status status;
 	uint64_t newest;
-	block_store_status(place, &status);
-	int r = status.anonymous ? manifest_find_newest(place, err, &newest) : 0;
+	block_store_status(remote, &status);
+	int r = status.anonymous ? manifest_find_newest(remote, err, &newest) : 0;
 	return r == -ENOENT ? upload_refuse_empty(err) : r;
 }
 

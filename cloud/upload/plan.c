@@ -8,7 +8,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 {
 	*plan = (struct upload_plan){
 		.store = options->store,
-		.place = options->place,
+		.remote_id = options->remote_id,
 		.interval_ms = options->interval_ms,
 		.session = options->session,
 		.eviction.disk_max = options->disk_max,

@@ -59,7 +59,7 @@ struct upload_unlisted {
 struct upload_plan {
 	/* Options. */
 	struct uuid store;
-	struct hash place;
+	struct hash remote_id;
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session;
 	bool take_over, take_back, conditional, believe_cut;
@@ -108,7 +108,7 @@ struct upload_plan {
 
 struct upload_plan_options {
 	struct uuid store;
-	struct hash place; /* hash of the remote's name; all zero: unknown */
+	struct hash remote_id; /* hash of the remote's name; all zero: unknown */
 	const char *host;
 	uint64_t block_size, interval_ms, session, disk_max;
 	uint64_t keep_ms; /* retention of removed segments */

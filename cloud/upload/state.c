@@ -51,18 +51,18 @@ static int load_manifest(void *arg, uint64_t n, struct slice text)
 }
 
 /* Whether the fence belongs to a remote other than the configured one. */
-static bool is_elsewhere(const struct upload_plan *plan, const struct hash *place)
+static bool is_elsewhere(const struct upload_plan *plan, const struct hash *remote_id)
 {
 	static const struct hash unknown;
-	return !hash_equal(place, &unknown) && !hash_equal(&plan->place, &unknown) &&
-	       !hash_equal(place, &plan->place);
+	return !hash_equal(remote_id, &unknown) && !hash_equal(&plan->remote_id, &unknown) &&
+	       !hash_equal(remote_id, &plan->remote_id);
 }
 
-static int load_fenced(void *arg, struct slice why, const struct hash *place)
+static int load_fenced(void *arg, struct slice why, const struct hash *remote_id)
 {
 	struct load *load = arg;
 	struct upload_plan *plan = load->plan;
-	if (is_elsewhere(plan, place)) {
+	if (is_elsewhere(plan, remote_id)) {
 		plan->journal.compact = true; /* drops the record */
 		return 0;
 	}
@@ -224,7 +224,7 @@ bool upload_fence_prepare(struct upload_plan *plan)
 	if (plan->journal.newcomer || upload_is_member(plan))
 		return false;
 	return upload_record_begin(record) == 0 &&
-	       upload_record_fenced(record, plan->backoff.error.text, &plan->place) == 0 &&
+	       upload_record_fenced(record, plan->backoff.error.text, &plan->remote_id) == 0 &&
 	       upload_record_end(record) == 0;
 }
 

@@ -238,8 +238,8 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.member = options->member,
 		.policy = options->policy,
 	};
-	if (options->place)
-		plan.place = hash_of(options->place, strlen(options->place));
+	if (options->remote_name)
+		plan.remote_id = hash_of(options->remote_name, strlen(options->remote_name));
 	block_store_status(u->io.store, &status);
 	plan.conditional = status.conditional;
 	plan.anonymous = status.anonymous;

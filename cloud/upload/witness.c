@@ -86,7 +86,7 @@ static int note(struct segment_source *source, struct upload_segment *s, struct 
 /* The last bytes of a segment that are here. */
 struct last {
 	struct segment_source *source;
-	struct block_store *place;
+	struct block_store *remote;
 	struct uuid segment;
 	uint64_t durable;
 	bool differs;
@@ -104,7 +104,7 @@ static int compare_last(void *arg, const struct block_object *object)
 		return 0;
 	uint64_t at = last->durable - from > LAST_SIZE ? last->durable - LAST_SIZE : from;
 	size_t count = (size_t)(last->durable - at);
-	int r = block_store_get_range(last->place, object->text, there, count, at - from, &got,
+	int r = block_store_get_range(last->remote, object->text, there, count, at - from, &got,
 				      last->err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* a delta whose block came */
@@ -119,13 +119,14 @@ static int has_diverged(struct last *last)
 {
 	if (last->durable == 0)
 		return 0;
-	int r = block_list_segment(last->place, &last->segment, "", compare_last, last, last->err);
+	int r = block_list_segment(last->remote, &last->segment, "", compare_last, last, last->err);
 	return r < 0 ? r : last->differs;
 }
 
 /* Journals a segment's remote length, unless its loss was allowed. */
-static int learn(struct segment_source *source, struct upload_plan *plan, struct block_store *place,
-		 const struct manifest_segment *there, struct reterr *err)
+static int learn(struct segment_source *source, struct upload_plan *plan,
+		 struct block_store *remote, const struct manifest_segment *there,
+		 struct reterr *err)
 {
 	const struct upload_segment *known = upload_table_find(&plan->table, &there->uuid);
 	struct source_segment here;
@@ -135,7 +136,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 	    here.durable >= there->length || (known && known->lost))
 		return 0;
 	struct last last = {.source = source,
-			    .place = place,
+			    .remote = remote,
 			    .segment = there->uuid,
 			    .durable = here.durable,
 			    .err = err};
@@ -152,30 +153,30 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 
 /* Uses the manifests only, since listing all objects could delay the mount too long. */
 static int learn_all(struct segment_source *source, struct upload_plan *plan,
-		     struct block_store *place, struct reterr *err)
+		     struct block_store *remote, struct reterr *err)
 {
 	struct manifest_chain chain = {.count = 0};
 
-	int r = manifest_chain_read(place, err, &chain);
+	int r = manifest_chain_read(remote, err, &chain);
 	bool mine = r == 0 && uuid_equal(&chain.newest.owner, &plan->store);
 	for (size_t i = 0; i < chain.count && mine && r == 0; i++)
-		r = learn(source, plan, place, &chain.segments[i].segment, err);
+		r = learn(source, plan, remote, &chain.segments[i].segment, err);
 	manifest_chain_done(&chain);
 	return r == -ENOENT ? 0 : r; /* the remote is unused */
 }
 
 int upload_witness_learn(struct segment_source *source, const struct uuid *store,
-			 uint64_t block_size, upload_place_fn *place_of, void *arg,
+			 uint64_t block_size, upload_remote_fn *remote_of, void *arg,
 			 struct reterr *err)
 {
 	struct upload_plan plan = {0};
-	struct block_store *place;
+	struct block_store *remote;
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	if (r == 0 && plan.journal.gap && plan.backoff.state != UPLOADER_FENCED) {
-		r = place_of(arg, err, &place);
+		r = remote_of(arg, err, &remote);
 		if (r == 0)
-			r = learn_all(source, &plan, place, err);
+			r = learn_all(source, &plan, remote, err);
 	}
 	upload_plan_done(&plan);
 	return r;
