@@ -13,6 +13,7 @@ import os
 import re
 import signal
 import statistics
+import threading
 import time
 from collections import defaultdict, namedtuple
 
@@ -110,12 +111,27 @@ def blocking(sent, received, etcd_too=False):
 
 @contextlib.contextmanager
 def fill_disk(cluster, victim):
-    with open(f"{victim.disk}/filler", "wb", buffering=0) as filler:
+    """Also takes what garbage collection frees, or a leader would rightly stay."""
+    healed = threading.Event()
+
+    def fill(fd):
         for size in 16 << 20, 1 << 20, 4096:
             with contextlib.suppress(OSError):
                 while True:
-                    os.posix_fallocate(filler.fileno(), os.fstat(filler.fileno()).st_size, size)
-    yield
+                    os.posix_fallocate(fd, os.fstat(fd).st_size, size)
+
+    def keep_full(fd):
+        while not healed.wait(1):
+            fill(fd)
+    with open(f"{victim.disk}/filler", "wb") as filler:
+        fill(filler.fileno())
+        thread = threading.Thread(target=keep_full, args=(filler.fileno(),))
+        thread.start()
+        try:
+            yield
+        finally:
+            healed.set()
+            thread.join()
     os.unlink(filler.name)
 
 
