@@ -629,7 +629,7 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 	/* Never repair into an empty bucket that may be the wrong one. */
 	if (r == 0 && options->repair && c.newest == 0 &&
 	    (c.plan.chain.n > 0 || c.plan.remembered.count > 0))
-		r = cloud_check_place(store, err);
+		r = cloud_check_remote(store, err);
 	if (r == 0)
 		r = check_gaps(&c);
 	if (r == 0)

@@ -43,7 +43,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "%s", finding->text);
 	if (r == -ENOENT)
-		r = cloud_check_place(remote, err);
+		r = cloud_check_remote(remote, err);
 	if (r < 0)
 		return r;
 	if (newest >= mine)
