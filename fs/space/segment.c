@@ -82,6 +82,8 @@ static int segment_grow(struct fs_request *request, struct engine_segment *segme
 	struct engine_segment_info info;
 	int r = 0;
 
+	if (length > ENGINE_FOREIGN_LENGTH_MAX)
+		return reterr_set(&request->err, -EFBIG, "a segment holds at most 64 GiB");
 	request_block_unrepeatable(request);
 	for (;;) {
 		engine_segment_info(request->engine, segment, &info);

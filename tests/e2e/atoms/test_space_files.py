@@ -235,6 +235,9 @@ def a_segment_only_grows_at_its_end():
         check_errno(errno.EPERM, "ftruncate", os.ftruncate, fd, 10)
         os.close(fd)
         check_errno(errno.EPERM, "truncate", os.truncate, path, 0)
+        size = os.stat(path).st_size
+        check_errno(errno.EFBIG, "truncate beyond the limit", os.truncate, path, 1 << 40)
+        check_eq(os.stat(path).st_size, size, "the size after the refusal")
         os.truncate(path, 1 << 20)
         data += bytes((1 << 20) - len(data))
         for what, text in {"nothing": b"", "less": data[:9], "something else": b"?" * 9}.items():
