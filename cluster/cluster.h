@@ -138,6 +138,7 @@ struct cluster_status {
 	bool majority;    /* the leader reaches a quorum, so fsync can succeed */
 	bool catching_up; /* elected, but still fetching data; not sent to other members */
 	bool joining;     /* was never in sync; not sent either */
+	bool removed;     /* the other members have removed this one; not sent either */
 	bool etcd;        /* it is the coordinator; not sent, as NO_FAILOVER */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	uint64_t config_number;

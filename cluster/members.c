@@ -63,6 +63,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	ret->role = core->phase == CORE_LEADER ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
 	ret->catching_up = core->phase == CORE_CATCH_UP;
 	ret->joining = config->term == 0;
+	ret->removed = cluster->removed;
 	ret->term = core->state.term;
 	if (core->phase == CORE_LEADER || time_ms < core->heard_ms + core->election_ms)
 		ret->leader = core->leader;

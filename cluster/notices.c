@@ -1,14 +1,18 @@
 /* Tells the operator what the core has noticed. cluster_report() drops repetitions. */
 #include <errno.h>
 
+#include "cluster/consensus/coordination.h"
 #include "cluster/running.h"
 
 static void check_removed(struct cluster *cluster)
 {
 	struct reterr err;
 
+	if (core_hears_leader(&cluster->core))
+		cluster->removed = false;
 	if (!cluster->core.removed)
 		return;
+	cluster->removed = true;
 	cluster->core.removed = false; /* each further election attempt sets it again */
 	(void)reterr_set(
 		&err, -ENOENT,

@@ -211,6 +211,7 @@ struct cluster {
 	pthread_cond_t pool_free;
 	pthread_cond_t replicated; /* replicated data has arrived */
 	bool barrier_stopped;
+	bool removed; /* as a peer has reported, since this member last heard a leader */
 	bool closing;
 
 	pthread_mutex_t sink_lock; /* serializes writes to SINK */

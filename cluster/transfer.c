@@ -7,6 +7,7 @@
  */
 #include <errno.h>
 
+#include "cluster/consensus/coordination.h"
 #include "cluster/running.h"
 
 enum {
@@ -157,6 +158,21 @@ static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *er
 	}
 }
 
+/* As cluster_check_leader(), with advice for one of two voters that etcd cannot appoint alone. */
+static int check_leader(const struct cluster *cluster, struct reterr *err)
+{
+	const struct core *core = &cluster->core;
+
+	int r = cluster_check_leader(cluster, err);
+	if (r != -EAGAIN || !core_uses_etcd(core) || core_partner(core) == 0)
+		return r;
+	return reterr_set(err, r,
+			  "the cluster has no leader now, and an election needs member %u. Mount "
+			  "it, and try again. If it is permanently lost, use `protofs cluster "
+			  "promote --force`: it may hold newer commits, which are then lost",
+			  core_partner(core));
+}
+
 static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
@@ -165,7 +181,7 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	if (node == core->node)
 		coordination_bypass(cluster);
 	int r = core->phase >= CORE_CATCH_UP ? await_leader(cluster, until_ms, err)
-					     : cluster_check_leader(cluster, err);
+					     : check_leader(cluster, err);
 	if (r < 0 || node == core->node)
 		return r;
 	r = await_ready(cluster, node, err);

@@ -178,6 +178,9 @@ static int cluster_promote_member(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);
+	if (subcommand.force)
+		log_warning(
+			"--force gives up the other voter: commits that only it holds are lost");
 	int r = ask_about(&subcommand, subcommand.force ? CONTROL_FORCE : CONTROL_PROMOTE, &err);
 	if (r == -EPIPE)
 		(void)reterr_set(

@@ -49,6 +49,8 @@ struct start {
 	char scratch[PATH_MAX - 16]; /* STORE.bootstrap: a temporary certificate, the new store */
 	struct reterr waits_for;     /* as last logged */
 	uint64_t logged_ms, pause_ms;
+	uint64_t listed_ms;     /* since when etcd has answered with PEERS; 0: it does not */
+	struct reterr occupied; /* why etcd's last answer allows no new cluster, or code 0 */
 };
 
 static void check_arguments(struct start *start, struct argp_state *state)
@@ -195,6 +197,8 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	int r = etcd_args_check(&start->etcd, err);
 	if (r == 0)
 		r = check_bucket(settings, err);
+	if (r == 0 && start->occupied.code)
+		r = reterr_set(err, -EAGAIN, "%s", start->occupied.text);
 	if (r == 0)
 		r = layout_new_uuid(start->layout, &store);
 	if (r == 0)
@@ -206,15 +210,29 @@ static int found(const struct start *start, struct membership *ret, struct reter
 /* Registers this peer in etcd. A new list ends *BOOTSTRAP, which vouches for the old one. */
 static int refresh_peers(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
 {
-	struct peer_list peers;
+	const uint64_t asked_ms = clock_now_ms();
+	struct peer_registration now;
 
-	int r = peer_registry_add(&start->etcd, &start->secret, start->addresses.address, &peers,
+	int r = peer_registry_add(&start->etcd, &start->secret, start->addresses.address, &now,
 				  err);
-	if (r < 0 || peer_list_equal(&peers, &start->peers))
+	if (r < 0) {
+		start->listed_ms = 0;
 		return r;
-	bootstrap_close(*bootstrap);
-	*bootstrap = NULL;
-	start->peers = peers;
+	}
+	if (!peer_list_equal(&now.peers, &start->peers)) {
+		bootstrap_close(*bootstrap);
+		*bootstrap = NULL;
+		start->peers = now.peers;
+		start->listed_ms = 0;
+	}
+	if (start->listed_ms == 0)
+		start->listed_ms = clock_now_ms();
+	start->occupied = now.occupied;
+	if (!now.occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
+		(void)reterr_set(&start->occupied, -EAGAIN,
+				 "all peers are blank. It founds a cluster unless a running member "
+				 "registers in etcd within %d s",
+				 PEER_REGISTRY_SETTLE_MS / 1000);
 	return 0;
 }
 
@@ -284,26 +302,27 @@ static int take_scratch(struct start *start, struct reterr *err)
 	return fd_take(&fd);
 }
 
+static int check_blank(struct start *start, struct reterr *err)
+{
+	int r = destination_check(start->mount.slots[0], &start->destination, err);
+	if (r == -ENOTEMPTY)
+		return reterr_set(err, r,
+				  "it is neither empty nor a member. If it is a store, `protofs "
+				  "cluster create` makes it the first member");
+	return r < 0 ? r : settings_check(&start->mount.options.settings, err);
+}
+
 static int make_store(struct start *start, struct reterr *err)
 {
 	CLEANUP(membership_done) struct membership membership = {0};
 	const char *store = start->mount.slots[0];
 
-	int r = destination_check(store, &start->destination, err);
-	if (r == -ENOTEMPTY)
-		return reterr_set(err, r,
-				  "it is neither empty nor a member. If it is a store, `protofs "
-				  "cluster create` makes it the first member");
-	if (r == 0)
-		r = settings_check(&start->mount.options.settings, err);
-	if (r < 0)
-		return r;
 	CLEANUP(fd_close) int lock = take_scratch(start, err);
 	if (lock < 0)
 		return lock;
 	const int outcome = await_membership(start, &membership, err);
-	r = outcome < 0 ? outcome
-			: cluster_make_store(&membership, start->destination.partial, err);
+	int r = outcome < 0 ? outcome
+			    : cluster_make_store(&membership, start->destination.partial, err);
 	if (r == 0)
 		r = destination_take(&start->destination, err);
 	io_remove_tree(start->scratch);
@@ -348,44 +367,82 @@ static int prepare_mountpoint(struct mount *mount, struct reterr *err)
 		return reterr_set(err, -ENOTEMPTY,
 				  "the mount would hide %s in '%.150s': move them away",
 				  mount->hidden, mount->mountpoint);
-	r = cover_mountpoint(mount->mountpoint);
+	return 0;
+}
+
+static void cover(const struct mount *mount)
+{
+	int r = cover_mountpoint(mount->mountpoint);
 	if (r < 0)
 		log_warning("cannot make '%s' read-only until it is mounted (%s): what a program "
 			    "writes there before then is not stored",
 			    mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
-	return 0;
+}
+
+/* Container engines often make secrets world-readable, so this is no error. */
+static void warn_of_mode(const char *secret_file)
+{
+	struct stat st;
+
+	if (stat(secret_file, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IROTH))
+		log_warning("the secret file '%s' is world-readable, and grants access to all "
+			    "data: `chmod o-r` it",
+			    secret_file);
+}
+
+/* A member has the address that its store names. */
+static void warn_of_address(const struct start *start, const struct identity *identity)
+{
+	struct peer_list given = {0};
+
+	if (start->address && peer_list_add(&given, start->address, NULL) == 0 &&
+	    peer_list_find(&given, identity->address) < 0)
+		log_warning("--address %s is ignored, because this member is at %s. Update the "
+			    "option, or change the address with `protofs cluster move`",
+			    start->address, identity->address);
+	else if (!start->members && peer_list_find(&start->peers, identity->address) < 0)
+		log_warning("this member is at %s, which --peers does not list. Update the option "
+			    "on all members, or a blank peer will not find this one",
+			    identity->address);
 }
 
 /* etcd may have lost the list of peers, or the secret may be new. A member runs without it, too. */
-static void register_again(struct start *start)
+static void register_again(const struct start *start, const struct identity *identity)
 {
 	const uint64_t until_ms = clock_now_ms() + REGISTER_MS;
 	const char *store = start->mount.slots[0];
 	struct reterr err = {0};
-	struct identity identity;
+	struct peer_registration now;
 	int r = -EAGAIN;
 
-	if (identity_read(store, &identity, NULL) < 0)
-		return; /* the mount reports it */
 	/* Each of the other members can win the compare-and-swap once. */
 	for (unsigned i = 0; r == -EAGAIN && i < MEMBERS_MAX && clock_now_ms() < until_ms; i++)
-		r = peer_registry_add(&start->etcd, &start->secret, identity.address, &start->peers,
-				      &err);
+		r = peer_registry_add(&start->etcd, &start->secret, identity->address, &now, &err);
 	if (r < 0)
 		log_warning("cannot check that etcd lists '%s' as a peer: %s", store, err.text);
 }
 
 static int prepare(struct start *start, struct reterr *err)
 {
+	const bool blank = !identity_exists(start->mount.slots[0]);
+	struct identity identity;
+
 	int r = secret_read(start->secret_file, &start->secret, err);
 	if (r == 0)
 		r = prepare_mountpoint(&start->mount, err);
+	if (r == 0 && blank)
+		r = check_blank(start, err);
 	if (r < 0)
 		return r;
-	if (!identity_exists(start->mount.slots[0]))
+	warn_of_mode(start->secret_file);
+	cover(&start->mount);
+	if (blank)
 		return make_store(start, err);
+	if (identity_read(start->mount.slots[0], &identity, NULL) < 0)
+		return 0; /* the mount reports it */
+	warn_of_address(start, &identity);
 	if (start->members)
-		register_again(start);
+		register_again(start, &identity);
 	return 0;
 }
 
@@ -425,6 +482,7 @@ int cluster_start(int argc, char **argv)
 	options_init(&start.mount.options);
 	args_parse(&argp, argc, argv, &start);
 	start.mount.secret = &start.secret;
+	start.mount.registry = start.members ? &start.etcd : NULL;
 	int r = prepare(&start, &err);
 	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
 			 : mount_run(&start.mount);

@@ -7,6 +7,8 @@
 #include "base/buf.h"
 #include "base/json_writer.h"
 #include "cluster/admin/membership.h"
+#include "cluster/consensus/state.h"
+#include "cluster/coordinator/etcd_client.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
@@ -14,12 +16,13 @@
 #include "codec/text.h"
 #include "process/log.h"
 
-enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120, VOTERS_TO_LOSE_ONE = 3 };
+enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120 };
 
 struct status_args {
 	const char *where;
 	bool json;
 	struct identity identity;
+	struct etcd_settings etcd; /* the coordinator, as the local store names it */
 	struct survey survey;
 	bool answers[MEMBERS_MAX]; /* replied to the version query; indexed like the survey */
 	struct cluster_version versions[MEMBERS_MAX];
@@ -113,6 +116,8 @@ static void describe(const struct status_args *subcommand, unsigned at,
 
 	if (subcommand->survey.reach[at] == REACH_FOREIGN)
 		(void)snprintf(state, STATE_SIZE, "has another authority");
+	else if (subcommand->survey.reach[at] == REACH_BLANK)
+		(void)snprintf(state, STATE_SIZE, "is blank, and waits to join");
 	else if (member->member.node == subcommand->survey.status.leader)
 		(void)snprintf(state, STATE_SIZE, "writes");
 	else if (!subcommand->survey.complete && subcommand->survey.status.leader != 0)
@@ -199,18 +204,64 @@ static bool has_foreign(const struct survey *survey)
 	return false;
 }
 
-static void advise_no_leader(const struct survey *survey, unsigned voters)
+static void advise_blank(uint32_t node)
 {
-	if (survey_voters(survey, REACH_ANSWERS) > voters / 2)
+	(void)printf(
+		"\nMember %" PRIu32
+		" has lost its store. The blank peer at its address replaces it, once it finds "
+		"a member and the cluster has a writer. Its log says what it waits for.\n",
+		node);
+}
+
+/* If the cluster needs etcd for an election and etcd does not answer, says so and returns true. */
+static bool advise_etcd_down(const struct status_args *subcommand)
+{
+	struct reterr err = {0};
+
+	if (!subcommand->etcd.urls[0] || etcd_probe(&subcommand->etcd, &err) == 0)
+		return false;
+	(void)printf("\nNo writer answers, and none is elected while etcd is unreachable (%s). "
+		     "Bring etcd back, or run `protofs cluster promote %s`, which needs a majority "
+		     "but no etcd.\n",
+		     err.text, subcommand->where);
+	return true;
+}
+
+static void advise_no_leader(const struct status_args *subcommand, unsigned voters)
+{
+	if (survey_voters(&subcommand->survey, REACH_ANSWERS) > voters / 2) {
+		if (!advise_etcd_down(subcommand))
+			(void)printf(
+				"\nNobody can write now, but a majority is mounted, and will elect a writer within twice its "
+				"election_timeout. If it does not, see .ctl/errors of each member.\n");
+	} else if (subcommand->etcd.urls[0] && voters == 2) {
 		(void)printf(
-			"\nNobody can write now, but a majority is mounted, and will elect a writer within twice its "
-			"election_timeout. If it does not, see .ctl/errors of each member.\n");
-	else
+			"\nNobody can write now. Unless etcd lets one member go on alone within seconds, both have to be "
+			"connected: mount the store of the one that is away. If it is lost for good, run `protofs cluster "
+			"promote MNT --force` on the other. The missing member may hold newer commits, which are then lost.\n");
+	} else {
 		(void)printf(
 			"\nNobody can write now. %u of the %u members that vote have to be "
 			"connected: mount the stores of those that are away. If they are lost for "
-			"good, unmount this one, and `protofs cluster create STORE --leave`.\n",
+			"good, unmount this one, and `protofs cluster create STORE --leave`. They may "
+			"hold newer commits, which are then lost.\n",
 			voters / 2 + 1, voters);
+	}
+}
+
+static void advise_too_few(const struct status_args *subcommand, unsigned voters)
+{
+	const unsigned needed = subcommand->etcd.urls[0] ? 2 : 3; /* to tolerate one failure */
+	const char *const word = needed == 2 ? "two" : "three";
+
+	if (subcommand->survey.status.count < needed)
+		(void)printf("\nIf a member fails, nobody can write, as long as fewer than %s "
+			     "vote: `protofs cluster invite %s`\n",
+			     word, subcommand->where);
+	else if (voters < needed)
+		(void)printf("\nIf a member fails, nobody can write, until %s have everything "
+			     "and vote.\n",
+			     word);
 }
 
 /* What is wrong, and what to do about it. */
@@ -230,21 +281,21 @@ static void advise(const struct status_args *subcommand)
 			"Give each member that has the old one a word of the member that got --new-authority: `protofs cluster renew "
 			"--help`.\n");
 	else if (!status->majority)
-		advise_no_leader(&subcommand->survey, voters);
-	else if (!subcommand->survey.complete)
+		advise_no_leader(subcommand, voters);
+	else if (!subcommand->survey.complete && !advise_etcd_down(subcommand))
 		(void)printf(
 			"\nThe writer does not answer here. If the others do not hear it either, they elect "
 			"another one within twice their election_timeout: ask again then.\n");
-	for (unsigned i = 0; subcommand->survey.complete && i < status->count; i++)
-		if (!status->members[i].connected && subcommand->survey.reach[i] != REACH_FOREIGN)
+	for (unsigned i = 0; i < status->count; i++) {
+		const enum reach reach = subcommand->survey.reach[i];
+		if (reach == REACH_BLANK)
+			advise_blank(status->members[i].member.node);
+		else if (subcommand->survey.complete && !status->members[i].connected &&
+			 reach != REACH_FOREIGN)
 			advise_absent(subcommand, status->members[i].member.node);
-	if (status->majority && status->count < VOTERS_TO_LOSE_ONE)
-		(void)printf("\nIf a member fails, nobody can write, as long as fewer than three "
-			     "vote: `protofs cluster invite %s`\n",
-			     subcommand->where);
-	else if (status->majority && voters < VOTERS_TO_LOSE_ONE)
-		(void)printf("\nIf a member fails, nobody can write, until three have everything "
-			     "and vote.\n");
+	}
+	if (status->majority)
+		advise_too_few(subcommand, voters);
 }
 
 int cluster_show_status(int argc, char **argv)
@@ -257,6 +308,7 @@ int cluster_show_status(int argc, char **argv)
 		       "replication lag and version, and what to do if something is wrong.",
 	};
 	struct status_args subcommand = {0};
+	struct member_state state;
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);
@@ -270,6 +322,8 @@ int cluster_show_status(int argc, char **argv)
 		r = print_json(&subcommand, &err);
 	} else if (r == 0) {
 		print_members(&subcommand);
+		if (state_read(subcommand.identity.directory, &state, NULL) == 0)
+			subcommand.etcd = state.config.etcd;
 		if (log_shows(LOG_LEVEL_WARNING))
 			advise(&subcommand);
 	}

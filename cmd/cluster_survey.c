@@ -27,6 +27,8 @@ static enum reach probe(const struct identity *identity, const struct member *me
 	struct link *link;
 
 	int r = link_dial(identity, member->address, member->node, PROBE_MS, &link, NULL);
+	if (r == -ENOMEDIUM)
+		return REACH_BLANK;
 	if (r < 0)
 		return r == -EACCES ? REACH_FOREIGN : REACH_NONE;
 	link->ops->free(link);

@@ -12,6 +12,7 @@ enum reach {
 	REACH_NONE,
 	REACH_ANSWERS,
 	REACH_FOREIGN, /* responds with a certificate from another CA */
+	REACH_BLANK,   /* a peer without a store has its address */
 };
 
 struct survey {

@@ -1,16 +1,19 @@
 /* protofs cluster wait, and `join --mount`: waits until a member is an in-sync voter. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/clock.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
+#include "process/io.h"
 #include "process/log.h"
+#include "process/mountinfo.h"
 #include "process/progress.h"
 
-enum { POLL_MS = 200, SILENT_MS = 5000 };
+enum { POLL_MS = 200, SILENT_MS = 5000, MOUNT_MS = 30000 };
 
 enum stage { STAGE_NO_LEADER, STAGE_UNREACHED, STAGE_CATCHING_UP, STAGE_DONE };
 
@@ -109,6 +112,42 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 	return r;
 }
 
+/* Whether PATH is missing or an empty directory, as MNT is until `cluster start` mounts it. */
+static bool is_vacant(const char *path)
+{
+	char *real;
+
+	int r = mountinfo_resolve(path, &real);
+	if (r < 0)
+		return r == -ENOENT;
+	const bool vacant = mountinfo_at(real, NULL) == -ENOENT && io_dir_is_empty(real) > 0;
+	free(real);
+	return vacant;
+}
+
+/* Subtracts the time that it takes from *TIMEOUT_MS. Without a timeout, a typo must still fail. */
+static int await_mount(const char *where, uint64_t *timeout_ms, struct reterr *err)
+{
+	const uint64_t began_ms = clock_now_ms();
+	const uint64_t limit_ms = *timeout_ms == UINT64_MAX ? MOUNT_MS : *timeout_ms;
+	uint64_t waited_ms = 0;
+
+	while (is_vacant(where)) {
+		if (waited_ms >= limit_ms)
+			return reterr_set(
+				err, -ETIMEDOUT,
+				"timed out: nothing is mounted there. If `protofs cluster start` "
+				"runs, its log says what it waits for; --timeout waits longer");
+		if (waited_ms == 0)
+			log_warning("waiting until '%s' is mounted", where);
+		clock_sleep_ms(POLL_MS);
+		waited_ms = clock_now_ms() - began_ms;
+	}
+	if (*timeout_ms != UINT64_MAX)
+		*timeout_ms -= waited_ms < *timeout_ms ? waited_ms : *timeout_ms;
+	return 0;
+}
+
 struct wait_args {
 	const char *where;
 	uint64_t timeout_ms;
@@ -136,14 +175,17 @@ int cluster_wait(int argc, char **argv)
 		.options = options,
 		.parser = parse_wait,
 		.args_doc = "WHERE",
-		.doc = "Wait until the member WHERE, which is mounted, has caught up and is "
-		       "a voter.\vA terminal shows a progress bar. The member keeps catching "
+		.doc = "Wait until the member WHERE has caught up and is "
+		       "a voter.\vIf WHERE is missing or empty, it first waits for a mount there, "
+		       "without --timeout for 30 s. A terminal shows a progress bar. The member keeps catching "
 		       "up if you interrupt this command.",
 	};
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);
-	int r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);
+	int r = await_mount(subcommand.where, &subcommand.timeout_ms, &err);
+	if (r == 0)
+		r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);
 	return cluster_exit_code("wait for", subcommand.where, r, &err);
 }

@@ -151,6 +151,12 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 	if (!S_ISDIR(st.st_mode))
 		return reterr_set(err, -ENOTDIR, "the mountpoint '%.300s' is not a directory",
 				  given);
+	if (store_exists(mount->mountpoint) && !store_is_memory(mount->slots[0]) &&
+	    !store_exists(mount->slots[0]))
+		return reterr_set(err, -ENOTEMPTY,
+				  "the mountpoint '%.300s' is a store. Are the arguments swapped? "
+				  "STORE comes before MNT",
+				  given);
 	(void)hidden_describe(mount->mountpoint, mount->hidden);
 	return 0;
 }
@@ -235,6 +241,7 @@ int mount_run(struct mount *mount)
 		.hidden = mount->hidden,
 		.options = &mount->options,
 		.secret = mount->secret,
+		.registry = mount->registry,
 		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
 	};
 	if (serve.daemon) {

@@ -8,6 +8,7 @@
 #include "daemon/hidden.h"
 #include "store/config/options.h"
 
+struct etcd_settings;
 struct secret;
 
 struct mount {
@@ -18,6 +19,7 @@ struct mount {
 	bool foreground;
 	struct options options;
 	const struct secret *secret; /* with which blank peers can join; borrowed, or NULL */
+	const struct etcd_settings *registry; /* where they find this member; likewise */
 };
 
 /* For a parser's default case: -f, -o, the flags of option_table, STORE and MNT. */

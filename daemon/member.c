@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "cloud/cloud.h"
 #include "cluster/admin/membership.h"
+#include "cluster/admin/peer_registry.h"
 #include "cluster/cluster.h"
 #include "daemon/notify.h"
 #include "process/exit_code.h"
@@ -38,6 +39,7 @@ struct self {
 	struct serve *serve;
 	struct identity identity;
 	struct cluster *cluster;
+	struct peer_registry *registry;  /* or NULL */
 	struct store store;              /* stays locked; its engine is reopened for each role */
 	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
@@ -112,6 +114,7 @@ static void show_status(void *arg, struct members_status *ret)
 		.leader = status.leader,
 		.majority = status.majority,
 		.joining = status.joining,
+		.removed = status.removed,
 		.config_number = config_number_membership(status.config_number),
 		.etcd = status.etcd,
 		.count = status.count,
@@ -504,9 +507,15 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		r = cluster_open(&options, err, &self->cluster);
 	if (r < 0)
 		return r;
-	r = create_remote(self, err);
-	if (r < 0)
+	if (serve->registry)
+		r = peer_registry_keep(serve->registry, serve->secret, &self->identity,
+				       &self->registry, err);
+	if (r == 0)
+		r = create_remote(self, err);
+	if (r < 0) {
+		peer_registry_close(self->registry);
 		cluster_close(self->cluster);
+	}
 	return r;
 }
 
@@ -534,6 +543,7 @@ int member_run(struct serve *serve)
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);
 	cluster_close(self.cluster);
+	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)
 		lock_owner_closed(serve->store, self.backlog);
 	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */

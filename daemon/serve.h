@@ -13,6 +13,7 @@
 
 struct daemon;
 struct http;
+struct etcd_settings;
 struct options;
 struct secret;
 struct store;
@@ -22,12 +23,13 @@ struct serve {
 	const char *mountpoint; /* absolute */
 	const char *hidden;     /* files that the mount hides; see hidden.h */
 	const struct options *options;
-	const struct secret *secret;      /* with which blank peers can join, or NULL */
-	struct daemon *daemon;            /* NULL in the foreground */
-	struct http *http;                /* while it is mounted, if options->http */
-	struct fs *fs;                    /* outlives each engine; NULL before the first one */
-	enum fs_role role;                /* of the current engine */
-	const struct fs_cluster *cluster; /* NULL for a standalone store */
+	const struct secret *secret;          /* with which blank peers can join, or NULL */
+	const struct etcd_settings *registry; /* where they find this member, or NULL */
+	struct daemon *daemon;                /* NULL in the foreground */
+	struct http *http;                    /* while it is mounted, if options->http */
+	struct fs *fs;                        /* outlives each engine; NULL before the first one */
+	enum fs_role role;                    /* of the current engine */
+	const struct fs_cluster *cluster;     /* NULL for a standalone store */
 };
 
 /* Call once, before any thread starts. Blocks the stop signals. Returns the exit code. */

@@ -37,6 +37,12 @@ MUST_CHECK static int text_role(const struct members_status *status, struct buf 
 			status->majority
 				? ""
 				: "; NO MAJORITY: fsync waits until more members are back");
+	if (!leader && status->removed)
+		return buf_printf(out,
+				  "cluster    this member was REMOVED, term %" PRIu64
+				  "; it gets no new data: delete its store, and let an empty one "
+				  "join\n",
+				  status->term);
 	if (!leader)
 		return buf_printf(out,
 				  "cluster    this member follows, term %" PRIu64

@@ -33,6 +33,7 @@ struct members_status {
 	bool majority;                      /* on the leader: a majority is connected */
 	uint64_t config_number;             /* version of the membership configuration */
 	bool joining;                       /* this member was never in sync */
+	bool removed;                       /* the other members have removed this one */
 	bool lagging;                       /* this member is not in sync with a leader now */
 	bool fences;                        /* this member is mounted with fence_programs */
 	bool etcd;                          /* it is the coordinator */

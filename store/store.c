@@ -3,12 +3,15 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "codec/text.h"
 #include "engine/disk.h"
+#include "engine/disk/path.h"
 #include "engine/engine.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
@@ -159,6 +162,16 @@ int store_geometry_at(const char *path, struct store_geometry *ret)
 	r = store_geometry(&store, ret, NULL);
 	store_abandon(&store);
 	return r;
+}
+
+bool store_exists(const char *path)
+{
+	char superblock[PATH_MAX];
+	struct stat st;
+
+	return snprintf(superblock, sizeof(superblock), "%s/" SUPERBLOCK_PATH, path) <
+		       (int)sizeof(superblock) &&
+	       stat(superblock, &st) == 0 && S_ISREG(st.st_mode);
 }
 
 bool store_is_in_cloud(const char *path)

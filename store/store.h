@@ -27,6 +27,8 @@ struct store {
 
 /* "mem:" names a volatile store in memory. */
 bool store_is_memory(const char *path);
+/* Whether the directory PATH has a superblock, which is not read. */
+bool store_exists(const char *path);
 
 /*
  * Opens the disk at PATH without reading it. PROTOFS_DISK_PATH selects the I/O method: io_uring,

@@ -29,6 +29,7 @@
 #include "process/mountinfo.h"
 #include "process/run_lock.h"
 #include "process/run_order.h"
+#include "store/store.h"
 #include "store/views.h"
 
 enum {
@@ -151,14 +152,30 @@ static int enroll(const struct supervisor_options *options, struct registration 
 
 /* ---- Waiting --------------------------------------------------------------------------------- */
 
+static const char *why_no_orders(const char *path)
+{
+	struct mountinfo mount;
+
+	if (access(path, F_OK) < 0 && errno == ENOENT)
+		return "it is not mounted: there is no such directory";
+	if (store_exists(path))
+		return "it is a store, not a mountpoint: name the directory where it is mounted";
+	if (mountinfo_holding(path, &mount) < 0)
+		return "it is not mounted";
+	const bool inside = strcmp(mount.mountpoint, path) != 0;
+	mountinfo_done(&mount);
+	return inside ? "it is inside a mount: name the mountpoint itself"
+		      : "its daemon is just starting, or older than 0.3.0";
+}
+
 /* RESULT is that of enroll(). NULL: waiting cannot help. */
-static const char *obstacle_of(int result)
+static const char *obstacle_of(const char *mountpoint, int result)
 {
 	switch (result) {
 	case -ENOENT:
 	case -ENODATA:
 	case -EOPNOTSUPP:
-		return "it is not mounted, or its daemon is older than 0.3.0";
+		return why_no_orders(mountpoint);
 	case -ENOTCONN:
 	case -ECONNABORTED:
 		return "its daemon is gone";
@@ -198,7 +215,7 @@ static void try_to_start(struct supervisor *self)
 		}
 	}
 	registration_done(&self->registration);
-	const char *obstacle = obstacle_of(r);
+	const char *obstacle = obstacle_of(options->mountpoint, r);
 	if (!obstacle) {
 		log_error(
 			"cannot use '%s': %s. Run this as the owner of the mount, or as root with "

@@ -71,7 +71,8 @@ static int start_answering(struct bootstrap *bootstrap, struct reterr *err)
 	const struct bootstrap_options *options = &bootstrap->options;
 	CLEANUP(membership_done) struct membership temporary = {.identity = *options->addresses};
 
-	int r = membership_found(&bootstrap->self.incarnation, 1, 1, &temporary, err);
+	int r = membership_found(&bootstrap->self.incarnation, IDENTITY_BLANK_NODE, 1, &temporary,
+				 err);
 	if (r == 0)
 		r = membership_write(&temporary, options->scratch, err);
 	if (r == 0)

@@ -95,7 +95,7 @@ int control_ask(struct link *link, const struct control_request *request, unsign
 static bool is_unreachable(int r)
 {
 	return r == -ECONNREFUSED || r == -ETIMEDOUT || r == -EPIPE || r == -EHOSTUNREACH ||
-	       r == -ENETUNREACH || r == -ENOENT;
+	       r == -ENETUNREACH || r == -ENOENT || r == -ENOMEDIUM;
 }
 
 int control_call_any(const struct identity *identity, const struct control_request *request,

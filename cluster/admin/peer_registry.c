@@ -1,45 +1,67 @@
-/* The key's value is the comma-separated addresses. It changes by compare-and-swap. */
+/* Reads and writes the registry. The list of peers changes by compare-and-swap. */
 #include "cluster/admin/peer_registry.h"
 
 #include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "cluster/coordinator/etcd_client.h"
 
 #define KEY "peers"
+#define CLUSTER_KEY "cluster"
 
-enum { CALL_MS = 2000 };
+enum { CALL_MS = 2000, RENEW_MS = 1000, RETRY_MS = 300, POLL_MS = 100 };
 
 _Static_assert(ETCD_VALUE_SIZE >= MEMBERS_MAX * (MEMBER_ADDRESS_MAX + 1), "a full list fits");
 
-struct registry {
+struct peer_registry {
 	struct uuid name;
 	struct etcd_client *client;
-	unsigned endpoints;
+	unsigned attempts; /* of each request */
 	struct etcd_request request;
 	struct etcd_reply reply;
+
+	/* Of a running member. Its thread owns the fields above. */
+	const struct identity *member;
+	pthread_t thread;
+	bool runs;
+	atomic_bool closing;
 };
 
-/* Sends the request to one endpoint after another. RET is the key after it. */
-static int transact(struct registry *registry, struct etcd_entry *ret, struct reterr *err)
+/* Sends the request to one endpoint after another. The reply has all keys as they are after it. */
+static int transact(struct peer_registry *registry, struct reterr *err)
 {
-	const struct etcd_snapshot *snapshot = &registry->reply.snapshot;
 	int r = -EAGAIN;
 
-	for (unsigned i = 0; r < 0 && i < registry->endpoints; i++)
+	for (unsigned i = 0; r < 0 && i < registry->attempts; i++)
 		r = etcd_client_call(registry->client, &registry->request, &registry->reply, err);
-	if (r < 0)
-		return -EAGAIN;
-	*ret = (struct etcd_entry){.key = KEY};
-	for (unsigned i = 0; i < snapshot->count; i++)
-		if (strcmp(snapshot->entries[i].key, KEY) == 0)
-			*ret = snapshot->entries[i];
-	return 0;
+	return r < 0 ? -EAGAIN : 0;
 }
 
-static int unusable(const struct registry *registry, const struct reterr *why, struct reterr *err)
+static int read_keys(struct peer_registry *registry, struct reterr *err)
+{
+	registry->request.call = ETCD_TXN;
+	registry->request.compare_count = registry->request.write_count = 0;
+	return transact(registry, err);
+}
+
+/* KEY in the last reply, or NULL. */
+static const struct etcd_entry *find(const struct peer_registry *registry, const char *key)
+{
+	const struct etcd_snapshot *snapshot = &registry->reply.snapshot;
+
+	for (unsigned i = 0; i < snapshot->count; i++)
+		if (strcmp(snapshot->entries[i].key, key) == 0)
+			return &snapshot->entries[i];
+	return NULL;
+}
+
+static int unusable(const struct peer_registry *registry, const struct reterr *why,
+		    struct reterr *err)
 {
 	char name[UUID_TEXT_LENGTH + 1];
 
@@ -49,7 +71,8 @@ static int unusable(const struct registry *registry, const struct reterr *why, s
 			  uuid_format(&registry->name, name), why->text);
 }
 
-static int add(struct registry *registry, const char *address, struct peer_list *ret,
+/* Builds on the last reply. */
+static int add(struct peer_registry *registry, const char *address, struct peer_list *ret,
 	       struct reterr *err)
 {
 	struct etcd_request *request = &registry->request;
@@ -57,10 +80,8 @@ static int add(struct registry *registry, const char *address, struct peer_list 
 	struct peer_list list = {0};
 	struct reterr why = {0};
 
-	request->call = ETCD_TXN;
-	int r = transact(registry, before, err);
-	if (r < 0)
-		return r;
+	const struct etcd_entry *stored = find(registry, KEY);
+	*before = stored ? *stored : (struct etcd_entry){.key = KEY};
 	if (before->exists && peer_list_add(&list, before->value, &why) < 0)
 		return unusable(registry, &why, err);
 	if (peer_list_find(&list, address) >= 0) {
@@ -74,30 +95,122 @@ static int add(struct registry *registry, const char *address, struct peer_list 
 		used += (size_t)snprintf(after->value + used, sizeof(after->value) - used, "%s%s",
 					 i > 0 ? "," : "", list.addresses[i]);
 	request->compare_count = request->write_count = 1;
-	struct etcd_entry now;
-	r = transact(registry, &now, err);
-	if (r == 0 && strcmp(now.value, after->value) != 0)
+	int r = transact(registry, err);
+	stored = r == 0 ? find(registry, KEY) : NULL;
+	if (r == 0 && (!stored || strcmp(stored->value, after->value) != 0))
 		r = reterr_set(err, -EAGAIN, "another peer is registering in etcd");
 	if (r == 0)
 		*ret = list;
 	return r;
 }
 
-int peer_registry_add(const struct etcd_settings *etcd, const struct secret *secret,
-		      const char *address, struct peer_list *ret, struct reterr *err)
+static int registry_open(struct peer_registry *registry, const struct etcd_settings *etcd,
+			 const struct secret *secret, struct reterr *err)
 {
-	struct registry *registry = calloc(1, sizeof(*registry));
+	int r = secret_prove(secret, SECRET_REGISTRY, (struct slice){0}, registry->name.bytes);
+	if (r < 0)
+		return reterr_set(err, r, "out of memory");
+	return etcd_client_open(etcd, &registry->name, CALL_MS, err, &registry->client);
+}
+
+static void check_vacant(const struct peer_registry *registry, struct reterr *ret)
+{
+	const struct etcd_entry *cluster = find(registry, CLUSTER_KEY);
+	char name[UUID_TEXT_LENGTH + 1];
+
+	*ret = (struct reterr){0};
+	if (cluster)
+		(void)reterr_set(ret, -EEXIST,
+				 "all registered peers are blank, but etcd knows the cluster %.36s "
+				 "with this secret. Start one of its members. If all have lost "
+				 "their stores, `etcdctl del /protofs/%s/" CLUSTER_KEY
+				 "` allows an empty cluster",
+				 cluster->value, uuid_format(&registry->name, name));
+}
+
+int peer_registry_add(const struct etcd_settings *etcd, const struct secret *secret,
+		      const char *address, struct peer_registration *ret, struct reterr *err)
+{
+	struct peer_registry *registry = calloc(1, sizeof(*registry));
 
 	if (!registry)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	for (const char *url = etcd->urls; url; url = strchr(url + 1, ','))
-		registry->endpoints++;
-	int r = secret_prove(secret, SECRET_REGISTRY, (struct slice){0}, registry->name.bytes);
+		registry->attempts++;
+	int r = registry_open(registry, etcd, secret, err);
 	if (r == 0)
-		r = etcd_client_open(etcd, &registry->name, CALL_MS, err, &registry->client);
+		r = read_keys(registry, err);
 	if (r == 0)
-		r = add(registry, address, ret, err);
+		r = add(registry, address, &ret->peers, err);
+	if (r == 0)
+		check_vacant(registry, &ret->occupied);
+	peer_registry_close(registry);
+	return r;
+}
+
+/* ---- A running member ------------------------------------------------------------------------ */
+
+/* The key `cluster` comes first, because the list may be full. */
+static int renew(struct peer_registry *registry)
+{
+	struct etcd_request *request = &registry->request;
+	struct peer_list peers;
+
+	int r = read_keys(registry, NULL);
+	if (r == 0 && !find(registry, CLUSTER_KEY)) {
+		request->writes[0] = (struct etcd_entry){.key = CLUSTER_KEY, .exists = true};
+		(void)uuid_format(&registry->member->cluster, request->writes[0].value);
+		request->write_count = 1;
+		r = transact(registry, NULL);
+	}
+	return r < 0 ? r : add(registry, registry->member->address, &peers, NULL);
+}
+
+/* The coordinator reports an outage of etcd, and `cluster start` an unusable list. */
+static void *keep(void *arg)
+{
+	struct peer_registry *registry = arg;
+
+	while (!atomic_load(&registry->closing)) {
+		const unsigned pause_ms = renew(registry) == -EAGAIN ? RETRY_MS : RENEW_MS;
+		for (unsigned ms = 0; ms < pause_ms && !atomic_load(&registry->closing);
+		     ms += POLL_MS)
+			clock_sleep_ms(POLL_MS);
+	}
+	return NULL;
+}
+
+int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *secret,
+		       const struct identity *member, struct peer_registry **ret,
+		       struct reterr *err)
+{
+	struct peer_registry *registry = calloc(1, sizeof(*registry));
+
+	if (!registry)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	registry->attempts = 1; /* so that the close waits for one timeout at most */
+	registry->member = member;
+	int r = registry_open(registry, etcd, secret, err);
+	if (r == 0) {
+		r = -pthread_create(&registry->thread, NULL, keep, registry);
+		if (r < 0)
+			(void)reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
+	}
+	registry->runs = r == 0;
+	if (r < 0)
+		peer_registry_close(registry);
+	else
+		*ret = registry;
+	return r;
+}
+
+void peer_registry_close(struct peer_registry *registry)
+{
+	if (!registry)
+		return;
+	atomic_store(&registry->closing, true);
+	if (registry->runs)
+		(void)pthread_join(registry->thread, NULL);
 	etcd_client_close(registry->client);
 	free(registry);
-	return r;
 }

@@ -28,6 +28,9 @@
 #define TRUSTED_FILE "trusted.pem"
 #define NEXT_KEY_FILE "next.key"
 
+/* The id in the temporary certificate of a blank peer (admin/bootstrap.h). */
+#define IDENTITY_BLANK_NODE UINT32_MAX
+
 struct identity {
 	struct uuid cluster;
 	uint32_t node;
@@ -64,7 +67,10 @@ MUST_CHECK int identity_write(const struct identity *identity, struct reterr *er
 
 struct listener;
 
-/* Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's. */
+/*
+ * Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's; -ENOMEDIUM:
+ * the server claims to be a blank peer.
+ */
 MUST_CHECK int link_dial(const struct identity *identity, const char *address, uint32_t node,
 			 unsigned timeout_ms, struct link **ret, struct reterr *err);
 /* Connects to the running member IDENTITY from its own machine, which needs no network or DNS. */

@@ -389,12 +389,24 @@ struct link *tls_link_public(struct tls_link *link)
 
 /* ---- The handshake ---------------------------------------------------------------------------- */
 
-/* Turns the handshake error R into -EACCES if certificate verification caused it. */
+/* The claim is not authenticated, and only selects the error. */
+static bool claims_to_be_blank(const struct tls_link *link)
+{
+	STACK_OF(X509) *chain = SSL_get_peer_cert_chain(link->ssl);
+
+	return !SSL_is_server(link->ssl) && sk_X509_num(chain) > 0 &&
+	       certificate_node(sk_X509_value(chain, 0)) == IDENTITY_BLANK_NODE;
+}
+
+/* Turns the handshake error R into -EACCES or -ENOMEDIUM if certificate verification caused it. */
 static int why_not_trusted(const struct tls_link *link, int r, struct reterr *err)
 {
 	long verified = SSL_get_verify_result(link->ssl);
 	if (r != -EPROTO || verified == X509_V_OK)
 		return r;
+	if (claims_to_be_blank(link))
+		return reterr_set(err, -ENOMEDIUM,
+				  "the other end is a blank peer, which waits to join");
 	return reterr_set(
 		err, -EACCES,
 		"the other end has no certificate of this cluster: %s. If only one of the two has new certificates, the other needs `protofs cluster renew`",

@@ -321,7 +321,8 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 
 *--etcd* _URLS_, *--members* _N_
 	Found the cluster with etcd as its coordinator, with the options of *create*. Without *--peers*, the members also find each
-	other there, and _N_ (default 3) must have registered before a cluster is founded.
+	other there, and _N_ (default 3) must have registered before a cluster is founded. None is founded while etcd knows one
+	with the same secret.
 
 *--secret-file* _FILE_
 	At least 32 random characters, the same on all members. The secret grants access to all data.
@@ -362,7 +363,8 @@ member is a learner until it has caught up, and then votes. *--mount* mounts it 
 
 ## protofs cluster wait TARGET [-t|--timeout TIME]
 
-Waits until a mounted member has caught up and votes.
+Waits until a mounted member has caught up and votes. If _TARGET_ is missing or empty, it first waits for a mount there, as from
+*cluster start*; without *--timeout* for 30 seconds.
 
 ## protofs cluster status TARGET
 

@@ -59,6 +59,7 @@ def etcd_gives_out_the_term_and_records_the_members():
             protofs("cluster", "remove", cluster.writer(), removed.state()["node"])
             check_eq(len(etcd.keys()["config"].splitlines()), 2, "the members in etcd, as soon as the command has returned")
             wait_for(lambda: "removed" in errors_text(removed), "the removed member learns of it")
+            wait_for(lambda: "this member was REMOVED" in protofs("status", removed, ok=None).out, "its status says so")
 
 
 @test
@@ -81,6 +82,8 @@ def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
         successor.kill9()
         time.sleep(3.5)  # the embedded election would have begun after 3 s at the latest
         check(all(member.state()["term"] <= term for member in cluster.alive()), "the others have begun an election")
+        wait_for(lambda: re.search("etcd is unreachable.*cluster promote", protofs("cluster", "status", cluster.alive()[0]).out),
+                 "status names the cause and the remedy")
         wait_for(lambda: protofs("cluster", "promote", cluster.alive()[0], ok=None).code == 0, "a promotion without etcd")
         work.wait(10)
         etcd.make_certificates()

@@ -91,6 +91,15 @@ def what_the_exit_of_the_command_means():
 
 
 @test
+def it_says_why_a_path_is_no_mountpoint():
+    with Store() as store, store.mount() as mnt:
+        os.mkdir(mnt / "sub")
+        for path, cause in (f"{store.base}/none", "no such directory"), (store, "it is a store"), (mnt / "sub", "inside a mount"):
+            with serving(path) as supervisor:
+                supervisor.wait_says(cause)
+
+
+@test
 def a_copy_of_the_mount_starts_nothing():
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         run(["cp", "-r", mnt / ".ctl", copy])

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """`protofs cluster start` on loopback: who founds a cluster, who joins, and who has to wait."""
+import base64
 import glob
 
 from cluster_lib import *
@@ -162,11 +163,69 @@ def peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
         a.lose_disk()
         etcd.wipe()
         a.start()
-        a.waits("only 1 of 3")
-        b.stop()
-        b.start()
         peers.wait_voters(without=ids[:1])
         peers.wait_shown("kept")
+
+
+@test
+def blank_peers_found_nothing_beside_a_cluster_that_etcd_had_forgotten():
+    need_full_run("etcd")
+    with Etcd() as etcd, Peers() as peers:
+        a, b, c = peers.all
+        peers.finds = [*etcd.options, "--members", "2"]
+        c.start(finds=[*etcd.options, "--members", "1"])
+        wait_for(c.state, "the sole peer founds a cluster")
+        etcd.wipe()
+        wait_for(lambda: etcd.keys().get("peers") == c.address and "cluster" in etcd.keys(), "the member registers again")
+
+        # The list lacks the member, so only the record of the cluster stops the blank peers.
+        c.kill9()
+        key = next(key for key in (base64.b64decode(kv["key"]) for kv in etcd.call("kv/range", key=b"/", range_end=b"0")["kvs"])
+                   if key.endswith(b"/peers"))
+        etcd.call("kv/deleterange", key=key)
+        a.start()
+        b.start()
+        a.waits("etcd knows the cluster")
+        etcd.call("kv/deleterange", key=re.search(r"etcdctl del (\S+)`", a.said())[1].encode())
+        a.wait_said("has founded a new cluster")
+
+
+@test
+def a_blank_peer_is_not_taken_for_a_member_with_another_ca():
+    with Peers(2) as peers:
+        a, b = peers.all
+        peers.start()
+        b.lose_disk()
+        write(f"{peers.base}/other", b"x" * 32)
+        os.chmod(f"{peers.base}/other", 0o444)
+        b.start(secret=f"{peers.base}/other")
+        b.waits("another secret")
+        check_in("world-readable", b.said(), "the log of a peer with a public secret")
+        check("world-readable" not in a.said(), "a warning of a private secret")
+        text = wait_for(lambda: (out := protofs("cluster", "status", a.mnt).out).count("is blank") and out, "status shows it")
+        check("renew" not in text + read_text(f"{a.mnt}/.ctl/errors"), f"wrong advice: {text}")
+
+
+@test
+def wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
+    with Peers(1) as peers:
+        a, = peers.all
+        refused("cluster", "wait", a.mnt, "-t", "0", says=["nothing is mounted", "cluster start"])
+        with subprocess.Popen([PROTOFS, "cluster", "wait", a.mnt, "-t", f"{int(PATIENCE)}s"], stdout=subprocess.DEVNULL,
+                              stderr=subprocess.PIPE, text=True) as waiting:
+            check_in("waiting until", waiting.stderr.readline(), "what it says")
+            a.start()
+            check_eq(waiting.communicate()[1], "", "its errors")
+        check_eq(waiting.returncode, 0, "the exit code of wait")
+        a.stop()
+        a.start()
+        wait_for(a.state, "the member is mounted")
+        check("is ignored" not in a.said() and "does not list" not in a.said(), a.said())
+        a.stop()
+        moved = f"127.0.0.1:{free_port()}"
+        protofs("cluster", "move", a.store, "--listen", moved)
+        a.start()
+        a.wait_said(f"--address {a.address} is ignored, because this member is at {moved}")
 
 
 @test
@@ -263,6 +322,11 @@ def wrong_use_makes_no_store():
         refused("cluster", "start", f"{b.mnt}/store", b.mnt, *flags, code=2, says=["hide its own store"])
         write(f"{b.mnt}/stray", b"x")
         refused("cluster", "start", a.store, b.mnt, *flags, says=["stray"])
+        refused("cluster", "start", b.mnt, f"{peers.base}/new", *flags, says=["neither empty nor a member"])
+        check_eq(mounted_below(f"{peers.base}/new"), [], "mounts after the refusal")
+        with Store() as store:
+            refused("cluster", "start", a.mnt, store, *flags, says=["is a store", "swapped"])
+            refused("mount", a.mnt, store, says=["is a store", "swapped"])
         check(not os.path.exists(a.store), "a store was made")
 
 
