@@ -115,9 +115,9 @@ def a_cluster_of_the_second_release_goes_on():
             member.start()
         cluster.wait_level()
         collect(cluster.writer())
-        write(cluster.writer() / "new", b"upgraded", sync=True)
+        write(cluster.writer() / "space/new", b"upgraded", sync=True)  # the top directory belongs to root
         for member in cluster.members:
-            for name, content in {"new": b"upgraded", **FILES}.items():
+            for name, content in {"space/new": b"upgraded", **FILES}.items():
                 wait_file(member, name, content)
             check(not os.path.exists(member / "junk"), "a deleted file has returned")
 

@@ -140,7 +140,8 @@ class Container:
         self.project, self.name, self.service = project, name, service
         self.dir = f"{project.base}/containers/{name}"
         self.address = project.lan.attach(self)[0].split(":")[0]
-        self.env = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", **service.get("environment", {})}
+        self.env = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root",
+                    **service.get("environment", {})}
         self.process = self.pid = None
         self._make_image()
 
@@ -151,7 +152,8 @@ class Container:
         for top in "bin", "sbin", "lib", "lib64":
             os.symlink(f"usr/{top}", f"{root}/{top}")
         shutil.copy(PROTOFS, f"{self.dir}/usr/bin/protofs")
-        for name, text in (("passwd", "root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/:/bin/sh\n"), ("group", "root:x:0:\npostgres:x:999:\n"),
+        for name, text in (("passwd", "root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/:/bin/sh\n"),
+                           ("group", "root:x:0:\npostgres:x:999:\n"),
                            ("nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n"), ("hosts", "")):
             write(f"{self.dir}/etc/{name}", text.encode())
         os.symlink("/proc/mounts", f"{self.dir}/etc/mtab")
@@ -207,8 +209,9 @@ class Container:
                  ["exec", "chroot", ".", *self._confined(self.command)]]
         with self.project.lan.inside(self), open(f"{self.dir}/log", "ab") as log:
             self.process = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "unchanged", "--uts", "--ipc", "--pid", "--kill-child",
-                 "/bin/sh", "-ec", "\n".join(map(shlex.join, steps))], env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, umask=0o022)
+                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "unchanged", "--uts", "--ipc", "--pid",
+                 "--kill-child", "/bin/sh", "-ec", "\n".join(map(shlex.join, steps))],
+                env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, umask=0o022)
 
         def started():
             with contextlib.suppress(OSError, ValueError):
@@ -231,8 +234,8 @@ class Container:
 
     def exec(self, command, ok):
         check(self.runs(), f"{self.name} does not run")
-        return run(["nsenter", "--target", self.pid, "--mount", "--net", "--pid", "--uts", "--ipc", "--root", "--wd", *self._confined(command)],
-                   env=self.env, ok=ok)
+        return run(["nsenter", "--target", self.pid, "--mount", "--net", "--pid", "--uts", "--ipc", "--root", "--wd",
+                    *self._confined(command)], env=self.env, ok=ok)
 
 
 def own_mount_namespace(base):
