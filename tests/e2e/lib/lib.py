@@ -60,6 +60,7 @@ sys.stdout.reconfigure(line_buffering=True)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"  # an ordinary user's lacks them
+os.umask(0o022)  # Debian 13 gives users 002
 
 # `init` and `mount` probe the bucket if they find credentials. The user's own would send the request to AWS.
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
