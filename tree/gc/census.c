@@ -56,7 +56,7 @@ int census_take(struct collector *gc, struct candidate *segments, size_t count, 
 		data += span_set_merge(&scan.spans);
 		for (size_t i = 0; i < scan.spans.count; i++) {
 			const uint32_t number = pointer_segment(scan.spans.spans[i].pointer);
-			if (number >= count)
+			if (!segments || number >= count)
 				break;
 			segments[number].live += scan.spans.spans[i].size;
 			segments[number].spans++;
