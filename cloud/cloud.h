@@ -98,7 +98,49 @@ typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_
 MUST_CHECK int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies,
 				     void *arg, struct block_store **ret);
 
+/* ---- Compression and encryption: docs/internals/bucket-format.md ---- */
+
+enum { CODEC_KEY_SIZE = 32, CODEC_KEY_ID_SIZE = 16 };
+
+/* With neither ENCRYPT nor COMPRESS, objects are plain. */
+struct codec_options {
+	bool encrypt;
+	uint8_t key[CODEC_KEY_SIZE]; /* the master key, if ENCRYPT */
+	bool compress;
+	int level; /* zstd's; 0: the default */
+};
+
+/*
+ * Compresses and encrypts every object but those below keys/, and verifies every read, also of a
+ * range. Callers see the plaintext's sizes and checksums; only a listing of manifests has stored
+ * sizes. A damaged object gives -EBADMSG when read. If its length or its header is damaged, HEAD
+ * reports it as empty. In a remote of another format, reads fail and nothing is written or deleted:
+ *   -EKEYREJECTED  it is encrypted with another key, or not at all
+ *   -ENOKEY        it is encrypted, and OPTIONS have no key
+ *   -EMEDIUMTYPE   it is plain, and OPTIONS ask for compression alone
+ */
+MUST_CHECK int block_store_codec_new(struct block_store *below, const struct codec_options *options,
+				     struct block_store **ret);
+
+/* The public name of a master key. -ENOMEM. */
+MUST_CHECK int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE],
+			    uint8_t ret[static CODEC_KEY_ID_SIZE]);
+
+struct codec_format {
+	enum { CODEC_PLAIN, CODEC_COMPRESSED, CODEC_ENCRYPTED } kind;
+	uint8_t key_id[CODEC_KEY_ID_SIZE]; /* if encrypted */
+};
+
+/*
+ * The format that a remote claims to have; nothing is authenticated. STORE must have been opened
+ * without codec options. -ENOENT no manifest tells.
+ */
+MUST_CHECK int codec_probe(struct block_store *store, struct reterr *err, struct codec_format *ret);
+
+/* ---- The stack ---- */
+
 struct cloud_options {
+	struct codec_options codec;
 	struct s3_options s3; /* bucket and prefix come from the URL */
 	struct retry_options retry;
 	uint64_t memory_size_max; /* of mem:; 0: 1 GiB */

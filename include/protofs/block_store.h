@@ -39,6 +39,8 @@ enum { BLOCK_KEY_MAX = 128 }; /* bytes of a key, without its NUL */
 
 /* The largest block that a store must take: the largest block size, and manifests. */
 #define BLOCK_STORE_SIZE_MAX ((uint64_t)64 << 20)
+/* The largest object that a backend must take: such a block with the codec's header and tags. */
+#define BLOCK_STORE_OBJECT_MAX (BLOCK_STORE_SIZE_MAX + 65536)
 
 struct block_store;
 
@@ -86,6 +88,8 @@ struct block_store_status {
 	/* The name is ambiguous: an empty bucket may be a namesake on another server. */
 	bool anonymous;
 	bool versions; /* the bucket is known to keep deleted objects as versions */
+	/* Objects are compressed or encrypted: ranges are verified, listed sizes are inferred. */
+	bool encoded;
 	uint64_t requests[BLOCK_REQUESTS];
 	uint64_t bytes_sent, bytes_received; /* of bodies */
 	uint64_t retries;
