@@ -21,14 +21,17 @@
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
+#include "engine/follow.h"
 #include "fs/fs.h"
 #include "process/io.h"
 #include "process/log.h"
 #include "status/cloud.h"
+#include "store/catch_up.h"
 #include "store/clone_fetch.h"
 #include "store/cloud.h"
 #include "store/config/settings.h"
 #include "store/destination.h"
+#include "store/replica.h"
 #include "store/segments.h"
 #include "store/store.h"
 
@@ -44,7 +47,6 @@ struct clone {
 	struct settings settings;
 	struct destination destination;
 	struct restore_point point;
-	uint64_t bytes; /* of all segments */
 };
 
 static error_t parse_clone(int key, char *arg, struct argp_state *state)
@@ -96,8 +98,8 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 
 /* ---- Building the store ---------------------------------------------------------------------- */
 
-static int inherit(struct clone *clone, struct engine *e, const struct restore_segment *segment,
-		   struct reterr *err)
+static int inherit(const struct clone *clone, struct engine *e,
+		   const struct restore_segment *segment, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr cause = {0};
@@ -105,24 +107,16 @@ static int inherit(struct clone *clone, struct engine *e, const struct restore_s
 	if (segment->length == 0)
 		return 0;
 	(void)uuid_format(&segment->uuid, uuid);
-	bool fileless = segment->class == CLOUD_CLASS_FILELESS;
-	if (segment->class > ENGINE_CLASS_RESTORED && !fileless &&
-	    !engine_class_is_tree((enum engine_class)segment->class))
-		return reterr_set(err, -EBADMSG, "segment %s is of the unknown class %u", uuid,
-				  segment->class);
-	const struct engine_inherited inherited = {
-		.uuid = segment->uuid,
-		.class = fileless ? ENGINE_CLASS_RESTORED : (enum engine_class)segment->class,
-		.fileless = fileless,
-		.length = segment->length,
-		.node = clone->point.root.node ? clone->point.root.node : 1,
-		.epoch = clone->point.epoch < UINT32_MAX ? (uint32_t)clone->point.epoch
-							 : UINT32_MAX,
-	};
-	int r = engine_inherit(e, &inherited, &cause);
+	const struct manifest_segment entry = {
+		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
+	struct engine_inherited inherited;
+	int r = catch_up_describe(&entry, clone->point.root.node, clone->point.epoch, &inherited,
+				  err);
+	if (r < 0)
+		return r;
+	r = engine_inherit(e, &inherited, &cause);
 	if (r < 0)
 		return reterr_set(err, r, "segment %s: %.400s", uuid, store_why(&cause, r));
-	clone->bytes += segment->length;
 	return 0;
 }
 
@@ -132,6 +126,8 @@ static int make_clone(const struct clone *clone, struct engine *e, struct reterr
 	struct engine_root root;
 
 	int r = store_segments_root(from, &root, err);
+	if (r == 0 && (clone->options.at_ns || clone->options.accept))
+		r = engine_fix_clone(e, err);
 	if (r < 0)
 		return r;
 	r = engine_make_clone(e, from->seq ? &root : NULL, err);
@@ -219,8 +215,10 @@ static int take_over(const struct clone *clone, struct reterr *err)
 	int r = store_disk(clone->slots[1], 0, err, &store);
 	if (r < 0)
 		return r;
-	r = store_open_with_cloud(&store, clone->slots[1], &clone->settings, STORE_CLOUD_UPLOAD,
-				  &options, err);
+	r = replica_fence_owner(&store, clone->slots[1], &clone->settings, err);
+	if (r == 0)
+		r = store_open_with_cloud(&store, clone->slots[1], &clone->settings,
+					  STORE_CLOUD_UPLOAD, &options, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	return finish(&store, r, err);
@@ -232,12 +230,15 @@ static void print_summary(const struct clone *clone)
 {
 	const struct restore_point *point = &clone->point;
 	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
+	uint64_t size = 0;
 
+	for (size_t i = 0; i < point->segment_count; i++)
+		size += point->segments[i].length;
 	(void)utc_format(point->root.time_ns, time);
 	if (clone->json) {
 		struct json_writer w = json_line_begin(stdout);
 		json_name_uint(&w, "segments", point->segment_count);
-		json_name_uint(&w, "bytes", clone->bytes);
+		json_name_uint(&w, "bytes", size);
 		json_name_uint(&w, "manifest", point->manifest);
 		json_name_uint(&w, "root", point->root.seq);
 		json_name_uint(&w, "block_size", point->block_size);
@@ -249,7 +250,7 @@ static void print_summary(const struct clone *clone)
 		return;
 	}
 	(void)printf("%zu segments, %s, as of manifest %" PRIu64 "\n", point->segment_count,
-		     text_size(clone->bytes, bytes), point->manifest);
+		     text_size(size, bytes), point->manifest);
 	if (point->root.seq)
 		(void)printf("root %" PRIu64 ", published %s\n", point->root.seq, time);
 	else
@@ -258,7 +259,7 @@ static void print_summary(const struct clone *clone)
 		at_print(point->time_ns);
 }
 
-static int run(struct clone *clone, struct reterr *err)
+static int create(struct clone *clone, struct reterr *err)
 {
 	int r = destination_check(clone->slots[1], &clone->destination, err);
 	if (r == 0)
@@ -267,6 +268,46 @@ static int run(struct clone *clone, struct reterr *err)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
 	if (r == 0)
 		r = build(clone, err);
+	return r;
+}
+
+/* Whether STORE exists, and has the same URL. */
+static bool has_same_url(const struct clone *clone)
+{
+	struct settings there = {0};
+	struct reterr err = {0};
+
+	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
+		    strcmp(there.cloud, clone->settings.cloud) == 0;
+	settings_done(&there);
+	return same;
+}
+
+/* Whether the command asks for the newest state, and STORE is an earlier clone of the URL. */
+static bool is_refreshed(const struct clone *clone)
+{
+	struct store_geometry geometry;
+
+	return !clone->options.at_ns && !clone->options.accept && has_same_url(clone) &&
+	       store_geometry_at(clone->slots[1], &geometry) == 0 && geometry.clone;
+}
+
+static int refresh(struct clone *clone, struct reterr *err)
+{
+	struct store store;
+
+	int r = settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+	if (r == 0)
+		r = store_disk(clone->slots[1], 0, err, &store);
+	if (r < 0)
+		return r;
+	r = replica_refresh(&store, clone->slots[1], &clone->settings, &clone->point, err);
+	return finish(&store, r, err);
+}
+
+static int run(struct clone *clone, struct reterr *err)
+{
+	int r = is_refreshed(clone) ? refresh(clone, err) : create(clone, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
@@ -286,8 +327,9 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	print_summary(clone);
-	if (!clone->take_over && !clone->options.at_ns)
-		log_info("'%s' is read-only until it is mounted with -o take_over",
+	if (!clone->take_over && !clone->options.at_ns && !clone->options.accept)
+		log_info("'%s' is read-only: mount it with -o follow to keep it up to date, or "
+			 "with -o take_over to write",
 			 clone->slots[1]);
 	return 0;
 }
@@ -295,15 +337,7 @@ static int run(struct clone *clone, struct reterr *err)
 /* Whether `--full` resumes the download of an existing clone of the same URL. */
 static bool is_resumed(const struct clone *clone)
 {
-	struct settings there = {0};
-	struct reterr err = {0};
-
-	if (!clone->full || clone->take_over || clone->options.at_ns)
-		return false;
-	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
-		    strcmp(there.cloud, clone->settings.cloud) == 0;
-	settings_done(&there);
-	return same;
+	return clone->full && !clone->take_over && !clone->options.at_ns && has_same_url(clone);
 }
 
 int subcommand_clone(int argc, char **argv)
@@ -326,7 +360,8 @@ int subcommand_clone(int argc, char **argv)
 		.parser = parse_clone,
 		.args_doc = "URL STORE",
 		.doc = "Create STORE from the newest state uploaded to URL. STORE must be absent "
-		       "or an empty directory.\vBytes are fetched when they are read. The clone is"
+		       "or an empty directory, or an earlier clone of URL, which is then updated."
+		       "\vBytes are fetched when they are read. The clone is"
 		       " read-only until it is taken over. Cloud options are saved in "
 		       "STORE/cloud.conf; durability, upload interval and retention default to the"
 		       " original's.",

@@ -188,6 +188,9 @@ static int check(struct mount *mount)
 		r = reterr_set(&err, -EINVAL, "options ro and take_over exclude each other");
 	if (r == 0 && mount->options.take_back && mount->options.read_only)
 		r = reterr_set(&err, -EINVAL, "options ro and take_back exclude each other");
+	if (r == 0 && mount->options.follow &&
+	    (mount->options.take_over || mount->options.take_back))
+		r = reterr_set(&err, -EINVAL, "option follow excludes take_over and take_back");
 	if (r == 0)
 		r = resolve_settings(mount, &err);
 	if (r == 0 && !mount->mountpoint)
@@ -209,7 +212,9 @@ static void probe(const struct mount *mount)
 	const bool shared = options->take_over || options->take_back ||
 			    identity_exists(mount->store);
 
-	probe_cloud(mount->store, &options->settings, shared ? PROBE_MOUNT_SHARED : PROBE_MOUNT);
+	if (!options->follow) /* a replica uploads nothing */
+		probe_cloud(mount->store, &options->settings,
+			    shared ? PROBE_MOUNT_SHARED : PROBE_MOUNT);
 }
 
 static int run_remount(struct mount *mount)
@@ -254,7 +259,7 @@ int mount_run(struct mount *mount)
 	}
 	/* A read-only mount of a member's store does not join the cluster. */
 	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
-			 identity_exists(serve.store);
+			 !mount->options.follow && identity_exists(serve.store);
 	code = is_member ? member_run(&serve) : standalone_run(&serve);
 	daemon_fail(&daemon, code);
 	return code;

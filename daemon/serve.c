@@ -85,8 +85,8 @@ static void log_state(const struct serve *serve, struct engine *engine)
 	if (stats.recovered)
 		log_info("'%s' was not closed cleanly: recovered", serve->store);
 	if (stats.clone && stats.read_only)
-		log_warning("'%s' is a clone and read-only: `protofs mount -o take_over` makes it "
-			    "writable, once the original store has stopped",
+		log_warning("'%s' is a clone and read-only: it does not change until it is mounted "
+			    "with `-o follow`, and `-o take_over` makes it writable",
 			    serve->store);
 	else if (stats.copied && stats.read_only)
 		log_warning("'%s' was copied or moved and is read-only: `protofs mount -o "
@@ -327,7 +327,7 @@ void serve_report_backlog(const struct serve *serve, struct store *store,
 	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
 	cloud->status(cloud->arg, &status);
 	engine_stats(store->engine, &stats);
-	if (status.state == CLOUD_READING)
+	if (cloud_status_only_reads(&status))
 		return;
 	if (status.bytes_behind + stats.bytes_pending > 0)
 		(void)text_size(status.bytes_behind + stats.bytes_pending, ret);

@@ -15,6 +15,7 @@
 #include "store/cloud.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
+#include "store/replica.h"
 #include "store/store.h"
 
 enum {
@@ -31,13 +32,36 @@ struct standalone {
 	unsigned polls;
 };
 
+static int open_replica(const struct serve *serve, struct store *store, struct reterr *err)
+{
+	const struct settings *settings = &serve->options->settings;
+	struct engine_options options = serve_engine_options(serve);
+
+	options.member = ENGINE_FOLLOWER;
+	options.read_only = false; /* the mount is read-only, but the clone records its progress */
+	int r = replica_check(store, settings, err);
+	if (r == 0)
+		r = store_open_with_cloud(store, serve->store, settings, STORE_CLOUD_LOOK, &options,
+					  err);
+	if (r < 0)
+		return r;
+	notify_queue_reports();
+	return store_cloud_start_replica(store->cloud, notify_replicated, err);
+}
+
 static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct options *options = serve->options;
 	const struct engine_options engine_options = serve_engine_options(serve);
 
-	int r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
-				      &engine_options, err);
+	if (options->follow)
+		return open_replica(serve, store, err);
+	int r = engine_options.take_over
+			? replica_fence_owner(store, serve->store, &options->settings, err)
+			: 0;
+	if (r == 0)
+		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
+					  &engine_options, err);
 	if (r == 0 && store->cloud) {
 		notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 		r = store_cloud_start(store->cloud, store->engine, engine_options.take_over,
@@ -115,8 +139,9 @@ static int run_role(void *arg)
 	int r = serve->fs ? reopen_engine(serve, &self->store, self->err) : 0;
 	if (r < 0)
 		return r;
-	serve->role = engine_needs_room(self->store.engine) ? FS_ROLE_DISK_FULL
-							    : FS_ROLE_STANDALONE;
+	serve->role = serve->options->follow                  ? FS_ROLE_REPLICA
+		      : engine_needs_room(self->store.engine) ? FS_ROLE_DISK_FULL
+							      : FS_ROLE_STANDALONE;
 	if (serve->role == FS_ROLE_DISK_FULL) {
 		self->free_least = free_space(serve->store);
 		self->polls = 0;

@@ -524,6 +524,8 @@ void segment_note_frames(struct engine_segment *segment, const struct wal *old);
 MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
 MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
+/* Publishes ROOT, which is newer than the newest one, without the roots between them. */
+MUST_CHECK int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Drops all roots above SEQ. */
 MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
 /* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */

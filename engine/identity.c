@@ -17,6 +17,7 @@
  * first journal record.
  *
  * A clone is read-only until it is taken over. That is an ro_compat bit, so older versions obey it.
+ * Opened as a follower, it accepts later states of its remote (follow.h).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -201,11 +202,11 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	e->copied = remote && journal > 0;
 	if (e->copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
-	if (e->clone)
+	if (e->clone && e->options.member != ENGINE_FOLLOWER)
 		(void)reterr_set(
 			reason, -EROFS,
-			"it is a clone and read-only until --take-over makes it the successor "
-			"of the original, which must not be in use any more");
+			"it is a clone and read-only: --follow keeps it up to date, and --take-over "
+			"makes it the successor of the original");
 	if (!remote && !clone && writes && journal > 0)
 		complete(e, &here);
 	return 0;

@@ -1,15 +1,16 @@
 /*
  * Clones: stores that start with another store's segments, without any local bytes.
  *
- * An inherited segment is one immutable part, [0, length), that exists on disk only as a catalogue
- * record. The remote reader supplies and verifies its bytes, and frames are found by following
- * their headers.
+ * An inherited segment is one part, [0, length), that exists on disk only as a catalogue record.
+ * The remote reader supplies and verifies its bytes, and frames are found by following their
+ * headers. Its bytes never change; its length does only while the clone follows its remote.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/follow.h"
 
 /* The longest stream that a store can have made: one atom of the largest size is one segment. */
 #define INHERITED_LENGTH_MAX (2 * ENGINE_FRAME_PAYLOAD_MAX)
@@ -28,14 +29,12 @@ static int check(const struct engine_inherited *inherited, struct reterr *err)
 	return 0;
 }
 
-int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
+static int add(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment = NULL;
 
-	int r = engine_check_writable(e, err);
-	if (r == 0)
-		r = check(inherited, err);
+	int r = check(inherited, err);
 	if (r == 0)
 		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE, 0,
 				       err);
@@ -55,6 +54,12 @@ int engine_inherit(struct engine *e, const struct engine_inherited *inherited, s
 	if (r == 0)
 		engine_changed(e);
 	return r;
+}
+
+int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
+{
+	int r = engine_check_writable(e, err);
+	return r < 0 ? r : add(e, inherited, err);
 }
 
 /* ---- A whole store -------------------------------------------------------------------------- */
@@ -111,6 +116,74 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 				       SUPERBLOCK_RO_COMPAT_CLONE, err);
 	if (r == 0 && root)
 		r = roots_begin(e, root, err);
+	if (r == 0)
+		engine_changed(e);
+	return r;
+}
+
+int engine_fix_clone(struct engine *e, struct reterr *err)
+{
+	int r = engine_check_writable(e, err);
+	return r < 0 ? r : superblock_require(e, SUPERBLOCK_COMPAT_FIXED, 0, 0, err);
+}
+
+/* ---- Following the remote ------------------------------------------------------------------- */
+
+static int check_follows(struct engine *e, struct reterr *err)
+{
+	if (!e->clone || e->options.member != ENGINE_FOLLOWER)
+		return reterr_set(err, -EINVAL, "only a clone follows its remote");
+	return engine_check_running(e, err);
+}
+
+/* Returns the previous length. */
+static uint64_t set_length(struct engine_segment *segment, uint64_t length)
+{
+	struct engine *e = segment->engine;
+
+	segment_lock(segment);
+	const uint64_t before = segment->length;
+	segment->parts[0]->end = length;
+	segment->length = segment->durable = segment->sealed = segment->remote = length;
+	segment->frames_end = length;
+	segment->modified_ns = e->clock->wall_ns(e->clock);
+	segment_unlock(segment);
+	return before;
+}
+
+int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
+			  struct reterr *err)
+{
+	struct engine_segment *segment = engine_segment_find(e, &inherited->uuid);
+
+	int r = check_follows(e, err);
+	if (r < 0)
+		return r;
+	if (!segment || !segment->inherited)
+		return add(e, inherited, err);
+	r = check(inherited, err);
+	if (r < 0)
+		return r;
+	const uint64_t before = set_length(segment, inherited->length);
+	r = segment_record(segment, CATALOGUE_SEALED, err);
+	if (r < 0)
+		(void)set_length(segment,
+				 before); /* so that the caller's next attempt records it */
+	engine_changed(e);
+	return r;
+}
+
+int engine_follow_root(struct engine *e, const struct engine_root *root, struct reterr *err)
+{
+	uint64_t first, last;
+
+	engine_root_range(e, &first, &last);
+	int r = check_follows(e, err);
+	if (r < 0 || root->seq <= last)
+		return r;
+	r = check_root(e, root, err);
+	if (r == 0)
+		r = roots_skip_to(e, root, err);
 	if (r == 0)
 		engine_changed(e);
 	return r;

@@ -232,6 +232,9 @@ static int read_in_page(const struct source *source, uint64_t offset, uint8_t *d
 			       .index = (uint32_t)page,
 			       .start = source->part->start};
 
+	/* A bare part starts at 0, and grows on a read replica: a longer page is another page. */
+	if (source->part->bare)
+		key.start = page_size(source, page);
 	if (source->flags & ENGINE_READ_DISK) {
 		uint8_t *whole = malloc(PART_PAGE_SIZE);
 		int r = whole ? read_pages(source, page, 1, whole, err) : -ENOMEM;

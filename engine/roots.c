@@ -397,6 +397,40 @@ int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *
 	return r;
 }
 
+/* Owns PUBLISHING. Each skipped root takes a placeholder, so the history is bounded. */
+static int skip_to(struct engine *e, const struct engine_root *root, struct reterr *err)
+{
+	enum { HISTORY_MAX = 4096 };
+	const struct root_record record = {.root = *root, .epoch = newest(e).epoch};
+	uint64_t first, last;
+
+	root_log_range(e->root_log, &first, &last);
+	if (last == 0)
+		return begin_log(e, root, err);
+	int r = last - first > HISTORY_MAX ? root_log_prune(e->root_log, last, err) : 0;
+	if (r < 0)
+		return r;
+	if (root->seq == last + 1)
+		return write_root(e, root, err);
+	r = root_log_put_after_gap(e->root_log, &record);
+	if (r == -EINVAL) { /* the gap is too wide for placeholders */
+		r = root_log_cut_above(e->root_log, 0);
+		if (r == 0)
+			return begin_log(e, root, err);
+	}
+	return r < 0 ? reterr_set(err, r, "root %" PRIu64 " cannot be written: %s", root->seq,
+				  strerror(-r))
+		     : 0;
+}
+
+int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err)
+{
+	take_publishing(e);
+	int r = skip_to(e, root, err);
+	release_publishing(e);
+	return r;
+}
+
 int roots_cut(struct engine *e, uint64_t seq, struct reterr *err)
 {
 	take_publishing(e);

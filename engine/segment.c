@@ -379,7 +379,7 @@ static bool is_final(struct engine *e, const struct engine_segment *segment)
 	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
 		return false;
 	if (segment->inherited)
-		return true;
+		return !e->clone || e->options.member != ENGINE_FOLLOWER;
 	if (segment->class == ENGINE_CLASS_FOREIGN || e->options.member == ENGINE_FOLLOWER)
 		return false;
 	if (segment->class == ENGINE_CLASS_RESTORED || segment->full)

@@ -77,9 +77,9 @@ int engine_check_writable(struct engine *e, struct reterr *err)
 {
 	int r = engine_check_running(e, err);
 	if (r == 0 && e->options.member == ENGINE_FOLLOWER)
-		r = reterr_set(
-			err, -EROFS,
-			"the store is read-only here: another member of the cluster writes to it");
+		r = reterr_set(err, -EROFS, "the store is read-only here: %s",
+			       e->clone ? "it is a read replica of its bucket"
+					: "another member of the cluster writes to it");
 	return r;
 }
 

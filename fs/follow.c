@@ -1,4 +1,4 @@
-/* The thread that replays replicated metadata into a follower's tree. */
+/* The thread that replays replicated metadata into the tree of a follower or a read replica. */
 #include "fs/follow.h"
 
 #include <errno.h>

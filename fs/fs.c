@@ -38,7 +38,7 @@ static unsigned receivers_default(void)
 static void options_fill(struct fs *fs, const struct fs_options *options)
 {
 	fs->options = *options;
-	fs->options.read_only |= options->role == FS_ROLE_FOLLOWER;
+	fs->options.read_only |= fs_follows(fs);
 	if (fs->options.receivers == 0)
 		fs->options.receivers = receivers_default();
 	if (sysconf(_SC_NPROCESSORS_ONLN) < 2)
@@ -112,7 +112,7 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 		r = fs_modules[i]->start(fs, err, &state);
 		fs->states[i] = state;
 	}
-	if (r == 0 && fs->options.role == FS_ROLE_FOLLOWER)
+	if (r == 0 && fs_follows(fs))
 		r = follower_new(fs, &fs->follower);
 	return r;
 }

@@ -88,6 +88,7 @@ enum fs_role {
 	FS_ROLE_LEADER,
 	/* Forwards atoms and roots, and refuses other changes. The kernel caches for at most 20 ms. */
 	FS_ROLE_FOLLOWER,
+	FS_ROLE_REPLICA, /* a read-only clone that follows its remote; cached as on a follower */
 	FS_ROLES,
 };
 
@@ -175,7 +176,7 @@ bool fs_reload_metadata(struct fs *fs);
 /* Accepts NULL and a filesystem that was never mounted. */
 void fs_free(struct fs *fs);
 
-/* Notifies a follower that replicated changes have reached its engine. Does not block. */
+/* Notifies a follower or a replica that replicated changes have reached its engine. Does not block. */
 void fs_replicated(struct fs *fs);
 
 /* Appends the contents of .ctl/NAME. Any thread. -ENOENT; -ENOMEM; -EFBIG. */

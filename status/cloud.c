@@ -11,9 +11,11 @@
 #include "status/metric.h"
 
 static const char *const state_names[CLOUD_STATES] = {
-	[CLOUD_IDLE] = "idle",       [CLOUD_BUSY] = "busy",           [CLOUD_WAITING] = "waiting",
-	[CLOUD_PAUSED] = "paused",   [CLOUD_FENCED] = "fenced",       [CLOUD_FAILED] = "failed",
-	[CLOUD_READING] = "reading", [CLOUD_UNMOUNTED] = "unmounted",
+	[CLOUD_IDLE] = "idle",           [CLOUD_BUSY] = "busy",
+	[CLOUD_WAITING] = "waiting",     [CLOUD_PAUSED] = "paused",
+	[CLOUD_FENCED] = "fenced",       [CLOUD_FAILED] = "failed",
+	[CLOUD_READING] = "reading",     [CLOUD_UNMOUNTED] = "unmounted",
+	[CLOUD_FOLLOWING] = "following",
 };
 
 static const char *const state_texts[CLOUD_STATES] = {
@@ -26,6 +28,7 @@ static const char *const state_texts[CLOUD_STATES] = {
 	[CLOUD_FAILED] = "FAILED: what is here cannot be uploaded",
 	[CLOUD_READING] = "reading only: nothing is uploaded from a read-only mount",
 	[CLOUD_UNMOUNTED] = "not mounted: nothing is uploaded",
+	[CLOUD_FOLLOWING] = "following: this mount is a read replica",
 };
 
 static const char *const request_names[BLOCK_REQUESTS] = {
@@ -47,6 +50,11 @@ static const char *state_text(const struct cloud_status *status)
 static const char *cloud_state_name(enum cloud_state state)
 {
 	return state < CLOUD_STATES ? state_names[state] : "?";
+}
+
+bool cloud_status_only_reads(const struct cloud_status *status)
+{
+	return status->state == CLOUD_READING || status->state == CLOUD_FOLLOWING;
 }
 
 /* ---- Outage detection ------------------------------------------------------------------------ */
@@ -83,7 +91,7 @@ static void note_silence(struct cloud_status *ret, uint64_t now_ms)
 	const uint64_t moved_ms = ret->remote.moved_ms;
 	const bool uploads = ret->state == CLOUD_BUSY || ret->state == CLOUD_IDLE;
 
-	if ((!uploads && ret->state != CLOUD_READING) || moved_ms == 0 ||
+	if ((!uploads && !cloud_status_only_reads(ret)) || moved_ms == 0 ||
 	    now_ms < moved_ms + SILENCE_MS)
 		return;
 	if (uploads)
@@ -103,7 +111,7 @@ void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms)
 /* Whether an uploader is running, which measures the lag. */
 static bool is_measured(const struct cloud_status *status)
 {
-	return status->state != CLOUD_READING && status->state != CLOUD_UNMOUNTED;
+	return !cloud_status_only_reads(status) && status->state != CLOUD_UNMOUNTED;
 }
 
 /* ---- Text ------------------------------------------------------------------------------------ */
@@ -118,6 +126,9 @@ static double hit_ratio(const struct cloud_status *status)
 MUST_CHECK static int text_behind(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
+	if (status->state == CLOUD_FOLLOWING)
+		return buf_printf(out, "behind     %.1f s, at manifest %" PRIu64 "\n",
+				  (double)status->ms_behind / 1000, status->manifest);
 	if (!is_measured(status))
 		return 0;
 	return buf_printf(out, "behind     %s, %.1f s\n", text_size(status->bytes_behind, size),
@@ -246,6 +257,9 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 		r = buf_printf(out, ", behind by %s and %.1f s",
 			       text_size(status->bytes_behind, size),
 			       (double)status->ms_behind / 1000);
+	else if (r == 0 && status->state == CLOUD_FOLLOWING)
+		r = buf_printf(out, ", behind by %.1f s, at manifest %" PRIu64,
+			       (double)status->ms_behind / 1000, status->manifest);
 	else if (r == 0 && (status->bytes_behind > 0 || status->root_behind))
 		r = buf_printf(out, ", behind by %s",
 			       status->bytes_behind ? text_size(status->bytes_behind, size)
@@ -358,8 +372,9 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 
 MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct buf *out)
 {
-	int r = metric_head(metric_prefix, "seconds_behind", GAUGE,
-			    "Age of the oldest byte not yet uploaded.", out);
+	int r = metric_head(
+		metric_prefix, "seconds_behind", GAUGE,
+		"Age of the oldest byte not yet uploaded, or the lag of a read replica.", out);
 	return r < 0 ? r
 		     : buf_printf(out, "protofs_cloud_seconds_behind %.3f\n",
 				  (double)status->ms_behind / 1000);

@@ -24,6 +24,7 @@ enum cloud_state {
 	CLOUD_FAILED,    /* local or remote data is corrupt */
 	CLOUD_READING,   /* nothing is uploaded: the mount is read-only */
 	CLOUD_UNMOUNTED, /* nothing is uploaded: the store is not mounted */
+	CLOUD_FOLLOWING, /* nothing is uploaded: the mount is a read replica */
 	CLOUD_STATES,
 };
 
@@ -33,7 +34,9 @@ struct cloud_status {
 	enum cloud_state state;
 
 	uint64_t bytes_behind; /* written but not yet uploaded */
-	uint64_t ms_behind;    /* age of the oldest of them */
+	/* Age of the oldest of them. On a read replica: since it last had the newest manifest. */
+	uint64_t ms_behind;
+	bool stale; /* a read replica fails to follow, or has not caught up yet */
 	uint64_t bytes_uploaded, blocks_uploaded, deltas_uploaded, manifests; /* since the mount */
 	uint64_t manifest; /* number of the newest; 0 none */
 	uint64_t root_seq; /* the newest uploaded root; 0 none */
@@ -55,6 +58,9 @@ struct cloud_status {
  * before the uploader sees them fail. NOW_MS is from the monotonic clock.
  */
 void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms);
+
+/* Whether it is the cloud of a mount that uploads nothing. */
+bool cloud_status_only_reads(const struct cloud_status *status);
 
 /* The uploader's current error, or else the backend's. NULL if there is none. */
 const struct reterr *cloud_status_error(const struct cloud_status *status);

@@ -41,6 +41,8 @@ static const struct {
 				     "and run `protofs flush`"},
 	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
 				"some data is only in a cloud, and none is configured"},
+	[HEALTH_STALE] = {"stale", HEALTH_DEGRADED,
+			  "this read replica serves stale data until it reaches its bucket"},
 	[HEALTH_MEMBER_UNREACHABLE] = {"member_unreachable", HEALTH_DEGRADED,
 				       "a member is unreachable"},
 	[HEALTH_MEMBER_BEHIND] = {"member_behind", HEALTH_DEGRADED,
@@ -76,7 +78,7 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_CLOUD_UNSET, "");
 	if (report->read_from_peers)
 		add(health, HEALTH_REPLICA_DAMAGED, "");
-	if (report->role == STATUS_READER)
+	if (report->role == STATUS_READER || stats->clone)
 		return;
 	if (report->fenced && report->role == STATUS_WRITER)
 		add(health, HEALTH_OLD_PROGRAM, "");
@@ -99,7 +101,9 @@ static void check_cloud(const struct status_report *report, struct health *healt
 			     cloud->state == CLOUD_FENCED || cloud->state == CLOUD_FAILED;
 	const char *cause = error ? error->text : "";
 
-	if (stalled && strcmp(cloud->durability, "cloud") == 0)
+	if (cloud->stale)
+		add(health, HEALTH_STALE, cause);
+	else if (stalled && strcmp(cloud->durability, "cloud") == 0)
 		add(health, HEALTH_CLOUD_BLOCKS_FSYNC, cause);
 	else if (stalled || error)
 		add(health, HEALTH_CLOUD_ERROR, cause);

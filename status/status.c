@@ -24,6 +24,10 @@ static struct engine_stats effective_stats(const struct status_report *report)
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason), "%.200s",
 			       report->metadata_error.text);
+	} else if (report->cloud.state == CLOUD_FOLLOWING && !stats.read_only) {
+		stats.read_only = true;
+		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
+			       "it is a read replica, which follows its bucket");
 	} else if (report->role == STATUS_FOLLOWER && !stats.read_only) {
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),

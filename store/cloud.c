@@ -24,6 +24,7 @@
 #include "store/barrier_chain.h"
 #include "store/cloud_checksums.h"
 #include "store/config/settings.h"
+#include "store/poller.h"
 #include "store/segments.h"
 
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
@@ -67,6 +68,7 @@ struct store_cloud {
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
+	struct poller *poller;               /* of a read replica */
 };
 
 static struct store_cloud *cloud_of(struct remote_reader *reader)
@@ -288,9 +290,10 @@ static int classify_missing(struct store_cloud *cloud, const struct uuid *segmen
 	if (cloud_check_remote(cloud->remote, &why) == -ENOMEDIUM)
 		return reterr_set(err, -EIO, "%s", why.text);
 	if (cloud_is_removed(cloud->remote, segment))
-		return reterr_set(err, -EIO,
-				  "the store that uploads there has removed these bytes since this "
-				  "clone was made: make a new clone");
+		return reterr_set(
+			err, -EIO,
+			"the store that uploads there has removed these bytes since this "
+			"clone was made or updated: `protofs mount -o follow` keeps it up to date");
 	return r;
 }
 
@@ -398,6 +401,8 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
+	if (cloud->poller)
+		poller_status(cloud->poller, ret);
 	if (ret->state == CLOUD_FENCED && cloud->options.member) /* its store stays writable */
 		ret->state = CLOUD_FAILED;
 	cloud_status_detect_outage(ret, clock_now_ms());
@@ -678,6 +683,19 @@ int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
 	return store_cloud_start(cloud, engine, take_over, false, err);
 }
 
+int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
+			      struct reterr *err)
+{
+	const struct poller_options options = {.engine = cloud->engine,
+					       .remote = cloud->remote,
+					       .applied = applied,
+					       .report = cloud->options.report,
+					       .arg = cloud->options.report_arg};
+
+	const int r = poller_start(&options, &cloud->poller);
+	return r < 0 ? reterr_set(err, r, "cannot start to follow: %s", strerror(-r)) : 0;
+}
+
 int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
 			   struct reterr *err)
 {
@@ -725,6 +743,8 @@ void store_cloud_stop(struct store_cloud *cloud)
 	if (!cloud)
 		return;
 	fs_stop_waiting(cloud);
+	poller_free(cloud->poller);
+	cloud->poller = NULL;
 	store_cloud_end_upload(cloud);
 }
 

@@ -86,6 +86,13 @@ MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine
 					struct reterr *err);
 
 /*
+ * For a clone that was opened as ENGINE_FOLLOWER, instead of an uploader: follows the remote until
+ * store_cloud_stop(). APPLIED gets the options' report_arg, which needs a report callback.
+ */
+MUST_CHECK int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
+					 struct reterr *err);
+
+/*
  * For a member in either role, once a leader's uploader runs: reads from PEERS (borrowed) before the
  * remote, and starts to evict if there is a disk_max.
  */

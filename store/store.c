@@ -148,6 +148,7 @@ int store_geometry(const struct store *store, struct store_geometry *ret, struct
 		.node = superblock.node,
 		.in_cloud = journal > 0 || (superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE) != 0,
 		.clone = superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE,
+		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};
 	return 0;
 }
@@ -252,7 +253,7 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 		.node = geometry.node,
 		.in_cloud = geometry.in_cloud,
 		.read_only = options->read_only,
-		.member = options->member != ENGINE_ALONE,
+		.member = options->member != ENGINE_ALONE && !geometry.clone,
 		.keep_all = use == STORE_CLOUD_FETCH,
 		.report = options->report,
 		.report_arg = options->report_arg,

@@ -51,6 +51,7 @@ struct store_geometry {
 	uint32_t node;
 	bool in_cloud; /* it has data in a cloud, or may have */
 	bool clone;    /* it is a clone that has not taken over */
+	bool fixed;    /* ... and shows a chosen state, which it must keep */
 };
 
 /* Reads the superblock, after store_disk(). Errors as store_open(). */

@@ -86,7 +86,7 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 	if (result->outdated)
 		(void)printf("cloud: %" PRIu64
 			     " segments of this clone were removed there since it was made: "
-			     "their bytes may be missing; make a new clone\n",
+			     "their bytes may be missing; `protofs clone` updates it\n",
 			     result->outdated);
 	else if (result->removed)
 		(void)printf("cloud: %" PRIu64

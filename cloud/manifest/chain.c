@@ -111,7 +111,8 @@ int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t
 			return r;
 		if (next == 0 && n == 0)
 			return reterr_set(err, -ENOENT, "there is no manifest");
-		if (next == 0)
+		/* If N has a successor only now, it was the newest a moment ago. */
+		if (next == 0 || (round > 0 && n > 0 && next == n + 1))
 			break;
 		/* Old manifests may have expired; the remaining ones are consecutive. */
 		r = n == 0 || next == n + 1 ? search(store, next, err, &n)
@@ -178,25 +179,33 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	return 0;
 }
 
-int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
+int manifest_put_successor(struct block_store *store, const struct manifest *head,
+			   const struct hash *hash, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
 	char key[BLOCK_KEY_MAX + 1];
+	struct manifest next = *head;
+
+	next.n = head->n + 1;
+	next.previous = *hash;
+	next.since = head->n;
+	next.since_hash = (struct hash){0};
+	int r = manifest_print(&next, &text);
+	if (r < 0)
+		return reterr_set(err, r, "no memory for a manifest");
+	return block_store_put(store, block_key_of_manifest(next.n, key), text.data, text.size,
+			       BLOCK_NO_FRAME, err);
+}
+
+int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
+{
 	struct manifest manifest;
 	struct hash before;
 	int r = manifest_get(store, n - 1, err, &manifest, &before, NULL);
 	if (r < 0)
 		return r;
 	manifest_done(&manifest); /* frees only the list */
-	manifest.n = n;
-	manifest.previous = before;
-	manifest.since = n - 1;
-	manifest.since_hash = (struct hash){0};
-	r = manifest_print(&manifest, &text);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for a manifest");
-	return block_store_put(store, block_key_of_manifest(n, key), text.data, text.size,
-			       BLOCK_NO_FRAME, err);
+	return manifest_put_successor(store, &manifest, &before, err);
 }
 
 /* ---- Reading the chain ---- */
@@ -291,7 +300,7 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 }
 
 static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t n,
-		  struct reterr *err)
+		  uint64_t known, struct reterr *err)
 {
 	struct block_head head;
 	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, &head);
@@ -303,7 +312,7 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 
 	uint64_t since = chain->newest.since;
 	struct hash wanted = chain->newest.since_hash;
-	for (unsigned steps = 1; r == 0 && since > 0; steps++) {
+	for (unsigned steps = 1; r == 0 && since > known; steps++) {
 		struct manifest m;
 		if (steps == MANIFEST_STEPS_MAX)
 			return reterr_set(err, -E2BIG, "no manifest of the last %d has a full list",
@@ -314,6 +323,8 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 		since = m.since;
 		wanted = m.since_hash;
 	}
+	chain->since = since;
+	chain->since_hash = wanted;
 	return r;
 }
 
@@ -346,8 +357,14 @@ static void part_gone(struct manifest_chain *chain)
 int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
 			   struct manifest_chain *ret)
 {
+	return manifest_chain_read_since(store, n, 0, err, ret);
+}
+
+int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
+			      struct reterr *err, struct manifest_chain *ret)
+{
 	struct manifest_chain chain = {.count = 0};
-	int r = follow(store, &chain, n, err);
+	int r = follow(store, &chain, n, known, err);
 	if (r == 0) {
 		unite(&chain);
 		reverse(&chain);

@@ -42,7 +42,9 @@ struct manifest_chain {
 	bool has_metadata;              /* its object has kept its checksum */
 	struct chain_segment *segments; /* COUNT live segments, sorted by UUID */
 	size_t count, capacity;
-	size_t gone; /* removed segments that follow them, also sorted */
+	size_t gone;    /* removed segments that follow them, also sorted */
+	uint64_t since; /* the segments are those that changed after this manifest; 0: all */
+	struct hash since_hash;
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first */
 };
@@ -61,6 +63,9 @@ MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr
 			    struct manifest *ret, struct hash *ret_hash,
 			    struct block_head *ret_head);
 
+/* Puts the manifest after HEAD, which has no list and whose bytes had HASH, with no changes. */
+MUST_CHECK int manifest_put_successor(struct block_store *store, const struct manifest *head,
+				      const struct hash *hash, struct reterr *err);
 /* Fills the gap at N with a manifest that repeats N - 1. Errors of manifest_get() and of a put. */
 MUST_CHECK int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err);
 
@@ -73,6 +78,9 @@ MUST_CHECK int manifest_chain_read(struct block_store *store, struct reterr *err
 /* Reads the state as of manifest N. */
 MUST_CHECK int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
 				      struct manifest_chain *ret);
+/* The same, but reads no further back than needed by a caller that has the state as of KNOWN. */
+MUST_CHECK int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
+					 struct reterr *err, struct manifest_chain *ret);
 void manifest_chain_done(struct manifest_chain *chain); /* accepts a zeroed one */
 
 /* NULL: it is not listed. */

@@ -22,8 +22,9 @@ struct upload_gate {
  * Advice for a fenced store. take_over does not work twice, or two stores could alternate forever.
  */
 #define UPLOAD_FENCED_ADVICE                                                                       \
-	"This store uploads nothing more and is read-only; if the other one is not in use any "    \
-	"more, mount this one once with take_back"
+	"This store uploads nothing more and is read-only. For a replica, run `protofs clone URL " \
+	"NEW` and mount NEW with follow; if the other store is not in use any more, mount this "   \
+	"one once with take_back"
 
 /* The I/O context of one thread. */
 struct upload_io {

@@ -332,9 +332,12 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (is_of_cluster(plan) && entry->length > 0 &&
 	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))
 		return 0;
-	if (mine)
-		return here.inherited ? 0 : same_bytes(io, entry, ret);
+	if (mine && !here.inherited)
+		return same_bytes(io, entry, ret);
+	if (mine && upload_is_member(plan))
+		return 0;
 
+	/* The previous owner may have uploaded more, even after it was fenced. */
 	if (here.durable > coverage->length)
 		return reterr_set(&ret->err, -EBADMSG,
 				  "segment %s: the remote has lost bytes that this clone counts on",

@@ -36,7 +36,7 @@ struct fs {
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct follower *follower; /* NULL unless this member is a follower */
+	struct follower *follower; /* NULL unless fs_follows() */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */

@@ -142,9 +142,14 @@ struct node_table *fs_nodes(const struct fs *fs)
 	return fs->nodes;
 }
 
+bool fs_follows(const struct fs *fs)
+{
+	return fs->options.role == FS_ROLE_FOLLOWER || fs->options.role == FS_ROLE_REPLICA;
+}
+
 bool fs_only_reads(const struct fs *fs)
 {
-	return fs->options.role == FS_ROLE_FOLLOWER || fs->options.role == FS_ROLE_DISK_FULL;
+	return fs_follows(fs) || fs->options.role == FS_ROLE_DISK_FULL;
 }
 
 struct handle_list *fs_texts(const struct fs *fs)

@@ -282,6 +282,8 @@ struct view {
 const struct fs_options *fs_options(const struct fs *fs);
 /* Whether a commit may also wait for the remote or for a quorum. */
 bool fs_commits_elsewhere(const struct fs *fs);
+/* Whether another store's changes arrive in the engine: from a leader, or from the remote. */
+bool fs_follows(const struct fs *fs);
 struct engine *fs_engine(const struct fs *fs);
 struct node_table *fs_nodes(const struct fs *fs);
 struct handle_list *fs_texts(const struct fs *fs);

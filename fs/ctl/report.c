@@ -12,7 +12,7 @@
 /* The uploader sees only durable bytes. The cloud also lacks those that are still in memory. */
 static void add_buffered(struct cloud_status *cloud, uint64_t bytes, const struct tree_dirty *dirty)
 {
-	if (cloud->state == CLOUD_READING || (bytes == 0 && dirty->files == 0))
+	if (cloud_status_only_reads(cloud) || (bytes == 0 && dirty->files == 0))
 		return;
 	cloud->bytes_behind += bytes;
 	if (dirty->age_ms > cloud->ms_behind)

@@ -87,7 +87,7 @@ bool fs_is_ready(struct fs *fs)
 	struct health health;
 
 	health_evaluate(&report, &health);
-	return health.state != HEALTH_FAILED && !fs_is_stopping(fs) &&
+	return health.state != HEALTH_FAILED && !fs_is_stopping(fs) && !report.cloud.stale &&
 	       !(report.role == STATUS_FOLLOWER && report.members.lagging);
 }
 

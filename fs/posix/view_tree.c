@@ -819,8 +819,8 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
 	const struct tree_options options = {.uid = fs->uid,
 					     .gid = fs->gid,
-					     .follows = fs->options.role == FS_ROLE_FOLLOWER,
-					     .member = fs->options.cluster != NULL,
+					     .follows = fs_follows(fs),
+					     .member = fs->options.cluster || fs_follows(fs),
 					     .only_copy = !fs->options.cluster &&
 							  !fs->options.cloud,
 					     .term = term_of(fs->options.cluster),

@@ -256,7 +256,7 @@ int space_import(struct space *space, struct reterr *err)
 	/* Stale contents must not be served as current. The tree has reported the cause. */
 	if (tree_log_is_unreachable(tree))
 		atomic_store(&space->import, SPACE_UNREACHABLE);
-	else if (tree_is_damaged(tree) && fs_options(space->fs)->role != FS_ROLE_FOLLOWER)
+	else if (tree_is_damaged(tree) && !fs_follows(space->fs))
 		atomic_store(&space->import, SPACE_DAMAGED);
 	else if (tree_has_space(tree)) /* always on a follower: the leader imports */
 		atomic_store(&space->import, SPACE_COMPLETE);

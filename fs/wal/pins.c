@@ -145,7 +145,7 @@ static struct pin *pin_named(const struct wal_pins *pins, uint64_t time_ns)
 static int describe(const struct wal_pins *pins, const struct engine_point *point,
 		    struct point_file *ret)
 {
-	ret->of_follower = fs_options(pins->fs)->role == FS_ROLE_FOLLOWER;
+	ret->of_follower = fs_follows(pins->fs);
 	return point_file_of(point, ret);
 }
 

@@ -73,6 +73,7 @@ const struct option_row option_table[] = {
 	 "Fail over when the leader is silent for this long: 1s to 1m (default 1500ms)"},
 	FLAG("fence_programs", fence_programs,
 	     "When a leader steps down, open files and working directories become stale"),
+	FLAG("follow", follow, "Mount a clone as a read replica, which follows its bucket"),
 	FLAG("take_over", take_over, "Make a clone or copied store writable, fencing the original"),
 	FLAG("take_back", take_back, "Make a fenced store writable again; never put this in fstab"),
 	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE", "Log to FILE instead of syslog"},

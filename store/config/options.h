@@ -27,7 +27,7 @@ struct options {
 	bool auto_unmount;
 	bool debug;
 	bool remount; /* as in mount(8): apply these options to the existing mount */
-	bool take_over, take_back;
+	bool follow, take_over, take_back;
 	struct option_owner uid, gid;
 	uint64_t flush_interval_ms; /* 0 here and below: the engine's, or the mount's, default */
 	uint64_t cache_size_max;

@@ -59,7 +59,7 @@ def a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
                     except OSError as e:
                         check_eq(e.errno, errno.EIO, "the error of a clone that is too old")
                 done = protofs("fsck", old.dir, "--cloud")
-                check_in("make a new clone", done.out, "what fsck says of it")
+                check_in("`protofs clone` updates it", done.out, "what fsck says of it")
         done = protofs("fsck", store.dir, "--cloud", "--deep")
         check_in("cloud: clean", done.out, "fsck")
 

@@ -1,0 +1,105 @@
+/*
+ * A poll lists the manifests from the cursor's on. Asking for the next number by name would be
+ * cheaper, but its absence also describes a manifest that has expired, and an emptied bucket.
+ */
+#include "cloud/manifest/feed.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cloud/backend/block_list.h"
+
+enum {
+	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
+	FENCE_ATTEMPTS_MAX = 200,
+	FENCE_STEPS = 4, /* single steps along the chain, before a listing skips ahead */
+};
+
+struct listing {
+	uint64_t last;
+	unsigned count;
+};
+
+static int note_manifest(void *arg, const struct block_object *manifest)
+{
+	struct listing *listing = arg;
+
+	listing->last = manifest->key.position;
+	return ++listing->count < LISTED_MAX ? 0 : -E2BIG;
+}
+
+/* Finds the newest manifest, which is N or a later one. */
+static int find_from(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct listing listing = {.last = 0};
+
+	int r = block_list_manifests(store, n > 1 ? block_key_of_manifest(n - 1, key) : "",
+				     note_manifest, &listing, err);
+	if (listing.count == LISTED_MAX)
+		return manifest_find_newest(store, err, ret);
+	if (r < 0)
+		return r;
+	if (listing.last < n)
+		return reterr_set(err, -ESTALE,
+				  "the bucket was emptied or rolled back: manifest %" PRIu64
+				  " is no longer there",
+				  n);
+	*ret = listing.last;
+	return 0;
+}
+
+int manifest_feed_poll(struct block_store *store, const struct manifest_cursor *cursor,
+		       struct reterr *err, struct manifest_chain *ret)
+{
+	uint64_t n = 0;
+
+	int r = cursor->n ? find_from(store, cursor->n, err, &n)
+			  : manifest_find_newest(store, err, &n);
+	if (r < 0 || n == cursor->n)
+		return r;
+	r = manifest_chain_read_since(store, n, cursor->n, err, ret);
+	/* A repair of the bucket may have replaced the cursor's manifest. */
+	if (r == 0 && ret->since > 0 && ret->since == cursor->n &&
+	    !hash_equal(&ret->since_hash, &cursor->hash)) {
+		manifest_chain_done(ret);
+		r = manifest_chain_read_at(store, n, err, ret);
+	}
+	return r < 0 ? r : 1;
+}
+
+/* -EEXIST manifest N has a successor already. */
+static int fence_after(struct block_store *store, uint64_t n, const struct uuid *owner,
+		       const char *host, struct reterr *err)
+{
+	struct manifest manifest;
+	struct hash hash;
+
+	int r = manifest_get(store, n, err, &manifest, &hash, NULL);
+	if (r < 0)
+		return r;
+	manifest_done(&manifest); /* frees only the list */
+	manifest.owner = *owner;
+	manifest.cluster = (struct uuid){0};
+	manifest.term = 0;
+	(void)snprintf(manifest.host, sizeof(manifest.host), "%s", host);
+	return manifest_put_successor(store, &manifest, &hash, err);
+}
+
+/* An attempt takes two requests, whereas a round of the owner takes at least three. */
+int manifest_feed_fence(struct block_store *store, uint64_t n, const struct uuid *owner,
+			const char *host, struct reterr *err)
+{
+	for (unsigned attempt = 0; attempt < FENCE_ATTEMPTS_MAX; attempt++, n++) {
+		struct reterr why = {0};
+		int r = attempt % FENCE_STEPS == 0 ? find_from(store, n, &why, &n) : 0;
+		if (r == 0)
+			r = fence_after(store, n, owner, host, &why);
+		if (r != -EEXIST)
+			return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+	}
+	return reterr_set(err, -EBUSY,
+			  "the owner commits faster than this machine can reach the bucket: pause "
+			  "its writers, or unmount it, and try again");
+}

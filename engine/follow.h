@@ -1,0 +1,21 @@
+/*
+ * Moves a clone to a later state of its remote. The engine must have been opened as
+ * ENGINE_FOLLOWER: the clone then accepts these calls and engine_copy_remove(), and stays read-only
+ * for everything else. Each change is durable on return. One caller at a time, beside any readers.
+ */
+#ifndef PROTOFS_ENGINE_FOLLOW_H
+#define PROTOFS_ENGINE_FOLLOW_H
+
+#include "engine/engine.h"
+
+/* Adds the segment, or gives it the new length. -EINVAL invalid, or not a following clone. */
+MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
+				     struct reterr *err);
+/* Makes ROOT the newest root, unless it is already. Roots between two calls are not kept. */
+MUST_CHECK int engine_follow_root(struct engine *e, const struct engine_root *root,
+				  struct reterr *err);
+
+/* Marks a clone under construction as fixed: it shows a chosen state, and must never move. */
+MUST_CHECK int engine_fix_clone(struct engine *e, struct reterr *err);
+
+#endif

@@ -1,0 +1,151 @@
+/*
+ * A take-over fences first and catches up afterwards. In the other order, a busy owner would always
+ * be ahead again by the time the clone claims the bucket.
+ */
+#include "store/replica.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "process/log.h"
+#include "store/catch_up.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+static int read_fence(struct store *store, struct reterr *ret, struct reterr *err)
+{
+	struct store_segments segments;
+	struct upload_backlog backlog;
+	struct engine_stats stats;
+
+	int r = store_open(store, &(struct engine_options){.read_only = true}, err);
+	if (r < 0)
+		return r;
+	engine_stats(store->engine, &stats);
+	store_segments_init(&segments, store->engine);
+	r = upload_backlog(&segments.source, &stats.store, stats.block_size, &backlog, err);
+	if (r == 0)
+		*ret = backlog.fenced;
+	return r;
+}
+
+int store_standing_at(const char *path, enum store_standing *ret, struct reterr *err)
+{
+	struct store_geometry geometry = {0};
+	struct reterr fence = {0};
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_geometry(&store, &geometry, err);
+	if (r == 0 && !geometry.clone)
+		r = read_fence(&store, &fence, err);
+	store_abandon(&store);
+	if (r == 0)
+		*ret = geometry.clone ? STORE_CLONE : fence.code ? STORE_DEPOSED : STORE_OWNER;
+	return r;
+}
+
+int replica_check(const struct store *store, const struct settings *settings, struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r < 0)
+		return r;
+	if (!settings->cloud)
+		return reterr_set(err, -EINVAL, "it has no bucket to follow");
+	if (!geometry.clone)
+		return reterr_set(
+			err, -EINVAL,
+			"only a clone can follow a bucket, and this store may hold changes "
+			"that were never uploaded. Run `protofs clone %.200s NEW` and "
+			"`protofs mount -o follow NEW MNT`",
+			settings->cloud);
+	if (geometry.fixed)
+		return reterr_set(
+			err, -EINVAL,
+			"it was cloned with --at or --allow-data-loss, and keeps that state: "
+			"it can neither follow nor take over. `protofs clone %.200s NEW` "
+			"gives the newest state",
+			settings->cloud);
+	return 0;
+}
+
+/* Opens STORE to follow, and checks that the bucket has every object that its manifests list. */
+static int begin(struct store *store, const char *path, const struct settings *settings,
+		 struct restore_point *point, struct catch_up *clone, struct reterr *err)
+{
+	const struct engine_options options = {.member = ENGINE_FOLLOWER, .report = log_event};
+
+	int r = replica_check(store, settings, err);
+	if (r == 0)
+		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
+	if (r == 0)
+		r = store_cloud_remote(store->cloud, err, &clone->remote);
+	clone->engine = store->engine;
+	return r < 0 ? r : restore_point_find(clone->remote, false, err, point);
+}
+
+static int end(struct store *store, int r, struct reterr *err)
+{
+	const int shut = store_shut(store, r < 0 ? NULL : err);
+
+	return r < 0 ? r : shut;
+}
+
+int replica_refresh(struct store *store, const char *path, const struct settings *settings,
+		    struct restore_point *ret, struct reterr *err)
+{
+	struct catch_up clone = {0};
+
+	int r = begin(store, path, settings, ret, &clone, err);
+	if (r == 0)
+		r = catch_up(&clone, err);
+	return end(store, r, err);
+}
+
+/* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
+static int fence(struct catch_up *clone, struct reterr *err)
+{
+	char host[MANIFEST_HOST_MAX + 1] = "";
+	struct engine_stats stats;
+
+	engine_stats(clone->engine, &stats);
+	if (gethostname(host, sizeof(host) - 1) < 0)
+		host[0] = '\0';
+	int r = catch_up(clone, err);
+	if (r == 0)
+		r = manifest_feed_fence(clone->remote, clone->cursor.n, &stats.store, host, err);
+	if (r == 0)
+		r = catch_up(clone, err);
+	if (r == 0 && !uuid_equal(&clone->newest.owner, &stats.store))
+		return reterr_set(err, -ESTALE, "host %s has taken over at the same time",
+				  clone->newest.host);
+	return r;
+}
+
+int replica_fence_owner(struct store *store, const char *path, const struct settings *settings,
+			struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	struct store_geometry geometry;
+	struct catch_up clone = {0};
+	struct reterr why = {0};
+
+	int r = store_geometry(store, &geometry, err);
+	if (r < 0 || !geometry.clone || !settings->cloud)
+		return r;
+	r = begin(store, path, settings, &point, &clone, &why);
+	if (r == 0)
+		r = fence(&clone, &why);
+	else if (r == -ENOENT && clone.remote)
+		r = 0; /* no owner to fence; the uploader asks whether the bucket is the right one */
+	r = end(store, r, &why);
+	if (r == 0 || r == -EINVAL)
+		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+	return reterr_set(err, r, "it cannot take over: %.450s", store_why(&why, r));
+}

@@ -1,0 +1,44 @@
+/* What an unmounted store is to its bucket, and how an unmounted clone catches up or takes over. */
+#ifndef PROTOFS_STORE_REPLICA_H
+#define PROTOFS_STORE_REPLICA_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct restore_point;
+struct settings;
+struct store;
+
+enum store_standing {
+	STORE_OWNER,   /* or not uploaded yet; an owner learns of a take-over only while mounted */
+	STORE_CLONE,   /* read-only; may follow or take over */
+	STORE_DEPOSED, /* fenced by another store; may hold changes that were never uploaded */
+};
+
+/* Sends no request. Errors as store_open(); -EBUSY the store is mounted, and is no clone. */
+MUST_CHECK int store_standing_at(const char *path, enum store_standing *ret, struct reterr *err);
+
+/* After store_disk(): -EINVAL, with advice, unless STORE is a clone that may move. */
+MUST_CHECK int replica_check(const struct store *store, const struct settings *settings,
+			     struct reterr *err);
+
+/*
+ * After store_disk(): brings the clone at PATH to the newest state of its bucket. STORE keeps its
+ * lock, and has no engine afterwards. RET is the state that was checked first; the
+ * caller releases it, even after an error. Errors as replica_check() and restore_point_find().
+ */
+MUST_CHECK int replica_refresh(struct store *store, const char *path,
+			       const struct settings *settings, struct restore_point *ret,
+			       struct reterr *err);
+
+/*
+ * The same, but fences the owner before the last step, so that the clone has all that the owner
+ * ever confirmed. The caller then opens STORE with take_over. Does nothing unless STORE is a clone
+ * whose bucket has a manifest. After an error STORE is still a clone, and may try again.
+ */
+MUST_CHECK int replica_fence_owner(struct store *store, const char *path,
+				   const struct settings *settings, struct reterr *err);
+
+#endif
