@@ -17,6 +17,7 @@
 
 enum {
 	COMPARE_SIZE = 64 << 10,
+	WANTED_MAX = CACHE_QUEUE_MAX / 2,
 	CROWDED = 4096, /* from this count on, deltas contained in another are dropped */
 };
 
@@ -284,17 +285,22 @@ static int compare(struct cloud_reader *reader, const struct tail *tail, const s
 	return r;
 }
 
-/* Prefetches the deltas of [FROM, TO) in parallel. */
-static void want(struct cloud_reader *reader, const struct tail *tail, uint64_t from, uint64_t to)
+/*
+ * Prefetches the deltas of [FROM, TO) in parallel, from index NEXT to a window's length beyond
+ * CURRENT, since the cache drops what its queue cannot hold. Returns the next index.
+ */
+static size_t want(struct cloud_reader *reader, const struct tail *tail, size_t current,
+		   size_t next, uint64_t from, uint64_t to)
 {
-	for (size_t i = 0; i < tail->count; i++) {
-		const struct delta *delta = &tail->deltas[i];
+	for (; next < tail->count && next < current + WANTED_MAX; next++) {
+		const struct delta *delta = &tail->deltas[next];
 		char key[BLOCK_KEY_MAX + 1];
 		if (delta->from >= to)
-			return;
+			break;
 		if (delta->to > from)
 			block_cache_want(reader->cache, delta_key(tail, delta, key));
 	}
+	return next;
 }
 
 int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct location *location,
@@ -302,13 +308,13 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 {
 	uint8_t *bytes = data;
 	uint64_t begin = location->offset, end = begin + size, covered = begin;
-	want(reader, tail, begin, end);
-	for (size_t i = 0; i < tail->count; i++) {
+	for (size_t i = 0, wanted = 0; i < tail->count; i++) {
 		const struct delta *delta = &tail->deltas[i];
 		if (delta->from > covered || delta->from >= end)
 			break;
 		if (delta->to <= begin)
 			continue;
+		wanted = want(reader, tail, i, wanted, begin, end);
 		uint64_t from = delta->from > begin ? delta->from : begin;
 		uint64_t to = delta->to < end ? delta->to : end;
 		uint64_t known = to < covered ? to : covered;

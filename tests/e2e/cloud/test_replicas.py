@@ -118,7 +118,7 @@ def an_outage_and_an_emptied_bucket_are_reported_and_end():
         with replica_of(store) as replica:
             check_eq(read(replica / "file"), b"data", "the file")
             for cause, fault in (("AccessDenied", {"kind": "status", "status": 403, "code": "AccessDenied"}),
-                                 ("emptied", {"kind": "listing", "body": s3_fault_server.listing([])})):
+                                 ("emptied", {"kind": "listing", "body": s3_fault_server.listing([]).encode()})):
                 server.fault(method="LIST", times=None, **fault)
                 wait_for(lambda: health(replica) == ("degraded", ["stale"]), "the replica to notice")
                 check_in(cause, protofs("status", replica, ok=None).out, "status")
@@ -147,7 +147,8 @@ def a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
                     collect(owner)
                     write(owner / "new", b"new")
                     flush(owner)
-                    wait_for(lambda: not before & data_segments(server), "the deletion of the old segments")
+                    wait_for(lambda: before - data_segments(server), "the deletion of an old segment")
+                    wait_for(lambda: cloud_of(owner)["segments_removed"] == 0, "the deletion of all that was collected")
                 finally:
                     os.kill(paused.pid, signal.SIGCONT)
                 catch_up(paused, owner)
