@@ -215,7 +215,8 @@ static int take_over(const struct clone *clone, struct reterr *err)
 	int r = store_disk(clone->slots[1], 0, err, &store);
 	if (r < 0)
 		return r;
-	r = replica_fence_owner(&store, clone->slots[1], &clone->settings, err);
+	r = replica_fence_owner(&store, clone->slots[1], &clone->settings, clone->point.manifest,
+				err);
 	if (r == 0)
 		r = store_open_with_cloud(&store, clone->slots[1], &clone->settings,
 					  STORE_CLOUD_UPLOAD, &options, err);

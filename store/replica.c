@@ -75,9 +75,9 @@ int replica_check(const struct store *store, const struct settings *settings, st
 	return 0;
 }
 
-/* Opens STORE to follow, and checks that the bucket has every object that its manifests list. */
+/* Opens STORE to follow. */
 static int begin(struct store *store, const char *path, const struct settings *settings,
-		 struct restore_point *point, struct catch_up *clone, struct reterr *err)
+		 struct catch_up *clone, struct reterr *err)
 {
 	const struct engine_options options = {.member = ENGINE_FOLLOWER, .report = log_event};
 
@@ -87,7 +87,7 @@ static int begin(struct store *store, const char *path, const struct settings *s
 	if (r == 0)
 		r = store_cloud_remote(store->cloud, err, &clone->remote);
 	clone->engine = store->engine;
-	return r < 0 ? r : restore_point_find(clone->remote, false, err, point);
+	return r;
 }
 
 static int end(struct store *store, int r, struct reterr *err)
@@ -102,7 +102,9 @@ int replica_refresh(struct store *store, const char *path, const struct settings
 {
 	struct catch_up clone = {0};
 
-	int r = begin(store, path, settings, ret, &clone, err);
+	int r = begin(store, path, settings, &clone, err);
+	if (r == 0)
+		r = restore_point_find(clone.remote, false, err, ret);
 	if (r == 0)
 		r = catch_up(&clone, err);
 	return end(store, r, err);
@@ -129,17 +131,20 @@ static int fence(struct catch_up *clone, struct reterr *err)
 }
 
 int replica_fence_owner(struct store *store, const char *path, const struct settings *settings,
-			struct reterr *err)
+			uint64_t manifest, struct reterr *err)
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
 	struct store_geometry geometry;
-	struct catch_up clone = {0};
+	struct catch_up clone = {.cursor.n = manifest};
 	struct reterr why = {0};
 
 	int r = store_geometry(store, &geometry, err);
 	if (r < 0 || !geometry.clone || !settings->cloud)
 		return r;
-	r = begin(store, path, settings, &point, &clone, &why);
+	r = begin(store, path, settings, &clone, &why);
+	/* If the bucket has lost objects, only its owner can repair it. */
+	if (r == 0 && manifest == 0)
+		r = restore_point_find(clone.remote, false, &why, &point);
 	if (r == 0)
 		r = fence(&clone, &why);
 	else if (r == -ENOENT && clone.remote)

@@ -62,6 +62,7 @@ int manifest_feed_poll(struct block_store *store, const struct manifest_cursor *
 	r = manifest_chain_read_since(store, n, cursor->n, err, ret);
 	/* A repair of the bucket may have replaced the cursor's manifest. */
 	if (r == 0 && ret->since > 0 && ret->since == cursor->n &&
+	    !hash_equal(&cursor->hash, &(struct hash){0}) &&
 	    !hash_equal(&ret->since_hash, &cursor->hash)) {
 		manifest_chain_done(ret);
 		r = manifest_chain_read_at(store, n, err, ret);

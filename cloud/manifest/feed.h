@@ -7,7 +7,7 @@
 /* The last manifest that a reader has applied. Zeroed: none. */
 struct manifest_cursor {
 	uint64_t n;
-	struct hash hash;
+	struct hash hash; /* zero: unknown */
 };
 
 /*

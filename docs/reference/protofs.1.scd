@@ -67,9 +67,14 @@ replace those in _cloud.conf_.
 *ro*
 	Write nothing to the store, not even for crash recovery. A cluster member is mounted without its cluster.
 
+*follow*
+	Mount a clone as a read replica, which moves to each new recovery point of its cloud. It writes nothing to the cloud,
+	but records its progress in the store, even with *ro*.
+
 *take_over*
-	Make a clone, or a copied or moved store, writable, and fence the previous owner of its cloud. It works once, so it is
-	safe in fstab: if another store takes over later, this one stays read-only.
+	Make a clone, or a copied or moved store, writable, and fence the previous owner of its cloud. A clone catches up first,
+	so its cloud must be reachable. It works once, so it is safe in fstab: if another store takes over later, this one stays
+	read-only.
 
 *take_back*
 	Reclaim the cloud from a store that took over and is out of use. Never put this in fstab. If that store has uploaded
@@ -283,20 +288,22 @@ command names it and fails.
 ## protofs clone URL STORE
 
 Creates a read-only store from the newest state in the cloud. Data is fetched on demand. Takes *--node* and the options of
-*THE CLOUD*, as *init* does. It inherits *durability=cloud*, *upload_interval* and *bucket_keep* from the owner.
+*THE CLOUD*, as *init* does. It inherits *durability=cloud*, *upload_interval* and *bucket_keep* from the owner. If
+_STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
 *--full*
 	Fetch everything into the local cache now. Run it again to resume.
 
 *--at* _WHEN_
 	Use the newest state that is not after _WHEN_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
-	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Only the newest state can take over.
+	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone can neither follow nor
+	take over.
 
 *--take-over*
 	Make the clone writable, and fence the previous owner.
 
 *--allow-data-loss* (also *-a*, *--accept*)
-	List the objects that the cloud has lost, and clone the rest. Such a clone cannot take over.
+	List the objects that the cloud has lost, and clone the rest. Such a clone can neither follow nor take over.
 
 ## protofs history URL|DIR
 
