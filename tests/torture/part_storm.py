@@ -335,8 +335,10 @@ def two_owners(report, seed, copied):
             if copied:
                 check_read_only_copy(other)
                 mnt.start()
-            back = weather.redraw()
+            back = weather.redraw() if copied else None
             with other.mount("take_over", "upload_interval=50ms") as there:
+                if not copied:  # a clone needs its bucket to mount
+                    back = weather.redraw()
                 deadline = time.monotonic() + rng.choice((0.2, 1.0))
                 while time.monotonic() < deadline:
                     for one in (mnt, there):

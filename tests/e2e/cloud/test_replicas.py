@@ -68,7 +68,8 @@ def everything_follows(store):
             wait_for(lambda: os.path.exists(replica / "new") and not os.path.exists(replica / "goes"), "the rename")
             check_eq(read(replica / "snap/before/file"), b"old", "the snapshot")
             check_errno(errno.EROFS, "a write to a replica", write, replica / "file", b"x")
-            check_eq((health(replica), errors_text(replica)), (("ok", []), ""), "health and errors")
+            wait_for(lambda: health(replica) == ("ok", []), "a healthy replica")
+            check_eq(stats(replica)["errors"], 0, "errors")
             check_in("read replica", protofs("status", replica).out, "status")
             check_in('protofs_cloud_state{state="following"} 1', read_text(replica / ".ctl/metrics"), "metrics")
             requests = cloud_of(replica)["requests"]
@@ -154,12 +155,33 @@ def a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
                 catch_up(paused, owner)
                 check_eq(held.read(), kept, "a file that was open meanwhile")
             stopped.start()
+            catch_up(stopped, owner)
             check_eq((read(stopped / "kept"), read(stopped / "new")), (kept, b"new"), "the restarted replica")
             protofs("clone", store.url, frozen, env=store.env)
             with frozen.mount() as mnt:
                 check_eq((read(mnt / "kept"), read(mnt / "new")), (kept, b"new"), "the updated clone")
                 check_eq(health(mnt), ("ok", []), "the health of a clone")
                 check_in("-o follow", mnt.output(), "what a frozen clone says")
+
+
+@test
+def a_replica_outlives_its_manifest():
+    need_full_run("a thousand manifests")
+    with faulty("--durability", "cloud", "--bucket-keep", "1s") as (server, store), store.mount() as owner:
+        write(owner / "kept", b"kept", sync=True)
+        flush(owner)
+        with replica_of(store) as replica:
+            catch_up(replica, owner)
+            pause(replica.pid)
+            try:
+                last = f"{PREFIX}/roots/{cloud_of(owner)['manifest'] + 1:020}"
+                write(owner / "log", b"", sync=True)
+                wait_for(lambda: append(owner / "log", b".") or last not in server.buckets["bucket"],
+                         "the deletion of old manifests", timeout=4 * PATIENCE, interval=0)
+            finally:
+                os.kill(replica.pid, signal.SIGCONT)
+            catch_up(replica, owner)
+            check_eq((read(replica / "kept"), read(replica / "log")), (b"kept", read(owner / "log")), "the files")
 
 
 @test
@@ -185,7 +207,7 @@ def a_stale_clone_takes_over_from_a_busy_owner_and_a_replica_follows():
                 for mnt in successor, replica:
                     check_eq({read(mnt / name) for name in confirmed}, {b"confirmed"}, "the old owner's files")
                 check_eq(read(replica / "second"), b"2", "the new owner's file")
-                check_eq(errors_text(replica), "", "errors of the replica")
+                check_eq(stats(replica)["errors"], 0, "errors of the replica")
             check_in("with follow", cloud_of(owner)["error"]["text"], "the advice for the old owner")
         owner.umount()
         refused("mount", store, owner.path, "--follow", env=store.env, code=2, says=["protofs clone", store.url])
@@ -231,7 +253,7 @@ def twenty_replicas_follow_through_collections():
         check(cloud_of(owner)["segments_removed"] >= 5, "nothing was collected")
         for replica in replicas:
             wait_for(lambda: stats(replica)["segments"] == stats(owner)["segments"], "the removals")
-            check_eq(errors_text(replica), "", "errors of a replica")
+            check_eq(stats(replica)["errors"], 0, "errors of a replica")
 
 
 main()
