@@ -34,6 +34,8 @@ static const struct subcommand subcommands[] = {
 	{"root", subcommand_root, "WHERE show | log | set POINTER | rollback SEQ",
 	 "read and publish roots"},
 	{"status", subcommand_status, "WHERE", "print the state of a store"},
+	{"stats", subcommand_stats, "MNT [INTERVAL [COUNT]]",
+	 "print throughput and fsync latency, live"},
 	{"fsck", subcommand_fsck, "STORE", "check a store, and repair it"},
 	{"scrub", subcommand_scrub, "WHERE", "verify every byte against its checksum"},
 	{"backup", subcommand_backup, "WHERE DIR", "back up a store, even while it is in use"},

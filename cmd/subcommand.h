@@ -30,6 +30,7 @@ subcommand_fn subcommand_root;
 subcommand_fn subcommand_run;
 subcommand_fn subcommand_scrub;
 subcommand_fn subcommand_snapshot;
+subcommand_fn subcommand_stats;
 subcommand_fn subcommand_status;
 subcommand_fn subcommand_umount;
 subcommand_fn subcommand_version;

@@ -10,6 +10,8 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "cluster/transport/address.h"
+#include "daemon/page.h"
+#include "daemon/timeline.h"
 #include "fs/fs.h"
 #include "status/health.h"
 
@@ -17,6 +19,7 @@ enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
 
 struct http {
 	struct fs *fs;
+	struct timeline *timeline;                       /* borrowed; NULL if IS_PUBLIC */
 	bool is_public;                                  /* other machines may connect */
 	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one per listening socket */
 };
@@ -59,71 +62,15 @@ static int make_ready(const struct http *http, struct buf *out)
 	return make_verdict(fs_is_ready(http->fs), "ready", out);
 }
 
-/* Appends TEXT with HTML metacharacters escaped. */
-static int add_escaped(struct buf *out, struct slice text)
-{
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < text.size; i++) {
-		switch (text.data[i]) {
-		case '&':
-			r = buf_append_text(out, "&amp;");
-			break;
-		case '<':
-			r = buf_append_text(out, "&lt;");
-			break;
-		case '>':
-			r = buf_append_text(out, "&gt;");
-			break;
-		default:
-			r = buf_append(out, &text.data[i], 1);
-		}
-	}
-	return r;
-}
-
-/* Appends the contents of .ctl/NAME under a heading. */
-static int add_section(struct fs *fs, const char *heading, const char *name, struct buf *out)
-{
-	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
-
-	int r = fs_ctl_text(fs, name, &text);
-	if (r == 0)
-		r = buf_printf(out, "<h2>%s</h2>\n<pre>", heading);
-	if (r == 0)
-		r = text.size ? add_escaped(out, buf_slice(&text)) : buf_append_text(out, "none");
-	return r < 0 ? r : buf_append_text(out, "</pre>\n");
-}
-
-static int add_headline(struct fs *fs, struct buf *out)
-{
-	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
-	struct health health;
-
-	fs_health(fs, &health);
-	if (health.state == HEALTH_OK)
-		return buf_append_text(out, "All is well.");
-	int r = health_as_text(&health, true, &text);
-	return r < 0 ? r : add_escaped(out, buf_slice(&text));
-}
-
 static int make_page(const struct http *http, struct buf *out)
 {
-	int r = buf_append_text(
-		out,
-		"<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n"
-		"<meta name=\"viewport\" content=\"width=device-width\">\n"
-		"<meta http-equiv=\"refresh\" content=\"10\">\n<title>protofs</title>\n"
-		"<style>body { font-family: sans-serif; margin: 2em } pre { white-space: pre-wrap }"
-		"</style>\n<h1>protofs</h1>\n<p><strong>");
-	if (r == 0)
-		r = add_headline(http->fs, out);
-	if (r == 0)
-		r = buf_append_text(out, "</strong>\n");
-	if (r == 0)
-		r = add_section(http->fs, "State", "status", out);
-	if (r == 0)
-		r = add_section(http->fs, "Last errors", "errors", out);
+	int r = page_html(http->fs, out);
+	return r < 0 ? r : MHD_HTTP_OK;
+}
+
+static int make_page_data(const struct http *http, struct buf *out)
+{
+	int r = page_data(http->fs, http->timeline, out);
 	return r < 0 ? r : MHD_HTTP_OK;
 }
 
@@ -131,15 +78,23 @@ static const struct page {
 	const char *path;
 	const char *type;
 	int (*make)(const struct http *http, struct buf *out);
+	bool is_private; /* it can name files, so remote access needs an authenticating proxy */
 } pages[] = {
-	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics},
-	{"/healthz", "text/plain; charset=utf-8", make_health},
-	{"/leader", "text/plain; charset=utf-8", make_leader},
-	{"/readyz", "text/plain; charset=utf-8", make_ready},
-	{"/", "text/html; charset=utf-8", make_page},
+	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics, false},
+	{"/healthz", "text/plain; charset=utf-8", make_health, false},
+	{"/leader", "text/plain; charset=utf-8", make_leader, false},
+	{"/readyz", "text/plain; charset=utf-8", make_ready, false},
+	{"/", "text/html; charset=utf-8", make_page, true},
+	{"/page.json", "application/json", make_page_data, true},
 };
 
 /* ---- Requests --------------------------------------------------------------------------------- */
+
+/* The page loads only its own files, and the browser refuses to parse any string as HTML. */
+static const char policy[] = "default-src 'none'; script-src 'self'; style-src 'self'; "
+			     "img-src 'self'; connect-src 'self'; base-uri 'none'; "
+			     "form-action 'none'; frame-ancestors 'none'; "
+			     "require-trusted-types-for 'script'";
 
 /* Takes ownership of TEXT's bytes. */
 static enum MHD_Result reply(struct MHD_Connection *connection, int status, const char *type,
@@ -152,8 +107,7 @@ static enum MHD_Result reply(struct MHD_Connection *connection, int status, cons
 	*text = (struct buf){0};
 	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
 	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
-	(void)MHD_add_response_header(response, "Content-Security-Policy",
-				      "default-src 'none'; style-src 'unsafe-inline'");
+	(void)MHD_add_response_header(response, "Content-Security-Policy", policy);
 	(void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
 	enum MHD_Result done = MHD_queue_response(connection, (unsigned)status, response);
 	MHD_destroy_response(response);
@@ -190,22 +144,28 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	(void)state;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET");
-	/* The page names files, so remote access needs an authenticating proxy. */
-	if (http->is_public && strcmp(url, "/") == 0)
-		return refuse(connection, MHD_HTTP_FORBIDDEN,
-			      "http_public serves only /healthz, /readyz, /leader and /metrics");
 	if (!http->is_public && !has_literal_host(connection))
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
 			      "the Host must be an IP or localhost");
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
 		if (strcmp(url, pages[i].path) != 0)
 			continue;
+		if (http->is_public && pages[i].is_private)
+			return refuse(
+				connection, MHD_HTTP_FORBIDDEN,
+				"http_public serves only /healthz, /readyz, /leader and /metrics");
 		int status = pages[i].make(http, &text);
 		return status < 0 ? refuse(connection, MHD_HTTP_INTERNAL_SERVER_ERROR,
 					   strerror(-status))
 				  : reply(connection, status, pages[i].type, &text);
 	}
-	return refuse(connection, MHD_HTTP_NOT_FOUND, "/, /healthz, /readyz, /leader or /metrics");
+	const struct page_asset *asset = http->is_public ? NULL : page_asset(url);
+	if (!asset)
+		return refuse(connection, MHD_HTTP_NOT_FOUND,
+			      "/, /healthz, /readyz, /leader or /metrics");
+	if (buf_append(&text, asset->data, asset->size) < 0)
+		return MHD_NO;
+	return reply(connection, MHD_HTTP_OK, asset->type, &text);
 }
 
 /* ---- Start and stop -------------------------------------------------------------------------- */
@@ -227,8 +187,8 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 	return 0;
 }
 
-int http_start(const char *address, bool is_public, struct fs *fs, struct http **ret,
-	       struct reterr *err)
+int http_start(const char *address, bool is_public, struct fs *fs, struct timeline *timeline,
+	       struct http **ret, struct reterr *err)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
 	sigset_t all, before;
@@ -244,6 +204,7 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct http *
 	if (!http)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	http->fs = fs;
+	http->timeline = timeline;
 	http->is_public = is_public;
 	int count = address_listen(address, sockets, err);
 	if (count < 0) {
@@ -254,6 +215,8 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct http *
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
 	int r = start_daemons(http, sockets, count);
+	if (r == 0 && timeline)
+		r = timeline_start(timeline, fs);
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 	if (r < 0) {
 		http_stop(http);
@@ -270,5 +233,6 @@ void http_stop(struct http *http)
 	for (int i = 0; i < ADDRESS_SOCKETS_MAX; i++)
 		if (http->daemons[i])
 			MHD_stop_daemon(http->daemons[i]);
+	timeline_stop(http->timeline);
 	free(http);
 }

@@ -14,6 +14,7 @@
 #include "daemon/lifecycle.h"
 #include "daemon/notify.h"
 #include "daemon/retry.h"
+#include "daemon/timeline.h"
 #include "daemon/unmount_watcher.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -147,9 +148,12 @@ static int leave_terminal(struct serve *serve, struct engine *engine, struct ret
 /* A failure is fatal only before the mount exists. */
 static int start_http(struct serve *serve, bool first, struct reterr *err)
 {
-	int r = http_start(serve->options->http, serve->options->http_public, serve->fs,
-			   &serve->http, err);
+	const bool is_public = serve->options->http_public;
 
+	int r = is_public || serve->timeline ? 0 : timeline_new(&serve->timeline);
+	if (r == 0)
+		r = http_start(serve->options->http, is_public, serve->fs, serve->timeline,
+			       &serve->http, err);
 	if (r == 0 || first)
 		return r;
 	log_warning("cannot serve the status of '%s' over HTTP: %s", serve->mountpoint,
@@ -312,6 +316,8 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 	notify_set_fs(NULL);
 	fs_free(serve->fs);
 	serve->fs = NULL;
+	timeline_free(serve->timeline);
+	serve->timeline = NULL;
 	return code;
 }
 

@@ -17,6 +17,7 @@ struct etcd_settings;
 struct options;
 struct secret;
 struct store;
+struct timeline;
 
 struct serve {
 	const char *store;      /* absolute, or "mem:" */
@@ -27,6 +28,7 @@ struct serve {
 	const struct etcd_settings *registry; /* where they find this member, or NULL */
 	struct daemon *daemon;                /* NULL in the foreground */
 	struct http *http;                    /* while it is mounted, if options->http */
+	struct timeline *timeline;            /* for the status page, if there is one */
 	struct fs *fs;                        /* outlives each engine; NULL before the first one */
 	enum fs_role role;                    /* of the current engine */
 	const struct fs_cluster *cluster;     /* NULL for a standalone store */

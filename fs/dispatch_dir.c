@@ -179,7 +179,10 @@ void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_
 	const struct view *view;
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
-	reply_error(&request, view->fsyncdir ? view->fsyncdir(&request) : dispatch_sync(&request));
+	const uint64_t start_us = meter_now_us();
+	int r = view->fsyncdir ? view->fsyncdir(&request) : dispatch_sync(&request);
+	meter_fsync(&request, start_us);
+	reply_error(&request, r);
 }
 
 /*

@@ -92,10 +92,12 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	if (r == 0)
 		r = view->read(&request, info->fh, info->flags, data, size, (uint64_t)offset,
 			       &bytes);
-	if (r < 0)
+	if (r < 0) {
 		reply_error(&request, r);
-	else
-		(void)reply_data(&request, bytes.data, bytes.size);
+		return;
+	}
+	meter_read(&request, bytes.size);
+	(void)reply_data(&request, bytes.data, bytes.size);
 }
 
 void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size, off_t offset,
@@ -113,6 +115,8 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 		r = view->write ? view->write(&request, info->fh, info->flags, data, size,
 					      (uint64_t)offset)
 				: dispatch_refusal(&request, view, "writing");
+	if (r >= 0)
+		meter_written(&request, size);
 	if (r < 0 && info->writepage)
 		mappings_write_failed(&request.fs->mappings, r);
 	if (r < 0)
@@ -138,8 +142,10 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_fil
 	const struct view *view;
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
-	reply_error(&request,
-		    view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request));
+	const uint64_t start_us = meter_now_us();
+	int r = view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request);
+	meter_fsync(&request, start_us);
+	reply_error(&request, r);
 }
 
 void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)

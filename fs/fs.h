@@ -185,6 +185,13 @@ MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
 struct health;
 void fs_health(struct fs *fs, struct health *ret);
 
+/* Samples the counters of status/activity.h. Likewise. */
+struct activity;
+void fs_activity(struct fs *fs, struct activity *ret);
+/* Writes what the status page shows, as members of the open map. Likewise. */
+struct json_writer;
+MUST_CHECK int fs_overview(struct fs *fs, struct json_writer *w);
+
 /* Whether it has not failed, is in sync, and is not stopping. Any thread, as is the next. */
 bool fs_is_ready(struct fs *fs);
 /* Whether this mount accepts changes to files, has its quorum, and is not stopping. */

@@ -23,6 +23,7 @@ _protofs_options() {
 	scrub) echo "$common --cloud --quick --json" ;;
 	root) echo "$common --json --count= --expect=" ;;
 	status) echo "$common --json --watch --count=" ;;
+	stats) echo "$common --interval= --count= --json" ;;
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common --at= --layout= --allow-data-loss --json" ;;
@@ -68,7 +69,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone history cluster run prune gc bench version'
+	echo 'init mount flush umount snapshot put cat ls root status stats fsck scrub backup restore clone history cluster run prune gc bench version'
 }
 
 _protofs() {
@@ -104,7 +105,7 @@ _protofs() {
 	words=$(_protofs_words "$verb" "$place")
 	if [[ -n $words ]]; then
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
-	elif [[ $verb == umount || $verb == flush || $verb:$place == run:1 ]]; then
+	elif [[ $verb == umount || $verb == flush || $verb:$place == stats:1 || $verb:$place == run:1 ]]; then
 		words=$(_protofs_mountpoints)
 		local IFS=$'\n'
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

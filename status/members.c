@@ -110,7 +110,8 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-static int json_member(const struct member_status *member, struct json_writer *w)
+static int json_member(const struct members_status *status, const struct member_status *member,
+		       struct json_writer *w)
 {
 	json_open(w, JSON_MAP);
 	json_name_uint(w, "node", member->node);
@@ -119,6 +120,7 @@ static int json_member(const struct member_status *member, struct json_writer *w
 	json_name_bool(w, "connected", member->connected);
 	json_name_bool(w, "level", member->in_sync);
 	json_name_uint(w, "bytes_behind", member->behind);
+	json_name_bool(w, "known", status->is_leader || member->relayed); /* the last three */
 	return json_close(w, JSON_MAP);
 }
 
@@ -138,7 +140,7 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)
-		json_member(&status->members[i], w);
+		json_member(status, &status->members[i], w);
 	int r = json_close(w, JSON_ARRAY);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }

@@ -23,9 +23,12 @@ static const char *suffix_of(enum metric_kind kind)
 int metric_head(const char *prefix, const char *name, enum metric_kind kind, const char *help,
 		struct buf *out)
 {
+	static const char *const types[] = {
+		[GAUGE] = "gauge", [COUNTER] = "counter", [FLAG] = "gauge", [HISTOGRAM] = "histogram"};
 	const char *suffix = suffix_of(kind);
+
 	return buf_printf(out, "# HELP %s%s%s %s\n# TYPE %s%s%s %s\n", prefix, name, suffix, help,
-			  prefix, name, suffix, kind == COUNTER ? "counter" : "gauge");
+			  prefix, name, suffix, types[kind]);
 }
 
 int metrics_as_text(const char *prefix, const struct metric *metrics, size_t count, struct buf *out)

@@ -10,8 +10,9 @@
 
 enum metric_kind {
 	GAUGE,
-	COUNTER, /* NAME_total in Prometheus */
-	FLAG,    /* a gauge of 0 or 1; a boolean in JSON */
+	COUNTER,   /* NAME_total in Prometheus */
+	FLAG,      /* a gauge of 0 or 1; a boolean in JSON */
+	HISTOGRAM, /* only for metric_head() */
 };
 
 struct metric {

@@ -41,6 +41,7 @@ static struct engine_stats effective_stats(const struct status_report *report)
 void status_count_files(struct status_report *report, struct tree *tree)
 {
 	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
+	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
 }
 
 /* ---- Text ------------------------------------------------------------------------------------ */
@@ -253,7 +254,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-enum { USAGE_NUMBERS = 5 };
+enum { USAGE_NUMBERS = 7 };
 
 /* Returns how many of the numbers, from the first on, are known. */
 static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
@@ -266,6 +267,9 @@ static size_t usage_of(const struct status_report *report, struct metric ret[sta
 		{"snapshots", GAUGE, "Snapshots.", usage->snapshots},
 		{"live_bytes", GAUGE, "Data that files and snapshots use.", usage->live},
 		{"garbage_bytes", GAUGE, "Data that no file or snapshot uses.", usage->garbage},
+		{"snapshot_bytes", GAUGE, "Live data that only snapshots use.",
+		 usage->only_snapshots},
+		{"atom_bytes", GAUGE, "Segments that hold atoms.", report->atom_bytes},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 	return report->has_usage ? USAGE_NUMBERS : 1;
@@ -307,6 +311,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_identity(&w, &stats, report->now_ns);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
+	activity_as_json(&report->activity, &w);
 	json_name_string(&w, "read_only_reason", stats.read_only_reason);
 	if (status_days_left(&stats, &report->growth, &days)) {
 		json_name_double(&w, "disk_full_days", days, 1);
@@ -335,6 +340,8 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
 	if (r == 0)
 		r = metrics_as_text("protofs_", usage, usage_of(report, usage), out);
+	if (r == 0)
+		r = activity_as_metrics(&report->activity, out);
 	if (r == 0 && status_days_left(&stats, &report->growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "

@@ -8,6 +8,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "engine/engine.h"
+#include "status/activity.h"
 #include "status/cloud.h"
 #include "status/members.h"
 #include "tree/tree.h"
@@ -45,8 +46,10 @@ struct status_report {
 	struct cloud_status cloud;
 	struct members_status members;
 	uint64_t pinned_bytes; /* of removed segments that a copy in progress still reads */
-	bool has_usage;        /* whether the next field is valid */
+	bool has_usage;        /* whether the next two fields are valid */
 	struct tree_usage usage;
+	uint64_t atom_bytes;
+	struct activity activity; /* zero unless the store is mounted */
 };
 
 /* Adds TREE's usage to REPORT, unless its metadata is damaged or remote. May read the disk. */

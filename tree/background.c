@@ -47,6 +47,11 @@ int tree_usage(struct tree *tree, struct tree_usage *ret)
 		       : usage_get(tree->gc, tree->flusher != NULL, ret);
 }
 
+uint64_t tree_other_segments_size(struct tree *tree)
+{
+	return census_others(tree->gc);
+}
+
 int tree_estimate(struct tree *tree, struct tree_estimate *ret)
 {
 	return plan_estimate(tree->gc, ret);

@@ -41,6 +41,11 @@ size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns)
 	return snapshots_count(tree->index, ret_newest_ns);
 }
 
+size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_t max)
+{
+	return snapshots_newest(tree->index, ret, max);
+}
+
 static bool skip(void *arg, const struct tree_snapshot *snapshot)
 {
 	(void)arg;

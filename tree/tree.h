@@ -267,9 +267,10 @@ MUST_CHECK int tree_collect(struct tree *tree, bool always);
 
 struct tree_usage {
 	uint64_t files, snapshots;
-	uint64_t live;     /* data and metadata of files and snapshots; shared bytes count once */
-	uint64_t garbage;  /* the rest of the tree's segments */
-	uint64_t promised; /* granted by tree_allocate(), and not written yet */
+	uint64_t live; /* data and metadata of files and snapshots; shared bytes count once */
+	uint64_t only_snapshots; /* the part of LIVE that deleting all snapshots would free */
+	uint64_t garbage;        /* the rest of the tree's segments */
+	uint64_t promised;       /* granted by tree_allocate(), and not written yet */
 };
 
 /*
@@ -277,6 +278,8 @@ struct tree_usage {
  * time, so LIVE and GARBAGE may lag. -EREMOTE: the first scan would have to wait for the cloud.
  */
 MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
+/* The bytes of the segments that are not the tree's, and so hold atoms. */
+uint64_t tree_other_segments_size(struct tree *tree);
 
 struct tree_estimate {
 	uint64_t live, garbage;
@@ -344,6 +347,8 @@ MUST_CHECK int tree_snapshot_remove_scheduled(struct tree *tree, const char *nam
 /* Both take constant time. -ENOENT. */
 MUST_CHECK int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret);
 size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns);
+/* Copies at most MAX snapshots, newest first, and returns how many. Does no I/O. */
+size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_t max);
 /* Calls FN for each snapshot, oldest first, until it returns false. */
 typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
 MUST_CHECK int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg);

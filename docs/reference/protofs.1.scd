@@ -6,7 +6,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 
 # SYNOPSIS
 
-*protofs* *init*|*mount*|*umount*|*flush*|*status* ...++
+*protofs* *init*|*mount*|*umount*|*flush*|*status*|*stats* ...++
 *protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
@@ -174,6 +174,13 @@ Waits, with a progress bar, until everything written to the mount is in the clou
 ## protofs status TARGET [-w|--watch [-n N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
+
+## protofs stats MNT [INTERVAL [COUNT]] [-i|--interval TIME] [-n|--count N] [--json]
+
+Prints a line every _INTERVAL_ (default 1s): the bytes a second that were read, written, uploaded and downloaded, the fsyncs a
+second, and the median and 99th percentile of their latency. Reads from the kernel's page cache do not count. It ends after _COUNT_
+lines or when _MNT_ is unmounted, and fails if the daemon dies. *--json* prints an object per line, with _time_, _seconds_, _read_,
+_write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seconds_; the last two are null without an fsync.
 
 # SNAPSHOTS
 
@@ -507,7 +514,7 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
-:  _status_, _stats.json_, _metrics_, _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data), _run_
+:  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data), _run_
    (for *protofs run*)
 
 These files in _.ctl/_ take commands:

@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "fs/core/mappings.h"
+#include "fs/core/meter.h"
 #include "fs/core/programs.h"
 #include "fs/core/revoked.h"
 #include "fs/core/unlinked.h"
@@ -64,6 +65,7 @@ struct fs {
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
+	struct meter meter;
 	struct revoked revoked;
 	struct programs programs;
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */

@@ -27,7 +27,7 @@ static bool note_item(void *arg, const struct item *item)
 	return scan->result == 0;
 }
 
-uint64_t census_stored(struct collector *gc)
+static uint64_t sum_segments(struct collector *gc, bool of_tree)
 {
 	struct engine_segment_info info = {.number = 0};
 	struct engine_segment *segment;
@@ -35,15 +35,30 @@ uint64_t census_stored(struct collector *gc)
 
 	while ((segment = engine_segment_next(gc->engine, info.number))) {
 		engine_segment_info(gc->engine, segment, &info);
-		if (engine_class_is_tree(info.class) || info.class == ENGINE_CLASS_META ||
-		    (info.class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info.uuid)))
+		const bool is_tree =
+			engine_class_is_tree(info.class) || info.class == ENGINE_CLASS_META ||
+			(info.class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info.uuid));
+		if (is_tree == of_tree)
 			stored += info.length;
 	}
 	return stored;
 }
 
+uint64_t census_stored(struct collector *gc)
+{
+	return sum_segments(gc, true);
+}
+
+uint64_t census_others(struct collector *gc)
+{
+	return sum_segments(gc, false);
+}
+
+typedef int scan_fn(struct tree_index *index, item_fn *fn, void *arg);
+
 /* Memory is bounded: if the spans do not fit, further passes count the remaining segments. */
-int census_take(struct collector *gc, struct candidate *segments, size_t count, struct census *ret)
+MUST_CHECK static int census_of(struct collector *gc, scan_fn *scan_index,
+				struct candidate *segments, size_t count, struct census *ret)
 {
 	const uint64_t stored = census_stored(gc);
 	uint64_t begin = 0, data = 0;
@@ -51,7 +66,7 @@ int census_take(struct collector *gc, struct candidate *segments, size_t count, 
 
 	do {
 		struct scan scan = {.spans = {.count_max = SPANS_MAX, .begin = begin}};
-		r = index_retained(gc->index, note_item, &scan);
+		r = scan_index(gc->index, note_item, &scan);
 		r = r < 0 ? r : scan.result;
 		data += span_set_merge(&scan.spans);
 		for (size_t i = 0; i < scan.spans.count; i++) {
@@ -68,6 +83,11 @@ int census_take(struct collector *gc, struct candidate *segments, size_t count, 
 	ret->live = size_min(stored, data + ret->metadata);
 	ret->garbage = stored - ret->live;
 	return r;
+}
+
+int census_take(struct collector *gc, struct candidate *segments, size_t count, struct census *ret)
+{
+	return census_of(gc, index_retained, segments, count, ret);
 }
 
 /* ---- Cached counts --------------------------------------------------------------------------- */
@@ -90,6 +110,20 @@ static uint64_t generation(struct collector *gc)
 	return atomic_load(&gc->index->changes) + engine_segments_removed(gc->engine);
 }
 
+/* Follows the census of USAGE, so that bytes written meanwhile do not count for the snapshots. */
+MUST_CHECK static int count_only_snapshots(struct collector *gc, struct usage *usage)
+{
+	struct census present;
+	int64_t newest_ns;
+
+	if (snapshots_count(gc->index, &newest_ns) == 0)
+		return 0;
+	int r = census_of(gc, index_all, NULL, 0, &present);
+	if (r == 0)
+		usage->only_snapshots = size_minus(usage->census.live, present.live);
+	return r;
+}
+
 int usage_recount(struct collector *gc)
 {
 	struct usage usage = {.known = true,
@@ -101,6 +135,8 @@ int usage_recount(struct collector *gc)
 	usage.files_added = atomic_load(&gc->log->files_added);
 	if (r == 0)
 		r = census_take(gc, NULL, 0, &usage.census);
+	if (r == 0)
+		r = count_only_snapshots(gc, &usage);
 	if (r < 0)
 		return r;
 	usage.counted_ms = clock_now_ms();
@@ -151,6 +187,7 @@ int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret)
 		(int64_t)usage.files + atomic_load(&gc->log->files_added) - usage.files_added;
 	*ret = (struct tree_usage){.files = files > 0 ? (uint64_t)files : 0,
 				   .live = usage.census.live,
+				   .only_snapshots = usage.only_snapshots,
 				   .garbage = usage.census.garbage,
 				   .promised = atomic_load(&gc->promised)};
 	(void)pthread_rwlock_rdlock(&gc->index->lock);

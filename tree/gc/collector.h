@@ -38,6 +38,7 @@ struct census {
 struct usage {
 	bool known;
 	struct census census;
+	uint64_t only_snapshots; /* of census.live */
 	uint64_t files;
 	int64_t files_added; /* log.files_added at that time; likewise the next two */
 	uint64_t generation, collections;
@@ -127,6 +128,7 @@ MUST_CHECK int plan_estimate(struct collector *gc, struct tree_estimate *ret);
 MUST_CHECK int census_take(struct collector *gc, struct candidate *segments, size_t count,
 			   struct census *ret);
 uint64_t census_stored(struct collector *gc); /* the total size of the tree's segments */
+uint64_t census_others(struct collector *gc); /* and of all other segments */
 /* Implements tree_usage(). With HAS_THREAD, it may set gc.recount_wanted instead of counting. */
 MUST_CHECK int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret);
 MUST_CHECK int usage_recount(struct collector *gc);

@@ -130,6 +130,7 @@ void snapshots_free(struct tree_index *index);
 bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret);
 bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
+size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max);
 
 /* ---- Segments (segments.c) ------------------------------------------------------------------- */
 

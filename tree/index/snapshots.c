@@ -136,3 +136,17 @@ size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns)
 	(void)pthread_rwlock_unlock(&index->lock);
 	return count;
 }
+
+size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max)
+{
+	size_t count = 0;
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	for (size_t i = 0; i < index->snapshot_count && count < max; i++) {
+		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
+		if (entry)
+			ret[count++] = entry->snapshot;
+	}
+	(void)pthread_rwlock_unlock(&index->lock);
+	return count;
+}

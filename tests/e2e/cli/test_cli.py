@@ -2,7 +2,7 @@
 """Every subcommand, on unmounted and mounted stores: results, exit codes and messages."""
 from lib import *
 
-VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "fsck", "scrub", "backup", "restore",
+VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "clone", "history", "cluster", "run", "prune", "gc", "bench", "flush", "snapshot", "version")
 
 

@@ -2,7 +2,7 @@
 """.ctl/: status files and control files."""
 from lib import *
 
-TEXTS = ["status", "stats.json", "metrics", "errors", "lost", "roots"]
+TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "lost", "roots"]
 COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss"]
 
 
@@ -76,12 +76,13 @@ def metrics_are_prometheus():
             elif line.startswith("# TYPE "):
                 _, _, typed, kind = line.split()
                 check_eq(typed, name, "TYPE follows HELP")
-                check_in(kind, ("counter", "gauge"), line)
+                check_in(kind, ("counter", "gauge", "histogram"), line)
                 kinds[typed] = kind
             else:
                 sample, value = line.split()
-                check_eq(sample.split("{")[0], name, "the sample follows its TYPE")
-                check(re.fullmatch(r'protofs_[a-z_]+(\{[a-z]+="[a-z_]+"\})?', sample), sample)
+                suffixes = ("_bucket", "_sum", "_count") if kinds[name] == "histogram" else ("",)
+                check_in(sample.split("{")[0], [name + suffix for suffix in suffixes], "the sample follows its TYPE")
+                check(re.fullmatch(r'protofs_[a-z_]+(\{[a-z]+="[a-z_]+"\}|\{le="([\d.]+|\+Inf)"\})?', sample), sample)
                 check_eq(name.endswith("_total"), kinds[name] == "counter", f"suffix of {sample}")
                 check(sample not in seen, f"{sample} twice")
                 seen[sample] = float(value)

@@ -2,6 +2,8 @@
 """-o http=ADDRESS: the status page, the metrics and the health check."""
 import http.client
 
+from browser import browser
+from cloud_lib import faulty
 from cluster_lib import Cluster, free_port
 from lib import *
 
@@ -42,7 +44,8 @@ def three_pages():
         check_eq(ask("/", method="HEAD")[::2], (200, ""), "HEAD")
         check_eq(ask("/none")[0], 404, "another page")
         check_eq(ask("/", method="POST")[0], 405, "POST")
-        check_eq(ask("/", Host="evil.example")[0], 403, "another name for this machine")
+        for path in ("/", "/page.json"):
+            check_eq(ask(path, Host="evil.example")[0], 403, "another name for this machine")
 
 
 @test
@@ -123,21 +126,87 @@ def a_new_member_is_ill_until_it_has_everything():
 
 
 @test
-def a_browser_shows_the_members_the_cloud_and_the_errors():
+def the_rates_are_recorded_before_the_page_is_opened():
+    with Store() as store, asked(store) as (mnt, ask):
+        append(mnt / "file", random_bytes(MIB))
+
+        def recorded(key):
+            return any(sample[key] for sample in json.loads(ask("/page.json")[2])["timeline"])
+
+        wait_for(lambda: recorded("write") and recorded("fsync_p99_seconds"), "the write in the timeline")
+        check(not recorded("read"), "the page counts as a reader")
+
+
+HOSTILE = ("<img src=x onerror=document.title=1>", "<script>document.title=1", '"\'><b>&amp;`', "two\nlines", "evil\u202egnp.exe",
+           "bad\udcc3", "w" * 200)
+
+
+@test
+def a_browser_shows_a_cluster_and_names_as_text():
     need_full_run("a browser")
     need("chromium")
-    with Store() as store, temporary_dir() as profile:
+    with Store() as store, browser() as tab:
         protofs("cluster", "create", store, *listening())
         with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):
+            wait_for(lambda: ask("/leader")[0] == 200, "a leader")
             write(mnt / "atoms/in/<img src=x>.json", b"{")
-            # The browser can resolve no other host, so it sends no telemetry.
-            page = run(["chromium", "--headless", "--no-sandbox", "--disable-gpu", f"--user-data-dir={profile}", "--dump-dom",
-                        "--no-proxy-server", "--disable-background-networking",
-                        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ask.url]).out
-    for text in ("<title>protofs</title>", "this member writes", f"file://{store.base}/bucket", "&lt;img src=x&gt;.json"):
-        check_in(text, page, "what the browser has made of the page")
-    check_eq(set(re.findall(r"<(\w+)", page)) - {"html", "head", "meta", "title", "style", "body", "h1", "h2", "p", "strong", "pre"},
-             set(), "elements that could fetch or run something")
+            for name in HOSTILE:
+                os.mkdir(mnt / f"snap/{name}")
+            append(mnt / "file", random_bytes(MIB))
+            protofs("flush", mnt)
+            tab.open(ask.url)
+            for selector, text in (("#verdict", "Healthy"), ("#tiles", "Up to date"), ("#tiles", "Leader"), ("#members", "(this one)"),
+                                   ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB")):
+                wait_for(lambda: text in tab.text(selector), f"{text} in {selector}")
+            check_eq(tab.value("[...document.querySelectorAll('#snapshots .name')].map(node => node.textContent).reverse()"),
+                     [*HOSTILE[:3], r"two\u{a}lines", r"evil\u{202e}gnp.exe", "bad\ufffd", HOSTILE[-1]], "the snapshots")
+            check_eq(tab.value("document.querySelectorAll('main :is(img, script, b)').length"), 0, "elements made of names")
+            for chart in ("disk", "cloud", "fsync"):
+                wait_for(lambda: tab.value(f"document.querySelector('#{chart}-chart .area') !== null") and
+                         "peak is 0 " not in tab.value(f"document.querySelector('#{chart}-chart svg').ariaLabel"), f"the {chart} chart")
+            backgrounds = set()
+            for width, scheme in ((1200, "light"), (360, "dark")):
+                tab.emulate(width, scheme)
+                check_eq(tab.value("document.documentElement.scrollWidth"), width, "the width of the page")
+                backgrounds.add(tab.value("getComputedStyle(document.body).backgroundColor"))
+            check_eq(len(backgrounds), 2, "backgrounds for light and dark")
+            check_eq(tab.complaints(), [], "errors in the browser")
+            check_eq([url for url in tab.requested() if not url.startswith(ask.url)], [], "requests to other servers")
+            check_eq(tab.value("try { document.body.innerHTML = '<b>' } catch (error) { error.name }"), "TypeError", "the policy")
+
+
+@test
+def a_browser_never_shows_stale_data_as_healthy():
+    need_full_run("a browser")
+    need("chromium")
+    with faulty() as (server, store), asked(store) as (mnt, ask), browser() as tab:
+        def wait_verdict(verdict):
+            wait_for(lambda: tab.text("#verdict") == verdict, verdict)
+            check_in(verdict, tab.value("document.title"), "the title")
+
+        def check_silent():
+            wait_verdict("The daemon does not answer")
+            check_eq(re.findall("Healthy|Up to date|Live|read-write", tab.text("body")), [], "stale verdicts")
+
+        tab.open(ask.url)
+        wait_verdict("Healthy")
+        wait_for(lambda: "Up to date" in tab.text("#tiles"), "the cloud copy")
+        pause(mnt.pid)
+        try:
+            check_silent()
+        finally:
+            os.kill(mnt.pid, signal.SIGCONT)
+        wait_verdict("Healthy")
+        mnt.kill9()
+        check_silent()
+        mnt.start()
+        wait_verdict("Healthy")
+        server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
+        write(mnt / "file", b"data", sync=True)
+        wait_verdict("Degraded")
+        wait_for(lambda: "AccessDenied" in tab.text("#reasons") and "behind" in tab.text("#tiles"), "the reason and the lag")
+        server.clear()
+        check_eq(tab.complaints(), [], "errors in the browser")
 
 
 @test
@@ -188,7 +257,8 @@ def a_full_disk_is_503_until_space_is_freed():
 @test
 def other_machines_get_figures_and_no_names():
     with Store() as store, asked(store, "http_public") as (_, ask):
-        check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/")], [200, 200, 403], "the answers")
+        check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/", "/page.json")], [200, 200, 403, 403],
+                 "the answers")
 
 
 @test
