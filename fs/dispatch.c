@@ -42,6 +42,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
 	request->reply_lost = false;
+	request_observe_waits(request);
 
 	*ret = fs_view_of(fs, id, request->node);
 	if (*ret)

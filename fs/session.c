@@ -52,7 +52,11 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 	conn->max_write = FS_SCRATCH_SIZE;
 	conn->max_read =
 		fs->options.read_size_max; /* as the mount option, or libfuse ends the session */
-	conn->max_background = 256;
+	/*
+	 * Buffered reads of local files need a slot too, so those that wait for the remote must not
+	 * take them all. Congestion only suspends read-ahead.
+	 */
+	conn->max_background = fs->options.cloud ? WORKERS_THREADS_MAX / 2 : 256;
 	conn->congestion_threshold = 192;
 	conn->time_gran = 1;
 }

@@ -14,6 +14,7 @@
 #include <protofs/remote.h>
 
 #include "base/clock.h"
+#include "base/waiting.h"
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "engine/engine.h"
@@ -301,6 +302,7 @@ static int reader_read(struct remote_reader *reader, const struct uuid *segment,
 		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
 	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
 	int r = store_cloud_connect(cloud, err);
 	if (r == 0)
 		r = cloud->blocks->ops->read(cloud->blocks, segment, data, size, offset, ret, err);
@@ -311,6 +313,7 @@ static int reader_frame_before(struct remote_reader *reader, const struct uuid *
 			       uint64_t offset, uint64_t *ret, struct reterr *err)
 {
 	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
 	int r = store_cloud_connect(cloud, err);
 	return r < 0 ? r
 		     : cloud->blocks->ops->frame_before(cloud->blocks, segment, offset, ret, err);
@@ -595,6 +598,7 @@ static int wait_for_space(void *arg)
 	const unsigned wait_ms = atomic_load(&cloud->uploader) ? SPACE_WAIT_MS : FOLLOWER_WAIT_MS;
 	uint64_t uploaded = 0;
 
+	waiting_begin();
 	for (unsigned waited_ms = 0; waited_ms < wait_ms; waited_ms += SPACE_POLL_MS) {
 		struct uploader_status status = {0};
 		struct uploader *uploader = atomic_load(&cloud->uploader);

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "base/waiting.h"
 #include "tree/acl.h"
 #include "tree/core.h"
 
@@ -155,13 +156,17 @@ int drop_privileges(struct tree *tree, struct file *file, uint32_t mode)
 int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tree_attr *wanted,
 	     struct tree_attr *ret)
 {
+	struct fetches fetches;
 	struct file *file;
 	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	(void)pthread_rwlock_wrlock(&file->lock);
-	r = set(tree, file, flags, wanted);
-	(void)pthread_rwlock_unlock(&file->lock);
+	fetches_begin(&fetches);
+	do {
+		waiting_wrlock(&file->lock);
+		r = set(tree, file, flags, wanted);
+		(void)pthread_rwlock_unlock(&file->lock);
+	} while (fetches_retry(&fetches, &r));
 	if (r == 0 && flags & TREE_SET_SIZE)
 		r = drop_capabilities(tree, file);
 	file_put(tree->files, file);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/waiting.h"
 #include "tree/core.h"
 
 enum {
@@ -32,10 +33,10 @@ static void lock_both(const struct copy *copy)
 	struct file *other = other_file(copy);
 
 	if (other && other->inode < copy->to->inode)
-		(void)pthread_rwlock_wrlock(&other->lock);
-	(void)pthread_rwlock_wrlock(&copy->to->lock);
+		waiting_wrlock(&other->lock);
+	waiting_wrlock(&copy->to->lock);
 	if (other && other->inode > copy->to->inode)
-		(void)pthread_rwlock_wrlock(&other->lock);
+		waiting_wrlock(&other->lock);
 }
 
 static void unlock_both(const struct copy *copy)
@@ -203,6 +204,7 @@ MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64
 int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64_t from_offset,
 		   uint64_t to, uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
 {
+	struct fetches fetches;
 	struct copy copy = {.tree = tree,
 			    .source = source,
 			    .from_offset = from_offset,
@@ -219,11 +221,14 @@ int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64
 		return r;
 	r = file_get(tree->files, to, &copy.to);
 	if (r == 0) {
-		lock_both(&copy);
-		r = share(&copy, ret);
-		if (r == 0)
-			r = index_inode(tree->index, to, &inode);
-		unlock_both(&copy);
+		fetches_begin(&fetches);
+		do {
+			lock_both(&copy);
+			r = share(&copy, ret);
+			if (r == 0)
+				r = index_inode(tree->index, to, &inode);
+			unlock_both(&copy);
+		} while (fetches_retry(&fetches, &r));
 		if (r == 0 && *ret > 0)
 			r = drop_privileges(tree, copy.to,
 					    flags & TREE_KEEP_SETID ? 0 : inode.mode);

@@ -100,16 +100,13 @@ MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wante
 	return r;
 }
 
-int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret)
+MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted,
+				struct tree_attr *ret)
 {
 	struct transaction txn;
 	struct inode inode;
 
-	if (wanted->target && strlen(wanted->target) >= ITEM_VALUE_MAX)
-		return -ENAMETOOLONG;
-	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
-	if (r == 0)
-		r = txn_begin(tree->log, &txn);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
 	uint64_t number = tree->log->inode_last + 1;
@@ -119,6 +116,22 @@ int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr
 	r = txn_end(&txn, r);
 	if (r == 0)
 		attr_of(number, &inode, ret);
+	return r;
+}
+
+int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret)
+{
+	struct fetches fetches;
+
+	if (wanted->target && strlen(wanted->target) >= ITEM_VALUE_MAX)
+		return -ENAMETOOLONG;
+	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
+	if (r < 0)
+		return r;
+	fetches_begin(&fetches);
+	do
+		r = make_once(tree, wanted, ret);
+	while (fetches_retry(&fetches, &r));
 	return r;
 }
 
@@ -162,7 +175,7 @@ MUST_CHECK static int check_removable(struct tree_index *index, const struct dir
 	return empty == 0 ? -ENOTEMPTY : empty < 0 ? empty : 0;
 }
 
-static int remove_name(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
+static int remove_once(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
 {
 	struct dir_entry entry;
 	struct transaction txn;
@@ -185,6 +198,18 @@ static int remove_name(struct tree *tree, uint64_t directory, const char *name, 
 		r = txn_put_inode(&txn, directory, &parent);
 	}
 	return txn_end(&txn, r);
+}
+
+static int remove_name(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
+{
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do
+		r = remove_once(tree, directory, name, mode);
+	while (fetches_retry(&fetches, &r));
+	return r;
 }
 
 int tree_unlink(struct tree *tree, uint64_t parent, const char *name)
@@ -214,8 +239,8 @@ MUST_CHECK static int free_name(struct tree *tree, struct transaction *txn, uint
 	return r < 0 ? r : drop_link(tree, txn, entry.inode);
 }
 
-MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
-			       const char *name, bool replaces)
+MUST_CHECK static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
+				const char *name, bool replaces)
 {
 	struct transaction txn;
 	struct inode parent, inode;
@@ -247,6 +272,19 @@ MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t dire
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
 	return txn_end(&txn, r);
+}
+
+MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
+			       const char *name, bool replaces)
+{
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do
+		r = link_once(tree, number, directory, name, replaces);
+	while (fetches_retry(&fetches, &r));
+	return r;
 }
 
 int tree_link(struct tree *tree, uint64_t number, uint64_t directory, const char *name,
@@ -372,8 +410,8 @@ MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, stru
 	return r;
 }
 
-int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, uint64_t to_parent,
-		const char *to_name, unsigned flags)
+MUST_CHECK static int rename_once(struct tree *tree, uint64_t from_parent, const char *from_name,
+				  uint64_t to_parent, const char *to_name, unsigned flags)
 {
 	struct side from = {.directory = from_parent, .name = from_name};
 	struct side to = {.directory = to_parent, .name = to_name};
@@ -399,4 +437,17 @@ int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, 
 	if (r == 0 && !(to.there && to.entry.inode == from.entry.inode))
 		r = do_rename(tree, &txn, &from, &to, flags);
 	return txn_end(&txn, r);
+}
+
+int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, uint64_t to_parent,
+		const char *to_name, unsigned flags)
+{
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do
+		r = rename_once(tree, from_parent, from_name, to_parent, to_name, flags);
+	while (fetches_retry(&fetches, &r));
+	return r;
 }

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "tree/core.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
@@ -17,11 +18,12 @@ int tree_hold(struct tree *tree, uint64_t inode)
 	int r = file_get(tree->files, inode, &file);
 	if (r < 0)
 		return r;
-	file_hold(tree->files, file);
-	/* Unlink checks for holders under this lock: it has finished, or will see this one. */
-	(void)pthread_mutex_lock(&tree->log->lock);
+	if (file_hold(tree->files, file)) {
+		/* An unlink has seen no holder. It has finished when it releases this lock. */
+		waiting_lock(&tree->log->lock);
+		(void)pthread_mutex_unlock(&tree->log->lock);
+	}
 	r = index_inode(tree->index, inode, &existing);
-	(void)pthread_mutex_unlock(&tree->log->lock);
 	if (r < 0)
 		(void)file_unhold(tree->files, file);
 	file_put(tree->files, file);
@@ -105,6 +107,7 @@ bool tree_write_waits(const struct tree *tree, size_t size)
 int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
 	       unsigned flags)
 {
+	struct fetches fetches;
 	struct range range = {.offset = offset, .size = size};
 	struct inode inode;
 	struct file *file;
@@ -118,13 +121,17 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	(void)pthread_rwlock_wrlock(&file->lock);
-	r = file_inode(tree->files, file, &inode);
-	if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
-		r = -EFBIG;
-	if (r == 0 && size > 0)
-		r = file_write(tree->files, file, &inode, &range, data);
-	(void)pthread_rwlock_unlock(&file->lock);
+	fetches_begin(&fetches);
+	do {
+		waiting_wrlock(&file->lock);
+		/* The kernel has unlocked the file if the caller was killed, and later writes may be done. */
+		r = waiting_is_abandoned() ? -EINTR : file_inode(tree->files, file, &inode);
+		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
+			r = -EFBIG;
+		if (r == 0 && size > 0)
+			r = file_write(tree->files, file, &inode, &range, data);
+		(void)pthread_rwlock_unlock(&file->lock);
+	} while (fetches_retry(&fetches, &r));
 	if (r == 0)
 		r = drop_privileges(tree, file, flags & TREE_KEEP_SETID ? 0 : inode.mode);
 	file_put(tree->files, file);
@@ -133,6 +140,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 
 int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
 {
+	struct fetches fetches;
 	const struct range range = {.offset = offset, .size = size};
 	struct file *file;
 
@@ -146,9 +154,12 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	(void)pthread_rwlock_wrlock(&file->lock);
-	r = file_allocate(tree->files, file, mode, &range);
-	(void)pthread_rwlock_unlock(&file->lock);
+	fetches_begin(&fetches);
+	do {
+		waiting_wrlock(&file->lock);
+		r = file_allocate(tree->files, file, mode, &range);
+		(void)pthread_rwlock_unlock(&file->lock);
+	} while (fetches_retry(&fetches, &r));
 	if (r == 0)
 		r = drop_privileges(tree, file, 0);
 	if (r == 0 && mode & FALLOC_FL_ZERO_RANGE) /* for the holes that it has made */
@@ -197,9 +208,31 @@ static bool seek_item(void *arg, const struct item *item)
 	return !seeking->found;
 }
 
+MUST_CHECK static int seek_file(struct tree *tree, struct file *file, uint64_t offset,
+				struct seeking *seeking, struct inode *inode)
+{
+	waiting_wrlock(&file->lock);
+	int r = file_inode(tree->files, file, inode);
+	if (r == 0 && offset >= inode->size)
+		r = -ENXIO;
+	if (r == 0)
+		r = writeback_file(tree->files, file);
+	if (r == 0)
+		r = index_inode(tree->index, file->inode, inode);
+	if (r == 0 && seeking->page < CHUNK_PAGES)
+		seek_map(seeking, 0, &inode->map);
+	if (r == 0 && !seeking->found)
+		r = index_each(tree->index,
+			       key_of(ITEM_MAP, file->inode, seeking->page / CHUNK_PAGES),
+			       seek_item, seeking);
+	(void)pthread_rwlock_unlock(&file->lock);
+	return r;
+}
+
 int tree_seek(struct tree *tree, uint64_t number, uint64_t offset, int whence, uint64_t *ret)
 {
-	struct seeking seeking = {.page = offset / PAGE_SIZE_, .data = whence == SEEK_DATA};
+	struct fetches fetches;
+	struct seeking seeking;
 	struct inode inode;
 	struct file *file;
 
@@ -208,20 +241,12 @@ int tree_seek(struct tree *tree, uint64_t number, uint64_t offset, int whence, u
 	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	(void)pthread_rwlock_wrlock(&file->lock);
-	r = file_inode(tree->files, file, &inode);
-	if (r == 0 && offset >= inode.size)
-		r = -ENXIO;
-	if (r == 0)
-		r = writeback_file(tree->files, file);
-	if (r == 0)
-		r = index_inode(tree->index, number, &inode);
-	if (r == 0 && seeking.page < CHUNK_PAGES)
-		seek_map(&seeking, 0, &inode.map);
-	if (r == 0 && !seeking.found)
-		r = index_each(tree->index, key_of(ITEM_MAP, number, seeking.page / CHUNK_PAGES),
-			       seek_item, &seeking);
-	(void)pthread_rwlock_unlock(&file->lock);
+	fetches_begin(&fetches);
+	do {
+		seeking =
+			(struct seeking){.page = offset / PAGE_SIZE_, .data = whence == SEEK_DATA};
+		r = seek_file(tree, file, offset, &seeking, &inode);
+	} while (fetches_retry(&fetches, &r));
 	file_put(tree->files, file);
 	if (r < 0 || seeking.result < 0)
 		return r < 0 ? r : seeking.result;

@@ -213,20 +213,13 @@ MUST_CHECK static int set(struct transaction *txn, uint64_t number, struct inode
 	return xattr_put(txn, number, inode, name, value);
 }
 
-int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const void *value,
-		  size_t size, int flags)
+MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *name,
+			       const void *value, size_t size, int flags)
 {
-	size_t name_size = strlen(name);
 	struct transaction txn;
 	struct inode inode;
 
-	if (name_size > TREE_NAME_MAX || name_size == 0)
-		return -ERANGE;
-	if (size > TREE_XATTR_MAX)
-		return -E2BIG;
-	int r = free_space_take(tree->gc, size);
-	if (r == 0)
-		r = txn_begin(tree->log, &txn);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
 	r = txn_inode(&txn, number, &inode);
@@ -251,7 +244,27 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 	return r;
 }
 
-int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
+int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const void *value,
+		  size_t size, int flags)
+{
+	size_t name_size = strlen(name);
+	struct fetches fetches;
+
+	if (name_size > TREE_NAME_MAX || name_size == 0)
+		return -ERANGE;
+	if (size > TREE_XATTR_MAX)
+		return -E2BIG;
+	int r = free_space_take(tree->gc, size);
+	if (r < 0)
+		return r;
+	fetches_begin(&fetches);
+	do
+		r = set_once(tree, number, name, value, size, flags);
+	while (fetches_retry(&fetches, &r));
+	return r;
+}
+
+MUST_CHECK static int remove_once(struct tree *tree, uint64_t number, const char *name)
 {
 	struct transaction txn;
 	struct inode inode;
@@ -268,6 +281,18 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
 	return txn_end(&txn, r);
+}
+
+int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
+{
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do
+		r = remove_once(tree, number, name);
+	while (fetches_retry(&fetches, &r));
+	return r;
 }
 
 /* ---- Getting and listing --------------------------------------------------------------------- */

@@ -44,6 +44,7 @@ static void request_done(struct fs_request *request)
 /* Claims the right to reply. Returns false if an interrupt has already answered the request. */
 static bool request_claim(struct fs_request *request)
 {
+	workers_observe_waits();
 	request->reply_lost = !interrupt_claim(&request->wait);
 	if (request->reply_lost)
 		request_done(request);

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
@@ -49,6 +50,19 @@ void request_drop_buffers(struct fs_request *request)
 static bool is_gone(void *arg)
 {
 	return request_interrupted(arg);
+}
+
+static void begin_wait(void *arg)
+{
+	workers_wait_long();
+	request_block_unrepeatable(arg);
+}
+
+void request_observe_waits(struct fs_request *request)
+{
+	static const struct waiting_observer observer = {.begin = begin_wait,
+							 .is_abandoned = is_gone};
+	waiting_observe(&observer, request);
 }
 
 bool request_in_group(const struct fs_request *request, gid_t gid)

@@ -54,11 +54,12 @@ ssize_t protocol_write(struct protocol *protocol, int fd, struct iovec *iov, int
 	const struct fuse_out_header *header = iov[0].iov_base;
 
 	if (header->unique && header->unique == atomic_load(&protocol->init) &&
-	    header->error == 0 && count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE &&
-	    atomic_load(&protocol->flags) & FUSE_HANDLE_KILLPRIV_V2) {
+	    header->error == 0 && count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE) {
+		const uint32_t offered = atomic_load(&protocol->flags);
 		struct fuse_init_out *init = iov[1].iov_base;
-		init->flags &= ~(uint32_t)FUSE_HANDLE_KILLPRIV;
-		init->flags |= FUSE_HANDLE_KILLPRIV_V2;
+		if (offered & FUSE_HANDLE_KILLPRIV_V2)
+			init->flags &= ~(uint32_t)FUSE_HANDLE_KILLPRIV;
+		init->flags |= offered & (FUSE_HANDLE_KILLPRIV_V2 | FUSE_PARALLEL_DIROPS);
 	}
 	return writev(fd, iov, count);
 }

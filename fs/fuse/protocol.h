@@ -4,6 +4,7 @@
  *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.
  *  - The kernel asks only once for security.capability, and not before each write (FUSE_HANDLE_KILLPRIV_V2).
+ *  - A lookup that waits does not delay others in its directory (FUSE_PARALLEL_DIROPS).
  */
 #ifndef PROTOFS_FS_FUSE_PROTOCOL_H
 #define PROTOFS_FS_FUSE_PROTOCOL_H

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/version.h"
 
@@ -23,8 +24,9 @@ enum {
 	WORKERS_IDLE_KEEP_MAX = 8, /* how many of them do */
 	SCRATCH_ALIGNMENT = 4096,  /* for O_DIRECT */
 	WORKERS_LARGE_SIZE = 64 << 10,
-	WORKERS_LARGE_MAX = 8,  /* blocked workers with larger buffers */
-	WORKERS_NOTIFY_S = 10,  /* how long notifications may delay shutdown */
+	WORKERS_LARGE_MAX = 8,                /* blocked workers with larger buffers */
+	WORKERS_WAITING_SIZE_MAX = 256 << 20, /* bytes in the large requests of waiting workers */
+	WORKERS_NOTIFY_S = 10,                /* how long notifications may delay shutdown */
 	WORKERS_DRAIN_S = 1,    /* how long they run before their waits are cancelled */
 	WORKERS_DELAY_MS = 10,  /* between two calls of delays_stop */
 	WORKERS_POSTPONE_S = 1, /* how long a request waits for them in order to be postponed */
@@ -41,6 +43,8 @@ struct worker {
 	bool is_large;         /* its operation uses more than WORKERS_LARGE_SIZE of its buffers */
 	bool is_large_blocked; /* counted in workers.large_blocked */
 	bool is_large_late;    /* counted in workers.large_late */
+	bool is_waiting;       /* its operation has called workers_wait_long() */
+	size_t large_size;     /* of its request, if that is large; otherwise 0 */
 	bool listening;        /* counted in workers.listening */
 	struct worker *next;   /* pool's lock */
 	struct worker *next_idle; /* pool's lock */
@@ -74,6 +78,7 @@ struct workers {
 	unsigned threads;      /* lock */
 	unsigned large_blocked; /* lock */
 	unsigned large_late;    /* workers that took a large buffer after blocking; lock */
+	size_t waiting_size;    /* the sum of large_size over the waiting workers; lock */
 	pthread_cond_t large_freed;
 	unsigned listening; /* lock */
 	unsigned notifying; /* notifications in progress; lock */
@@ -196,6 +201,21 @@ static void worker_idle(struct worker *worker, bool keeps)
 		;
 }
 
+/* Lock held. Lets another worker block with a large buffer. */
+static void worker_leave_large(struct worker *worker)
+{
+	struct workers *workers = worker->workers;
+
+	if (worker->is_large_blocked)
+		workers->large_blocked--;
+	worker->is_large_blocked = false;
+	if (worker->is_large_late) {
+		workers->large_late--;
+		(void)pthread_cond_signal(&workers->large_freed);
+	}
+	worker->is_large_late = false;
+}
+
 /* Waits until a listener is needed, and becomes one. Returns false at shutdown. */
 static bool worker_join(struct worker *worker)
 {
@@ -205,14 +225,10 @@ static bool worker_join(struct worker *worker)
 	bool ending = workers->ending;
 	bool vacant = workers->listening < workers->options.listeners;
 	bool keeps = !ending && !vacant && workers->idle_keeping < WORKERS_IDLE_KEEP_MAX;
-	if (worker->is_large_blocked)
-		workers->large_blocked--;
-	worker->is_large_blocked = false;
-	if (worker->is_large_late) {
-		workers->large_late--;
-		(void)pthread_cond_signal(&workers->large_freed);
-	}
-	worker->is_large_late = false;
+	worker_leave_large(worker);
+	if (worker->is_waiting)
+		workers->waiting_size -= worker->large_size;
+	worker->is_waiting = false;
 	if (!ending && vacant) {
 		workers->listening++;
 	} else if (!ending) {
@@ -328,6 +344,7 @@ static bool worker_repeat(struct worker *worker)
 		return false;
 	const struct fuse_buf buf = {.mem = request->bytes, .size = request->size};
 	worker->is_large = false;
+	worker->large_size = 0;
 	worker->served = request->bytes;
 	fuse_session_process_buf(workers->session, &buf);
 	free(request);
@@ -344,6 +361,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 
 	while (worker->listening || worker_join(worker)) {
+		workers_observe_waits();
 		if (atomic_load(&workers->repeats) && worker_repeat(worker))
 			continue;
 		int r = worker_await(worker);
@@ -356,6 +374,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 			break;
 		}
 		worker->is_large = r > WORKERS_LARGE_SIZE;
+		worker->large_size = worker->is_large ? (size_t)r : 0;
 		worker->served = worker->request.mem;
 		fuse_session_process_buf(workers->session, &worker->request);
 		if (!atomic_load(&workers->is_ready) && !atomic_exchange(&workers->is_ready, true))
@@ -401,13 +420,14 @@ void workers_block(void)
 
 	struct workers *workers = worker->workers;
 	pthread_mutex_lock(&workers->lock);
-	if (worker->is_large && workers->large_blocked >= WORKERS_LARGE_MAX) {
+	const bool counts = worker->is_large && !worker->is_waiting;
+	if (counts && workers->large_blocked >= WORKERS_LARGE_MAX) {
 		/* Block without a replacement, so that further requests stay in the kernel. */
 		pthread_mutex_unlock(&workers->lock);
 		return;
 	}
-	worker->is_large_blocked = worker->is_large;
-	workers->large_blocked += worker->is_large ? 1 : 0;
+	worker->is_large_blocked = counts;
+	workers->large_blocked += counts ? 1 : 0;
 	worker->listening = false;
 	workers->listening--;
 	struct worker *wake = NULL;
@@ -425,6 +445,36 @@ void workers_block(void)
 		(void)sem_post(&wake->wake);
 }
 
+void workers_wait_long(void)
+{
+	struct worker *worker = worker_self;
+	if (!worker || worker->is_waiting)
+		return;
+
+	struct workers *workers = worker->workers;
+	pthread_mutex_lock(&workers->lock);
+	/* Only a write counts. The buffer of a read takes no memory until the bytes arrive. */
+	worker->is_waiting = workers->waiting_size + worker->large_size <= WORKERS_WAITING_SIZE_MAX;
+	if (worker->is_waiting) {
+		workers->waiting_size += worker->large_size;
+		worker_leave_large(worker);
+	}
+	pthread_mutex_unlock(&workers->lock);
+	workers_block();
+}
+
+static void begin_wait(void *arg)
+{
+	(void)arg;
+	workers_wait_long();
+}
+
+void workers_observe_waits(void)
+{
+	static const struct waiting_observer observer = {.begin = begin_wait};
+	waiting_observe(&observer, NULL);
+}
+
 const void *workers_request(void)
 {
 	return worker_self->served;
@@ -440,7 +490,10 @@ void workers_drop_buffers(void)
 	if (worker->is_large_blocked)
 		worker->workers->large_blocked--;
 	worker->is_large_blocked = false;
+	if (worker->is_waiting)
+		worker->workers->waiting_size -= worker->large_size;
 	pthread_mutex_unlock(&worker->workers->lock);
+	worker->large_size = 0;
 	worker->is_large = false;
 }
 
@@ -638,6 +691,7 @@ static void workers_wait(struct workers *workers)
 	workers->listening = 0;
 	workers->large_blocked = 0;
 	workers->large_late = 0;
+	workers->waiting_size = 0;
 }
 
 int workers_run(struct workers *workers, struct fuse_session *session)

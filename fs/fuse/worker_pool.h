@@ -7,8 +7,9 @@
  * worker stops counting as a listener, and wakes or starts another worker if no listener is left.
  * So no request changes threads, and a blocked operation delays no other.
  *
- * At most WORKERS_THREADS_MAX operations block at once, among them 8 large reads or writes and 8
- * large remote reads. Further requests stay queued in the kernel.
+ * At most WORKERS_THREADS_MAX operations block at once, among them 8 large writes and 8 large
+ * reads. Further requests stay queued in the kernel. An operation that waits for the remote
+ * (workers_wait_long) gives up its place among those 8, so local ones never queue behind it.
  */
 #ifndef PROTOFS_FS_FUSE_WORKER_POOL_H
 #define PROTOFS_FS_FUSE_WORKER_POOL_H
@@ -19,7 +20,7 @@
 #include "base/attr.h"
 
 /* Above the kernel's max_background, because all background requests may block. */
-enum { WORKERS_THREADS_MAX = 320 };
+enum { WORKERS_THREADS_MAX = 4096 };
 
 struct workers;
 struct fuse_session;
@@ -84,6 +85,14 @@ void workers_notified(struct workers *workers);
 
 /* The calling worker stops counting as a listener until its operation returns. */
 void workers_block(void);
+
+/*
+ * Likewise, for a wait that may last as long as the remote is unreachable. The operation no longer
+ * counts as large, unless the large writes that wait hold 256 MiB already.
+ */
+void workers_wait_long(void);
+/* Makes waiting_begin() in the calling thread call workers_wait_long(), and nothing else. */
+void workers_observe_waits(void);
 
 /* The raw request that the calling worker serves. NULL after workers_drop_buffers(). */
 const void *workers_request(void);

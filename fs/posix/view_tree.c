@@ -596,6 +596,18 @@ static bool tree_node_is_remote(struct fs_request *request)
 	return fs_options(request->fs)->cloud != NULL;
 }
 
+/*
+ * Reads attributes for a later request_in_group(). That needs the FUSE request, which an interrupt
+ * would free, so a wait in here cannot be interrupted.
+ */
+MUST_CHECK static int attr_for_group(struct fs_request *request, uint64_t id, struct tree_attr *ret)
+{
+	workers_observe_waits();
+	int r = tree_attr(tree_of(request), inode_of(id), ret);
+	request_observe_waits(request);
+	return r;
+}
+
 /* Clears the set-id bits of node ID before a kind of write for which the kernel does not. */
 MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 {
@@ -603,7 +615,7 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 
 	if (request->uid == 0)
 		return 0;
-	int r = tree_attr(tree_of(request), inode_of(id), &attr);
+	int r = attr_for_group(request, id, &attr);
 	if (r < 0 || !(attr.mode & (S_ISUID | S_ISGID)))
 		return r;
 	if (!request_in_group(request, (gid_t)attr.gid))
@@ -719,11 +731,11 @@ static int tree_node_listxattr(struct fs_request *request, struct buf *ret)
 }
 
 /* Linux clears the set-gid bit when a caller outside the group sets an ACL. */
-static bool may_keep_setgid(const struct fs_request *request)
+static bool may_keep_setgid(struct fs_request *request)
 {
 	struct tree_attr attr;
 	return request->uid == 0 ||
-	       (tree_attr(tree_of(request), inode_of(request->id), &attr) == 0 &&
+	       (attr_for_group(request, request->id, &attr) == 0 &&
 		(!(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid)));
 }
 

@@ -55,7 +55,7 @@ struct file {
 	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
 	uint64_t written_ms;            /* when it was set */
 
-	pthread_rwlock_t lock; /* protects the rest; held during I/O */
+	pthread_rwlock_t lock; /* protects the rest; held during local I/O */
 	bool written;          /* SIZE and the times are valid, and not logged yet */
 	uint64_t size;
 	int64_t mtime_ns, ctime_ns;
@@ -74,6 +74,7 @@ struct file_table {
 
 	pthread_mutex_t lock; /* protects the rest; a leaf */
 	struct hash_table by_inode;
+	uint64_t unheld;                 /* the last inode for which file_is_held() was false */
 	struct file *dirty, **dirty_end; /* the writeback queue, oldest first */
 	/* Oldest first. A file stays queued until its writeback ends. */
 	TAILQ_HEAD(file_queue, file) written;
@@ -89,9 +90,10 @@ MUST_CHECK int file_get(struct file_table *files, uint64_t inode, struct file **
 struct file *file_find(struct file_table *files, uint64_t inode);
 struct file *files_oldest(struct file_table *files); /* dequeues it for writeback */
 void file_put(struct file_table *files, struct file *file);
-void file_hold(struct file_table *files, struct file *file);
+/* True if a transaction may be deleting the file, because file_is_held() has just returned false. */
+bool file_hold(struct file_table *files, struct file *file);
 bool file_unhold(struct file_table *files, struct file *file);     /* true for the last handle */
-bool file_is_held(struct file_table *files, uint64_t inode);       /* requires log.lock */
+bool file_is_held(struct file_table *files, uint64_t inode);       /* once per transaction */
 void file_note_dirty(struct file_table *files, struct file *file); /* queues it for writeback */
 size_t files_dirty(struct file_table *files);                      /* length of that queue */
 size_t files_size(const struct file_table *files);

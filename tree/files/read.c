@@ -1,8 +1,10 @@
-/* Reads a file: first the extents of its maps, then its dirty pages on top. Holds file.lock. */
+/* Reads a file: first the extents of its maps, then its dirty pages on top. Holds file.lock, but not for a fetch. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/waiting.h"
+#include "engine/tier.h"
 #include "tree/files/files.h"
 
 enum { READ_TRIES_MAX = 8 }; /* garbage collection may relocate data during a read */
@@ -33,6 +35,7 @@ struct reading {
 	uint64_t offset, end;
 	struct piece span[SPAN_PIECES_MAX]; /* pending */
 	unsigned count;
+	bool incomplete; /* a piece has to be fetched */
 	int result;
 };
 
@@ -91,11 +94,11 @@ static bool read_span(const struct reading *reading)
 	if (!engine || !is_sealed_here(files, engine, pointer_offset(first) + size))
 		return false;
 	uint8_t *buffer = buffer_take(files->log->present);
-	const bool done = buffer &&
-			  engine_read(files->log->engine, engine, buffer,
-				      (size_t)pages * ENGINE_PAGE_SIZE,
-				      pointer_offset(first) - skip, 0, &got, NULL) == 0 &&
-			  got >= skip + size;
+	const bool done =
+		buffer &&
+		engine_read(files->log->engine, engine, buffer, (size_t)pages * ENGINE_PAGE_SIZE,
+			    pointer_offset(first) - skip, ENGINE_READ_LOCAL, &got, NULL) == 0 &&
+		got >= skip + size;
 	for (unsigned i = 0; done && i < reading->count; i++) {
 		const struct piece *piece = &reading->span[i];
 		memcpy(destination_of(reading, piece), buffer + skip + (piece->pointer - first),
@@ -115,6 +118,10 @@ MUST_CHECK static int read_pending(struct reading *reading)
 		r = segment_read_pointer(reading->files->index, piece->pointer,
 					 destination_of(reading, piece),
 					 (size_t)(piece->to - piece->from));
+		if (r == FETCH_NEEDED) { /* go on, so that one more attempt is enough */
+			reading->incomplete = true;
+			r = 0;
+		}
 	}
 	reading->count = 0;
 	return r;
@@ -210,6 +217,8 @@ int file_read(struct file_table *files, const struct file *file, uint8_t *data, 
 		file_each_page(file, offset / PAGE_SIZE_, read_page, &reading);
 		r = reading.result < 0 ? reading.result : read_pending(&reading);
 	}
+	if (r == 0 && reading.incomplete)
+		return FETCH_NEEDED;
 	return r == -ENOENT && !files->log->options->follows ? -EIO : r;
 }
 
@@ -229,14 +238,33 @@ MUST_CHECK static int read_file(struct file_table *files, const struct file *fil
 	return r;
 }
 
-/* On a follower, pauses replay during the read, and catches up if the data was relocated. */
-MUST_CHECK static int read_followed(struct file_table *files, const struct file *file, void *data,
+/* On a follower, pauses replay during the read. */
+MUST_CHECK static int read_locked(struct file_table *files, struct file *file, void *data,
+				  size_t size, uint64_t offset, size_t *ret)
+{
+	const bool follows = files->log->options->follows;
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do {
+		waiting_rdlock(&file->lock);
+		if (follows)
+			waiting_rdlock(&files->log->present->apply_lock);
+		r = read_file(files, file, data, size, offset, ret);
+		if (follows)
+			(void)pthread_rwlock_unlock(&files->log->present->apply_lock);
+		(void)pthread_rwlock_unlock(&file->lock);
+	} while (fetches_retry(&fetches, &r));
+	return r;
+}
+
+/* A follower catches up if the data was relocated. */
+MUST_CHECK static int read_followed(struct file_table *files, struct file *file, void *data,
 				    size_t size, uint64_t offset, size_t *ret)
 {
 	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
-		(void)pthread_rwlock_rdlock(&files->log->present->apply_lock);
-		int r = read_file(files, file, data, size, offset, ret);
-		(void)pthread_rwlock_unlock(&files->log->present->apply_lock);
+		int r = read_locked(files, file, data, size, offset, ret);
 		if (r != -ENOENT && r != -EREMCHG)
 			return r;
 		r = log_follow(files->log->present, NULL);
@@ -255,10 +283,8 @@ int files_read(struct file_table *files, uint64_t inode, void *data, size_t size
 	int r = file_get(files, inode, &file);
 	if (r < 0)
 		return r;
-	(void)pthread_rwlock_rdlock(&file->lock);
 	r = files->log->options->follows ? read_followed(files, file, data, size, offset, ret)
-					 : read_file(files, file, data, size, offset, ret);
-	(void)pthread_rwlock_unlock(&file->lock);
+					 : read_locked(files, file, data, size, offset, ret);
 	file_put(files, file);
 	return r;
 }

@@ -119,11 +119,13 @@ void file_put(struct file_table *files, struct file *file)
 		file_free(file);
 }
 
-void file_hold(struct file_table *files, struct file *file)
+bool file_hold(struct file_table *files, struct file *file)
 {
 	(void)pthread_mutex_lock(&files->lock);
 	file->holders++;
+	const bool is_late = files->unheld == file->inode;
 	(void)pthread_mutex_unlock(&files->lock);
+	return is_late;
 }
 
 bool file_unhold(struct file_table *files, struct file *file)
@@ -140,6 +142,8 @@ bool file_is_held(struct file_table *files, uint64_t inode)
 	(void)pthread_mutex_lock(&files->lock);
 	const struct file *file = find(files, inode);
 	bool held = file && file->holders > 0;
+	if (!held)
+		files->unheld = inode;
 	(void)pthread_mutex_unlock(&files->lock);
 	return held;
 }

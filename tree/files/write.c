@@ -23,6 +23,14 @@ MUST_CHECK static int page_load(struct file_table *files, const struct file *fil
 	return used ? file_read(files, file, bytes, used, number * PAGE_SIZE_) : 0;
 }
 
+/* Writeback needs these maps, and cannot release its locks to fetch them. RANGE is not empty. */
+MUST_CHECK static int maps_load(struct file_table *files, const struct file *file,
+				const struct range *range)
+{
+	return index_load_maps(files->index, file->inode, range->offset / CHUNK_SIZE,
+			       (range_end(range) - 1) / CHUNK_SIZE);
+}
+
 static bool is_in(void *arg, uint64_t number, struct page *page)
 {
 	const struct range *pages = arg;
@@ -148,7 +156,9 @@ int file_write(struct file_table *files, struct file *file, const struct inode *
 	const struct range tail = {.offset = range_end(&middle),
 				   .size = range_end(range) - range_end(&middle)};
 
-	int r = pages_make(files, file, inode->size, &head);
+	int r = maps_load(files, file, range);
+	if (r == 0)
+		r = pages_make(files, file, inode->size, &head);
 	if (r == 0)
 		r = pages_make(files, file, inode->size, &tail);
 	if (r == 0 && middle.size > 0)
@@ -273,6 +283,8 @@ int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 	int r = file_inode(files, file, &inode);
 	if (r == 0)
 		r = index_inode(files->index, file->inode, &logged);
+	if (r == 0 && size < inode.size)
+		r = maps_load(files, file, &(struct range){size, inode.size - size});
 	if (r < 0)
 		return r;
 	if (size == 0 && inode.size > 0)
@@ -386,7 +398,9 @@ int file_allocate(struct file_table *files, struct file *file, int mode, const s
 	if (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE) && range->offset < inode.size) {
 		if (range_end(range) > inode.size)
 			inside.size = inode.size - range->offset;
-		r = zero_range(files, file, &inode, &inside);
+		r = maps_load(files, file, &inside);
+		if (r == 0)
+			r = zero_range(files, file, &inode, &inside);
 	}
 	if (r == 0 && !(mode & FALLOC_FL_KEEP_SIZE) && range_end(range) > inode.size)
 		r = file_truncate(files, file, range_end(range));

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "tree/files/files.h"
 
 enum {
@@ -35,14 +36,11 @@ static bool count_page(void *arg, uint64_t number, struct page *page)
 	return true;
 }
 
-int file_attr(struct file_table *files, uint64_t number, struct inode *ret, bool *ret_settled)
+MUST_CHECK static int open_attr(struct file_table *files, struct file *file, struct inode *ret,
+				bool *ret_settled)
 {
-	*ret_settled = true;
-	struct file *file = file_find(files, number);
-	if (!file)
-		return index_inode(files->index, number, ret);
-	(void)pthread_rwlock_rdlock(&file->lock);
-	int r = index_inode(files->index, number, ret);
+	waiting_rdlock(&file->lock);
+	int r = index_inode(files->index, file->inode, ret);
 	if (r == 0 && S_ISREG(ret->mode) && file->written) {
 		bool is_new = ret->stored == 0;
 		overlay(file, ret);
@@ -54,6 +52,22 @@ int file_attr(struct file_table *files, uint64_t number, struct inode *ret, bool
 			ret->stored = ret->size;
 	}
 	(void)pthread_rwlock_unlock(&file->lock);
+	return r;
+}
+
+int file_attr(struct file_table *files, uint64_t number, struct inode *ret, bool *ret_settled)
+{
+	struct fetches fetches;
+	int r;
+
+	*ret_settled = true;
+	struct file *file = file_find(files, number);
+	if (!file)
+		return index_inode(files->index, number, ret);
+	fetches_begin(&fetches);
+	do
+		r = open_attr(files, file, ret, ret_settled);
+	while (fetches_retry(&fetches, &r));
 	file_put(files, file);
 	return r;
 }
@@ -295,12 +309,18 @@ int writeback_file(struct file_table *files, struct file *file)
 
 int writeback_inode(struct file_table *files, uint64_t inode)
 {
+	struct fetches fetches;
+	int r;
+
 	struct file *file = file_find(files, inode);
 	if (!file)
 		return 0;
-	(void)pthread_rwlock_wrlock(&file->lock);
-	int r = writeback_file(files, file);
-	(void)pthread_rwlock_unlock(&file->lock);
+	fetches_begin(&fetches);
+	do {
+		waiting_wrlock(&file->lock);
+		r = writeback_file(files, file);
+		(void)pthread_rwlock_unlock(&file->lock);
+	} while (fetches_retry(&fetches, &r));
 	file_put(files, file);
 	return r;
 }
@@ -312,7 +332,7 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 
 	if (!file)
 		return 1;
-	(void)pthread_rwlock_wrlock(&file->lock);
+	waiting_wrlock(&file->lock);
 	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
 		data_commit_local(files->log);
 	int r = writeback_file(files, file);
@@ -325,7 +345,7 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 
 int writeback_oldest(struct file_table *files, bool background)
 {
-	(void)pthread_mutex_lock(&files->writeback_lock);
+	waiting_lock(&files->writeback_lock);
 	int r = flush_oldest(files, background);
 	(void)pthread_mutex_unlock(&files->writeback_lock);
 	return r;
@@ -335,7 +355,7 @@ int writeback_all(struct file_table *files, bool background)
 {
 	int result = 0;
 
-	(void)pthread_mutex_lock(&files->writeback_lock);
+	waiting_lock(&files->writeback_lock);
 	size_t left = files_dirty(files);
 	(void)pthread_mutex_unlock(&files->writeback_lock);
 	for (; left > 0; left--) {

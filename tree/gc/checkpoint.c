@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/waiting.h"
 #include "tree/gc/collector.h"
 
 /* A checkpoint is due when the memtable or the log to replay exceeds its limit. */
@@ -404,7 +405,7 @@ int checkpoint_run(struct collector *gc, bool always)
 {
 	if (gc->log->read_only)
 		return -EROFS;
-	(void)pthread_mutex_lock(&gc->lock);
+	waiting_lock(&gc->lock);
 	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;

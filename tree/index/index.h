@@ -107,6 +107,12 @@ MUST_CHECK int index_decode_inode(const struct tree_index *index, uint64_t numbe
 /* Returns the extent map of chunk NUMBER, which is empty for a hole. */
 MUST_CHECK int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
 				struct extent_map *ret);
+/*
+ * If runs are in the remote, reads the extent maps of the chunks [FIRST, LAST] into the block cache.
+ * A change calls this before its first step that cannot be undone.
+ */
+MUST_CHECK int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first,
+			       uint64_t last);
 /* Lists up to MAX keys of memtable items with extents, starting at FROM. Returns the count. */
 size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret);
 /* Returns 0 to continue, 1 to end the scan, or an error. */

@@ -1,4 +1,5 @@
 /* Appends file pages to the open data segment, and starts a new segment when that one is full. */
+#include "base/waiting.h"
 #include "tree/log/log.h"
 
 /* Requires data_lock. */
@@ -11,7 +12,7 @@ MUST_CHECK static int end_segment(struct tree_log *log)
 	if (r < 0)
 		return r;
 	engine_segment_end(log->engine, log->data->engine);
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	log_note_ended(log, log->data->number);
 	log->data = NULL;
 	log->data_referenced = 0;
@@ -21,7 +22,7 @@ MUST_CHECK static int end_segment(struct tree_log *log)
 
 int data_segment_end(struct tree_log *log)
 {
-	(void)pthread_mutex_lock(&log->data_lock);
+	waiting_lock(&log->data_lock);
 	int r = end_segment(log);
 	(void)pthread_mutex_unlock(&log->data_lock);
 	return r;
@@ -45,7 +46,7 @@ MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct t
 		r = segment_begin(log->index, ENGINE_CLASS_TREE_DATA, ret);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	log->data = *ret;
 	log->data_max = log->options->data_size ? log->options->data_size : size_max;
 	log->data_referenced = 0;
@@ -61,7 +62,7 @@ MUST_CHECK static int stage(struct tree_log *log, engine_atom_fn *append, const 
 
 	for (int i = 0; i < count; i++)
 		size += iov[i].iov_len;
-	(void)pthread_mutex_lock(&log->data_lock);
+	waiting_lock(&log->data_lock);
 	int r = data_segment(log, size, &segment);
 	if (r == 0)
 		r = append(log->engine, segment->engine, FORMAT_DATA, iov, count, &offset);
@@ -93,7 +94,7 @@ void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages)
 
 void data_commit_local(struct tree_log *log)
 {
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	const struct engine_position all = {.segment = log->data ? log->data->engine : NULL,
 					    .length = UINT64_MAX};
 	(void)pthread_mutex_unlock(&log->lock);

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "tree/log/log.h"
 
 int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret)
@@ -263,7 +264,7 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 {
 	struct engine_position few[OPEN_SEGMENTS_MAX];
 
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	const uint64_t ended_count = log->ended_count;
 	const uint32_t end = log->unconfirmed_first ? segments_count(log->index) : 0;
 	struct engine_position *positions =
@@ -281,7 +282,7 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 	if (positions == few)
 		return r;
 	free(positions);
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	if (r == 0 && log->ended_count == ended_count)
 		log->unconfirmed_first = 0;
 	(void)pthread_mutex_unlock(&log->lock);
@@ -290,7 +291,7 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 
 uint64_t log_last_seq(struct tree_log *log)
 {
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	uint64_t seq = log->seq;
 	(void)pthread_mutex_unlock(&log->lock);
 	return seq;

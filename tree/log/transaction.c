@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "tree/log/log.h"
 
 /* ---- Building ------------------------------------------------------------------------------- */
@@ -24,7 +25,7 @@ int txn_begin(struct tree_log *log, struct transaction *ret)
 	int r = log->read_only ? -EROFS : engine_check_writable(log->engine, NULL);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&log->lock);
+	waiting_lock(&log->lock);
 	txn_start(log, ret);
 	return 0;
 }
@@ -180,7 +181,7 @@ static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, ui
  * Counts files and estimates unmapped bytes, from the cached old inodes. A transaction that
  * adds pages has one inode, and added bytes by which it does not grow have overwritten others.
  */
-static void account(struct transaction *txn)
+MUST_CHECK static int account(struct transaction *txn)
 {
 	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
 	struct item_copy before;
@@ -194,6 +195,8 @@ static void account(struct transaction *txn)
 		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE)
 			continue;
 		const int r = index_get(txn->log->index, item.key, &before);
+		if (r == FETCH_NEEDED)
+			return r;
 		if (key_is_file(item.key))
 			txn->files_added += !item.tombstone - (r != -ENOENT);
 		if (r < 0)
@@ -204,6 +207,7 @@ static void account(struct transaction *txn)
 	}
 	txn->freed = bytes;
 	txn->releases |= bytes > 0 && txn->data.size == 0;
+	return 0;
 }
 
 int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
@@ -253,7 +257,8 @@ static int log_and_apply(struct transaction *txn)
 	uint64_t offset = 0;
 
 	int r = index_reserve(log->index, txn->count, txn->items.size);
-	account(txn);
+	if (r == 0)
+		r = account(txn);
 	if (r == 0)
 		r = txn->adopts ? defer_adopted(txn) : log_append(log, txn, &offset);
 	if (r < 0)

@@ -10,20 +10,6 @@
 
 _Static_assert((int)GAP_SIZE >= (int)ENGINE_PAGE_SIZE, "one damaged page leaves one copy");
 
-int segment_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
-		 uint64_t offset)
-{
-	size_t got = 0;
-
-	int r = engine_read(e, segment, data, size, offset, 0, &got, NULL);
-	if (r == 0 && got == size)
-		return 0;
-	/* A segment that is removed during the read looks corrupt. */
-	if (engine_segment_find(e, engine_segment_uuid(segment)) != segment)
-		return -ENOENT;
-	return r < 0 ? r : -EIO;
-}
-
 /* Falls back to the run's second copy, if it has one, when the first is corrupt. */
 MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
 			       uint64_t offset)

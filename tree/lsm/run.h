@@ -11,14 +11,11 @@
 #include "base/reterr.h"
 #include "engine/engine.h"
 #include "tree/lsm/block_cache.h"
+#include "tree/lsm/fetch.h"
 #include "tree/lsm/iterator.h"
 #include "tree/lsm/log_header.h"
 
 typedef void run_report_fn(void *arg, const struct reterr *event);
-
-/* Reads exactly SIZE bytes. -ENOENT: the segment was removed, possibly during the read. */
-MUST_CHECK int segment_read(struct engine *e, struct engine_segment *segment, void *data,
-			    size_t size, uint64_t offset);
 
 /* An entry of the block index. */
 struct run_block {

@@ -447,6 +447,11 @@ class Connection:
         self.server.wait(seconds)
         return result
 
+    def fault_hold(self, until):
+        """Answers when the event UNTIL is set."""
+        until.wait()
+        return self.perform()
+
     def fault_reset(self):
         self.maybe_perform()
         raise Gone(reset=True)

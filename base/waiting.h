@@ -1,0 +1,30 @@
+/*
+ * Tells the owner of a thread that the thread is about to wait for a long time: for the remote, or
+ * for a lock whose holder may do so. The FUSE worker pool then replaces the thread, and lets a
+ * signal interrupt its request. In a thread without an observer, nothing happens.
+ */
+#ifndef PROTOFS_BASE_WAITING_H
+#define PROTOFS_BASE_WAITING_H
+
+#include <pthread.h>
+#include <stdbool.h>
+
+/* Both functions run in the observed thread, which may hold locks. They must not block. */
+struct waiting_observer {
+	void (*begin)(void *arg);        /* may be called many times for one operation */
+	bool (*is_abandoned)(void *arg); /* may be NULL */
+};
+
+/* Replaces the observer of the calling thread. */
+void waiting_observe(const struct waiting_observer *observer, void *arg);
+
+void waiting_begin(void);
+/* Whether the caller of the thread's operation has left. The operation should then change nothing. */
+bool waiting_is_abandoned(void);
+
+/* These take a lock, and call waiting_begin() if it is not free soon. */
+void waiting_lock(pthread_mutex_t *lock);
+void waiting_rdlock(pthread_rwlock_t *lock);
+void waiting_wrlock(pthread_rwlock_t *lock);
+
+#endif

@@ -1,0 +1,122 @@
+/* Reads segments, and postpones fetches until the operation has released its locks. */
+#include "tree/lsm/fetch.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/waiting.h"
+#include "engine/tier.h"
+
+enum { ATTEMPTS_MAX = 64, FETCHED_SIZE_MAX = 4 << 20 };
+
+struct fetched {
+	struct engine *engine;
+	struct engine_segment *segment;
+	uint64_t offset;
+	size_t size;
+	uint8_t *bytes;
+	int result;
+};
+
+/* The thread's loop, or NULL. Every lookup of the index would otherwise have to pass it on. */
+static _Thread_local struct fetches *current;
+
+MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segment, void *data,
+				   size_t size, uint64_t offset, unsigned flags)
+{
+	size_t got = 0;
+
+	int r = engine_read(e, segment, data, size, offset, flags, &got, NULL);
+	if (r == 0 && got == size)
+		return 0;
+	/* A segment that is removed during the read looks corrupt. */
+	if (engine_segment_find(e, engine_segment_uuid(segment)) != segment)
+		return -ENOENT;
+	return r < 0 ? r : -EIO;
+}
+
+static const struct fetched *find(const struct fetches *fetches,
+				  const struct engine_segment *segment, size_t size,
+				  uint64_t offset)
+{
+	for (size_t i = 0; i < fetches->done; i++) {
+		const struct fetched *item = &fetches->items[i];
+		if (item->segment == segment && item->offset <= offset &&
+		    offset + size <= item->offset + item->size)
+			return item;
+	}
+	return NULL;
+}
+
+MUST_CHECK static int note(struct fetches *fetches, const struct fetched *item)
+{
+	int r = array_reserve(&fetches->items, &fetches->capacity, fetches->count + 1,
+			      sizeof(*fetches->items));
+	if (r < 0)
+		return r;
+	fetches->items[fetches->count++] = *item;
+	fetches->size += item->size;
+	return FETCH_NEEDED;
+}
+
+int segment_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
+		 uint64_t offset)
+{
+	struct fetches *fetches = current;
+
+	const struct fetched *item = fetches ? find(fetches, segment, size, offset) : NULL;
+	if (item && item->result == 0)
+		memcpy(data, item->bytes + (offset - item->offset), size);
+	if (item)
+		return item->result;
+	if (!fetches || fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX)
+		return read_exactly(e, segment, data, size, offset, 0);
+	int r = read_exactly(e, segment, data, size, offset, ENGINE_READ_LOCAL);
+	/* A copy may also replace bytes that are corrupt here. */
+	if (r != -EREMOTE && r != -EBADMSG && r != -EIO)
+		return r;
+	return note(
+		fetches,
+		&(struct fetched){.engine = e, .segment = segment, .offset = offset, .size = size});
+}
+
+/* Stops at the first failure, so that an unreachable remote costs one timeout. */
+static void fetch_noted(struct fetches *fetches)
+{
+	for (int r = 0; r == 0 && fetches->done < fetches->count;) {
+		struct fetched *item = &fetches->items[fetches->done++];
+		item->bytes = malloc(item->size);
+		r = item->result = item->bytes
+					   ? read_exactly(item->engine, item->segment, item->bytes,
+							  item->size, item->offset, 0)
+					   : -ENOMEM;
+	}
+	while (fetches->count > fetches->done)
+		fetches->size -= fetches->items[--fetches->count].size;
+}
+
+void fetches_begin(struct fetches *fetches)
+{
+	*fetches = (struct fetches){0};
+	if (!current)
+		current = fetches;
+}
+
+bool fetches_retry(struct fetches *fetches, int *result)
+{
+	if (current != fetches)
+		return false;
+	if (*result == FETCH_NEEDED && fetches->done < fetches->count) {
+		fetches->attempts++;
+		fetch_noted(fetches);
+		if (!waiting_is_abandoned())
+			return true;
+		*result = -EINTR;
+	}
+	for (size_t i = 0; i < fetches->done; i++)
+		free(fetches->items[i].bytes);
+	free(fetches->items);
+	current = NULL;
+	return false;
+}

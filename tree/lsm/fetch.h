@@ -1,0 +1,47 @@
+/*
+ * Reads of segments, and how an operation avoids waiting for the remote while it holds a lock:
+ *
+ *	struct fetches fetches;
+ *	fetches_begin(&fetches);
+ *	do
+ *		r = operation();      takes its locks, and releases them
+ *	while (fetches_retry(&fetches, &r));
+ *
+ * In such a loop, segment_read() notes the bytes that this disk lacks, and fails with FETCH_NEEDED.
+ * fetches_retry() fetches them, and the next attempt finds the bytes, or the error of their fetch.
+ * They cannot be stale, because segments never change. The operation must be safe to repeat after
+ * an error.
+ *
+ * After 64 attempts, or with 4 MiB fetched, segment_read() itself fetches.
+ */
+#ifndef PROTOFS_TREE_LSM_FETCH_H
+#define PROTOFS_TREE_LSM_FETCH_H
+
+#include <errno.h>
+
+#include "engine/engine.h"
+
+enum { FETCH_NEEDED = -EINPROGRESS };
+
+/* Private to fetch.c. */
+struct fetches {
+	struct fetched *items;
+	size_t count, capacity;
+	size_t done; /* the items before this one have their result */
+	size_t size; /* bytes in all items */
+	unsigned attempts;
+};
+
+/* Starts the loop in the calling thread, which holds no lock. An inner loop leaves all to the outer. */
+void fetches_begin(struct fetches *fetches);
+/*
+ * Returns whether to repeat the attempt that returned *RESULT. Otherwise the loop has ended, and
+ * *RESULT is final: -EINTR if the caller has left during a fetch.
+ */
+MUST_CHECK bool fetches_retry(struct fetches *fetches, int *result);
+
+/* Reads exactly SIZE bytes. -ENOENT: the segment was removed. */
+MUST_CHECK int segment_read(struct engine *e, struct engine_segment *segment, void *data,
+			    size_t size, uint64_t offset);
+
+#endif
