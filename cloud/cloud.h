@@ -46,7 +46,11 @@ struct s3_options {
 	const char *profile;  /* NULL: AWS_PROFILE, "default" */
 	const char *credentials_file; /* NULL: the environment, then ~/.aws; must be 0600 */
 	const char *ca_bundle;        /* NULL: AWS_CA_BUNDLE, the system's */
-	bool virtual_host;            /* bucket.host/key instead of host/bucket/key */
+	const char *sse;           /* AES256, aws:kms or aws:kms:dsse; NULL: the bucket's default */
+	const char *sse_kms_key;   /* implies aws:kms; NULL: the account's default key */
+	const char *storage_class; /* of full blocks; NULL: the bucket's default */
+	bool instance_role;        /* credentials may come from EC2's metadata service */
+	bool virtual_host;         /* bucket.host/key instead of host/bucket/key */
 	/* http:// beyond this machine too; also by PROTOFS_S3_ALLOW_HTTP=1. Else -EINVAL. */
 	bool allow_http;
 	uint64_t connect_timeout_ms; /* 0: 10,000 */
@@ -60,6 +64,9 @@ struct s3_options {
  */
 MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				   struct block_store **ret);
+
+/* Checks only sse, sse_kms_key and storage_class. -EINVAL. */
+MUST_CHECK int s3_options_check_storage(const struct s3_options *options, struct reterr *err);
 
 /* ---- Wrappers. Each takes ownership of BELOW, even on failure ---- */
 

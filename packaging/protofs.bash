@@ -4,7 +4,7 @@
 # Options of a subcommand; those that take a value end with '='.
 _protofs_options() {
 	local common='--help --usage --verbose --quiet'
-	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --ca-bundle= --server-id='
+	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --instance-role --sse= --sse-kms-key= --storage-class= --ca-bundle= --server-id='
 	case $1 in
 	init) echo "$common $cloud --block-size= --layout= --node=" ;;
 	clone) echo "$common ${cloud#* } --at= --full --take-over --allow-data-loss --node= --json" ;;

@@ -36,6 +36,8 @@ static const struct {
 	[HEALTH_CLOUD_BLOCKS_FSYNC] = {"cloud_blocks_fsync", HEALTH_FAILED,
 				       "fsync needs the cloud, and uploads fail"},
 	[HEALTH_CLOUD_ERROR] = {"cloud_error", HEALTH_DEGRADED, "cloud transfers fail"},
+	[HEALTH_CLOUD_CREDENTIALS] = {"cloud_credentials", HEALTH_DEGRADED,
+				      "the S3 credentials cannot be renewed"},
 	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
 				     "the cloud copy is incomplete: mount the store "
 				     "and run `protofs flush`"},
@@ -101,6 +103,8 @@ static void check_cloud(const struct status_report *report, struct health *healt
 			     cloud->state == CLOUD_FENCED || cloud->state == CLOUD_FAILED;
 	const char *cause = error ? error->text : "";
 
+	if (cloud->remote.renewal_error.code)
+		add(health, HEALTH_CLOUD_CREDENTIALS, cloud->remote.renewal_error.text);
 	if (cloud->stale)
 		add(health, HEALTH_STALE, cause);
 	else if (stalled && strcmp(cloud->durability, "cloud") == 0)

@@ -103,6 +103,10 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 				.profile = settings->profile,
 				.credentials_file = settings->credentials,
 				.ca_bundle = settings->ca_bundle,
+				.sse = settings->sse,
+				.sse_kms_key = settings->sse_kms_key,
+				.storage_class = settings->storage_class,
+				.instance_role = settings->instance_role == OPTION_YES,
 				.virtual_host = settings->virtual_host == OPTION_YES,
 			},
 	};

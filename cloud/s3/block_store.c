@@ -69,12 +69,34 @@ int s3_request_check(const struct s3_request *request, struct reterr *err)
 
 /* ---- put, replace ---- */
 
+/*
+ * Adds up to three headers, and returns how many. Only full blocks get the storage class: the other
+ * objects are small and soon deleted, and colder classes bill a minimum size and age.
+ */
+static size_t storage_headers(const struct s3_settings *settings, const char *key,
+			      struct sigv4_pair *headers)
+{
+	struct block_key parsed;
+	size_t count = 0;
+	if (settings->sse)
+		headers[count++] =
+			(struct sigv4_pair){"x-amz-server-side-encryption", settings->sse};
+	if (settings->sse_kms_key[0])
+		headers[count++] = (struct sigv4_pair){
+			"x-amz-server-side-encryption-aws-kms-key-id", settings->sse_kms_key};
+	if (settings->storage_class[0] && block_key_parse(key, &parsed) == 0 &&
+	    parsed.kind == BLOCK_KEY_BLOCK)
+		headers[count++] =
+			(struct sigv4_pair){"x-amz-storage-class", settings->storage_class};
+	return count;
+}
+
 static int put_object(struct s3_store *store, const char *key, const void *data, size_t size,
 		      uint64_t first_frame, bool conditional, struct s3_error *ret_error,
 		      struct reterr *err)
 {
 	struct s3_request request;
-	struct sigv4_pair headers[4];
+	struct sigv4_pair headers[7];
 	size_t count = 0;
 	char hash_text[HASH_TEXT_LENGTH + 1], frame_text[24], md5_text[SIGV4_MD5_TEXT_SIZE];
 
@@ -93,6 +115,7 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
 	if (conditional)
 		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};
+	count += storage_headers(&store->client.settings, key, headers + count);
 	request.call.headers = headers;
 	request.call.header_count = count;
 	request.call.body = data;
@@ -199,12 +222,16 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 	};
 	for (unsigned i = 0; i < BLOCK_REQUESTS; i++)
 		ret->requests[i] = atomic_load(&client->requests[i]);
+	if (client->renewer)
+		s3_renewer_error(client->renewer, &ret->renewal_error);
 }
 
 static void s3_stop(struct block_store *base)
 {
-	struct http_transport *transport = s3_store_of(base)->client.transport;
-	transport->ops->stop(transport);
+	struct s3_client *client = &s3_store_of(base)->client;
+	client->transport->ops->stop(client->transport);
+	if (client->renewer)
+		s3_renewer_stop(client->renewer);
 }
 
 static void s3_free(struct block_store *base)

@@ -48,6 +48,14 @@ int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 	if (pthread_mutex_init(&client->lock, NULL) != 0)
 		return -ENOMEM;
 	client->settings = *settings;
+	int r = s3_chain_is_fetched(&settings->chain)
+			? s3_renewer_new(&client->settings.chain, settings->ca_bundle, clock,
+					 &client->renewer)
+			: 0;
+	if (r < 0) {
+		(void)pthread_mutex_destroy(&client->lock);
+		return r;
+	}
 	*settings = (struct s3_settings){0};
 	client->transport = transport;
 	client->clock = clock;
@@ -56,6 +64,7 @@ int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 
 void s3_client_done(struct s3_client *client)
 {
+	s3_renewer_free(client->renewer);
 	client->transport->ops->free(client->transport);
 	s3_settings_done(&client->settings);
 	(void)pthread_mutex_destroy(&client->lock);
@@ -240,13 +249,16 @@ static int make_message(struct attempt *attempt, struct message *message)
 
 /* ---- One attempt ---- */
 
-static void take_identity(struct s3_client *client, struct attempt *attempt)
+static int take_identity(struct s3_client *client, struct attempt *attempt, struct reterr *err)
 {
+	int r = client->renewer ? s3_renewer_get(client->renewer, err, &attempt->credentials) : 0;
 	pthread_mutex_lock(&client->lock);
 	memcpy(attempt->region, client->settings.region, sizeof(attempt->region));
-	attempt->credentials = s3_credentials_ref(client->settings.credentials);
+	if (!client->renewer)
+		attempt->credentials = s3_credentials_ref(client->settings.chain.keys);
 	pthread_mutex_unlock(&client->lock);
 	attempt->time_s = wall_s(client) + atomic_load(&client->skew_s);
+	return r;
 }
 
 static int cut_short(const struct attempt *attempt, struct reterr *err)
@@ -363,21 +375,25 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 {
 	struct s3_client *client = attempt->client;
 	struct s3_credentials *fresh = NULL;
-	if (!client->settings.source.again || !credentials_refused(error))
+	if (!credentials_refused(error))
+		return false;
+	if (client->renewer)
+		return s3_renewer_replace(client->renewer, attempt->credentials);
+	if (!client->settings.chain.source.again)
 		return false;
 	/* If the file is unreadable, keep the old keys. */
-	if (reload_due(client) && s3_source_read(&client->settings.source, NULL, &fresh) < 0)
+	if (reload_due(client) && s3_source_read(&client->settings.chain.source, NULL, &fresh) < 0)
 		fresh = NULL;
 
 	pthread_mutex_lock(&client->lock);
 	struct s3_credentials *old = NULL;
-	if (fresh && !s3_credentials_equal(fresh, client->settings.credentials)) {
-		old = client->settings.credentials;
-		client->settings.credentials = fresh;
+	if (fresh && !s3_credentials_equal(fresh, client->settings.chain.keys)) {
+		old = client->settings.chain.keys;
+		client->settings.chain.keys = fresh;
 		fresh = NULL;
 	}
 	/* Another thread may have reloaded them since this attempt began. */
-	bool changed = client->settings.credentials != attempt->credentials;
+	bool changed = client->settings.chain.keys != attempt->credentials;
 	pthread_mutex_unlock(&client->lock);
 	s3_credentials_unref(old);
 	s3_credentials_unref(fresh);
@@ -434,7 +450,9 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 {
 	const struct s3_call *call = attempt->call;
 	struct reterr details = {0};
-	int r = perform(attempt, &details);
+	int r = take_identity(attempt->client, attempt, &details);
+	if (r == 0)
+		r = perform(attempt, &details);
 	if (r < 0)
 		return name_failure(call, r, &details, err);
 	if (is_success(attempt->headers.status)) {
@@ -447,7 +465,8 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 	if (r < 0)
 		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, strerror(-r));
 	redact(attempt, error);
-	error->fixed_keys = !attempt->client->settings.source.again;
+	error->fixed_keys = !attempt->client->renewer &&
+			    !attempt->client->settings.chain.source.again;
 	if (s3_error_is(error, "NoSuchKey"))
 		bucket_seen(attempt->client);
 	if (s3_error_is(error, "NoSuchBucket"))
@@ -473,7 +492,6 @@ int s3_client_call(struct s3_client *client, const struct s3_call *call,
 			.error = {.max = S3_ERROR_SIZE_MAX},
 		};
 		memcpy(attempt.payload_sha256, payload, sizeof(payload));
-		take_identity(client, &attempt);
 		r = try_once(&attempt, ret_error, err);
 		unsigned correction = r == 1 ? correct(&attempt, ret_error, done) : 0;
 		*ret_headers = attempt.headers;

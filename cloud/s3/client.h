@@ -1,7 +1,7 @@
 /*
  * Sends signed S3 requests. A call is one attempt, except that three errors are corrected at once
  * and remembered: clock skew (twice, as the clock may be stepped), a wrong region, and credentials
- * that were renewed in their file.
+ * that can be renewed or reloaded.
  *
  * Calls may run concurrently.
  */
@@ -20,20 +20,22 @@
 #include "cloud/s3/error.h"
 #include "cloud/s3/headers.h"
 #include "cloud/s3/http_transport.h"
+#include "cloud/s3/providers/renewer.h"
 #include "cloud/s3/settings.h"
 #include "cloud/s3/sigv4.h"
 
 enum { S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1 };
 
 struct s3_client {
-	struct s3_settings settings;      /* constant except for region and credentials */
+	struct s3_settings settings;      /* constant except for region and chain.keys */
 	struct http_transport *transport; /* owned */
+	struct s3_renewer *renewer;       /* owned; NULL: requests are signed with chain.keys */
 	const struct clock *clock;
 	_Atomic int64_t skew_s;          /* the server's clock minus ours */
 	_Atomic uint64_t bucket_seen_ms; /* when the bucket last existed; 0: never seen */
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
-	pthread_mutex_t lock; /* guards settings.region, settings.credentials and the next */
+	pthread_mutex_t lock; /* guards settings.region, settings.chain.keys and the next */
 	uint64_t reload_ms;   /* when the credentials may be read again */
 };
 
@@ -58,7 +60,7 @@ struct s3_call {
 	void *arg;
 };
 
-/* Takes over SETTINGS and TRANSPORT on success. -ENOMEM. */
+/* Takes over SETTINGS and TRANSPORT on success. CLIENT must not move afterwards. -ENOMEM; -EIO. */
 MUST_CHECK int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 			      struct http_transport *transport, const struct clock *clock);
 void s3_client_done(struct s3_client *client);

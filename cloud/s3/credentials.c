@@ -45,6 +45,49 @@ bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_creden
 
 /* ---- Parsing ---- */
 
+#define FIELD(member) offsetof(struct s3_profile, member), sizeof(((struct s3_profile *)0)->member)
+
+/* The texts of a profile. Those without a name are not plain properties. */
+static const struct {
+	const char *name;
+	size_t offset, size;
+} fields[] = {
+	{"region", FIELD(region)},
+	{"endpoint_url", FIELD(endpoint)},
+	{"services", FIELD(services)},
+	{"ca_bundle", FIELD(ca_bundle)},
+	{"use_fips_endpoint", FIELD(fips)},
+	{"use_dualstack_endpoint", FIELD(dual_stack)},
+	{"ignore_configured_endpoint_urls", FIELD(ignore_endpoints)},
+	{"role_arn", FIELD(role.arn)},
+	{"role_session_name", FIELD(role.session)},
+	{"external_id", FIELD(role.external_id)},
+	{"duration_seconds", FIELD(role.duration)},
+	{"source_profile", FIELD(source_profile)},
+	{"credential_source", FIELD(credential_source)},
+	{"web_identity_token_file", FIELD(token_file)},
+	{"ec2_metadata_service_endpoint", FIELD(metadata_endpoint)},
+	{"ec2_metadata_service_endpoint_mode", FIELD(metadata_mode)},
+	{NULL, FIELD(command)},
+	{NULL, FIELD(s3_endpoint)},
+	{NULL, FIELD(sts_endpoint)},
+	{NULL, FIELD(sign_on)},
+};
+
+void s3_profile_merge(struct s3_profile *sum, const struct s3_profile *profile)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(fields); i++) {
+		char *to = (char *)sum + fields[i].offset;
+		if (!to[0])
+			memcpy(to, (const char *)profile + fields[i].offset, fields[i].size);
+	}
+	sum->found |= profile->found;
+	sum->virtual_host |= profile->virtual_host;
+	sum->services_found |= profile->services_found;
+	sum->mfa |= profile->mfa;
+	sum->sign_on_role |= profile->sign_on_role;
+}
+
 struct parse {
 	struct s3_credentials *credentials;
 	struct s3_profile *profile;
@@ -88,29 +131,22 @@ static int take_nested(struct s3_profile *profile, const struct s3_ini_property 
 	return 0;
 }
 
-/* In the order in which AWS's tools try them. */
-static void take_provider(struct s3_profile *profile, struct slice name)
+static void take_sign_on(struct s3_profile *profile, struct slice name)
 {
 	static const struct {
 		const char *name;
-		enum s3_provider_turn turn;
-	} providers[] = {
-		{"role_arn", S3_PROVIDER_FIRST},
-		{"web_identity_token_file", S3_PROVIDER_FIRST},
-		{"sso_account_id", S3_PROVIDER_FIRST},
-		{"sso_role_name", S3_PROVIDER_FIRST},
-		{"login_session", S3_PROVIDER_FIRST},
-		{"credential_process", S3_PROVIDER_BEFORE_CONFIG},
-		{"sso_session", S3_PROVIDER_LAST},
-		{"sso_start_url", S3_PROVIDER_LAST},
-		{"credential_source", S3_PROVIDER_LAST},
+		bool role;
+	} settings[] = {
+		{"sso_account_id", true}, {"sso_role_name", true},  {"login_session", true},
+		{"sso_session", false},   {"sso_start_url", false},
 	};
-	for (size_t i = 0; i < ARRAY_SIZE(providers); i++) {
-		if (!s3_ini_is(name, providers[i].name) || providers[i].turn <= profile->turn)
+	for (size_t i = 0; i < ARRAY_SIZE(settings); i++) {
+		if (!s3_ini_is(name, settings[i].name))
 			continue;
-		profile->turn = providers[i].turn;
-		(void)snprintf(profile->provider, sizeof(profile->provider), "%s",
-			       providers[i].name);
+		profile->sign_on_role |= settings[i].role;
+		if (!profile->sign_on[0])
+			(void)snprintf(profile->sign_on, sizeof(profile->sign_on), "%s",
+				       settings[i].name);
 	}
 }
 
@@ -126,24 +162,33 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 		{"aws_access_key_id", credentials->key_id, sizeof(credentials->key_id)},
 		{"aws_secret_access_key", credentials->secret, sizeof(credentials->secret)},
 		{"aws_session_token", credentials->token, sizeof(credentials->token)},
-		{"region", profile->region, sizeof(profile->region)},
-		{"endpoint_url", profile->endpoint, sizeof(profile->endpoint)},
-		{"services", profile->services, sizeof(profile->services)},
-		{"ca_bundle", profile->ca_bundle, sizeof(profile->ca_bundle)},
-		{"use_fips_endpoint", profile->fips, sizeof(profile->fips)},
-		{"use_dualstack_endpoint", profile->dual_stack, sizeof(profile->dual_stack)},
-		{"ignore_configured_endpoint_urls", profile->ignore_endpoints,
-		 sizeof(profile->ignore_endpoints)},
 	};
 	if (property->parent.size > 0)
 		return s3_ini_is(property->parent, "s3") ? take_nested(profile, property) : 0;
-	if (property->value.size > 0)
-		take_provider(profile, property->name);
+	if (property->value.size > 0) {
+		take_sign_on(profile, property->name);
+		profile->mfa |= s3_ini_is(property->name, "mfa_serial");
+	}
+	if (s3_ini_is(property->name, "credential_process"))
+		return copy_value(property->raw, profile->command, sizeof(profile->command));
+	for (size_t i = 0; i < ARRAY_SIZE(fields); i++) {
+		if (fields[i].name && s3_ini_is(property->name, fields[i].name))
+			return copy_value(property->value, (char *)profile + fields[i].offset,
+					  fields[i].size);
+	}
 	for (size_t i = 0; i < ARRAY_SIZE(values); i++) {
 		if (s3_ini_is(property->name, values[i].name))
 			return copy_value(property->value, values[i].to, values[i].size);
 	}
 	return 0;
+}
+
+static int take_service(struct s3_profile *profile, const struct s3_ini_property *property)
+{
+	if (s3_ini_is(property->parent, "sts") && s3_ini_is(property->name, "endpoint_url"))
+		return copy_value(property->value, profile->sts_endpoint,
+				  sizeof(profile->sts_endpoint));
+	return s3_ini_is(property->parent, "s3") ? take_nested(profile, property) : 0;
 }
 
 /* Reads the [services NAME] section that the profile refers to. Its endpoint has priority. */
@@ -156,8 +201,7 @@ static int take_services(struct slice text, struct s3_profile *profile, unsigned
 		if (!s3_ini_in(&ini, "services", profile->services))
 			continue;
 		profile->services_found = true;
-		if (r > 0 && s3_ini_is(property.parent, "s3") &&
-		    take_nested(profile, &property) < 0) {
+		if (r > 0 && take_service(profile, &property) < 0) {
 			*ret_line = ini.line;
 			return -EINVAL;
 		}

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
@@ -21,6 +22,7 @@ enum {
 	S3_PROFILE_SIZE = 129,
 	S3_ENDPOINT_SIZE = 256,
 	S3_PATH_SIZE = 1024,
+	S3_COMMAND_SIZE = 4096,
 	S3_INI_SIZE_MAX = 256 << 10,
 };
 
@@ -30,6 +32,7 @@ struct s3_credentials {
 	char key_id[S3_KEY_ID_SIZE];
 	char secret[S3_SECRET_SIZE];
 	char token[S3_SESSION_TOKEN_SIZE]; /* "" none */
+	uint64_t expires_s;                /* Unix time; 0: unknown */
 };
 
 /* Empty ones, with one reference. -ENOMEM. */
@@ -38,12 +41,12 @@ struct s3_credentials *s3_credentials_ref(struct s3_credentials *credentials);
 void s3_credentials_unref(struct s3_credentials *credentials); /* accepts NULL */
 bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_credentials *b);
 
-/* The priority that AWS's tools give to a credential provider that protofs does not support. */
-enum s3_provider_turn {
-	S3_PROVIDER_NONE,
-	S3_PROVIDER_LAST,          /* where there are no keys */
-	S3_PROVIDER_BEFORE_CONFIG, /* before keys in ~/.aws/config */
-	S3_PROVIDER_FIRST,         /* before keys in any file */
+/* The parameters of AssumeRole, with STS's limits; "" if unset. */
+struct s3_role {
+	char arn[2049];
+	char session[65];
+	char external_id[1225];
+	char duration[24]; /* seconds, unparsed */
 };
 
 /* A profile's settings other than its keys; "" if unset. */
@@ -57,9 +60,19 @@ struct s3_profile {
 	bool services_found;
 	char ca_bundle[S3_PATH_SIZE];
 	char fips[8], dual_stack[8], ignore_endpoints[8]; /* "true" or "false", unparsed */
-	enum s3_provider_turn turn;
-	char provider[32]; /* "role_arn", "sso_session", ... */
+	char sts_endpoint[S3_ENDPOINT_SIZE];
+	struct s3_role role;
+	char source_profile[S3_PROFILE_SIZE], credential_source[64];
+	char token_file[S3_PATH_SIZE]; /* web_identity_token_file */
+	char command[S3_COMMAND_SIZE]; /* credential_process */
+	char metadata_endpoint[S3_ENDPOINT_SIZE], metadata_mode[16];
+	bool mfa;
+	char sign_on[32];  /* a setting that needs an interactive login, such as "sso_session" */
+	bool sign_on_role; /* the login has priority over keys */
 };
+
+/* Fills the unset fields of SUM from PROFILE. */
+void s3_profile_merge(struct s3_profile *sum, const struct s3_profile *profile);
 
 /* How sections are named. */
 enum s3_ini_kind {

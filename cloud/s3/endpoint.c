@@ -186,3 +186,12 @@ int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket, con
 	return buf_printf(ret, "s3%s%s.%s.%s", endpoint->fips ? "-fips" : "",
 			  endpoint->dual_stack ? ".dualstack" : "", region, suffix_of(region));
 }
+
+void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret)
+{
+	/* In GovCloud the ordinary endpoints are the FIPS ones. */
+	const bool suffix = fips && strncmp(region, "us-gov-", 7) != 0;
+	*ret = (struct s3_endpoint){.tls = true};
+	(void)snprintf(ret->host, sizeof(ret->host), "sts%s.%s.%s", suffix ? "-fips" : "", region,
+		       suffix_of(region));
+}

@@ -33,4 +33,7 @@ MUST_CHECK int s3_endpoint_parse(const char *url, const char *bucket, bool virtu
 MUST_CHECK int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket,
 				const char *region, struct buf *ret);
 
+/* AWS's Security Token Service in REGION. */
+void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret);
+
 #endif

@@ -117,7 +117,8 @@ static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
 			      memcmp(ini->section.data, "services", 8) == 0;
 	const bool nested = ini->parent.size > 0 &&
 			    (indent > ini->parent_indent || (services && value.size > 0));
-	*ret = (struct s3_ini_property){.name = name, .value = value};
+	*ret = (struct s3_ini_property){
+		.name = name, .value = value, .raw = trim(part(text, at + 1, text.size))};
 	if (nested) {
 		ret->parent = ini->parent;
 		return 1;

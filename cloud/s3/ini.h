@@ -32,6 +32,7 @@ struct s3_ini {
 struct s3_ini_property {
 	struct slice parent; /* the property that it is part of; empty: it is the section's own */
 	struct slice name, value;
+	struct slice raw; /* the value with its quotes and comment */
 };
 
 /* Returns 1 with the next property, or 0 at the end. -EINVAL a malformed line, which is skipped. */

@@ -22,6 +22,12 @@ void s3_secret_free(void *data, size_t size)
 	(void)munmap(data, size);
 }
 
+int s3_secret_buf_init(struct buf *buf, size_t size_max)
+{
+	*buf = (struct buf){.max = size_max};
+	return buf_reserve(buf, size_max);
+}
+
 void s3_secret_buf_done(struct buf *buf)
 {
 	if (buf->data)

@@ -2,9 +2,7 @@
  * The effective S3 settings. Each comes from the first of: option, environment, profile (in the
  * named credentials file, or else in ~/.aws).
  *
- * Keys come from a single source: the named credentials file; else the environment, unless an
- * option names a profile; else ~/.aws/credentials, then ~/.aws/config. If AWS's tools would assume
- * a role or run a program first, loading fails rather than upload under another identity.
+ * providers/chain.h says where the credentials come from.
  */
 #ifndef PROTOFS_CLOUD_S3_SETTINGS_H
 #define PROTOFS_CLOUD_S3_SETTINGS_H
@@ -14,16 +12,9 @@
 #include "cloud/cloud.h"
 #include "cloud/s3/credentials.h"
 #include "cloud/s3/endpoint.h"
+#include "cloud/s3/providers/chain.h"
 
 enum { S3_PREFIX_SIZE = 513 };
-
-/* Where the keys came from, so that they can be read again. */
-struct s3_source {
-	bool again; /* false: the environment, which does not change */
-	enum s3_ini_kind kind;
-	char path[S3_PATH_SIZE];
-	char profile[S3_PROFILE_SIZE];
-};
 
 struct s3_settings {
 	char bucket[S3_BUCKET_SIZE];
@@ -31,17 +22,14 @@ struct s3_settings {
 	char region[S3_REGION_SIZE];
 	char ca_bundle[S3_PATH_SIZE]; /* "" the system's */
 	struct s3_endpoint endpoint;
-	struct s3_source source;
-	struct s3_credentials *credentials; /* owned */
+	struct s3_chain chain;
+	const char *sse; /* x-amz-server-side-encryption; static; NULL: the bucket's default */
+	char sse_kms_key[2049], storage_class[64]; /* "" the default */
 };
 
 /* -EINVAL, -EACCES, -ENOMEM as block_store_s3_open. */
 MUST_CHECK int s3_settings_load(const struct s3_options *options, struct reterr *err,
 				struct s3_settings *ret);
 void s3_settings_done(struct s3_settings *settings); /* accepts a zeroed one */
-
-/* Reloads the keys. -EACCES, -EINVAL, -ENOMEM. */
-MUST_CHECK int s3_source_read(const struct s3_source *source, struct reterr *err,
-			      struct s3_credentials **ret);
 
 #endif

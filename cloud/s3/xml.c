@@ -1,4 +1,4 @@
-/* Streaming parsers, on Expat, for S3 errors, listings and DeleteObjects replies. */
+/* Streaming parsers, on Expat, for S3 errors, listings, DeleteObjects replies and STS sessions. */
 #include "cloud/s3/xml.h"
 
 #include <errno.h>
@@ -13,10 +13,11 @@
 
 enum {
 	DEPTH_MAX = 16,
-	DEPTH_NAMED = 3, /* elements further in are of no interest */
+	DEPTH_S3 = 3,    /* in S3's documents, elements further in are of no interest */
+	DEPTH_NAMED = 4, /* the same in those of STS */
 	NAME_SIZE = 40,
-	/* A key of 1,024 bytes, each of them escaped, with its NUL; and a token */
-	TEXT_SIZE = 3 * 1024 + 1,
+	KEY_SIZE = 3 * 1024 + 1,               /* 1,024 bytes, each of them escaped, and a NUL */
+	TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1, /* a truncated text is too long for any use */
 	CHUNK_SIZE = 64 << 10,
 };
 
@@ -49,6 +50,7 @@ struct reader {
 	element_fn *element;
 	int error;                          /* the first one; then nothing more is parsed */
 	unsigned depth;                     /* open elements */
+	unsigned depth_wanted;              /* ELEMENT is not called for deeper ones */
 	char names[DEPTH_NAMED][NAME_SIZE]; /* of the outermost ones; "" one too long for us */
 	size_t size, size_max;              /* of the document so far */
 	size_t text_size;
@@ -99,7 +101,7 @@ static void on_end(void *arg, const XML_Char *name)
 	if (reader->error)
 		return;
 	reader->text[reader->text_size] = '\0';
-	int r = reader->depth <= DEPTH_NAMED ? reader->element(reader, reader->text) : 0;
+	int r = reader->depth <= reader->depth_wanted ? reader->element(reader, reader->text) : 0;
 	reader->depth--;
 	reader->text_size = 0;
 	if (r < 0)
@@ -118,7 +120,8 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_i
 
 static int reader_init(struct reader *reader, size_t size_max, element_fn *element)
 {
-	*reader = (struct reader){.size_max = size_max, .element = element};
+	*reader =
+		(struct reader){.size_max = size_max, .element = element, .depth_wanted = DEPTH_S3};
 	reader->parser = XML_ParserCreate_MM(NULL, &memory, NULL);
 	if (!reader->parser)
 		return -ENOMEM;
@@ -224,6 +227,56 @@ int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret)
 	return r;
 }
 
+/* ---- A session of STS ---- */
+
+struct session_reader {
+	struct reader reader;
+	struct s3_xml_session *ret;
+};
+
+static int session_element(struct reader *reader, const char *text)
+{
+	struct s3_xml_session *ret = ((struct session_reader *)reader)->ret;
+	struct s3_credentials *keys = ret->credentials;
+	const struct {
+		const char *parent, *name;
+		char *to;
+		size_t size;
+		bool whole; /* must not be truncated */
+	} values[] = {
+		{"Credentials", "AccessKeyId", keys->key_id, sizeof(keys->key_id), true},
+		{"Credentials", "SecretAccessKey", keys->secret, sizeof(keys->secret), true},
+		{"Credentials", "SessionToken", keys->token, sizeof(keys->token), true},
+		{"Credentials", "Expiration", ret->expiration, sizeof(ret->expiration), true},
+		{"Error", "Code", ret->error.code, sizeof(ret->error.code), false},
+		{"Error", "Message", ret->error.message, sizeof(ret->error.message), false},
+	};
+	for (size_t i = 0; i < ARRAY_SIZE(values) && reader->depth >= 2; i++) {
+		if (!is_name(reader, reader->depth - 1, values[i].parent) ||
+		    !is_name(reader, reader->depth, values[i].name))
+			continue;
+		if (values[i].whole && strlen(text) >= values[i].size)
+			return -EBADMSG;
+		copy_text(values[i].to, values[i].size, text);
+	}
+	return 0;
+}
+
+int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret)
+{
+	struct session_reader session = {.ret = ret};
+	struct reader *reader = &session.reader;
+	int r = reader_init(reader, S3_ERROR_SIZE_MAX, session_element);
+	reader->depth_wanted = DEPTH_NAMED;
+	if (r == 0)
+		r = reader_feed(reader, data, size);
+	if (r == 0)
+		r = parse_piece(reader, NULL, 0, true);
+	reader_done(reader);
+	explicit_bzero(reader->text, sizeof(reader->text));
+	return r;
+}
+
 /* ---- What was deleted ---- */
 
 struct deleted_reader {
@@ -282,7 +335,7 @@ struct s3_xml_list {
 	unsigned entries;
 	/* The entry that is being read */
 	bool has_key, has_size;
-	char key[TEXT_SIZE];
+	char key[KEY_SIZE];
 	uint64_t size;
 };
 
@@ -323,7 +376,7 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 {
 	if (is_name(&list->reader, 3, "Key")) {
 		/* A truncated key exceeds S3's own limit. */
-		if (list->reader.text_size == TEXT_SIZE - 1)
+		if (list->reader.text_size >= KEY_SIZE - 1)
 			return -EBADMSG;
 		copy_text(list->key, sizeof(list->key), text);
 		list->has_key = true;

@@ -1,5 +1,5 @@
 /*
- * Parses S3's XML replies as they arrive: errors, listings and DeleteObjects results. The input is
+ * Parses S3's XML replies as they arrive: errors, listings, deletions and STS sessions. The input is
  * untrusted. A DOCTYPE is refused, so no entity is expanded, and depth, text length, entry count
  * and document size are bounded.
  */
@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "cloud/s3/credentials.h"
 #include "cloud/s3/headers.h"
 
 enum {
@@ -43,6 +44,16 @@ struct s3_xml_deleted {
 
 /* -EBADMSG: it is no such document; -ENOMEM. */
 MUST_CHECK int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *ret);
+
+/* Of a reply of STS, which has credentials or an error; "" what is missing. */
+struct s3_xml_session {
+	struct s3_credentials *credentials; /* set by the caller */
+	char expiration[64];
+	struct s3_xml_error error;
+};
+
+/* -EBADMSG malformed, or a credential is too long; -ENOMEM. */
+MUST_CHECK int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret);
 
 struct s3_xml_page {
 	bool truncated;

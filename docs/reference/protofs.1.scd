@@ -481,8 +481,17 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	environment and _~/.aws/config_.
 
 *profile*=_NAME_, *credentials*=_FILE_
-	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. Roles, SSO
-	and credential processes are not supported.
+	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. A profile
+	may name a role, a web identity or a *credential_process*. Temporary credentials are renewed before they expire.
+
+*instance_role*
+	Allow credentials from EC2's instance metadata service, which is otherwise never contacted.
+
+*sse*=_KIND_, *sse_kms_key*=_KEY_
+	Server-side encryption of new objects: AES256, aws:kms or aws:kms:dsse. A key's id, ARN or alias implies aws:kms.
+
+*storage_class*=_CLASS_
+	The storage class of new full blocks, such as STANDARD_IA. GLACIER and DEEP_ARCHIVE are refused.
 
 *ca_bundle*=_FILE_
 	The CAs to trust instead of the system's.
@@ -560,6 +569,10 @@ _/etc/updatedb.conf_. An NFS export needs *allow_other* and its own *fsid=*.
 # ENVIRONMENT
 
 *AWS_ACCESS_KEY_ID*, *AWS_SECRET_ACCESS_KEY*, *AWS_SESSION_TOKEN*, *AWS_PROFILE*, *AWS_REGION*, *AWS_CA_BUNDLE*, *AWS_ENDPOINT_URL*,
+*AWS_WEB_IDENTITY_TOKEN_FILE*, *AWS_ROLE_ARN*, *AWS_ROLE_SESSION_NAME*, *AWS_ENDPOINT_URL_STS*,
+*AWS_CONTAINER_CREDENTIALS_RELATIVE_URI*, *AWS_CONTAINER_CREDENTIALS_FULL_URI*, *AWS_CONTAINER_AUTHORIZATION_TOKEN*,
+*AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE*, *AWS_EC2_METADATA_SERVICE_ENDPOINT*, *AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE*,
+*AWS_EC2_METADATA_DISABLED*,
 *AWS_ENDPOINT_URL_S3*, *AWS_IGNORE_CONFIGURED_ENDPOINT_URLS*, *AWS_USE_FIPS_ENDPOINT*, *AWS_USE_DUALSTACK_ENDPOINT*
 	As for AWS's tools.
 

@@ -108,6 +108,14 @@ const struct option_row option_table[] = {
 	 "Profile in ~/.aws (default: AWS_PROFILE, default)"},
 	{"credentials", OPTION_PATH, 0, CLOUD(credentials), 0, 0, "FILE",
 	 "A file like ~/.aws/credentials, readable by its owner only"},
+	{"instance_role", OPTION_ANSWER, 0, CLOUD(instance_role), 0, 0, NULL,
+	 "Allow credentials from EC2's instance metadata service"},
+	{"sse", OPTION_TEXT, 0, CLOUD(sse), 0, 0, "KIND",
+	 "Server-side encryption: AES256, aws:kms or aws:kms:dsse (default: the bucket's)"},
+	{"sse_kms_key", OPTION_TEXT, 0, CLOUD(sse_kms_key), 0, 0, "KEY",
+	 "The id, ARN or alias of the KMS key; implies sse=aws:kms"},
+	{"storage_class", OPTION_TEXT, 0, CLOUD(storage_class), 0, 0, "CLASS",
+	 "Storage class of full blocks, such as STANDARD_IA (default: the bucket's)"},
 	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
 	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
 	{"server_id", OPTION_ID, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "ID",
@@ -201,13 +209,23 @@ static int read_path(const struct option_row *option, const char *path, char **r
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
 }
 
+/* Refuses a mistake now, instead of storing it for the first upload to find. */
+static int check_storage(const struct option_row *option, const char *value, struct reterr *err)
+{
+	const struct s3_options s3 = {
+		.sse = strcmp(option->name, "sse") == 0 ? value : NULL,
+		.storage_class = strcmp(option->name, "storage_class") == 0 ? value : NULL,
+	};
+	return s3_options_check_storage(&s3, err);
+}
+
 /* The caller frees *RET. */
 static int read_text(const struct option_row *option, const char *value, char **ret,
 		     struct reterr *err)
 {
 	int r = option->kind == OPTION_CLOUD || option->kind == OPTION_ENDPOINT
 			? check_url(option, value, err)
-			: 0;
+			: check_storage(option, value, err);
 
 	if (r < 0)
 		return r;

@@ -28,6 +28,8 @@ struct settings {
 	char *profile;
 	char *credentials; /* path of a file, absolute */
 	char *ca_bundle;   /* the same */
+	char *sse, *sse_kms_key, *storage_class;
+	enum option_answer instance_role;
 	enum option_answer virtual_host;
 	enum option_durability durability;
 	uint64_t upload_interval_ms;

@@ -283,6 +283,10 @@ int settings_remember(const char *store, const struct settings *settings, struct
 		.profile = settings->profile,
 		.credentials = settings->credentials,
 		.ca_bundle = settings->ca_bundle,
+		.sse = settings->sse,
+		.sse_kms_key = settings->sse_kms_key,
+		.storage_class = settings->storage_class,
+		.instance_role = settings->instance_role,
 		.virtual_host = settings->virtual_host,
 	};
 

@@ -3,6 +3,7 @@
 
 usage: folders.py BUILD
 """
+import functools
 import re
 import subprocess
 import sys
@@ -11,10 +12,12 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parent.parent.parent
 
 # Lowest first. A module's public header lies below its subfolders, and its other top-level files above them.
+# Each layer is a regular expression for a folder or for files.
 LAYERS = """
     base
     engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part engine engine/fsck
-    cloud/cloud.h cloud/backend cloud/s3 cloud/manifest cloud/read cloud/upload cloud
+    cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/(settings|client|block_store|read|list|delete).[ch]
+    cloud/manifest cloud/read cloud/upload cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster cluster/admin
     tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
     codec collect status process
@@ -27,10 +30,12 @@ LAYERS = """
 MODULES = {layer.split("/")[0] for layer in LAYERS}
 
 
+@functools.cache
 def rank(file):
-    for layer in file, str(Path(file).parent):
-        if layer in LAYERS:
-            return LAYERS.index(layer)
+    for name in file, str(Path(file).parent):
+        for index, layer in enumerate(LAYERS):
+            if re.fullmatch(layer, name):
+                return index
     sys.exit(f"{file}: add its folder to LAYERS in {__file__}")
 
 

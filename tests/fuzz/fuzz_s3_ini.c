@@ -33,7 +33,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		invariant((r < 0) == (line > 0) && line <= lines_of(text));
 		invariant(strlen(credentials->token) < S3_SESSION_TOKEN_SIZE);
 		invariant(strlen(profile.endpoint) < S3_ENDPOINT_SIZE);
-		invariant(strlen(profile.provider) < sizeof(profile.provider));
+		invariant(strlen(profile.command) < sizeof(profile.command));
 		s3_credentials_unref(credentials);
 	}
 	return 0;

@@ -5,7 +5,7 @@
  *   s3_probe [--OPTION VALUE]... URL -                          a command a line from standard input
  *
  * Options: --bare 1 (the S3 client alone: no retries), --endpoint, --region, --profile, --credentials, --ca,
- * --virtual-host 1, --connect-ms, --stall-ms, --deadline-ms, --delay-ms (the longest between two attempts).
+ * --virtual-host 1, --instance-role 1, --connect-ms, --stall-ms, --deadline-ms, --delay-ms (the longest between two attempts).
  *
  * Commands:
  *   put KEY FILE [FIRST_FRAME]   replace KEY FILE    get KEY FILE    range KEY OFFSET SIZE FILE
@@ -438,6 +438,8 @@ static int take_option(struct arguments *a, int c, char *text)
 		a->bare = value != 0;
 	else if (c == 'v')
 		s3->virtual_host = value != 0;
+	else if (c == 'i')
+		s3->instance_role = value != 0;
 	else if (c == 'C')
 		s3->connect_timeout_ms = value;
 	else if (c == 'S')
@@ -459,6 +461,7 @@ static int take_options(int argc, char **argv, struct arguments *ret)
 		{"credentials", required_argument, NULL, 'c'},
 		{"ca", required_argument, NULL, 'a'},
 		{"virtual-host", required_argument, NULL, 'v'},
+		{"instance-role", required_argument, NULL, 'i'},
 		{"connect-ms", required_argument, NULL, 'C'},
 		{"stall-ms", required_argument, NULL, 'S'},
 		{"deadline-ms", required_argument, NULL, 'D'},

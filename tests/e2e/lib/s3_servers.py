@@ -11,6 +11,7 @@ No other host is contacted. Nothing here needs root, and nothing but Python's st
 """
 import contextlib
 import ctypes
+import json
 import os
 import pwd
 import re
@@ -234,6 +235,8 @@ class Rgw(Server):
     group = "ceph"
     programs = ("radosgw", "ceph-mon", "ceph-osd", "ceph", "radosgw-admin", "openssl")
     conditional = True
+    kms_key = "test-key"  # known to its testing KMS backend
+    sts = False  # set before the start; an unknown access key is then AccessDenied, not InvalidAccessKeyId
 
     def __init__(self, parent=None, size=4 << 30):
         super().__init__(parent)
@@ -274,6 +277,10 @@ paxos min wait = 0.01
 rgw frontends = beast endpoint=127.0.0.1:{port} \
     ssl_endpoint=127.0.0.1:{port_tls} ssl_certificate={certificate} ssl_private_key={key} tcp_nodelay=1
 rgw dns name = localhost
+rgw s3 auth use sts = {str(self.sts).lower()}
+rgw sts key = 0123456789abcdef
+rgw crypt s3 kms backend = testing
+rgw crypt s3 kms encryption keys = {self.kms_key}={"A" * 43}=
 """
 
     def _ceph(self, program, *args, **kwargs):
@@ -312,6 +319,24 @@ rgw dns name = localhost
     def add_user(self, uid, access_key, secret_key):
         self._ceph("radosgw-admin", "user", "create", f"--uid={uid}", f"--display-name={uid}",
                    f"--access-key={access_key}", f"--secret-key={secret_key}")
+
+    def add_role(self, name):
+        """Returns the ARN of a role that the user "ci" may assume, and that may do anything in S3."""
+        def policy(**statement):
+            return json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow"} | statement]})
+        trust = policy(Principal={"AWS": ["arn:aws:iam:::user/ci"]}, Action=["sts:AssumeRole"])
+        self._ceph("radosgw-admin", "role", "create", f"--role-name={name}", f"--assume-role-policy-doc={trust}")
+        self._ceph("radosgw-admin", "role-policy", "put", f"--role-name={name}", "--policy-name=all",
+                   f"--policy-doc={policy(Action=['s3:*'], Resource='arn:aws:s3:::*')}")
+        return f"arn:aws:iam:::role/{name}"
+
+    def add_storage_class(self, name):
+        """Restarts the gateway."""
+        placement = "placement", "add", "--placement-id=default-placement", f"--storage-class={name}"
+        self._ceph("radosgw-admin", "zonegroup", *placement, "--rgw-zonegroup=default")
+        self._ceph("radosgw-admin", "zone", *placement, "--rgw-zone=default", "--data-pool=default.rgw.buckets.data")
+        self.stop_gateway()
+        self.start_gateway()
 
     def start_gateway(self):
         self._daemon("rgw", "radosgw", "-n", "client.rgw")

@@ -77,7 +77,7 @@ static void ck_text(const char *part)
 static void ck_key(const char *key)
 {
 	ck_assert_msg(err.code == 0, "%s", err.text);
-	ck_assert_str_eq(settings.credentials->key_id, key);
+	ck_assert_str_eq(settings.chain.keys->key_id, key);
 }
 
 #define KEYS(id) "aws_access_key_id = " id "\naws_secret_access_key=HUSH-" id "\n"
@@ -101,10 +101,10 @@ START_TEST(the_environment)
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("K");
-	ck_assert_str_eq(settings.credentials->token, "");
+	ck_assert_str_eq(settings.chain.keys->token, "");
 	ck_assert_str_eq(settings.region, "us-east-1");
 	ck_assert(settings.endpoint.aws && settings.endpoint.tls && settings.endpoint.virtual_host);
-	ck_assert(!settings.source.again);
+	ck_assert(!settings.chain.source.again);
 	ck_assert_str_eq(settings.ca_bundle, "");
 
 	set("AWS_SESSION_TOKEN", "T");
@@ -112,7 +112,7 @@ START_TEST(the_environment)
 	set("AWS_ENDPOINT_URL", "https://one.example:8443");
 	set("AWS_CA_BUNDLE", "/dev/null");
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
-	ck_assert_str_eq(settings.credentials->token, "T");
+	ck_assert_str_eq(settings.chain.keys->token, "T");
 	ck_assert_str_eq(settings.region, "eu-west-1");
 	ck_assert_str_eq(settings.endpoint.host, "one.example:8443");
 	ck_assert_str_eq(settings.ca_bundle, "/dev/null");
@@ -156,15 +156,15 @@ START_TEST(the_files_of_awss_tools)
 		   0600);
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("D");
-	ck_assert_str_eq(settings.credentials->secret, "HUSH-D");
+	ck_assert_str_eq(settings.chain.keys->secret, "HUSH-D");
 	ck_assert_str_eq(settings.region, "eu-west-1");
 	ck_assert_str_eq(settings.endpoint.host, "d.example");
-	ck_assert(!settings.endpoint.virtual_host && settings.source.again);
+	ck_assert(!settings.endpoint.virtual_host && settings.chain.source.again);
 
 	set("AWS_PROFILE", "other");
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("O");
-	ck_assert_str_eq(settings.credentials->token, "T");
+	ck_assert_str_eq(settings.chain.keys->token, "T");
 	ck_assert_str_eq(settings.region, "eu-west-2");
 	ck_assert(settings.endpoint.virtual_host);
 
@@ -215,7 +215,7 @@ START_TEST(an_endpoint_is_never_passed_over)
 	write_file(".aws/config", endpoint_forms[_i], 0600);
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("D");
-	ck_assert_str_eq(settings.credentials->secret, "HUSH#;-D");
+	ck_assert_str_eq(settings.chain.keys->secret, "HUSH#;-D");
 	ck_assert_str_eq(settings.endpoint.host, "e.example");
 	ck_assert_str_eq(settings.region, "r-1");
 }
@@ -296,7 +296,7 @@ END_TEST
 START_TEST(a_role_comes_before_keys)
 {
 	static const char *const roles[] = {
-		"role_arn = arn:aws:iam::1:role/r\nsource_profile = x\n",
+		"role_arn = arn:aws:iam::1:role/r\n",
 		"sso_account_id = 1\nsso_role_name = r\n",
 		"login_session = arn\n",
 	};
@@ -318,8 +318,8 @@ START_TEST(a_role_comes_before_keys)
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("D");
 	write_file(".aws/credentials", "", 0600);
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
-	ck_text("credential_process");
+	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(settings.chain.origin, S3_ORIGIN_PROCESS);
 	/* The environment's keys come before all of them. */
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
@@ -328,10 +328,12 @@ START_TEST(a_role_comes_before_keys)
 	set("AWS_ACCESS_KEY_ID", "");
 	set("AWS_SECRET_ACCESS_KEY", "");
 	write_file(".aws/config", "[default]\n" KEYS("C"), 0600);
-	set("AWS_ROLE_ARN", "arn:aws:iam::1:role/r");
 	set("AWS_WEB_IDENTITY_TOKEN_FILE", "/x");
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
-	ck_text("AWS_WEB_IDENTITY_TOKEN_FILE");
+	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_key("C");
+	set("AWS_ROLE_ARN", "arn:aws:iam::1:role/r");
+	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(settings.chain.origin, S3_ORIGIN_WEB_IDENTITY);
 }
 END_TEST
 
@@ -352,12 +354,12 @@ START_TEST(files_elsewhere)
 	/* Read again it says something else. */
 	struct s3_credentials *again = NULL;
 	write_file("one", "[p]\n" KEYS("Q"), 0600);
-	ck_assert_int_eq(s3_source_read(&settings.source, &err, &again), 0);
+	ck_assert_int_eq(s3_source_read(&settings.chain.source, &err, &again), 0);
 	ck_assert_str_eq(again->key_id, "Q");
-	ck_assert(!s3_credentials_equal(again, settings.credentials));
+	ck_assert(!s3_credentials_equal(again, settings.chain.keys));
 	s3_credentials_unref(again);
 	write_file("one", "", 0600);
-	ck_assert_int_eq(s3_source_read(&settings.source, &err, &again), -EACCES);
+	ck_assert_int_eq(s3_source_read(&settings.chain.source, &err, &again), -EACCES);
 }
 END_TEST
 
@@ -417,7 +419,7 @@ START_TEST(a_relative_path_stays_what_it_was)
 	ck_assert_int_eq(chdir(dir), 0);
 	ck_assert_int_eq(load((struct s3_options){.credentials_file = "private"}), 0);
 	ck_assert_int_eq(chdir("/"), 0);
-	ck_assert_int_eq(s3_source_read(&settings.source, &err, &again), 0);
+	ck_assert_int_eq(s3_source_read(&settings.chain.source, &err, &again), 0);
 	s3_credentials_unref(again);
 }
 END_TEST
@@ -432,7 +434,7 @@ START_TEST(long_lines)
 	char file[256];
 	(void)snprintf(file, sizeof(file), "%s", options.credentials_file);
 	ck_assert_int_eq(load((struct s3_options){.credentials_file = file}), 0);
-	ck_assert_uint_eq(strlen(settings.credentials->token), S3_SESSION_TOKEN_SIZE - 1);
+	ck_assert_uint_eq(strlen(settings.chain.keys->token), S3_SESSION_TOKEN_SIZE - 1);
 
 	/* One more is too long, and half a token is none. */
 	strcat(text, "t");

@@ -822,6 +822,19 @@ START_TEST(a_session_of_the_environment_that_expires)
 }
 END_TEST
 
+START_TEST(encryption_by_the_server)
+{
+	static const struct script_reply replies[] = {{.head = "HTTP/1.1 200 OK\n" ETAG_HELLO}};
+	clean_environment();
+	open_with(&(struct s3_options){.sse = "aes256"}, replies, ARRAY_SIZE(replies));
+	ck_assert_int_eq(put(KEY, "hello"), 0);
+	ck_header(0, "x-amz-server-side-encryption: AES256\n");
+	done();
+	const struct s3_options conflict = {.sse = "AES256", .sse_kms_key = "k"};
+	ck_assert_int_eq(s3_options_check_storage(&conflict, &err), -EINVAL);
+}
+END_TEST
+
 START_TEST(a_wrong_key)
 {
 	OPEN({.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("InvalidAccessKeyId", "")},
@@ -1085,6 +1098,7 @@ int main(void)
 	tcase_add_test(tcase, amazon_itself);
 	tcase_add_test(tcase, a_session_that_expires);
 	tcase_add_test(tcase, a_session_of_the_environment_that_expires);
+	tcase_add_test(tcase, encryption_by_the_server);
 	tcase_add_test(tcase, a_wrong_key);
 	tcase_add_test(tcase, what_the_transport_says);
 	tcase_add_test(tcase, a_listing);

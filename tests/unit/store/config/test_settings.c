@@ -121,7 +121,8 @@ START_TEST(every_setting_survives_the_file)
 {
 	for (const struct option_row *row = option_table_cloud(); row->name; row++) {
 		const char *name = row->name;
-		const char *value = some_value(name, row->argument);
+		const char *value = strcmp(name, "sse") == 0 ? "AES256"
+							     : some_value(name, row->argument);
 		struct settings back = {0};
 		set(&settings, name, value);
 		ck_assert_msg(settings_any(&settings), "%s is nothing", name);

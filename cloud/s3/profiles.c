@@ -1,0 +1,151 @@
+/* Locates ~/.aws/credentials and ~/.aws/config, and merges a profile from both. */
+#include "cloud/s3/profiles.h"
+
+#include <errno.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+const char *s3_variable(const char *name)
+{
+	const char *value = secure_getenv(name);
+	return value && *value ? value : NULL;
+}
+
+int s3_copy_setting(struct reterr *err, char *to, size_t size, const char *text, const char *what)
+{
+	size_t length = strlen(text);
+	if (length >= size)
+		return reterr_set(err, -EINVAL, "%s has more than %zu bytes", what, size - 1);
+	memcpy(to, text, length + 1);
+	return 0;
+}
+
+int s3_absolute_path(const char *path, char to[static S3_PATH_SIZE], struct reterr *err)
+{
+	char here[S3_PATH_SIZE] = "";
+	if (path[0] != '/' && !getcwd(here, sizeof(here)))
+		return reterr_set(err, -EINVAL, "%s: %s", path, strerror(errno));
+	int length = snprintf(to, S3_PATH_SIZE, "%s%s%s", here, here[0] ? "/" : "", path);
+	if (length < 0 || length >= S3_PATH_SIZE)
+		return reterr_set(err, -EINVAL, "%.200s: the path is too long", path);
+	return 0;
+}
+
+bool s3_is_printable(const char *text)
+{
+	while (*text >= ' ' && *text <= '~')
+		text++;
+	return *text == '\0';
+}
+
+int s3_keys_check_pair(const struct s3_credentials *keys, const char *place, struct reterr *err)
+{
+	if (!keys->key_id[0] == !keys->secret[0])
+		return 0;
+	return reterr_set(err, -EACCES, "%s has an access key and no secret, or a secret alone",
+			  place);
+}
+
+/* ~/.aws/NAME, unless VARIABLE says where. */
+static int find_file(const char *variable, const char *name, char ret[static S3_PATH_SIZE],
+		     struct reterr *err)
+{
+	const char *from = s3_variable(variable);
+	/* Expand "~/" here, since no shell does so in a systemd unit. */
+	const bool at_home = from && strncmp(from, "~/", 2) == 0;
+	if (from && !at_home)
+		return s3_absolute_path(from, ret, err);
+	const char *home = s3_variable("HOME");
+	char room[1024], path[S3_PATH_SIZE];
+	struct passwd entry, *found = NULL;
+	if (!home && getpwuid_r(geteuid(), &entry, room, sizeof(room), &found) == 0 && found)
+		home = found->pw_dir;
+	int length = home ? snprintf(path, sizeof(path), "%s/%s%s", home,
+				     at_home ? from + 2 : ".aws/", at_home ? "" : name)
+			  : 0;
+	return length <= 0 || length >= S3_PATH_SIZE ? 0 : s3_absolute_path(path, ret, err);
+}
+
+int s3_files_find(const char *private_file, struct s3_files *ret, struct reterr *err)
+{
+	*ret = (struct s3_files){.private = private_file && private_file[0]};
+	if (ret->private)
+		return s3_absolute_path(private_file, ret->paths[0], err);
+	int r = find_file("AWS_SHARED_CREDENTIALS_FILE", "credentials", ret->paths[0], err);
+	return r < 0 ? r : find_file("AWS_CONFIG_FILE", "config", ret->paths[1], err);
+}
+
+static int add_file(const char *path, enum s3_ini_kind kind, const char *name, bool have_keys,
+		    struct s3_loaded_profile *loaded, struct reterr *err)
+{
+	struct s3_credentials *keys = NULL;
+	struct s3_profile profile = {0};
+
+	int r = s3_credentials_new(&keys);
+	if (r < 0)
+		return reterr_set(err, r, "%s", strerror(-r));
+	r = s3_ini_read(path, kind, name, keys, &profile, err);
+	if (r == 0 && !have_keys)
+		r = s3_keys_check_pair(keys, path, err);
+	if (r == 0 && !have_keys && keys->key_id[0]) {
+		loaded->keys = s3_credentials_ref(keys);
+		loaded->source = (struct s3_source){.again = true, .kind = kind};
+		(void)snprintf(loaded->source.path, sizeof(loaded->source.path), "%s", path);
+		(void)snprintf(loaded->source.profile, sizeof(loaded->source.profile), "%s", name);
+	}
+	s3_credentials_unref(keys);
+	/* With keys in hand the file is optional. But a malformed config may hide an endpoint. */
+	if (r < 0 && r != -ENOMEM && have_keys && !(r == -EINVAL && kind == S3_INI_CONFIG))
+		return 0;
+	if (r == 0)
+		s3_profile_merge(&loaded->profile, &profile);
+	return r;
+}
+
+int s3_profile_load(const struct s3_files *files, const char *name, bool have_keys,
+		    struct s3_loaded_profile *ret, struct reterr *err)
+{
+	const struct s3_profile *profile = &ret->profile;
+	if (files->private)
+		return add_file(files->paths[0], S3_INI_PRIVATE, name, false, ret, err);
+	for (unsigned i = 0; i < ARRAY_SIZE(files->paths); i++) {
+		int r = files->paths[i][0]
+				? add_file(files->paths[i], i ? S3_INI_CONFIG : S3_INI_CREDENTIALS,
+					   name, have_keys || ret->keys, ret, err)
+				: 0;
+		if (r < 0)
+			return r;
+	}
+	/* A mistyped profile name must fail, or its endpoint would be silently ignored. */
+	if (!profile->found && strcmp(name, "default") != 0)
+		return reterr_set(
+			err, -EACCES,
+			"there is no profile \"%s\" in %s and %s (where it is [profile %s])", name,
+			files->paths[0], files->paths[1], name);
+	if (profile->services[0] && !profile->services_found)
+		return reterr_set(err, -EINVAL,
+				  "%s has no section [services %s], which profile \"%s\" asks for",
+				  files->paths[1], profile->services, name);
+	return 0;
+}
+
+int s3_source_read(const struct s3_source *source, struct reterr *err, struct s3_credentials **ret)
+{
+	struct s3_credentials *keys = NULL;
+	struct s3_profile profile = {0};
+	int r = s3_credentials_new(&keys);
+	if (r < 0)
+		return r;
+	r = s3_ini_read(source->path, source->kind, source->profile, keys, &profile, err);
+	if (r == 0 && !(keys->key_id[0] && keys->secret[0]))
+		r = reterr_set(err, -EACCES, "%s has no keys any more", source->path);
+	if (r < 0) {
+		s3_credentials_unref(keys);
+		return r;
+	}
+	*ret = keys;
+	return 0;
+}

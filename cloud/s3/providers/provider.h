@@ -1,0 +1,89 @@
+/*
+ * The providers of temporary credentials. Each call makes one attempt, bounded in time and size.
+ *
+ * Errors are -EAGAIN if the attempt may succeed unchanged, -ECANCELED, -ENOMEM, or another code for
+ * a refusal. Messages never quote what a provider returned, except for the error text of STS.
+ */
+#ifndef PROTOFS_CLOUD_S3_PROVIDERS_PROVIDER_H
+#define PROTOFS_CLOUD_S3_PROVIDERS_PROVIDER_H
+
+#include <protofs/clock.h>
+
+#include "base/buf.h"
+#include "cloud/s3/http_transport.h"
+#include "cloud/s3/providers/chain.h"
+
+enum {
+	S3_DOCUMENT_SIZE_MAX = 64 << 10, /* of a reply, a program's output and a token file */
+	S3_WORDS_MAX = 64,               /* of a command */
+};
+
+/* What a provider works with. */
+struct s3_fetch {
+	const struct s3_chain *chain;
+	struct http_transport *sts, *metadata;
+	const struct clock *clock;
+	uint64_t process_timeout_ms;
+	atomic_bool stopped;
+};
+
+/* ---- fetch.c ---- */
+
+/* Fetches from the origin, and assumes each role. */
+MUST_CHECK int s3_fetch_credentials(const struct s3_fetch *fetch, struct reterr *err,
+				    struct s3_credentials **ret);
+
+struct s3_reply {
+	struct s3_headers headers;
+	struct buf body; /* followed by a NUL that its size omits */
+};
+
+void s3_reply_done(struct s3_reply *reply);
+/* Returns 0 for any complete reply. RET is zeroed or was used before. WHO starts the message. */
+MUST_CHECK int s3_fetch_http(struct http_transport *transport, const struct http_request *request,
+			     const char *who, struct reterr *err, struct s3_reply *ret);
+/* -EAGAIN for a status that is worth another attempt, otherwise -EACCES. */
+int s3_fetch_status_error(unsigned status);
+/* Reads a token as a C string, without white space at its end. RET is zeroed, and then secret. */
+MUST_CHECK int s3_fetch_token_file(const char *path, struct reterr *err, struct buf *ret);
+
+/* ---- document.c ---- */
+
+/* Parses an RFC 3339 time after 1970. -EBADMSG. */
+MUST_CHECK int s3_time_parse(const char *text, uint64_t *ret_s);
+/* Whether there are a key and a secret, and all can be sent in a header. */
+bool s3_credentials_usable(const struct s3_credentials *credentials);
+/*
+ * Parses the JSON of a program (VERSIONED) or of a metadata endpoint into RET, which is empty.
+ * -EBADMSG, with the reason in RET_WHY; -ENOMEM.
+ */
+MUST_CHECK int s3_document_parse(struct slice text, bool versioned, struct s3_credentials *ret,
+				 const char **ret_why);
+
+/* ---- process.c ---- */
+
+/* Splits COMMAND in place, with a shell's quoting and no expansion. -EINVAL. */
+MUST_CHECK int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1]);
+MUST_CHECK int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err,
+				struct s3_credentials *ret);
+
+/* ---- metadata.c. Locating sets the chain's origin and URL, and sends nothing ---- */
+
+/* Returns 1 if the environment names an endpoint, and 0 if not. -EINVAL. */
+MUST_CHECK int s3_container_locate(struct s3_chain *chain, struct reterr *err);
+MUST_CHECK int s3_container_fetch(const struct s3_fetch *fetch, struct reterr *err,
+				  struct s3_credentials *ret);
+/* -EINVAL; -EACCES the environment disables the service. */
+MUST_CHECK int s3_instance_locate(struct s3_chain *chain, const struct s3_profile *profile,
+				  struct reterr *err);
+MUST_CHECK int s3_instance_fetch(const struct s3_fetch *fetch, struct reterr *err,
+				 struct s3_credentials *ret);
+
+/* ---- sts.c ---- */
+
+/* Assumes ROLE as CALLER or, if that is NULL, with the chain's web identity. */
+MUST_CHECK int s3_sts_assume(const struct s3_fetch *fetch, const struct s3_role *role,
+			     const struct s3_credentials *caller, struct reterr *err,
+			     struct s3_credentials *ret);
+
+#endif

@@ -1,0 +1,262 @@
+/*
+ *	UNSTARTED --first request--> FETCHING <--due, or refused-- RESTING
+ *	                                 `------attempt ended-------^
+ *
+ * Only the thread fetches, and without the lock. Expiry is by the wall clock, which also runs while
+ * the machine is suspended. Backoff is by the monotonic clock.
+ */
+#include "cloud/s3/providers/renewer.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/cond.h"
+#include "cloud/s3/providers/provider.h"
+
+enum {
+	AHEAD_MS = 15 * 60 * 1000,
+	/*
+	 * Credentials that arrive expired are used for this long. This machine's clock may be
+	 * wrong, and EC2 extends credentials during an outage, so only S3 can judge them.
+	 */
+	GRACE_MS = 60 * 1000,
+	BACKOFF_MIN_MS = 1000,
+	BACKOFF_MAX_MS = 60 * 1000,
+	REPLACE_MS = 5000, /* between renewals that a refusal causes */
+	TICK_MS = 1000,    /* between looks at the wall clock */
+	PROCESS_TIMEOUT_MS = 60 * 1000,
+	STS_TIMEOUT_MS = 20 * 1000,
+	METADATA_TIMEOUT_MS = 5000,
+};
+
+enum renewer_state { UNSTARTED, FETCHING, RESTING };
+
+struct s3_renewer {
+	struct s3_fetch fetch;
+	pthread_t thread;
+	pthread_mutex_t lock; /* guards the rest */
+	pthread_cond_t changed;
+	enum renewer_state state;
+	uint64_t attempts;                    /* that have ended */
+	struct s3_credentials *held;          /* NULL before the first success */
+	uint64_t renew_wall_ms, ends_wall_ms; /* of HELD */
+	struct reterr error;                  /* of the latest attempt */
+	uint64_t backoff_ms, retry_ms;        /* while ERROR is set */
+	uint64_t replace_ms;                  /* when a refusal may cause a renewal again */
+};
+
+static uint64_t wall_ms(const struct s3_renewer *renewer)
+{
+	return renewer->fetch.clock->wall_ns(renewer->fetch.clock) / 1000000;
+}
+
+static uint64_t now_ms(const struct s3_renewer *renewer)
+{
+	return renewer->fetch.clock->now_ms(renewer->fetch.clock);
+}
+
+static bool is_stopped(const struct s3_renewer *renewer)
+{
+	return atomic_load(&renewer->fetch.stopped);
+}
+
+static bool is_valid(const struct s3_renewer *renewer)
+{
+	return renewer->held && wall_ms(renewer) < renewer->ends_wall_ms;
+}
+
+static bool is_due(const struct s3_renewer *renewer)
+{
+	return renewer->error.code ? now_ms(renewer) >= renewer->retry_ms
+				   : wall_ms(renewer) >= renewer->renew_wall_ms;
+}
+
+static void note_success(struct s3_renewer *renewer, struct s3_credentials *fresh)
+{
+	const uint64_t now = wall_ms(renewer), expires_ms = fresh->expires_s * 1000;
+	const uint64_t life_ms = expires_ms > now + TICK_MS ? expires_ms - now : GRACE_MS;
+	renewer->renew_wall_ms = renewer->ends_wall_ms = UINT64_MAX;
+	if (fresh->expires_s != 0) {
+		renewer->ends_wall_ms = now + life_ms;
+		renewer->renew_wall_ms =
+			renewer->ends_wall_ms - (life_ms / 2 < AHEAD_MS ? life_ms / 2 : AHEAD_MS);
+	}
+	s3_credentials_unref(renewer->held);
+	renewer->held = fresh;
+	renewer->error = (struct reterr){0};
+	renewer->backoff_ms = 0;
+}
+
+static void note_failure(struct s3_renewer *renewer, int r, const struct reterr *cause)
+{
+	/* A missing token file must not look like a missing object. */
+	if (r != -EAGAIN && r != -ECANCELED && r != -ENOMEM)
+		r = -EACCES;
+	(void)reterr_set(&renewer->error, r, "%s", cause->text);
+	renewer->backoff_ms = renewer->backoff_ms ? 2 * renewer->backoff_ms : BACKOFF_MIN_MS;
+	if (renewer->backoff_ms > BACKOFF_MAX_MS)
+		renewer->backoff_ms = BACKOFF_MAX_MS;
+	renewer->retry_ms = now_ms(renewer) + renewer->backoff_ms;
+}
+
+static void *renew_forever(void *arg)
+{
+	struct s3_renewer *renewer = arg;
+	pthread_mutex_lock(&renewer->lock);
+	while (!is_stopped(renewer)) {
+		if (renewer->state == RESTING && !is_due(renewer)) {
+			const struct timespec deadline = cond_deadline(TICK_MS);
+			(void)pthread_cond_timedwait(&renewer->changed, &renewer->lock, &deadline);
+			continue;
+		}
+		struct s3_credentials *fresh = NULL;
+		struct reterr cause = {0};
+		renewer->state = FETCHING;
+		pthread_mutex_unlock(&renewer->lock);
+		int r = s3_fetch_credentials(&renewer->fetch, &cause, &fresh);
+		pthread_mutex_lock(&renewer->lock);
+		if (r < 0)
+			note_failure(renewer, r, &cause);
+		else
+			note_success(renewer, fresh);
+		renewer->state = RESTING;
+		renewer->attempts++;
+		pthread_cond_broadcast(&renewer->changed);
+	}
+	pthread_mutex_unlock(&renewer->lock);
+	return NULL;
+}
+
+/* The thread takes no signals: they are for the threads that expect them. */
+static bool start_thread(struct s3_renewer *renewer)
+{
+	sigset_t all, before;
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
+	const int e = pthread_create(&renewer->thread, NULL, renew_forever, renewer);
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (e != 0)
+		(void)reterr_set(&renewer->error, -EAGAIN, "cannot start a thread: %s",
+				 strerror(e));
+	return e == 0;
+}
+
+/* Waits for the attempt in progress, or for a new one unless a failure is being backed off. */
+static void await_attempt(struct s3_renewer *renewer)
+{
+	const uint64_t attempts = renewer->attempts;
+	if (is_stopped(renewer) || (renewer->state == UNSTARTED && !start_thread(renewer)))
+		return;
+	if (renewer->state == RESTING && renewer->error.code && !is_due(renewer))
+		return;
+	renewer->state = FETCHING;
+	pthread_cond_broadcast(&renewer->changed);
+	while (renewer->attempts == attempts && !is_stopped(renewer))
+		pthread_cond_wait(&renewer->changed, &renewer->lock);
+}
+
+int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err, struct s3_credentials **ret)
+{
+	int r = 0;
+	pthread_mutex_lock(&renewer->lock);
+	if (!is_valid(renewer))
+		await_attempt(renewer);
+	if (is_stopped(renewer))
+		r = reterr_set(err, -ECANCELED, "%s", strerror(ECANCELED));
+	else if (renewer->error.code && !is_valid(renewer))
+		r = reterr_set(err, renewer->error.code, "no credentials: %s", renewer->error.text);
+	else
+		*ret = s3_credentials_ref(renewer->held);
+	pthread_mutex_unlock(&renewer->lock);
+	return r;
+}
+
+bool s3_renewer_replace(struct s3_renewer *renewer, const struct s3_credentials *used)
+{
+	pthread_mutex_lock(&renewer->lock);
+	if (renewer->held == used && now_ms(renewer) >= renewer->replace_ms) {
+		await_attempt(renewer);
+		renewer->replace_ms = now_ms(renewer) + REPLACE_MS;
+	}
+	const bool replaced = !s3_credentials_equal(renewer->held, used);
+	pthread_mutex_unlock(&renewer->lock);
+	return replaced;
+}
+
+void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret)
+{
+	pthread_mutex_lock(&renewer->lock);
+	*ret = renewer->error;
+	pthread_mutex_unlock(&renewer->lock);
+}
+
+static int open_transport(const char *ca_bundle, bool no_proxy, uint64_t timeout_ms,
+			  struct http_transport **ret)
+{
+	const struct http_curl_options options = {
+		.ca_bundle = ca_bundle[0] ? ca_bundle : NULL,
+		.no_proxy = no_proxy,
+		.connect_timeout_ms = timeout_ms,
+		.stall_timeout_ms = timeout_ms,
+		.timeout_ms = timeout_ms,
+		.connections_max = 1,
+	};
+	return http_curl_new(&options, NULL, ret);
+}
+
+int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const struct clock *clock,
+		   struct s3_renewer **ret)
+{
+	struct s3_renewer *renewer = calloc(1, sizeof(*renewer));
+	if (!renewer)
+		return -ENOMEM;
+	renewer->fetch.chain = chain;
+	renewer->fetch.clock = clock;
+	renewer->fetch.process_timeout_ms = PROCESS_TIMEOUT_MS;
+	(void)pthread_mutex_init(&renewer->lock, NULL);
+	cond_init_monotonic(&renewer->changed);
+	int r = open_transport(ca_bundle, chain->sts.loopback, STS_TIMEOUT_MS, &renewer->fetch.sts);
+	/* A proxy would see the credentials, or answer with its own machine's. */
+	if (r == 0)
+		r = open_transport("", true, METADATA_TIMEOUT_MS, &renewer->fetch.metadata);
+	if (r < 0) {
+		s3_renewer_free(renewer);
+		return r;
+	}
+	*ret = renewer;
+	return 0;
+}
+
+void s3_renewer_stop(struct s3_renewer *renewer)
+{
+	pthread_mutex_lock(&renewer->lock);
+	atomic_store(&renewer->fetch.stopped, true);
+	pthread_cond_broadcast(&renewer->changed);
+	pthread_mutex_unlock(&renewer->lock);
+	renewer->fetch.sts->ops->stop(renewer->fetch.sts);
+	renewer->fetch.metadata->ops->stop(renewer->fetch.metadata);
+}
+
+void s3_renewer_free(struct s3_renewer *renewer)
+{
+	if (!renewer)
+		return;
+	pthread_mutex_lock(&renewer->lock);
+	const bool started = renewer->state != UNSTARTED;
+	pthread_mutex_unlock(&renewer->lock);
+	if (started) {
+		s3_renewer_stop(renewer);
+		(void)pthread_join(renewer->thread, NULL);
+	}
+	if (renewer->fetch.sts)
+		renewer->fetch.sts->ops->free(renewer->fetch.sts);
+	if (renewer->fetch.metadata)
+		renewer->fetch.metadata->ops->free(renewer->fetch.metadata);
+	s3_credentials_unref(renewer->held);
+	(void)pthread_cond_destroy(&renewer->changed);
+	(void)pthread_mutex_destroy(&renewer->lock);
+	free(renewer);
+}
