@@ -266,6 +266,7 @@ void restore_point_done(struct restore_point *point); /* accepts a zeroed one */
 struct cloud_reader_options {
 	uint64_t block_size;
 	uint64_t read_ahead_blocks; /* read-ahead window; 0: 8 */
+	bool chunks; /* small reads at random fetch a chunk of a block; needs LENGTH */
 	/*
 	 * Optional. Returns a segment's length, or UINT64_MAX if unknown, so that read-ahead wastes
 	 * no request past the end. Called from any thread with no lock held.

@@ -381,6 +381,9 @@ void part_close_files(struct engine *e);
  */
 MUST_CHECK int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err);
+/* The same through READER's read_unverified, which it must have. The caller verifies the bytes. */
+MUST_CHECK int remote_read_unverified(struct remote_reader *reader, const struct uuid *segment,
+				      void *data, size_t size, uint64_t offset, struct reterr *err);
 /* Whether reading OFFSET needs the remote. Takes the lock. */
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);
 

@@ -24,6 +24,7 @@ struct source {
 	struct part *part;     /* referenced */
 	struct sealed *sealed; /* NULL: the part's WAL, or a bare part */
 	bool remote;           /* the bytes come from the reader */
+	bool unverified;       /* ... which may leave their verification to the part's table */
 	uint64_t readable;     /* length of the part's prefix that this source serves */
 	unsigned flags;
 };
@@ -85,8 +86,9 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 	if (away && source->flags & ENGINE_READ_LOCAL)
 		return reterr_set(err, -EREMOTE, "the bytes are not on this disk");
 	if (away)
-		r = remote_read(source->segment->engine->options.reader, &source->segment->uuid,
-				data, away, source->part->start + at, err);
+		r = (source->unverified ? remote_read_unverified : remote_read)(
+			source->segment->engine->options.reader, &source->segment->uuid, data, away,
+			source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
 	r = disk_read_full(sealed->marker, data + away, size - away, at + away - local_from);
@@ -345,7 +347,13 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 			return why.code ? reterr_set(err, r, "%s", why.text) : r;
 	}
 	source->remote = part->bare || (source->sealed && !source->sealed->data);
+	source->unverified = source->remote && !part->bare && e->options.reader &&
+			     e->options.reader->ops->read_unverified;
 	r = read_source(source, offset - part->start, data, size, err);
+	if (r == -EBADMSG && source->unverified) { /* the reader retries, and names a bad object */
+		source->unverified = false;
+		r = read_source(source, offset - part->start, data, size, err);
+	}
 	if (source->sealed)
 		part_release_sealed(e, part, source->sealed);
 	if (!part->wal)

@@ -13,6 +13,28 @@ int remote_read(struct remote_reader *reader, const struct uuid *segment, void *
 	return fetch_bytes(&(struct fetch){&reader, 1, segment, NULL}, data, size, offset, err);
 }
 
+/* Presents the READ_UNVERIFIED of another reader as its READ. */
+struct unverified_reader {
+	struct remote_reader base;
+	struct remote_reader *real;
+};
+
+static int read_unverified(struct remote_reader *base, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct remote_reader *real = ((struct unverified_reader *)base)->real;
+	return real->ops->read_unverified(real, segment, data, size, offset, ret, err);
+}
+
+int remote_read_unverified(struct remote_reader *reader, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, struct reterr *err)
+{
+	static const struct remote_reader_ops ops = {.read = read_unverified};
+	struct unverified_reader adapter = {.base.ops = &ops, .real = reader};
+
+	return remote_read(&adapter.base, segment, data, size, offset, err);
+}
+
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset)
 {
 	(void)!segment_load_parts(segment, NULL); /* a read will return the error */

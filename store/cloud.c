@@ -225,6 +225,7 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct cloud_reader_options options = {
 		.block_size = cloud->options.block_size,
+		.chunks = !cloud->options.keep_all,
 		.length = segment_length,
 		.length_arg = cloud,
 	};
@@ -313,6 +314,19 @@ static int reader_read(struct remote_reader *reader, const struct uuid *segment,
 	return classify_missing(cloud, segment, r, err);
 }
 
+static int reader_read_unverified(struct remote_reader *reader, const struct uuid *segment,
+				  void *data, size_t size, uint64_t offset, size_t *ret,
+				  struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud->blocks->ops->read_unverified(cloud->blocks, segment, data, size, offset,
+							ret, err);
+	return classify_missing(cloud, segment, r, err);
+}
+
 static int reader_frame_before(struct remote_reader *reader, const struct uuid *segment,
 			       uint64_t offset, uint64_t *ret, struct reterr *err)
 {
@@ -343,6 +357,7 @@ static const struct remote_reader_ops reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
+	.read_unverified = reader_read_unverified,
 };
 
 struct remote_reader *store_cloud_reader(struct store_cloud *cloud)

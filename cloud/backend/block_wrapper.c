@@ -32,6 +32,10 @@ int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call, s
 		return block_store_get(below, call->key, call->target, call->size, call->ret_head,
 				       err);
 	case BLOCK_GET_RANGE:
+		if (call->ret_sums)
+			return block_store_get_chunks(below, call->key, call->target, call->size,
+						      call->offset, call->ret_size, call->ret_sums,
+						      err);
 		return block_store_get_range(below, call->key, call->target, call->size,
 					     call->offset, call->ret_size, err);
 	case BLOCK_HEAD:
@@ -86,16 +90,24 @@ static int wrapper_get(struct block_store *base, const char *key, void *data, si
 	return around(base, &call, err);
 }
 
-static int wrapper_get_range(struct block_store *base, const char *key, void *data, size_t size,
-			     uint64_t offset, size_t *ret, struct reterr *err)
+static int wrapper_get_chunks(struct block_store *base, const char *key, void *data, size_t size,
+			      uint64_t offset, size_t *ret, struct chunk_sums *ret_sums,
+			      struct reterr *err)
 {
 	struct block_call call = {.method = BLOCK_GET_RANGE,
 				  .key = key,
 				  .target = data,
 				  .size = size,
 				  .offset = offset,
-				  .ret_size = ret};
+				  .ret_size = ret,
+				  .ret_sums = ret_sums};
 	return around(base, &call, err);
+}
+
+static int wrapper_get_range(struct block_store *base, const char *key, void *data, size_t size,
+			     uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return wrapper_get_chunks(base, key, data, size, offset, ret, NULL, err);
 }
 
 static int wrapper_head(struct block_store *base, const char *key, struct block_head *ret,
@@ -159,6 +171,7 @@ static const struct block_store_ops wrapper_ops = {
 	.replace = wrapper_replace,
 	.get = wrapper_get,
 	.get_range = wrapper_get_range,
+	.get_chunks = wrapper_get_chunks,
 	.head = wrapper_head,
 	.list = wrapper_list,
 	.delete = wrapper_delete,

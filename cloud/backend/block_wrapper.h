@@ -31,6 +31,7 @@ struct block_call {
 	uint64_t offset, first_frame;
 	size_t *ret_size;
 	struct block_head *ret_head;
+	struct chunk_sums *ret_sums; /* set if BLOCK_GET_RANGE stands for get_chunks */
 
 	block_store_list_fn *fn;
 	void *arg;

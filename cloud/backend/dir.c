@@ -2,8 +2,8 @@
  * The file:// backend. Each object is the file DIR/<key> and holds only the block's bytes, so `cat`
  * can restore a segment.
  *
- * A put writes an O_TMPFILE, sets the extended attributes user.protofs.xxh3 and
- * user.protofs.first_frame, flushes it and links it. The link is the commit point; it fails if the
+ * A put writes an O_TMPFILE, sets the extended attributes user.protofs.xxh3, .chunks and
+ * .first_frame, flushes it and links it. The link is the commit point; it fails if the
  * name exists, so one of two concurrent puts wins. The parent directories are flushed even then,
  * since the caller may rely on the existing object. Without O_TMPFILE a locked file .tmp-* is used,
  * and open removes the unlocked ones that a crash left.
@@ -30,10 +30,12 @@
 #include "base/invariant.h"
 #include "base/io.h"
 #include "cloud/backend/block_key.h"
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/backend/dir.h"
 #include "cloud/cloud.h"
 
 #define XATTR_HASH "user.protofs.xxh3"
+#define XATTR_CHUNKS "user.protofs.chunks"
 #define XATTR_FIRST_FRAME "user.protofs.first_frame"
 #define TEMPORARY_PREFIX ".tmp-"
 
@@ -185,6 +187,9 @@ static int fill(int fd, const void *data, size_t size, uint64_t first_frame)
 		int length = snprintf(text, sizeof(text), "%" PRIu64, first_frame);
 		(void)fsetxattr(fd, XATTR_FIRST_FRAME, text, (size_t)length, 0);
 	}
+	struct chunk_sums sums;
+	if (chunk_sums_of(data, size, &sums))
+		(void)fsetxattr(fd, XATTR_CHUNKS, sums.text, strlen(sums.text), 0);
 	return fsync(fd) < 0 ? -errno : 0;
 }
 
@@ -291,8 +296,9 @@ static int open_block(struct dir_store *store, const char *key, int *ret_fd, str
 	return 0;
 }
 
-static int dir_get_range(struct block_store *base, const char *key, void *data, size_t size,
-			 uint64_t offset, size_t *ret, struct reterr *err)
+static int dir_get_chunks(struct block_store *base, const char *key, void *data, size_t size,
+			  uint64_t offset, size_t *ret, struct chunk_sums *ret_sums,
+			  struct reterr *err)
 {
 	CLEANUP(fd_close) int fd = -1;
 	struct stat st;
@@ -303,8 +309,18 @@ static int dir_get_range(struct block_store *base, const char *key, void *data, 
 		*ret = 0;
 		return 0;
 	}
+	if (ret_sums) {
+		ssize_t n = fgetxattr(fd, XATTR_CHUNKS, ret_sums->text, sizeof(ret_sums->text) - 1);
+		ret_sums->text[n > 0 ? n : 0] = '\0';
+	}
 	r = fd_read_at(fd, data, size, offset, ret);
 	return r < 0 ? fail(block_dir_of(base), err, r, "read", key) : 0;
+}
+
+static int dir_get_range(struct block_store *base, const char *key, void *data, size_t size,
+			 uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return dir_get_chunks(base, key, data, size, offset, ret, NULL, err);
 }
 
 static int hash_file(int fd, struct hash *ret)
@@ -445,6 +461,7 @@ static const struct block_store_ops dir_ops = {
 	.replace = dir_replace,
 	.get = dir_get,
 	.get_range = dir_get_range,
+	.get_chunks = dir_get_chunks,
 	.head = dir_head,
 	.list = block_dir_list,
 	.delete = dir_delete,

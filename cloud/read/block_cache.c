@@ -22,6 +22,7 @@ static int stopped(struct reterr *err)
 struct request {
 	struct hash id;
 	const char *key;
+	const struct cache_chunk *chunk; /* NULL: KEY is an object of the remote */
 	void *data;
 	size_t size;
 	uint64_t offset;
@@ -109,7 +110,7 @@ static int read_fetch(const struct fetch *fetch, const struct request *request, 
 	*request->ret = size;
 	if (request->ret_head)
 		*request->ret_head = *head;
-	return 0;
+	return fetch->unverified ? CHUNK_UNVERIFIED : 0;
 }
 
 /* Temporarily releases the lock. */
@@ -156,7 +157,7 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 						    request->key, strerror(-r))
 				       : r;
 		}
-		fetch = cache_fetch_new(cache, &request->id, request->key);
+		fetch = cache_fetch_new(cache, &request->id, request->key, request->chunk);
 		if (!fetch)
 			return reterr_set(err, -ENOMEM, "no memory to fetch %s", request->key);
 		cache->misses++;
@@ -168,7 +169,21 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 	}
 	cache->misses += fetch->state == FETCH_QUEUED;
 	cache->hits += fetch->state != FETCH_QUEUED;
-	return join_fetch(cache, fetch, request, err);
+	int r = join_fetch(cache, fetch, request, err);
+	/* A delta can have the key of a chunk. */
+	*again = r == CHUNK_UNVERIFIED && !request->chunk;
+	return r;
+}
+
+static int serve(struct block_cache *cache, const struct request *request, struct reterr *err)
+{
+	int r = -EAGAIN;
+	bool again = true;
+	pthread_mutex_lock(&cache->lock);
+	while (again)
+		r = attempt(cache, request, &again, err);
+	pthread_mutex_unlock(&cache->lock);
+	return r;
 }
 
 int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
@@ -185,13 +200,24 @@ int block_cache_read(struct block_cache *cache, const char *key, void *data, siz
 		.ret = ret,
 		.ret_head = ret_head,
 	};
-	int r = -EAGAIN;
-	bool again = true;
-	pthread_mutex_lock(&cache->lock);
-	while (again)
-		r = attempt(cache, &request, &again, err);
-	pthread_mutex_unlock(&cache->lock);
-	return r;
+	return serve(cache, &request, err);
+}
+
+int block_cache_read_chunk(struct block_cache *cache, const struct cache_chunk *chunk, void *data,
+			   size_t size, uint64_t offset, struct reterr *err)
+{
+	size_t got = 0;
+	const struct request request = {
+		.id = hash_of(chunk->key, strlen(chunk->key)),
+		.key = chunk->key,
+		.chunk = chunk,
+		.data = data,
+		.size = size,
+		.offset = offset,
+		.ret = &got,
+	};
+	int r = serve(cache, &request, err);
+	return r >= 0 && got < size ? reterr_set(err, -EBADMSG, "%s is too short", chunk->key) : r;
 }
 
 int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
@@ -216,16 +242,14 @@ int block_cache_peek(struct block_cache *cache, const char *key, void *data, siz
 	return r;
 }
 
-void block_cache_want(struct block_cache *cache, const char *key)
+static void want(struct block_cache *cache, const char *key, const struct cache_chunk *chunk)
 {
-	if (block_key_parse(key, NULL) < 0)
-		return;
 	struct hash id = hash_of(key, strlen(key));
 	pthread_mutex_lock(&cache->lock);
 	bool room = !cache->stopped && cache->threads_max > 0 &&
 		    cache->queue_count < CACHE_QUEUE_MAX && !cache_table_find(&cache->table, &id) &&
 		    !cache_fetch_find(cache, &id);
-	struct fetch *fetch = room ? cache_fetch_new(cache, &id, key) : NULL;
+	struct fetch *fetch = room ? cache_fetch_new(cache, &id, key, chunk) : NULL;
 	if (fetch) {
 		fetch->state = FETCH_QUEUED;
 		fetch->ahead = true;
@@ -235,7 +259,27 @@ void block_cache_want(struct block_cache *cache, const char *key)
 	pthread_mutex_unlock(&cache->lock);
 }
 
+void block_cache_want(struct block_cache *cache, const char *key)
+{
+	if (block_key_parse(key, NULL) == 0)
+		want(cache, key, NULL);
+}
+
+void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk *chunk)
+{
+	want(cache, chunk->key, chunk);
+}
+
 /* ---- Queries ---- */
+
+bool block_cache_is_coming(struct block_cache *cache, const char *key)
+{
+	struct hash id = hash_of(key, strlen(key));
+	pthread_mutex_lock(&cache->lock);
+	bool coming = cache_fetch_find(cache, &id) != NULL;
+	pthread_mutex_unlock(&cache->lock);
+	return coming;
+}
 
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {

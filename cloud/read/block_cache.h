@@ -42,14 +42,26 @@ enum flight_state {
 	FETCH_DONE,    /* R, ERR, FILE and BUFFER do not change any more */
 };
 
+/* SIZE bytes from OFFSET of the object SOURCE, which are cached under KEY. */
+struct cache_chunk {
+	char key[BLOCK_KEY_MAX + 1];
+	const char *source;
+	uint64_t offset;
+	size_t size;
+	size_t range_size; /* to request, since checksums cover whole chunks: at least SIZE */
+};
+
 struct fetch {
 	struct fetch *next; /* in the list of live fetches */
 	struct hash id;
-	struct cache_file file; /* the object's metadata, once done */
+	struct cache_file file;   /* the object's metadata, once done */
+	struct cache_chunk chunk; /* if its SOURCE is set, which then points to the next field */
+	char source[BLOCK_KEY_MAX + 1];
 	enum flight_state state;
-	bool ahead;     /* a prefetch that no reader has joined */
-	bool unwritten; /* done, and waiting to be written to disk */
-	bool passed;    /* a reader has reached its end */
+	bool unverified; /* a chunk without checksums: it is never cached */
+	bool ahead;      /* a prefetch that no reader has joined */
+	bool unwritten;  /* done, and waiting to be written to disk */
+	bool passed;     /* a reader has reached its end */
 	unsigned refs;
 	void *buffer; /* of the cache's; NULL if it failed */
 	int r;
@@ -131,8 +143,12 @@ static inline int cache_dir_of(const struct block_cache *cache, const struct cac
 
 /* The lock is held. NULL if the key is not being fetched. */
 struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id);
-/* The lock is held. Creates a RUNNING fetch that the caller must run. NULL: out of memory. */
-struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key);
+/*
+ * The lock is held. Creates a RUNNING fetch that the caller must run; of a whole object if CHUNK is
+ * NULL. NULL: out of memory.
+ */
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key,
+			      const struct cache_chunk *chunk);
 /* The lock is held. Dequeues a QUEUED fetch, which the caller must run. */
 void cache_fetch_take(struct block_cache *cache, struct fetch *fetch);
 /* Performs the GET, and writes a small object to disk. Temporarily releases the lock. */
@@ -163,6 +179,16 @@ bool cache_get_from_peers(struct block_cache *cache, const char *text, void *dat
 /* Like block_cache_read, but neither fetches nor waits for a fetch: -ENOENT. */
 MUST_CHECK int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
 				uint64_t offset, size_t *ret);
+/*
+ * Like block_cache_read, for exactly SIZE bytes of CHUNK. Returns CHUNK_UNVERIFIED if the object has
+ * no checksums for them. -EBADMSG they are damaged, or the object is too short.
+ */
+enum { CHUNK_UNVERIFIED = 1 };
+MUST_CHECK int block_cache_read_chunk(struct block_cache *cache, const struct cache_chunk *chunk,
+				      void *data, size_t size, uint64_t offset, struct reterr *err);
+void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk *chunk);
+/* Whether KEY is being fetched. */
+bool block_cache_is_coming(struct block_cache *cache, const char *key);
 /* Gets the metadata of KEY if it is cached. */
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret);
 /*

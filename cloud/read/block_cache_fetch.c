@@ -18,6 +18,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
 
 enum { IDLE_BUFFERS = 2 }; /* kept while no fetch is in flight */
@@ -73,7 +74,8 @@ struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id)
 	return fetch;
 }
 
-struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key)
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key,
+			      const struct cache_chunk *chunk)
 {
 	struct fetch *fetch = calloc(1, sizeof(*fetch));
 	if (!fetch)
@@ -82,6 +84,11 @@ struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, 
 	fetch->state = FETCH_RUNNING;
 	fetch->refs = 1; /* the list's */
 	(void)snprintf(fetch->file.key, sizeof(fetch->file.key), "%s", key);
+	if (chunk) {
+		(void)snprintf(fetch->source, sizeof(fetch->source), "%s", chunk->source);
+		fetch->chunk = *chunk;
+		fetch->chunk.source = fetch->source;
+	}
 	fetch->next = cache->fetches;
 	cache->fetches = fetch;
 	return fetch;
@@ -200,11 +207,36 @@ void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
 	fetch->ahead = false;
 }
 
+static int download_chunk(struct block_cache *cache, struct fetch *fetch, void *buffer)
+{
+	const struct cache_chunk *chunk = &fetch->chunk;
+	struct block_store_status status;
+	struct chunk_sums sums;
+	size_t got = 0;
+
+	int r = block_store_get_chunks(cache->below, chunk->source, buffer, chunk->range_size,
+				       chunk->offset, &got, &sums, &fetch->err);
+	if (r < 0)
+		return r;
+	block_store_status(cache->below, &status);
+	const bool summed = !status.encoded && sums.text[0];
+	if (got < chunk->size || (summed && !chunk_sums_match(&sums, buffer, got, chunk->offset)))
+		return reterr_set(&fetch->err, -EBADMSG, "a chunk of %s is damaged", chunk->source);
+	fetch->unverified = !status.encoded && !summed;
+	fetch->file.head = (struct block_head){.size = chunk->size,
+					       .first_frame = BLOCK_NO_FRAME,
+					       .hash = hash_of(buffer, chunk->size),
+					       .recorded = true};
+	return 0;
+}
+
 static int download(struct block_cache *cache, struct fetch *fetch, void *buffer)
 {
 	struct block_head *head = &fetch->file.head;
 	if (cache_get_from_peers(cache, fetch->file.key, buffer, head))
 		return 0;
+	if (fetch->chunk.source)
+		return download_chunk(cache, fetch, buffer);
 	int r = block_store_get(cache->below, fetch->file.key, buffer, (size_t)cache->block_size,
 				head, &fetch->err);
 	if (r == 0 && head->first_frame >= head->size)
@@ -229,10 +261,11 @@ void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 	}
 	fetch->r = r;
 	fetch->state = FETCH_DONE;
-	cache->read_ahead += ahead && r == 0;
+	cache->read_ahead += ahead && r == 0 && !fetch->chunk.source;
 	(void)pthread_cond_broadcast(&cache->changed);
-	fetch->unwritten = r == 0 && fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
-	if (fetch->unwritten || (r == 0 && !cache_keep(cache, fetch)))
+	const bool good = r == 0 && !fetch->unverified;
+	fetch->unwritten = good && fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
+	if (fetch->unwritten || (good && !cache_keep(cache, fetch)))
 		park(cache, fetch);
 	else
 		end(cache, fetch);

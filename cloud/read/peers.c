@@ -2,7 +2,7 @@
  * Reads from the other members of a cluster, which come between the cache and the remote, and the
  * cache's side of their reads.
  *
- * Peers serve ranges of segments that they have verified, not objects. A whole object from a peer
+ * Peers serve ranges of segments that they have verified, not objects. An object or chunk from a peer
  * is cached like one from the remote. The incomplete last block of a segment has no key that is
  * known without a listing, so it is read by range, and not cached.
  */
@@ -58,13 +58,21 @@ bool reader_is_peers_tail(struct cloud_reader *reader, const struct location *lo
 		       reader->length(reader->length_arg, location->segment);
 }
 
-/* Reads from the whole block, if that is cached. */
+/* Reads from the block or its chunks, if they are cached. */
 static bool read_cached_block(struct cloud_reader *reader, const struct location *location,
 			      void *data, size_t size, size_t *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
+	const struct block_key block = {.kind = BLOCK_KEY_BLOCK,
+					.segment = *location->segment,
+					.position = location->position};
 
-	(void)block_key_of_block(location->segment, location->position, key);
+	if (reader_read_chunks(reader, &block, READ_WHOLE, data, size, location->offset, NULL) >
+	    0) {
+		*ret = size;
+		return true;
+	}
+	(void)block_key_format(&block, key);
 	return block_cache_peek(reader->cache, key, data, size, location->offset, ret) == 0 &&
 	       *ret > 0;
 }

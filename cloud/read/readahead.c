@@ -132,15 +132,16 @@ static bool is_cached_tail(struct cloud_reader *reader, const struct location *l
 	return tail != NULL;
 }
 
-void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
+bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size)
 {
 	if (reader->ahead_max == 0)
-		return;
+		return false;
 	uint64_t length = known_length(reader, segment);
 	pthread_mutex_lock(&reader->lock);
 	struct stream *stream = stream_at(reader, segment, offset);
 	struct blocks blocks = advance(reader, stream, offset, size, end_block(reader, length));
+	const bool sequential = stream->window > 0;
 	pthread_mutex_unlock(&reader->lock);
 	for (uint64_t block = blocks.from; block < blocks.to; block++) {
 		char key[BLOCK_KEY_MAX + 1];
@@ -151,4 +152,5 @@ void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 			block_cache_want(reader->cache, block_key_of_block(location.segment,
 									   location.position, key));
 	}
+	return sequential;
 }

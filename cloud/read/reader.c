@@ -30,17 +30,33 @@ static int reader_stopped(const struct cloud_reader *reader, struct reterr *err)
 
 /* ---- One block ---- */
 
+uint64_t reader_block_length(const struct cloud_reader *reader, const struct uuid *segment,
+			     uint64_t position)
+{
+	const uint64_t length = reader->length ? reader->length(reader->length_arg, segment)
+					       : UINT64_MAX;
+	if (length == UINT64_MAX || length <= position)
+		return UINT64_MAX;
+	return length - position < reader->block_size ? length - position : reader->block_size;
+}
+
 /* -ENOENT: there is no block, or it ends before OFFSET; ERR says which. */
 static int read_block(struct cloud_reader *reader, const struct location *location, void *data,
 		      size_t size, bool *ret_there, size_t *ret, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head;
-	size_t got;
-	(void)block_key_of_block(location->segment, location->position, key);
-	int r = block_cache_read(reader->cache, key, data, size, location->offset, &got, &head,
-				 err);
-	*ret_there = r == 0;
+	struct block_head head = {0};
+	size_t got = size;
+	const struct block_key block = {.kind = BLOCK_KEY_BLOCK,
+					.segment = *location->segment,
+					.position = location->position};
+	(void)block_key_format(&block, key);
+	int r = reader_read_chunks(reader, &block, location->access, data, size, location->offset,
+				   err);
+	if (r == 0)
+		r = block_cache_read(reader->cache, key, data, size, location->offset, &got, &head,
+				     err);
+	*ret_there = r >= 0;
 	if (r < 0)
 		return reader_fail(err, r);
 	if (got == 0)
@@ -106,17 +122,19 @@ static struct location location_of(const struct cloud_reader *reader, const stru
 	};
 }
 
-static int reader_read(struct remote_reader *base, const struct uuid *segment, void *data,
-		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_segment(struct cloud_reader *reader, enum read_access access,
+			const struct uuid *segment, void *data, size_t size, uint64_t offset,
+			size_t *ret, struct reterr *err)
 {
-	struct cloud_reader *reader = reader_of(base);
 	size_t done = 0;
 	if (offset > BLOCK_KEY_POSITION_MAX || size > BLOCK_KEY_POSITION_MAX - offset)
 		return reterr_set(err, -ENOENT, "no segment has a byte %" PRIu64, offset);
 
-	reader_ahead(reader, segment, offset, size);
+	if (reader_ahead(reader, segment, offset, size))
+		access = READ_WHOLE;
 	while (done < size) {
-		const struct location location = location_of(reader, segment, offset + done);
+		struct location location = location_of(reader, segment, offset + done);
+		location.access = access;
 		uint64_t rest = reader->block_size - location.offset;
 		size_t want = size - done < rest ? size - done : (size_t)rest;
 		size_t got = 0;
@@ -134,6 +152,20 @@ static int reader_read(struct remote_reader *base, const struct uuid *segment, v
 	}
 	*ret = done;
 	return 0;
+}
+
+static int reader_read(struct remote_reader *base, const struct uuid *segment, void *data,
+		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return read_segment(reader_of(base), READ_CHUNK, segment, data, size, offset, ret, err);
+}
+
+static int reader_read_unverified(struct remote_reader *base, const struct uuid *segment,
+				  void *data, size_t size, uint64_t offset, size_t *ret,
+				  struct reterr *err)
+{
+	return read_segment(reader_of(base), READ_CHUNK_UNVERIFIED, segment, data, size, offset,
+			    ret, err);
 }
 
 /* ---- Frames ---- */
@@ -243,6 +275,7 @@ static const struct remote_reader_ops reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
+	.read_unverified = reader_read_unverified,
 };
 
 /* Limits read-ahead so that it does not evict its own blocks from the cache. */
@@ -269,6 +302,7 @@ int cloud_reader_new(struct block_cache *cache, struct block_store *store,
 	reader->store = store;
 	reader->block_size = options->block_size;
 	reader->ahead_max = ahead_max(cache, options);
+	reader->chunks = options->chunks;
 	reader->length = options->length;
 	reader->length_arg = options->length_arg;
 	(void)pthread_mutex_init(&reader->lock, NULL);

@@ -18,6 +18,20 @@ enum {
 	READER_DELTAS_MAX = 1 << 16, /* of one block */
 	READER_AHEAD_DEFAULT = 8,
 	READER_AHEAD_MAX = 32,
+	READER_CHUNK_COUNTS_MAX = 1024,
+	READER_UNSUMMED_MAX = 256,
+};
+
+/* What a read may fetch. */
+enum read_access {
+	READ_WHOLE,
+	READ_CHUNK,
+	READ_CHUNK_UNVERIFIED, /* the caller has checksums */
+};
+
+struct chunk_count {
+	uint64_t id;      /* the hash of an object's key */
+	unsigned fetches; /* of chunks, since the whole object was fetched */
 };
 
 /* Bytes [from, to) of an incomplete block. */
@@ -50,6 +64,7 @@ struct cloud_reader {
 	struct block_store *store;
 	uint64_t block_size;
 	uint64_t ahead_max;
+	bool chunks;
 	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
@@ -58,6 +73,9 @@ struct cloud_reader {
 	struct stream streams[READER_STREAMS_MAX];
 	struct tail *tails[READER_TAILS_MAX];
 	unsigned tail_next; /* the next slot to replace */
+	/* Direct-mapped hints, of which a collision loses one. */
+	struct chunk_count chunk_counts[READER_CHUNK_COUNTS_MAX];
+	struct uuid unsummed[READER_UNSUMMED_MAX]; /* segments without chunk checksums */
 };
 
 /* A segment offset, split into block and offset. */
@@ -65,7 +83,12 @@ struct location {
 	const struct uuid *segment;
 	uint64_t position; /* of the block */
 	uint64_t offset;   /* in it */
+	enum read_access access;
 };
+
+/* The bytes that SEGMENT has in the block at POSITION, or UINT64_MAX if that is unknown. */
+uint64_t reader_block_length(const struct cloud_reader *reader, const struct uuid *segment,
+			     uint64_t position);
 
 /* Maps a block store error to those of remote_reader. */
 MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
@@ -117,6 +140,18 @@ MUST_CHECK int tail_frame_before(struct cloud_reader *reader, const struct tail 
 				 const struct location *location, uint64_t *ret,
 				 struct reterr *err);
 
+/* ---- chunks.c ---- */
+
+/* Whether an object of SIZE bytes is large enough to be read in chunks. */
+bool reader_has_chunks(const struct cloud_reader *reader, uint64_t size);
+/*
+ * Reads SIZE bytes at OFFSET of a block or delta from its chunks; with READ_WHOLE, only from cached
+ * ones. Returns 1, or 0 if the caller must read the whole OBJECT. Errors as block store get.
+ */
+MUST_CHECK int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
+				  enum read_access access, void *data, size_t size, uint64_t offset,
+				  struct reterr *err);
+
 /* ---- peers.c ---- */
 
 /* Whether the block is a segment's incomplete last one, and there are peers to ask for it. */
@@ -127,8 +162,8 @@ bool reader_tail_from_peers(struct cloud_reader *reader, const struct location *
 
 /* ---- readahead.c ---- */
 
-/* Records a read, and prefetches if it continues a sequential stream. */
-void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
+/* Records a read, and prefetches if it continues a sequential stream. Returns whether it does. */
+bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size);
 
 #endif

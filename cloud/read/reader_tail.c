@@ -234,28 +234,38 @@ struct tail *tail_cached(struct cloud_reader *reader, const struct location *loc
 
 /* ---- Reading ---- */
 
+static struct block_key delta_object(const struct tail *tail, const struct delta *delta)
+{
+	return (struct block_key){.kind = BLOCK_KEY_DELTA,
+				  .segment = tail->segment,
+				  .position = tail->position,
+				  .from = delta->from,
+				  .to = delta->to};
+}
+
 static char *delta_key(const struct tail *tail, const struct delta *delta,
 		       char key[static BLOCK_KEY_MAX + 1])
 {
-	const struct block_key parsed = {.kind = BLOCK_KEY_DELTA,
-					 .segment = tail->segment,
-					 .position = tail->position,
-					 .from = delta->from,
-					 .to = delta->to};
-	return block_key_format(&parsed, key);
+	const struct block_key object = delta_object(tail, delta);
+	return block_key_format(&object, key);
 }
 
 /* Bytes [from, to) of the block out of DELTA, which holds them. */
 static int read_delta(struct cloud_reader *reader, const struct tail *tail,
-		      const struct delta *delta, void *data, uint64_t from, uint64_t to,
-		      struct reterr *err)
+		      const struct delta *delta, enum read_access access, void *data, uint64_t from,
+		      uint64_t to, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	size_t got;
-	(void)delta_key(tail, delta, key);
-	int r = block_cache_read(reader->cache, key, data, (size_t)(to - from), from - delta->from,
-				 &got, &head, err);
+	const struct block_key object = delta_object(tail, delta);
+	int r = reader_read_chunks(reader, &object, access, data, (size_t)(to - from),
+				   from - delta->from, err);
+	if (r != 0)
+		return r < 0 ? reader_fail(err, r) : 0;
+	(void)block_key_format(&object, key);
+	r = block_cache_read(reader->cache, key, data, (size_t)(to - from), from - delta->from,
+			     &got, &head, err);
 	if (r < 0)
 		return reader_fail(err, r);
 	if (head.size != delta->to - delta->from || got != to - from)
@@ -266,13 +276,14 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 
 /* Checks bytes [from, to) of DELTA against HAVE, which came from overlapping deltas. */
 static int compare(struct cloud_reader *reader, const struct tail *tail, const struct delta *delta,
-		   const uint8_t *have, uint64_t from, uint64_t to, struct reterr *err)
+		   enum read_access access, const uint8_t *have, uint64_t from, uint64_t to,
+		   struct reterr *err)
 {
 	uint8_t *chunk = malloc(COMPARE_SIZE);
 	int r = chunk ? 0 : reterr_set(err, -ENOMEM, "no memory to compare deltas");
 	for (uint64_t at = from; r == 0 && at < to;) {
 		uint64_t end = to - at < COMPARE_SIZE ? to : at + COMPARE_SIZE;
-		r = read_delta(reader, tail, delta, chunk, at, end, err);
+		r = read_delta(reader, tail, delta, access, chunk, at, end, err);
 		if (r == 0 && memcmp(chunk, have + (at - from), (size_t)(end - at)) != 0) {
 			char key[BLOCK_KEY_MAX + 1];
 			r = reterr_set(err, -EBADMSG,
@@ -290,14 +301,15 @@ static int compare(struct cloud_reader *reader, const struct tail *tail, const s
  * CURRENT, since the cache drops what its queue cannot hold. Returns the next index.
  */
 static size_t want(struct cloud_reader *reader, const struct tail *tail, size_t current,
-		   size_t next, uint64_t from, uint64_t to)
+		   size_t next, enum read_access access, uint64_t from, uint64_t to)
 {
 	for (; next < tail->count && next < current + WANTED_MAX; next++) {
 		const struct delta *delta = &tail->deltas[next];
 		char key[BLOCK_KEY_MAX + 1];
 		if (delta->from >= to)
 			break;
-		if (delta->to > from)
+		if (delta->to > from &&
+		    (access == READ_WHOLE || !reader_has_chunks(reader, delta->to - delta->from)))
 			block_cache_want(reader->cache, delta_key(tail, delta, key));
 	}
 	return next;
@@ -314,16 +326,17 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 			break;
 		if (delta->to <= begin)
 			continue;
-		wanted = want(reader, tail, i, wanted, begin, end);
+		wanted = want(reader, tail, i, wanted, location->access, begin, end);
 		uint64_t from = delta->from > begin ? delta->from : begin;
 		uint64_t to = delta->to < end ? delta->to : end;
 		uint64_t known = to < covered ? to : covered;
 		int r = 0;
 		if (from < known)
-			r = compare(reader, tail, delta, bytes + (from - begin), from, known, err);
+			r = compare(reader, tail, delta, location->access, bytes + (from - begin),
+				    from, known, err);
 		if (r == 0 && to > covered) {
-			r = read_delta(reader, tail, delta, bytes + (covered - begin), covered, to,
-				       err);
+			r = read_delta(reader, tail, delta, location->access,
+				       bytes + (covered - begin), covered, to, err);
 			covered = to;
 		}
 		if (r < 0)

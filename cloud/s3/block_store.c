@@ -1,6 +1,6 @@
 /*
- * The S3 backend. A block is the object <prefix>/<key>, with its checksum and first frame in
- * x-amz-meta-xxh3 and x-amz-meta-first-frame.
+ * The S3 backend. A block is the object <prefix>/<key>, with its checksums and first frame in
+ * x-amz-meta-xxh3, x-amz-meta-chunks and x-amz-meta-first-frame.
  *
  * A put sends If-None-Match: *, so the server lets one of two stores win. If the server rejects or
  * ignores that header, each put is preceded by a HEAD, and the status reports the weaker fencing. A
@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "cloud/backend/block_key.h"
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/s3/block_store.h"
 
 enum {
@@ -24,6 +25,7 @@ enum {
 };
 
 #define META_HASH "x-amz-meta-xxh3"
+#define META_CHUNKS "x-amz-meta-chunks"
 #define META_FIRST_FRAME "x-amz-meta-first-frame"
 
 int s3_request_init(struct s3_request *request, struct s3_store *store, enum block_request kind,
@@ -96,7 +98,8 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 		      struct reterr *err)
 {
 	struct s3_request request;
-	struct sigv4_pair headers[7];
+	struct sigv4_pair headers[8];
+	struct chunk_sums sums;
 	size_t count = 0;
 	char hash_text[HASH_TEXT_LENGTH + 1], frame_text[24], md5_text[SIGV4_MD5_TEXT_SIZE];
 
@@ -110,6 +113,8 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 		(void)snprintf(frame_text, sizeof(frame_text), "%" PRIu64, first_frame);
 		headers[count++] = (struct sigv4_pair){META_FIRST_FRAME, frame_text};
 	}
+	if (chunk_sums_of(data, size, &sums))
+		headers[count++] = (struct sigv4_pair){META_CHUNKS, sums.text};
 	/* Object Lock requires a checksum, and some servers refuse the newer x-amz-checksum-*. */
 	if (sigv4_md5(size ? data : "", size, md5_text))
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
@@ -247,6 +252,7 @@ static const struct block_store_ops s3_ops = {
 	.replace = s3_replace,
 	.get = s3_store_get,
 	.get_range = s3_store_get_range,
+	.get_chunks = s3_store_get_chunks,
 	.head = s3_store_head,
 	.list = s3_store_list,
 	.delete = s3_store_delete,

@@ -54,6 +54,9 @@ MUST_CHECK int s3_store_get(struct block_store *base, const char *key, void *dat
 			    struct block_head *ret, struct reterr *err);
 MUST_CHECK int s3_store_get_range(struct block_store *base, const char *key, void *data,
 				  size_t size, uint64_t offset, size_t *ret, struct reterr *err);
+MUST_CHECK int s3_store_get_chunks(struct block_store *base, const char *key, void *data,
+				   size_t size, uint64_t offset, size_t *ret,
+				   struct chunk_sums *ret_sums, struct reterr *err);
 MUST_CHECK int s3_store_head(struct block_store *base, const char *key, struct block_head *ret,
 			     struct reterr *err);
 MUST_CHECK int s3_store_list(struct block_store *base, const char *prefix, const char *after,

@@ -79,6 +79,8 @@ static void take_metadata(struct s3_headers *headers, const char *name, const ch
 	if (strcasecmp(name, "xxh3") == 0)
 		headers->has_hash = strlen(value) == HASH_TEXT_LENGTH &&
 				    hash_parse(value, &headers->hash) == 0;
+	else if (strcasecmp(name, "chunks") == 0)
+		copy_text(headers->chunks.text, sizeof(headers->chunks.text), value);
 	else if (strcasecmp(name, "first-frame") == 0 &&
 		 digits_parse(value, &headers->first_frame) < 0)
 		headers->first_frame = BLOCK_NO_FRAME;

@@ -32,6 +32,7 @@ struct s3_headers {
 	uint64_t retry_at_s;    /* or as a date */
 	bool has_hash;          /* x-amz-meta-xxh3 */
 	struct hash hash;
+	struct chunk_sums chunks;    /* x-amz-meta-chunks */
 	uint64_t first_frame;        /* x-amz-meta-first-frame, or BLOCK_NO_FRAME */
 	char etag[BLOCK_ETAG_SIZE];  /* without quotes */
 	bool etag_opaque;            /* server-side encryption: the ETag is no MD5 */

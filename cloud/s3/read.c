@@ -156,8 +156,9 @@ static const char *check_part(const struct s3_headers *headers, const struct bod
 	return NULL;
 }
 
-int s3_store_get_range(struct block_store *base, const char *key, void *data, size_t size,
-		       uint64_t offset, size_t *ret, struct reterr *err)
+int s3_store_get_chunks(struct block_store *base, const char *key, void *data, size_t size,
+			uint64_t offset, size_t *ret, struct chunk_sums *ret_sums,
+			struct reterr *err)
 {
 	struct s3_store *store = s3_store_of(base);
 	struct s3_request request;
@@ -199,7 +200,15 @@ int s3_store_get_range(struct block_store *base, const char *key, void *data, si
 	if (why)
 		return s3_request_refuse(&request, -EIO, why, err);
 	*ret = body.size;
+	if (ret_sums)
+		*ret_sums = request.headers.chunks;
 	return 0;
+}
+
+int s3_store_get_range(struct block_store *base, const char *key, void *data, size_t size,
+		       uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return s3_store_get_chunks(base, key, data, size, offset, ret, NULL, err);
 }
 
 /* ---- head ---- */

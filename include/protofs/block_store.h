@@ -68,6 +68,13 @@ struct block_head {
 	bool recorded;
 };
 
+enum { CHUNK_SUMS_SIZE = 249 };
+
+/* The checksums of a block's chunks, as stored: see cloud/backend/chunk_sums.h. "": it has none. */
+struct chunk_sums {
+	char text[CHUNK_SUMS_SIZE];
+};
+
 /* Request counters since the open. Requests cost money, so each attempt counts. */
 enum block_request {
 	BLOCK_REQUEST_PUT,
@@ -135,10 +142,15 @@ struct block_store_ops {
 
 	/*
 	 * Reads up to SIZE bytes from OFFSET; RET is short only at the end of the block. Only the
-	 * verifying decorator checks them. -ENOENT; -EBADMSG reported corrupt by the backend.
+	 * codec verifies them. -ENOENT; -EBADMSG reported corrupt by the backend.
 	 */
 	int (*get_range)(struct block_store *store, const char *key, void *data, size_t size,
 			 uint64_t offset, size_t *ret, struct reterr *err);
+
+	/* Optional. GET_RANGE that also gets, in the same request, what the caller verifies it with. */
+	int (*get_chunks)(struct block_store *store, const char *key, void *data, size_t size,
+			  uint64_t offset, size_t *ret, struct chunk_sums *ret_sums,
+			  struct reterr *err);
 
 	/* 0; -ENOENT. */
 	int (*head)(struct block_store *store, const char *key, struct block_head *ret,
@@ -199,6 +211,17 @@ MUST_CHECK static inline int block_store_get_range(struct block_store *store, co
 						   size_t *ret, struct reterr *err)
 {
 	return store->ops->get_range(store, key, data, size, offset, ret, err);
+}
+
+MUST_CHECK static inline int block_store_get_chunks(struct block_store *store, const char *key,
+						    void *data, size_t size, uint64_t offset,
+						    size_t *ret, struct chunk_sums *ret_sums,
+						    struct reterr *err)
+{
+	*ret_sums = (struct chunk_sums){0};
+	return store->ops->get_chunks
+		       ? store->ops->get_chunks(store, key, data, size, offset, ret, ret_sums, err)
+		       : block_store_get_range(store, key, data, size, offset, ret, err);
 }
 
 MUST_CHECK static inline int block_store_head(struct block_store *store, const char *key,

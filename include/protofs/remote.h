@@ -34,7 +34,16 @@ struct remote_reader_ops {
 
 	/* Cancels current and future waits with -ECANCELED. */
 	void (*stop)(struct remote_reader *reader);
-	void (*reserved[8])(void);
+	union {
+		void (*reserved[8])(void);
+		/*
+		 * Optional. READ for a caller that verifies the bytes itself, which may let the
+		 * reader fetch fewer. After a mismatch, the caller tries READ.
+		 */
+		int (*read_unverified)(struct remote_reader *reader, const struct uuid *segment,
+				       void *data, size_t size, uint64_t offset, size_t *ret,
+				       struct reterr *err);
+	};
 };
 
 struct remote_reader {

@@ -1,0 +1,135 @@
+#!/usr/bin/python3
+"""Reads of data that is only in the bucket: what they cost, and that no unverified byte is served."""
+from cloud_lib import *
+
+CHUNK = 256 << 10
+BIG_BLOCK = 5 * MIB
+DATA = random_bytes(13 * MIB)
+# Far apart, so that they do not look sequential. The last is in the segment's incomplete block.
+PLACES = [7 * MIB + 8192, MIB + 8192, 12 * MIB + 8192]
+
+
+@contextlib.contextmanager
+def uploaded(server, *init_args):
+    with S3Store(server, "--block-size", str(BIG_BLOCK), *init_args) as store:
+        with store.mount("upload_interval=1h") as mnt:
+            write(mnt / "file", DATA, sync=True)
+            flush_and_stop(mnt)
+        yield store
+
+
+@contextlib.contextmanager
+def cloned(change=lambda thing: None):
+    """A server and a mounted clone. CHANGE is applied to each large object first."""
+    with FaultServer() as server, uploaded(server) as store:
+        for thing in large_objects(server):
+            change(thing)
+        with store.clone() as other, other.mount() as mnt:
+            yield server, mnt
+
+
+def large_objects(server):
+    return [thing for thing in server.buckets["bucket"].values() if len(thing.data) > MIB]
+
+
+def strip(thing):
+    """As an older version uploaded it."""
+    del thing.headers["x-amz-meta-chunks"]
+
+
+def damage(thing):
+    data = bytearray(thing.data)
+    data[::4096] = bytes(byte ^ 1 for byte in data[::4096])
+    thing.data = bytes(data)
+
+
+def cost(mnt, offset):
+    """Reads 4 KiB, and returns the GETs and bytes that this took."""
+    before = cloud_of(mnt)
+    with open(mnt / "file", "rb", buffering=0) as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        check_eq(os.pread(file.fileno(), 4096, offset), DATA[offset:offset + 4096], f"the bytes at {offset}")
+    after = cloud_of(mnt)
+    return after["requests"]["get"] - before["requests"]["get"], after["bytes_received"] - before["bytes_received"]
+
+
+def check_cheap(mnt):
+    for offset in PLACES[:2]:
+        check_eq(cost(mnt, offset), (1, CHUNK), f"the cost of a read at {offset}")
+    check(0 < cost(mnt, PLACES[2])[1] <= 2 * CHUNK, "a read in the last block is expensive")
+
+
+@test
+def a_small_read_costs_one_chunk_which_stays_cached():
+    with cloned() as (server, mnt):
+        check_cheap(mnt)
+        mnt.remount()
+        for offset in PLACES:
+            check_eq(cost(mnt, offset), (0, 0), "the cost of a cached read")
+        check_eq(read(mnt / "file"), DATA, "the file")
+
+
+@test
+def on_rgw_a_small_read_costs_one_chunk():
+    with uploaded(rgw()) as store, store.clone() as other, other.mount() as mnt:
+        check_cheap(mnt)
+        check_eq(read(mnt / "file"), DATA, "the file")
+
+
+@test
+def many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
+    with cloned() as (server, mnt):
+        costs = [cost(mnt, n * CHUNK + 8192)[1] for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
+        check_eq(costs, [CHUNK] * 6 + [BIG_BLOCK, 0, 0], "the bytes that each read fetched")
+    with cloned() as (server, mnt):
+        mark = server.mark()
+        check_eq(read(mnt / "file"), DATA, "the file")
+        ranges = [seen for seen in server.log("GET", since=mark) if "range" in seen.headers]
+        check(len(ranges) <= 6, f"{len(ranges)} requests for chunks")
+
+
+@test
+def a_clone_fetches_whole_blocks_where_chunks_have_no_checksums():
+    with cloned(strip) as (server, mnt):
+        check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost of the first read")
+        check_eq(cost(mnt, PLACES[1]), (1, BIG_BLOCK), "the cost of the next")
+
+
+@test
+def a_damaged_chunk_is_never_served():
+    for change in (damage, lambda thing: (strip(thing), damage(thing))):
+        with cloned(change) as (server, mnt):
+            for offset in PLACES:
+                check_errno((errno.EIO, errno.EBADMSG), "a damaged read", cost, mnt, offset)
+    with cloned() as (server, mnt):
+        server.fault("corrupt", at=10000, method="GET", key="*/wal/*")
+        check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost after damage in transit")
+
+
+@test
+def the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
+    need_full_run("260 MiB of data")
+    with FaultServer(share=True) as server, S3Store(server, "--block-size", str(MIB), "--disk-max", "256M") as store:
+        with store.mount() as mnt:
+            write(mnt / "file", DATA, sync=True)
+            write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+            for n in range(19):
+                write(mnt / f"filler{n}", DATA, sync=True)
+                flush(mnt)
+            wait_for(lambda: stats(mnt)["bytes_remote"] >= len(DATA), "the file to be evicted")
+            mnt.remount()
+            for thing in server.buckets["bucket"].values():
+                thing.headers.pop("x-amz-meta-chunks", None)
+            check(0 < cost(mnt, PLACES[0])[1] <= 2 * CHUNK, "a read is expensive")
+            for thing in server.buckets["bucket"].values():
+                if len(thing.data) == MIB and DATA[PLACES[1]:PLACES[1] + 64] in thing.data:
+                    intact = thing.data
+                    damage(thing)
+                    check_errno((errno.EIO, errno.EBADMSG), "a damaged read", cost, mnt, PLACES[1])
+                    thing.data = intact
+                    cost(mnt, PLACES[1])
+                    return
+            fail("no object holds the bytes")
+
+
+main()
