@@ -163,12 +163,12 @@ static bool is_unmounted(const struct mountinfo *mount)
 	return mountinfo_at(mount->mountpoint, NULL) == -ENOENT;
 }
 
-/* Returns early if the mount has gone. */
+/* Returns early after an unmount. Does not access the mount, which would make it busy. */
 static void wait_interval(const struct mountinfo *mount, uint64_t interval_ms)
 {
 	for (; interval_ms > MOUNT_POLL_MS; interval_ms -= MOUNT_POLL_MS) {
 		clock_sleep_ms(MOUNT_POLL_MS);
-		if (is_unmounted(mount) || mountinfo_is_dead(mount))
+		if (is_unmounted(mount))
 			return;
 	}
 	clock_sleep_ms(interval_ms);

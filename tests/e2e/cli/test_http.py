@@ -181,8 +181,7 @@ def a_browser_never_shows_stale_data_as_healthy():
     need("chromium")
     with faulty() as (server, store), asked(store) as (mnt, ask), browser() as tab:
         def wait_verdict(verdict):
-            wait_for(lambda: tab.text("#verdict") == verdict, verdict)
-            check_in(verdict, tab.value("document.title"), "the title")
+            wait_for(lambda: tab.text("#verdict") == verdict and verdict in tab.value("document.title"), verdict)
 
         def check_silent():
             wait_verdict("The daemon does not answer")
@@ -206,6 +205,38 @@ def a_browser_never_shows_stale_data_as_healthy():
         wait_verdict("Degraded")
         wait_for(lambda: "AccessDenied" in tab.text("#reasons") and "behind" in tab.text("#tiles"), "the reason and the lag")
         server.clear()
+        check_eq(tab.complaints(), [], "errors in the browser")
+
+
+@test
+def a_browser_shows_a_read_replica_and_a_member_through_its_roles():
+    need_full_run("a browser")
+    need("chromium")
+    with browser() as tab:
+        def wait_text(selector, pattern):
+            wait_for(lambda: re.search(pattern, tab.text(selector)), f"{pattern} in {selector}")
+
+        with faulty() as (_, store), store.mount() as mnt:
+            write(mnt / "file", b"data")
+            protofs("flush", mnt)
+            with store.clone() as clone, asked(clone, "follow") as (_, ask):
+                tab.open(ask.url)
+                wait_text("#tiles", r"(?s)Replica lag\s+[\d.]+ s behind.*Read replica")
+                wait_text("#store", "not encrypted")
+        with Cluster(1) as cluster:
+            port = free_port()
+            cluster.options = (f"http=127.0.0.1:{port}",)
+            member = cluster.add()
+            cluster.elect(cluster.members[0])
+            tab.open(f"http://127.0.0.1:{port}/")
+            wait_text("#members", r"\(this one\)\s+2\s+follower\s+following")
+            cluster.elect(member)
+            wait_text("#members", r"1\s+follower\s+in sync\s+0 B")
+            cluster.members[0].kill9()
+            wait_text("#members", "unreachable|no leader")
+            wait_text("#verdict", "Failed")
+            cluster.members[0].start()
+            cluster.wait_level()
         check_eq(tab.complaints(), [], "errors in the browser")
 
 

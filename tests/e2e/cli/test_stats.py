@@ -61,16 +61,25 @@ def the_rates_add_up_to_the_work():
 @test
 def a_slow_fsync_shows_in_the_latency_and_the_histogram():
     with faulty("--durability", "cloud") as (server, store), store.mount() as mnt, watching(mnt, "--json") as process:
+        def histogram():
+            found = re.findall(r"^protofs_fsync_seconds_(\S+) (\S+)", read_text(mnt / ".ctl/metrics"), re.MULTILINE)
+            return {name: float(value) for name, value in found}
+
+        def slow_fsync():
+            """On a busy machine the upload can be over before the fsync begins."""
+            before, start = histogram(), time.monotonic()
+            append(mnt / "file", b"data")
+            took = time.monotonic() - start
+            (line,) = [line for line in lines_until_now(process) if line["fsync_p99_seconds"] is not None]
+            added = {name: value - before[name] for name, value in histogram().items()}
+            return added["sum"] >= 0.3 and (took, line, added)
+
         server.fault("hang", method="PUT", seconds=0.3, answer=True, times=None)
-        start = time.monotonic()
-        append(mnt / "file", b"data")
-        took = time.monotonic() - start
+        took, line, added = wait_for(slow_fsync, "a slow fsync")
         server.clear()
-        (line,) = [line for line in lines_until_now(process) if line["fsync_p99_seconds"] is not None]
-        check(0.75 * 0.3 <= line["fsync_p50_seconds"] <= line["fsync_p99_seconds"] <= 1.25 * took, f"after {took} s: {line}")
-        metrics = dict(re.findall(r"^protofs_fsync_seconds_(\S+) (\S+)", read_text(mnt / ".ctl/metrics"), re.MULTILINE))
-        check_eq([metrics[key] for key in ('bucket{le="0.262144"}', 'bucket{le="+Inf"}', "count")], ["0", "1", "1"], "the histogram")
-        check(0.3 <= float(metrics["sum"]) <= took, f"the sum: {metrics}")
+        check(added["sum"] <= took, f"after {took} s: {added}")
+        check(0.75 * added["sum"] <= line["fsync_p50_seconds"] <= line["fsync_p99_seconds"] <= 1.25 * added["sum"], f"{line}, {added}")
+        check_eq([added[key] for key in ('bucket{le="0.262144"}', 'bucket{le="+Inf"}', "count")], [0, 1, 1], "the histogram")
 
 
 @test
