@@ -164,6 +164,9 @@ def a_browser_shows_a_cluster_and_names_as_text():
             for chart in ("disk", "cloud", "fsync"):
                 wait_for(lambda: tab.value(f"document.querySelector('#{chart}-chart .area') !== null") and
                          "peak is 0 " not in tab.value(f"document.querySelector('#{chart}-chart svg').ariaLabel"), f"the {chart} chart")
+            tab.value("document.querySelector('#disk-chart svg').focus()")
+            tab.call("Input.dispatchKeyEvent", type="keyDown", key="ArrowLeft")
+            wait_for(lambda: tab.value("document.querySelector('#disk-chart .cursor') !== null"), "a selected second")
             backgrounds = set()
             for width, scheme in ((1200, "light"), (360, "dark")):
                 tab.emulate(width, scheme)
