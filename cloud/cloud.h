@@ -283,6 +283,9 @@ MUST_CHECK int cloud_reader_new(struct block_cache *cache, struct block_store *s
 				const struct cloud_reader_options *options,
 				struct remote_reader **ret);
 void cloud_reader_free(struct remote_reader *reader); /* accepts NULL */
+/* Puts the block at POSITION, or its deltas, on the cache's disk. Errors as READ, and -ENOSPC. */
+MUST_CHECK int cloud_reader_warm(struct remote_reader *reader, const struct uuid *segment,
+				 uint64_t position, struct reterr *err);
 /* Reads from the cache only, for a peer; short at the end of a block. -ENOENT not cached. */
 MUST_CHECK int cloud_reader_read_cached(struct remote_reader *reader, const struct uuid *segment,
 					void *data, size_t size, uint64_t offset, size_t *ret);

@@ -24,6 +24,7 @@ static const struct subcommand subcommands[] = {
 	{"init", subcommand_init, "STORE", "create an empty store"},
 	{"mount", subcommand_mount, "STORE MNT", "mount a store"},
 	{"flush", subcommand_flush, "MNT", "wait until everything written is in the cloud"},
+	{"warm", subcommand_warm, "PATH...", "fetch files from the cloud into the cache"},
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
 	{"snapshot", subcommand_snapshot, "create | list | diff | rollback | delete ...",
 	 "manage snapshots of all files"},

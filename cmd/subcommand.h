@@ -34,5 +34,6 @@ subcommand_fn subcommand_stats;
 subcommand_fn subcommand_status;
 subcommand_fn subcommand_umount;
 subcommand_fn subcommand_version;
+subcommand_fn subcommand_warm;
 
 #endif

@@ -386,7 +386,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	reply_error(&request, r);
 }
 
-/* Omitted: access, poll, ioctl and bmap. After one ENOSYS the kernel uses its defaults. */
+/* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. */
 const struct fuse_lowlevel_ops dispatch_ops = {
 	.init = session_init,
 	.lookup = dispatch_lookup,
@@ -422,5 +422,6 @@ const struct fuse_lowlevel_ops dispatch_ops = {
 	.flock = dispatch_flock,
 	.fallocate = dispatch_fallocate,
 	.lseek = dispatch_lseek,
+	.ioctl = dispatch_ioctl,
 	.copy_file_range = dispatch_copy,
 };

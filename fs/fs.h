@@ -55,6 +55,8 @@ struct fs_cloud {
 	int (*note_gaps)(void *arg, const struct uuid *segment, struct reterr *err);
 	/* Confirms that an empty remote may be filled. -ENOENT: no such question; -EROFS. */
 	int (*accept_empty)(void *arg, struct reterr *err);
+	/* Fetches the block at POSITION onto the cache's disk. May be NULL. */
+	int (*warm)(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err);
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);
 	void *arg;

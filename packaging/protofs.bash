@@ -69,7 +69,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount snapshot put cat ls root status stats fsck scrub backup restore clone history cluster run prune gc bench version'
+	echo 'init mount flush warm umount snapshot put cat ls root status stats fsck scrub backup restore clone history cluster run prune gc bench version'
 }
 
 _protofs() {

@@ -531,6 +531,16 @@ static int fs_accept_empty(void *arg, struct reterr *err)
 			       : reterr_set(err, -EROFS, "this mount is read-only");
 }
 
+static int fs_warm(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud_reader_warm(cloud->blocks, segment, position, err);
+	return classify_missing(cloud, segment, r, err);
+}
+
 static void fs_stop_waiting(void *arg)
 {
 	struct store_cloud *cloud = arg;
@@ -593,6 +603,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		.flush = fs_flush,
 		.note_gaps = fs_note_gaps,
 		.accept_empty = fs_accept_empty,
+		.warm = fs_warm,
 		.stop = fs_stop_waiting,
 		.arg = cloud,
 	};

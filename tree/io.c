@@ -77,6 +77,32 @@ int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64
 	return files_read(tree->files, inode, data, size, offset, ret);
 }
 
+int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset, struct tree_extents *ret)
+{
+	const uint64_t chunk = offset / CHUNK_SIZE;
+	struct extent_map map;
+	struct fetches fetches;
+	int r;
+
+	_Static_assert((int)TREE_EXTENTS_MAX == (int)CHUNK_PAGES, "an extent for each page");
+	fetches_begin(&fetches);
+	do
+		r = index_extent_map(tree->index, inode, chunk, &map);
+	while (fetches_retry(&fetches, &r));
+	ret->count = 0;
+	ret->next = (chunk + 1) * CHUNK_SIZE;
+	for (unsigned i = 0; r == 0 && i < map.count; i++) {
+		const struct extent *extent = &map.extents[i];
+		const struct tree_segment *segment =
+			segment_by_number(tree->index, pointer_segment(extent->pointer));
+		struct engine_segment *engine = segment ? segment->engine : NULL;
+		if (engine)
+			ret->items[ret->count++] = (struct tree_extent){
+				engine, pointer_offset(extent->pointer), extent_stored(extent)};
+	}
+	return r;
+}
+
 void tree_dirty(struct tree *tree, struct tree_dirty *ret)
 {
 	files_account(tree->files, ret);

@@ -229,6 +229,21 @@ bool tree_write_waits(const struct tree *tree, size_t size);
 /* fallocate(2). Other writes cannot take the space that it grants. */
 MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 			     uint64_t size);
+
+enum { TREE_EXTENTS_MAX = 64 };
+
+struct tree_extents {
+	struct tree_extent {
+		struct engine_segment *segment;
+		uint64_t offset, size; /* in the segment */
+	} items[TREE_EXTENTS_MAX];
+	size_t count;
+	uint64_t next; /* the file offset of the next chunk */
+};
+
+/* Where the logged data of the file's chunk at OFFSET lies. A hint, since the data may move. */
+MUST_CHECK int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset,
+			    struct tree_extents *ret);
 /* SEEK_DATA and SEEK_HOLE. -ENXIO. */
 MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
 			 uint64_t *ret);

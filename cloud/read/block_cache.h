@@ -58,6 +58,8 @@ struct fetch {
 	struct cache_chunk chunk; /* if its SOURCE is set, which then points to the next field */
 	char source[BLOCK_KEY_MAX + 1];
 	enum flight_state state;
+	bool warm;       /* for warm.c: it enters the main list, and evicts probation first */
+	bool writing;    /* cache_keep() is at work */
 	bool unverified; /* a chunk without checksums: it is never cached */
 	bool ahead;      /* a prefetch that no reader has joined */
 	bool unwritten;  /* done, and waiting to be written to disk */
@@ -129,7 +131,7 @@ struct block_cache {
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
 			  struct reterr *err);
 /* Writes the fetched object to disk; false if there is no space. Temporarily releases the lock. */
-bool cache_keep(struct block_cache *cache, const struct fetch *fetch);
+bool cache_keep(struct block_cache *cache, struct fetch *fetch);
 /* Removes a corrupt ENTRY that the caller has not pinned. Temporarily releases the lock. */
 void cache_drop(struct block_cache *cache, struct cache_entry *entry);
 

@@ -48,12 +48,13 @@ void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 }
 
 /* Evicts until NEED bytes can be reserved, or returns false. Temporarily releases the lock. */
-static bool reserve_space(struct block_cache *cache, uint64_t need)
+static bool reserve_space(struct block_cache *cache, uint64_t need, bool warm)
 {
 	if (need > cache->table.size_max)
 		return false;
 	while (cache->table.size_max - need < cache->used + cache->reserved) {
-		struct cache_entry *victim = cache_table_victim(&cache->table);
+		struct cache_entry *victim = warm ? cache_table_coldest(&cache->table)
+						  : cache_table_victim(&cache->table);
 		if (!victim)
 			return false;
 		victim->busy = true;
@@ -93,12 +94,12 @@ static bool not_kept(struct block_cache *cache, struct cache_entry *entry, int w
 	return false;
 }
 
-bool cache_keep(struct block_cache *cache, const struct fetch *fetch)
+static bool keep(struct block_cache *cache, const struct fetch *fetch)
 {
 	struct cache_entry *entry = entry_new(&fetch->file);
 	if (!entry)
 		return not_kept(cache, NULL, -ENOMEM);
-	if (!reserve_space(cache, entry->disk))
+	if (!reserve_space(cache, entry->disk, fetch->warm))
 		return not_kept(cache, entry, -ENOSPC);
 	uint64_t number = cache->files++;
 	pthread_mutex_unlock(&cache->lock);
@@ -109,8 +110,19 @@ bool cache_keep(struct block_cache *cache, const struct fetch *fetch)
 	if (r < 0) /* a full disk, most likely */
 		return not_kept(cache, entry, r);
 	add_entry(cache, entry);
+	if (fetch->warm)
+		cache_table_promote(&cache->table, entry);
 	cache_wake(cache);
 	return true;
+}
+
+bool cache_keep(struct block_cache *cache, struct fetch *fetch)
+{
+	fetch->writing = true;
+	const bool kept = keep(cache, fetch);
+	fetch->writing = false;
+	(void)pthread_cond_broadcast(&cache->changed);
+	return kept;
 }
 
 /* ---- The directory ---- */
@@ -238,7 +250,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 			add_entry(cache, entry);
 	}
 	findings->count = 0;
-	(void)reserve_space(cache, 0);
+	(void)reserve_space(cache, 0, false);
 	cache->evictions = 0;
 	pthread_mutex_unlock(&cache->lock);
 }

@@ -123,8 +123,12 @@ void cache_table_touch(struct cache_table *table, struct cache_entry *entry, uin
 	entry->served += size;
 	bool again = now_ms - entry->admitted_ms >= AGAIN_MS ||
 		     entry->served > entry->file.head.size + entry->file.head.size / 2;
-	if (!entry->main && !again)
-		return;
+	if (entry->main || again)
+		cache_table_promote(table, entry);
+}
+
+void cache_table_promote(struct cache_table *table, struct cache_entry *entry)
+{
 	list_take(list_of(table, entry), entry);
 	entry->main = true;
 	list_push(&table->main, entry);
@@ -145,6 +149,12 @@ struct cache_entry *cache_table_victim(const struct cache_table *table)
 	const struct cache_list *second = probation_first ? &table->main : &table->probation;
 	struct cache_entry *entry = oldest_free(first);
 	return entry ? entry : oldest_free(second);
+}
+
+struct cache_entry *cache_table_coldest(const struct cache_table *table)
+{
+	struct cache_entry *entry = oldest_free(&table->probation);
+	return entry ? entry : oldest_free(&table->main);
 }
 
 bool cache_table_is_worth(const struct cache_table *table, const struct hash *id, uint64_t now_ms)

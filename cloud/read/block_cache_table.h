@@ -61,6 +61,10 @@ void cache_table_insert(struct cache_table *table, struct cache_entry *entry, ui
 /* Records a read of SIZE bytes. */
 void cache_table_touch(struct cache_table *table, struct cache_entry *entry, uint64_t size,
 		       uint64_t now_ms);
+/* Makes ENTRY the newest of the main list. */
+void cache_table_promote(struct cache_table *table, struct cache_entry *entry);
+/* Like cache_table_victim, but leaves probation no share, so that warmed blocks can fill the cache. */
+struct cache_entry *cache_table_coldest(const struct cache_table *table);
 /* Returns the next entry to evict that is neither pinned nor busy, or NULL. */
 struct cache_entry *cache_table_victim(const struct cache_table *table);
 /*

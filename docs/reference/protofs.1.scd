@@ -171,6 +171,11 @@ Unmounts, waits until the store is closed, and reports what the cloud lacks. Fai
 
 Waits, with a progress bar, until everything written to the mount is in the cloud.
 
+## protofs warm PATH...
+
+Fetches files and directories of one mount from the cloud into its cache, with a progress bar. Fetches nothing if their blocks
+exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snapshot only if _PATH_ names it.
+
 ## protofs status TARGET [-w|--watch [-n N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.

@@ -254,6 +254,12 @@ void reply_offset(struct fs_request *request, uint64_t offset)
 		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
 }
 
+void reply_ioctl(struct fs_request *request, const void *data, size_t size)
+{
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_ioctl(request->req, 0, data, size));
+}
+
 void reply_statfs(struct fs_request *request, const struct statvfs *statfs)
 {
 	if (request_claim(request))

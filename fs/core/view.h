@@ -35,6 +35,7 @@ struct engine;
 struct engine_segment;
 struct engine_segment_info;
 struct handle_list;
+struct tree_extents;
 
 /* ---- Requests ------------------------------------------------------------------------------- */
 
@@ -239,6 +240,8 @@ struct view {
 			uint64_t size); /* fallocate(2). NULL: EOPNOTSUPP */
 	/* SEEK_DATA and SEEK_HOLE. NULL: EINVAL, and tools read all of it */
 	int (*seek)(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
+	/* As tree_extents(), for fs/warm.h. NULL: ENOTTY */
+	int (*extents)(struct fs_request *request, uint64_t offset, struct tree_extents *ret);
 	/*
 	 * copy_file_range(2) to the node TO, which is a file of the tree. RET: how many bytes. NULL or EXDEV: the kernel reads and
 	 * writes.

@@ -211,6 +211,17 @@ static bool snap_resume(struct fs_request *request, int flags)
 	return true;
 }
 
+static int snap_extents(struct fs_request *request, uint64_t offset, struct tree_extents *ret)
+{
+	struct snap_handle *snap;
+
+	int r = handle_get(request, &snap);
+	if (r < 0)
+		return r;
+	r = tree_extents(snap->tree, node_snap_inode(request->id), offset, ret);
+	return handle_put(request, snap, r);
+}
+
 static int snap_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
 {
 	struct snap_handle *snap;
@@ -294,6 +305,7 @@ static const struct view view_snapshot = {
 	.resume = snap_resume,
 	.read = snap_read,
 	.seek = snap_seek,
+	.extents = snap_extents,
 	.copy = snap_copy,
 	.readlink = snap_readlink,
 	.getxattr = snap_getxattr,

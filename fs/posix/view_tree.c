@@ -690,6 +690,11 @@ static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t 
 			      to_offset, size, ret);
 }
 
+static int tree_node_extents(struct fs_request *request, uint64_t offset, struct tree_extents *ret)
+{
+	return tree_extents(tree_of(request), inode_of(request->id), offset, ret);
+}
+
 static int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
 {
 	request_block(request);
@@ -788,6 +793,7 @@ const struct view view_tree = {
 	.resume = tree_node_resume,
 	.allocate = tree_node_allocate,
 	.seek = tree_node_seek,
+	.extents = tree_node_extents,
 	.copy = tree_node_copy,
 	.readlink = tree_node_readlink,
 	.getxattr = tree_node_getxattr,

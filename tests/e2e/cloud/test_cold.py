@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Reads of data that is only in the bucket: what they cost, and that no unverified byte is served."""
+"""Reads of data that is only in the bucket: what they cost, and that no unverified byte is served, and `warm`."""
 from cloud_lib import *
 
 CHUNK = 256 << 10
@@ -130,6 +130,38 @@ def the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
                     cost(mnt, PLACES[1])
                     return
             fail("no object holds the bytes")
+
+
+@test
+def warmed_files_are_read_without_a_request():
+    files = {f"dir/sub/{n}": random_bytes(n * 3000) for n in range(40)} | {"dir/large": DATA[:2 * MIB]}
+    with faulty() as (server, store):
+        with store.mount() as mnt:
+            os.makedirs(mnt / "dir/sub")
+            for name, data in (files | {"other": DATA[:8 * MIB]}).items():
+                write(mnt / name, data, sync=True)
+            os.mkdir(mnt / "snap/one")
+            check_in("42 files: nothing to fetch", protofs("warm", mnt).out, "warming local files")
+            flush_and_stop(mnt)
+        with store.clone() as other, other.mount("cache_max=7M") as mnt:
+            read(mnt / "other")  # fills the cache
+            refused("warm", mnt, says=["cache_max"])
+            protofs("warm", mnt / "snap/one/dir/large")
+            check_in("41 files", protofs("warm", mnt / "dir").out, "the summary")
+            mark = server.mark()
+            protofs("warm", mnt / "dir/large", mnt / "dir/sub")
+            check_eq(server.count("GET", since=mark), 0, "requests to warm the same data again")
+            server.fault("status", status=403, code="AccessDenied", times=None)
+            for name, data in files.items():
+                check_eq(read(mnt / name), data, f"{name} without the bucket")
+
+
+@test
+def warm_names_what_it_cannot_fetch():
+    with cloned(damage) as (server, mnt):
+        refused("warm", mnt, says=[mnt / "file", "corrupt"])
+        refused("warm", mnt / "none", says=["none", "No such file"])
+        refused("warm", mnt.store.base, says=["not in a protofs mount"])
 
 
 main()

@@ -1,0 +1,303 @@
+/*
+ * Lists the remote blocks of all files (fs/warm.h), and fetches each block once, in several threads.
+ * The list is bounded: the walk ends as soon as the blocks exceed the cache.
+ */
+#include "admin/target/warm.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <search.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/array.h"
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/text_size.h"
+#include "fs/warm.h"
+#include "process/exit_code.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/progress.h"
+#include "store/views.h"
+
+enum {
+	THREADS = 8,
+	POLL_MS = 20,
+	BLOCK_OVERHEAD = 8192, /* of a file in the cache: its header, and its last page */
+};
+
+struct job {
+	struct warm_fetch fetch;
+	char *path;     /* the first file that uses the block */
+	uint64_t files; /* that use it */
+	uint64_t last;  /* the number of the last of them */
+};
+
+struct warming {
+	struct job **jobs; /* in the order of the walk */
+	size_t count, capacity;
+	void *by_block; /* a tree of search.h */
+	uint64_t files, bytes, cache_size;
+	bool failed;
+
+	atomic_size_t next; /* the job to start */
+	atomic_uint running;
+	atomic_uint_least64_t done; /* bytes */
+	atomic_bool given_up;       /* an error that the other blocks would have too */
+};
+
+static void warming_done(struct warming *w)
+{
+	for (size_t i = 0; i < w->count; i++)
+		free(w->jobs[i]->path);
+	tdestroy(w->by_block, free);
+	free((void *)w->jobs);
+}
+
+static int open_file(const char *path)
+{
+	const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+/* ---- Listing ---- */
+
+static int compare_jobs(const void *a, const void *b)
+{
+	const struct warm_block *left = &((const struct job *)a)->fetch.block;
+	const struct warm_block *right = &((const struct job *)b)->fetch.block;
+
+	if (left->position != right->position)
+		return left->position < right->position ? -1 : 1;
+	return memcmp(&left->segment, &right->segment, sizeof(left->segment));
+}
+
+static bool fits(const struct warming *w)
+{
+	return w->bytes + w->count * BLOCK_OVERHEAD <= w->cache_size;
+}
+
+static int add_block(struct warming *w, const char *path, const struct warm_block *block)
+{
+	struct job wanted = {.fetch.block = *block, .files = 1, .last = w->files};
+	struct job *const *found = (struct job *const *)tfind(&wanted, &w->by_block, compare_jobs);
+
+	if (found) {
+		(*found)->files += (*found)->last != w->files;
+		(*found)->last = w->files;
+		return 0;
+	}
+	if (array_reserve((void *)&w->jobs, &w->capacity, w->count + 1, sizeof(struct job *)) < 0)
+		return -ENOMEM;
+	struct job *job = malloc(sizeof(*job));
+	if (!job)
+		return -ENOMEM;
+	*job = wanted;
+	w->jobs[w->count] = job;
+	if (!tsearch(job, &w->by_block, compare_jobs)) {
+		free(job);
+		return -ENOMEM;
+	}
+	w->count++;
+	w->bytes += block->size;
+	job->path = strdup(path);
+	return job->path ? 0 : -ENOMEM;
+}
+
+static int list_file(struct warming *w, const char *path, uint64_t size)
+{
+	CLEANUP(fd_close) int fd = open_file(path);
+	struct warm_list list = {.end = size};
+	int r = fd < 0 ? fd : 0;
+
+	w->files++;
+	while (r == 0 && list.offset < size && fits(w)) {
+		const off_t data = list.offset ? lseek(fd, (off_t)list.offset, SEEK_DATA) : 0;
+		if (data < 0)
+			return errno == ENXIO ? 0 : -errno;
+		list.offset = (uint64_t)data;
+		if (ioctl(fd, WARM_LIST, &list) < 0)
+			return -errno;
+		w->cache_size = list.cache_size;
+		for (size_t i = 0; r == 0 && i < list.count && i < WARM_BLOCKS_MAX; i++)
+			r = add_block(w, path, &list.blocks[i]);
+	}
+	return r;
+}
+
+/* Whether ENTRY is a view in their directory TOP. A walk enters only one that it was given. */
+static bool is_view(const FTSENT *entry, const struct stat *top)
+{
+	static const char *const views[] = {".ctl", "atoms", "roots", "snap", "space", "wal"};
+	bool named = false;
+
+	if (entry->fts_level < 1 || entry->fts_parent->fts_statp->st_ino != top->st_ino)
+		return false;
+	for (size_t i = 0; i < ARRAY_SIZE(views); i++)
+		named |= strcmp(entry->fts_name, views[i]) == 0;
+	return named;
+}
+
+static void complain(struct warming *w, const char *path, int r)
+{
+	log_error("cannot warm '%s': %s", path,
+		  r == -ENOTTY ? "it is an atom or a file of another view, or the mount's daemon "
+				 "is too old; read it instead"
+			       : strerror(-r));
+	w->failed = true;
+}
+
+static void list_path(struct warming *w, char *path, const char *mountpoint)
+{
+	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
+	struct stat top;
+	FTS *walk = views >= 0 && fstat(views, &top) == 0
+			    ? fts_open((char *[]){path, NULL},
+				       FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR | FTS_XDEV, NULL)
+			    : NULL;
+	FTSENT *entry;
+
+	if (!walk) {
+		complain(w, path, views < 0 ? views : -errno);
+		return;
+	}
+	while (fits(w) && (entry = fts_read(walk)) != NULL) {
+		int r = 0;
+		if (entry->fts_info == FTS_D && is_view(entry, &top))
+			(void)fts_set(walk, entry, FTS_SKIP);
+		else if (entry->fts_info == FTS_F)
+			r = list_file(w, entry->fts_path, (uint64_t)entry->fts_statp->st_size);
+		else if (entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR ||
+			 entry->fts_info == FTS_NS)
+			r = -entry->fts_errno;
+		if (r < 0)
+			complain(w, entry->fts_path, r);
+	}
+	(void)fts_close(walk);
+}
+
+/* Finds the one mount that holds all PATHS. Logs if there is none. */
+static bool find_mount(char *const *paths, struct mountinfo *ret)
+{
+	for (size_t i = 0; paths[i]; i++) {
+		struct mountinfo mount = {0};
+		struct stat st;
+		if (stat(paths[i], &st) < 0) {
+			log_error("cannot warm '%s': %s", paths[i], strerror(errno));
+			return false;
+		}
+		if (i > 0 && st.st_dev != ret->device) {
+			log_error("cannot warm '%s': it is not in the mount '%s'", paths[i],
+				  ret->mountpoint);
+			return false;
+		}
+		if (i > 0)
+			continue;
+		char *real = realpath(paths[i], NULL);
+		const int r = real ? mountinfo_holding(real, &mount) : -errno;
+		free(real);
+		*ret = mount;
+		if (r < 0 || mount.device != st.st_dev) {
+			log_error("cannot warm '%s': it is not in a protofs mount", paths[i]);
+			return false;
+		}
+	}
+	return ret->mountpoint != NULL;
+}
+
+/* ---- Fetching ---- */
+
+static void *fetch_jobs(void *arg)
+{
+	struct warming *w = arg;
+	size_t i;
+
+	while (!atomic_load(&w->given_up) && (i = atomic_fetch_add(&w->next, 1)) < w->count) {
+		struct warm_fetch *fetch = &w->jobs[i]->fetch;
+		CLEANUP(fd_close) int fd = open_file(w->jobs[i]->path);
+		if (fd < 0 || ioctl(fd, WARM_FETCH, fetch) < 0)
+			fetch->result = fd < 0 ? fd : -errno;
+		if (fetch->result == 0)
+			atomic_fetch_add(&w->done, fetch->block.size);
+		if (fetch->result == -ETIMEDOUT || fetch->result == -ENOSPC)
+			atomic_store(&w->given_up, true);
+	}
+	atomic_fetch_sub(&w->running, 1);
+	return NULL;
+}
+
+static void fetch_all(struct warming *w)
+{
+	pthread_t threads[THREADS];
+	unsigned count = 0;
+
+	atomic_store(&w->running, THREADS);
+	while (count < THREADS && pthread_create(&threads[count], NULL, fetch_jobs, w) == 0)
+		count++;
+	atomic_fetch_sub(&w->running, THREADS - count);
+	if (count == 0)
+		log_error("cannot warm: no thread can be started");
+	progress_begin("fetching", w->bytes);
+	while (atomic_load(&w->running) > 0) {
+		progress_at(atomic_load(&w->done));
+		clock_sleep_ms(POLL_MS);
+	}
+	progress_end();
+	while (count > 0)
+		(void)pthread_join(threads[--count], NULL);
+}
+
+/* Logs the first failure of each file that begins a block. */
+static void report_failures(const struct warming *w)
+{
+	const char *last = "";
+
+	for (size_t i = 0; i < w->count; i++) {
+		const struct job *job = w->jobs[i];
+		char others[64] = "";
+		if (job->fetch.result == 0 || (job->files == 1 && strcmp(job->path, last) == 0))
+			continue;
+		if (job->files > 1)
+			(void)snprintf(others, sizeof(others), " and %" PRIu64 " more in its block",
+				       job->files - 1);
+		last = job->path;
+		log_error("cannot warm '%s'%s: %.399s", job->path, others,
+			  job->fetch.why[0] ? job->fetch.why : strerror((int)-job->fetch.result));
+	}
+}
+
+int warm_paths(char *const *paths)
+{
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(warming_done) struct warming w = {0};
+	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
+
+	if (!find_mount(paths, &mount))
+		return EXIT_CODE_FAILED;
+	for (size_t i = 0; paths[i] && fits(&w); i++)
+		list_path(&w, paths[i], mount.mountpoint);
+	if (!fits(&w)) {
+		log_error("cannot warm: the files need %s or more, but the cache of '%s' holds %s; "
+			  "name fewer, or mount with a larger cache_max",
+			  text_size(w.bytes + w.count * BLOCK_OVERHEAD, a), mount.mountpoint,
+			  text_size(w.cache_size, b));
+		return EXIT_CODE_FAILED;
+	}
+	fetch_all(&w);
+	report_failures(&w);
+	const uint64_t done = atomic_load(&w.done);
+	(void)printf("%" PRIu64 " file%s: ", w.files, w.files == 1 ? "" : "s");
+	if (w.count == 0)
+		(void)puts("nothing to fetch");
+	else
+		(void)printf("%s of %s from the cloud are in the cache\n", text_size(done, a),
+			     text_size(w.bytes, b));
+	return w.failed || done < w.bytes ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
