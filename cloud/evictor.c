@@ -155,7 +155,9 @@ static int prove(struct evictor *evictor, struct source_part *part, struct reter
 		(void)reterr_set(why, -ENODATA, "the cloud has lost blocks, which are put again");
 		return 0;
 	}
-	if (uploader)
+	struct block_store_status status;
+	block_store_status(evictor->store, &status);
+	if (uploader && !status.encoded) /* otherwise the listed sizes are only inferred */
 		return 1;
 	/* A former leader has tails that are never uploaded. A short one moves to the marker. */
 	if (cover->end < part->away) {

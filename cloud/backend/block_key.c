@@ -114,7 +114,7 @@ int block_check_key(const char *key, struct reterr *err)
 
 int block_check_size(const char *key, size_t size, struct reterr *err)
 {
-	if (size <= BLOCK_STORE_SIZE_MAX)
+	if (size <= BLOCK_STORE_OBJECT_MAX)
 		return 0;
 	return reterr_set(err, -EFBIG, "%.100s: %zu bytes are too many for a block", key, size);
 }

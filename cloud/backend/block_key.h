@@ -53,7 +53,7 @@ char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 
 /* Argument checks shared by all backends. -EINVAL KEY is malformed. */
 MUST_CHECK int block_check_key(const char *key, struct reterr *err);
-/* -EFBIG SIZE exceeds the largest block. */
+/* -EFBIG SIZE exceeds the largest object. */
 MUST_CHECK int block_check_size(const char *key, size_t size, struct reterr *err);
 
 #endif

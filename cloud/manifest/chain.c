@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cloud/backend/block_list.h"
+#include "cloud/codec/object.h"
 
 enum { FIRST_READ_SIZE = 65536, FIND_ROUNDS_MAX = 1000 };
 
@@ -166,6 +167,9 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	if (head.recorded && !hash_equal(&head.hash, ret_hash))
 		return reterr_set(err, -EBADMSG, "%s is corrupt: its checksum does not match", key);
 
+	r = object_refuse_encoded(key, text, err);
+	if (r < 0)
+		return r;
 	r = manifest_parse(text, ret, &why);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %.300s", key, why.text);

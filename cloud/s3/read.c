@@ -251,7 +251,7 @@ static int read_hash(struct s3_store *store, const char *key, struct block_head 
 	struct s3_request request;
 	struct hash_stream *stream = NULL;
 	/* protofs writes no object this large. */
-	if (head->size > BLOCK_STORE_SIZE_MAX)
+	if (head->size > BLOCK_STORE_OBJECT_MAX)
 		return 0;
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_GET, "GET", key, err);
 	if (r == 0 && (r = hash_stream_new(&stream)) < 0)

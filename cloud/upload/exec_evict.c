@@ -73,6 +73,22 @@ static int size_there(struct upload_io *io, const struct uuid *segment, uint64_t
 	return look->done ? 0 : r;
 }
 
+/* The listed SIZE of an encoded block is only inferred, so its header must confirm it. */
+static int confirm_size(struct upload_io *io, const struct uuid *segment, uint64_t position,
+			uint64_t *size, struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_store_status status;
+	struct block_head head = {.size = 0};
+
+	block_store_status(io->store, &status);
+	if (!status.encoded || *size == 0)
+		return 0;
+	int r = block_store_head(io->store, block_key_of_block(segment, position, key), &head, err);
+	*size = head.size;
+	return r == -ENOENT ? 0 : r;
+}
+
 /* Uploads the missing block at FROM again, from local bytes only. */
 static int put_again(struct upload_io *io, const struct source_part *part, uint64_t from,
 		     struct reterr *err)
@@ -124,6 +140,8 @@ static enum answer ask_for(struct upload_io *io, const struct source_part *part,
 		struct reterr err = {0};
 		uint64_t there;
 		int r = size_there(io, &part->segment, at, look, &there, &err);
+		if (r == 0)
+			r = confirm_size(io, &part->segment, at, &there, &err);
 		if (r < 0) {
 			explain(why, "the cloud does not say whether it has its bytes", r, &err);
 			return UNREACHABLE;

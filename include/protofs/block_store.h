@@ -121,7 +121,7 @@ struct block_store_ops {
 	/*
 	 * Stores a block, atomically and durably, unless the key exists. Of concurrent puts exactly
 	 * one wins (but see status.conditional). FIRST_FRAME is stored as metadata.
-	 * -EEXIST (the caller compares by HEAD); -EFBIG above BLOCK_STORE_SIZE_MAX; -ENOSPC.
+	 * -EEXIST (the caller compares by HEAD); -EFBIG above BLOCK_STORE_OBJECT_MAX; -ENOSPC.
 	 */
 	int (*put)(struct block_store *store, const char *key, const void *data, size_t size,
 		   uint64_t first_frame, struct reterr *err);

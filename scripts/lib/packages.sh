@@ -6,7 +6,7 @@
 
 # @NAME includes another group.
 declare -A installed_groups=(
-	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev check
+	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev libzstd-dev check
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev scdoc
 		python3"
 	[python]="python3-msgpack"

@@ -12,6 +12,7 @@ declare -A owners=(
 	['xxhash\.h']="base"
 	['liburing\.h|liburing/.*']="engine bench"
 	['curl/.*|openssl/.*']="cloud cluster bench"
+	['zstd(_errors)?\.h']="cloud"
 	['expat\.h']="cloud"
 	['ini\.h']="store"
 	['(libmount/)?libmount\.h']="process"

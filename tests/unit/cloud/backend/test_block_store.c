@@ -479,9 +479,9 @@ END_TEST
 START_TEST(too_large)
 {
 	setup_kind(_i);
-	void *data = calloc(1, BLOCK_STORE_SIZE_MAX + 1);
+	void *data = calloc(1, BLOCK_STORE_OBJECT_MAX + 1);
 	ck_assert_ptr_nonnull(data);
-	ck_assert_int_eq(block_store_put(store, "owner", data, BLOCK_STORE_SIZE_MAX + 1,
+	ck_assert_int_eq(block_store_put(store, "owner", data, BLOCK_STORE_OBJECT_MAX + 1,
 					 BLOCK_NO_FRAME, NULL),
 			 -EFBIG);
 	ck_assert_uint_eq(list("", ""), 0);

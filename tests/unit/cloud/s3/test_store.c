@@ -281,7 +281,7 @@ START_TEST(only_the_owner_is_replaced)
 	ck_assert_int_eq(block_store_replace(store, "owner", "hello", 5, &err), 0);
 	ck_assert_ptr_null(strstr(script.requests[0].headers, "If-None-Match"));
 	ck_assert_int_eq(put("../x", "hello"), -EINVAL);
-	ck_assert_int_eq(block_store_put(store, KEY, "", BLOCK_STORE_SIZE_MAX + 1, 0, &err),
+	ck_assert_int_eq(block_store_put(store, KEY, "", BLOCK_STORE_OBJECT_MAX + 1, 0, &err),
 			 -EFBIG);
 	done();
 }
