@@ -91,6 +91,8 @@ foreach(module IN LISTS modules)
 		endif()
 	endforeach()
 endforeach()
+target_compile_definitions(unit_cloud_codec_test_vectors PRIVATE
+	BUCKET_FORMAT_PAGE="${CMAKE_SOURCE_DIR}/docs/internals/bucket-format.md")
 
 # --- tests/crash ---
 file(GLOB sources CONFIGURE_DEPENDS crash/test_*.c)

@@ -43,6 +43,7 @@ static void connect_as(int mode)
 /* Two chunks of three are random, the third is text. */
 static void setup(void)
 {
+	static const char text[8] = {'a', ' ', 's', 'e', 'c', 'r', 'e', 't'};
 	uint64_t x = 1;
 	plain = malloc(SIZE);
 	got = malloc(SIZE);
@@ -51,7 +52,7 @@ static void setup(void)
 	for (size_t i = 0; i < SIZE; i += 8) {
 		x = x * 6364136223846793005U + 1442695040888963407U;
 		const uint64_t mixed = x ^ x >> 29;
-		memcpy(plain + i, i / CHUNK % 3 ? (const void *)&mixed : "a secret", 8);
+		memcpy(plain + i, i / CHUNK % 3 ? (const void *)&mixed : text, sizeof(text));
 	}
 	ck_assert_int_eq(block_store_memory_new(1 << 30, &remote), 0);
 }
