@@ -33,10 +33,11 @@ enum cluster_role {
 };
 
 struct cluster_options {
-	const char *cloud;     /* its URL, which the members compare; borrowed. NULL: none */
-	const char *store;     /* its directory; borrowed */
-	uint64_t election_ms;  /* election timeout; 0: 1.5 s */
-	bool evicts;           /* it has a disk_max, so it does not copy what the cloud has */
+	const char *cloud;    /* its URL, which the members compare; borrowed. NULL: none */
+	const char *store;    /* its directory; borrowed */
+	uint64_t election_ms; /* election timeout; 0: 1.5 s */
+	bool evicts;          /* it has a disk_max, so it does not copy what the cloud has */
+	struct slice key_id;  /* of an encrypted bucket, or empty; a peer with another is refused */
 	struct slice settings; /* passed to joining members; opaque and borrowed */
 	/* Lets blank peers join (admin/secret.h); borrowed. NULL: only join tokens do. */
 	const struct secret *secret;

@@ -2,7 +2,10 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/invariant.h"
 #include "cluster/running.h"
+
+enum { KEY_ID_SIZE_MAX = 32 };
 
 int frame_send(struct link *link, const struct message *message, struct slice tail,
 	       struct reterr *err)
@@ -29,7 +32,10 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 	return r < 0 ? reterr_set(err, r, "member %u has sent a malformed message", link->peer) : 0;
 }
 
-/* The tail of HELLO: the hash of the cloud URL, if there is one. */
+/*
+ * The tail of HELLO: the hash of the cloud URL, if there is one. If the bucket is encrypted, the
+ * key ID follows, and the hash of no URL is zeros.
+ */
 static struct slice cloud_of(const struct cluster *cluster, struct hash *hash)
 {
 	const char *url = cluster->options.cloud;
@@ -65,9 +71,42 @@ static int send_hello(const struct cluster *cluster, struct link *link, struct r
 				      .from = MESSAGE_VERSION_OLDEST,
 				      .to = MESSAGE_VERSION + 1,
 				      .uuid = cluster->identity.cluster};
-	struct hash hash;
+	const struct slice key_id = cluster->options.key_id;
+	uint8_t tail[HASH_SIZE + KEY_ID_SIZE_MAX];
+	struct hash hash = {0};
+	const struct slice cloud = cloud_of(cluster, &hash);
 
-	return frame_send(link, &hello, cloud_of(cluster, &hash), err);
+	if (key_id.size == 0)
+		return frame_send(link, &hello, cloud, err);
+	invariant(key_id.size <= KEY_ID_SIZE_MAX);
+	memcpy(tail, hash.bytes, HASH_SIZE);
+	memcpy(tail + HASH_SIZE, key_id.data, key_id.size);
+	return frame_send(link, &hello,
+			  (struct slice){.data = tail, .size = HASH_SIZE + key_id.size}, err);
+}
+
+/* Cuts the key ID off TAIL. A leader without the key could neither read the bucket nor upload. */
+static int check_key(struct cluster *cluster, const struct link *link, struct slice *tail,
+		     struct reterr *err)
+{
+	const struct slice ours = cluster->options.key_id;
+	const size_t size = tail->size > HASH_SIZE ? tail->size - HASH_SIZE : 0;
+	static const struct hash no_cloud;
+	struct reterr why;
+
+	if (size == ours.size &&
+	    (size == 0 || memcmp(ours.data, tail->data + HASH_SIZE, size) == 0)) {
+		if (size > 0)
+			tail->size = memcmp(tail->data, no_cloud.bytes, HASH_SIZE) == 0 ? 0
+											: HASH_SIZE;
+		return 0;
+	}
+	(void)reterr_set(&why, -EPROTO,
+			 "member %u and this one do not have the same key for the bucket: remove "
+			 "the member that lacks it, and let an empty store join",
+			 link->peer);
+	cluster_report(cluster, &why);
+	return reterr_set(err, why.code, "%s", why.text);
 }
 
 static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,
@@ -82,8 +121,11 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 			"Install the same version on all members",
 			link->peer);
 	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
-	compare_clouds(cluster, link, hello->tail);
-	return 0;
+	struct slice tail = hello->tail;
+	int r = check_key(cluster, link, &tail, err);
+	if (r == 0)
+		compare_clouds(cluster, link, tail);
+	return r;
 }
 
 int frame_handshake(struct cluster *cluster, struct link *link, const struct message *first,

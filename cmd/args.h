@@ -31,7 +31,7 @@ enum {
 	ARGS_FLAG_FIRST = 512, /* argp key of the first generated flag */
 	ARGS_FLAGS_MAX = 64,
 	ARGS_FLAG_SIZE = 32,
-	ARGS_OWN_MAX = 16,
+	ARGS_OWN_MAX = 24,
 };
 
 struct args_flags {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/backup/backup_note.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
 #include "cmd/args.h"
@@ -101,6 +102,8 @@ int subcommand_backup(int argc, char **argv)
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
+	if (r == 0)
+		r = backup_note_encryption(backup.slots[0], backup.slots[1], &err);
 	if (r < 0)
 		log_error("cannot back up '%s' to '%s': %s", backup.slots[0], backup.slots[1],
 			  store_why(&err, r));

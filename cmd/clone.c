@@ -17,6 +17,7 @@
 #include "cloud/cloud.h"
 #include "cmd/args.h"
 #include "cmd/at_args.h"
+#include "cmd/key_args.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -26,6 +27,7 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "status/cloud.h"
+#include "store/bucket_keys.h"
 #include "store/catch_up.h"
 #include "store/clone_fetch.h"
 #include "store/cloud.h"
@@ -45,6 +47,7 @@ struct clone {
 	bool json;
 	struct engine_format_options format;
 	struct settings settings;
+	struct key_args keys;
 	struct destination destination;
 	struct restore_point point;
 };
@@ -89,7 +92,8 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 			argp_error(state, "%s", err.text);
 		break;
 	default:
-		if (settings_flag(state, key, arg, &clone->settings) == 0)
+		if (key_args_parse(key, arg, state, &clone->keys) ||
+		    settings_flag(state, key, arg, &clone->settings) == 0)
 			return 0;
 		break;
 	}
@@ -172,6 +176,8 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = fill(clone, err);
+	if (r == 0)
+		r = bucket_keys_install(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
 		r = settings_save(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
@@ -264,6 +270,8 @@ static int create(struct clone *clone, struct reterr *err)
 {
 	int r = destination_check(clone->slots[1], &clone->destination, err);
 	if (r == 0)
+		r = key_args_unlock(&clone->keys, &clone->settings, err);
+	if (r == 0)
 		r = find_point(clone, err);
 	if (r == 0)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
@@ -279,7 +287,8 @@ static bool has_same_url(const struct clone *clone)
 	struct reterr err = {0};
 
 	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
-		    strcmp(there.cloud, clone->settings.cloud) == 0;
+		    strcmp(there.cloud, clone->settings.cloud) == 0 &&
+		    (there.format.encrypted || !clone->keys.encrypt);
 	settings_done(&there);
 	return same;
 }
@@ -345,6 +354,7 @@ int subcommand_clone(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
 		AT_OPTION,
+		KEY_OPTIONS,
 		{"full", OPTION_FULL, NULL, 0,
 		 "Fetch everything now, and keep it in the cache on this disk", 0},
 		{"take-over", OPTION_TAKE_OVER, NULL, 0,

@@ -24,6 +24,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/spawn.h"
+#include "store/bucket_keys.h"
 #include "store/config/settings.h"
 #include "store/destination.h"
 #include "store/store.h"
@@ -43,7 +44,8 @@ struct joining {
 	struct own_ca own_ca;
 	struct etcd_settings etcd; /* of a new cluster */
 	struct membership membership;
-	const char *directory; /* where the store is built */
+	struct bucket_format *format; /* receives that of the cluster; NULL: none is sent */
+	const char *directory;        /* where the store is built */
 };
 
 #define ADDRESS_OPTIONS                                                                            \
@@ -120,15 +122,19 @@ void cluster_warn_of_loopback(const struct identity *identity)
 		    identity->listen, strrchr(identity->listen, ':') + 1, address);
 }
 
-/* A new member inherits the cloud settings of the member that invited it. */
+/* A new member inherits the cloud settings and the key of the member that invited it. */
 static int write_settings(const struct joining *joining, struct reterr *err)
 {
-	const struct buf *text = &joining->membership.settings;
+	struct slice text = buf_slice(&joining->membership.settings);
 	struct settings settings = {0};
 
-	if (text->size == 0)
+	if (text.size == 0)
 		return 0;
-	int r = settings_parse(buf_slice(text), &settings, err);
+	int r = bucket_format_take(&text, joining->format, err);
+	if (r == 0)
+		r = bucket_format_save_key(joining->directory, NULL, joining->format, err);
+	if (r == 0)
+		r = settings_parse(text, &settings, err);
 	if (r == 0)
 		r = settings_save(joining->directory, &settings, err);
 	settings_done(&settings);
@@ -310,7 +316,9 @@ int cluster_make_store(const struct membership *membership, const char *director
 	const struct identity *identity = &membership->identity;
 	/* The cluster has encoded its layout in the store's UUID. */
 	const struct member *self = cluster_config_find(&membership->state.config, identity->node);
-	struct joining joining = {.membership = *membership, .directory = directory};
+	CLEANUP(bucket_format_done) struct bucket_format bucket = {0};
+	struct joining joining = {
+		.membership = *membership, .format = &bucket, .directory = directory};
 
 	invariant(self);
 	const struct engine_format_options format = {.block_size = identity->block_size,
@@ -318,7 +326,8 @@ int cluster_make_store(const struct membership *membership, const char *director
 						     .store = self->store,
 						     .prepare = write_membership,
 						     .arg = &joining};
-	return store_make(directory, &format, err);
+	int r = store_make(directory, &format, err);
+	return r < 0 ? r : bucket_keys_mark(directory, &bucket, err);
 }
 
 /* Creates the store of a member that the cluster has already added. */

@@ -18,6 +18,7 @@
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/etcd_args.h"
+#include "cmd/key_args.h"
 #include "cmd/layout_args.h"
 #include "cmd/mount.h"
 #include "daemon/cover.h"
@@ -42,8 +43,10 @@ struct start {
 	const char *listen, *address, *secret_file;
 	enum layout layout;
 	struct secret secret;
+	struct key_args keys;
 
 	/* While the store is missing. */
+	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
 	struct identity addresses;
 	struct destination destination;
 	char scratch[PATH_MAX - 16]; /* STORE.bootstrap: a temporary certificate, the new store */
@@ -68,6 +71,13 @@ static void check_arguments(struct start *start, struct argp_state *state)
 		argp_error(state, "--secret-file is missing");
 	if (start->address && !start->members && peer_list_find(&start->peers, start->address) < 0)
 		argp_error(state, "--address %s is not one of --peers", start->address);
+	if (options->settings.key_path)
+		argp_error(
+			state,
+			"a member receives its key in the store: set key_path in cloud.conf later");
+	if ((start->keys.encrypt || start->keys.compress) && !options->settings.cloud)
+		argp_error(state,
+			   "only a bucket is encrypted or compressed: name one with --cloud URL");
 	if (options->read_only || options->remount)
 		argp_error(state, "ro and remount are options of `protofs mount`");
 	if (settings_check_member(&options->settings, true, &err) < 0)
@@ -79,7 +89,8 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	struct start *start = state->input;
 	struct reterr err = {0};
 
-	if (etcd_args_parse(key, arg, state, &start->etcd))
+	if (etcd_args_parse(key, arg, state, &start->etcd) ||
+	    key_args_parse(key, arg, state, &start->keys))
 		return 0;
 	switch (key) {
 	case OPTION_MEMBERS:
@@ -204,7 +215,9 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	if (r == 0)
 		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
 	ret->state.config.etcd = start->etcd;
-	return r == 0 && settings->cloud ? settings_print(settings, &ret->settings) : r;
+	if (r == 0 && settings->cloud)
+		r = settings_print(settings, &ret->settings);
+	return r < 0 ? r : bucket_format_share(&start->founder.format, &ret->settings, err);
 }
 
 /* Registers this peer in etcd. A new list ends *BOOTSTRAP, which vouches for the old one. */
@@ -432,6 +445,8 @@ static int prepare(struct start *start, struct reterr *err)
 		r = prepare_mountpoint(&start->mount, err);
 	if (r == 0 && blank)
 		r = check_blank(start, err);
+	if (r == 0 && blank)
+		r = key_args_create(&start->keys, &start->founder, err);
 	if (r < 0)
 		return r;
 	warn_of_mode(start->secret_file);
@@ -462,6 +477,7 @@ int cluster_start(int argc, char **argv)
 		 0},
 		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
 		LAYOUT_OPTION,
+		KEY_OPTIONS,
 		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
 	};
 	static struct args_flags flags;
@@ -484,6 +500,9 @@ int cluster_start(int argc, char **argv)
 	start.mount.secret = &start.secret;
 	start.mount.registry = start.members ? &start.etcd : NULL;
 	int r = prepare(&start, &err);
+	settings_done(&start.founder);
+	if (r == 0)
+		r = key_args_check_store(&start.keys, start.mount.slots[0], &err);
 	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
 			 : mount_run(&start.mount);
 	mount_done(&start.mount);

@@ -10,6 +10,7 @@
 #include "base/utc.h"
 #include "cmd/args.h"
 #include "cmd/at_args.h"
+#include "cmd/key_args.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
@@ -22,6 +23,7 @@ struct history {
 	const char *source;
 	bool json;
 	struct settings settings;
+	struct key_args keys;
 	struct history_range range;
 };
 
@@ -31,7 +33,8 @@ static error_t parse_history(int key, char *arg, struct argp_state *state)
 
 	if (key == 'j')
 		history->json = true;
-	else if (settings_flag(state, key, arg, &history->settings) != 0)
+	else if (!key_args_parse(key, arg, state, &history->keys) &&
+		 settings_flag(state, key, arg, &history->settings) != 0)
 		return args_positional(state, key, arg, &history->source, 1);
 	return 0;
 }
@@ -41,6 +44,8 @@ static int range_of_remote(struct history *history, const char *url, struct rete
 	struct block_store *remote;
 
 	int r = settings_set(&history->settings, "cloud", url, err);
+	if (r == 0)
+		r = key_args_unlock(&history->keys, &history->settings, err);
 	if (r < 0)
 		return r;
 	r = store_cloud_open_remote(&history->settings, STORE_CLOUD_EXISTING, err, &remote);
@@ -102,6 +107,7 @@ int subcommand_history(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
 		{"json", 'j', NULL, 0, "Print the range as JSON", 0},
+		KEY_SECRET_OPTIONS,
 	};
 	static struct args_flags flags;
 	const struct argp argp = {

@@ -3,11 +3,13 @@
 #include <string.h>
 
 #include "cmd/args.h"
+#include "cmd/key_args.h"
 #include "cmd/layout_args.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "engine/engine.h"
 #include "process/log.h"
+#include "store/bucket_keys.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/probe.h"
@@ -17,6 +19,7 @@ struct init {
 	const char *store;
 	struct engine_format_options format;
 	struct settings settings;
+	struct key_args keys;
 	enum layout layout;
 };
 
@@ -41,7 +44,8 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 		init->format.node = (uint32_t)number;
 		return 0;
 	default:
-		if (settings_flag(state, key, arg, &init->settings) == 0)
+		if (key_args_parse(key, arg, state, &init->keys) ||
+		    settings_flag(state, key, arg, &init->settings) == 0)
 			return 0;
 		return args_positional(state, key, arg, &init->store, 1);
 	}
@@ -55,6 +59,10 @@ static int check_settings(const struct init *init, struct reterr *err)
 			err, -EINVAL,
 			"data uploaded to mem: is lost at unmount; only a mem: store can have "
 			"such a cloud, at its mount");
+	if (!init->settings.cloud && (init->keys.encrypt || init->keys.compress))
+		return reterr_set(err, -EINVAL,
+				  "only a bucket is encrypted or compressed, not the local store: "
+				  "name one with --cloud URL");
 	if (init->settings.cloud)
 		cloud_url_warn_of_escapes(init->settings.cloud);
 	int r = settings_check(&init->settings, err);
@@ -65,7 +73,10 @@ static int check_settings(const struct init *init, struct reterr *err)
 static int save_settings(void *arg, struct reterr *err)
 {
 	const struct init *init = arg;
-	return settings_any(&init->settings) ? settings_save(init->store, &init->settings, err) : 0;
+	const struct settings *settings = &init->settings;
+
+	int r = bucket_format_save_key(init->store, settings->key_path, &settings->format, err);
+	return r == 0 && settings_any(settings) ? settings_save(init->store, settings, err) : r;
 }
 
 static int make(struct init *init, struct reterr *err)
@@ -75,7 +86,9 @@ static int make(struct init *init, struct reterr *err)
 	int r = layout_new_uuid(init->layout, &init->format.store);
 	if (r == 0)
 		r = store_make(init->store, &init->format, err);
-	return r == -EEXIST ? store_format(init->store, &init->format, err) : r;
+	if (r == -EEXIST)
+		r = store_format(init->store, &init->format, err);
+	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
 }
 
 static int run(struct init *init)
@@ -89,12 +102,18 @@ static int run(struct init *init)
 	}
 	int r = check_settings(init, &err);
 	if (r == 0)
+		r = key_args_create(&init->keys, &init->settings, &err);
+	if (r == 0)
 		r = make(init, &err);
 	if (r < 0) {
 		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	probe_cloud(init->store, &init->settings, PROBE_INIT);
+	if (init->keys.encrypt)
+		log_info("without the passphrase, only the recovery key opens the bucket: keep the "
+			 "output of `protofs key export %s` in a safe place",
+			 init->store);
 	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);
 	return EXIT_CODE_DONE;
 }
@@ -107,6 +126,7 @@ int subcommand_init(int argc, char **argv)
 		 "64K, up to 64M)",
 		 0},
 		LAYOUT_OPTION,
+		KEY_OPTIONS,
 		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
 	};
 	static struct args_flags flags;

@@ -43,6 +43,8 @@ static const struct subcommand subcommands[] = {
 	{"restore", subcommand_restore, "DIR STORE", "create a store from a backup"},
 	{"clone", subcommand_clone, "URL STORE", "create a store from its bucket"},
 	{"history", subcommand_history, "URL | DIR", "print the times that --at can restore"},
+	{"key", subcommand_key, "status | passwd | export | import WHERE",
+	 "manage the key of an encrypted bucket"},
 	{"cluster", subcommand_cluster, "start | create | invite | join | status ...",
 	 "replicate a store across several machines"},
 	{"run", subcommand_run, "MNT -- COMMAND...", "run a command on the member that leads"},

@@ -4,14 +4,17 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/backup/backup_note.h"
 #include "admin/backup/restore.h"
 #include "base/json_writer.h"
 #include "cmd/args.h"
 #include "cmd/at_args.h"
+#include "cmd/key_args.h"
 #include "cmd/layout_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -19,12 +22,18 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "store/backup_dir.h"
+#include "store/bucket_keys.h"
 #include "store/destination.h"
 #include "store/store.h"
+
+enum { OPTION_NO_ENCRYPT = 256 };
 
 struct restore {
 	const char *slots[2]; /* DIR STORE */
 	struct restore_options options;
+	struct key_args keys;
+	bool no_encrypt;
+	struct settings settings; /* the format of the new store; the URL of a bucket */
 	bool json;
 	bool has_layout;
 	enum layout layout;
@@ -39,6 +48,9 @@ static const struct argp_option restore_options[] = {
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	AT_OPTION,
 	LAYOUT_OPTION,
+	KEY_OPTIONS,
+	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
+	 "The new store uploads plaintext, although the original encrypted its bucket", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -60,7 +72,12 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	case 'j':
 		restore->json = true;
 		return 0;
+	case OPTION_NO_ENCRYPT:
+		restore->no_encrypt = true;
+		return 0;
 	default:
+		if (key_args_parse(key, arg, state, &restore->keys))
+			return 0;
 		return args_positional(state, key, arg, restore->slots, ARRAY_SIZE(restore->slots));
 	}
 }
@@ -125,6 +142,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = fill(restore, err);
+	if (r == 0 && !restore->no_encrypt)
+		r = bucket_keys_install(restore->destination.partial, &restore->settings, err);
 	if (r < 0) {
 		io_remove_tree(restore->destination.partial);
 		return r;
@@ -141,6 +160,35 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	return 0;
 }
 
+/* A backup holds no key, so the new store gets a new one. */
+static int open_backup(struct restore *restore, const char *dir, struct reterr *err)
+{
+	if (restore->keys.encrypt && restore->no_encrypt)
+		return reterr_set(err, -EINVAL, "--no-encrypt excludes a new passphrase");
+	if (backup_note_is_encrypted(dir) && !restore->keys.encrypt && !restore->no_encrypt)
+		return reterr_set(err, -ENOKEY,
+				  "the original encrypted its bucket. Say whether the new store "
+				  "does: --encrypt, with a new passphrase, or --no-encrypt");
+	int r = key_args_create(&restore->keys, &restore->settings, err);
+	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
+}
+
+/* The new store keeps the bucket's format and key, for the bucket that it is given later. */
+static int open_bucket(struct restore *restore, const char *dir, struct reterr *err)
+{
+	char real[PATH_MAX];
+
+	if (!realpath(dir, real))
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (asprintf(&restore->settings.cloud, "file://%s", real) < 0) {
+		restore->settings.cloud = NULL;
+		return reterr_set(err, -ENOMEM, "out of memory");
+	}
+	int r = key_args_unlock(&restore->keys, &restore->settings, err);
+	restore->options.format = &restore->settings.format;
+	return r < 0 ? r : restore_from_bucket(dir, &restore->options, err, &restore->from);
+}
+
 /* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
 static int open_from(struct restore *restore, struct reterr *err)
 {
@@ -151,7 +199,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 	if (strncmp(dir, "file://", strlen("file://")) == 0)
 		dir += strlen("file://");
 	if (!backup_dir_is_bucket(dir))
-		return restore_from_backup(dir, &restore->options, err, &restore->from);
+		return open_backup(restore, dir, err);
 	if (backup_dir_is_backup(dir))
 		return reterr_set(
 			err, -EEXIST,
@@ -159,7 +207,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 			"and the cloud of a store, by the numbered files in roots/. For the "
 			"backup restore a copy of it without those files; of the cloud "
 			"`protofs clone file://DIR STORE` makes a store");
-	return restore_from_bucket(dir, &restore->options, err, &restore->from);
+	return open_bucket(restore, dir, err);
 }
 
 int subcommand_restore(int argc, char **argv)
@@ -181,6 +229,7 @@ int subcommand_restore(int argc, char **argv)
 		r = restore_all(&restore, &err);
 		restore.from->ops->close(restore.from);
 	}
+	settings_done(&restore.settings);
 	if (r == 0)
 		return EXIT_CODE_DONE;
 	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],

@@ -20,6 +20,7 @@ subcommand_fn subcommand_flush;
 subcommand_fn subcommand_fsck;
 subcommand_fn subcommand_history;
 subcommand_fn subcommand_init;
+subcommand_fn subcommand_key;
 subcommand_fn subcommand_ls;
 subcommand_fn subcommand_mount;
 subcommand_fn subcommand_prune;

@@ -448,13 +448,15 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-/* Serializes the cloud settings that joining members inherit. */
-static int print_settings(const struct settings *settings, struct buf *ret)
+/* Serializes the cloud settings and the key that joining members inherit. */
+static int print_settings(const struct settings *settings, struct buf *ret, struct reterr *err)
 {
 	struct settings shared = *settings;
 
 	shared.server_id = NULL; /* each member has its own number */
-	return settings->cloud ? settings_print(&shared, ret) : 0;
+	shared.key_path = NULL;
+	int r = settings->cloud ? settings_print(&shared, ret) : 0;
+	return r < 0 ? r : bucket_format_share(&settings->format, ret, err);
 }
 
 /* Creates a file:// remote only if no member can have used it; otherwise it may be unmounted. */
@@ -481,6 +483,7 @@ static int create_remote(const struct self *self, struct reterr *err)
 static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
+	const struct bucket_format *format = &serve->options->settings.format;
 	struct store_geometry geometry;
 
 	int r = identity_read(serve->store, &self->identity, err);
@@ -489,10 +492,13 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 	if (r == 0) /* before it can vote */
 		r = membership_check_store(&self->identity, &geometry.uuid, err);
 	if (r == 0)
-		r = print_settings(&serve->options->settings, settings);
+		r = print_settings(&serve->options->settings, settings, err);
 	const struct cluster_options options = {
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
+		.key_id = format->encrypted
+				  ? (struct slice){.data = format->id.bytes, .size = KEY_ID_SIZE}
+				  : (struct slice){0},
 		.election_ms = serve->options->election_ms,
 		.evicts = serve->options->settings.disk_max > 0,
 		.settings = buf_slice(settings),

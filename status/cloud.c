@@ -218,6 +218,17 @@ MUST_CHECK static int text_error(const struct cloud_status *status, struct buf *
 	return r < 0 ? r : buf_append_text(out, "\n");
 }
 
+/* Prints nothing for a plain bucket. */
+static int text_format(const struct cloud_status *status, const char *before, const char *after,
+		       struct buf *out)
+{
+	if (!status->encrypted && !status->compressed)
+		return 0;
+	return buf_printf(out, "%s%s%s%s%s", before, status->encrypted ? "encrypted" : "",
+			  status->encrypted && status->compressed ? " and " : "",
+			  status->compressed ? "compressed" : "", after);
+}
+
 int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 {
 	int r = buf_printf(out, "cloud      %s (%s)\nstate      %s\n", status->url,
@@ -240,6 +251,8 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 				       ? "refused by the place itself"
 				       : "noticed before each round, but not refused by the place");
 	if (r == 0)
+		r = text_format(status, "format     ", "\n", out);
+	if (r == 0)
 		r = text_requests(status, out);
 	if (r == 0)
 		r = text_cache(status, out);
@@ -253,6 +266,8 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 	char size[TEXT_SIZE_LENGTH];
 
 	int r = buf_printf(out, "cloud      %s, %s", status->url, cloud_state_name(status->state));
+	if (r == 0)
+		r = text_format(status, ", ", "", out);
 	if (r == 0 && is_measured(status))
 		r = buf_printf(out, ", behind by %s and %.1f s",
 			       text_size(status->bytes_behind, size),
@@ -359,6 +374,8 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 	json_name_string(w, "place", status->remote.place ? status->remote.place : "");
 	json_name_string(w, "state", cloud_state_name(status->state));
 	json_name_string(w, "durability", status->durability);
+	json_name_bool(w, "encrypted", status->encrypted);
+	json_name_bool(w, "compressed", status->compressed);
 	json_name_bool(w, "conditional", status->conditional);
 	json_name_double(w, "seconds_behind", (double)status->ms_behind / 1000, 3);
 	json_name_double(w, "retry_seconds", (double)status->retry_ms / 1000, 3);

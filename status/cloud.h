@@ -32,6 +32,7 @@ struct cloud_status {
 	char url[CLOUD_URL_SIZE];
 	const char *durability; /* what fsync waits for: "local", "quorum" or "cloud" */
 	enum cloud_state state;
+	bool encrypted, compressed;
 
 	uint64_t bytes_behind; /* written but not yet uploaded */
 	/* Age of the oldest of them. On a read replica: since it last had the newest manifest. */

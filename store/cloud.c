@@ -1,5 +1,6 @@
 /* Assembles backend, block cache, reader and uploader, and adapts them to the engine and to fs/. */
 #include "store/cloud.h"
+#include "cloud/keys/key_ring.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -95,7 +96,7 @@ static int refuse_backup(const char *url, struct reterr *err)
 
 struct cloud_options store_cloud_backend_options(const struct settings *settings)
 {
-	return (struct cloud_options){
+	struct cloud_options options = {
 		.s3 =
 			{
 				.endpoint = settings->endpoint,
@@ -109,21 +110,31 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 				.instance_role = settings->instance_role == OPTION_YES,
 				.virtual_host = settings->virtual_host == OPTION_YES,
 			},
+		.codec = {.encrypt = settings->format.encrypted,
+			  .compress = settings->format.compressed},
 	};
+
+	memcpy(options.codec.key, settings->format.key.bytes, sizeof(options.codec.key));
+	return options;
 }
 
 int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
 			    struct reterr *err, struct block_store **ret)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
+	const struct bucket_format *format = &settings->format;
 	struct reterr cause = {0};
 
+	if (format->unusable.code)
+		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);
 	options.make = how == STORE_CLOUD_CREATE;
 	options.await = how == STORE_CLOUD_AWAIT;
 	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
 	if (r < 0)
 		return r;
 	r = cloud_open(settings->cloud, &options, &cause, ret);
+	if (r == 0 && format->has_object)
+		r = key_ring_keeper_new(*ret, &format->object, ret);
 	return r < 0 ? reterr_set(err, r, "the cloud '%s': %.280s", settings->cloud,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
@@ -417,6 +428,8 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	*ret = (struct cloud_status){
 		.durability = settings_durability(settings, cloud->options.member),
 		.state = CLOUD_READING,
+		.encrypted = settings->format.encrypted,
+		.compressed = settings->format.compressed,
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
 	block_store_status(cloud->remote, &ret->remote);

@@ -102,7 +102,8 @@ void probe_cloud(const char *path, const struct settings *settings, enum probe_p
 	sigset_t none;
 	int status = 0;
 
-	if (!settings->cloud || (!store_is_memory(path) && store_geometry_at(path, &store) < 0))
+	if (!settings->cloud || settings->format.unusable.code ||
+	    (!store_is_memory(path) && store_geometry_at(path, &store) < 0))
 		return;
 	pid_t child = fork();
 	if (child == 0) {

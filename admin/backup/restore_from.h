@@ -13,6 +13,7 @@
 #include "base/reterr.h"
 #include "base/uuid.h"
 
+struct bucket_format;
 struct engine;
 struct engine_root;
 struct restore_from;
@@ -37,6 +38,7 @@ struct restore_from_ops {
 struct restore_options {
 	bool accept;    /* restore what exists of incomplete or unverifiable segments */
 	uint64_t at_ns; /* choose the newest recovery point that is not after it; 0: the newest */
+	const struct bucket_format *format; /* of a bucket, borrowed; NULL: plain */
 };
 
 struct restore_from {

@@ -209,6 +209,8 @@ static int open_bucket(struct bucket *bucket, const char *dir, struct reterr *er
 		bucket->settings.cloud = NULL;
 		return reterr_set(err, -ENOMEM, "out of memory");
 	}
+	if (bucket->from.options.format)
+		bucket->settings.format = *bucket->from.options.format;
 	int r = store_cloud_open_remote(&bucket->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;

@@ -12,15 +12,17 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
-/* Key prefixes: of blocks and deltas, and of manifests. */
+/* Key prefixes: of blocks and deltas, of manifests, and of key objects. */
 #define BLOCK_KEY_SEGMENTS "wal/"
 #define BLOCK_KEY_MANIFESTS "roots/"
+#define BLOCK_KEY_KEYS "keys/"
 
 enum block_key_kind {
-	BLOCK_KEY_BLOCK, /* wal/<uuid>/<position> */
-	BLOCK_KEY_DELTA, /* wal/<uuid>/<position>+<from>-<to> */
-	BLOCK_KEY_ROOT,  /* roots/<n> */
-	BLOCK_KEY_OWNER, /* owner */
+	BLOCK_KEY_BLOCK,   /* wal/<uuid>/<position> */
+	BLOCK_KEY_DELTA,   /* wal/<uuid>/<position>+<from>-<to> */
+	BLOCK_KEY_ROOT,    /* roots/<n> */
+	BLOCK_KEY_OWNER,   /* owner */
+	BLOCK_KEY_WRAPPED, /* keys/<n> */
 };
 
 enum {

@@ -16,7 +16,8 @@
  *       96   16  machine-id of the machine at that time
  *      112   16  the volume at that time: XXH3-128 of what volume.c found; zeros: unknown
  *      128   16  the machine's hardware (DMI product UUID) at that time; zeros: unknown
- *      144 3936  reserved: written as zeros, ignored by readers
+ *      144   16  the ID of the key that encrypts the bucket; zeros: none
+ *      160 3920  reserved: written as zeros, ignored by readers
  *     4080   16  XXH3-128 of bytes 0 to 4079
  *
  * A copy is valid if and only if its magic and checksum match. Magic, version and checksum keep
@@ -76,6 +77,7 @@ void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBL
 	memcpy(bytes + 96, sb->identity.machine, sizeof(sb->identity.machine));
 	memcpy(bytes + 112, sb->identity.volume, sizeof(sb->identity.volume));
 	memcpy(bytes + 128, sb->identity.hardware, sizeof(sb->identity.hardware));
+	memcpy(bytes + 144, sb->key_id, sizeof(sb->key_id));
 
 	struct hash sum = hash_of(bytes, SUM_OFFSET);
 	memcpy(bytes + SUM_OFFSET, sum.bytes, HASH_SIZE);
@@ -145,6 +147,7 @@ int superblock_decode(struct slice in, struct superblock *ret, struct reterr *er
 	memcpy(sb.identity.machine, bytes + 96, sizeof(sb.identity.machine));
 	memcpy(sb.identity.volume, bytes + 112, sizeof(sb.identity.volume));
 	memcpy(sb.identity.hardware, bytes + 128, sizeof(sb.identity.hardware));
+	memcpy(sb.key_id, bytes + 144, sizeof(sb.key_id));
 	sb.read_only = (sb.ro_compat & ~SUPERBLOCK_RO_COMPAT_KNOWN) != 0;
 
 	r = check_features(&sb, err);

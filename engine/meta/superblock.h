@@ -20,6 +20,7 @@
 enum {
 	SUPERBLOCK_COPY_COUNT = 2,
 	SUPERBLOCK_SEED_SIZE = 16,
+	SUPERBLOCK_KEY_ID_SIZE = 16,
 	SUPERBLOCK_VERSION = 1, /* the one that this program writes, and the newest that it reads */
 };
 
@@ -39,9 +40,13 @@ enum {
 #define SUPERBLOCK_INCOMPAT_XATTRS ((uint64_t)4)
 /* The tree has sorted runs, so replaying its log alone is incomplete. */
 #define SUPERBLOCK_INCOMPAT_RUNS ((uint64_t)8)
+/* The format of the bucket; an older version would upload plain objects into it. */
+#define SUPERBLOCK_INCOMPAT_COMPRESSED ((uint64_t)16)
+#define SUPERBLOCK_INCOMPAT_ENCRYPTED ((uint64_t)32)
 #define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
 	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
-	 SUPERBLOCK_INCOMPAT_RUNS)
+	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_COMPRESSED |                               \
+	 SUPERBLOCK_INCOMPAT_ENCRYPTED)
 
 struct superblock {
 	uint32_t version;
@@ -53,6 +58,7 @@ struct superblock {
 	uint32_t node;
 	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* random; older versions seed hash tables with it */
 	uint64_t created_ns;
+	uint8_t key_id[SUPERBLOCK_KEY_ID_SIZE]; /* with INCOMPAT_ENCRYPTED */
 	struct disk_identity
 		identity; /* of the directory in which the store was made or taken over */
 

@@ -118,6 +118,8 @@ const struct option_row option_table[] = {
 	 "Storage class of full blocks, such as STANDARD_IA (default: the bucket's)"},
 	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
 	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
+	{"key_path", OPTION_PATH, 0, CLOUD(key_path), 0, 0, "FILE",
+	 "Where the store keeps the key of an encrypted bucket (default: STORE/cloud.key)"},
 	{"server_id", OPTION_ID, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "ID",
 	 "Names the cache: cloud_page_cache/server_ID (default: the node's number)"},
 	{0},

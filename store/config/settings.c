@@ -13,6 +13,7 @@ void settings_done(struct settings *settings)
 {
 	for (const struct option_row *option = option_table_cloud(); option->name; option++)
 		option_clear(option, settings);
+	bucket_format_done(&settings->format);
 	*settings = (struct settings){0};
 }
 

@@ -1,6 +1,6 @@
 /*
  * A store's cloud settings. `init` and `clone` save them in cloud.conf, and mount options override
- * them. They hold no secrets: credentials come from the environment, ~/.aws or a named file.
+ * them. The file holds no secrets: credentials come from the environment, ~/.aws or a named file.
  */
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_H
@@ -13,6 +13,7 @@
 #include "base/decimal.h"
 #include "base/reterr.h"
 #include "base/slice.h"
+#include "store/config/bucket_format.h"
 #include "store/config/option_table.h"
 
 struct buf;
@@ -39,6 +40,9 @@ struct settings {
 	uint64_t disk_max;
 	uint64_t cache_max;
 	char *server_id;
+	char *key_path; /* absolute; NULL: KEY_FILE in the store */
+	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
+	struct bucket_format format;
 	/* The name of a duration that was given without a unit, for a warning; else NULL. */
 	const char *unit_missing;
 };

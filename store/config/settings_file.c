@@ -165,7 +165,10 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	int r = io_read_file(fd, SETTINGS_FILE, &text);
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
-	return settings_parse(buf_slice(&text), ret, err);
+	r = settings_parse(buf_slice(&text), ret, err);
+	if (r == 0)
+		bucket_format_load(store, ret->key_path, &ret->format);
+	return r;
 }
 
 bool settings_exist(const char *store)
@@ -262,6 +265,8 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 		if (r < 0)
 			(void)reterr_set(err, r, "out of memory");
 	}
+	if (r == 0 && store && given->key_path)
+		bucket_format_load(store, given->key_path, &stored.format);
 	if (r == 0)
 		r = settings_check(&stored, err);
 	if (r < 0) {

@@ -1,0 +1,72 @@
+/*
+ * The two forms in which a master key leaves a store: a key object, which wraps it under a
+ * passphrase, and a recovery key, which is the key itself as text.
+ */
+#ifndef PROTOFS_CLOUD_KEYS_KEY_OBJECT_H
+#define PROTOFS_CLOUD_KEYS_KEY_OBJECT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/slice.h"
+
+#define RECOVERY_KEY_PREFIX "protofs-key-"
+
+enum {
+	MASTER_KEY_SIZE = 32,
+	KEY_ID_SIZE = 16,
+	KEY_ID_TEXT_SIZE = 2 * KEY_ID_SIZE + 1,
+	KEY_OBJECT_SIZE = 128,
+	RECOVERY_KEY_TEXT_SIZE = sizeof(RECOVERY_KEY_PREFIX) + (size_t)2 * MASTER_KEY_SIZE,
+	/* scrypt's N is 2^cost, and it takes 2^cost KiB. */
+	KEY_COST_MIN = 14,
+	KEY_COST_DEFAULT = 17,
+	KEY_COST_MAX = 20,
+};
+
+struct master_key {
+	uint8_t bytes[MASTER_KEY_SIZE];
+};
+
+/* Public: every object of an encrypted bucket shows it. */
+struct key_id {
+	uint8_t bytes[KEY_ID_SIZE];
+};
+
+struct key_object {
+	uint8_t bytes[KEY_OBJECT_SIZE];
+	/* Parsed from BYTES. Only key_object_unwrap() authenticates them. */
+	struct key_id id;
+	unsigned cost;
+	bool compress; /* the store that made it compresses, and so do its clones */
+};
+
+/* -EIO OpenSSL failed. */
+MUST_CHECK int master_key_generate(struct master_key *ret);
+MUST_CHECK int master_key_id(const struct master_key *key, struct key_id *ret);
+
+bool key_id_equal(const struct key_id *a, const struct key_id *b);
+char *key_id_format(const struct key_id *id, char text[static KEY_ID_TEXT_SIZE]);
+
+char *recovery_key_format(const struct master_key *key, char text[static RECOVERY_KEY_TEXT_SIZE]);
+/* -ENOMSG TEXT lacks the prefix, so it may be a passphrase; -EINVAL the rest is malformed. */
+MUST_CHECK int recovery_key_parse(struct slice text, struct master_key *ret);
+
+/* Drops what editors and shells add to a secret: a UTF-8 byte order mark, and final line ends. */
+struct slice key_secret_trim(struct slice text);
+
+/* -EBADMSG damaged; -ENOTSUP a newer format, or a cost out of bounds. */
+MUST_CHECK int key_object_parse(struct slice in, struct key_object *ret);
+
+/*
+ * These two run scrypt in a child process, so that its memory never counts for a caller that goes
+ * on to be the daemon. No other thread may be inside OpenSSL. -ENOMEM.
+ */
+MUST_CHECK int key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
+			       bool compress, struct key_object *ret);
+/* -EKEYREJECTED another passphrase. */
+MUST_CHECK int key_object_unwrap(const struct key_object *object, struct slice passphrase,
+				 struct master_key *ret);
+
+#endif

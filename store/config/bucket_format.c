@@ -1,0 +1,205 @@
+/* Reads and writes a store's key files, and passes the key to new members. */
+#include "store/config/bucket_format.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "base/io.h"
+#include "engine/meta/superblock.h"
+
+/* The shared form: a NUL, the flags, the master key, and optionally a key object. */
+enum { SHARED_COMPRESSED = 1, SHARED_ENCRYPTED = 2, SHARED_FIXED = 2 + MASTER_KEY_SIZE };
+enum { KEY_FILE_SIZE_MAX = 4096 };
+
+void bucket_format_done(struct bucket_format *format)
+{
+	explicit_bzero(format, sizeof(*format));
+}
+
+static int open_directory(const char *path)
+{
+	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+/* ---- Reading ---------------------------------------------------------------------------------- */
+
+/* Reads one copy at a time, since the other may lie in a bad sector. */
+static int read_superblock(int directory, struct superblock *ret)
+{
+	uint8_t bytes[SUPERBLOCK_COPY_SIZE];
+	CLEANUP(fd_close) int fd = openat(directory, SUPERBLOCK_PATH, O_RDONLY | O_CLOEXEC);
+	int r = -EBADMSG;
+
+	if (fd < 0)
+		return -errno;
+	for (off_t i = 0; r < 0 && i < SUPERBLOCK_COPY_COUNT; i++) {
+		const ssize_t n = pread(fd, bytes, sizeof(bytes), i * SUPERBLOCK_COPY_SIZE);
+		r = n < 0 ? -errno
+			  : superblock_decode((struct slice){.data = bytes, .size = (size_t)n}, ret,
+					      NULL);
+	}
+	return r;
+}
+
+/* -EKEYREJECTED the file does not hold the key with this ID. */
+static int read_key(int directory, const char *name, const struct key_id *id,
+		    struct master_key *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = KEY_FILE_SIZE_MAX};
+	struct key_id found;
+
+	int r = io_read_file(directory, name, &text);
+	if (r == -EFBIG ||
+	    (r == 0 && recovery_key_parse(key_secret_trim(buf_slice(&text)), ret) < 0))
+		r = -EKEYREJECTED;
+	if (text.data)
+		explicit_bzero(text.data, text.size);
+	if (r == 0)
+		r = master_key_id(ret, &found);
+	return r == 0 && !key_id_equal(&found, id) ? -EKEYREJECTED : r;
+}
+
+static void load_key(int directory, const char *name, struct bucket_format *format)
+{
+	CLEANUP(buf_done) struct buf object = {.max = KEY_OBJECT_SIZE};
+
+	format->has_object = io_read_file(directory, KEY_OBJECT_FILE, &object) == 0 &&
+			     key_object_parse(buf_slice(&object), &format->object) == 0 &&
+			     key_id_equal(&format->object.id, &format->id);
+	int r = read_key(directory, name, &format->id, &format->key);
+	if (r < 0)
+		(void)reterr_set(
+			&format->unusable, r == -EKEYREJECTED ? r : -ENOKEY,
+			"the store's bucket is encrypted, and its key is not in %.180s (%s). "
+			"`protofs key import STORE` restores it from the passphrase or the "
+			"recovery key",
+			name, r == -EKEYREJECTED ? "that holds something else" : strerror(-r));
+}
+
+void bucket_format_load(const char *store, const char *key_path, struct bucket_format *ret)
+{
+	CLEANUP(fd_close) int directory = open_directory(store);
+	struct superblock sb = {0};
+
+	*ret = (struct bucket_format){0};
+	int r = directory < 0 ? directory : read_superblock(directory, &sb);
+	if (r < 0) {
+		if (r != -ENOENT)
+			(void)reterr_set(&ret->unusable, r,
+					 "cannot read the superblock (%s): see `protofs fsck`",
+					 strerror(-r));
+		return;
+	}
+	ret->compressed = sb.incompat & SUPERBLOCK_INCOMPAT_COMPRESSED;
+	ret->encrypted = sb.incompat & SUPERBLOCK_INCOMPAT_ENCRYPTED;
+	memcpy(ret->id.bytes, sb.key_id, sizeof(ret->id.bytes));
+	if (ret->encrypted)
+		load_key(directory, key_path ? key_path : KEY_FILE, ret);
+	else if (key_path || faccessat(directory, KEY_FILE, F_OK, 0) == 0)
+		(void)reterr_set(&ret->unusable, -EKEYREJECTED,
+				 "the store has %s, but was not made with --encrypt, or that was "
+				 "interrupted. Make it again, or remove that to upload plaintext",
+				 key_path ? "the option key_path" : "a file " KEY_FILE);
+}
+
+/* ---- Writing ---------------------------------------------------------------------------------- */
+
+static int save(const char *store, const char *name, const void *data, size_t size,
+		struct reterr *err)
+{
+	CLEANUP(fd_close) int directory = open_directory(store);
+
+	int r = directory < 0 ? directory : io_replace_file(directory, name, data, size, 0600);
+	return r < 0 ? reterr_set(err, r, "cannot write '%.200s/%.100s': %s", store, name,
+				  strerror(-r))
+		     : 0;
+}
+
+/* PATH is absolute. It may hold another store's only key, so it is never overwritten. */
+static int save_elsewhere(const char *path, const struct key_id *id, const char *line, size_t size,
+			  struct reterr *err)
+{
+	const char *name = strrchr(path, '/') + 1;
+	char parent[PATH_MAX];
+	struct master_key key;
+
+	int r = read_key(AT_FDCWD, path, id, &key);
+	explicit_bzero(&key, sizeof(key));
+	if (r == 0)
+		return 0;
+	if (r != -ENOENT)
+		return reterr_set(
+			err, -EEXIST,
+			"'%.200s' exists, and is not this key: name a new file as key_path", path);
+	(void)snprintf(parent, sizeof(parent), "%.*s.", (int)(name - path), path);
+	return save(parent, name, line, size, err);
+}
+
+int bucket_format_save_object(const char *store, const struct key_object *object,
+			      struct reterr *err)
+{
+	return save(store, KEY_OBJECT_FILE, object->bytes, sizeof(object->bytes), err);
+}
+
+int bucket_format_save_key(const char *store, const char *key_path,
+			   const struct bucket_format *format, struct reterr *err)
+{
+	char line[RECOVERY_KEY_TEXT_SIZE];
+
+	if (!format->encrypted)
+		return 0;
+	recovery_key_format(&format->key, line)[sizeof(line) - 1] = '\n';
+	int r = key_path ? save_elsewhere(key_path, &format->id, line, sizeof(line), err)
+			 : save(store, KEY_FILE, line, sizeof(line), err);
+	explicit_bzero(line, sizeof(line));
+	return r == 0 && format->has_object ? bucket_format_save_object(store, &format->object, err)
+					    : r;
+}
+
+/* ---- Members ---------------------------------------------------------------------------------- */
+
+int bucket_format_share(const struct bucket_format *format, struct buf *text, struct reterr *err)
+{
+	const uint8_t head[] = {0, (uint8_t)((format->compressed ? SHARED_COMPRESSED : 0) |
+					     (format->encrypted ? SHARED_ENCRYPTED : 0))};
+
+	if (format->unusable.code)
+		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);
+	if (!format->compressed && !format->encrypted)
+		return 0;
+	int r = buf_append(text, head, sizeof(head));
+	if (r == 0)
+		r = buf_append(text, format->key.bytes, sizeof(format->key.bytes));
+	if (r == 0 && format->has_object)
+		r = buf_append(text, format->object.bytes, sizeof(format->object.bytes));
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
+int bucket_format_take(struct slice *text, struct bucket_format *ret, struct reterr *err)
+{
+	const uint8_t *begin = text->size ? memchr(text->data, '\0', text->size) : NULL;
+	struct slice fixed;
+
+	*ret = (struct bucket_format){0};
+	if (!begin)
+		return 0;
+	struct slice rest = {.data = begin, .size = text->size - (size_t)(begin - text->data)};
+	if (slice_take(&rest, SHARED_FIXED, &fixed) < 0 ||
+	    fixed.data[1] > (SHARED_COMPRESSED | SHARED_ENCRYPTED) ||
+	    (rest.size > 0 && key_object_parse(rest, &ret->object) < 0))
+		return reterr_set(
+			err, -EBADMSG,
+			"the cluster's bucket has an unknown format: use a newer protofs");
+	ret->compressed = fixed.data[1] & SHARED_COMPRESSED;
+	ret->encrypted = fixed.data[1] & SHARED_ENCRYPTED;
+	ret->has_object = rest.size > 0;
+	memcpy(ret->key.bytes, fixed.data + 2, sizeof(ret->key.bytes));
+	text->size = (size_t)(begin - text->data);
+	return ret->encrypted ? master_key_id(&ret->key, &ret->id) : 0;
+}
