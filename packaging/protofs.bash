@@ -4,11 +4,14 @@
 # Options of a subcommand; those that take a value end with '='.
 _protofs_options() {
 	local common='--help --usage --verbose --quiet'
-	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --instance-role --sse= --sse-kms-key= --storage-class= --ca-bundle= --server-id='
+	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --instance-role --sse= --sse-kms-key= --storage-class= --ca-bundle= --key-path= --server-id='
+	local secret='--key-file= --ask-passphrase'
+	local keys="$secret --encrypt --compression="
 	case $1 in
-	init) echo "$common $cloud --block-size= --layout= --node=" ;;
-	clone) echo "$common ${cloud#* } --at= --full --take-over --allow-data-loss --node= --json" ;;
-	history) echo "$common ${cloud#* } --json" ;;
+	init) echo "$common $cloud $keys --block-size= --layout= --node=" ;;
+	clone) echo "$common ${cloud#* } $keys --at= --full --take-over --allow-data-loss --node= --json" ;;
+	history) echo "$common ${cloud#* } $secret --json" ;;
+	key) echo "$common $secret --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --follow --gid= --http= --http-public --log=" \
@@ -26,8 +29,8 @@ _protofs_options() {
 	stats) echo "$common --interval= --count= --json" ;;
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
-	restore) echo "$common --at= --layout= --allow-data-loss --json" ;;
-	cluster) echo "$common --peers= --members= --secret-file= --listen= --address= --layout= --leave --etcd= --etcd-cacert= --etcd-cert= --etcd-key= --force --mount= --timeout= --for= --ca-cert= --ca-key= --generate --json" ;;
+	restore) echo "$common $keys --no-encrypt --at= --layout= --allow-data-loss --json" ;;
+	cluster) echo "$common $keys --peers= --members= --secret-file= --listen= --address= --layout= --leave --etcd= --etcd-cacert= --etcd-cert= --etcd-key= --force --mount= --timeout= --for= --ca-cert= --ca-key= --generate --json" ;;
 	run) echo "$common --name= --stop-signal= --stop-timeout= --user=" ;;
 	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
@@ -40,6 +43,7 @@ _protofs_options() {
 _protofs_values() {
 	case $1 in
 	--durability) echo 'local quorum cloud' ;;
+	--compression) echo 'zstd none' ;;
 	--format | -f) echo 'raw json msgpack' ;;
 	--stop-signal) echo 'TERM INT QUIT HUP USR1 USR2' ;;
 	--uid | --user) compgen -u | tr '\n' ' ' ;;
@@ -63,13 +67,14 @@ _protofs_words() {
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
 	cluster:1) echo 'start create invite join wait status promote remove move rotate renew coordinator' ;;
+	key:1) echo 'status passwd export import' ;;
 	snapshot:1) echo 'create list diff rollback delete' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }
 
 _protofs_verbs() {
-	echo 'init mount flush warm umount snapshot put cat ls root status stats fsck scrub backup restore clone history cluster run prune gc bench version'
+	echo 'init mount flush warm umount snapshot put cat ls root status stats fsck scrub backup restore clone history key cluster run prune gc bench version'
 }
 
 _protofs() {

@@ -60,6 +60,7 @@ lint_python() {
 	flake8 &&
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --check-untyped-defs --follow-imports silent bench &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py &&
+		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py &&
 		(cd clients/python && "${mypy[@]}" --strict protofs)
 }
 

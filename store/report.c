@@ -42,6 +42,8 @@ void store_report(struct engine *engine, const struct settings *settings, bool i
 	if (!settings->cloud)
 		return;
 	ret->cloud.state = CLOUD_UNMOUNTED;
+	ret->cloud.encrypted = settings->format.encrypted;
+	ret->cloud.compressed = settings->format.compressed;
 	ret->cloud.durability = settings_durability(settings, is_member);
 	(void)snprintf(ret->cloud.url, sizeof(ret->cloud.url), "%s", settings->cloud);
 	/* A member's journal does not know what other leaders have uploaded. */

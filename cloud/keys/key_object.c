@@ -110,6 +110,16 @@ struct slice key_secret_trim(struct slice text)
 
 /* ---- Key objects ------------------------------------------------------------------------------ */
 
+int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE])
+{
+	uint8_t sum[SHA256_DIGEST_LENGTH];
+
+	if (!SHA256(bytes, AT_SUM, sum))
+		return -ENOMEM;
+	memcpy(bytes + AT_SUM, sum, SUM_SIZE);
+	return 0;
+}
+
 int key_object_parse(struct slice in, struct key_object *ret)
 {
 	static const uint8_t zeros[AT_SALT - AT_FLAGS - 1];
@@ -195,7 +205,7 @@ static int run_cipher(bool encrypt, uint8_t *object, struct slice passphrase, co
 int key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
 		    bool compress, struct key_object *ret)
 {
-	uint8_t bytes[KEY_OBJECT_SIZE] = {0}, sum[SHA256_DIGEST_LENGTH];
+	uint8_t bytes[KEY_OBJECT_SIZE] = {0};
 	struct key_id id;
 
 	invariant(cost >= KEY_COST_MIN && cost <= KEY_COST_MAX);
@@ -211,11 +221,10 @@ int key_object_wrap(const struct master_key *key, struct slice passphrase, unsig
 	if (RAND_bytes(bytes + AT_SALT, SALT_SIZE) != 1)
 		return -EIO;
 	r = run_cipher(true, bytes, passphrase, key->bytes, bytes + AT_WRAPPED);
+	if (r == 0)
+		r = key_object_set_checksum(bytes);
 	if (r < 0)
 		return r;
-	if (!SHA256(bytes, AT_SUM, sum))
-		return -ENOMEM;
-	memcpy(bytes + AT_SUM, sum, SUM_SIZE);
 	return key_object_parse((struct slice){.data = bytes, .size = sizeof(bytes)}, ret);
 }
 

@@ -56,6 +56,8 @@ MUST_CHECK int recovery_key_parse(struct slice text, struct master_key *ret);
 /* Drops what editors and shells add to a secret: a UTF-8 byte order mark, and final line ends. */
 struct slice key_secret_trim(struct slice text);
 
+/* Computes the last field of a key object from the others. -ENOMEM. */
+MUST_CHECK int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE]);
 /* -EBADMSG damaged; -ENOTSUP a newer format, or a cost out of bounds. */
 MUST_CHECK int key_object_parse(struct slice in, struct key_object *ret);
 

@@ -501,8 +501,38 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *ca_bundle*=_FILE_
 	The CAs to trust instead of the system's.
 
+*key_path*=_FILE_
+	Where the store keeps the master key of an encrypted bucket (default _STORE/cloud.key_).
+
 *server_id*=_NAME_
 	Names the cache directory _cloud_page_cache/server_NAME_ (default: the node number).
+
+# ENCRYPTION AND COMPRESSION
+
+These are options of *init*, *clone*, *restore* and *cluster start*; *history* takes the two that name a secret. They apply to
+the bucket, not to the local store or a backup, and cannot be changed later. Other commands use the key in the store.
+
+*--encrypt*
+	Encrypt the bucket, or require that it is encrypted. Without *--key-file*, the passphrase is asked for on the terminal.
+
+*--key-file* _FILE_
+	Read the passphrase, or the recovery key of an existing bucket, from _FILE_; *-* is standard input. A byte order mark
+	and final line ends are ignored. Implies *--encrypt*.
+
+*--ask-passphrase*
+	Ask on the terminal, twice for a new passphrase. Implies *--encrypt*.
+
+*--compression* zstd|none
+	Compress what is uploaded (default: zstd with *--encrypt*, otherwise none). A clone inherits it.
+
+*--no-encrypt*
+	For *restore*: the new store uploads plaintext, although the original encrypted its bucket.
+
+## key status|passwd|export|import _WHERE_
+
+*status* prints the key ID, as JSON with *--json*, and fails if the store lacks its key or the bucket lacks a passphrase.
+*passwd* replaces the passphrase, and does not need the old one. *export* prints the recovery key. *import* restores a lost key
+file from the passphrase or the recovery key. *passwd* and *import* take *--key-file* or *--ask-passphrase*.
 
 # OTHER COMMANDS
 

@@ -11,7 +11,7 @@ declare -A installed_groups=(
 		python3"
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime
-		openssl"
+		openssl python3-cryptography python3-zstandard"
 	[disks]="e2fsprogs xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
@@ -19,7 +19,7 @@ declare -A installed_groups=(
 		gnuplot-nox"
 	[full]="@torture @containers @swift @haproxy chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev"
-	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq"
+	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="git rsync"
 	[package]="file dpkg-dev"
 	[ceph]="openssl"

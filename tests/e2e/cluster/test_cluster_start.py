@@ -330,4 +330,39 @@ def wrong_use_makes_no_store():
         check(not os.path.exists(a.store), "a store was made")
 
 
+@test
+def members_receive_the_key_and_every_leader_encrypts():
+    with Peers() as peers, Store(init=False) as clone:
+        url, passphrase = f"file://{peers.base}/bucket", f"{peers.base}/passphrase"
+        write(passphrase, b"the passphrase of the cluster", mode=0o600)
+        os.makedirs(f"{peers.base}/bucket/roots")
+        peers.start("--cloud", url, "--key-file", passphrase)
+        check_eq(len({protofs("key", "export", peer.mnt).out for peer in peers.all}), 1, "different keys")
+        peers.write("before the failover")
+        leader = wait_for(lambda: [peer for peer in peers.all if peer.state().get("role") == "writer"], "a leader")[0]
+        if b"san_init" not in read(PROTOFS):  # a sanitizer takes memory of its own
+            for peer in peers.all:
+                peak_kib = int(read_text(f"/proc/{peer.process.pid}/status").split("VmHWM:")[1].split()[0])
+                check(peak_kib < 128 << 10, f"scrypt has run in a daemon: {peak_kib} KiB")
+        leader.kill9()
+        peers.all.remove(leader)
+        peers.write("after the failover")
+        wait_for(lambda: any(peer.state().get("role") == "writer" and protofs("flush", peer.mnt, ok=None).code == 0
+                             for peer in peers.all), "the new leader has uploaded")
+        for path in glob.glob(f"{peers.base}/bucket/wal/*/*"):
+            check(b"the failover" not in read(path), f"{path} is plaintext")
+        protofs("clone", url, clone.dir, "--key-file", passphrase)
+        with clone.mount() as mnt:
+            check_eq(sorted(file_names(mnt)), ["after the failover", "before the failover"], "the files in the bucket")
+
+        # The former leader comes back as a member without a key: its superblock is that of a plain store.
+        copy = bytearray(read(f"{leader.store}/superblock")[:4080])
+        copy[32] &= ~48
+        write(f"{leader.store}/superblock", 2 * (copy + bytes.fromhex(xxh3(bytes(copy)))))
+        os.unlink(f"{leader.store}/cloud.key")
+        leader.start()
+        wait_for(lambda: any("same key" in peer.said() for peer in (leader, *peers.all)), "the member is refused")
+        check(not os.path.exists(f"{leader.mnt}/after the failover"), "the refused member has received data")
+
+
 main()

@@ -1,0 +1,283 @@
+#!/usr/bin/python3
+"""Encrypted and compressed buckets as a user meets them: passphrases, keys, refusals, and what the provider sees."""
+import pty
+import select
+import socket
+import struct
+from pathlib import Path
+
+from cloud_lib import *
+
+TOP = Path(__file__).resolve().parents[3]
+PASSPHRASE = "correct horse battery staple ñ"
+
+
+def secret_file(base, text, name="secret"):
+    write(f"{base}/{name}", text.encode(), mode=0o600)
+    return f"{base}/{name}"
+
+
+def contents(top):
+    return {str(path): path.read_bytes() for path in Path(top).rglob("*") if path.is_file()}
+
+
+def recovery_key(where):
+    return protofs("key", "export", where).out
+
+
+@contextlib.contextmanager
+def encrypted(*init_args):
+    """A store whose bucket is the directory .bucket, with the passphrase in the file .secret."""
+    with temporary_dir() as base:
+        secret = secret_file(base, PASSPHRASE)
+        with Store("--block-size", "64K", "--cloud", f"file://{base}/bucket", "--key-file", secret, *init_args) as store:
+            store.bucket, store.url, store.secret = f"{base}/bucket", f"file://{base}/bucket", secret
+            yield store
+
+
+def upload(store, data, *options):
+    with store.mount(*options) as mnt:
+        write(mnt / "file", data, sync=True)
+        protofs("flush", mnt)
+
+
+def file_of(command, source, *args, name="file", **kwargs):
+    with Store(init=False) as other:
+        protofs(command, source, other.dir, *args, **kwargs)
+        with other.mount() as mnt:
+            return read(mnt / name)
+
+
+@test
+def a_wrong_or_missing_secret_says_what_to_do_and_changes_nothing():
+    with encrypted() as store:
+        upload(store, b"data")
+        before, new, key = contents(store.bucket), f"{store.base}/new", recovery_key(store)
+        listed = os.listdir(store.base)
+        for command in (["clone", store.url, new], ["restore", store.bucket, new], ["history", store.url]):
+            refused(*command, says=["is encrypted", "--key-file"])
+            refused(*command, "--key-file", "-", input=key[:12] + "0" * 64, says=["wrong recovery key"])
+        refused("clone", store.url, new, "--take-over", "--key-file", "-", input="another one", says=["wrong passphrase"])
+        refused("clone", store.url, new, "--key-file", "-", input=key[:-3], code=2, says=["64 hex digits"])
+        refused("clone", store.url, new, "--encrypt", input="", code=2, says=["no terminal", "--key-file -"])
+        refused("init", new, "--cloud", store.url, "--key-file", store.secret, says=["protofs clone"])
+        refused("init", new, "--key-file", store.secret, code=2, says=["--cloud"])
+        for text, says in (("short", "at least 8"), (key, "recovery key"), ("x" * 5000, "too large")):
+            check_in(says, protofs("init", new, "--cloud", f"{store.url}2", "--key-file", "-", input=text, ok=(1, 2)).err, "init")
+        check_eq(os.listdir(store.base), listed, "what the refusals have left")
+
+        check_eq(os.stat(store / "cloud.key").st_mode & 0o777, 0o600, "the mode of the key file")
+        for damage in (lambda: write(store / "cloud.key", key[:12].encode() + b"0" * 64), lambda: os.unlink(store / "cloud.key")):
+            damage()
+            for command in (["mount", store, store.bucket + "/../mnt"], ["fsck", store, "--cloud", "--repair"], ["ls", store, "cloud"]):
+                os.makedirs(store.bucket + "/../mnt", exist_ok=True)
+                said = protofs(*command, ok=1).err
+                check_in("protofs key import", said, f"what {command[0]} says")
+                check("corrupt" not in said and "damage" not in said, said)
+        check_eq(contents(store.bucket), before, "the bucket")
+        protofs("key", "import", store, "--key-file", store.secret)
+        check_eq(recovery_key(store), key, "the imported key")
+        protofs("fsck", store, "--cloud", "--deep")
+
+
+@test
+def the_store_decides_the_format():
+    with encrypted() as store:
+        check_eq(struct.unpack_from("<Q", read(store / "superblock"), 32)[0] & 48, 48, "bits that released versions refuse")
+        os.unlink(store / "cloud.conf")
+        data = random_bytes(100)
+        upload(store, data, f"cloud={store.url}")
+        check(not any(data in stored for stored in contents(store.bucket).values()), "plaintext after the loss of cloud.conf")
+        check_in("encrypted and compressed", protofs("status", store).out, "the status")
+        for compression in ("none", "zstd"):
+            url = f"{store.url}-{compression}"
+            with Store("--cloud", url, "--compression", compression) as other:
+                upload(other, b"a" * MIB)
+                cloud = json.loads(protofs("status", other, "--json").out)["cloud"]
+                check_eq((cloud["encrypted"], cloud["compressed"]), (False, compression == "zstd"), "the status")
+                refused("key", "export", other, says=["not encrypted"])
+            size = sum(map(len, contents(url.removeprefix("file://")).values()))
+            check_eq(size < MIB // 2, compression == "zstd", f"whether {size} bytes are compressed")
+            check_eq(file_of("clone", url), b"a" * MIB, "the file of a clone")
+            refused("clone", url, f"{store.base}/new", "--key-file", store.secret, says=["not encrypted"])
+            refused("init", f"{store.base}/new", "--cloud", url, "--key-file", store.secret, says=["not encrypted", "empty prefix"])
+
+
+@test
+def passphrases_change_and_the_recovery_key_stays():
+    with encrypted("--compression", "none") as store:
+        upload(store, b"data")
+        key, new, keys = recovery_key(store), f"{store.base}/new", f"{store.bucket}/keys"
+        with store.mount() as mnt:
+            protofs("key", "passwd", mnt, "--key-file", "-", input="the second passphrase\n")
+        check_eq(os.listdir(keys), [f"{2:020}"], "the key objects")
+        refused("clone", store.url, new, "--key-file", store.secret, says=["wrong passphrase"])
+        os.unlink(f"{keys}/{2:020}")
+        refused("clone", store.url, new, "--key-file", store.secret, says=["missing", "recovery key"])
+        refused("key", "status", store, says=["protofs key passwd"])
+        check_eq(file_of("clone", store.url, "--key-file", "-", input=key), b"data", "a clone by the recovery key")
+        upload(store, b"more")  # puts the key object again
+        elsewhere = f"{store.base}/master"
+        windows = secret_file(store.base, "\ufeffthe second passphrase\r\n")
+        protofs("clone", store.url, new, "--key-file", windows, "--key-path", elsewhere)
+        check_eq((read_text(elsewhere), os.path.exists(f"{new}/cloud.key")), (key, False), "where the key is")
+        status = json.loads(protofs("key", "status", new, "--json").out)
+        check_eq((status["passphrases"], status["compression"]), (1, "none"), "the status of the clone")
+        flip(f"{keys}/{1:020}", 70)
+        refused("history", store.url, "--key-file", windows, says=["key object", "damaged"])
+
+
+def on_terminal(args, *answers):
+    """Types an answer after each prompt. Returns the exit code and what the terminal showed."""
+    ours, theirs = pty.openpty()
+    shown, pending = b"", list(answers)
+    with subprocess.Popen([PROTOFS, *args], stdin=theirs, stdout=theirs, stderr=theirs) as process:
+        os.close(theirs)
+        with contextlib.suppress(OSError):  # EIO when the program has ended
+            while select.select([ours], [], [], PATIENCE)[0]:
+                shown += os.read(ours, 4096)
+                if pending and shown.endswith(b": "):
+                    os.write(ours, pending.pop(0).encode())
+        os.close(ours)
+    return process.returncode, shown.decode()
+
+
+@test
+def a_terminal_asks_twice_and_shows_nothing():
+    with Store(init=False) as store:
+        init = ["init", store.dir, "--cloud", f"file://{store.base}/bucket", "--encrypt"]
+        check_in("differ", on_terminal(init, PASSPHRASE + "\n", "another passphrase\n")[1], "after a typo")
+        check_eq(on_terminal(init, "half of it\x03")[0], 1, "the exit code after ^C")
+        code, shown = on_terminal(init, PASSPHRASE + "\n", PASSPHRASE + "\n")
+        check(code == 0 and "horse" not in shown, f"exit code {code}, after {shown!r}")
+        protofs("key", "import", store, "--key-file", "-", input=PASSPHRASE)
+
+
+@test
+def an_encrypted_bucket_for_a_whole_life():
+    with encrypted() as store:
+        old, big = random_bytes(200_000), random_bytes(24 * MIB)
+        key = secret_file(store.base, recovery_key(store), "recovery")
+        with store.mount("disk_max=16M") as mnt:
+            write(mnt / "file", old, sync=True)
+            os.mkdir(mnt / "snap/first")
+            protofs("flush", mnt)
+            then = "@%d.%09d" % divmod(time.time_ns(), 10**9)
+            write(mnt / "file", b"new", sync=True)
+            protofs("gc", mnt)
+            write(mnt / "big", big, sync=True)
+            protofs("flush", mnt)
+            wait_for(lambda: any(value for name, value in flat(stats(mnt)) if name.endswith("bytes_remote")), "data is evicted")
+            mnt.remount("disk_max=16M")
+            check(read(mnt / "big") == big, "evicted data differs")
+            check_in("is not", protofs("backup", mnt, f"{store.base}/backup").err, "the warning of a backup")
+            protofs("backup", mnt, f"{store.base}/backup", "--verify")
+            protofs("flush", mnt)
+        check_eq(file_of("clone", store.url, "--key-file", key, "--at", then), old, "clone --at")
+        with Store(init=False) as restored:
+            protofs("restore", store.bucket, restored.dir, "--key-file", key)
+            check_eq(recovery_key(restored), read_text(key), "the key of a store restored from the bucket")
+        with Store(init=False) as heir:
+            protofs("clone", store.url, heir.dir, "--key-file", key, "--take-over")
+            upload(heir, b"of the heir")
+            protofs("fsck", heir, "--cloud")
+        check_eq(file_of("clone", store.url, "--key-file", key), b"of the heir", "after the take-over")
+        check_eq(file_of("clone", store.url, "--key-file", key, name="snap/first/file"), old, "the snapshot")
+
+        refused("restore", f"{store.base}/backup", f"{store.base}/new", says=["--encrypt", "--no-encrypt"])
+        check_eq(file_of("restore", f"{store.base}/backup", "--no-encrypt"), b"new", "the restored backup")
+        with Store(init=False) as restored:
+            protofs("restore", f"{store.base}/backup", restored.dir, "--key-file", store.secret)
+            upload(restored, b"moved", f"cloud={store.url}2")
+        for data in (contents(store.bucket) | contents(f"{store.bucket}2")).values():
+            check(old[:32] not in data and b"of the heir" not in data and b'"segments"' not in data, "plaintext in a bucket")
+
+
+class Recorder(contextlib.AbstractContextManager):
+    """A relay on loopback to ENDPOINT that keeps all that its clients send."""
+
+    def __init__(self, endpoint):
+        host, port = endpoint.removeprefix("http://").split(":")
+        self.server, self.streams = (host, int(port)), []
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.endpoint = "http://127.0.0.1:%d" % self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.relay, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def relay(self, client):
+        sent = bytearray()
+        self.streams.append(sent)
+        with client, contextlib.suppress(OSError), socket.create_connection(self.server) as server:
+            while True:
+                for end in select.select([client, server], [], [])[0]:
+                    if not (data := end.recv(MIB)):
+                        return
+                    if end is client:
+                        sent += data
+                    (server if end is client else client).sendall(data)
+
+
+def secrets_sent(server, *init_args):
+    """Which of the known texts occur in a request, during uploads, a change of passphrase, a take-over and a check."""
+    known = {kind: random_bytes(12).hex().encode() for kind in ("directory", "file", "link", "xattr", "snapshot", "text")}
+    known |= {"small": random_bytes(32), "block": random_bytes(32), "host": b'"%s"' % socket.gethostname().encode()}
+    name = {kind: text.decode() for kind, text in known.items() if kind not in ("small", "block")}
+    bucket = new_bucket(server)
+    with Recorder(server.endpoint) as recorder, Store(init=False) as store, Store(init=False) as heir:
+        url, env = f"s3://{bucket}/{PREFIX}", clean_environment(**server.environment())
+        where = ["--endpoint", recorder.endpoint, *init_args]
+        protofs("init", store.dir, "--block-size", "64K", "--cloud", url, *where, env=env, input=PASSPHRASE)
+        with store.mount(env=env) as mnt:
+            os.mkdir(mnt / name["directory"])
+            write(mnt / name["file"], known["small"] + known["text"], sync=True)
+            os.symlink(name["link"], mnt / "link")
+            os.setxattr(mnt / name["file"], "user.note", known["xattr"])
+            protofs("flush", mnt)
+            write(mnt / "big", b"".join(known["block"] + random_bytes(BLOCK) for _ in range(4)), sync=True)
+            os.mkdir(mnt / f"snap/{name['snapshot']}")
+            protofs("flush", mnt)
+        if init_args:
+            key = recovery_key(store).strip().removeprefix("protofs-key-")
+            known |= {"passphrase": PASSPHRASE.encode(), "key": bytes.fromhex(key), "key as text": key.encode()}
+            protofs("key", "passwd", store, "--key-file", "-", env=env, input=PASSPHRASE)
+        protofs("clone", url, heir.dir, "--take-over", *where, env=env, input=PASSPHRASE)
+        with heir.mount(env=env) as mnt:
+            check_eq(read(mnt / name["file"]), known["small"] + known["text"], "the file of the clone")
+        protofs("fsck", heir, "--cloud", env=env)
+        check(sum(map(len, recorder.streams)) > 4 * BLOCK, "the uploads have bypassed the relay")
+    return {kind for kind, text in known.items() if any(text in stream for stream in recorder.streams)}, set(known)
+
+
+@test
+def no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
+    need_full_run("Ceph")
+    found, known = secrets_sent(rgw())
+    check_eq(found, known, "what the search finds in the requests of a plain bucket")
+    for compression in ("none", "zstd"):
+        check_eq(secrets_sent(rgw(), "--key-file", "-", "--compression", compression)[0], set(), "what was sent in the clear")
+
+
+@test
+def the_independent_script_decrypts_a_bucket():
+    with encrypted() as store, Store(init=False) as restored:
+        data, plain = words(300_000) + random_bytes(100_000), f"{store.base}/plain"
+        upload(store, data)
+        script = [sys.executable, TOP / "scripts/decrypt_bucket.py", store.bucket]
+        check_in("wrong", run([*script, plain, "-"], input="another passphrase", ok=1).err, "what the script says")
+        run([*script, plain, store.secret])
+        run([*script, f"{plain}2", store / "cloud.key"])
+        check_eq(list(map(len, sorted(contents(plain).values()))), list(map(len, sorted(contents(f"{plain}2").values()))), "by the key")
+        protofs("restore", plain, restored.dir)
+        with restored.mount() as mnt:
+            check_eq(read(mnt / "file"), data, "the file in the decrypted bucket")
+
+
+main()
