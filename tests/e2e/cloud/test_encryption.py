@@ -155,6 +155,7 @@ def a_terminal_asks_twice_and_shows_nothing():
 
 @test
 def an_encrypted_bucket_for_a_whole_life():
+    need_full_run("many stores")
     with encrypted() as store:
         old, big = random_bytes(200_000), random_bytes(24 * MIB)
         key = secret_file(store.base, recovery_key(store), "recovery")
