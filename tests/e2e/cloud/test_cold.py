@@ -77,6 +77,19 @@ def on_rgw_a_small_read_costs_one_chunk():
 
 
 @test
+def a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
+    with FaultServer() as server, temporary_dir() as top:
+        write(f"{top}/key", b"a passphrase of some length", mode=0o600)
+        with uploaded(server, "--encrypt", "--key-file", f"{top}/key") as store:
+            with store.clone("--key-file", f"{top}/key") as other, other.mount() as mnt:
+                for offset in PLACES:
+                    check(0 < cost(mnt, offset)[1] <= 2 * CHUNK, f"a read at {offset} is expensive")
+                protofs("warm", mnt / "file")
+                server.fault("status", status=403, code="AccessDenied", times=None)
+                check_eq(read(mnt / "file"), DATA, "the warmed file without the bucket")
+
+
+@test
 def many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
     with cloned() as (server, mnt):
         costs = [cost(mnt, n * CHUNK + 8192)[1] for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
