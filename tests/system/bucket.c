@@ -7,7 +7,7 @@
 #include "tests/lib/faulty_store.h"
 #include "tests/system/world.h"
 
-static struct block_store *bucket, *connection;
+static struct block_store *bucket, *wire, *connection;
 static uint64_t request_ms = 1;
 static bool changed;
 
@@ -27,7 +27,12 @@ void bucket_create(void)
 					       .step = on_request};
 
 	require(block_store_memory_new(1 << 30, &bucket), "the bucket", NULL);
-	require(faulty_store_new(bucket, &options, &connection), "the bucket", NULL);
+	require(faulty_store_new(bucket, &options, &wire), "the bucket", NULL);
+	/* One bucket in four is compressed, and half of those are encrypted. */
+	const struct codec_options codec = {.compress = options.seed % 4 == 0,
+					    .encrypt = options.seed % 8 == 0};
+	require(block_store_codec_new(wire, &codec, &connection), "the bucket", NULL);
+	require(block_store_codec_new(bucket, &codec, &bucket), "the bucket", NULL);
 	changed = true;
 }
 
@@ -43,7 +48,7 @@ void bucket_set_weather(uint64_t delay_ms, unsigned faults_per_mille)
 
 	trace("the bucket takes %u ms, and fails %u in 1000", (unsigned)delay_ms, faults_per_mille);
 	request_ms = delay_ms;
-	faulty_store_set(connection, &options);
+	faulty_store_set(wire, &options);
 }
 
 bool bucket_take_changed(void)

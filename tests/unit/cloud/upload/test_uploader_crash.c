@@ -20,7 +20,7 @@ static void story_begin(struct story *s, uint64_t seed)
 	now_ms = 1000000;
 	*s = (struct story){.random = seed, .session = seed << 8, .store = source_model_uuid(99)};
 	source_model_init(&s->source, 2 * BLOCK);
-	s->remote = watch_new();
+	s->remote = watch_new_by_seed(seed);
 	const struct faulty_options none = {.seed = seed};
 	ck_assert_int_eq(faulty_store_new(&s->remote->base, &none, &s->net), 0);
 }

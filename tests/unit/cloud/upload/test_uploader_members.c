@@ -285,7 +285,7 @@ static void run_world(uint64_t seed)
 {
 	memset(&world, 0, sizeof(world));
 	world.seed = world.random = seed;
-	world.remote = watch_new();
+	world.remote = watch_new_by_seed(seed);
 	now_ms = 1000000;
 	for (unsigned i = 0; i < MEMBERS; i++) {
 		source_model_init(&world.members[i].source, 2 * BLOCK);

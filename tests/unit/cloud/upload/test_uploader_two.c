@@ -334,7 +334,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	world.seed = seed;
 	world.random = seed;
 	world.kind = kind;
-	world.remote = watch_new();
+	world.remote = watch_new_by_seed(seed);
 	now_ms = 1000000;
 	for (unsigned i = 0; i < 2; i++)
 		source_model_init(&world.sides[i].source, 2 * BLOCK);

@@ -187,6 +187,15 @@ static inline struct watch_store *watch_new(void)
 	return w;
 }
 
+/* By SEED the remote is plain, compressed, or also encrypted. The watch sees the plaintext. */
+static inline struct watch_store *watch_new_by_seed(uint64_t seed)
+{
+	const struct codec_options codec = {.compress = seed % 3 > 0, .encrypt = seed % 3 > 1};
+	struct watch_store *w = watch_new();
+	ck_assert_int_eq(block_store_codec_new(w->below, &codec, &w->below), 0);
+	return w;
+}
+
 /* ---- A writer ------------------------------------------------------------------------------- */
 
 struct writer {
