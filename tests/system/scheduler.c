@@ -2,6 +2,7 @@
 #include "tests/system/scheduler.h"
 
 #include <inttypes.h>
+#include <link.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -76,13 +77,41 @@ static unsigned choose_thread(void)
 	return due[random_below(count)];
 }
 
+/* The program's thread-local variables, which all start as zeros. Each coroutine needs its own. */
+enum { LOCALS_MAX = 256 };
+static void *locals;
+static size_t locals_size;
+
+static int find_locals(struct dl_phdr_info *program, size_t size, void *arg)
+{
+	(void)size;
+	(void)arg;
+	for (size_t i = 0; i < program->dlpi_phnum; i++) {
+		const ElfW(Phdr) *segment = &program->dlpi_phdr[i];
+		if (segment->p_type != PT_TLS)
+			continue;
+		invariant(segment->p_filesz == 0 && segment->p_memsz <= LOCALS_MAX);
+		locals = program->dlpi_tls_data;
+		locals_size = segment->p_memsz;
+	}
+	return 1; /* the program comes before its libraries */
+}
+
 static void switch_thread(void)
 {
 	const unsigned previous = current;
+	uint8_t saved[LOCALS_MAX];
 
 	current = choose_thread();
-	if (current != previous)
-		(void)swapcontext(&contexts[previous], &contexts[current]);
+	if (current == previous)
+		return;
+	if (!locals)
+		(void)dl_iterate_phdr(find_locals, NULL);
+	invariant(locals != NULL);
+	memcpy(saved, locals, locals_size);
+	memset(locals, 0, locals_size);
+	(void)swapcontext(&contexts[previous], &contexts[current]);
+	memcpy(locals, saved, locals_size);
 }
 
 static void thread_main(void)
