@@ -325,6 +325,7 @@ struct uploader_options {
 	 * fenced unless TAKE_BACK is set.
 	 */
 	bool take_over, take_back;
+	bool claim; /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
 	struct cloud_policy policy; /* only recorded in the manifests */
 	const struct clock *clock;  /* NULL: the system's */

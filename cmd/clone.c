@@ -2,6 +2,8 @@
  * protofs clone: creates a store from a bucket's manifests. The store records the segments, their
  * lengths and the root, and fetches data on demand.
  */
+#include "cmd/clone.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -269,7 +271,7 @@ static void print_summary(const struct clone *clone)
 static int create(struct clone *clone, struct reterr *err)
 {
 	int r = destination_check(clone->slots[1], &clone->destination, err);
-	if (r == 0)
+	if (r == 0 && !clone->settings.format.encrypted)
 		r = key_args_unlock(&clone->keys, &clone->settings, err);
 	if (r == 0)
 		r = find_point(clone, err);
@@ -277,6 +279,18 @@ static int create(struct clone *clone, struct reterr *err)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
 	if (r == 0)
 		r = build(clone, err);
+	return r;
+}
+
+int clone_store(const char *path, struct settings *settings, const struct key_args *keys,
+		struct reterr *err)
+{
+	struct clone clone = {
+		.slots = {settings->cloud, path}, .settings = *settings, .keys = *keys};
+
+	int r = create(&clone, err);
+	restore_point_done(&clone.point);
+	*settings = clone.settings;
 	return r;
 }
 

@@ -43,7 +43,6 @@ struct start {
 	const char *listen, *address, *secret_file;
 	enum layout layout;
 	struct secret secret;
-	struct key_args keys;
 
 	/* While the store is missing. */
 	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
@@ -75,7 +74,7 @@ static void check_arguments(struct start *start, struct argp_state *state)
 		argp_error(
 			state,
 			"a member receives its key in the store: set key_path in cloud.conf later");
-	if ((start->keys.encrypt || start->keys.compress) && !options->settings.cloud)
+	if ((start->mount.keys.encrypt || start->mount.keys.compress) && !options->settings.cloud)
 		argp_error(state,
 			   "only a bucket is encrypted or compressed: name one with --cloud URL");
 	if (options->read_only || options->remount)
@@ -89,8 +88,7 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	struct start *start = state->input;
 	struct reterr err = {0};
 
-	if (etcd_args_parse(key, arg, state, &start->etcd) ||
-	    key_args_parse(key, arg, state, &start->keys))
+	if (etcd_args_parse(key, arg, state, &start->etcd))
 		return 0;
 	switch (key) {
 	case OPTION_MEMBERS:
@@ -446,7 +444,7 @@ static int prepare(struct start *start, struct reterr *err)
 	if (r == 0 && blank)
 		r = check_blank(start, err);
 	if (r == 0 && blank)
-		r = key_args_create(&start->keys, &start->founder, err);
+		r = key_args_create(&start->mount.keys, &start->founder, err);
 	if (r < 0)
 		return r;
 	warn_of_mode(start->secret_file);
@@ -501,8 +499,6 @@ int cluster_start(int argc, char **argv)
 	start.mount.registry = start.members ? &start.etcd : NULL;
 	int r = prepare(&start, &err);
 	settings_done(&start.founder);
-	if (r == 0)
-		r = key_args_check_store(&start.keys, start.mount.slots[0], &err);
 	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
 			 : mount_run(&start.mount);
 	mount_done(&start.mount);

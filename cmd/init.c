@@ -1,4 +1,6 @@
 /* protofs init: creates an empty store. */
+#include "cmd/init.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -91,6 +93,24 @@ static int make(struct init *init, struct reterr *err)
 	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
 }
 
+static int create(struct init *init, struct reterr *err)
+{
+	int r = check_settings(init, err);
+	if (r == 0)
+		r = key_args_create(&init->keys, &init->settings, err);
+	return r < 0 ? r : make(init, err);
+}
+
+int init_store(const char *path, struct settings *settings, const struct key_args *keys,
+	       struct reterr *err)
+{
+	struct init init = {.store = path, .settings = *settings, .keys = *keys};
+
+	int r = create(&init, err);
+	*settings = init.settings;
+	return r;
+}
+
 static int run(struct init *init)
 {
 	struct reterr err = {0};
@@ -100,20 +120,14 @@ static int run(struct init *init)
 			"cannot make the store 'mem:': it begins empty at each mount, without init");
 		return EXIT_CODE_USAGE;
 	}
-	int r = check_settings(init, &err);
-	if (r == 0)
-		r = key_args_create(&init->keys, &init->settings, &err);
-	if (r == 0)
-		r = make(init, &err);
+	int r = create(init, &err);
 	if (r < 0) {
 		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	probe_cloud(init->store, &init->settings, PROBE_INIT);
 	if (init->keys.encrypt)
-		log_info("without the passphrase, only the recovery key opens the bucket: keep the "
-			 "output of `protofs key export %s` in a safe place",
-			 init->store);
+		key_args_advise(init->store);
 	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);
 	return EXIT_CODE_DONE;
 }

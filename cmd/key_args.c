@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cmd/passphrase.h"
+#include "process/log.h"
 #include "store/bucket_keys.h"
 
 bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_args *args)
@@ -139,11 +140,18 @@ int key_args_check_store(const struct key_args *args, const char *store, struct 
 	bucket_format_load(store, NULL, &format);
 	if (args->encrypt && !format.encrypted)
 		return reterr_set(err, -EINVAL,
-				  "it does not encrypt its bucket, and that never changes: back it "
+				  "its bucket is not encrypted, and that never changes: back it "
 				  "up, `protofs restore --encrypt` it, and use an empty prefix");
 	if (args->has_compression && args->compress != format.compressed)
 		return reterr_set(err, -EINVAL,
 				  "it was made with --compression %s, and that never changes",
 				  format.compressed ? "zstd" : "none");
 	return 0;
+}
+
+void key_args_advise(const char *store)
+{
+	log_info("without the passphrase, only the recovery key opens the bucket: keep the "
+		 "output of `protofs key export %s` in a safe place",
+		 store);
 }

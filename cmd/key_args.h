@@ -48,4 +48,7 @@ MUST_CHECK int key_args_unlock(const struct key_args *args, struct settings *set
 MUST_CHECK int key_args_check_store(const struct key_args *args, const char *store,
 				    struct reterr *err);
 
+/* Tells the creator of the encrypted STORE to save its recovery key. */
+void key_args_advise(const char *store);
+
 #endif

@@ -22,7 +22,8 @@ struct subcommand {
 
 static const struct subcommand subcommands[] = {
 	{"init", subcommand_init, "STORE", "create an empty store"},
-	{"mount", subcommand_mount, "STORE MNT", "mount a store"},
+	{"mount", subcommand_mount, "STORE | URL MNT",
+	 "mount a store, or a bucket such as s3://BUCKET/PREFIX"},
 	{"flush", subcommand_flush, "MNT", "wait until everything written is in the cloud"},
 	{"warm", subcommand_warm, "PATH...", "fetch files from the cloud into the cache"},
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
@@ -146,7 +147,7 @@ int main(int argc, char **argv)
 	if (subcommand)
 		return run(subcommand->name, subcommand->run, argc - 1, argv + 1);
 	if (!help && is_bare_mount(argc, argv))
-		return run("mount", subcommand_mount, argc, argv);
+		return run("mount", subcommand_mount_helper, argc, argv);
 	if (argc < 2)
 		log_error("a command is missing; `protofs --help` lists them");
 	else

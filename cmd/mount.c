@@ -8,6 +8,7 @@
 
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
+#include "cmd/mount_url.h"
 #include "cmd/subcommand.h"
 #include "daemon/daemon.h"
 #include "daemon/hidden.h"
@@ -16,9 +17,26 @@
 #include "daemon/standalone.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/config/cloud_url.h"
 #include "store/config/options.h"
 #include "store/probe.h"
 #include "store/store.h"
+
+enum { OPTION_STORE = 's' << 8 };
+
+/* Treats -o encrypt, key_file and compression like their flags. */
+static void take_key_options(struct mount *mount, struct argp_state *state)
+{
+	struct options *options = &mount->options;
+
+	if (options->encrypt)
+		(void)key_args_parse(KEY_ARG_ENCRYPT, NULL, state, &mount->keys);
+	if (options->key_file)
+		(void)key_args_parse(KEY_ARG_FILE, options->key_file, state, &mount->keys);
+	if (options->compression)
+		(void)key_args_parse(KEY_ARG_COMPRESSION, options->compression, state,
+				     &mount->keys);
+}
 
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
 {
@@ -32,10 +50,13 @@ error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *
 	if (key == 'o') {
 		if (options_parse(&mount->options, arg, &err) < 0)
 			argp_error(state, "%s", err.text);
+		take_key_options(mount, state);
 		return 0;
 	}
-	if (option) {
-		if (options_set(&mount->options, option->name, arg, &err) < 0)
+	if (key_args_parse(key, arg, state, &mount->keys))
+		return 0;
+	if (option || key == OPTION_STORE) {
+		if (options_set(&mount->options, option ? option->name : "store", arg, &err) < 0)
 			argp_error(state, "%s", err.text);
 		return 0;
 	}
@@ -55,12 +76,16 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[0];
 
+	if (mount->options.store && !mount_is_url(given))
+		return reterr_set(err, -EINVAL, "option store is for a mount by URL");
 	if (store_is_memory(given)) {
 		mount->store = strdup(given);
 		return mount->store ? 0 : -ENOMEM;
 	}
 	if (mount->options.memory_size)
 		return reterr_set(err, -EINVAL, "option size is for a mem: store");
+	if (mount_is_url(given))
+		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
@@ -180,29 +205,56 @@ int mount_check_apart(const struct mount *mount, const char *store, struct reter
 
 /* ---- The subcommand -------------------------------------------------------------------------- */
 
-static int check(struct mount *mount)
+/* The mount table shows the store and not the URL, so `mount -a` cannot tell that it is mounted. */
+static bool is_repeated(const struct mount *mount)
 {
-	struct reterr err = {0};
-	int r = resolve_store(mount, &err);
+	struct mountinfo there;
+	char *mountpoint = NULL;
+	bool same = false;
+
+	if (!mount->is_helper || !mount_is_url(mount->slots[0]) ||
+	    mountinfo_of(mount->store, &there) < 0)
+		return false;
+	if (mountinfo_resolve(mount->slots[1], &mountpoint) == 0)
+		same = strcmp(mountpoint, there.mountpoint) == 0 && !mountinfo_is_dead(&there);
+	free(mountpoint);
+	mountinfo_done(&there);
+	return same;
+}
+
+/* Creates nothing until the mountpoint is known to be usable. */
+static int prepare_url(struct mount *mount, struct reterr *err)
+{
+	int r = is_repeated(mount) ? -EALREADY : mount_find_mountpoint(mount, err);
+	if (r == 0)
+		r = mount_check_apart(mount, mount->store, err);
+	return r < 0 ? r : mount_url_prepare(mount, err);
+}
+
+/* -EALREADY there is nothing to do. */
+static int check(struct mount *mount, struct reterr *err)
+{
+	int r = resolve_store(mount, err);
 	if (r == 0 && mount->options.take_over && mount->options.read_only)
-		r = reterr_set(&err, -EINVAL, "options ro and take_over exclude each other");
+		r = reterr_set(err, -EINVAL, "options ro and take_over exclude each other");
 	if (r == 0 && mount->options.take_back && mount->options.read_only)
-		r = reterr_set(&err, -EINVAL, "options ro and take_back exclude each other");
+		r = reterr_set(err, -EINVAL, "options ro and take_back exclude each other");
 	if (r == 0 && mount->options.follow &&
 	    (mount->options.take_over || mount->options.take_back))
-		r = reterr_set(&err, -EINVAL, "option follow excludes take_over and take_back");
+		r = reterr_set(err, -EINVAL, "option follow excludes take_over and take_back");
+	if (r == 0 && mount_is_url(mount->slots[0]))
+		r = prepare_url(mount, err);
 	if (r == 0)
-		r = resolve_settings(mount, &err);
+		r = resolve_settings(mount, err);
+	if (r == 0)
+		r = key_args_check_store(&mount->keys, mount->store, err);
 	if (r == 0 && !mount->mountpoint)
-		r = mount_find_mountpoint(mount, &err);
+		r = mount_find_mountpoint(mount, err);
 	if (r == 0 && !store_is_memory(mount->store))
-		r = mount_check_apart(mount, mount->store, &err);
-	if (r == 0) {
+		r = mount_check_apart(mount, mount->store, err);
+	if (r == 0)
 		warn(mount);
-		return EXIT_CODE_DONE;
-	}
-	log_error("cannot mount '%s': %s", mount->slots[0], store_why(&err, r));
-	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	return r;
 }
 
 /* A daemon logs upload errors where the user does not look. In the foreground they go to stderr. */
@@ -236,9 +288,16 @@ int mount_run(struct mount *mount)
 		return run_remount(mount);
 
 	struct daemon daemon = {.pipe_fd = -1};
-	int code = check(mount);
-	if (code != EXIT_CODE_DONE)
-		return code;
+	struct reterr err = {0};
+	int r = check(mount, &err);
+	if (r == -EALREADY)
+		return EXIT_CODE_DONE;
+	if (r < 0) {
+		log_error("cannot mount '%s': %s",
+			  cloud_url_has_password(mount->slots[0]) ? "URL" : mount->slots[0],
+			  store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
 
 	struct serve serve = {
 		.store = mount->store,
@@ -251,7 +310,7 @@ int mount_run(struct mount *mount)
 	};
 	if (serve.daemon) {
 		probe(mount);
-		int r = daemon_fork(serve.daemon);
+		r = daemon_fork(serve.daemon);
 		if (r < 0) {
 			log_error("cannot mount '%s': cannot fork: %s", mount->store, strerror(-r));
 			return EXIT_CODE_FAILED;
@@ -260,7 +319,7 @@ int mount_run(struct mount *mount)
 	/* A read-only mount of a member's store does not join the cluster. */
 	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
 			 !mount->options.follow && identity_exists(serve.store);
-	code = is_member ? member_run(&serve) : standalone_run(&serve);
+	int code = is_member ? member_run(&serve) : standalone_run(&serve);
 	daemon_fail(&daemon, code);
 	return code;
 }
@@ -272,27 +331,41 @@ void mount_done(struct mount *mount)
 	options_done(&mount->options);
 }
 
-int subcommand_mount(int argc, char **argv)
+static int parse_and_run(int argc, char **argv, bool is_helper)
 {
 	static const struct argp_option own[] = {
 		{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},
 		{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
+		{"store", OPTION_STORE, "DIR", 0,
+		 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
+		KEY_OPTIONS,
 	};
 	static struct args_flags flags;
 	const struct argp argp = {
 		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
 		.parser = parse_mount,
-		.args_doc = "STORE MNT",
+		.args_doc = "STORE MNT\nURL MNT",
 		.doc = "Mount the store in the directory STORE at MNT. STORE may be mem:, a "
-		       "volatile store in memory.\vOther options of -o go to FUSE (noexec, "
+		       "volatile store in memory. With s3://BUCKET/PREFIX or file:///DIR, the local store is "
+		       "found or created; a bucket that another machine owns is mounted as a read replica.\vOther options of -o go to FUSE (noexec, "
 		       "noatime, ...). `mount -t fuse.protofs STORE MNT -o ...` and fstab do the "
 		       "same.",
 	};
-	struct mount mount = {0};
+	struct mount mount = {.is_helper = is_helper};
 
 	options_init(&mount.options);
 	args_parse(&argp, argc, argv, &mount);
 	int code = mount_run(&mount);
 	mount_done(&mount);
 	return code;
+}
+
+int subcommand_mount(int argc, char **argv)
+{
+	return parse_and_run(argc, argv, false);
+}
+
+int subcommand_mount_helper(int argc, char **argv)
+{
+	return parse_and_run(argc, argv, true);
 }

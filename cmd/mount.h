@@ -5,6 +5,7 @@
 #include <argp.h>
 #include <stdbool.h>
 
+#include "cmd/key_args.h"
 #include "daemon/hidden.h"
 #include "store/config/options.h"
 
@@ -17,12 +18,14 @@ struct mount {
 	char *mountpoint;
 	char hidden[HIDDEN_TEXT_LENGTH]; /* describes the entries that the mount will cover */
 	bool foreground;
+	bool is_helper; /* called by mount(8) */
 	struct options options;
+	struct key_args keys;
 	const struct secret *secret; /* with which blank peers can join; borrowed, or NULL */
 	const struct etcd_settings *registry; /* where they find this member; likewise */
 };
 
-/* For a parser's default case: -f, -o, the flags of option_table, STORE and MNT. */
+/* For a parser's default case: -f, -o, the flags of option_table, KEY_OPTIONS, STORE and MNT. */
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state);
 /* Sets `mountpoint` and `hidden`, and removes a dead mount. -EBUSY: a live one is there. */
 MUST_CHECK int mount_find_mountpoint(struct mount *mount, struct reterr *err);

@@ -23,6 +23,7 @@ subcommand_fn subcommand_init;
 subcommand_fn subcommand_key;
 subcommand_fn subcommand_ls;
 subcommand_fn subcommand_mount;
+subcommand_fn subcommand_mount_helper; /* the same, as mount(8) calls it */
 subcommand_fn subcommand_prune;
 subcommand_fn subcommand_gc;
 subcommand_fn subcommand_put;

@@ -700,6 +700,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.remote_name = remote,
 		.take_over = take_over,
 		.take_back = take_back,
+		.claim = cloud->options.claim,
 		.member = cloud->member,
 		.policy = settings_policy(settings),
 		.report = cloud->options.report,

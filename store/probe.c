@@ -1,18 +1,12 @@
-/*
- * The probe lists the manifests, and reads one if the store has never uploaded. It runs in a child
- * process under alarm(2), which also bounds name resolution, and which leaves no thread or TLS
- * state in a caller that is about to fork a daemon.
- */
+/* The probe lists the manifests, and reads one if the store has never uploaded. */
 #include "store/probe.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <string.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "cloud/backend/block_list.h"
 #include "cloud/manifest/chain.h"
+#include "process/child.h"
 #include "process/log.h"
 #include "store/cloud.h"
 #include "store/config/settings.h"
@@ -56,29 +50,38 @@ static bool is_missing_directory(const struct settings *settings, int r)
 	return r == -ENOENT && strncmp(settings->cloud, "file:", 5) == 0;
 }
 
-static void probe(const struct store_geometry *store, const struct settings *settings,
-		  enum probe_purpose purpose)
+struct probe {
+	struct store_geometry store;
+	const struct settings *settings;
+	enum probe_purpose purpose;
+};
+
+static int warn_of_problems(void *arg, struct reterr *err)
 {
+	const struct probe *probe = arg;
+	const struct store_geometry *store = &probe->store;
+	const struct settings *settings = probe->settings;
+	const enum probe_purpose purpose = probe->purpose;
 	struct cloud_options options = store_cloud_backend_options(settings);
 	const bool expects_empty = !store->in_cloud && purpose != PROBE_MOUNT_SHARED;
 	struct block_store *remote;
-	struct reterr err = {0};
 
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
 	options.await = store->in_cloud;
-	int r = cloud_open(settings->cloud, &options, &err, &remote);
+	int r = cloud_open(settings->cloud, &options, err, &remote);
 	if (r < 0 && (purpose != PROBE_INIT || is_missing_directory(settings, r)))
-		return;
+		return 0;
 	if (r == 0) {
-		r = inspect(remote, settings->cloud, expects_empty ? &store->uuid : NULL, &err);
+		r = inspect(remote, settings->cloud, expects_empty ? &store->uuid : NULL, err);
 		block_store_free(remote);
 	}
 	if (r < 0)
 		log_warning(
 			"cannot access the bucket '%s': %s. Nothing is uploaded%s until that is "
 			"fixed",
-			settings->cloud, store_why(&err, r),
+			settings->cloud, store_why(err, r),
 			settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+	return 0;
 }
 
 int probe_has_store(const struct settings *settings, struct reterr *err)
@@ -98,26 +101,46 @@ int probe_has_store(const struct settings *settings, struct reterr *err)
 
 void probe_cloud(const char *path, const struct settings *settings, enum probe_purpose purpose)
 {
-	struct store_geometry store = {0};
-	sigset_t none;
-	int status = 0;
+	struct probe probe = {.settings = settings, .purpose = purpose};
+	struct reterr err = {0};
 
 	if (!settings->cloud || settings->format.unusable.code ||
-	    (!store_is_memory(path) && store_geometry_at(path, &store) < 0))
+	    (!store_is_memory(path) && store_geometry_at(path, &probe.store) < 0))
 		return;
-	pid_t child = fork();
-	if (child == 0) {
-		(void)sigemptyset(&none);
-		(void)sigprocmask(SIG_SETMASK, &none, NULL);
-		(void)signal(SIGPIPE, SIG_IGN);
-		(void)signal(SIGALRM, SIG_DFL);
-		(void)alarm(TIMEOUT_S);
-		probe(&store, settings, purpose);
-		_exit(0);
-	}
-	if (child < 0)
-		log_warning("cannot check the bucket '%s': %s", settings->cloud, strerror(errno));
-	else if (waitpid(child, &status, 0) == child && WIFSIGNALED(status))
+	int r = child_call(warn_of_problems, &probe, TIMEOUT_S, &err);
+	if (r == -ETIME)
 		log_warning("the bucket '%s' did not answer within %d s: see `protofs status`",
 			    settings->cloud, TIMEOUT_S);
+	else if (r < 0)
+		log_warning("cannot check the bucket '%s': %s", settings->cloud, err.text);
+}
+
+/* 1 if the newest manifest is another store's. */
+static int has_other_owner(void *arg, struct reterr *err)
+{
+	const struct probe *probe = arg;
+	struct cloud_options options = store_cloud_backend_options(probe->settings);
+	CLEANUP(manifest_done) struct manifest manifest = {0};
+	struct block_store *remote;
+	struct hash hash;
+	uint64_t newest = 0;
+
+	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	int r = cloud_open(probe->settings->cloud, &options, err, &remote);
+	if (r < 0)
+		return r;
+	r = manifest_find_newest(remote, err, &newest);
+	if (r == 0)
+		r = manifest_get(remote, newest, err, &manifest, &hash, NULL);
+	block_store_free(remote);
+	return r < 0 ? r : !uuid_equal(&manifest.owner, &probe->store.uuid);
+}
+
+bool probe_is_taken(const char *path, const struct settings *settings)
+{
+	struct probe probe = {.settings = settings};
+	struct reterr err = {0};
+
+	return !settings->format.unusable.code && store_geometry_at(path, &probe.store) == 0 &&
+	       child_call(has_other_owner, &probe, TIMEOUT_S, &err) > 0;
 }

@@ -254,6 +254,7 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 		.in_cloud = geometry.in_cloud,
 		.read_only = options->read_only,
 		.member = options->member != ENGINE_ALONE && !geometry.clone,
+		.claim = use == STORE_CLOUD_CLAIM,
 		.keep_all = use == STORE_CLOUD_FETCH,
 		.report = options->report,
 		.report_arg = options->report_arg,
@@ -315,7 +316,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 		r = cloud_witness_learn(store->engine, store->cloud, err);
 	if (r == 0 && with.witnesses)
 		r = cloud_witness_restore(store->engine, err);
-	if (r == 0 && use == STORE_CLOUD_UPLOAD)
+	if (r == 0 && (use == STORE_CLOUD_UPLOAD || use == STORE_CLOUD_CLAIM))
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;
 }

@@ -15,6 +15,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.removals.keep_ms = options->keep_ms,
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,
+		.claim = options->claim,
 		.member = options->member,
 		.policy = options->policy,
 		.conditional = options->conditional,

@@ -62,7 +62,7 @@ struct upload_plan {
 	struct hash remote_id;
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session;
-	bool take_over, take_back, conditional, believe_cut;
+	bool take_over, take_back, claim, conditional, believe_cut;
 	struct uploader_member member;
 	struct cloud_policy policy;
 
@@ -116,7 +116,7 @@ struct upload_plan_options {
 	 * TAKE_OVER continues another store's manifests, unless this store has owned the remote
 	 * before; so an option left in fstab cannot depose a later owner. TAKE_BACK overrides that.
 	 */
-	bool take_over, take_back, conditional;
+	bool take_over, take_back, claim, conditional;
 	bool believe_cut; /* trust the remaining records of a truncated journal */
 	bool anonymous;   /* the remote: see struct block_store_status */
 	struct uploader_member member;

@@ -392,7 +392,7 @@ bool upload_dirty(const struct upload_plan *plan)
 		return true;
 	/* A change of owner needs a manifest even if nothing else has changed. */
 	if (plan->phase == PHASE_CLAIM &&
-	    (upload_is_member(plan) ||
+	    (upload_is_member(plan) || plan->claim ||
 	     (plan->chain.n > 0 && !uuid_equal(&plan->chain.owner, &plan->store))))
 		return true;
 	/* A repair found the chain broken, so a full manifest is due. */

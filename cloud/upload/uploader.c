@@ -235,6 +235,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.keep_ms = options->keep_ms > 0 ? options->keep_ms : KEEP_DEFAULT_MS,
 		.take_over = options->take_over,
 		.take_back = options->take_back,
+		.claim = options->claim,
 		.member = options->member,
 		.policy = options->policy,
 	};

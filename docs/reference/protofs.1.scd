@@ -55,11 +55,17 @@ as flags and saved in _STORE/cloud.conf_.
 *-n*, *--node* _N_
 	The node number recorded in roots (default 1).
 
-## protofs mount STORE MNT [-f] [-o OPTION,...]
+## protofs mount STORE|URL MNT [-f] [-o OPTION,...]
 
 Mounts the store and returns when it is usable. A dead mount at _MNT_ is removed first. _STORE_ may be *mem:*, a volatile store
 in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable and exits. It logs to syslog or, with *-f*,
 *--foreground*, to standard error.
+
+With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
+_~/.local/state/protofs_. The first mount creates it, and saves the options of *THE CLOUD* in it, with the endpoint, region,
+profile and CA bundle of the environment. An empty prefix becomes a new filesystem. One that another machine owns is mounted as a
+read replica, unless *take_over* is given. A store in that directory whose bucket was taken over is renamed to
+_NAME.deposed-TIME_, and replaced by a replica.
 
 Each option is also a flag: *-o ro,uid=1000* is *--ro --uid 1000*, and '-' equals '\_' in names. The options of *THE CLOUD*
 replace those in _cloud.conf_.
@@ -70,6 +76,12 @@ replace those in _cloud.conf_.
 *follow*
 	Mount a clone as a read replica, which moves to each new recovery point of its cloud. It writes nothing to the cloud,
 	but records its progress in the store, even with *ro*.
+
+*store*=_DIR_
+	With a _URL_: keep the store in _DIR_.
+
+*encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
+	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
 
 *take_over*
 	Make a clone, or a copied or moved store, writable, and fence the previous owner of its cloud. A clone catches up first,

@@ -29,6 +29,18 @@ bool cloud_url_has_password(const char *url)
 	return at && (!path || at < path);
 }
 
+static size_t length_without_slash(const char *url)
+{
+	size_t length = strlen(url);
+	return length > 0 && url[length - 1] == '/' ? length - 1 : length;
+}
+
+bool cloud_url_same_endpoint(const char *a, const char *b)
+{
+	size_t length = length_without_slash(a);
+	return length == length_without_slash(b) && strncasecmp(a, b, length) == 0;
+}
+
 /* %20 and the like; %00 would end the text. */
 static bool is_escape(const char *at)
 {

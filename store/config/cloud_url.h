@@ -18,6 +18,9 @@ MUST_CHECK int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 /* Appends URL as cloud_url_read() reads it back: a '%' in the name of a directory becomes %25. */
 MUST_CHECK int cloud_url_print(const char *url, struct buf *out);
 
+/* Whether two S3 endpoints differ at most in case and a trailing slash. */
+bool cloud_url_same_endpoint(const char *a, const char *b);
+
 /* Detects user:password@, which would leak into process lists, logs and the store. */
 bool cloud_url_has_password(const char *url);
 /* For a new cloud: warns if an S3 prefix contains a percent escape, which is not decoded. */

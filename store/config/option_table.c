@@ -125,6 +125,14 @@ const struct option_row option_table[] = {
 	{0},
 };
 
+const struct option_row option_table_create[] = {
+	{"store", OPTION_PATH, 0, MOUNT(store), 0, 0, "DIR", NULL},
+	FLAG("encrypt", encrypt, NULL),
+	{"key_file", OPTION_PATH, 0, MOUNT(key_file), 0, 0, "FILE", NULL},
+	{"compression", OPTION_TEXT, 0, MOUNT(compression), 0, 0, "zstd|none", NULL},
+	{0},
+};
+
 const struct option_row *option_table_cloud(void)
 {
 	const struct option_row *option = option_table;
@@ -247,7 +255,7 @@ static int set_text(const struct option_row *option, char **text, const char *va
 
 	if (r < 0)
 		return r;
-	if (option >= option_table_cloud())
+	if (option_find(option_table_cloud(), option->name))
 		r = check_line(option, copy, err);
 	if (r < 0) {
 		free(copy);

@@ -66,6 +66,9 @@ void options_done(struct options *options)
 {
 	free(options->log_path);
 	free(options->http);
+	free(options->store);
+	free(options->key_file);
+	free(options->compression);
 	settings_done(&options->settings);
 	buf_done(&options->fuse);
 	options_init(options);
@@ -115,6 +118,8 @@ int options_set(struct options *options, const char *name, const char *value, st
 
 	if (option && option >= option_table_cloud())
 		return settings_set(&options->settings, name, value, err);
+	if (!option)
+		option = option_find(option_table_create, name);
 	if (option) {
 		int r = option_set(option, options, value, err);
 		if (option->unit == VALUE_TIME)

@@ -43,6 +43,10 @@ struct options {
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */
 	bool http_public;
+	/* For a store that the mount creates; the strings are owned. */
+	char *store; /* NULL: in the state directory */
+	bool encrypt;
+	char *key_file, *compression;
 	struct settings settings; /* the cloud options that were given */
 	const char *unit_missing; /* as in struct settings */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "cloud/cloud.h"
 
@@ -75,6 +76,52 @@ int settings_inherit(struct settings *settings, const struct cloud_policy *polic
 		r = set_ms(settings, "upload_interval", policy->interval_ms, err);
 	if (r == 0 && policy->keep_ms && !settings->bucket_keep_ms)
 		r = set_ms(settings, "bucket_keep", policy->keep_ms, err);
+	return r;
+}
+
+static const char *variable(const char *name, const char *fallback)
+{
+	const char *value = getenv(name);
+
+	if ((!value || !*value) && fallback)
+		value = getenv(fallback);
+	return value && *value ? value : NULL;
+}
+
+static bool is_s3(const struct settings *settings)
+{
+	return settings->cloud && strncmp(settings->cloud, "s3://", strlen("s3://")) == 0;
+}
+
+const char *settings_endpoint(const struct settings *settings)
+{
+	const char *ignored = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", NULL);
+
+	if (!is_s3(settings))
+		return NULL;
+	if (settings->endpoint || (ignored && strcasecmp(ignored, "true") == 0))
+		return settings->endpoint;
+	return variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
+}
+
+int settings_take_environment(struct settings *settings, struct reterr *err)
+{
+	/* As an option, the profile would take precedence over credentials in the environment. */
+	const bool has_credentials = variable("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE");
+	const struct {
+		const char *name, *given, *value;
+	} rows[] = {
+		{"endpoint", settings->endpoint, settings_endpoint(settings)},
+		{"region", settings->region, variable("AWS_REGION", "AWS_DEFAULT_REGION")},
+		{"profile", settings->profile,
+		 has_credentials ? NULL : variable("AWS_PROFILE", "AWS_DEFAULT_PROFILE")},
+		{"ca_bundle", settings->ca_bundle, variable("AWS_CA_BUNDLE", NULL)},
+	};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && is_s3(settings) && i < ARRAY_SIZE(rows); i++)
+		if (!rows[i].given && rows[i].value)
+			r = settings_set(settings, rows[i].name, rows[i].value, err);
 	return r;
 }
 

@@ -65,6 +65,11 @@ struct cloud_policy settings_policy(const struct settings *settings);
 MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
 				struct reterr *err);
 
+/* The S3 endpoint that the option or else the environment names; NULL if neither does. */
+const char *settings_endpoint(const struct settings *settings);
+/* Fills endpoint, region, profile and CA bundle from the environment, so that they can be saved. */
+MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
+
 /* Whether anything is set. */
 bool settings_any(const struct settings *settings);
 

@@ -1,0 +1,24 @@
+/* `protofs mount URL MNT`: the steps before the mount, which find or create the local store. */
+#ifndef PROTOFS_CMD_MOUNT_URL_H
+#define PROTOFS_CMD_MOUNT_URL_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct mount;
+
+/* Whether the argument names a cloud rather than a store's directory. */
+bool mount_is_url(const char *argument);
+
+/* Sets `store`, which may not exist yet, and the option `cloud`. -EINVAL options conflict. */
+MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
+
+/*
+ * Creates the store if there is none: a new one for an empty cloud, else a clone. A clone is
+ * mounted as a read replica unless it takes over. The process must be single-threaded.
+ */
+MUST_CHECK int mount_url_prepare(struct mount *mount, struct reterr *err);
+
+#endif

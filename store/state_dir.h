@@ -1,0 +1,14 @@
+/* Where `protofs mount URL MNT` keeps the local store of a cloud: the XDG state directory. */
+#ifndef PROTOFS_STORE_STATE_DIR_H
+#define PROTOFS_STORE_STATE_DIR_H
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+/*
+ * The path of the store for the normalized URL: $XDG_STATE_HOME/protofs/NAME, by default in
+ * ~/.local/state. Creates the directories above it with mode 0700. The caller frees *RET.
+ */
+MUST_CHECK int state_dir_store(const char *url, char **ret, struct reterr *err);
+
+#endif

@@ -1,0 +1,192 @@
+#!/usr/bin/python3
+"""`protofs mount URL MNT`: the local store is created or found, and a second machine becomes a read replica."""
+import glob
+
+from cloud_lib import *
+
+
+class Machine:
+    """A home directory and a mountpoint."""
+
+    def __init__(self, base, name, url, **variables):
+        self.url, self.home, self.mnt = url, f"{base}/{name}", f"{base}/{name}-mnt"
+        self.env = clean_environment(**variables, HOME=self.home)
+        self.env.pop("XDG_STATE_HOME", None)
+        os.mkdir(self.home)
+        os.mkdir(self.mnt)
+
+    def stores(self):
+        return sorted(os.path.dirname(p) for p in glob.glob(f"{self.home}/.local/state/protofs/*/cloud.conf"))
+
+    @contextlib.contextmanager
+    def mounted(self, *args, url=None):
+        """Yields what the command said."""
+        said = protofs("mount", url or self.url, self.mnt, "-v", "-o", QUICK, *args, env=self.env).err
+        try:
+            yield said
+        finally:
+            protofs("umount", self.mnt)
+
+    def refuses(self, *args, **expected):
+        refused("mount", self.url, self.mnt, *args, env=self.env, **expected)
+        check(not is_mounted(self.mnt), "a refused mount is there")
+
+    def save(self, name, data):
+        write(f"{self.mnt}/{name}", data, sync=True)
+        flush(self.mnt)
+
+    def sees(self, name, data):
+        path = f"{self.mnt}/{name}"
+        wait_for(lambda: os.path.exists(path) and read(path) == data, f"{name} on {self.mnt}")
+
+
+@contextlib.contextmanager
+def machines(server=None):
+    with temporary_dir() as base:
+        if isinstance(server, FaultServer):
+            server.make_bucket("bucket")
+            url = "s3://bucket/team/data"
+        else:
+            url = f"s3://{new_bucket(server)}/team/data" if server else f"file://{base}/bucket"
+        yield [Machine(base, name, url, **(server.environment() if server else {})) for name in "ab"]
+
+
+def share_and_take_over(a, b, *key):
+    with a.mounted(*key) as said:
+        check_in(a.stores()[0], said, "the first mount names the local store")
+        with b.mounted(*key) as said:  # before anything was written
+            check_in("read replica", said, "what the second machine is told")
+            check_in("--take-over", said, "what the second machine is told")
+            a.save("one", b"from a")
+            b.sees("one", b"from a")
+            check_errno(errno.EROFS, "a write on the replica", write, f"{b.mnt}/two", b"")
+    with b.mounted("--take-over"):
+        b.save("two", b"from b")
+        a.refuses("--take-over", says=["without take_over"])
+        with a.mounted() as said:
+            a.sees("two", b"from b")
+            deposed = [store for store in a.stores() if ".deposed-" in store]
+            check_eq(len(deposed), 1, "stores that were set aside")
+            check_in(deposed[0], said, "the mount says where unsent changes are")
+    protofs("mount", deposed[0], a.mnt, "-o", "ro", env=a.env)
+    a.sees("one", b"from a")
+    protofs("umount", a.mnt)
+    with a.mounted("--take-over"):
+        a.save("three", b"from a again")
+        a.sees("two", b"from b")
+
+
+@test
+def two_machines_share_a_directory():
+    with machines() as (a, b):
+        share_and_take_over(a, b)
+
+
+@test
+def two_machines_share_an_encrypted_bucket_on_ceph():
+    with machines(rgw()) as (a, b):
+        write(f"{a.home}/key", b"correct horse battery staple\n", mode=0o600)
+        share_and_take_over(a, b, "--key-file", f"{a.home}/key")
+
+
+@test
+def encryption_is_never_dropped():
+    with machines() as (a, b):
+        key, wrong = f"{a.home}/key", f"{a.home}/wrong"
+        write(key, b"correct horse battery staple\n", mode=0o600)
+        write(wrong, b"another long passphrase\n", mode=0o600)
+        with a.mounted("-o", f"encrypt,key_file={key}"):
+            a.save("secret-name", b"secret text")
+        run(["grep", "-r", "secret", a.url.removeprefix("file://")], ok=1)
+        b.refuses(says=["encrypted"], stdin=subprocess.DEVNULL)
+        b.refuses("--key-file", wrong, says=["passphrase"])
+        check_eq(b.stores(), [], "stores after a wrong key")
+        with a.mounted():
+            a.sees("secret-name", b"secret text")
+    with machines() as (a, b):
+        write(f"{a.home}/key", b"correct horse battery staple\n", mode=0o600)
+        with a.mounted():
+            pass
+        for machine in a, b:
+            machine.refuses("--key-file", f"{a.home}/key", code=(1, 2), says=["not encrypted"])
+
+
+@test
+def the_endpoint_is_remembered():
+    with FaultServer(seed=SEED) as server, machines(server) as (a, _):
+        with a.mounted():
+            a.save("one", b"1")
+        store, = a.stores()
+        for path in store, os.path.dirname(store):
+            check_eq(os.stat(path).st_mode & 0o777, 0o700, f"the mode of {path}")
+        check(a.env["AWS_SECRET_ACCESS_KEY"] not in read_text(f"{store}/cloud.conf"), "the secret was saved")
+        a.env = {name: value for name, value in a.env.items() if not name.startswith("AWS_ENDPOINT")}
+        with a.mounted(url=f"{a.url}/"):
+            a.sees("one", b"1")
+            a.save("two", b"2")
+        check_eq(a.stores(), [store], "the stores after a second mount")
+        a.refuses("--endpoint", "http://127.0.0.1:1", code=2, says=["--store DIR", f"{store}/cloud.conf"])
+
+
+@test
+def only_the_first_mount_needs_the_bucket():
+    with contextlib.ExitStack() as stack:
+        with FaultServer(seed=SEED) as server:
+            a, b = stack.enter_context(machines(server))
+            with a.mounted():
+                a.save("one", b"1")
+            refused("mount", "s3://mistyped/data", b.mnt, env=b.env, says=["NoSuchBucket"])
+        b.refuses()
+        check_eq(b.stores(), [], "stores after failed first mounts")
+        with a.mounted():
+            a.sees("one", b"1")
+            write(f"{a.mnt}/two", b"2", sync=True)
+
+
+@test
+def mistakes_create_nothing():
+    with machines() as (a, _):
+        refused("mount", a.url, f"{a.mnt}/missing", env=a.env, says=["does not exist"])
+        refused("mount", "https://bucket/prefix", a.mnt, env=a.env, code=2, says=["s3://BUCKET/PREFIX"])
+        refused("mount", a.url, a.home, env=a.env, code=2, says=["hide its own store"])
+        refused("mount", a.home, a.mnt, "--store", a.home, env=a.env, code=2, says=["URL"])
+        a.refuses("--follow", says=["no store was ever uploaded"])
+        a.refuses("--durability", "quorum", code=2, says=["no cluster"])
+        a.refuses("--cloud", "file:///other", code=2, says=["second URL"])
+        check_eq(a.stores(), [], "the stores")
+        check(not os.path.exists(a.url.removeprefix("file://")), "the bucket was created")
+
+
+@test
+def the_store_can_be_elsewhere():
+    with machines() as (a, b):
+        a.env["XDG_STATE_HOME"] = f"{a.home}/state"
+        with a.mounted():
+            a.save("one", b"1")
+        check_eq(len(glob.glob(f"{a.home}/state/protofs/*/cloud.conf")), 1, "stores in XDG_STATE_HOME")
+        for _ in range(2):
+            with b.mounted("--store", f"{b.home}/big-disk"):
+                b.sees("one", b"1")
+        check_eq(os.listdir(b.home), ["big-disk"], "the home directory")
+        refused("mount", f"{b.url}-2", b.mnt, "--store", f"{b.home}/big-disk", env=b.env, code=2, says=[b.url])
+
+
+@test
+def fstab_mounts_it_once():
+    need_root("mount(8) reads another fstab")
+    with FaultServer(seed=SEED) as server, machines(server) as (a, _):
+        keys = f"[default]\naws_access_key_id={a.env['AWS_ACCESS_KEY_ID']}\n" \
+               f"aws_secret_access_key={a.env['AWS_SECRET_ACCESS_KEY']}\n"
+        write(f"{a.home}/credentials", keys.encode(), mode=0o600)
+        options = f"_netdev,nofail,credentials={a.home}/credentials,endpoint={a.env['AWS_ENDPOINT_URL']},store={a.home}/store"
+        write(f"{a.home}/fstab", f"{PROTOFS}#{a.url} {a.mnt} fuse {options} 0 0\n".encode())
+        try:
+            for _ in range(2):
+                run(["mount", "-a", "--fstab", f"{a.home}/fstab"], env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
+            check_eq(mounted_below(a.mnt), [a.mnt], "the mounts")
+            a.save("one", b"1")
+        finally:
+            protofs("umount", a.mnt)
+
+
+main()
