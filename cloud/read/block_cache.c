@@ -351,14 +351,17 @@ static void cache_free(struct block_cache *cache)
 int block_cache_open(const struct block_cache_options *options, struct block_store *below,
 		     struct reterr *err, struct block_cache **ret)
 {
+	struct block_store_status remote;
 	struct block_cache *cache = calloc(1, sizeof(*cache));
 	if (!cache)
 		return reterr_set(err, -ENOMEM, "no memory for the cache");
 	uint64_t buffers = options->block_size ? CACHE_BUFFERS_SIZE / options->block_size : 0;
 	if (buffers < CACHE_BUFFERS_MIN)
 		buffers = CACHE_BUFFERS_MIN;
-	if (buffers > CACHE_BUFFERS_MAX)
-		buffers = CACHE_BUFFERS_MAX;
+	block_store_status(below, &remote);
+	const unsigned most = remote.encoded ? CACHE_BUFFERS_MAX_ENCODED : CACHE_BUFFERS_MAX;
+	if (buffers > most)
+		buffers = most;
 	cache->below = below;
 	cache->clock = options->clock ? options->clock : clock_system();
 	cache->dir_fd = cache->lent_fd = -1;

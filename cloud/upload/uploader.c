@@ -17,6 +17,7 @@
 
 enum {
 	TRANSFERS_DEFAULT = 8,
+	TRANSFERS_DEFAULT_ENCODED = 6, /* the codec holds a second buffer for each */
 	INTERVAL_DEFAULT_MS = 5000,
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
@@ -324,6 +325,14 @@ static bool possible(const struct uploader_options *options)
 	       options->transfers <= CLOUD_TRANSFERS_MAX;
 }
 
+static unsigned default_transfers(struct block_store *store)
+{
+	struct block_store_status status;
+
+	block_store_status(store, &status);
+	return status.encoded ? TRANSFERS_DEFAULT_ENCODED : TRANSFERS_DEFAULT;
+}
+
 int uploader_start(struct segment_source *source, struct block_store *store,
 		   const struct uploader_options *options, struct reterr *err,
 		   struct uploader **ret)
@@ -331,7 +340,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (!possible(options))
 		return reterr_set(err, -EINVAL, "the uploader cannot work with these options");
 	struct uploader *u = calloc(1, sizeof(*u));
-	unsigned transfers = options->transfers > 0 ? options->transfers : TRANSFERS_DEFAULT;
+	unsigned transfers = options->transfers > 0 ? options->transfers : default_transfers(store);
 	if (!u)
 		return reterr_set(err, -ENOMEM, "no memory for the uploader");
 	u->clock = options->clock ? options->clock : clock_system();

@@ -480,7 +480,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	How long data in an incomplete block may wait (default 5s). A shorter interval costs more requests.
 
 *transfers*=_N_, *bandwidth*=_RATE_
-	Parallel uploads (8, at most 64), and their total rate (unlimited).
+	Parallel uploads (8, or 6 with encryption or compression; at most 64), and their total rate (unlimited).
 
 *bucket_keep*=_AGE_
 	How long the cloud retains removed data, and so how long a clone stays complete (default 1d).

@@ -89,7 +89,7 @@ const struct option_row option_table[] = {
 	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
 	 "TIME", "Longest delay before new data is uploaded (default 5s)"},
 	{"transfers", OPTION_NUMBER, VALUE_COUNT, CLOUD(transfers), 1, CLOUD_TRANSFERS_MAX, "N",
-	 "Concurrent transfers, up to 64 (default 8)"},
+	 "Concurrent transfers, up to 64 (default 8; 6 with encryption or compression)"},
 	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "SIZE",
 	 "Upload limit in bytes per second (default: none)"},
 	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
