@@ -397,10 +397,52 @@ def memory(b):
     return [report.figure("cloud-memory", f"daemon memory, {size / GIB:g} GiB written while S3 hangs (VmHWM)", "MiB", [high], 128)]
 
 
+def round_trip(b, server, name, size, secret):
+    """Writes and uploads SIZE bytes, and reads them on a clone: the rate in MiB/s and the daemon's peak memory, for each."""
+    with mounts.scratch(b.dir) as top:
+        mounts.run(b.protofs, "init", top / "store", "--cloud", url(name), *secret, env=environment(server))
+        with mounted(b, server, top / "store") as (point, pid):
+            start, segment = time.monotonic(), Segment(point)
+            segment.write(size)
+            mounts.run(b.protofs, "flush", point)
+            written = size / MIB / (time.monotonic() - start), mounts.memory_mib(pid, "VmHWM")
+        mounts.run(b.protofs, "clone", url(name), top / "clone", *secret, env=environment(server))
+        with mounted(b, server, top / "clone") as (point, pid), open(point / "wal" / segment.name, "rb", buffering=0) as file:
+            start = time.monotonic()
+            while file.readinto(CALL):
+                pass
+            return written, (size / MIB / (time.monotonic() - start), mounts.memory_mib(pid, "VmHWM"))
+
+
+def encrypted(b):
+    """A chunk of 128 KiB never holds the same frame twice, so the data is incompressible."""
+    size = b.pick(200, 500, 500) * MIB
+    uploads: dict[str, dict] = {"encrypted": {}, "plain": {}}
+    reads: dict[str, dict] = {"encrypted": {}, "plain": {}}
+    peaks = []
+    b.need(2 * size)
+    with real_server(b, 4 * GIB) as (server, s3), mounts.scratch(b.dir) as top:
+        (top / "secret").touch(0o600)
+        (top / "secret").write_text(uuid.uuid4().hex, encoding="ascii")
+        for number in range(b.pick(3, 5, 9)):
+            for side in sorted(uploads, reverse=number % 2 == 1):
+                secret = ["--key-file", top / "secret"] if side == "encrypted" else []
+                up, down = round_trip(b, server, f"{side}-{number}", size, secret)
+                uploads[side][number], reads[side][number] = up[0], down[0]
+                if secret:
+                    peaks.append(max(up[1], down[1]))
+                s3.clear(BUCKET)
+    what = f"of {size >> 20} MiB of incompressible data, encrypted and compressed, plain"
+    return [report.ratio("cloud-encrypted-upload", f"write and upload {what}", uploads, "encrypted", ["plain"], 0.7),
+            report.ratio("cloud-encrypted-read", f"cold read {what}", reads, "encrypted", ["plain"], 0.7),
+            report.figure("cloud-encrypted-memory", "daemon memory meanwhile (VmHWM)", "MiB", peaks, 128)]
+
+
 GROUPS = {
     "cloud-client": client,
     "cloud-upload": upload,
     "cloud-read": read,
+    "cloud-encrypted": encrypted,
     "cloud-commits": commits,
     "cloud-amplify": amplification,
     "cloud-idle": idle,

@@ -3,6 +3,7 @@
 import pty
 import select
 import socket
+import sqlite3
 import struct
 from pathlib import Path
 
@@ -279,6 +280,22 @@ def the_independent_script_decrypts_a_bucket():
         protofs("restore", plain, restored.dir)
         with restored.mount() as mnt:
             check_eq(read(mnt / "file"), data, "the file in the decrypted bucket")
+
+
+@test
+def sqlite_commits_are_compressed():
+    with Store(init=False) as store:
+        protofs("init", store.dir, "--cloud", f"file://{store.base}/bucket", "--key-file", secret_file(store.base, PASSPHRASE))
+        with store.mount("upload_interval=1h") as mnt, contextlib.closing(sqlite3.connect(mnt / "db", isolation_level=None)) as db:
+            db.executescript("pragma journal_mode=wal; pragma synchronous=full;"
+                             "create table t(id integer primary key, name text, body text); create index by_name on t(name)")
+            for _ in range(3000):
+                db.execute("insert into t(name, body) values (?, ?)", (random_bytes(8).hex(), words(400)))
+            flush(mnt)
+            plain = sum(entry.stat().st_size for entry in os.scandir(mnt / "wal") if entry.is_file())
+        stored = sum(map(len, contents(f"{store.base}/bucket").values()))
+    print(f"      {stored / MIB:.1f} MiB in the bucket for {plain / MIB:.1f} MiB")
+    check(plain > 30 * MIB and stored <= 12 * MIB, f"{stored} bytes in the bucket for {plain}")
 
 
 main()
