@@ -112,8 +112,8 @@ static int create_owner(struct mount *mount, const struct destination *to, struc
 {
 	struct options *options = &mount->options;
 
-	if (options->read_only || options->follow || options->take_back)
-		return reterr_set(err, -ENOENT, "no store was ever uploaded there");
+	if (options->read_only || options->follow || options->take_over || options->take_back)
+		return reterr_set(err, -ENOENT, "no store was ever uploaded there: check the URL");
 	int r = init_store(to->partial, &options->settings, &mount->keys, err);
 	if (r == 0)
 		r = claim(to->partial, err);
@@ -174,18 +174,12 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 	return 0;
 }
 
-static bool is_clone(const char *store)
-{
-	struct store_geometry geometry;
-	return store_geometry_at(store, &geometry) == 0 && geometry.clone;
-}
-
 /* The user's own directory, a cluster's member and a mounted store are never renamed. */
 static bool is_replaceable(const struct mount *mount)
 {
 	struct mountinfo there;
 
-	if (mount->options.store || mount->options.take_back || is_clone(mount->store) ||
+	if (mount->options.store || mount->options.take_back || store_is_clone(mount->store) ||
 	    identity_exists(mount->store))
 		return false;
 	if (mountinfo_of(mount->store, &there) < 0)
@@ -229,6 +223,9 @@ static int check_store(struct mount *mount, struct reterr *err)
 		r = check_same_cloud(mount, &saved, err);
 	if (r == 0)
 		r = key_args_check_store(&mount->keys, mount->store, err);
+	if (r == 0 && (mount->keys.file || mount->keys.ask))
+		log_info(
+			"the local store has the key, so the passphrase is neither read nor checked");
 	if (r == 0 && settings_override(&saved, &mount->options.settings) < 0)
 		r = reterr_set(err, -ENOMEM, "out of memory");
 	if (r == 0 && is_replaceable(mount) && probe_is_taken(mount->store, &saved))
@@ -267,7 +264,7 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
 	if (r == 0 && !store_exists(mount->store))
 		r = child_call(create, mount, 0, err);
-	if (r < 0 || options->take_over || options->take_back || !is_clone(mount->store))
+	if (r < 0 || options->take_over || options->take_back || !store_is_clone(mount->store))
 		return r;
 	if (!options->follow && !options->read_only)
 		log_warning("'%s' belongs to another machine, so this mount is a read replica. To "

@@ -28,6 +28,8 @@ def derive(master: bytes, info: bytes, size: int) -> bytes:
 def master_keys(bucket: Path, secret: bytes) -> list[bytes]:
     if secret.startswith(b"protofs-key-"):
         return [bytes.fromhex(secret.removeprefix(b"protofs-key-").decode())]
+    if not any(bucket.glob("keys/*")):
+        sys.exit(f"{bucket}/keys has no key object: only the recovery key opens this copy")
     found = []
     for path in sorted(bucket.glob("keys/*"))[:16]:
         data = path.read_bytes()

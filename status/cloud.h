@@ -37,7 +37,8 @@ struct cloud_status {
 	uint64_t bytes_behind; /* written but not yet uploaded */
 	/* Age of the oldest of them. On a read replica: since it last had the newest manifest. */
 	uint64_t ms_behind;
-	bool stale; /* a read replica fails to follow, or has not caught up yet */
+	bool stale;            /* a read replica fails to follow, or has not caught up yet */
+	struct reterr corrupt; /* why a read of the cloud failed verification; code 0: none did */
 	uint64_t bytes_uploaded, blocks_uploaded, deltas_uploaded, manifests; /* since the mount */
 	uint64_t manifest; /* number of the newest; 0 none */
 	uint64_t root_seq; /* the newest uploaded root; 0 none */

@@ -36,6 +36,9 @@ static const struct {
 	[HEALTH_CLOUD_BLOCKS_FSYNC] = {"cloud_blocks_fsync", HEALTH_FAILED,
 				       "fsync needs the cloud, and uploads fail"},
 	[HEALTH_CLOUD_ERROR] = {"cloud_error", HEALTH_DEGRADED, "cloud transfers fail"},
+	[HEALTH_CLOUD_CORRUPT] =
+		{"cloud_corrupt", HEALTH_DEGRADED,
+		 "the cloud has a corrupt object: run `protofs scrub --cloud` on its owner"},
 	[HEALTH_CLOUD_CREDENTIALS] = {"cloud_credentials", HEALTH_DEGRADED,
 				      "the S3 credentials cannot be renewed"},
 	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
@@ -103,6 +106,8 @@ static void check_cloud(const struct status_report *report, struct health *healt
 			     cloud->state == CLOUD_FENCED || cloud->state == CLOUD_FAILED;
 	const char *cause = error ? error->text : "";
 
+	if (cloud->corrupt.code)
+		add(health, HEALTH_CLOUD_CORRUPT, cloud->corrupt.text);
 	if (cloud->remote.renewal_error.code)
 		add(health, HEALTH_CLOUD_CREDENTIALS, cloud->remote.renewal_error.text);
 	if (cloud->stale)

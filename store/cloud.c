@@ -26,6 +26,7 @@
 #include "store/barrier_chain.h"
 #include "store/cloud_checksums.h"
 #include "store/config/settings.h"
+#include "store/corruption.h"
 #include "store/poller.h"
 #include "store/segments.h"
 
@@ -62,6 +63,7 @@ struct store_cloud {
 	struct remote_reader *blocks;
 
 	struct cloud_checksums checksums;
+	struct corruption corruption;
 
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
@@ -322,6 +324,7 @@ static int reader_read(struct remote_reader *reader, const struct uuid *segment,
 	int r = store_cloud_connect(cloud, err);
 	if (r == 0)
 		r = cloud->blocks->ops->read(cloud->blocks, segment, data, size, offset, ret, err);
+	corruption_note(&cloud->corruption, segment, offset, size, r, err);
 	return classify_missing(cloud, segment, r, err);
 }
 
@@ -433,6 +436,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
 	block_store_status(cloud->remote, &ret->remote);
+	corruption_get(&cloud->corruption, &ret->corrupt);
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
@@ -621,6 +625,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		.arg = cloud,
 	};
 	(void)pthread_mutex_init(&cloud->connecting, NULL);
+	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
 	*ret = cloud;
 	return 0;
@@ -803,6 +808,7 @@ int store_cloud_free(struct store_cloud *cloud)
 	int r = disconnect(cloud);
 	cloud_checksums_done(&cloud->checksums);
 	(void)pthread_mutex_destroy(&cloud->connecting);
+	corruption_done(&cloud->corruption);
 	free(cloud->store);
 	free(cloud);
 	return r;

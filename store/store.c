@@ -175,6 +175,12 @@ bool store_exists(const char *path)
 	       stat(superblock, &st) == 0 && S_ISREG(st.st_mode);
 }
 
+bool store_is_clone(const char *path)
+{
+	struct store_geometry geometry;
+	return store_geometry_at(path, &geometry) == 0 && geometry.clone;
+}
+
 bool store_is_in_cloud(const char *path)
 {
 	struct store_geometry geometry = {0};

@@ -65,6 +65,8 @@ MUST_CHECK int store_find_mount(const char *path, struct mountinfo *ret, struct 
 
 /* The in_cloud flag of the store at PATH; false if it cannot be read. */
 bool store_is_in_cloud(const char *path);
+/* Likewise, its clone flag. */
+bool store_is_clone(const char *path);
 /* Locks the store before its engine is opened. -EBUSY another process holds the lock. */
 MUST_CHECK int store_lock(struct store *store, bool exclusive, struct reterr *err);
 

@@ -145,10 +145,12 @@ int flush_mount(const char *mountpoint)
 		return EXIT_CODE_USAGE;
 	}
 	if (r < 0) {
-		log_error("cannot flush '%s': %s", mountpoint,
-			  r == -EROFS ? "the mount is read-only and uploads nothing. In a cluster, "
-					"run this on the leader"
-				      : strerror(-r));
+		log_error(
+			"cannot flush '%s': %s", mountpoint,
+			r == -EROFS
+				? "the mount is read-only and uploads nothing. For a replica, run this on the bucket's owner; in a cluster, "
+				  "run this on the leader"
+				: strerror(-r));
 		return EXIT_CODE_FAILED;
 	}
 	flush.top = top;

@@ -93,8 +93,9 @@ static int explain(struct mounted *mounted, int r, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(err, r, "its daemon is an older version: mount it again");
 	if (r == -EROFS)
-		return reterr_set(err, r,
-				  "the mount is read-only. In a cluster, run this on the leader");
+		return reterr_set(
+			err, r,
+			"the mount is read-only. For a replica, run this on the bucket's owner; in a cluster, run this on the leader");
 	if (r == -EWOULDBLOCK || r == -EBUSY)
 		return reterr_set(err, r, "another collection is running");
 	return target_mount_failed(mounted, r, control, err);

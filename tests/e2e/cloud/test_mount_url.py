@@ -101,6 +101,8 @@ def encryption_is_never_dropped():
         b.refuses(says=["encrypted"], stdin=subprocess.DEVNULL)
         b.refuses("--key-file", wrong, says=["passphrase"])
         check_eq(b.stores(), [], "stores after a wrong key")
+        with b.mounted("--key-file", key):
+            refused("key", "passwd", b.mnt, "--key-file", wrong, env=b.env, says=["owner"])
         with a.mounted():
             a.sees("secret-name", b"secret text")
     with machines() as (a, b):
@@ -150,7 +152,8 @@ def mistakes_create_nothing():
         refused("mount", "https://bucket/prefix", a.mnt, env=a.env, code=2, says=["s3://BUCKET/PREFIX"])
         refused("mount", a.url, a.home, env=a.env, code=2, says=["hide its own store"])
         refused("mount", a.home, a.mnt, "--store", a.home, env=a.env, code=2, says=["URL"])
-        a.refuses("--follow", says=["no store was ever uploaded"])
+        for option in "--follow", "--ro", "--take-over":
+            a.refuses(option, says=["no store was ever uploaded"])
         a.refuses("--durability", "quorum", code=2, says=["no cluster"])
         a.refuses("--cloud", "file:///other", code=2, says=["second URL"])
         check_eq(a.stores(), [], "the stores")

@@ -256,4 +256,29 @@ def twenty_replicas_follow_through_collections():
             check_eq(stats(replica)["errors"], 0, "errors of a replica")
 
 
+@test
+def a_corrupt_object_degrades_the_health():
+    with Store(init=False) as store, Store(init=False) as clone:
+        url, data = f"file://{store.base}/bucket", random_bytes(8 * BLOCK)
+        protofs("init", store.dir, "--block-size", BLOCK, "--cloud", url)
+        with store.mount() as owner:
+            pointer = put(owner, data)
+            flush(owner)
+        protofs("clone", url, clone.dir)
+        block = f"{store.base}/bucket/wal/{pointer.segment}/{4 * BLOCK:020}"
+        flip(block, 100)
+        with clone.mount("follow") as replica:
+            atom = replica / f"atoms/{pointer}"
+            check_errno(errno.EIO, "a read of the corrupt block", read, atom)
+            check_in("cloud_corrupt", health(replica)[1], "the reasons")
+            flip(block, 100)
+
+            def is_readable():
+                with contextlib.suppress(OSError):
+                    return read(atom) == data
+                return False
+            wait_for(is_readable, "the repaired block")
+            wait_for(lambda: health(replica) == ("ok", []), "a healthy replica")
+
+
 main()
