@@ -284,10 +284,10 @@ int warm_paths(char *const *paths)
 	for (size_t i = 0; paths[i] && fits(&w); i++)
 		list_path(&w, paths[i], mount.mountpoint);
 	if (!fits(&w)) {
-		log_error("cannot warm: the files need %s or more, but the cache of '%s' holds %s; "
-			  "name fewer, or mount with a larger cache_max",
-			  text_size(w.bytes + w.count * BLOCK_OVERHEAD, a), mount.mountpoint,
-			  text_size(w.cache_size, b));
+		log_error(
+			"cannot warm: the whole blocks that hold these files do not fit into the cache of '%s' (%s); "
+			"name fewer, or mount with a larger cache_max",
+			mount.mountpoint, text_size(w.cache_size, a));
 		return EXIT_CODE_FAILED;
 	}
 	fetch_all(&w);

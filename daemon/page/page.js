@@ -188,7 +188,7 @@ function showStore({status, now_ms}) {
     ["Opened", ago(Date.parse(status.opened), now_ms), status.recovered && ", after a crash"],
     status.read_only && ["Read-only", status.read_only_reason],
     cloud && ["Bucket", name(cloud.url)],
-    cloud && ["Objects", cloud.encrypted ? "encrypted" : "not encrypted", cloud.compressed && ", compressed"],
+    cloud && ["Objects", cloud.encrypted ? "encrypted" : "not encrypted by protofs", cloud.compressed && ", compressed"],
     cloud && !status.read_only && ["fsync waits for", waits[cloud.durability] ?? cloud.durability],
     cluster && ["Failover by", cluster.coordinator === "etcd" ? "etcd" : "election"],
   ];

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/digits.h"
 #include "cloud/s3/providers/provider.h"
@@ -214,6 +215,8 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 		return take_machine(walk, profile);
 	chain->origin = S3_ORIGIN_PROCESS;
 	memcpy(chain->command, profile->command, sizeof(chain->command));
+	if (!getcwd(chain->directory, sizeof(chain->directory)))
+		chain->directory[0] = '\0';
 	return 0;
 }
 

@@ -32,6 +32,7 @@ struct s3_chain {
 	struct s3_credentials *keys;   /* S3_ORIGIN_KEYS; owned */
 	struct s3_source source;       /* of KEYS */
 	char command[S3_COMMAND_SIZE]; /* S3_ORIGIN_PROCESS */
+	char directory[S3_PATH_SIZE];  /* in which COMMAND runs, since a daemon leaves it; "" any */
 	char token_file[S3_PATH_SIZE]; /* of a web identity or a container; "" none */
 	char url[S3_URL_SIZE];         /* of the container's or instance's endpoint */
 	struct s3_role roles[S3_ROLES_MAX];

@@ -76,7 +76,7 @@ static int prepare(posix_spawn_file_actions_t *files, posix_spawnattr_t *attribu
 	return e;
 }
 
-static int start(char *const *words, int output, pid_t *ret)
+static int start(char *const *words, const char *directory, int output, pid_t *ret)
 {
 	posix_spawn_file_actions_t files;
 	posix_spawnattr_t attributes;
@@ -86,6 +86,8 @@ static int start(char *const *words, int output, pid_t *ret)
 	e = posix_spawnattr_init(&attributes);
 	if (e == 0) {
 		e = prepare(&files, &attributes, output);
+		if (e == 0 && access(directory, X_OK) == 0)
+			e = posix_spawn_file_actions_addchdir_np(&files, directory);
 		if (e == 0)
 			e = posix_spawnp(ret, words[0], &files, &attributes, words, environ);
 		(void)posix_spawnattr_destroy(&attributes);
@@ -142,7 +144,7 @@ static int run(const struct s3_fetch *fetch, char *const *words, struct buf *out
 	pid_t child = 0;
 	if (pipe2(ends, O_CLOEXEC) < 0)
 		return -errno;
-	int r = start(words, ends[1], &child);
+	int r = start(words, fetch->chain->directory, ends[1], &child);
 	fd_close(&ends[1]);
 	if (r == 0)
 		r = collect(fetch, child, ends[0], output, ret_status);

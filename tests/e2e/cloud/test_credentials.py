@@ -106,6 +106,24 @@ def a_process_gets_its_arguments_and_keeps_its_secrets():
 
 
 @test
+def a_relative_process_still_runs_after_the_daemon_has_detached():
+    with world() as w:
+        answer = json.dumps({"Version": 1, "AccessKeyId": w.s3.access_key, "SecretAccessKey": w.s3.secret_key, "Expiration": "%s"})
+        w.file("keys", f"#!/bin/sh\necho >>{w.home}/runs\nprintf '{answer}' \"$(date -u -d '4 seconds' +%FT%TZ)\"\n")
+        w.file("config", "[default]\ncredential_process = ./keys\n")
+        mnt = f"{w.home}/mnt"
+        os.mkdir(mnt)
+        protofs("mount", "s3://bucket/p", mnt, "--store", "store", cwd=w.home, env=clean_environment(**w.env))
+        try:
+            write(f"{mnt}/file", b"data")
+            flush(mnt)
+            runs = len(read(f"{w.home}/runs"))
+            wait_for(lambda: len(read(f"{w.home}/runs")) > runs, "a renewal")
+        finally:
+            protofs("umount", mnt)
+
+
+@test
 def a_container_sends_its_token():
     with world() as w:
         check_eq(column(w.lists(), "kind"), ["container"], "sessions")
