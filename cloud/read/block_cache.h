@@ -27,7 +27,7 @@ enum {
 	CACHE_BUFFERS_MIN = 4,
 	CACHE_BUFFERS_MAX = 16,
 	CACHE_BUFFERS_MAX_ENCODED = 9, /* the codec holds a second buffer for each fetch */
-	CACHE_BUFFERS_ASKED = 2, /* buffers reserved for demand reads */
+	CACHE_BUFFERS_ASKED = 2,       /* buffers reserved for demand reads */
 	CACHE_PARKED_MS = 2000,
 	CACHE_QUEUE_MAX = 64,
 	CACHE_EXPORT_MS = 5000,
