@@ -1,13 +1,13 @@
 #!/usr/bin/python3
-"""Turns the downloaded copy of an encrypted bucket into a plain one, as docs/internals/bucket-format.md specifies.
+"""Usage: decrypt_bucket.py BUCKET_DIR NEW_DIR SECRET_FILE
 
-usage: decrypt_bucket.py BUCKET_DIR NEW_DIR SECRET_FILE
-
-SECRET_FILE holds the passphrase or the recovery key; - is standard input. `protofs restore NEW_DIR STORE` takes the result.
-This shares no code with protofs, and needs python3-cryptography and python3-zstandard.
+Decrypt a copy of an encrypted protofs bucket into NEW_DIR, which must not exist. `protofs restore` takes the result.
+SECRET_FILE holds the passphrase or the recovery key; "-" is standard input. After a failure, NEW_DIR may be incomplete.
+Needs python3-cryptography and python3-zstandard. The format is in docs/internals/bucket-format.md.
 """
 import hashlib
 import os
+import re
 import struct
 import sys
 from pathlib import Path
@@ -17,73 +17,88 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-PREFIX_SIZE, TAG_SIZE, CHUNK_SIZE = 72, 16, 1 << 17
+MAGIC = b'{"version":3}\n\x01\x11'  # AES-256-GCM, and chunks of 2^17 bytes
+PREFIX, TAG, CHUNK = 72, 16, 1 << 17
 
 
 def derive(master: bytes, info: bytes, size: int) -> bytes:
-    return bytes(HKDF(SHA256(), size, None, info).derive(master))
+    return HKDF(SHA256(), size, None, info).derive(master)
 
 
-def master_keys(bucket: Path, secret: bytes) -> list[bytes]:
-    if secret.startswith(b"protofs-key-"):
-        return [bytes.fromhex(secret.removeprefix(b"protofs-key-").decode())]
-    if not any(bucket.glob("keys/*")):
-        sys.exit(f"{bucket}/keys has no key object: only the recovery key opens this copy")
-    found = []
-    for path in sorted(bucket.glob("keys/*"))[:16]:
+def candidate_keys(secret: bytes, key_files: list[Path]) -> list[bytes]:
+    """Return the master keys that the secret yields."""
+    if match := re.fullmatch(rb"protofs-key-([0-9a-f]{64})", secret):
+        return [bytes.fromhex(match[1].decode())]
+    if not 1 <= len(key_files) <= 16:
+        sys.exit(f"{'more than 16 key objects' if key_files else 'no key object'} in keys/: only the recovery key works")
+    keys, damaged = [], []
+    for path in key_files:
         data = path.read_bytes()
-        if len(data) != 128 or data[:8] != b"PFSKEY01" or not 14 <= data[24] <= 20:
+        if (data[112:] != hashlib.sha256(data[:112]).digest()[:16] or data[:8] != b"PFSKEY01"
+                or not 14 <= data[24] <= 20 or data[25:27] != b"\x08\x01"):
+            damaged.append(path.name)
             continue
-        key = hashlib.scrypt(secret, salt=data[32:64], n=1 << data[24], r=8, p=1, maxmem=2**31 - 1, dklen=32)
+        cipher = AESGCM(Scrypt(data[32:64], 32, 1 << data[24], 8, 1).derive(secret))
         try:
-            found.append(AESGCM(key).decrypt(bytes(12), data[64:112], data[:64]))
+            keys.append(cipher.decrypt(bytes(12), data[64:112], data[:64]))
         except InvalidTag:
             continue
-    return found
+    if damaged and not keys:
+        sys.exit(f"keys/{damaged[0]}: it is damaged; try the recovery key")
+    return keys
 
 
-def decrypt(masters: dict[bytes, bytes], name: str, data: bytes) -> bytes:
-    if not data.startswith(b'{"version":3}\n\x01\x11'):
-        raise ValueError("it is not an encrypted object")
-    if data[16:32] not in masters:
-        raise ValueError("wrong passphrase or recovery key")
-    cipher = AESGCM(derive(masters[data[16:32]], b"protofs 3 object" + data[:PREFIX_SIZE] + name.encode(), 32))
-    at = PREFIX_SIZE
+def decrypt(master: bytes, name: str, data: bytes) -> bytes:
+    """Return an object's plaintext. Python has no XXH3, so the checksums are skipped: the GCM tags cover every byte."""
+    if len(data) < PREFIX or not data.startswith(MAGIC):
+        sys.exit(f"{name}: it is not an encrypted object of version 3")
+    cipher = AESGCM(derive(master, b"protofs 3 object" + data[:PREFIX] + os.fsencode(name), 32))
+    offset = PREFIX
 
-    def part(number: int, size: int) -> bytes:
-        nonlocal at
-        start, at = at, at + size + TAG_SIZE
-        return bytes(cipher.decrypt(number.to_bytes(12, "little"), data[start:at], None))
+    def part(index: int, size: int) -> bytes:
+        nonlocal offset
+        start, offset = offset, offset + size + TAG
+        if offset > len(data):
+            raise InvalidTag
+        return cipher.decrypt(struct.pack("<I8x", index), data[start:offset], None)
 
-    count, = struct.unpack_from("<I", data, 64)
-    size, padding, *stored_sizes = struct.unpack(f"<Q24xI{count}I", part(0, 36 + 4 * count))
+    count = int.from_bytes(data[64:68], "little")
+    header = part(0, 36 + 4 * count)
+    size, padding, *stored_sizes = struct.unpack(f"<Q24xI{count}I", header)
     plain = bytearray()
-    for number, stored_size in enumerate(stored_sizes, 1):
-        chunk, wanted = part(number, stored_size), min(CHUNK_SIZE, size - len(plain))
-        plain += chunk if stored_size == wanted else zstandard.ZstdDecompressor().decompress(chunk, max_output_size=wanted)
+    for index, stored in enumerate(stored_sizes, 1):
+        chunk, expected = part(index, stored), min(CHUNK, size - len(plain))
+        plain += chunk if stored == expected else zstandard.ZstdDecompressor().decompress(chunk, max_output_size=expected)
     part(count + 1, padding)
-    if len(plain) != size or at != len(data):
-        raise ValueError("its size is wrong")
+    if offset != len(data) or len(plain) != size:
+        raise InvalidTag
     return bytes(plain)
 
 
 def main(bucket: Path, target: Path, secret_file: str) -> None:
     secret = sys.stdin.buffer.read() if secret_file == "-" else Path(secret_file).read_bytes()
-    keys = master_keys(bucket, secret.removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n"))
-    masters = {derive(key, b"protofs 3 key id", 16): key for key in keys}
-    paths = [*sorted(bucket.glob("roots/[0-9]*")), *bucket.glob("wal/*/[0-9]*"), *bucket.glob("owner")]
-    if not paths:
-        sys.exit(f"{bucket} holds no objects")
-    if target.exists():
-        sys.exit(f"{target} exists: name a new directory")
+    secret = secret.removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
+    files = sorted(path.relative_to(bucket).as_posix() for path in bucket.rglob("*") if path.is_file())
+    names = [name for name in files if re.fullmatch(r"owner|roots/\d{20}|wal/[^./][^/]*/\d{20}(\+\d{10}-\d{10})?", name)]
+    if not names:
+        sys.exit(f"{bucket}: no objects")
+    prefixes = [(bucket / name).read_bytes()[:PREFIX] for name in [n for n in names if n.startswith("roots/")] or names[:1]]
+    key_ids = {prefix[16:32] for prefix in prefixes if prefix.startswith(MAGIC)}
+    if not key_ids:
+        sys.exit(f"{bucket}: it is not an encrypted bucket of version 3")
+    keys = candidate_keys(secret, [bucket / name for name in files if re.fullmatch(r"keys/\d{20}", name)])
+    keys = [key for key in keys if derive(key, b"protofs 3 key id", 16) in key_ids]
+    if not keys:
+        sys.exit("wrong passphrase or recovery key")
     os.umask(0o077)
-    for path in paths:
-        name = path.relative_to(bucket).as_posix()
+    target.mkdir()
+    for name in names:
         try:
-            plain = decrypt(masters, name, path.read_bytes())
-        except (InvalidTag, ValueError, struct.error) as error:
-            sys.exit(f"{name}: {str(error) or 'it fails authentication'}")
+            plain = decrypt(keys[0], name, (bucket / name).read_bytes())
+        except (InvalidTag, zstandard.ZstdError) as error:
+            sys.exit(f"{name}: {'it fails authentication' if isinstance(error, InvalidTag) else error}")
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         (target / name).write_bytes(plain)
 
@@ -91,4 +106,7 @@ def main(bucket: Path, target: Path, secret_file: str) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 4:
         sys.exit(__doc__)
-    main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3])
+    try:
+        main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3])
+    except OSError as failure:
+        sys.exit(str(failure))
