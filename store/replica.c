@@ -14,41 +14,6 @@
 #include "store/segments.h"
 #include "store/store.h"
 
-static int read_fence(struct store *store, struct reterr *ret, struct reterr *err)
-{
-	struct store_segments segments;
-	struct upload_backlog backlog;
-	struct engine_stats stats;
-
-	int r = store_open(store, &(struct engine_options){.read_only = true}, err);
-	if (r < 0)
-		return r;
-	engine_stats(store->engine, &stats);
-	store_segments_init(&segments, store->engine);
-	r = upload_backlog(&segments.source, &stats.store, stats.block_size, &backlog, err);
-	if (r == 0)
-		*ret = backlog.fenced;
-	return r;
-}
-
-int store_standing_at(const char *path, enum store_standing *ret, struct reterr *err)
-{
-	struct store_geometry geometry = {0};
-	struct reterr fence = {0};
-	struct store store;
-
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_geometry(&store, &geometry, err);
-	if (r == 0 && !geometry.clone)
-		r = read_fence(&store, &fence, err);
-	store_abandon(&store);
-	if (r == 0)
-		*ret = geometry.clone ? STORE_CLONE : fence.code ? STORE_DEPOSED : STORE_OWNER;
-	return r;
-}
-
 int replica_check(const struct store *store, const struct settings *settings, struct reterr *err)
 {
 	struct store_geometry geometry;

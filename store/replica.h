@@ -1,4 +1,4 @@
-/* What an unmounted store is to its bucket, and how an unmounted clone catches up or takes over. */
+/* How an unmounted clone catches up or takes over. */
 #ifndef PROTOFS_STORE_REPLICA_H
 #define PROTOFS_STORE_REPLICA_H
 
@@ -10,15 +10,6 @@
 struct restore_point;
 struct settings;
 struct store;
-
-enum store_standing {
-	STORE_OWNER,   /* or not uploaded yet; an owner learns of a take-over only while mounted */
-	STORE_CLONE,   /* read-only; may follow or take over */
-	STORE_DEPOSED, /* fenced by another store; may hold changes that were never uploaded */
-};
-
-/* Sends no request. Errors as store_open(); -EBUSY the store is mounted, and is no clone. */
-MUST_CHECK int store_standing_at(const char *path, enum store_standing *ret, struct reterr *err);
 
 /* After store_disk(): -EINVAL, with advice, unless STORE is a clone that may move. */
 MUST_CHECK int replica_check(const struct store *store, const struct settings *settings,
