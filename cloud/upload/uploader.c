@@ -1,7 +1,7 @@
 /*
  * The uploader's threads. A planner runs the serial steps and reports events; each transfer thread
  * holds at most one block. There is no queue: an idle thread asks the plan (plan.h) for its next
- * step.
+ * step. The planner wakes one transfer thread, and each that finds a step wakes the next.
  *
  * One lock guards the plan. It is never held across I/O or a callback.
  */
@@ -98,7 +98,6 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 		upload_scan_pause(&u->plan.source,
 				  now_ms + (pause_ms > SCAN_PAUSE_MS ? pause_ms : SCAN_PAUSE_MS));
 	}
-	(void)pthread_cond_broadcast(&u->work);
 	(void)pthread_cond_broadcast(&u->done);
 }
 
@@ -107,7 +106,6 @@ static void *planner(void *arg)
 	struct uploader *u = arg;
 	struct upload_io io = u->io;
 	struct upload_step step;
-	uint64_t wake_ms = UINT64_MAX;
 	pthread_mutex_lock(&u->lock);
 	while (!u->stopping) {
 		report_news(u);
@@ -118,14 +116,13 @@ static void *planner(void *arg)
 		 * waited for.
 		 */
 		const uint64_t now_ms = uploader_now_ms(u);
-		/* The planner also keeps the timers of the transfer threads. */
-		if (wake_ms <= now_ms)
-			(void)pthread_cond_broadcast(&u->work);
 		const uint64_t closed = u->plan.round.closed, ended = u->plan.round.ended;
 		bool found = upload_plan_serial(&u->plan, now_ms, &step);
+		/* The plan may have changed, or a timer of the transfer threads expired. */
+		(void)pthread_cond_signal(&u->work);
 		if (found)
 			planner_step(u, &io, &step);
-		wake_ms = upload_plan_wake_ms(&u->plan, now_ms);
+		const uint64_t wake_ms = upload_plan_wake_ms(&u->plan, now_ms);
 		if (found)
 			continue;
 		if (closed != u->plan.round.closed || ended != u->plan.round.ended) {
@@ -157,12 +154,13 @@ static void wait_bandwidth(struct uploader *u, uint64_t size)
 {
 	const uint64_t at_us = take_bandwidth(u, size);
 	while (!u->stopping && uploader_now_ms(u) < at_us / 1000)
-		uploader_wait(u, &u->work, at_us / 1000);
+		uploader_wait(u, &u->throttle, at_us / 1000);
 }
 
 static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result = {.r = -ECANCELED};
+	(void)pthread_cond_signal(&u->work);
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
 	if (!u->stopping) {
@@ -174,7 +172,6 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	}
 	upload_plan_done_step(&u->plan, uploader_now_ms(u), step, &result);
 	(void)pthread_cond_signal(&u->planner_work);
-	(void)pthread_cond_broadcast(&u->work);
 	if (step->kind == UPLOAD_REPAIR)
 		(void)pthread_cond_broadcast(&u->done);
 }
@@ -257,6 +254,7 @@ static void stop_threads(struct uploader *u)
 	pthread_mutex_lock(&u->lock);
 	u->stopping = true;
 	(void)pthread_cond_broadcast(&u->work);
+	(void)pthread_cond_broadcast(&u->throttle);
 	(void)pthread_cond_broadcast(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->done);
 	pthread_mutex_unlock(&u->lock);
@@ -298,6 +296,7 @@ static void init_sync(struct uploader *u, unsigned transfers)
 {
 	(void)pthread_mutex_init(&u->lock, NULL);
 	cond_init_monotonic(&u->work);
+	cond_init_monotonic(&u->throttle);
 	cond_init_monotonic(&u->planner_work);
 	cond_init_monotonic(&u->done);
 	cond_init_monotonic(&u->left);
@@ -313,6 +312,7 @@ static void destroy(struct uploader *u)
 	(void)pthread_cond_destroy(&u->left);
 	(void)pthread_cond_destroy(&u->done);
 	(void)pthread_cond_destroy(&u->planner_work);
+	(void)pthread_cond_destroy(&u->throttle);
 	(void)pthread_cond_destroy(&u->work);
 	(void)pthread_mutex_destroy(&u->lock);
 	free(u);

@@ -32,7 +32,8 @@ struct uploader {
 	atomic_bool changed;
 
 	pthread_mutex_t lock;        /* guards the rest */
-	pthread_cond_t work;         /* for the transfer threads */
+	pthread_cond_t work;         /* for idle transfer threads */
+	pthread_cond_t throttle;     /* for those that wait for bandwidth; signalled at the stop */
 	pthread_cond_t planner_work; /* for the planner */
 	pthread_cond_t done;         /* for callers that wait for an upload */
 	pthread_cond_t left;         /* the last such caller has returned */

@@ -1,9 +1,11 @@
 /* The uploader with its threads, on the real clock with short intervals. */
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "cloud/upload/uploader.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct source_model source;
@@ -158,6 +160,31 @@ START_TEST(test_no_wake_up_is_lost)
 			(void)usleep(100);
 		}
 	}
+}
+END_TEST
+
+/* How often the other threads have gone to sleep. */
+static long sleeps_of_others(void)
+{
+	struct rusage all, own;
+	ck_assert_int_eq(getrusage(RUSAGE_SELF, &all), 0);
+	ck_assert_int_eq(getrusage(RUSAGE_THREAD, &own), 0);
+	return all.ru_nvcsw - own.ru_nvcsw;
+}
+
+START_TEST(test_commits_leave_idle_threads_asleep)
+{
+	enum { SCANS = 40 };
+	start_with((struct uploader_options){.transfers = CLOUD_TRANSFERS_MAX,
+					     .upload_interval_ms = 3600000});
+	flush();
+	const long before = sleeps_of_others();
+	for (unsigned i = 0; i < SCANS; i++) {
+		source_model_append(&source, log_number, 1);
+		while (atomic_load(&uploader->changed))
+			(void)usleep(1000);
+	}
+	ck_assert_int_lt(sleeps_of_others() - before, (long)SCANS * CLOUD_TRANSFERS_MAX * 3 / 4);
 }
 END_TEST
 
@@ -1037,6 +1064,7 @@ int main(void)
 	tcase_add_test(tcase, test_flush);
 	tcase_add_test(tcase, test_flush_empty);
 	tcase_add_test(tcase, test_no_wake_up_is_lost);
+	tcase_add_test(tcase, test_commits_leave_idle_threads_asleep);
 	tcase_add_test(tcase, test_behind);
 	tcase_add_test(tcase, test_behind_while_a_segment_is_found);
 	tcase_add_test(tcase, test_barrier_wait);
