@@ -96,6 +96,9 @@ MUST_CHECK int block_store_retrying_new(struct block_store *below,
 /* Checks each get against the object's checksum: -EBADMSG. get_range is not checked. */
 MUST_CHECK int block_store_verifying_new(struct block_store *below, struct block_store **ret);
 
+/* Lets the deltas that the newest manifest carries stand in for missing objects (manifest/carried.h). */
+MUST_CHECK int block_store_carried_new(struct block_store *below, struct block_store **ret);
+
 /*
  * Checks objects that have lost their checksum metadata against the manifests. A mismatch is
  * -EBADMSG. BELOW must be verifying. APPLIES, called from any thread, returns false for a segment
@@ -327,7 +330,7 @@ struct uploader_options {
 	bool take_over, take_back;
 	bool claim; /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
-	struct cloud_policy policy; /* only recorded in the manifests */
+	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
 	const struct clock *clock;  /* NULL: the system's */
 	/* Optional. Called once when a failure begins and ends; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);

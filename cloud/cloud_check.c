@@ -21,6 +21,7 @@
 
 #include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
+#include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/upload/source.h"
 
@@ -636,6 +637,9 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 		r = make_lists(&c);
 	if (r == 0)
 		r = check_all(&c);
+	/* Their copies hide the loss of these deltas until the next manifest. */
+	if (r == 0 && options->repair && c.owns)
+		r = carried_put_all(store, &c.chain.newest, err);
 	free(c.visited);
 	free(c.seen);
 	free(c.mine);

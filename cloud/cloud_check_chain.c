@@ -9,6 +9,7 @@
 
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
+#include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/upload/source.h"
 
@@ -141,8 +142,10 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	/* The draft was uploaded, but its confirmation did not reach the journal. */
 	if (plan->draft.state >= DRAFT_PRINTED && n == plan->draft.manifest.n &&
 	    hash_equal(&head.hash, &plan->draft.hash)) {
-		upload_draft_confirmed(plan, 0);
-		return 0;
+		r = carried_put_all(remote, &plan->draft.manifest, err);
+		if (r == 0)
+			upload_draft_confirmed(plan, 0);
+		return r;
 	}
 	if (n > plan->chain.n)
 		return not_ours(n, err);

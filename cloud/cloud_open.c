@@ -1,6 +1,7 @@
 /*
  * Builds the stack of block stores for a URL, from the top:
  *
+ *    carried    serves the deltas that only the newest manifest has so far
  *    codec      compresses and encrypts, if the options ask for it
  *    verifying  checks each GET against the object's checksum
  *    retrying   retries transient errors
@@ -161,6 +162,8 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 		r = block_store_verifying_new(store, &store);
 	if (r == 0)
 		r = block_store_codec_new(store, &options->codec, &store);
+	if (r == 0)
+		r = block_store_carried_new(store, &store);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for the cloud");
 	*ret = store;

@@ -160,11 +160,24 @@ static uint32_t prefix_checksum(const uint8_t *prefix)
 	return (uint32_t)hash64_of(prefix, AT_CHECK);
 }
 
-/* The zstd level for this object; 0: its chunks stay raw. */
-static int level_for(const struct codec_options *options, const struct block_key *key, size_t size)
+bool object_carries_deltas(struct slice text)
 {
-	if (!options->compress ||
-	    (options->encrypt && key->kind == BLOCK_KEY_DELTA && size < SECRET_DELTA_SIZE))
+	static const char member[] = ",\"carried\":[";
+	return text.size > 0 && memmem(text.data, text.size, member, sizeof(member) - 1);
+}
+
+static bool may_be_one_write(const struct block_key *key, struct slice plain)
+{
+	if (key->kind == BLOCK_KEY_ROOT)
+		return object_carries_deltas(plain);
+	return key->kind == BLOCK_KEY_DELTA && plain.size < SECRET_DELTA_SIZE;
+}
+
+/* The zstd level for this object; 0: its chunks stay raw. */
+static int level_for(const struct codec_options *options, const struct block_key *key,
+		     struct slice plain)
+{
+	if (!options->compress || (options->encrypt && may_be_one_write(key, plain)))
 		return 0;
 	return options->level ? options->level : LEVEL_DEFAULT;
 }
@@ -217,7 +230,7 @@ int object_encode(struct object_coder *coder, const char *name, struct slice pla
 	if (block_key_parse(name, &key) < 0)
 		return -EINVAL;
 	const uint32_t count = chunks_of(plain.size);
-	const int level = level_for(coder->options, &key, plain.size);
+	const int level = level_for(coder->options, &key, plain);
 	const struct hash hash = hash_of(plain.data, plain.size);
 	uint8_t *header = out + OBJECT_PREFIX_SIZE;
 

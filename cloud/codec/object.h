@@ -57,6 +57,9 @@ MUST_CHECK int object_format(struct slice start, struct codec_format *ret);
 /* For a reader of plain objects: -ENOKEY or -EMEDIUMTYPE if NAME is encoded, otherwise 0. */
 MUST_CHECK int object_refuse_encoded(const char *name, struct slice start, struct reterr *err);
 
+/* Whether TEXT, a manifest as protofs prints it, carries deltas. */
+bool object_carries_deltas(struct slice text);
+
 /* START is OBJECT_START_SIZE bytes, or all. -EBADMSG; -ENOMEM; as block_store_codec_new(). */
 MUST_CHECK int object_open(struct object_coder *coder, const char *name, struct slice start,
 			   struct reterr *err, struct object_header *ret);

@@ -190,6 +190,7 @@ int manifest_put_successor(struct block_store *store, const struct manifest *hea
 	char key[BLOCK_KEY_MAX + 1];
 	struct manifest next = *head;
 
+	next.segment_count = 0;
 	next.n = head->n + 1;
 	next.previous = *hash;
 	next.since = head->n;
@@ -208,7 +209,7 @@ int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
 	int r = manifest_get(store, n - 1, err, &manifest, &before, NULL);
 	if (r < 0)
 		return r;
-	manifest_done(&manifest); /* frees only the list */
+	manifest_done(&manifest); /* frees only the lists */
 	return manifest_put_successor(store, &manifest, &before, err);
 }
 
@@ -299,7 +300,7 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 		r = reterr_set(err, -EBADMSG, "manifest %" PRIu64 " has another block size", n);
 	else
 		r = absorb(chain, ret, &hash, err);
-	manifest_done(ret); /* frees only the list */
+	manifest_done(ret); /* frees only the lists */
 	return r;
 }
 

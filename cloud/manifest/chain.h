@@ -63,7 +63,7 @@ MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr
 			    struct manifest *ret, struct hash *ret_hash,
 			    struct block_head *ret_head);
 
-/* Puts the manifest after HEAD, which has no list and whose bytes had HASH, with no changes. */
+/* Puts the manifest after HEAD, whose bytes had HASH. It lists no change, and carries the same deltas. */
 MUST_CHECK int manifest_put_successor(struct block_store *store, const struct manifest *head,
 				      const struct hash *hash, struct reterr *err);
 /* Fills the gap at N with a manifest that repeats N - 1. Errors of manifest_get() and of a put. */

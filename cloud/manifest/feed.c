@@ -70,36 +70,77 @@ int manifest_feed_poll(struct block_store *store, const struct manifest_cursor *
 	return r < 0 ? r : 1;
 }
 
-/* -EEXIST manifest N has a successor already. */
-static int fence_after(struct block_store *store, uint64_t n, const struct uuid *owner,
-		       const char *host, struct reterr *err)
-{
-	struct manifest manifest;
-	struct hash hash;
+struct fence {
+	struct block_store *store;
+	const struct uuid *owner;
+	const char *host;
+	bool asked; /* the owner, to yield */
+};
 
-	int r = manifest_get(store, n, err, &manifest, &hash, NULL);
-	if (r < 0)
-		return r;
-	manifest_done(&manifest); /* frees only the list */
-	manifest.owner = *owner;
-	manifest.cluster = (struct uuid){0};
-	manifest.term = 0;
-	(void)snprintf(manifest.host, sizeof(manifest.host), "%s", host);
-	return manifest_put_successor(store, &manifest, &hash, err);
+/* Otherwise the object "owner" is the fence itself (cloud/upload/owner.c). */
+static bool is_conditional(struct block_store *store)
+{
+	struct block_store_status status;
+
+	block_store_status(store, &status);
+	return status.conditional;
 }
 
-/* An attempt takes two requests, whereas a round of the owner takes at least three. */
+/* Replaces the object "owner" by one that names the new owner. HEAD is the lost manifest. */
+static int ask_to_yield(struct block_store *store, struct manifest head, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
+
+	head.segment_count = head.carried_count = 0;
+	head.since = 0;
+	int r = manifest_print(&head, &text);
+	return r < 0 ? reterr_set(err, r, "no memory for a manifest")
+		     : block_store_replace(store, "owner", text.data, text.size, err);
+}
+
+/* -EEXIST manifest N has a successor already. */
+static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest manifest = {0};
+	struct hash hash;
+
+	int r = manifest_get(fence->store, n, err, &manifest, &hash, NULL);
+	if (r < 0)
+		return r;
+	manifest.owner = *fence->owner;
+	manifest.cluster = (struct uuid){0};
+	manifest.term = 0;
+	(void)snprintf(manifest.host, sizeof(manifest.host), "%s", fence->host);
+	r = manifest_put_successor(fence->store, &manifest, &hash, err);
+	if (r != -EEXIST || !manifest.policy.synchronous || !is_conditional(fence->store) ||
+	    fence->asked)
+		return r;
+	fence->asked = true;
+	r = ask_to_yield(fence->store, manifest, err);
+	return r < 0 ? r : -EEXIST;
+}
+
+/*
+ * An attempt takes two round trips, and an ordinary round of the owner at least three. An owner
+ * that carries deltas needs only one, so it is asked to yield (cloud/upload/carry.h).
+ */
 int manifest_feed_fence(struct block_store *store, uint64_t n, const struct uuid *owner,
 			const char *host, struct reterr *err)
 {
-	for (unsigned attempt = 0; attempt < FENCE_ATTEMPTS_MAX; attempt++, n++) {
-		struct reterr why = {0};
-		int r = attempt % FENCE_STEPS == 0 ? find_from(store, n, &why, &n) : 0;
+	struct fence fence = {.store = store, .owner = owner, .host = host};
+	struct reterr why = {0};
+	int r = -EEXIST;
+
+	for (unsigned attempt = 0; r == -EEXIST && attempt < FENCE_ATTEMPTS_MAX; attempt++, n++) {
+		r = attempt % FENCE_STEPS == 0 ? find_from(store, n, &why, &n) : 0;
 		if (r == 0)
-			r = fence_after(store, n, owner, host, &why);
-		if (r != -EEXIST)
-			return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+			r = fence_after(&fence, n, &why);
 	}
+	/* If the request stays, each later session yields once. */
+	if (fence.asked)
+		(void)!block_store_delete(store, "owner", NULL);
+	if (r != -EEXIST)
+		return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 	return reterr_set(err, -EBUSY,
 			  "the owner commits faster than this machine can reach the bucket: pause "
 			  "its writers, or unmount it, and try again");

@@ -86,6 +86,24 @@ static void put_gone(struct json_writer *w, const struct manifest *m)
 	json_close(w, JSON_ARRAY);
 }
 
+static void put_carried(struct json_writer *w, const struct manifest *m)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	json_key(w, "carried");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < m->carried_count; i++) {
+		const struct manifest_delta *delta = &m->carried[i];
+		json_open(w, JSON_MAP);
+		json_name_string(w, "key", block_key_format(&delta->key, key));
+		if (delta->first_frame != BLOCK_NO_FRAME)
+			json_name_uint(w, "first_frame", delta->first_frame);
+		json_key(w, "bytes");
+		json_base64(w, (struct slice){delta->bytes, manifest_delta_size(delta)}, false);
+		json_close(w, JSON_MAP);
+	}
+	json_close(w, JSON_ARRAY);
+}
+
 static int put_manifest(struct json_writer *w, const struct manifest *m)
 {
 	const bool gone = has_gone(m);
@@ -121,6 +139,8 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 	json_close(w, JSON_ARRAY);
 	if (gone)
 		put_gone(w, m);
+	if (m->carried_count > 0)
+		put_carried(w, m);
 	return json_close(w, JSON_MAP);
 }
 
@@ -137,4 +157,9 @@ void manifest_done(struct manifest *manifest)
 	free(manifest->segments);
 	manifest->segments = NULL;
 	manifest->segment_count = 0;
+	for (size_t i = 0; i < manifest->carried_count; i++)
+		free(manifest->carried[i].bytes);
+	free(manifest->carried);
+	manifest->carried = NULL;
+	manifest->carried_count = 0;
 }

@@ -8,6 +8,8 @@
  *
  * A removed segment is listed as gone, and its objects are deleted later. Older readers would
  * resurrect it, so such a manifest has version 2.
+ *
+ * A manifest that is uploaded beside its deltas carries a copy of them: see carried.h.
  */
 #ifndef PROTOFS_CLOUD_MANIFEST_MANIFEST_H
 #define PROTOFS_CLOUD_MANIFEST_MANIFEST_H
@@ -24,12 +26,15 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
+#include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 
 enum {
 	MANIFEST_HOST_MAX = 64,        /* bytes of a host's name, without its NUL */
 	MANIFEST_SEGMENTS_MAX = 32768, /* in one manifest */
 	MANIFEST_DEPTH_MAX = 16,
+	MANIFEST_CARRIED_MAX = 8,              /* deltas in one manifest */
+	MANIFEST_CARRIED_SIZE_MAX = 128 << 10, /* of all of them */
 };
 
 /* No manifest is larger: 32,768 segments of 150 bytes and a head of 3 KiB are 4.7 MiB. */
@@ -44,6 +49,17 @@ struct manifest_segment {
 	bool summed;     /* SUM is known */
 	struct hash sum; /* XXH3-128 of the XXH3-128s of each of its MiB, the last one short */
 };
+
+struct manifest_delta {
+	struct block_key key;
+	uint64_t first_frame; /* as in struct block_head */
+	uint8_t *bytes;
+};
+
+static inline size_t manifest_delta_size(const struct manifest_delta *delta)
+{
+	return (size_t)(delta->key.to - delta->key.from);
+}
 
 struct manifest {
 	uint64_t n;             /* 1 is the first */
@@ -62,13 +78,15 @@ struct manifest {
 	struct source_root root;           /* seq 0: none yet */
 	struct manifest_segment *segments; /* by UUID, each once */
 	size_t segment_count;
+	struct manifest_delta *carried; /* by segment, each once */
+	size_t carried_count;
 };
 
 /* Appends the text. Deterministic. -ENOMEM, -EFBIG; -E2BIG more segments than manifest_parse takes. */
 MUST_CHECK int manifest_print(const struct manifest *manifest, struct buf *ret);
 
 /*
- * Parses untrusted TEXT; RET then owns its list. Unknown members are ignored. -EBADMSG invalid;
+ * Parses untrusted TEXT; RET then owns its lists. Unknown members are ignored. -EBADMSG invalid;
  * -EPROTONOSUPPORT written by a newer protofs; -ENOMEM.
  */
 MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <openssl/evp.h>
 #include <yajl/yajl_parse.h>
 
 #include "base/array.h"
@@ -12,7 +13,17 @@
 #include "cloud/manifest/manifest.h"
 
 /* The parser's position. Unknown members are skipped by counting depth. */
-enum where { AT_START, AT_TOP, AT_ROOT, AT_LIST, AT_SEGMENT, AT_GONE, AT_END };
+enum where {
+	AT_START,
+	AT_TOP,
+	AT_ROOT,
+	AT_LIST,
+	AT_SEGMENT,
+	AT_GONE,
+	AT_CARRIED,
+	AT_DELTA,
+	AT_END
+};
 
 enum { VERSION_MAX = 2 };
 
@@ -39,6 +50,7 @@ enum member {
 	MEMBER_ROOT,
 	MEMBER_SEGMENTS,
 	MEMBER_GONE,
+	MEMBER_CARRIED,
 	MEMBER_ROOT_SEQ,
 	MEMBER_ROOT_SEGMENT,
 	MEMBER_ROOT_OFFSET,
@@ -50,10 +62,13 @@ enum member {
 	MEMBER_SEGMENT_LENGTH,
 	MEMBER_SEGMENT_ENDED,
 	MEMBER_SEGMENT_SUM,
+	MEMBER_DELTA_KEY,
+	MEMBER_DELTA_FRAME,
+	MEMBER_DELTA_BYTES,
 	MEMBER_UNKNOWN,
 };
 
-_Static_assert(MEMBER_UNKNOWN <= 32, "struct parse has a bit for each member");
+_Static_assert(MEMBER_UNKNOWN <= 64, "struct parse has a bit for each member");
 
 struct member_rule {
 	const char *name;
@@ -84,6 +99,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_ROOT] = {"root", AT_TOP, KIND_MAP, 0, false},
 	[MEMBER_SEGMENTS] = {"segments", AT_TOP, KIND_LIST, 0, true},
 	[MEMBER_GONE] = {"gone", AT_TOP, KIND_LIST, 0, false},
+	[MEMBER_CARRIED] = {"carried", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_ROOT_SEQ] = {"seq", AT_ROOT, KIND_NUMBER, UINT64_MAX, true},
 	[MEMBER_ROOT_SEGMENT] = {"transaction_id", AT_ROOT, KIND_STRING, 0, true},
 	[MEMBER_ROOT_OFFSET] = {"offset", AT_ROOT, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
@@ -95,6 +111,10 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SEGMENT_LENGTH] = {"length", AT_SEGMENT, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
 	[MEMBER_SEGMENT_ENDED] = {"ended", AT_SEGMENT, KIND_TRUE, 0, false},
 	[MEMBER_SEGMENT_SUM] = {"sum", AT_SEGMENT, KIND_STRING, 0, false},
+	[MEMBER_DELTA_KEY] = {"key", AT_DELTA, KIND_STRING, 0, true},
+	[MEMBER_DELTA_FRAME] = {"first_frame", AT_DELTA, KIND_NUMBER, MANIFEST_CARRIED_SIZE_MAX,
+				false},
+	[MEMBER_DELTA_BYTES] = {"bytes", AT_DELTA, KIND_STRING, 0, true},
 };
 
 struct parse {
@@ -104,8 +124,10 @@ struct parse {
 	enum where where;
 	enum member member; /* whose value comes next */
 	unsigned skipping;  /* open maps and lists of an unknown member */
-	uint32_t seen;      /* bits of enum member */
+	uint64_t seen;      /* bits of enum member */
 	size_t capacity;    /* of m->segments */
+	size_t decoded;     /* bytes of the last delta */
+	size_t carried;     /* ... of all */
 };
 
 /* Records PROBLEM, and returns 0 to stop yajl. */
@@ -127,13 +149,24 @@ static struct manifest_segment *last_segment(struct parse *p)
 	return &p->m->segments[p->m->segment_count - 1];
 }
 
+static struct manifest_delta *last_delta(struct parse *p)
+{
+	return &p->m->carried[p->m->carried_count - 1];
+}
+
+static int no_memory(struct parse *p)
+{
+	p->error = reterr_set(p->err, -ENOMEM, "no memory for a manifest");
+	return 0;
+}
+
 /* Returns 1 to take a value of KIND, 0 to skip it, or a negative value to stop. */
 static int expect(struct parse *p, enum kind kind)
 {
 	if (p->skipping > 0)
 		return 0;
 	if (p->where == AT_START || p->where == AT_LIST || p->where == AT_GONE ||
-	    p->where == AT_END) {
+	    p->where == AT_CARRIED || p->where == AT_END) {
 		(void)bad(p, "a value stands where none may");
 		return -1;
 	}
@@ -160,7 +193,7 @@ static int on_boolean(void *arg, int value)
 	if (r <= 0)
 		return r == 0;
 	if (!value)
-		p->seen &= ~(UINT32_C(1) << p->member); /* as if it were not there */
+		p->seen &= ~(UINT64_C(1) << p->member); /* as if it were not there */
 	else if (p->member == MEMBER_SEGMENT_ENDED)
 		last_segment(p)->ended = true;
 	else if (p->member == MEMBER_SYNCHRONOUS)
@@ -196,6 +229,8 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->root.time_ns;
 	case MEMBER_SEGMENT_LENGTH:
 		return &last_segment(p)->length;
+	case MEMBER_DELTA_FRAME:
+		return &last_delta(p)->first_frame;
 	default:
 		return other;
 	}
@@ -279,6 +314,16 @@ static bool take_payload(const unsigned char *text, size_t size, struct source_r
 	return take_hex(text, size, root->payload, sizeof(root->payload));
 }
 
+static bool take_key(const unsigned char *text, size_t size, struct block_key *ret)
+{
+	char key[BLOCK_KEY_MAX + 1] = "";
+	if (size > BLOCK_KEY_MAX)
+		return false;
+	memcpy(key, text, size);
+	return strlen(key) == size && block_key_parse(key, ret) == 0 &&
+	       ret->kind == BLOCK_KEY_DELTA;
+}
+
 static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 {
 	struct manifest *m = p->m;
@@ -304,6 +349,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 	case MEMBER_SEGMENT_SUM:
 		last_segment(p)->summed = true;
 		return take_hash(text, size, &last_segment(p)->sum);
+	case MEMBER_DELTA_KEY:
+		return take_key(text, size, &last_delta(p)->key);
 	default:
 		return false;
 	}
@@ -315,10 +362,8 @@ static int add_segment(struct parse *p)
 	if (m->segment_count == MANIFEST_SEGMENTS_MAX)
 		return bad(p, "it lists too many segments");
 	if (array_reserve(&m->segments, &p->capacity, m->segment_count + 1, sizeof(*m->segments)) <
-	    0) {
-		p->error = reterr_set(p->err, -ENOMEM, "no memory for a manifest");
-		return 0;
-	}
+	    0)
+		return no_memory(p);
 	m->segments[m->segment_count++] = (struct manifest_segment){.length = 0};
 	return 1;
 }
@@ -332,6 +377,23 @@ static int on_gone(struct parse *p, const unsigned char *text, size_t size)
 							     : bad_member(p, "is not of its form");
 }
 
+static int on_bytes(struct parse *p, const unsigned char *text, size_t size)
+{
+	if (size == 0 || size % 4 != 0)
+		return bad_member(p, "is not of its form");
+	const size_t padded = size / 4 * 3;
+	p->decoded = padded - (text[size - 1] == '=') - (text[size - 2] == '=');
+	p->carried += p->decoded;
+	if (p->carried > MANIFEST_CARRIED_SIZE_MAX)
+		return bad(p, "it carries too many bytes");
+	last_delta(p)->bytes = malloc(padded);
+	if (!last_delta(p)->bytes)
+		return no_memory(p);
+	return EVP_DecodeBlock(last_delta(p)->bytes, text, (int)size) == (int)padded
+		       ? 1
+		       : bad_member(p, "is not of its form");
+}
+
 static int on_string(void *arg, const unsigned char *text, size_t size)
 {
 	struct parse *p = arg;
@@ -340,6 +402,8 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 	int r = expect(p, KIND_STRING);
 	if (r <= 0)
 		return r == 0;
+	if (p->member == MEMBER_DELTA_BYTES)
+		return on_bytes(p, text, size);
 	return take_string(p, text, size) ? 1 : bad_member(p, "is not of its form");
 }
 
@@ -357,7 +421,7 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 		return 1;
 	if (p->seen >> p->member & 1)
 		return bad_member(p, "is there twice");
-	p->seen |= UINT32_C(1) << p->member;
+	p->seen |= UINT64_C(1) << p->member;
 	return 1;
 }
 
@@ -372,7 +436,7 @@ static int complete(struct parse *p, enum where where)
 			return bad_member(p, "is missing");
 		}
 		if (where != AT_TOP)
-			p->seen &= ~(UINT32_C(1) << i);
+			p->seen &= ~(UINT64_C(1) << i);
 	}
 	return 1;
 }
@@ -382,6 +446,35 @@ static int begin_segment(struct parse *p)
 	if (!add_segment(p))
 		return 0;
 	p->where = AT_SEGMENT;
+	return 1;
+}
+
+static int begin_delta(struct parse *p)
+{
+	struct manifest *m = p->m;
+	if (m->carried_count == MANIFEST_CARRIED_MAX)
+		return bad(p, "it carries too many deltas");
+	if (!m->carried)
+		m->carried = calloc(MANIFEST_CARRIED_MAX, sizeof(*m->carried));
+	if (!m->carried)
+		return no_memory(p);
+	m->carried[m->carried_count++].first_frame = BLOCK_NO_FRAME;
+	p->where = AT_DELTA;
+	return 1;
+}
+
+static int end_delta(struct parse *p)
+{
+	const struct manifest_delta *delta = last_delta(p);
+	p->where = AT_CARRIED;
+	if (!complete(p, AT_DELTA))
+		return 0;
+	if (p->decoded != manifest_delta_size(delta) ||
+	    (delta->first_frame != BLOCK_NO_FRAME && delta->first_frame >= p->decoded))
+		return bad(p, "a carried delta contradicts its key");
+	if (p->m->carried_count > 1 &&
+	    memcmp(&delta[-1].key.segment, &delta->key.segment, sizeof(struct uuid)) >= 0)
+		return bad(p, "its carried deltas are not in order");
 	return 1;
 }
 
@@ -401,6 +494,8 @@ static int on_map(void *arg)
 	}
 	if (p->skipping == 0 && p->where == AT_LIST)
 		return begin_segment(p);
+	if (p->skipping == 0 && p->where == AT_CARRIED)
+		return begin_delta(p);
 	int r = expect(p, KIND_MAP);
 	if (r < 0)
 		return 0;
@@ -418,6 +513,8 @@ static int on_map_end(void *arg)
 		return 1;
 	}
 	enum where was = p->where;
+	if (was == AT_DELTA)
+		return end_delta(p);
 	if (was == AT_SEGMENT)
 		p->where = AT_LIST;
 	else
@@ -433,7 +530,10 @@ static int on_list(void *arg)
 		return 0;
 	if (r == 0)
 		return skip_deeper(p);
-	p->where = p->member == MEMBER_GONE ? AT_GONE : AT_LIST;
+	if (p->member == MEMBER_CARRIED)
+		p->where = AT_CARRIED;
+	else
+		p->where = p->member == MEMBER_GONE ? AT_GONE : AT_LIST;
 	return 1;
 }
 

@@ -8,6 +8,7 @@
 
 #include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
+#include "cloud/manifest/carried.h"
 
 enum {
 	LOOKS_MAX = 3, /* listings of a segment that races with the uploader */
@@ -337,6 +338,8 @@ static int find(struct block_store *store, uint64_t n, bool check_tails, bool ac
 	struct restore_point point = {.manifest = 0};
 	int r = n ? manifest_chain_read_at(store, n, err, &chain)
 		  : manifest_chain_read(store, err, &chain);
+	if (r == 0 && !accept)
+		r = carried_compare(store, &chain.newest, err);
 	if (r == 0)
 		r = cover_all(store, &chain, check_tails, accept, err, &coverage);
 	bool missing_object = r > 0;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "cloud/manifest/carried.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
@@ -164,8 +165,19 @@ static struct tail *tail_new(const struct location *location, char prefix[static
 	return tail;
 }
 
-int tail_list(struct cloud_reader *reader, const struct location *location, struct tail **ret,
-	      struct reterr *err)
+static bool covers(const struct tail *tail, uint64_t from, uint64_t to)
+{
+	for (size_t i = 0; i < tail->count && from < to; i++) {
+		if (tail->deltas[i].from > from)
+			return false;
+		if (tail->deltas[i].to > from)
+			from = tail->deltas[i].to;
+	}
+	return from >= to;
+}
+
+static int list_once(struct cloud_reader *reader, const struct location *location,
+		     struct tail **ret, struct reterr *err)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
 	struct tail *tail = tail_new(location, prefix);
@@ -184,18 +196,23 @@ int tail_list(struct cloud_reader *reader, const struct location *location, stru
 	return 0;
 }
 
-/* ---- Deltas in the block cache ---- */
-
-static bool covers(const struct tail *tail, uint64_t from, uint64_t to)
+int tail_list(struct cloud_reader *reader, const struct location *location, struct tail **ret,
+	      struct reterr *err)
 {
-	for (size_t i = 0; i < tail->count && from < to; i++) {
-		if (tail->deltas[i].from > from)
-			return false;
-		if (tail->deltas[i].to > from)
-			from = tail->deltas[i].to;
-	}
-	return from >= to;
+	const uint64_t length = reader_block_length(reader, location->segment, location->position);
+
+	int r = list_once(reader, location, ret, err);
+	if (r < 0 || length == UINT64_MAX || covers(*ret, 0, length))
+		return r;
+	/* The owner may have died between a manifest and its deltas. */
+	r = carried_refresh(reader->store, err);
+	if (r == 0)
+		return 0;
+	tail_unref(reader, *ret);
+	return r < 0 ? reader_fail(err, r) : list_once(reader, location, ret, err);
 }
+
+/* ---- Deltas in the block cache ---- */
 
 /*
  * Only a segment's last block can consist of deltas. This avoids scanning the cache for the others.

@@ -14,7 +14,7 @@ enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
  */
 static uint64_t listable(const struct upload_plan *plan, const struct upload_segment *s)
 {
-	const uint64_t covered = upload_covered(s);
+	const uint64_t covered = s->intent_carried ? s->intent_to : upload_covered(s);
 	if (s->class != SOURCE_CLASS_TREE_LOG)
 		return covered;
 	if (!upload_round_reached(&plan->round) || s->goal < s->listed)
@@ -25,7 +25,7 @@ static uint64_t listable(const struct upload_plan *plan, const struct upload_seg
 static bool is_change(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	const uint64_t length = listable(plan, s);
-	return s->active && upload_unlisted(s) &&
+	return s->active && (s->intent_carried || upload_unlisted(s)) &&
 	       (length > s->listed || length == upload_covered(s));
 }
 
@@ -194,8 +194,7 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	return 0;
 }
 
-/* CLAIM: a manifest of this session, before any object. */
-int upload_draft_prepare(struct upload_plan *plan, bool claim)
+static int prepare(struct upload_plan *plan, bool claim)
 {
 	const struct upload_chain *chain = &plan->chain;
 	size_t changes = 0, going = 0;
@@ -235,21 +234,32 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	uint64_t since = chain->n;
 	if (run_due(plan)) {
 		int kept = choose_runs(plan, changes + going, all);
-		if (kept < 0) {
-			upload_draft_done(&plan->draft);
+		if (kept < 0)
 			return kept;
-		}
 		since = kept > 0 ? chain->runs[kept - 1].n : 0;
 		if (kept > 0)
 			plan->draft.manifest.since_hash = chain->runs[kept - 1].hash;
 	}
 	plan->draft.manifest.since = since;
 	int r = fill(plan, since, changes, going);
+	return r < 0 ? r : upload_carry_list(plan, &plan->draft.manifest);
+}
+
+/* CLAIM: a manifest of this session, before any object. */
+int upload_draft_prepare(struct upload_plan *plan, bool claim)
+{
+	int r = prepare(plan, claim);
 	if (r < 0)
-		upload_draft_done(&plan->draft);
+		upload_draft_abandon(plan);
 	else
 		plan->draft.state = DRAFT_LISTED;
 	return r;
+}
+
+void upload_draft_abandon(struct upload_plan *plan)
+{
+	upload_carry_cancel(plan);
+	upload_draft_done(&plan->draft);
 }
 
 void upload_draft_advance(struct upload_draft *draft)
@@ -257,13 +267,16 @@ void upload_draft_advance(struct upload_draft *draft)
 	draft->state = draft->state == DRAFT_LISTED ? DRAFT_SUMMED : DRAFT_SAVED;
 }
 
-int upload_draft_print(struct upload_draft *draft, struct buf *record)
+int upload_draft_print(struct upload_plan *plan, struct buf *record)
 {
+	struct upload_draft *draft = &plan->draft;
 	struct buf *text = &draft->text;
 	buf_clear(text);
 	int r = manifest_print(&draft->manifest, text);
 	if (r == 0)
 		r = upload_record_begin(record);
+	if (r == 0)
+		r = upload_carry_record(plan, record);
 	if (r == 0)
 		r = upload_record_manifest(record, draft->manifest.n,
 					   (struct slice){text->data, text->size});
@@ -361,6 +374,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	if (chain->n >= draft->n)
 		return; /* only its journal record was missing */
 	const bool waited = upload_removals_wait(plan);
+	upload_carry_done(plan, draft);
 	for (size_t i = 0; i < draft->segment_count; i++)
 		plan->since_run += note_listed(plan, &draft->segments[i]);
 	if (draft->since == 0 || draft->since != draft->n - 1)

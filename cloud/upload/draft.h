@@ -45,10 +45,12 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 bool upload_has_news(const struct upload_plan *plan);
 /* Chooses the draft's entries. -ENOMEM; -E2BIG more segments than a chain can list. */
 MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
+/* Drops a draft that is not printed yet. Its deltas are uploaded on their own. */
+void upload_draft_abandon(struct upload_plan *plan);
 /* Moves LISTED to SUMMED, or PRINTED to SAVED. */
 void upload_draft_advance(struct upload_draft *draft);
 /* Makes the text, and RECORD for the journal. */
-MUST_CHECK int upload_draft_print(struct upload_draft *draft, struct buf *record);
+MUST_CHECK int upload_draft_print(struct upload_plan *plan, struct buf *record);
 /* The journal holds TEXT as manifest N. It is parsed after replay, unless superseded. */
 MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
 MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);

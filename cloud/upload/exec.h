@@ -52,6 +52,12 @@ void upload_io_done(struct upload_io *io);
 /* exec_serial.c */
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret);
+
+/* exec_chain.c */
+void upload_verify(struct upload_io *io, const struct upload_draft *draft,
+		   const struct upload_step *step, struct upload_result *ret);
+void upload_put_manifest(struct upload_io *io, const struct upload_draft *draft,
+			 const struct upload_step *step, struct upload_result *ret);
 /* Marks RET as fenced, naming WHAT collided and the owner of manifest N. Returns -EROFS. */
 int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
 			struct upload_result *ret);

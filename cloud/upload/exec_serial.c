@@ -1,167 +1,13 @@
-/* Executes the serial steps: scans, journal writes, manifests, and recovery from the remote. */
+/* Executes the serial steps: scans, journal writes, checksums, and recovery from the remote. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/array.h"
 #include "base/invariant.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/manifest/carried.h"
 #include "cloud/upload/exec.h"
-
-/* ---- Naming the owner ---- */
-
-static void format_time(uint64_t ns, char *text, size_t size)
-{
-	time_t seconds = (time_t)(ns / 1000000000);
-	struct tm tm;
-	if (ns == 0 || !gmtime_r(&seconds, &tm) ||
-	    strftime(text, size, "at %Y-%m-%d %H:%M:%S UTC", &tm) == 0)
-		(void)snprintf(text, size, "at an unknown time");
-}
-
-int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
-			struct upload_result *ret)
-{
-	struct manifest manifest;
-	struct block_head head;
-	struct hash hash;
-	char uuid[UUID_TEXT_LENGTH + 1], when[64];
-	ret->fenced = true;
-	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
-	if (r < 0)
-		return reterr_set(&ret->err, -EROFS,
-				  "another owner writes to this remote: %s. " UPLOAD_FENCED_ADVICE,
-				  what);
-	format_time(head.modified_ns, when, sizeof(when));
-	manifest_done(&manifest);
-	if (uuid_equal(&manifest.owner, &io->owner))
-		return reterr_set(
-			&ret->err, -EROFS,
-			"this remote or this store's directory was rolled back to an older "
-			"copy, or a copy of it writes there: the store itself put manifest "
-			"%" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
-			n, manifest.host, when, what);
-	return reterr_set(&ret->err, -EROFS,
-			  "another owner writes to this remote: store %s on host %s put "
-			  "manifest %" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
-			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
-}
-
-static int report_taken(const struct manifest *newest, struct upload_result *ret)
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	ret->fenced = true;
-	return reterr_set(&ret->err, -EROFS,
-			  "this remote belongs to another store, %s on host %s, which has put "
-			  "%" PRIu64
-			  " manifests there. Nothing of this one is there or anywhere else: "
-			  "unmount it, and mount it with an empty remote of its own (-o "
-			  "cloud=URL). To use the other store here, run `protofs clone URL "
-			  "STORE`",
-			  uuid_format(&newest->owner, uuid), newest->host, newest->n);
-}
-
-/* ---- The chain ------------------------------------------------------------------------------ */
-
-/* Returns 1 if the manifest exists with HASH, 0 if it is absent, -EEXIST if it differs. */
-static int look_at(struct block_store *store, uint64_t n, const struct hash *hash,
-		   struct reterr *err)
-{
-	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head;
-	int r = block_store_head(store, block_key_of_manifest(n, key), &head, err);
-	if (r == -ENOENT)
-		return 0;
-	if (r < 0)
-		return r;
-	return hash && hash_equal(&head.hash, hash) ? 1 : -EEXIST;
-}
-
-/*
- * Explains why confirmed manifest N is missing. -ENOENT the remote is empty; -EBADMSG the remote
- * was rolled back; -EROFS this store is stale: there are manifests beyond NEXT, and N has expired.
- */
-static int report_missing(struct upload_io *io, uint64_t n, uint64_t next,
-			  struct upload_result *ret)
-{
-	uint64_t newest;
-	int r = manifest_find_newest(io->store, &ret->err, &newest);
-	if (r == -ENOENT)
-		return reterr_set(&ret->err, r, "the remote has lost everything");
-	if (r < 0)
-		return r;
-	if (newest > next)
-		return upload_report_owner(io, newest, "it came after ours", ret);
-	return reterr_set(&ret->err, -EBADMSG,
-			  "the remote was rolled back to an older copy: manifest %" PRIu64
-			  ", the newest of this store, is missing there. Bring it back, or "
-			  "upload to another, empty remote (`cloud =` in cloud.conf)",
-			  n);
-}
-
-static void verify(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
-{
-	int r = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
-	if (r == -EEXIST) {
-		ret->r = upload_report_owner(io, step->n, "it is not ours", ret);
-		return;
-	}
-	if (r == 0) {
-		r = report_missing(io, step->n, step->n + step->has_pending, ret);
-		ret->empty = r == -ENOENT;
-		ret->r = ret->empty ? 0 : r;
-		return;
-	}
-	if (r > 0)
-		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
-			    &ret->err);
-	if (r == -EEXIST)
-		r = upload_report_owner(io, step->n + 1, "it was not there before", ret);
-	ret->r = r < 0 ? r : 0;
-}
-
-/*
- * Readers walk the chain backwards, so a manifest is not uploaded if its predecessor is missing.
- * The verification after the failure decides what to do.
- */
-static bool continues(struct upload_io *io, const struct upload_plan *plan, uint64_t n,
-		      struct upload_result *ret)
-{
-	int r = n > 0 ? look_at(io->store, n, &plan->draft.manifest.previous, &ret->err) : 1;
-	if (r == 0)
-		r = report_missing(io, n, n + 1, ret);
-	if (r == -EEXIST)
-		r = upload_report_owner(io, n, "it is not ours", ret);
-	ret->r = r == -ENOENT ? -EAGAIN : r;
-	return r > 0;
-}
-
-static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
-			 const struct upload_step *step, struct upload_result *ret)
-{
-	char key[BLOCK_KEY_MAX + 1];
-	if (!continues(io, plan, step->n - 1, ret))
-		return;
-	int r = block_store_put(io->store, block_key_of_manifest(step->n, key),
-				plan->draft.text.data, plan->draft.text.size, BLOCK_NO_FRAME,
-				&ret->err);
-	if (r == 0)
-		ret->bytes = plan->draft.text.size;
-	if (r == -EEXIST) {
-		r = look_at(io->store, step->n, &plan->draft.hash, &ret->err);
-		if (r == 0)
-			r = -EAGAIN; /* deleted again meanwhile */
-	}
-	if (r == -EEXIST)
-		r = upload_report_owner(io, step->n, "ours came later", ret);
-	ret->r = r < 0 ? r : 0;
-	/* Some servers reveal a lack of conditional writes only now. */
-	struct block_store_status status;
-	block_store_status(io->store, &status);
-	ret->weak = !status.conditional;
-}
 
 /* ---- How old manifests are ------------------------------------------------------------------ */
 
@@ -217,6 +63,20 @@ static void find_old(struct upload_io *io, const struct upload_step *step,
 }
 
 /* ---- Recovery without a journal ---- */
+
+static int report_taken(const struct manifest *newest, struct upload_result *ret)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	ret->fenced = true;
+	return reterr_set(&ret->err, -EROFS,
+			  "this remote belongs to another store, %s on host %s, which has put "
+			  "%" PRIu64
+			  " manifests there. Nothing of this one is there or anywhere else: "
+			  "unmount it, and mount it with an empty remote of its own (-o "
+			  "cloud=URL). To use the other store here, run `protofs clone URL "
+			  "STORE`",
+			  uuid_format(&newest->owner, uuid), newest->host, newest->n);
+}
 
 static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
 		  uint64_t there, uint64_t here)
@@ -455,6 +315,8 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 		r = -ENOMEM;
 	if (r == 0)
 		r = compare_chain(io, plan, step->claiming, ret);
+	if (r == 0)
+		r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);
 	/* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
 	if (r == 0 && !plan->journal.gap)
 		r = block_list_segment(io->store, NULL, "", note_unlisted, plan, &ret->err);
@@ -462,6 +324,15 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 }
 
 /* ---- The source ----------------------------------------------------------------------------- */
+
+static int read_carried(struct upload_io *io, struct manifest_delta *delta)
+{
+	const struct block_key *key = &delta->key;
+	const uint64_t from = key->position + key->from, to = key->position + key->to;
+
+	delta->first_frame = upload_first_frame(io->source, &key->segment, from, to);
+	return upload_read(io->source, &key->segment, from, to, delta->bytes, NULL);
+}
 
 /* A checksum that cannot be computed is omitted. The read error is reported by a later step. */
 static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
@@ -480,6 +351,8 @@ static void make_sums(struct upload_io *io, struct upload_draft *draft, struct u
 						   io->buffer, (size_t)io->block_size, &entry->sum,
 						   NULL) == 0;
 	}
+	for (size_t i = 0; i < draft->manifest.carried_count && !ret->unreadable; i++)
+		ret->unreadable = read_carried(io, &draft->manifest.carried[i]) < 0;
 }
 
 /* ---- The disk ------------------------------------------------------------------------------- */
@@ -513,7 +386,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		recover(io, plan, step, ret);
 		break;
 	case UPLOAD_VERIFY:
-		verify(io, step, ret);
+		upload_verify(io, &plan->draft, step, ret);
 		break;
 	case UPLOAD_OWNER:
 		upload_check_owner(io, plan, step->claiming, ret);
@@ -522,7 +395,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		make_sums(io, &plan->draft, ret);
 		break;
 	case UPLOAD_MANIFEST:
-		put_manifest(io, plan, step, ret);
+		upload_put_manifest(io, &plan->draft, step, ret);
 		break;
 	case UPLOAD_AGE:
 		find_old(io, step, ret);

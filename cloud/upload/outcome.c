@@ -34,6 +34,7 @@ static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 	bool claim = plan->draft.manifest.session == plan->session && plan->phase == PHASE_CLAIM;
 	if (plan->chain.n < plan->draft.manifest.n) {
 		plan->manifests++;
+		plan->deltas_uploaded += plan->draft.manifest.carried_count;
 		plan->verified_ms = now_ms;
 		plan->owner_fresh = false;
 	}
@@ -89,9 +90,13 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		plan->owner_fresh = plan->owner_mine = true;
 		break;
 	case UPLOAD_SUM:
-		upload_draft_advance(&plan->draft);
+		if (result->unreadable)
+			upload_draft_abandon(plan);
+		else
+			upload_draft_advance(&plan->draft);
 		break;
 	case UPLOAD_MANIFEST:
+		upload_carry_heard(&plan->carry, now_ms, &result->yield);
 		r = manifest_there(plan, now_ms);
 		break;
 	case UPLOAD_AGE:
@@ -116,6 +121,8 @@ static void serial_failed(struct upload_plan *plan, const struct upload_step *st
 {
 	if (step->kind == UPLOAD_SCAN)
 		upload_scan_failed(&plan->source);
+	if (step->kind == UPLOAD_SUM)
+		upload_draft_abandon(plan);
 	if (step->kind == UPLOAD_COMPACT)
 		upload_records_done(&plan->journal);
 	if (step->kind == UPLOAD_PARTS || step->kind == UPLOAD_EVICT)

@@ -24,6 +24,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 					     (options->member.majority && !options->member.alone)
 				     ? EMPTY_IS_ASKED
 				     : EMPTY_IS_LOST,
+		.carry.enabled = options->carry,
 		.look = true,
 		.source.changed = true,
 		.draft.text.max = MANIFEST_SIZE_MAX,
@@ -125,6 +126,8 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 	if (upload_scan_due(plan, now_ms))
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	upload_aim_again(plan, now_ms);
+	if (upload_carry_begin(plan, now_ms))
+		return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
 	if (plan->round.open && plan->round.intents) {
 		int r = upload_save_prepare(plan, SAVING_INTENTS);
 		if (r != 0)
@@ -174,6 +177,7 @@ static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	if (plan->draft.state == DRAFT_SAVED) {
 		bool done = out(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
 		ret->n = plan->draft.manifest.n;
+		upload_carry_ask(plan, now_ms, ret);
 		return done;
 	}
 	if (plan->draft.state >= DRAFT_SUMMED)

@@ -27,6 +27,7 @@
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/restore_point.h"
 #include "cloud/upload/backoff.h"
+#include "cloud/upload/carry.h"
 #include "cloud/upload/draft.h"
 #include "cloud/upload/eviction.h"
 #include "cloud/upload/journal.h"
@@ -88,6 +89,7 @@ struct upload_plan {
 	/* What is in progress. */
 	struct upload_source source;
 	struct upload_round round;
+	struct upload_carry carry;
 	struct upload_draft draft;
 	struct upload_state journal;
 	struct upload_eviction eviction;
@@ -118,6 +120,7 @@ struct upload_plan_options {
 	 */
 	bool take_over, take_back, claim, conditional;
 	bool believe_cut; /* trust the remaining records of a truncated journal */
+	bool carry;       /* see carry.h */
 	bool anonymous;   /* the remote: see struct block_store_status */
 	struct uploader_member member;
 	struct cloud_policy policy;

@@ -435,7 +435,7 @@ void upload_round_without(struct upload_round *round, struct upload_segment *s)
 
 bool upload_round_reached(const struct upload_round *round)
 {
-	return round->open && round->left == 0 && !round->missed;
+	return round->open && (round->left == 0 || round->carried) && !round->missed;
 }
 
 void upload_round_close(struct upload_plan *plan)
@@ -462,7 +462,7 @@ void upload_round_forget(struct upload_round *round, struct upload_source *sourc
 	source->scan.after = 0;
 	source->looked = false;
 	source->changed = true;
-	round->open = false;
+	round->open = round->carried = false;
 }
 
 int upload_intents_prepare(struct upload_plan *plan, struct buf *record)

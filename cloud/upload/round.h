@@ -88,6 +88,7 @@ struct upload_round {
 	uint64_t later_ms; /* time of the first change after the point; 0: none yet */
 	struct source_root root;
 	size_t left;       /* segments that have not reached their goal */
+	bool carried;      /* the draft has what they lack (carry.h) */
 	bool intents;      /* deltas remain to be planned */
 	bool lacks;        /* a segment is unreadable, so the root is withheld */
 	bool missed;       /* a segment was deleted before it reached its goal */
@@ -119,7 +120,7 @@ void upload_scan_pause(struct upload_source *source, uint64_t until_ms);
 void upload_note_progress(struct upload_round *round, struct upload_segment *segment);
 /* Lets the round end without SEGMENT. The root may reference it, and is withheld. */
 void upload_round_without(struct upload_round *round, struct upload_segment *segment);
-/* Whether the open round has uploaded all that it can of its point. */
+/* Whether the open round has uploaded, or its draft carries, all that it can of its point. */
 bool upload_round_reached(const struct upload_round *round);
 void upload_round_close(struct upload_plan *plan);
 /* All that the last scan saw is in the remote, so it needs no round. */

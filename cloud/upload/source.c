@@ -31,15 +31,21 @@ int upload_read(struct segment_source *source, const struct uuid *segment, uint6
 	return 0;
 }
 
-int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
-	       uint64_t to, const uint8_t *bytes, struct block_store *remote, const char *key,
-	       struct reterr *err)
+uint64_t upload_first_frame(struct segment_source *source, const struct uuid *segment,
+			    uint64_t from, uint64_t to)
 {
 	uint64_t frame;
 	const bool has_frame = source->ops->first_frame(source, segment, from, to, &frame) == 0 &&
 			       frame >= from && frame < to;
+	return has_frame ? frame - from : BLOCK_NO_FRAME;
+}
+
+int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
+	       uint64_t to, const uint8_t *bytes, struct block_store *remote, const char *key,
+	       struct reterr *err)
+{
 	return block_store_put(remote, key, bytes, (size_t)(to - from),
-			       has_frame ? frame - from : BLOCK_NO_FRAME, err);
+			       upload_first_frame(source, segment, from, to), err);
 }
 
 /* XXH3-128 of [FROM, TO) of SEGMENT. */

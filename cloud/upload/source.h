@@ -10,6 +10,9 @@
 /* Reads exactly [FROM, TO). -EIO fewer are there. */
 MUST_CHECK int upload_read(struct segment_source *source, const struct uuid *segment, uint64_t from,
 			   uint64_t to, uint8_t *buffer, struct reterr *err);
+/* The offset of the first frame in [FROM, TO), counted from FROM, or BLOCK_NO_FRAME. */
+uint64_t upload_first_frame(struct segment_source *source, const struct uuid *segment,
+			    uint64_t from, uint64_t to);
 /* Uploads BYTES, the range [FROM, TO) of SEGMENT, as object KEY, with its first frame's offset. */
 MUST_CHECK int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
 			  uint64_t to, const uint8_t *bytes, struct block_store *remote,

@@ -204,7 +204,7 @@ int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving)
 {
 	struct buf *record = &plan->journal.record;
 	int r = saving == SAVING_INTENTS   ? upload_intents_prepare(plan, record)
-		: saving == SAVING_DRAFT   ? upload_draft_print(&plan->draft, record)
+		: saving == SAVING_DRAFT   ? upload_draft_print(plan, record)
 		: saving == SAVING_CONFIRM ? record_confirmed(plan, record)
 					   : record_some(plan, record);
 	if (r < 0 || (r == 0 && saving == SAVING_INTENTS))

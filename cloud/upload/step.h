@@ -19,7 +19,7 @@ enum upload_kind {
 	UPLOAD_RECOVER,
 	UPLOAD_VERIFY,
 	UPLOAD_OWNER, /* fencing without conditional writes */
-	UPLOAD_SUM,   /* checksums of the draft's segments */
+	UPLOAD_SUM,   /* checksums of the draft's segments, and the bytes that it carries */
 	UPLOAD_MANIFEST,
 	UPLOAD_AGE, /* find the manifests past their retention */
 	UPLOAD_PARTS,
@@ -46,6 +46,8 @@ struct upload_step {
 	struct hash hash; /* VERIFY: of manifest n; PENDING is that of our n + 1 */
 	struct hash pending;
 	bool has_pending;
+	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
+	bool listens;             /* MANIFEST: also looks for a request to yield */
 	bool claiming;            /* OWNER, RECOVER */
 	uint64_t age_ms, keep_ms; /* AGE: manifest n's age, and the retention */
 };
@@ -58,6 +60,8 @@ struct upload_result {
 	bool weak;                /* the remote lacks conditional writes */
 	bool empty;               /* the remote is unexpectedly empty */
 	bool more;                /* of REMOVE: not all is deleted yet */
+	bool unreadable;          /* of SUM: a delta cannot be carried */
+	struct hash yield;        /* of MANIFEST: identifies a request to yield; zero: none */
 	size_t deleted;           /* objects deleted by this step */
 	bool versions;            /* the remote keeps old versions of them */
 	uint64_t old_n, young_ms; /* AGE: newest expired manifest; time until the next. 0: none */

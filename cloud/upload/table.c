@@ -308,17 +308,25 @@ static uint64_t delta_from(const struct upload_segment *s, uint64_t position)
 	return goes_on && s->tail_count < UPLOAD_DELTAS_MAX ? s->tail_to : position;
 }
 
-bool upload_intend(const struct upload_table *table, struct upload_segment *s)
+uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *s)
 {
 	uint64_t position = s->target - s->target % table->block_size;
 	if (!s->here || s->intent_to > 0 || s->broken || upload_ends_short(s) ||
 	    upload_progress(s) >= s->target)
-		return false;
+		return 0;
 	uint64_t from = delta_from(s, position);
 	/* A block that has filled meanwhile is uploaded whole. */
 	if (s->full < position || from >= s->target || position + table->block_size <= s->durable)
+		return 0;
+	return s->target - from;
+}
+
+bool upload_intend(const struct upload_table *table, struct upload_segment *s)
+{
+	const uint64_t size = upload_delta_size(table, s);
+	if (size == 0)
 		return false;
-	s->intent_from = from;
+	s->intent_from = s->target - size;
 	s->intent_to = s->target;
 	s->intent_saved = false;
 	s->intent_tried = false;
@@ -364,7 +372,7 @@ void upload_delta_done(const struct upload_table *table, struct upload_segment *
 	s->tail_at = position;
 	s->tail_to = s->intent_to;
 	s->intent_to = 0;
-	s->intent_sent = false;
+	s->intent_sent = s->intent_carried = false;
 	/* The block was confirmed before this delta. */
 	if (s->tail_at < s->full) {
 		discard(s, s->tail_at);

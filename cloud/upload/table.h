@@ -75,6 +75,7 @@ struct upload_segment {
 	bool intent_saved;               /* it is journaled */
 	bool intent_sent;                /* it is in flight */
 	bool intent_tried;               /* it was attempted, and may exist */
+	bool intent_carried;             /* it is sent by the draft's step (carry.h) */
 	uint64_t saved;                  /* FULL as the journal has it */
 	uint64_t saved_next;             /* SAVED after the pending record */
 	uint64_t doubt;                  /* objects below this may exist: HEAD first */
@@ -188,7 +189,9 @@ void upload_block_done(const struct upload_table *table, struct upload_segment *
 uint64_t upload_superfluous(const struct upload_segment *segment);
 bool upload_may_delete(const struct upload_segment *segment);
 
-/* Sets the intent of the delta that its target needs; false: none is needed, or one is in progress. */
+/* The size of the delta that its target needs; 0: none is needed or possible, or one is in progress. */
+uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *segment);
+/* Sets the intent of that delta; false: there is none. */
 bool upload_intend(const struct upload_table *table, struct upload_segment *segment);
 /* The intended delta may be put now. Drops an intent that a block has made superseded. */
 bool upload_next_delta(const struct upload_table *table, struct upload_segment *segment);

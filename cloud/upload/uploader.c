@@ -22,8 +22,10 @@ enum {
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
 	TRANSFER_NICE = 10,
-	SCAN_PAUSE_MS = 10,   /* minimum pause between scans */
-	SCAN_SHARE = 20,      /* the pause as a multiple of a scan's duration */
+	SCAN_PAUSE_MS = 10, /* minimum pause between scans */
+	SCAN_SHARE = 20,    /* the pause as a multiple of a scan's duration */
+	GATHER_SHARE = 8,   /* a manifest's duration as a multiple of the pause after it */
+	GATHER_MAX_MS = 4,
 	STRANGE_CLOCK_MS = 2, /* polling interval for a test's fake clock */
 };
 
@@ -82,6 +84,17 @@ static void report_news(struct uploader *u)
 		report(u, &event);
 }
 
+/*
+ * Group commit: a short pause after a manifest lets the callers that it releases join the next
+ * round. Otherwise concurrent writers form two groups, and each waits for two rounds.
+ */
+static void gather_after(struct uploader *u, uint64_t now_ms, uint64_t took_ms)
+{
+	const uint64_t pause_ms = took_ms / GATHER_SHARE;
+	if (u->plan.carry.enabled && u->waiting > 1)
+		u->gather_ms = now_ms + (pause_ms < GATHER_MAX_MS ? pause_ms : GATHER_MAX_MS);
+}
+
 static void planner_step(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result;
@@ -93,6 +106,8 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	pthread_mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
+	if (step->kind == UPLOAD_MANIFEST && result.r == 0)
+		gather_after(u, now_ms, now_ms - began_ms);
 	if (step->kind == UPLOAD_SCAN) {
 		uint64_t pause_ms = SCAN_SHARE * (now_ms - began_ms);
 		upload_scan_pause(&u->plan.source,
@@ -116,6 +131,10 @@ static void *planner(void *arg)
 		 * waited for.
 		 */
 		const uint64_t now_ms = uploader_now_ms(u);
+		if (now_ms < u->gather_ms && u->plan.journal.saving == SAVING_NOTHING) {
+			uploader_wait(u, &u->planner_work, u->gather_ms);
+			continue;
+		}
 		const uint64_t closed = u->plan.round.closed, ended = u->plan.round.ended;
 		bool found = upload_plan_serial(&u->plan, now_ms, &step);
 		/* The plan may have changed, or a timer of the transfer threads expired. */
@@ -236,6 +255,9 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.claim = options->claim,
 		.member = options->member,
 		.policy = options->policy,
+		/* Manifests are not rate-limited. A member's successor may be an older version. */
+		.carry = options->policy.synchronous && options->bandwidth == 0 &&
+			 !options->member.majority,
 	};
 	if (options->remote_name)
 		plan.remote_id = hash_of(options->remote_name, strlen(options->remote_name));

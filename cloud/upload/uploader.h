@@ -40,8 +40,9 @@ struct uploader {
 	bool stopping;
 	bool keeper_stopped;
 	bool fence_reported;
-	unsigned waiting; /* callers waiting on DONE */
-	uint64_t free_us; /* when the rate limit allows the next transfer */
+	unsigned waiting;   /* callers waiting on DONE */
+	uint64_t gather_ms; /* the planner pauses until then */
+	uint64_t free_us;   /* when the rate limit allows the next transfer */
 	struct upload_plan plan;
 };
 

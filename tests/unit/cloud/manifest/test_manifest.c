@@ -167,11 +167,22 @@ END_TEST
 	"\"version\":1,\"n\":9,\"previous\":\"00000000000000000000000000000000\",\"owner\":\"" U1  \
 	"\",\"host\":\"h\",\"epoch\":1,\"session\":\"0000000000000001\",\"block_size\":65536"
 #define SEGMENT(uuid) "{\"uuid\":\"" uuid "\",\"class\":0,\"length\":5}"
+#define CARRIED(deltas) "{" HEAD ",\"segments\":[],\"carried\":[" deltas "]}"
+#define DELTA(uuid, bytes)                                                                         \
+	"{\"key\":\"wal/" uuid "/00000000000000000000+0000000000-0000000002\",\"bytes\":\"" bytes  \
+	"\"}"
 
 static const struct {
 	const char *text, *why;
 } refused[] = {
 	{"[]", "where none may"},
+	{CARRIED("1"), "where none may"},
+	{CARRIED("{}"), "\"key\" is missing"},
+	{CARRIED("{\"key\":\"owner\"}"), "form"},
+	{CARRIED(DELTA(U1, "")), "form"},
+	{CARRIED(DELTA(U1, "a!k=")), "form"},
+	{CARRIED(DELTA(U1, "aGkh")), "contradicts its key"},
+	{CARRIED(DELTA(U2, "aGk=") "," DELTA(U1, "aGk=")), "order"},
 	{"{}", "\"version\" is missing"},
 	{"{" HEAD "}", "\"segments\" is missing"},
 	{"{" HEAD ",\"segments\":{}}", "another type"},

@@ -12,6 +12,7 @@ struct story {
 	uint64_t random;
 	uint64_t session;
 	unsigned chapter;
+	size_t carried; /* deltas, by all manifests */
 	uint32_t log, foreign;
 };
 
@@ -69,14 +70,14 @@ static void chapter(struct story *s)
 	}
 }
 
-enum { CHAPTERS = 5 };
+enum { CHAPTERS = 5, SEGMENTS_AT_ONCE = 2 };
 
 /* Runs the story until the writer dies or the story ends. Returns true if it died. */
 static bool live(struct story *s, struct writer *w)
 {
 	while (s->chapter < CHAPTERS) {
 		chapter(s);
-		upload_plan_changed(w->plan, now_ms);
+		writer_commit(w);
 		for (unsigned i = 0; i < 400; i++) {
 			/* Nothing answers any more: it is dead, whatever it believes. */
 			if (s->source.journal_left == 0)
@@ -117,6 +118,8 @@ static void check_whole(struct story *s, bool journal_lost)
 			ck_assert_uint_eq(a.overlaps, 0);
 		free(a.data);
 	}
+	for (uint64_t n = 1; n <= point.manifest; n++)
+		s->carried += check_carried(s->remote, n);
 	restore_point_done(&point);
 	for (size_t i = 0; i < s->remote->count; i++)
 		ck_assert_uint_eq(s->remote->keys[i].puts, 1);
@@ -178,23 +181,26 @@ static bool die_after(uint64_t n, bool journal, uint64_t seed)
 	free(w);
 	live_on(&s, false);
 	/* Only what was in flight is sent again; what an answer came for never is. */
-	ck_assert_uint_le(s.remote->put_again, 1);
+	ck_assert_uint_le(s.remote->put_again, synchronous ? 1 + SEGMENTS_AT_ONCE : 1);
 	story_end(&s);
 	return died;
 }
 
 START_TEST(test_no_crash)
 {
+	synchronous = _i;
 	struct story s;
 	story_begin(&s, 1);
 	live_on(&s, false);
 	ck_assert_uint_eq(s.remote->put_again, 0);
+	ck_assert_int_eq(s.carried > 0, synchronous);
 	story_end(&s);
 }
 END_TEST
 
 START_TEST(test_journal)
 {
+	synchronous = _i;
 	uint64_t n = 0;
 	while (die_after(n, true, 1000 + n))
 		n++;
@@ -204,6 +210,7 @@ END_TEST
 
 START_TEST(test_requests)
 {
+	synchronous = _i;
 	uint64_t n = 0;
 	while (die_after(n, false, 2000 + n))
 		n++;
@@ -214,6 +221,7 @@ END_TEST
 /* The journal is lost but the store is not: the upload resumes from the remote's state. */
 START_TEST(test_journal_lost)
 {
+	synchronous = _i;
 	for (uint64_t seed = 1; seed <= 40; seed++) {
 		struct story s;
 		struct writer *w = calloc(1, sizeof(*w));
@@ -237,10 +245,10 @@ int main(void)
 	Suite *suite = suite_create("uploader crashes");
 	TCase *tcase = tcase_create("crash");
 	tcase_set_timeout(tcase, 60);
-	tcase_add_test(tcase, test_no_crash);
-	tcase_add_test(tcase, test_journal);
-	tcase_add_test(tcase, test_requests);
-	tcase_add_test(tcase, test_journal_lost);
+	tcase_add_loop_test(tcase, test_no_crash, 0, 2);
+	tcase_add_loop_test(tcase, test_journal, 0, 2);
+	tcase_add_loop_test(tcase, test_requests, 0, 2);
+	tcase_add_loop_test(tcase, test_journal_lost, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

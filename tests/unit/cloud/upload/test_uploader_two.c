@@ -121,7 +121,7 @@ static void side_write(struct side *side)
 	source_model_append(m, number, size);
 	if (chance(3) == 0 && m->segments[side->log - 1].info.durable > 0)
 		source_model_publish(m, side->log);
-	upload_plan_changed(side->writer.plan, now_ms);
+	writer_commit(&side->writer);
 }
 
 /* ---- What must hold -------------------------------------------------------------------------- */
@@ -207,6 +207,8 @@ static void check_confirmed(const struct side *side)
 				     &hash, NULL);
 		ck_assert_msg(r == 0, "%s", err.text);
 		ck_assert(hash_equal(&hash, &side->confirmed_hash[i]));
+		for (uint64_t n = manifest.n - (manifest.n > 1); n <= manifest.n; n++)
+			(void)check_carried(world.remote, n);
 		manifest_done(&manifest);
 	}
 }
@@ -387,8 +389,10 @@ static uint64_t first_seed(void)
 
 START_TEST(test_two)
 {
-	for (uint64_t seed = first_seed(); seed < first_seed() + seeds(); seed++)
-		run_world(seed, (enum kind)_i);
+	synchronous = _i >= KINDS;
+	for (uint64_t seed = first_seed(); seed < first_seed() + seeds() / (synchronous ? 2 : 1);
+	     seed++)
+		run_world(seed, (enum kind)(_i % KINDS));
 }
 END_TEST
 
@@ -397,7 +401,7 @@ int main(void)
 	Suite *suite = suite_create("two uploaders");
 	TCase *tcase = tcase_create("two");
 	tcase_set_timeout(tcase, 60);
-	tcase_add_loop_test(tcase, test_two, 0, KINDS);
+	tcase_add_loop_test(tcase, test_two, 0, KINDS + WEAK); /* a weak remote carries nothing */
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -25,6 +25,8 @@
 enum { BLOCK = 65536, INTERVAL_MS = 5000, KEEP_MS = 120000, WATCHED_MAX = 16384 };
 
 static uint64_t now_ms __attribute__((unused));
+/* Writers have durability=cloud, so their manifests carry small deltas. */
+static bool synchronous __attribute__((unused));
 
 static inline uint64_t next_random(uint64_t *state)
 {
@@ -193,6 +195,8 @@ static inline struct watch_store *watch_new_by_seed(uint64_t seed)
 	const struct codec_options codec = {.compress = seed % 3 > 0, .encrypt = seed % 3 > 1};
 	struct watch_store *w = watch_new();
 	ck_assert_int_eq(block_store_codec_new(w->below, &codec, &w->below), 0);
+	if (synchronous)
+		ck_assert_int_eq(block_store_carried_new(w->below, &w->below), 0);
 	return w;
 }
 
@@ -231,6 +235,8 @@ static inline void writer_start_with(struct writer *w, struct source_model *sour
 	options.interval_ms = INTERVAL_MS;
 	options.keep_ms = KEEP_MS;
 	options.conditional = status.conditional;
+	if (synchronous)
+		options.carry = options.policy.synchronous = true;
 	w->plan = calloc(1, sizeof(*w->plan));
 	ck_assert_ptr_nonnull(w->plan);
 	ck_assert_int_eq(upload_plan_init(w->plan, &options), 0);
@@ -266,6 +272,15 @@ static inline void writer_kill(struct writer *w)
 	free(w->plan);
 	upload_io_done(&w->io);
 	w->plan = NULL;
+}
+
+/* A client has committed. */
+static inline void writer_commit(struct writer *w)
+{
+	if (synchronous)
+		(void)upload_plan_want(w->plan, now_ms);
+	else
+		upload_plan_changed(w->plan, now_ms);
 }
 
 static inline bool writer_fenced(const struct writer *w)
@@ -324,6 +339,21 @@ static inline void writer_settle(struct writer *w, uint64_t *random)
 }
 
 /* ---- What the remote must hold ---------------------------------------------------------------- */
+
+/* The deltas that manifest N carries were uploaded as objects too. Returns their number. */
+static inline size_t check_carried(struct watch_store *remote, uint64_t n)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct manifest manifest;
+	struct hash hash;
+	ck_assert_int_eq(manifest_get(&remote->base, n, NULL, &manifest, &hash, NULL), 0);
+	const size_t count = manifest.carried_count;
+	for (size_t i = 0; i < count; i++)
+		ck_assert_ptr_nonnull(
+			watched_of(remote, block_key_format(&manifest.carried[i].key, key)));
+	manifest_done(&manifest);
+	return count;
+}
 
 struct assembly {
 	struct uuid uuid;

@@ -1,0 +1,161 @@
+#!/usr/bin/python3
+"""With durability=cloud, a small commit sends its deltas, its manifest and its check of the chain at once."""
+import base64
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from cloud_lib import *
+
+SLOW = "upload_interval=1h"  # only a commit starts a round
+MANIFESTS, SEGMENTS = f"{PREFIX}/roots/*", f"{PREFIX}/wal/*"
+
+
+@contextlib.contextmanager
+def owned(*init_args):
+    with faulty("--durability", "cloud", *init_args) as (server, store), store.mount(SLOW) as mnt:
+        write(mnt / "file", b"1", sync=True)
+        append(mnt / "file", b"2")
+        yield server, store, mnt
+
+
+@contextlib.contextmanager
+def held(server, commit, **which):
+    """Runs COMMIT in a thread. The server answers the requests WHICH only after the block."""
+    release = threading.Event()
+    server.fault("hold", until=release, times=None, **which)
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            yield pool.submit(commit)
+        finally:
+            server.clear()
+            release.set()
+
+
+def newest(store):
+    objects = store.objects()
+    return json.loads(objects[max(key for key in objects if "/roots/" in key)])
+
+
+def check_one_round_trip(server, commit, check_kind):
+    """All requests of COMMIT arrive before the first is answered."""
+    mark = server.mark()
+    with held(server, commit) as done:
+        wait_for(lambda: all(server.count(*which, since=mark) for which in
+                             (("PUT", MANIFESTS), ("PUT", SEGMENTS), (check_kind, MANIFESTS))), "three requests at once")
+        check(not done.done(), "the commit did not wait for the bucket")
+    done.result()
+    check_eq(server.count(key=MANIFESTS, since=mark), 2, "requests for manifests")
+
+
+@test
+def a_commit_takes_one_round_trip():
+    with owned() as (server, store, mnt):
+        for commit in (lambda: append(mnt / "file", b"3" * 4096), lambda: write(mnt / "new", b"4", sync=True),
+                       lambda: put(mnt, b"an atom")):
+            check_one_round_trip(server, commit, "HEAD")
+            for delta in newest(store)["carried"]:
+                check_eq(base64.b64decode(delta["bytes"]), store.objects()[f"{PREFIX}/{delta['key']}"], "a delta")
+        check_uploaded(store, mnt)
+
+
+@test
+def an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
+    with temporary_dir() as base:
+        write(f"{base}/secret", b"correct horse battery staple", mode=0o600)
+        with owned("--key-file", f"{base}/secret", "--compression", "zstd") as (server, _, mnt):
+            mark = server.mark()
+            check_one_round_trip(server, lambda: append(mnt / "file", b"3" * 8192), "GET")
+            check(server.received("PUT", MANIFESTS, since=mark) > 8192, "the manifest's size tells what was written")
+
+
+@test
+def other_stores_carry_nothing():
+    with faulty() as (_, store), store.mount(SLOW) as mnt:
+        for _ in range(3):
+            write(mnt / "file", b"data", sync=True)
+            flush(mnt)
+        check(not any(b"carried" in data for data in store.objects().values()), "a manifest carries deltas")
+
+
+@test
+def a_manifest_whose_deltas_never_arrive_is_complete():
+    with owned() as (server, store, mnt), ThreadPoolExecutor(1) as pool:
+        before = newest(store)["n"]
+        server.fault("status", status=403, code="AccessDenied", method="PUT", key=SEGMENTS, times=None)
+        done = pool.submit(append, mnt / "file", b"3" * 8192)
+        try:
+            wait_for(lambda: newest(store)["n"] > before, "the manifest")
+        finally:
+            mnt.kill9()
+        check(done.exception() is not None, "the commit succeeded without its deltas")
+        missing = {f"{PREFIX}/{delta['key']}" for delta in newest(store)["carried"]}
+        check(not missing & set(store.objects()), "a delta has arrived")
+        for args in (), ("--full",), ("--at", "now"):
+            with store.clone(*args) as clone, clone.mount() as copy:
+                check_eq(read(copy / "file"), b"12" + b"3" * 8192, f"the file of a clone {args}")
+        server.clear()
+        mark = server.mark()
+        with store.clone("--take-over") as clone, clone.mount() as successor:
+            append(successor / "file", b"4")
+            check(all(server.count("PUT", key, since=mark) for key in missing), "the new owner has not uploaded the deltas")
+        with store.clone() as clone, clone.mount() as copy:
+            check_eq(read(copy / "file"), b"12" + b"3" * 8192 + b"4", "the file after the take-over")
+
+
+@test
+def a_deposed_owner_is_fenced():
+    for pruned in False, True:
+        with owned() as (server, store, mnt):
+            last = newest(store)["n"]
+            with store.clone("--take-over") as clone, clone.mount() as successor:
+                append(successor / "file", b"3")
+            for n in range(1, last + 3) if pruned else ():  # its next number is free again
+                del server.buckets["bucket"][f"{PREFIX}/roots/{n:020}"]
+            manifests = {key for key in store.objects() if "/roots/" in key}
+            check_errno(errno.EROFS, "a commit of the old owner", append, mnt / "file", b"stale")
+            wait_for(lambda: cloud_of(mnt)["state"] == "fenced", "the fence")
+            check_eq({key for key in store.objects() if "/roots/" in key}, manifests, "the manifests")
+            mnt.kill9()
+
+
+@test
+def an_emptied_bucket_is_not_mistaken_for_a_rolled_back_one():
+    with owned() as (server, store, mnt), ThreadPoolExecutor(1) as pool:
+        server.buckets["bucket"].clear()
+        done = pool.submit(append, mnt / "file", b"3")
+        try:
+            wait_for(lambda: "accept" in upload_text(mnt) or "empty" in upload_text(mnt), "the question about the bucket")
+            check("rolled back" not in upload_text(mnt) and not done.done(), upload_text(mnt))
+            check(not any("/roots/" in key for key in store.objects()), "a manifest without its predecessor stays")
+        finally:
+            mnt.kill9()
+
+
+@test
+def a_clone_that_loses_the_race_asks_the_owner_to_yield():
+    with owned() as (server, store, mnt), CloneOf(store) as clone:
+        mark, release = server.mark(), threading.Event()
+        server.fault("hold", until=release, method="PUT", key=MANIFESTS, times=1)
+        with ThreadPoolExecutor(1) as pool:
+            done = pool.submit(protofs, "clone", store.url, clone.dir, "--take-over", env=store.env)
+            try:
+                wait_for(lambda: server.count("PUT", MANIFESTS, since=mark), "the clone's fence")
+                append(mnt / "file", b"3")
+            finally:
+                release.set()
+        done.result()
+        check_eq([server.count(kind, f"{PREFIX}/owner") for kind in ("PUT", "DELETE")], [1, 1], "the request and its removal")
+        with clone.mount() as successor:
+            check_eq(read(successor / "file"), b"123", "the commit that won the race")
+
+
+@test
+def an_owner_yields_on_request():
+    with owned() as (server, store, mnt):
+        server.put("bucket", f"{PREFIX}/owner", b"a request", None)
+        for _ in range(17):
+            append(mnt / "file", b".")
+        check("carried" not in newest(store), "the owner still hurries")
+
+
+main()
