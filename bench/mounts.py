@@ -2,18 +2,31 @@
 
 import contextlib
 import os
+import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
-START_TIMEOUT_S = 20
+START_TIMEOUT_S = 120
 STOP_TIMEOUT_S = 30
 
 
 class BenchError(Exception):
     """A row could not be measured; the text says why."""
+
+
+def use_test_library() -> None:
+    """Makes the modules of tests/e2e/lib importable: they find and start the servers."""
+    sys.path.append(str(Path(__file__).resolve().parent.parent / "tests/e2e/lib"))
+
+
+def need(program: str) -> None:
+    if not shutil.which(program):
+        raise BenchError(f"{program} is not installed (./dev deps bench)")
 
 
 def run(*command, timeout_s=900, **options):
@@ -25,6 +38,25 @@ def run(*command, timeout_s=900, **options):
         raise BenchError(f"{Path(words[0]).name} {' '.join(words[1:3])}: "
                          f"exit {done.returncode}: {'; '.join(text[-3:]) if text else 'no message'}")
     return done.stdout
+
+
+@dataclass(frozen=True)
+class Mount:
+    point: Path
+    device: str  # MAJOR:MINOR
+    kind: str
+    source: str
+    options: frozenset[str]
+
+
+def table() -> list[Mount]:
+    """All mounts, oldest first. Touches none of them."""
+    found = []
+    for line in os.fsdecode(Path("/proc/self/mountinfo").read_bytes()).rstrip("\n").split("\n"):
+        words = [re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), word) for word in line.split(" ")]
+        kind, source, options = words[words.index("-") + 1:][:3]
+        found.append(Mount(Path(words[4]), words[2], kind, source, frozenset(options.split(","))))
+    return found
 
 
 def is_mounted(path):

@@ -1,12 +1,20 @@
 """From raw samples to ratios, verdicts, a table and JSON."""
 
 import json
-import os
-import platform
-import shutil
 import statistics
 from dataclasses import asdict, dataclass, field
-from pathlib import Path
+from typing import Any
+
+Rates = dict[str, dict[int, float]]  # side -> round -> operations a second
+
+
+@dataclass
+class Beside:
+    """A further side of a row."""
+    value: float    # its own figure, as the row's value is that of protofs
+    speedup: float  # protofs's rate divided by its rate: the median, and the spread
+    p10: float
+    p90: float
 
 
 @dataclass
@@ -14,7 +22,7 @@ class Result:
     """One line of the table."""
     row: str
     what: str
-    unit: str                  # "ratio", "s", "ms", "MiB", "KiB", "/s"
+    unit: str                  # "ratio", "s", "ms", "MiB", "KiB", "/s"; "PUTs" or "GETs": as long as so many
     value: float | None = None  # the median
     p10: float | None = None
     p90: float | None = None
@@ -24,6 +32,8 @@ class Result:
     rates: dict = field(default_factory=dict)  # side -> median operations a second
     note: str = ""
     error: str = ""
+    operation: str = ""         # what the rates count
+    beside: dict[str, Beside] = field(default_factory=dict)
 
     @property
     def verdict(self):
@@ -71,6 +81,26 @@ def ratio(row, what, sides, subject, rivals, limit=None, choose=None):
                   note=f"against {rival}")
 
 
+def comparison(row: str, what: str, rates: Rates, errors: dict[str, str], subject: str, baseline: str,
+               limit: float | None, as_time: bool = False) -> Result:
+    """SUBJECT and all further sides against BASELINE. AS_TIME: a ratio of times, where less is better, instead of rates."""
+    def against_baseline(side: str) -> Result:
+        above, below = (baseline, side) if as_time else (side, baseline)
+        return ratio(row, what, rates, above, [below], limit)
+
+    error = "; ".join(f"{side}: {text}" for side, text in errors.items())
+    if subject in errors or baseline in errors:
+        return Result(row, what, "", error=error)
+    result = against_baseline(subject)
+    result.at_most, result.note, result.error = as_time, f"against {baseline}", error
+    for side in rates:
+        if side not in (subject, baseline):
+            own, speedup = against_baseline(side), ratio(row, what, rates, subject, [side])
+            assert own.value and speedup.value and speedup.p10 and speedup.p90
+            result.beside[side] = Beside(own.value, speedup.value, speedup.p10, speedup.p90)
+    return result
+
+
 def figure(row, what, unit, values, limit=None, at_most=True, note=""):
     return Result(row, what, unit, statistics.median(values), percentile(values, 0.1),
                   percentile(values, 0.9), limit, at_most, len(values), note=note)
@@ -84,8 +114,17 @@ def text_of(value, unit):
     return f"{value:.2f}" if value < 100 else f"{value:.0f}"
 
 
-def table(results):
-    head = ("row", "what", "median", "p10-p90", "wanted", "verdict", "rates a second (noisy)")
+def beside_cells(result: Result, side: str) -> tuple[str, str]:
+    found = result.beside.get(side)
+    if not found:
+        return "", ""
+    return text_of(found.value, result.unit), f"{found.speedup:.2f} ({found.p10:.2f}-{found.p90:.2f})"
+
+
+def table(results: list[Result]) -> str:
+    further = list(dict.fromkeys(side for result in results for side in result.beside))
+    head = ("row", "what", "median", "p10-p90", *(title for side in further for title in (side, f"protofs/{side}")),
+            "wanted", "verdict", "rates a second (noisy)")
     lines = [head]
     for r in results:
         wanted = "" if r.limit is None else f"{'<=' if r.at_most else '>='} {text_of(r.limit, r.unit)}"
@@ -94,8 +133,10 @@ def table(results):
         if r.value is not None and r.unit != "ratio":
             median += " " + r.unit
         rates = ", ".join(f"{side} {rate:,.{0 if rate >= 10 else 2}f}" for side, rate in r.rates.items())
+        rates += f" {r.operation}" if rates and r.operation else ""
         tail = "; ".join(part for part in (r.error, r.note, rates) if part)
-        lines.append((r.row, r.what, median, spread, wanted, r.verdict, tail))
+        beside = [cell for side in further for cell in beside_cells(r, side)]
+        lines.append((r.row, r.what, median, spread, *beside, wanted, r.verdict, tail))
     widths = [max(len(line[i]) for line in lines) for i in range(len(head) - 1)]
     out = []
     for line in lines:
@@ -104,29 +145,11 @@ def table(results):
     return "\n".join(out)
 
 
-def file_system(path):
-    """The type of the file system that PATH is on."""
-    best, kind = "", "unknown"
-    with open("/proc/self/mounts", encoding="utf-8") as lines:
-        for line in lines:
-            _, point, name = line.split()[:3]
-            inside = str(path) == point or str(path).startswith(point.rstrip("/") + "/")
-            if inside and len(point) >= len(best):
-                best, kind = point, name
-    return kind
+def legend(about: dict[str, Any], sides: dict[str, dict[str, str]]) -> str:
+    lines = [f"{name}: {side['what']}\n    fsync: {side['fsync']}" for name, side in sides.items()]
+    return "\n".join([*lines, ", ".join(f"{key} {value}" for key, value in about.items())])
 
 
-def machine(path):
-    model = "unknown"
-    for line in Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines():
-        if line.startswith("model name"):
-            model = line.split(":", 1)[1].strip()
-            break
-    return {"cpu": model, "cpus": os.cpu_count(), "kernel": platform.release(),
-            "file_system": file_system(path), "disk_free_gib": shutil.disk_usage(path).free >> 30,
-            "load_average": os.getloadavg()[0]}
-
-
-def to_json(results, about):
+def to_json(results: list[Result], about: dict[str, Any], sides: dict[str, dict[str, str]], scale: str) -> str:
     rows = [{**asdict(result), "verdict": result.verdict} for result in results]
-    return json.dumps({"machine": about, "rows": rows}, indent=2) + "\n"
+    return json.dumps({"machine": about, "scale": scale, "sides": sides, "rows": rows}, indent=2) + "\n"

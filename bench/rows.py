@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 import uuid
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import mounts
@@ -27,8 +27,10 @@ class Bench:
     dir: Path       # scratch
     rounds: int
     batch_ms: int
-    scale: str      # "quick", "default", "long"
+    scale: str      # "tiny", "quick", "default", "long"
     mount_env: dict[str, str] | None = None  # of the daemons; None: ours
+    beside: dict[str, Path] = field(default_factory=dict)          # name -> a directory of another filesystem
+    beside_protofs: dict[str, Path] = field(default_factory=dict)  # name -> another program
 
     def program(self, name, verb, *args, rounds=None, pinned=False, env=None):
         text = mounts.run(self.bin / name, verb, "--rounds", rounds or self.rounds,
@@ -42,11 +44,11 @@ class Bench:
         if free < 2 * size:
             raise BenchError(f"{free >> 30} GiB free in {self.dir}, {2 * size >> 30} needed")
 
-    def pick(self, quick, default, long):
-        return {"quick": quick, "default": default, "long": long}[self.scale]
+    def pick(self, quick, default, long, tiny=None):
+        return {"tiny": quick if tiny is None else tiny, "quick": quick, "default": default, "long": long}[self.scale]
 
     @contextlib.contextmanager
-    def store(self, fill=None):
+    def store(self, fill=None, flags=()):
         """A new store, mounted: (mountpoint, its directory, the daemon's pid)."""
         with mounts.scratch(self.dir) as top:
             where, mountpoint = top / "store", top / "mnt"
@@ -55,7 +57,7 @@ class Bench:
                 fill(where)
             else:
                 mounts.run(self.protofs, "init", where)
-            with self.mount(where, mountpoint) as pid:
+            with self.mount(where, mountpoint, *flags) as pid:
                 yield mountpoint, where, pid
 
     def mount(self, where, mountpoint, *flags):

@@ -6,16 +6,14 @@ import mmap
 import os
 import signal
 import subprocess
-import sys
 import time
 import uuid
-from pathlib import Path
 
 import mounts
 import report
 from mounts import BenchError
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "tests" / "e2e" / "lib"))
+mounts.use_test_library()
 import s3_servers  # noqa: E402
 from s3_fault_server import FaultServer  # noqa: E402
 
@@ -55,8 +53,8 @@ def counting_server(**options):
 
 
 def anonymous() -> dict[str, str]:
-    """An environment without credentials, in which `init` sends no request."""
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("AWS_")}
+    """An environment without credentials and proxies, in which `init` sends no request."""
+    kept = {k: v for k, v in os.environ.items() if not k.startswith("AWS_") and not k.lower().endswith("_proxy")}
     return kept | {"HOME": "/nonexistent"}
 
 

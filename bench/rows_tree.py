@@ -3,144 +3,90 @@
 import contextlib
 import os
 import random
-import sqlite3
 import subprocess
 import sys
 import time
-from pathlib import Path
 
 import mounts
+import postgres
+import processes
 import report
+import sides
+import workloads
+from rows import MIB, Bench
+from sides import Row, Side
+from workloads import PAGE
 
-MIB = 1 << 20
-PAGE = bytes(range(256)) * 16
-CALLS = 100         # durable operations in each round
 STREAM_RATE = 300e6  # bytes per second of the stream that runs while fsync is measured
 
 
-def durable(path, data, flags=0):
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | flags, 0o644)
-    try:
-        os.write(fd, data)
-        os.fsync(fd)
-    finally:
-        os.close(fd)
+def commit_rows(seconds: float) -> list[Row]:
+    return [Row("tree-append", "append 4 KiB + fsync", "commits", workloads.append(seconds, 1), 1.2),
+            Row("tree-append-8", "append + fsync, 8 callers", "commits", workloads.append(seconds, 8)),
+            Row("tree-append-16", "append + fsync, 16 callers", "commits", workloads.append(seconds, 16)),
+            Row("tree-create", "create + write + fsync", "files", workloads.create(seconds), 1.2),
+            Row("tree-sqlite", "SQLite commits", "commits", workloads.sqlite(seconds), 1.2)]
 
 
-def create(side, number):
-    (side / f"new{number}").mkdir()
-    return lambda: [durable(side / f"new{number}" / str(i), PAGE) for i in range(CALLS)]
+def small_file_rows(project: workloads.Project) -> list[Row]:
+    return [Row("tree-untar", "tar x", "files", workloads.untar(project, "tar"), 0.3),
+            Row("tree-clone", "git clone", "files", workloads.clone(project), 0.5),
+            Row("tree-small-16", "small files, 16 callers", "files", workloads.small_files(project.files, 16)),
+            Row("tree-grep", "grep -r, warm", "files", workloads.warm(project, "tar0", "grep", "-rc", "file", ".")),
+            Row("tree-status", "git status, warm", "files", workloads.warm(project, "clone0", "git", "status"), 0.8),
+            Row("tree-list", "ls -lR, warm", "files", workloads.warm(project, "tar0", "ls", "-lR"), 0.8)]
 
 
-def append(side, _):
-    return lambda: [durable(side / "log", PAGE, os.O_APPEND) for _ in range(CALLS)]
+def busy_rows(seconds: float, project: workloads.Project) -> list[Row]:
+    return [Row("tree-busy-append", "append + fsync, busy machine", "commits", workloads.append(seconds, 1)),
+            Row("tree-busy-untar", "tar x, busy machine", "files", workloads.untar(project, "busy"))]
 
 
-def commit(side, number):
-    """Each transaction is durable: synchronous is FULL, with a write-ahead log."""
-    base = sqlite3.connect(side / f"{number}.db", isolation_level=None)
-    base.execute("PRAGMA journal_mode = WAL")
-    base.execute("PRAGMA synchronous = FULL")
-    base.execute("CREATE TABLE t (i INTEGER PRIMARY KEY, x TEXT)")
-
-    def commits():
-        for i in range(CALLS):
-            base.execute("INSERT INTO t VALUES (?, ?)", (i, "x" * 100))
-        base.close()
-    return commits
+def large_file_rows(size_mib: int) -> list[Row]:
+    return [Row("tree-write-4k", "writes of 4 KiB", "MiB", workloads.write("pages", size_mib // 8, len(PAGE))),
+            Row("tree-write", "writes of 1 MiB", "MiB", workloads.write("stream", size_mib, MIB), 0.8),
+            Row("tree-read", "reads of 1 MiB, cold", "MiB", workloads.read("stream", size_mib), 0.8)]
 
 
-def write(size):
-    piece = PAGE * (MIB // len(PAGE))
-
-    def start(side, number):
-        def stream():
-            with open(side / f"stream{number}", "wb", buffering=0) as file:
-                for _ in range(size // MIB):
-                    file.write(piece)
-                os.fsync(file.fileno())
-        return stream
-    return start
-
-
-def read(store):
-    """Reads back the files that write() has left, with cold caches."""
-    def start(side, number):
-        path, piece = side / f"stream{number}", bytearray(MIB)
-        for name in [path, *(file for file in store.rglob("*") if file.is_file())]:
-            with contextlib.suppress(FileNotFoundError), open(name, "rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-        def stream():
-            with open(path, "rb", buffering=0) as file:
-                while file.readinto(piece):
-                    pass
-        return stream
-    return start
+def tree(b: Bench) -> list[report.Result]:
+    rounds, seconds, size_mib = b.pick(3, 5, 15, tiny=2), b.pick(0.15, 0.3, 0.5, tiny=0.01), b.pick(64, 128, 256, tiny=8)
+    b.need((2 + len(b.beside_protofs)) * rounds * size_mib * MIB)
+    with sides.all_sides(b) as found, mounts.scratch(b.dir) as top:
+        project = workloads.make_project(top, b.pick(800, 1600, 10000, tiny=16))
+        found[sides.BELOW].settle()
+        results = [sides.compare(rounds, found, row) for row in commit_rows(seconds) + small_file_rows(project)]
+        with processes.busy_machine():
+            results += [sides.compare(rounds, found, row) for row in busy_rows(seconds, project)]
+        return results + [sides.compare(rounds, found, row) for row in large_file_rows(size_mib)]
 
 
-def program(*words):
-    """WORDS in the side's directory; {} is the number of the round."""
-    return lambda side, number: lambda: mounts.run(*(word.format(number) for word in words), cwd=side)
+def fio(b: Bench) -> list[report.Result]:
+    mounts.need("fio")
+    size_mib, runtime_ms = b.pick(128, 256, 1024, tiny=1), b.pick(200, 400, 2000)
+    b.need((2 + len(b.beside_protofs)) * size_mib * MIB)
+    rows = [Row("fio-randread", "fio: random reads of 4 KiB", "reads", workloads.fio("read", size_mib, f"--runtime={runtime_ms}ms")),
+            Row("fio-randwrite", "fio: random writes of 4 KiB", "writes",
+                workloads.fio("write", size_mib, f"--io_size={size_mib * MIB // 16}", "--end_fsync=1"))]
+    with sides.all_sides(b) as found:
+        return [sides.compare(b.pick(3, 5, 9, tiny=1), found, row) for row in rows]
 
 
-def make_sources(top, count):
-    """COUNT files as a project has them, in an archive and in a git repository."""
-    chance, tree = random.Random(1), top / "project"
-    for i in range(count):
-        path = tree / f"part{i % 40}" / f"{i}.txt"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(chance.randbytes(int(chance.expovariate(1 / 6000))))
-    mounts.run("tar", "-cf", top / "project.tar", "-C", top, "project")
-    for command in (["init", "-q"], ["add", "."],
-                    ["-c", "user.name=bench", "-c", "user.email=bench@localhost", "commit", "-qm", "all"]):
-        mounts.run("git", *command, cwd=tree)
-    return top / "project.tar", tree
+def pgbench(b: Bench) -> list[report.Result]:
+    """Each side's server starts in its first turn, and then stays."""
+    programs = postgres.find_programs()
+    scale, length = b.pick(2, 4, 20, tiny=1), b.pick("--time=1", "--time=2", "--time=10", tiny="--transactions=5")
+    servers: dict[Side, postgres.Server] = {}
 
+    def workload(side: Side, _: int) -> float:
+        if side not in servers:
+            servers[side] = stack.enter_context(postgres.started(programs, side.path, scale))
+            side.settle()
+        return servers[side].transactions_per_second(length)
 
-def compare(rounds, sides, row, what, start, wanted, calls=1):
-    """START(side, round) prepares, and returns what is timed. The sides take turns, and the first one changes."""
-    rates: dict[str, dict[int, float]] = {name: {} for name in sides}
-    for number in range(rounds):
-        for name in list(sides)[::1 if number % 2 else -1]:
-            timed = start(sides[name], number)
-            os.sync()  # flush the previous side's dirty pages
-            begin = time.monotonic()
-            timed()
-            rates[name][number] = calls / (time.monotonic() - begin)
-    result = report.ratio(f"tree-{row}", what, rates, "mount", ["ext4"], wanted)
-    result.note += f"; memfs reaches {report.ratio(row, what, rates, 'memfs', ['ext4']).value:.2f}"
-    return result
-
-
-@contextlib.contextmanager
-def memfs(b, like):
-    with mounts.scratch(b.dir) as top, mounts.mounted([b.bin / "memfs", top / "synced", top / "mnt"], top / "mnt"):
-        (top / "mnt").stat()  # the kernel sets its own read-ahead with the first answer
-        mounts.copy_readahead(like, top / "mnt")
-        yield top / "mnt"
-
-
-def tree(b):
-    rounds, size = b.pick(3, 9, 15), b.pick(64, 256, 1024) * MIB
-    b.need(3 * rounds * size)
-    with b.store() as (mnt, store, _), mounts.scratch(b.dir) as plain, mounts.scratch(b.dir) as top, \
-            memfs(b, mnt) as empty:
-        archive, project = make_sources(top, b.pick(1000, 4000, 20000))
-        sides = {"mount": Path(mnt), "memfs": empty, "ext4": plain}
-        rows = [
-            ("create", "create a file, write 4 KiB, fsync", create, 1.2, CALLS),
-            ("append", "append 4 KiB to a file, fsync", append, 1.2, CALLS),
-            ("sqlite", "SQLite commits", commit, 1.2, CALLS),
-            # On the file system of the project, git would link its objects instead of copying them.
-            ("clone", "git clone", program("git", "clone", "-q", "--no-hardlinks", str(project), "clone{}"), 0.5),
-            ("status", "git status, again", program("git", "-C", "clone0", "status"), 0.8),
-            ("untar", "tar x", program("tar", "-xf", str(archive), "--one-top-level=tar{}"), 0.3),
-            ("list", "ls -lR, again", program("ls", "-lR", "tar0"), 0.8),
-            ("write", "sequential write, calls of 1 MiB, fsync", write(size), 0.8),
-            ("read", "the same read, cold", read(store), 0.8),
-        ]
-        return [compare(rounds, sides, *row) for row in rows]
+    flags = ("-o", "allow_other") if postgres.is_other_user() else ()
+    with sides.all_sides(b, *flags) as found, contextlib.ExitStack() as stack:
+        result = sides.compare(b.pick(3, 5, 9, tiny=1), found, Row("pgbench", f"pgbench, {postgres.CLIENTS} clients", "commits", workload))
+    return [result]
 
 
 # ---- An fsync beside a stream -----------------------------------------------------------------------
@@ -172,7 +118,7 @@ def beside_stream(side, seconds, flags):
         beside = fsync_p99(side, seconds)
         rate = (side / "stream").stat().st_size / seconds
         stream.kill()
-    durable(side / "stream", b"")
+    workloads.write_file(side / "stream", b"")
     (side / "stream").unlink()
     return alone, beside, rate
 
@@ -180,17 +126,17 @@ def beside_stream(side, seconds, flags):
 def beside(b):
     rounds, seconds = b.pick(2, 5, 9), 4
     b.need(int(rounds * seconds * STREAM_RATE))
-    with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain, memfs(b, mnt) as empty:
+    with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain:
         # Without O_DIRECT, ext4 would keep the stream in memory for longer than a round lasts.
-        sides = ((mnt, 0), (plain, os.O_DIRECT), (empty, 0))
-        rounds_found = [[beside_stream(side, seconds, flags) for side, flags in sides] for _ in range(rounds)]
-    found, *others = zip(*rounds_found)
+        places = ((mnt, 0), (plain, os.O_DIRECT))
+        rounds_found = [[beside_stream(side, seconds, flags) for side, flags in places] for _ in range(rounds)]
+    found, below = zip(*rounds_found)
     alone, busy, rate = (report.percentile(column, 0.5) for column in zip(*found))
-    ext4, bare = (report.percentile([one[1] / one[0] for one in side], 0.5) for side in others)
+    ext4 = report.percentile([one[1] / one[0] for one in below], 0.5)
     return [report.figure("tree-beside", "99th percentile of fsync beside a stream, against without", "ratio",
                           [one[1] / one[0] for one in found], 3,
                           note=f"{alone * 1e3:.1f} and {busy * 1e3:.1f} ms; the stream had {rate / 1e6:.0f} MB/s; "
-                               f"ext4 reaches {ext4:.1f}, and memfs {bare:.1f}")]
+                               f"ext4 reaches {ext4:.1f}")]
 
 
 # ---- Ten million files ------------------------------------------------------------------------------
@@ -260,4 +206,4 @@ def overwrites(b):
             for name, values in (("disk", disk), ("bucket", bucket))]
 
 
-GROUPS = {"tree": tree, "beside": beside, "many": many, "overwrites": overwrites}
+GROUPS = {"tree": tree, "fio": fio, "pgbench": pgbench, "beside": beside, "many": many, "overwrites": overwrites}

@@ -8,44 +8,99 @@ Environment:
 """
 
 import argparse
+import contextlib
 import os
+import re
 import signal
-import subprocess
 import sys
+import time
 from pathlib import Path
 
-import mounts
+import distant
+import host
+import loop_ext4
 import report
 import rows
+import rows_bucket
 import rows_cloud
 import rows_cluster
 import rows_tree
+import sides
+from host import TOP
 
-TOP = Path(__file__).resolve().parent.parent
-TMPFS = ("tmpfs", "ramfs")
-GROUPS = rows.GROUPS | rows_tree.GROUPS | rows_cloud.GROUPS | rows_cluster.GROUPS
-SETS = {"local": [*rows.GROUPS, "tree", "beside"], "cloud": list(rows_cloud.GROUPS),
+GROUPS = rows.GROUPS | rows_tree.GROUPS | rows_bucket.GROUPS | rows_cloud.GROUPS | rows_cluster.GROUPS
+BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
+SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "beside"], "files": [*BESIDE_GROUPS, "bucket"], "cloud": list(rows_cloud.GROUPS),
         "cluster": list(rows_cluster.GROUPS)}
 
 
-def parse_args():
+def named_path(text: str) -> tuple[str, Path]:
+    name, _, path = text.partition("=")
+    if not path:
+        raise argparse.ArgumentTypeError(f"'{text}' is not NAME=PATH")
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,31}", name):
+        raise argparse.ArgumentTypeError(f"'{name}' is no name: use up to 32 letters, digits, '.', '_' and '-'")
+    if name in sides.RESERVED:
+        raise argparse.ArgumentTypeError(f"the benchmark's own sides are named {', '.join(sides.RESERVED)}; choose another name")
+    return name, Path(os.path.realpath(os.path.expanduser(path)))
+
+
+def named_directory(text: str) -> tuple[str, Path]:
+    name, path = named_path(text)
+    if not os.path.isdir(path) or not os.access(path, os.W_OK | os.X_OK):
+        raise argparse.ArgumentTypeError(f"{path} is not a directory in which this user can write")
+    return name, path
+
+
+def named_program(text: str) -> tuple[str, Path]:
+    name, path = named_path(text)
+    if not os.path.isfile(path) or not os.access(path, os.X_OK):
+        raise argparse.ArgumentTypeError(f"{path} is not a program")
+    return name, path
+
+
+def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__.split("\n\n")[0].strip())
     scale = parser.add_mutually_exclusive_group()
-    scale.add_argument("--quick", action="store_true", help="a minute or two; noisier")
-    scale.add_argument("--long", action="store_true", help="10 GiB stream, twice the rounds")
-    parser.add_argument("--json", metavar="FILE", help="also write the results there")
+    for name, text in (("quick", "fewer and shorter rounds; noisier"), ("long", "10 GiB stream, twice the rounds"),
+                       ("tiny", "only shows that the rows of files and distant work; the figures mean nothing")):
+        scale.add_argument(f"--{name}", dest="scale", action="store_const", const=name, default="default", help=text)
+    parser.add_argument("--json", metavar="FILE", type=Path, help="also write the results there")
     parser.add_argument("--dir", type=Path, default=TOP / "build" / "bench-tmp",
                         help="scratch directory on the disk to measure (default: build/bench-tmp)")
+    parser.add_argument("--ext4", action="store_true",
+                        help="measure on a new default ext4 with its journal, on a loop device in that directory; needs root")
+    parser.add_argument("--beside", metavar="NAME=DIR", type=named_directory, action="append", default=[],
+                        help=f"also run {', '.join(BESIDE_GROUPS)} in a temporary subdirectory of DIR, as a further column; repeatable")
+    parser.add_argument("--beside-protofs", metavar="NAME=PROGRAM", type=named_program, action="append", default=[],
+                        help="the same, and distant, on new stores of another protofs; repeatable")
     parser.add_argument("--check", action="store_true",
                         help="exit 1 if a row misses what is wanted of it")
     parser.add_argument("rows", metavar="ROW", nargs="*",
                         help="only these groups (default: local): "
-                             f"{', '.join(GROUPS)}; or all that are {' or '.join(SETS)}")
-    args = parser.parse_args()
-    args.rows = [row for name in args.rows or ["local"] for row in SETS.get(name, [name])]
+                             f"{', '.join(GROUPS)}; or the sets {', '.join(SETS)}")
+    return parser
+
+
+def parse_args() -> argparse.Namespace:
+    parser = make_parser()
+    args = parser.parse_intermixed_args()
+    args.rows = list(dict.fromkeys(row for name in args.rows or ["local"] for row in SETS.get(name, [name])))
     unknown = [name for name in args.rows if name not in GROUPS]
     if unknown:
         parser.error(f"no such row: {', '.join(unknown)} (there are {', '.join([*SETS, *GROUPS])})")
+    names = [name for name, _ in args.beside + args.beside_protofs]
+    for name in names:
+        if names.count(name) > 1:
+            parser.error(f"two sides are named {name}")
+    for option, given, groups in (("--beside", args.beside, BESIDE_GROUPS),
+                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant"])):
+        if given and not set(groups) & set(args.rows):
+            parser.error(f"{option} takes part only in {', '.join(groups)}")
+    if args.json and (args.json.is_dir() or not os.access(args.json if args.json.exists() else args.json.parent, os.W_OK)):
+        parser.error(f"cannot write {args.json}")
+    if args.ext4 and os.geteuid() != 0:
+        parser.error("--ext4 needs root, for a loop device")
     return args
 
 
@@ -57,20 +112,62 @@ def find_programs():
     return built.resolve(), protofs.resolve()
 
 
-def make_bench(args):
-    scale = "quick" if args.quick else "long" if args.long else "default"
-    rounds, batch_ms = {"quick": (8, 150), "default": (20, 300), "long": (40, 500)}[scale]
+def make_bench(args: argparse.Namespace) -> rows.Bench:
+    rounds, batch_ms = {"tiny": (2, 10), "quick": (8, 150), "default": (20, 300), "long": (40, 500)}[args.scale]
     built, protofs = find_programs()
     args.dir.mkdir(parents=True, exist_ok=True)
-    return rows.Bench(bin=built, protofs=protofs, dir=args.dir.resolve(), rounds=rounds,
-                      batch_ms=batch_ms, scale=scale)
+    return rows.Bench(bin=built, protofs=protofs, dir=args.dir.resolve(), rounds=rounds, batch_ms=batch_ms, scale=args.scale,
+                      beside=dict(args.beside), beside_protofs=dict(args.beside_protofs))
 
 
-def measure(bench, name):
+def ext4_size_gib(bench: rows.Bench, groups: list[str]) -> int:
+    """The image is written whole, so it is no larger than the groups need."""
+    if set(groups) <= {*SETS["files"], "distant"}:
+        return int(bench.pick(1, 2, 10, tiny=0.5) * (2 + len(bench.beside_protofs)))
+    return 32
+
+
+def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, str]]:
+    """What each side of the file rows is, and what its fsync promises."""
+    below = host.file_system(bench.dir)
+    found = {sides.OURS: (f"protofs on {below}", host.PROTOFS_FSYNC)}
+    if "bucket" in groups:
+        found[sides.WITH_BUCKET] = "the same with a bucket, whose server shares the cores", host.BUCKET_FSYNC
+    found[sides.BELOW] = f"the filesystem below: {below}", below.fsync
+    if "distant" in groups:
+        away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
+        found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
+        found[sides.BARE] = "one PUT or GET of 4 KiB to that bucket", "none; an answered PUT is in the bucket"
+    for name, program in bench.beside_protofs.items():
+        found[name] = f"{program} on {below}", f"as for {sides.OURS}" + (f" and {sides.WITH_CLOUD}" if "distant" in groups else "")
+    for name, directory in bench.beside.items():
+        other = host.file_system(directory)
+        found[name] = f"{directory}: {other}", other.fsync
+    return {name: {"what": what, "fsync": fsync} for name, (what, fsync) in found.items()}
+
+
+def measure(bench: rows.Bench, name: str) -> list[report.Result]:
+    print(f"# {name} ...", end=" ", file=sys.stderr, flush=True)
+    begin = time.monotonic()
     try:
-        return GROUPS[name](bench)
-    except (mounts.BenchError, OSError, subprocess.SubprocessError, StopIteration) as error:
+        return list(GROUPS[name](bench))
+    except (*sides.FAILURES, StopIteration) as error:
         return [report.Result(name, "", "", error=str(error) or type(error).__name__)]
+    finally:
+        print(f"{time.monotonic() - begin:.0f} s", file=sys.stderr)
+
+
+def measure_all(bench: rows.Bench, args: argparse.Namespace) -> int:
+    about, described = host.machine(bench.dir), describe_sides(bench, args.rows)
+    results = [result for name in args.rows for result in measure(bench, name)]
+    about["load_average_after"] = os.getloadavg()[0]
+    print(report.table(results))
+    print(report.legend(about, described))
+    if args.json:
+        args.json.write_text(report.to_json(results, about, described, bench.scale), encoding="utf-8")
+    failed = any(result.verdict == "FAILED" for result in results)
+    missed = any(result.verdict == "MISS" for result in results)
+    return 1 if failed or (missed and args.check) else 0
 
 
 def end_by_signal(number, _):
@@ -78,27 +175,24 @@ def end_by_signal(number, _):
     raise KeyboardInterrupt(number)
 
 
-def main():
+def main() -> int:
     args = parse_args()
     signal.signal(signal.SIGTERM, end_by_signal)
-    bench = make_bench(args)
-    about = report.machine(bench.dir)
-    if about["file_system"] in TMPFS:
-        print(f"bench: {bench.dir} is on {about['file_system']}: a flush costs nothing there, so that "
-              "no row means anything; choose a directory on a disk with --dir", file=sys.stderr)
-        return 2
-    results = []
-    for name in args.rows:
-        print(f"# {name} ...", file=sys.stderr, flush=True)
-        results += measure(bench, name)
-    about["load_average_after"] = os.getloadavg()[0]
-    print(report.table(results))
-    print(", ".join(f"{key} {value}" for key, value in about.items()))
-    if args.json:
-        Path(args.json).write_text(report.to_json(results, about), encoding="utf-8")
-    failed = any(result.verdict == "FAILED" for result in results)
-    missed = any(result.verdict == "MISS" for result in results)
-    return 1 if failed or (missed and args.check) else 0
+    try:
+        bench = make_bench(args)
+        kind = host.file_system(bench.dir).kind
+        if kind in host.IN_MEMORY and bench.scale != "tiny":
+            print(f"bench: {bench.dir} is on {kind}: a flush costs nothing there, so that "
+                  "no row means anything; choose a directory on a disk with --dir", file=sys.stderr)
+            return 2
+        with contextlib.ExitStack() as stack:
+            if args.ext4:
+                bench.dir = stack.enter_context(loop_ext4.mounted(bench.dir, ext4_size_gib(bench, args.rows)))
+            code = measure_all(bench, args)
+        return code
+    except sides.FAILURES as error:
+        print(f"bench: {error}", file=sys.stderr)
+        return 1
 
 
 if __name__ == "__main__":

@@ -3,7 +3,8 @@
 
 main() {
 	need build bench
-	[[ $* != *cloud* ]] || need ceph
+	[[ ! " $* " =~ \ (cloud[-a-z]*|files|bucket|distant)\  ]] || need ceph
+	[[ " $* " != *" --ext4 "* ]] || need loop
 	build release
 	export PROTOFS=$root/build/release/bin/protofs PROTOFS_BENCH_DIR=$root/build/release
 	cd -- "$caller_dir"

@@ -140,7 +140,7 @@ endforeach()
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
 # Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
-set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_etcd cluster_faults cluster_hand_over cluster_pair cluster_partitions cluster_points cluster_quorum cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers cluster_tier cold credentials dev_run encryption replicas s3_client storm upload_kill9)
+set(servers bare_restore bench cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_etcd cluster_faults cluster_hand_over cluster_pair cluster_partitions cluster_points cluster_quorum cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers cluster_tier cold credentials dev_run encryption replicas s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in client_kill9 cloud_file cluster_pause containers kill9_rounds model mutation power sim)
 
