@@ -98,7 +98,8 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 					  .start = start,
 					  .epoch = epoch,
 					  .head = head,
-					  .window = e->window};
+					  .window = e->window,
+					  .class = segment->class};
 	if (r == 0)
 		r = wal_open(e->disk, e->pool, &origin, err, &wal);
 	free(head);

@@ -279,7 +279,8 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 					  .start = start,
 					  .epoch = epoch,
 					  .head = head,
-					  .window = e->window};
+					  .window = e->window,
+					  .class = segment->class};
 	r = open_fresh(e, &origin, pending, &fresh, err);
 	if (r == -ENOSPC && reserve_release(e))
 		r = open_fresh(e, &origin, pending, &fresh, err);

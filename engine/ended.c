@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/part/block_sums.h"
 
 enum { SEAL_RETRY_MS = 60 * 1000 };
 
@@ -121,6 +122,8 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 	if (r == 0 && header.length != part->end - part->start)
 		r = reterr_set(err, -EBADMSG,
 			       "a sealed part's length differs from the acknowledged length");
+	if (r == 0)
+		block_sums_write(e->disk, &segment->uuid, part->wal->sums);
 	return r;
 }
 

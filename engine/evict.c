@@ -158,6 +158,8 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 		return reterr_set(err, r, "%s: cannot be removed: %s", path, strerror(-r));
 	/* If a crash undoes the unlink, the part is simply local again. */
 	(void)!disk_sync_dir(e->disk, dir);
+	part_path(PART_BLOCK_SUMS, segment, start, path);
+	(void)!disk_unlink(e->disk, path); /* if there is one: only local reads use it */
 	return 0;
 }
 
@@ -370,7 +372,7 @@ static uint64_t file_size(struct engine *e, const char *path)
 	return size;
 }
 
-/* The size of table, index and marker; cached. */
+/* The size of table, index, block checksums and marker; cached. */
 static uint64_t sidecar_size(struct engine *e, const struct uuid *segment, struct part *part)
 {
 	char path[DISK_PATH_MAX];
@@ -381,6 +383,8 @@ static uint64_t sidecar_size(struct engine *e, const struct uuid *segment, struc
 	part_path(PART_TABLE, segment, part->start, path);
 	size = file_size(e, path);
 	part_path(PART_INDEX, segment, part->start, path);
+	size += file_size(e, path);
+	part_path(PART_BLOCK_SUMS, segment, part->start, path);
 	size += file_size(e, path);
 	if (atomic_load(&part->remote)) {
 		part_path(PART_MARKER, segment, part->start, path);

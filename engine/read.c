@@ -1,13 +1,14 @@
 /*
  * The read path. Recent bytes come from the write buffer; all others are read in 64 KiB pages and
  * verified against their checksums. Small reads use the page cache, and runs of whole pages go
- * straight to the caller.
+ * straight to the caller. An isolated small read of file data takes only its 4 KiB blocks.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/part/block_sums.h"
 #include "engine/tier.h"
 
 /*
@@ -256,12 +257,58 @@ static int read_in_page(const struct source *source, uint64_t offset, uint8_t *d
 	return 0;
 }
 
+/* Whether a read should take only its blocks. Reads near each other gain more from the cache. */
+static bool wants_blocks(const struct source *source, uint64_t offset, size_t size)
+{
+	const struct part *part = source->part;
+	const struct page_key key = {.segment = source->segment->number,
+				     .index = (uint32_t)(offset / PART_PAGE_SIZE),
+				     .start = part->start};
+
+	if (source->remote || source->flags & ENGINE_READ_DISK || size > PART_PAGE_SIZE / 2 ||
+	    offset + size > source->readable - source->readable % PART_PAGE_SIZE)
+		return false;
+	if (source->sealed ? !source->sealed->blocks : !part->wal->sums->blocks)
+		return false;
+	return page_cache_is_isolated(source->segment->engine->cache, &key);
+}
+
+/* Reads and verifies the blocks of a range. On false, the caller reads whole pages to find out why. */
+static bool read_blocks(const struct source *source, uint64_t offset, uint8_t *data, size_t size)
+{
+	struct disk_file *file = source->sealed ? source->sealed->data : source->part->wal->file;
+	const uint64_t first = offset / DISK_BLOCK_SIZE;
+	const size_t skip = (size_t)(offset % DISK_BLOCK_SIZE);
+	const size_t count = (skip + size + DISK_BLOCK_SIZE - 1) / DISK_BLOCK_SIZE;
+	uint8_t *blocks = malloc(count * DISK_BLOCK_SIZE);
+	size_t got = 0;
+
+	bool intact = blocks &&
+		      disk_read(file, blocks, count * DISK_BLOCK_SIZE, offset - skip, &got) == 0 &&
+		      got == count * DISK_BLOCK_SIZE;
+	for (size_t done = 0, some; intact && done < count; done += some) {
+		const uint8_t *at = blocks + done * DISK_BLOCK_SIZE;
+		some = PAGE_BLOCKS - (size_t)((first + done) % PAGE_BLOCKS);
+		some = some < count - done ? some : count - done;
+		intact =
+			source->sealed
+				? block_sums_match_sealed(source->sealed, first + done, some, at)
+				: block_sums_match(source->part->wal->sums, first + done, some, at);
+	}
+	if (intact)
+		memcpy(data, blocks + skip, size);
+	free(blocks);
+	return intact;
+}
+
 /* Bytes [offset, offset + size) of the part, which must be readable. */
 static int read_source(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 		       struct reterr *err)
 {
 	size_t around = source->remote ? READ_AROUND_REMOTE_SIZE : READ_AROUND_SIZE;
 
+	if (wants_blocks(source, offset, size) && read_blocks(source, offset, data, size))
+		return 0;
 	while (size) {
 		uint64_t page = offset / PART_PAGE_SIZE;
 		size_t inside = (size_t)(offset % PART_PAGE_SIZE);

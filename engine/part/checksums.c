@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "base/slice.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
 
@@ -30,12 +31,20 @@ int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
 	return 0;
 }
 
+int part_checksums_add_blocks(struct part_checksums *sums)
+{
+	sums->blocks = malloc((size_t)(sums->length_max / DISK_BLOCK_SIZE) * sizeof(uint64_t));
+	return sums->blocks ? hash_stream_new(&sums->block) : -ENOMEM;
+}
+
 void part_checksums_free(struct part_checksums *sums)
 {
 	if (!sums)
 		return;
 	hash_stream_free(sums->page);
 	hash_stream_free(sums->mib);
+	hash_stream_free(sums->block);
+	free(sums->blocks);
 	free(sums->pages);
 	free(sums->mibs);
 	free(sums);
@@ -59,6 +68,20 @@ static void feed_units(struct hash_stream *stream, uint64_t position, uint64_t u
 	}
 }
 
+static void feed_blocks(struct part_checksums *sums, const uint8_t *data, size_t size)
+{
+	for (size_t done = 0, take; done < size; done += take) {
+		const uint64_t at = sums->length + done;
+		const size_t left = DISK_BLOCK_SIZE - (size_t)(at % DISK_BLOCK_SIZE);
+		struct hash sum = {0};
+
+		take = size - done < left ? size - done : left;
+		feed_units(sums->block, at, DISK_BLOCK_SIZE, data + done, take, &sum);
+		if (take == left)
+			sums->blocks[at / DISK_BLOCK_SIZE] = load_le64(sum.bytes);
+	}
+}
+
 void part_checksums_feed(struct part_checksums *sums, const void *data, size_t size)
 {
 	invariant(size <= sums->length_max - sums->length);
@@ -68,6 +91,8 @@ void part_checksums_feed(struct part_checksums *sums, const void *data, size_t s
 		   sums->pages + sums->length / PART_PAGE_SIZE);
 	feed_units(sums->mib, position, ENGINE_SUM_SIZE, data, size,
 		   sums->mibs + (position / ENGINE_SUM_SIZE - sums->mib_first));
+	if (sums->blocks)
+		feed_blocks(sums, data, size);
 	sums->length += size;
 }
 

@@ -22,6 +22,8 @@ struct part_checksums {
 	struct hash *mibs;  /* (start + length) / MiB - mib_first whole ones */
 	struct hash_stream *page;
 	struct hash_stream *mib;
+	uint64_t *blocks; /* optional: the start of the checksum of each whole 4 KiB */
+	struct hash_stream *block;
 };
 
 /*
@@ -30,6 +32,8 @@ struct part_checksums {
  */
 MUST_CHECK int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
 				  struct part_checksums **ret);
+/* Before the first byte is fed: also checksums each block (block_sums.h). -ENOMEM. */
+MUST_CHECK int part_checksums_add_blocks(struct part_checksums *sums);
 void part_checksums_free(struct part_checksums *sums);
 void part_checksums_feed(struct part_checksums *sums, const void *data, size_t size);
 

@@ -64,10 +64,8 @@ int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag, u
 }
 
 static const char *const part_suffix[] = {
-	[PART_DATA] = "",
-	[PART_TABLE] = ".table",
-	[PART_INDEX] = ".index",
-	[PART_MARKER] = ".remote",
+	[PART_DATA] = "",          [PART_TABLE] = ".table",       [PART_INDEX] = ".index",
+	[PART_MARKER] = ".remote", [PART_BLOCK_SUMS] = ".blocks",
 };
 
 void part_dir(enum part_file file, const struct uuid *segment, char path[static DISK_PATH_MAX])

@@ -71,7 +71,7 @@ MUST_CHECK int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint
 
 /* Paths below the store: "segments/<uuid>/<start>", "sealed/<uuid>/<start>.table" and so on. */
 /* The eviction marker records that a part is remote, and holds its tail (evict.c). */
-enum part_file { PART_DATA, PART_TABLE, PART_INDEX, PART_MARKER };
+enum part_file { PART_DATA, PART_TABLE, PART_INDEX, PART_MARKER, PART_BLOCK_SUMS };
 void part_path(enum part_file file, const struct uuid *segment, uint64_t start,
 	       char path[static DISK_PATH_MAX]);
 /* "segments/<uuid>" and "sealed/<uuid>" */

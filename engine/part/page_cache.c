@@ -24,6 +24,8 @@ struct page_cache {
 	struct hash_table by_key;
 	uint32_t slot_count;
 	uint32_t hand;
+	struct page_key recent[4]; /* a ring, for page_cache_is_isolated() */
+	size_t recent_next;
 	uint64_t hits, misses, bytes;
 };
 
@@ -76,6 +78,20 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 	}
 	(void)pthread_mutex_unlock(&cache->lock);
 	return slot ? &slot->page : NULL;
+}
+
+bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key)
+{
+	(void)pthread_mutex_lock(&cache->lock);
+	bool isolated = !find_locked(cache, key);
+	for (size_t i = 0; isolated && i < ARRAY_SIZE(cache->recent); i++) {
+		const struct page_key *recent = &cache->recent[i];
+		isolated = recent->segment != key->segment || recent->start != key->start ||
+			   (recent->index != key->index && recent->index + 1 != key->index);
+	}
+	cache->recent[cache->recent_next++ % ARRAY_SIZE(cache->recent)] = *key;
+	(void)pthread_mutex_unlock(&cache->lock);
+	return isolated;
 }
 
 static void release_locked(struct page_cache *cache, struct slot *slot)

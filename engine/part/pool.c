@@ -7,22 +7,26 @@
 #include <time.h>
 
 #include "base/cond.h"
+#include "base/huge_buffers.h"
 #include "base/invariant.h"
-#include "engine/disk.h"
+
+enum { PLAIN_CHUNKS = 8 }; /* small commits need no more, and no huge page */
 
 struct pool {
 	pthread_mutex_t lock; /* of all below */
 	pthread_cond_t returned;
 	unsigned in_use;
-	unsigned free_count;
-	uint8_t *free_chunks[POOL_CHUNKS_KEPT];
+	struct huge_buffers *chunks; /* needs no lock */
 };
 
 int pool_new(struct pool **ret)
 {
 	struct pool *pool = calloc(1, sizeof(*pool));
-	if (!pool)
+	if (!pool ||
+	    huge_buffers_new(POOL_CHUNK_SIZE, POOL_CHUNKS_MAX, PLAIN_CHUNKS, &pool->chunks) < 0) {
+		free(pool);
 		return -ENOMEM;
+	}
 	(void)pthread_mutex_init(&pool->lock, NULL);
 	cond_init_monotonic(&pool->returned);
 	*ret = pool;
@@ -34,7 +38,7 @@ void pool_free(struct pool *pool)
 	if (!pool)
 		return;
 	invariant(pool->in_use == 0);
-	pool_trim(pool);
+	huge_buffers_free(pool->chunks);
 	(void)pthread_mutex_destroy(&pool->lock);
 	(void)pthread_cond_destroy(&pool->returned);
 	free(pool);
@@ -42,24 +46,16 @@ void pool_free(struct pool *pool)
 
 static int take(struct pool *pool, unsigned limit, uint8_t **ret)
 {
-	uint8_t *chunk = NULL;
-
 	(void)pthread_mutex_lock(&pool->lock);
 	if (pool->in_use >= limit) {
 		(void)pthread_mutex_unlock(&pool->lock);
 		return -EAGAIN;
 	}
 	pool->in_use++;
-	if (pool->free_count)
-		chunk = pool->free_chunks[--pool->free_count];
 	(void)pthread_mutex_unlock(&pool->lock);
-	if (chunk) {
-		*ret = chunk;
-		return 0;
-	}
 
-	void *memory = NULL;
-	if (posix_memalign(&memory, DISK_BLOCK_SIZE, POOL_CHUNK_SIZE) != 0) {
+	uint8_t *memory = huge_buffers_take(pool->chunks);
+	if (!memory) {
 		(void)pthread_mutex_lock(&pool->lock);
 		pool->in_use--;
 		(void)pthread_mutex_unlock(&pool->lock);
@@ -83,16 +79,12 @@ void pool_give(struct pool *pool, uint8_t *chunk)
 {
 	if (!chunk)
 		return;
+	huge_buffers_give(pool->chunks, chunk);
 	(void)pthread_mutex_lock(&pool->lock);
 	invariant(pool->in_use > 0);
 	pool->in_use--;
-	if (pool->free_count < POOL_CHUNKS_KEPT) {
-		pool->free_chunks[pool->free_count++] = chunk;
-		chunk = NULL;
-	}
 	(void)pthread_cond_broadcast(&pool->returned);
 	(void)pthread_mutex_unlock(&pool->lock);
-	free(chunk);
 }
 
 void pool_wait(struct pool *pool, unsigned timeout_ms)
@@ -107,10 +99,7 @@ void pool_wait(struct pool *pool, unsigned timeout_ms)
 
 void pool_trim(struct pool *pool)
 {
-	(void)pthread_mutex_lock(&pool->lock);
-	while (pool->free_count)
-		free(pool->free_chunks[--pool->free_count]);
-	(void)pthread_mutex_unlock(&pool->lock);
+	huge_buffers_trim(pool->chunks);
 }
 
 uint64_t pool_bytes(struct pool *pool)

@@ -11,8 +11,7 @@
 
 enum {
 	POOL_CHUNK_SIZE = 256 << 10,
-	POOL_CHUNKS_MAX = 96,  /* 24 MiB */
-	POOL_CHUNKS_KEPT = 48, /* free ones that stay allocated while there is work */
+	POOL_CHUNKS_MAX = 96, /* 24 MiB */
 };
 
 struct pool;

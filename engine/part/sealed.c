@@ -195,6 +195,8 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	if (size < h->length)
 		return reterr_set(err, -EBADMSG, "%s: holds %llu of the sealed part's %llu bytes",
 				  path, (unsigned long long)size, (unsigned long long)h->length);
+	part_path(PART_BLOCK_SUMS, &h->segment, h->start, path);
+	(void)!disk_open(disk, path, DISK_READ, &sealed->blocks); /* optional */
 	return 0;
 }
 
@@ -226,6 +228,7 @@ void sealed_close(struct sealed *sealed)
 	disk_close(sealed->marker);
 	disk_close(sealed->table);
 	disk_close(sealed->index);
+	disk_close(sealed->blocks);
 	free(sealed);
 }
 

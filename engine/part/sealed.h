@@ -99,6 +99,7 @@ struct sealed {
 	uint64_t local_from;      /* bytes below it are remote; page-aligned */
 	struct disk_file *table;
 	struct disk_file *index;
+	struct disk_file *blocks; /* see block_sums.h; NULL without it, or without DATA */
 };
 
 /*

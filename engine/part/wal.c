@@ -41,7 +41,7 @@ static int sync_names(struct wal *wal, const char *dir)
 	return disk_sync_dir(wal->disk, dir);
 }
 
-static int make_file(struct wal *wal)
+static int make_file(struct wal *wal, unsigned flags)
 {
 	const struct part_geometry *g = &wal->geometry;
 	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
@@ -56,7 +56,8 @@ static int make_file(struct wal *wal)
 	if (r == 0 || r == -EEXIST)
 		r = disk_unlink(wal->disk, path);
 	if (r == 0 || r == -ENOENT)
-		r = disk_open(wal->disk, path, DISK_WRITE | DISK_CREATE | DISK_DIRECT, &wal->file);
+		r = disk_open(wal->disk, path, DISK_WRITE | DISK_CREATE | DISK_DIRECT | flags,
+			      &wal->file);
 	/* The final size at once, so that no commit has to record a new one. */
 	if (r == 0)
 		r = disk_truncate(wal->file, part_table_offset(g, PART_TABLE_COPIES));
@@ -104,8 +105,12 @@ int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *orig
 		wal->window = wal_min(wal->window, wal_window(space.available));
 
 	int r = make_memory(wal, origin->head);
+	/* These hold the contents of files, which are read in any order. */
+	if (r == 0 &&
+	    (origin->class == ENGINE_CLASS_TREE_DATA || origin->class == ENGINE_CLASS_TREE_LOG))
+		r = part_checksums_add_blocks(wal->sums);
 	if (r == 0)
-		r = make_file(wal);
+		r = make_file(wal, origin->class == ENGINE_CLASS_TREE_DATA ? DISK_READ_ONCE : 0);
 	if (r < 0) {
 		wal_free(wal);
 		/* Remove it, so that concatenating the parts still yields the segment. */

@@ -27,6 +27,7 @@
 #include <stdbool.h>
 
 #include "engine/disk.h"
+#include "engine/engine.h"
 #include "engine/part/checksums.h"
 #include "engine/part/format.h"
 #include "engine/part/frame.h"
@@ -109,6 +110,7 @@ struct wal_origin {
 	uint32_t epoch;
 	const void *head; /* see part_checksums_new */
 	uint64_t window;  /* the largest preallocation; smaller on a nearly full disk */
+	enum engine_class class;
 };
 
 /* The preallocation window for a store with BYTES left, small enough for many open parts. */

@@ -1,6 +1,5 @@
 /* Reads a file: first the extents of its maps, then its dirty pages on top. Holds file.lock, but not for a fetch. */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/waiting.h"
@@ -13,6 +12,7 @@ enum {
 	SPAN_PIECES_MAX = 16,
 	SPAN_SIZE_MIN = 256 << 10,
 	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the largest FUSE read, plus frame headers */
+	SPAN_BUFFERS = 7,                       /* as many as fit in four huge pages */
 };
 
 /* The file range [FROM, TO), stored at POINTER. */
@@ -44,33 +44,27 @@ static uint8_t *destination_of(const struct reading *reading, const struct piece
 	return reading->data + (piece->from - reading->offset);
 }
 
-/*
- * Spans pay only for sealed, local data. Open parts gain more from kernel read-ahead, and remote
- * data has its own cache and must not time out twice.
- */
-static bool is_sealed_here(struct file_table *files, struct engine_segment *segment, uint64_t end)
+/* Spans pay only for local data. Remote data has its own cache, and must not time out twice. */
+static bool is_here(struct file_table *files, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
 
 	engine_segment_info(files->log->engine, segment, &info);
-	return end <= info.sealed && info.remote == 0 && !info.asks;
+	return info.remote == 0 && !info.asks;
 }
 
-/* Buffers are pooled, because a fresh one costs a page fault per 4 KiB. NULL: out of memory. */
-static uint8_t *buffer_take(struct tree_log *log)
+/* NULL: out of memory. */
+static struct huge_buffers *span_buffers(struct tree_log *log)
 {
-	uint8_t *buffer = NULL;
+	struct huge_buffers *buffers = atomic_load(&log->span_buffers), *fresh;
 
-	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers) && !buffer; i++)
-		buffer = atomic_exchange(&log->span_buffers[i], NULL);
-	return buffer ? buffer : aligned_alloc(PAGE_SIZE_, SPAN_SIZE_MAX + 2 * ENGINE_PAGE_SIZE);
-}
-
-static void buffer_give(struct tree_log *log, uint8_t *buffer)
-{
-	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers) && buffer; i++)
-		buffer = atomic_exchange(&log->span_buffers[i], buffer);
-	free(buffer);
+	if (buffers ||
+	    huge_buffers_new(SPAN_SIZE_MAX + 2 * ENGINE_PAGE_SIZE, SPAN_BUFFERS, 0, &fresh) < 0)
+		return buffers;
+	if (atomic_compare_exchange_strong(&log->span_buffers, &buffers, fresh))
+		return fresh;
+	huge_buffers_free(fresh);
+	return buffers;
 }
 
 /*
@@ -91,9 +85,12 @@ static bool read_span(const struct reading *reading)
 	const struct tree_segment *segment =
 		segment_by_number(files->index, pointer_segment(first));
 	struct engine_segment *engine = segment ? segment->engine : NULL;
-	if (!engine || !is_sealed_here(files, engine, pointer_offset(first) + size))
+	if (!engine || !is_here(files, engine))
 		return false;
-	uint8_t *buffer = buffer_take(files->log->present);
+	struct huge_buffers *buffers = span_buffers(files->log->present);
+	if (!buffers)
+		return false;
+	uint8_t *buffer = huge_buffers_take(buffers);
 	const bool done =
 		buffer &&
 		engine_read(files->log->engine, engine, buffer, (size_t)pages * ENGINE_PAGE_SIZE,
@@ -104,7 +101,7 @@ static bool read_span(const struct reading *reading)
 		memcpy(destination_of(reading, piece), buffer + skip + (piece->pointer - first),
 		       (size_t)(piece->to - piece->from));
 	}
-	buffer_give(files->log->present, buffer);
+	huge_buffers_give(buffers, buffer);
 	return done;
 }
 

@@ -47,8 +47,7 @@ void log_free(struct tree_log *log)
 	index_free(log->index);
 	buf_done(&log->adopted);
 	engine_point_release(log->shown);
-	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers); i++)
-		free(atomic_load(&log->span_buffers[i]));
+	huge_buffers_free(atomic_load(&log->span_buffers));
 	(void)pthread_mutex_destroy(&log->lock);
 	(void)pthread_mutex_destroy(&log->data_lock);
 	(void)pthread_mutex_destroy(&log->follow_lock);

@@ -5,6 +5,7 @@
 #ifndef PROTOFS_TREE_LOG_LOG_H
 #define PROTOFS_TREE_LOG_LOG_H
 
+#include "base/huge_buffers.h"
 #include "tree/index/index.h"
 
 /* How much of the log was readable when the tree was opened. */
@@ -30,7 +31,8 @@ struct tree_log {
 	atomic_ullong replay_size; /* bytes that the next mount would replay */
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
 	atomic_llong files_added; /* inodes created minus inodes deleted, since the open */
-	_Atomic(uint8_t *) span_buffers[8]; /* idle buffers for long reads of data segments */
+	_Atomic(struct huge_buffers *)
+		span_buffers; /* made on demand, for long reads of data segments */
 
 	pthread_mutex_t follow_lock; /* serializes log_follow() */
 	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */
