@@ -48,6 +48,8 @@ static bool request_claim(struct fs_request *request)
 	request->reply_lost = !interrupt_claim(&request->wait);
 	if (request->reply_lost)
 		request_done(request);
+	else
+		workers_unblock();
 	return !request->reply_lost;
 }
 

@@ -16,6 +16,7 @@
 #include "base/invariant.h"
 #include "base/waiting.h"
 #include "fs/fuse/protocol.h"
+#include "fs/fuse/standby.h"
 #include "fs/fuse/version.h"
 
 enum {
@@ -23,6 +24,7 @@ enum {
 	WORKERS_IDLE_KEEP_S = 1,   /* how long an idle thread keeps its buffers */
 	WORKERS_IDLE_KEEP_MAX = 8, /* how many of them do */
 	SCRATCH_ALIGNMENT = 4096,  /* for O_DIRECT */
+	WORKERS_EAGER_COUNT = 64,  /* immediate replacements after the standby was needed */
 	WORKERS_LARGE_SIZE = 64 << 10,
 	WORKERS_LARGE_MAX = 8,                /* blocked workers with larger buffers */
 	WORKERS_WAITING_SIZE_MAX = 256 << 20, /* bytes in the large requests of waiting workers */
@@ -81,6 +83,9 @@ struct workers {
 	size_t waiting_size;    /* the sum of large_size over the waiting workers; lock */
 	pthread_cond_t large_freed;
 	unsigned listening; /* lock */
+	struct standby *standby; /* exists during a run */
+	bool is_standby_armed;   /* only while LISTENING is 0; lock */
+	unsigned eager;          /* replacements left that bypass the standby; lock */
 	unsigned notifying; /* notifications in progress; lock */
 	pthread_cond_t notified;
 	bool quiescing;              /* no new notification may start; lock */
@@ -216,6 +221,15 @@ static void worker_leave_large(struct worker *worker)
 	worker->is_large_late = false;
 }
 
+/* Lock held. Counts a new listener, which relieves the standby. */
+static void workers_count_listener(struct workers *workers)
+{
+	workers->listening++;
+	if (workers->is_standby_armed)
+		standby_disarm(workers->standby);
+	workers->is_standby_armed = false;
+}
+
 /* Waits until a listener is needed, and becomes one. Returns false at shutdown. */
 static bool worker_join(struct worker *worker)
 {
@@ -230,7 +244,7 @@ static bool worker_join(struct worker *worker)
 		workers->waiting_size -= worker->large_size;
 	worker->is_waiting = false;
 	if (!ending && vacant) {
-		workers->listening++;
+		workers_count_listener(workers);
 	} else if (!ending) {
 		/* Workers without buffers are woken last. */
 		struct worker **at = &workers->idle;
@@ -408,8 +422,51 @@ static int workers_add(struct workers *workers)
 	worker->next = workers->all;
 	workers->all = worker;
 	workers->threads++;
-	workers->listening++;
+	workers_count_listener(workers);
 	return 0;
+}
+
+/* Lock held, and released here. Wakes or starts a worker if none is listening. */
+static void workers_replace_and_unlock(struct workers *workers)
+{
+	struct worker *wake = NULL;
+
+	if (workers->listening == 0 && !workers->ending) {
+		wake = workers->idle;
+		if (wake) {
+			workers->idle = wake->next_idle;
+			workers_count_listener(workers);
+		} else {
+			(void)workers_add(workers);
+		}
+	}
+	pthread_mutex_unlock(&workers->lock);
+	if (wake)
+		(void)sem_post(&wake->wake);
+}
+
+/* The standby has seen a request. Callers overlap, so the next replacements will be needed too. */
+static void on_unread_request(void *arg)
+{
+	struct workers *workers = arg;
+
+	pthread_mutex_lock(&workers->lock);
+	workers->eager = WORKERS_EAGER_COUNT;
+	workers_replace_and_unlock(workers);
+}
+
+/* Lock held. Leaves the replacement of the last listener to the standby, if that is likely to pay. */
+static bool workers_defer_replacement(struct workers *workers)
+{
+	/* The standby cannot see postponed requests. */
+	if (workers->listening > 0 || atomic_load(&workers->repeats))
+		return false;
+	if (workers->eager > 0) {
+		workers->eager--;
+		return false;
+	}
+	workers->is_standby_armed = standby_arm(workers->standby) == 0;
+	return workers->is_standby_armed;
 }
 
 void workers_block(void)
@@ -430,19 +487,29 @@ void workers_block(void)
 	workers->large_blocked += counts ? 1 : 0;
 	worker->listening = false;
 	workers->listening--;
-	struct worker *wake = NULL;
-	if (workers->listening == 0 && !workers->ending) {
-		wake = workers->idle;
-		if (wake) {
-			workers->idle = wake->next_idle;
-			workers->listening++;
-		} else {
-			(void)workers_add(workers);
-		}
+	if (workers_defer_replacement(workers))
+		pthread_mutex_unlock(&workers->lock);
+	else
+		workers_replace_and_unlock(workers);
+}
+
+void workers_unblock(void)
+{
+	struct worker *worker = worker_self;
+	if (!worker || worker->listening || worker->is_waiting)
+		return;
+	/* The reply to a large read takes long to copy. */
+	if (worker->is_large_late || (worker->is_large && worker->large_size == 0))
+		return;
+
+	struct workers *workers = worker->workers;
+	pthread_mutex_lock(&workers->lock);
+	if (workers->is_standby_armed && !workers->ending) {
+		worker_leave_large(worker);
+		workers_count_listener(workers);
+		worker->listening = true;
 	}
 	pthread_mutex_unlock(&workers->lock);
-	if (wake)
-		(void)sem_post(&wake->wake);
 }
 
 void workers_wait_long(void)
@@ -679,15 +746,18 @@ static void workers_wait(struct workers *workers)
 
 	for (struct worker *worker = all; worker; worker = worker->next)
 		pthread_cancel(worker->thread);
+	for (struct worker *worker = all; worker; worker = worker->next)
+		pthread_join(worker->thread, NULL);
+	standby_stop(workers->standby);
 	while (all) {
 		struct worker *worker = all;
 		all = worker->next;
-		pthread_join(worker->thread, NULL);
 		worker_free_buffers(worker);
 		sem_destroy(&worker->wake);
 		free(worker);
 	}
 	workers->threads = 0;
+	workers->is_standby_armed = false;
 	workers->listening = 0;
 	workers->large_blocked = 0;
 	workers->large_late = 0;
@@ -698,15 +768,20 @@ int workers_run(struct workers *workers, struct fuse_session *session)
 {
 	workers->session = session;
 
-	int r = 0;
+	int r = standby_start(fuse_session_fd(session), on_unread_request, workers,
+			      &workers->standby);
+	if (r < 0)
+		return r;
 	pthread_mutex_lock(&workers->lock);
 	for (unsigned i = 0; i < workers->options.listeners && r == 0; i++)
 		r = workers_add(workers);
 	bool started = workers->listening > 0;
 	pthread_mutex_unlock(&workers->lock);
 
-	if (!started)
+	if (!started) {
+		standby_stop(workers->standby);
 		return r;
+	}
 	workers_wait(workers);
 	return workers->result;
 }

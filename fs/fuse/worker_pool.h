@@ -4,8 +4,9 @@
  *    idle --woken--> listening --workers_block()--> blocked --operation returns--> listening, or idle
  *
  * A few listening workers read requests and serve them directly. Before an operation blocks, its
- * worker stops counting as a listener, and wakes or starts another worker if no listener is left.
- * So no request changes threads, and a blocked operation delays no other.
+ * worker stops counting as a listener. If none is left, another worker is woken or started: at once
+ * if callers have overlapped lately, and otherwise when a request arrives (standby.h). So no request
+ * changes threads, and a blocked operation delays no other.
  *
  * At most WORKERS_THREADS_MAX operations block at once, among them 8 large writes and 8 large
  * reads. Further requests stay queued in the kernel. An operation that waits for the remote
@@ -85,6 +86,11 @@ void workers_notified(struct workers *workers);
 
 /* The calling worker stops counting as a listener until its operation returns. */
 void workers_block(void);
+/*
+ * Call before the reply. A worker that has not been replaced listens again, so that its caller's
+ * next request wakes no other.
+ */
+void workers_unblock(void);
 
 /*
  * Likewise, for a wait that may last as long as the remote is unreachable. The operation no longer
