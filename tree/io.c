@@ -123,9 +123,10 @@ bool tree_make_waits(const struct tree *tree)
 	return atomic_load(&tree->gc->credit) < ITEM_VALUE_MAX;
 }
 
-bool tree_write_waits(const struct tree *tree, size_t size)
+bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 {
 	return size >= (size_t)LONG_PAGES_MIN * PAGE_SIZE_ ||
+	       range_ends_chunk(&(struct range){.offset = offset, .size = size}) ||
 	       files_size(tree->files) > MEMORY_MAX / 2 ||
 	       atomic_load(&tree->gc->credit) < (int64_t)size;
 }

@@ -224,8 +224,8 @@ MUST_CHECK int tree_write(struct tree *tree, uint64_t inode, const void *data, s
 /* copy_file_range(2); clones aligned pages. RET may be short, and is 0 only at the end of FROM. */
 MUST_CHECK int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
 			 uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
-/* Whether tree_write() of SIZE bytes is likely to wait for the disk now. */
-bool tree_write_waits(const struct tree *tree, size_t size);
+/* Whether tree_write() of SIZE bytes at OFFSET is likely to wait for the disk now. */
+bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset);
 /* fallocate(2). Other writes cannot take the space that it grants. */
 MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 			     uint64_t size);

@@ -535,7 +535,7 @@ static void tree_node_release(struct fs_request *request, uint64_t handle, int f
 	/* Usually a READ has already recorded the access. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		note_access(request, flags, true);
-	else if (tree_write_waits(tree_of(request), 0))
+	else if (tree_write_waits(tree_of(request), 0, 0))
 		request_block(request); /* a rewritten file is written back at close */
 	tree_release(tree_of(request), inode_of(request->id));
 }
@@ -650,7 +650,7 @@ static int tree_node_write(struct fs_request *request, uint64_t handle, int flag
 		r = end_of(request, &offset);
 	if (r < 0)
 		return r;
-	if (tree_write_waits(tree, size))
+	if (tree_write_waits(tree, size, offset))
 		request_block_unrepeatable(request);
 	return notify_changed(request, tree_write(tree, inode_of(request->id), data, size, offset,
 						  request->uid == 0 ? TREE_KEEP_SETID : 0));

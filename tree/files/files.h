@@ -5,6 +5,7 @@
  *
  *   short write -> NEW -> STAGED -> mapped            long write -> STAGED
  *   NEW -> mapped, embedded in the transaction        short write to a STAGED page -> NEW
+ *   a whole chunk of short appends: NEW -> STAGED
  *
  * In this folder, a function that is passed a file requires file.lock unless it says otherwise.
  */
@@ -123,6 +124,11 @@ void file_drop_pages(struct file_table *files, struct file *file, uint64_t first
 
 /* ---- Writeback (writeback.c) ----------------------------------------------------------------- */
 
+/*
+ * Stages CHUNK if all its pages are NEW, so that the disk works while a stream of short writes goes
+ * on. After a failure they stay NEW, and writeback_file() returns the error.
+ */
+void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk);
 /* Logs the pages, size and times of a file. */
 MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
@@ -144,6 +150,12 @@ MUST_CHECK int file_attr(struct file_table *files, uint64_t number, struct inode
 struct range {
 	uint64_t offset, size;
 };
+
+/* Whether RANGE holds the last byte of the chunk in which it begins. */
+static inline bool range_ends_chunk(const struct range *range)
+{
+	return range->offset % CHUNK_SIZE + range->size >= CHUNK_SIZE;
+}
 
 /* Implements tree_read(). */
 MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,

@@ -172,6 +172,8 @@ int file_write(struct file_table *files, struct file *file, const struct inode *
 	if (tail.size > 0)
 		pages_fill(file, &tail, data + head.size + middle.size);
 	note_written(files, file, range_end(range) > inode->size ? range_end(range) : inode->size);
+	if (range_end(range) > inode->size && range_ends_chunk(range))
+		writeback_behind(files, file, range->offset / CHUNK_SIZE);
 	return 0;
 }
 

@@ -137,6 +137,21 @@ MUST_CHECK static int stage_all(struct file_table *files, struct file *file)
 	return staging.result < 0 ? staging.result : stage_atom(&staging);
 }
 
+void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk)
+{
+	struct staging staging = {.files = files, .file = file};
+	const uint64_t first = chunk * CHUNK_PAGES;
+
+	for (uint64_t number = first; number < first + CHUNK_PAGES; number++) {
+		const struct page *page = file_page(file, number);
+		if (!page || !page->bytes)
+			return;
+	}
+	for (uint64_t number = first; number < first + CHUNK_PAGES; number++)
+		(void)stage_page(&staging, number, file_page(file, number));
+	(void)stage_atom(&staging);
+}
+
 /* ---- Mapping -------------------------------------------------------------------------------- */
 
 /* Builds the extent maps of one writeback transaction. */
