@@ -65,13 +65,16 @@ void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 	backoff->failures++;
 	backoff->retry_ms = now_ms + delay_ms;
 	backoff->local = result->local;
+	backoff->full = result->r == -ENOSPC && !result->local;
 }
 
 void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind)
 {
 	/* A successful read does not prove that the remote accepts writes. */
-	if (kind != UPLOAD_VERIFY)
+	if (kind != UPLOAD_VERIFY && kind != UPLOAD_AGE) {
 		backoff->failures = 0;
+		backoff->full = false;
+	}
 	if (!upload_in_backoff(backoff))
 		return;
 	backoff->retry_ms = 0;

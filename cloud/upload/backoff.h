@@ -36,6 +36,7 @@ struct upload_backoff {
 	uint64_t retry_ms; /* 0: no retry is scheduled */
 	struct reterr error;
 	bool local;           /* the journal or memory failed, not the remote */
+	bool full;            /* the remote had no space, and has accepted no write since */
 	bool news;            /* state or error changed: to be reported */
 	struct reterr notice; /* to be reported once; code 0: none */
 	struct upload_damage damage;

@@ -259,6 +259,9 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	struct block_head head;
 	int r = block_store_head(io->store, block_key_of_manifest(step->n + 1, text), &head,
 				 &ret->err);
+	if (r == 0 && step->has_pending && hash_equal(&head.hash, &step->pending))
+		r = block_store_head(io->store, block_key_of_manifest(step->n + 2, text), &head,
+				     &ret->err);
 	if (r != -ENOENT) {
 		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s is there", text);
 		return;

@@ -121,6 +121,13 @@ static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step
 	return done;
 }
 
+static bool check_age(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	bool done = out(plan, now_ms, 0, UPLOAD_AGE, ret);
+	upload_age_ask(plan, now_ms, ret);
+	return done;
+}
+
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (upload_scan_due(plan, now_ms))
@@ -143,10 +150,7 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 	}
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
-	if (!upload_age_due(plan, now_ms) || !out(plan, now_ms, 0, UPLOAD_AGE, ret))
-		return false;
-	upload_age_ask(plan, now_ms, ret);
-	return true;
+	return upload_age_due(plan, now_ms) && check_age(plan, now_ms, ret);
 }
 
 /* Chooses among the steps that send requests or prepare them. */
@@ -174,6 +178,9 @@ static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct uploa
 		ret->claiming = !plan->owner_mine;
 		return done;
 	}
+	/* Only deletions make room for this draft. */
+	if (upload_draft_lacks_space(plan) && upload_age_due(plan, now_ms))
+		return check_age(plan, now_ms, ret);
 	if (plan->draft.state == DRAFT_SAVED) {
 		bool done = out(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
 		ret->n = plan->draft.manifest.n;

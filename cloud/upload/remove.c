@@ -158,14 +158,25 @@ void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upl
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
+bool upload_draft_lacks_space(const struct upload_plan *plan)
+{
+	return plan->phase == PHASE_RUN && plan->draft.state == DRAFT_SAVED && plan->backoff.full;
+}
+
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	struct upload_removals *removals = &plan->removals;
-	/* Our own manifest in flight would be mistaken for another owner's. */
-	if (!has_due(plan) || now_ms < removals->after_ms || plan->draft.state >= DRAFT_PRINTED)
+	const bool pending = plan->draft.state >= DRAFT_PRINTED;
+	if (!has_due(plan) || now_ms < removals->after_ms)
 		return false;
-	*ret = (struct upload_step){
-		.kind = UPLOAD_REMOVE, .n = plan->chain.n, .index = UPLOAD_MANIFESTS};
+	/* The manifests that follow our own in flight would be mistaken for another owner's. */
+	if (pending && !upload_draft_lacks_space(plan))
+		return false;
+	*ret = (struct upload_step){.kind = UPLOAD_REMOVE,
+				    .n = plan->chain.n,
+				    .index = UPLOAD_MANIFESTS,
+				    .pending = plan->draft.hash,
+				    .has_pending = pending};
 	removals->out = true;
 	if (removals->due == 0) {
 		ret->to = first_needed(plan);

@@ -71,6 +71,8 @@ bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms);
 void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step);
 void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result);
 
+/* Whether a full remote has refused the draft. Deletions then go on beside it. */
+bool upload_draft_lacks_space(const struct upload_plan *plan);
 /* The next removal; false: none now. */
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,

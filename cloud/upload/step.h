@@ -43,8 +43,8 @@ struct upload_step {
 	bool last;        /* final block: a longer object with this prefix is accepted */
 	uint64_t full;    /* REPAIR: blocks cover the bytes below it */
 	uint64_t n;       /* of MANIFEST and VERIFY; of COMPARE the segment's number */
-	struct hash hash; /* VERIFY: of manifest n; PENDING is that of our n + 1 */
-	struct hash pending;
+	struct hash hash; /* VERIFY: of manifest n */
+	struct hash pending; /* VERIFY, REMOVE: of our manifest n + 1 */
 	bool has_pending;
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
 	bool listens;             /* MANIFEST: also looks for a request to yield */

@@ -118,12 +118,10 @@ static int move_to_lost_found(struct fsck *f, const struct uuid *segment, uint64
 		r = disk_sync_dir(f->disk, dir);
 	if (r < 0)
 		return r;
-	part_path(PART_TABLE, segment, start, path);
-	(void)!disk_unlink(f->disk, path);
-	part_path(PART_INDEX, segment, start, path);
-	(void)!disk_unlink(f->disk, path);
-	part_path(PART_MARKER, segment, start, path);
-	(void)!disk_unlink(f->disk, path);
+	for (enum part_file file = PART_TABLE; file <= PART_BLOCK_SUMS; file++) {
+		part_path(file, segment, start, path);
+		(void)!disk_unlink(f->disk, path);
+	}
 	return 0;
 }
 

@@ -439,6 +439,38 @@ START_TEST(test_refused)
 }
 END_TEST
 
+/* A commit waits for a full remote, where either all its objects or only some find no space. */
+START_TEST(test_full_remote_frees_itself)
+{
+	static const char *const refused[] = {"", "wal/", "roots/"};
+	struct uuid goes = source_model_uuid(7), stays = source_model_uuid(8);
+	synchronous = _i % 2;
+	begin();
+	uint32_t number = source_model_add(&world.source, &goes, 7, false);
+	source_model_append(&world.source, number, 10);
+	source_model_finish(&world.source, number);
+	run_rounds(source_model_add(&world.source, &stays, 8, true), 3);
+	world.source.segments[number - 1].removed = true;
+	run_rounds(number + 1, 3);
+	ck_assert_uint_eq(world.writer.plan->removals.waiting, 1);
+
+	const uint64_t before = world.writer.plan->chain.n;
+	world.remote->full = refused[_i / 2];
+	source_model_append(&world.source, number + 1, 1);
+	writer_commit(&world.writer);
+	for (unsigned i = 0; i < 3 * KEEP_MS / INTERVAL_MS; i++) {
+		while (writer_step(&world.writer, &world.random))
+			;
+		now_ms += INTERVAL_MS;
+		ck_assert(i > 2 || world.writer.plan->chain.n == before);
+	}
+	ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
+	ck_assert_uint_gt(world.writer.plan->chain.n, before);
+	end();
+	synchronous = false;
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader removals");
@@ -449,6 +481,7 @@ int main(void)
 	tcase_add_test(tcase, test_journal_lost);
 	tcase_add_test(tcase, test_damaged);
 	tcase_add_test(tcase, test_refused);
+	tcase_add_loop_test(tcase, test_full_remote_frees_itself, 0, 6);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

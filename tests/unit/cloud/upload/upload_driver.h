@@ -54,6 +54,7 @@ struct watch_store {
 	unsigned put_again; /* puts of a key that was stored before, whatever they answered */
 	uint64_t put_largest;
 	bool refuse_deletes;
+	const char *full; /* puts of keys with this prefix find no space, until a delete */
 };
 
 static struct watched *watched_of(struct watch_store *w, const char *key)
@@ -74,6 +75,8 @@ static int watch_put(struct block_store *base, const char *key, const void *data
 	w->put_again += known != NULL;
 	if (size > w->put_largest)
 		w->put_largest = size;
+	if (w->full && strncmp(key, w->full, strlen(w->full)) == 0)
+		return reterr_set(err, -ENOSPC, "the quota is exceeded");
 	int r = block_store_put(w->below, key, data, size, first_frame, err);
 	if (r < 0)
 		return r;
@@ -143,6 +146,7 @@ static int watch_delete(struct block_store *base, const char *key, struct reterr
 	w->deletes++;
 	if (w->refuse_deletes)
 		return reterr_set(err, -EACCES, "it is not allowed");
+	w->full = NULL;
 	return block_store_delete(w->below, key, err);
 }
 
