@@ -9,8 +9,10 @@ cannot be done or differs, 2 wrong use.
 
 The rule is short. Below wal/<uuid>/ lie blocks, <position>, and deltas, <position>+<from>-<to>, which hold the bytes
 [position+from, position+to) of the segment. A segment is what they cover from 0 on without a gap; where two hold the same
-bytes they are equal. Below roots/ lie manifests, JSON, numbered from 1 without a gap.
+bytes they are equal. Below roots/ lie manifests, JSON, numbered from 1 without a gap. The deltas that the
+newest one carries stand in for missing objects.
 """
+import base64
 import json
 import os
 import re
@@ -74,7 +76,12 @@ class Place:
     def __init__(self, source):
         self.source = source
         self.segments, self.manifests, self.others = {}, [], []
-        for key, size in source.list():
+        listing = dict(source.list())
+        newest = max(filter(MANIFEST.fullmatch, listing), default=None)
+        carried = json.loads(source.get(newest)).get("carried", ()) if newest else ()
+        self.stand_ins = {delta["key"]: base64.b64decode(delta["bytes"]) for delta in carried if delta["key"] not in listing}
+        listing.update((key, len(data)) for key, data in self.stand_ins.items())
+        for key, size in listing.items():
             if found := KEY.fullmatch(key):
                 uuid, position, start, end = found[1], int(found[2]), int(found[3] or 0), found[4]
                 if end is not None and size != int(end) - start:
@@ -87,6 +94,9 @@ class Place:
         for pieces in self.segments.values():
             pieces.sort(key=lambda piece: (piece.start, -piece.end))
         self.manifests.sort()
+
+    def get(self, key):
+        return self.stand_ins.get(key) or self.source.get(key)
 
     def manifest(self, number):
         return json.loads(self.source.get(f"roots/{number:020d}"))
@@ -107,7 +117,7 @@ class Place:
             if piece.start > end:
                 break
             if piece.end > end:
-                write(self.source.get(piece.key)[end - piece.start:])
+                write(self.get(piece.key)[end - piece.start:])
                 end = piece.end
         return end
 
@@ -173,7 +183,7 @@ def compare(source, store, complete=True):
             problems.append(f"{uuid} is up there, and not in the store")
             continue
         for piece in pieces:
-            theirs, ours = source.get(piece.key), local[uuid].read(piece.start, piece.end)
+            theirs, ours = remote.get(piece.key), local[uuid].read(piece.start, piece.end)
             if theirs != ours:
                 at = next((i for i, (a, b) in enumerate(zip(theirs, ours)) if a != b), min(len(theirs), len(ours)))
                 problems.append(f"{piece.key}: differs from byte {piece.start + at} on ({len(theirs)} bytes there, {len(ours)} here)")

@@ -3,11 +3,13 @@
 #include <errno.h>
 #include <linux/falloc.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tree/core.h"
 #include "tree/tree.h"
 
 static const struct tree_options manual = {.no_flusher = true};
@@ -149,6 +151,28 @@ START_TEST(every_change_of_contents_drops_capabilities)
 }
 END_TEST
 
+START_TEST(short_appends_are_staged_a_chunk_at_a_time)
+{
+	enum { CHUNK = 256 << 10, COUNT = 400 };
+	static char bytes[3001];
+
+	for (unsigned i = 0; i < COUNT; i++) {
+		memset(bytes, 'a' + (int)(i % 2), sizeof(bytes));
+		ck_assert_int_eq(
+			tree_write(tree, inode, bytes, sizeof(bytes), i * sizeof(bytes), 0), 0);
+		ck_assert_uint_lt(files_size(tree->files), CHUNK + CHUNK / 8);
+	}
+	/* An overwrite of a staged page, which stays in memory. */
+	ck_assert_int_eq(tree_write(tree, inode, "x", 1, CHUNK - 1, 0), 0);
+	for (int synced = 0; synced < 2; synced++) {
+		check_bytes(CHUNK - 2, "bxb");
+		for (unsigned i = 1; i < COUNT; i++)
+			check_bytes(i * sizeof(bytes) - 1, i % 2 ? "abb" : "baa");
+		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -158,6 +182,7 @@ int main(void)
 	tcase_add_test(tcase, a_rewritten_file_is_not_empty_after_a_crash);
 	tcase_add_test(tcase, dirty_pages_are_counted_until_they_are_logged);
 	tcase_add_test(tcase, writeback_follows_the_flush_interval);
+	tcase_add_test(tcase, short_appends_are_staged_a_chunk_at_a_time);
 	tcase_add_test(tcase, punching_skips_holes);
 	tcase_add_test(tcase, every_change_of_contents_drops_capabilities);
 	suite_add_tcase(suite, tcase);
