@@ -20,7 +20,8 @@ from host import TOP
 
 Row = dict[str, Any]  # as in the JSON
 KINDS = {True: "ext4 with a journal", False: "ext4 without a journal"}
-HEADLINE = {"tree-append": "appending with `fsync` runs at", "tree-sqlite": "SQLite at", "pgbench": "pgbench at",
+HEADLINE = {"tree-append": "appending with `fsync` runs at", "tree-sqlite": "a new SQLite database at",
+            "tree-sqlite-reused": "one that reuses its WAL at", "pgbench": "pgbench at",
             "tree-clone": "`git clone` at", "tree-untar": "`tar x` at", "tree-write": "large writes at", "tree-read": "cold reads at"}
 DISTANT_HEADLINE = ("distant-fsync", "distant-read")
 

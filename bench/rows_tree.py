@@ -25,7 +25,8 @@ def commit_rows(seconds: float) -> list[Row]:
             Row("tree-append-8", "append + fsync, 8 callers", "commits", workloads.append(seconds, 8)),
             Row("tree-append-16", "append + fsync, 16 callers", "commits", workloads.append(seconds, 16)),
             Row("tree-create", "create + write + fsync", "files", workloads.create(seconds), 1.2),
-            Row("tree-sqlite", "SQLite commits", "commits", workloads.sqlite(seconds), 1.2)]
+            Row("tree-sqlite", "SQLite commits, growing WAL", "commits", workloads.sqlite(seconds), 1.2),
+            Row("tree-sqlite-reused", "SQLite commits, reused WAL", "commits", workloads.sqlite(seconds, reused=True))]
 
 
 def small_file_rows(project: workloads.Project) -> list[Row]:

@@ -79,13 +79,18 @@ def append(seconds: float, callers: int) -> Workload:
     return workload
 
 
-def sqlite(seconds: float) -> Workload:
-    """Each transaction is durable: synchronous is FULL, with a write-ahead log."""
+def sqlite(seconds: float, reused: bool = False) -> Workload:
+    """
+    Each transaction is durable: synchronous is FULL, with a write-ahead log. That log grows until the first checkpoint, and is
+    REUSED from then on, which spares ext4 its journal.
+    """
     def workload(side: Side, number: int) -> float:
         with contextlib.closing(sqlite3.connect(side.path / f"{number}.db", isolation_level=None)) as base:
             base.execute("PRAGMA journal_mode = WAL")
             base.execute("PRAGMA synchronous = FULL")
             base.execute("CREATE TABLE t (i INTEGER PRIMARY KEY, x TEXT)")
+            if reused:
+                base.execute("INSERT INTO t VALUES (-1, zeroblob(5000000))")  # more than the 1,000 pages of a checkpoint
             return rate(lambda: repeat(seconds, lambda count: base.execute("INSERT INTO t VALUES (?, ?)", (count, "x" * 100))))
     return workload
 

@@ -6,7 +6,7 @@ import s3_servers
 import unpacked
 from lib import *
 
-COMMITS = ["append", "append-8", "append-16", "create", "sqlite"]
+COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused"]
 TREE = [f"tree-{name}" for name in (*COMMITS, "untar", "clone", "small-16", "grep", "status", "list", "busy-append", "busy-untar",
                                     "write-4k", "write", "read")]
 PAGE = "docs/reference/performance.md"
@@ -176,7 +176,7 @@ def a_run_is_published_whole_or_not_at_all():
         for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | **0.50** | 2.00 | 7.00 |", "Commit abc1234", "## Tuning",
                      "| <distant-read> | 50 ms | 2.00 PUTs | 1.3 | 3.00 |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
-        check_in("SQLite at 2.00", " ".join(read_text(f"{base}/README.md").split()), "the README")
+        check_in("SQLite database at 2.00", " ".join(read_text(f"{base}/README.md").split()), "the README")
         svg = ElementTree.parse(f"{base}/docs/speed.svg")
         win, loss = (svg.findall(f"{{*}}rect[@class='{series}']")[-1].attrib for series in ("s0", "s1"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")
