@@ -39,11 +39,11 @@ struct upload_step {
 	uint32_t index;
 	struct uuid segment;
 	uint64_t position, from, to;
-	bool look_first;  /* it may exist: HEAD first */
-	bool last;        /* final block: a longer object with this prefix is accepted */
-	uint64_t full;    /* REPAIR: blocks cover the bytes below it */
-	uint64_t n;       /* of MANIFEST and VERIFY; of COMPARE the segment's number */
-	struct hash hash; /* VERIFY: of manifest n */
+	bool look_first;     /* it may exist: HEAD first */
+	bool last;           /* final block: a longer object with this prefix is accepted */
+	uint64_t full;       /* REPAIR: blocks cover the bytes below it */
+	uint64_t n;          /* of MANIFEST and VERIFY; of COMPARE the segment's number */
+	struct hash hash;    /* VERIFY: of manifest n */
 	struct hash pending; /* VERIFY, REMOVE: of our manifest n + 1 */
 	bool has_pending;
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */

@@ -82,11 +82,11 @@ struct workers {
 	unsigned large_late;    /* workers that took a large buffer after blocking; lock */
 	size_t waiting_size;    /* the sum of large_size over the waiting workers; lock */
 	pthread_cond_t large_freed;
-	unsigned listening; /* lock */
+	unsigned listening;      /* lock */
 	struct standby *standby; /* exists during a run */
 	bool is_standby_armed;   /* only while LISTENING is 0; lock */
 	unsigned eager;          /* replacements left that bypass the standby; lock */
-	unsigned notifying; /* notifications in progress; lock */
+	unsigned notifying;      /* notifications in progress; lock */
 	pthread_cond_t notified;
 	bool quiescing;              /* no new notification may start; lock */
 	bool ending;                 /* lock */
