@@ -264,6 +264,8 @@ MUST_CHECK static int import_if_complete(struct fs_request *request, struct pair
 	bool sum_missing = pair->sum ? !sum_complete : !accept;
 	struct verdict verdict;
 
+	if (accept && staging_file_writers(pair->segment) > 0)
+		return -EBUSY;
 	if (pair->segment->entered)
 		return accept ? -EEXIST : 0;
 	if (sum_missing || (!accept && !is_complete(pair->segment)))
@@ -323,9 +325,7 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 		.segment = find(request, uuid_format(uuid, name)),
 		.sum = find(request, sum_name(uuid, with_suffix)),
 	};
-	if (pair.segment && accept && staging_file_writers(pair.segment) > 0) {
-		r = -EBUSY;
-	} else if (pair.segment) {
+	if (pair.segment) {
 		lock_content(pair.segment);
 		lock_content(pair.sum);
 		r = import_if_complete(request, &pair, accept);
@@ -508,8 +508,9 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 		return;
 	request_block(request);
 	pthread_mutex_lock(&file->content_lock);
-	bool complete = file->settled != file->changes && file->content.size > 0 && !file->failed &&
-			!file->entered;
+	/* The caller's close has long returned, so the changes may be those of a new writer. */
+	bool complete = staging_file_writers(file) == 0 && file->settled != file->changes &&
+			file->content.size > 0 && !file->failed && !file->entered;
 	if (complete)
 		file->settled = file->changes;
 	pthread_mutex_unlock(&file->content_lock);
