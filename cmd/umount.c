@@ -118,17 +118,23 @@ static int report_closed(const struct umount *umount, const char *store,
 			  store);
 		return EXIT_CODE_FAILED;
 	}
-	if (*daemon->behind && umount->flush) {
+	if (daemon->backlog.fenced) {
+		log_warning("'%s' is unmounted. %s of it stays only in this store, since another "
+			    "store owns its cloud: mount it again to copy out what you need",
+			    store, daemon->backlog.size);
+		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	}
+	if (*daemon->backlog.size && umount->flush) {
 		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
 			  "during the upload; mount it, and unmount it with --flush again",
-			  store, daemon->behind);
+			  store, daemon->backlog.size);
 		return EXIT_CODE_FAILED;
 	}
-	if (*daemon->behind)
+	if (*daemon->backlog.size)
 		log_warning(
 			"'%s' is unmounted, but %s of it is not in its cloud yet. The next mount "
 			"uploads it; `protofs umount --flush` waits for the upload",
-			store, daemon->behind);
+			store, daemon->backlog.size);
 	return EXIT_CODE_DONE;
 }
 

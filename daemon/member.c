@@ -44,9 +44,9 @@ struct self {
 	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
-	_Atomic(uint64_t) root_floor;   /* see visible_root(); in the current role */
-	uint32_t number_last;           /* highest segment number exposed in earlier roles */
-	char backlog[TEXT_SIZE_LENGTH]; /* not uploaded when the leader was unmounted */
+	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
+	uint32_t number_last;         /* highest segment number exposed in earlier roles */
+	struct backlog backlog;       /* not uploaded when the leader was unmounted */
 };
 
 /* The engine's report callback. A disk error on the leader reopens the engine. */
@@ -317,7 +317,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (role == CLUSTER_LEADER)
 		drain(self);
 	if (role == CLUSTER_LEADER && !serve->fs)
-		serve_report_backlog(serve, &self->store, self->backlog);
+		serve_report_backlog(serve, &self->store, &self->backlog);
 	cluster_detach(self->cluster);
 	store_tier_done(&tier);
 	return code;
@@ -551,7 +551,7 @@ int member_run(struct serve *serve)
 	cluster_close(self.cluster);
 	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)
-		lock_owner_closed(serve->store, self.backlog);
+		lock_owner_closed(serve->store, &self.backlog);
 	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;

@@ -22,6 +22,7 @@
 #include "status/cloud.h"
 #include "store/cloud.h"
 #include "store/config/options.h"
+#include "store/lock_owner.h"
 #include "store/store.h"
 
 enum {
@@ -321,13 +322,12 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 	return code;
 }
 
-void serve_report_backlog(const struct serve *serve, struct store *store,
-			  char ret[static TEXT_SIZE_LENGTH])
+void serve_report_backlog(const struct serve *serve, struct store *store, struct backlog *ret)
 {
 	struct cloud_status status;
 	struct engine_stats stats;
 
-	ret[0] = '\0';
+	*ret = (struct backlog){0};
 	if (!store->cloud)
 		return;
 	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
@@ -336,14 +336,20 @@ void serve_report_backlog(const struct serve *serve, struct store *store,
 	if (cloud_status_only_reads(&status))
 		return;
 	if (status.bytes_behind + stats.bytes_pending > 0)
-		(void)text_size(status.bytes_behind + stats.bytes_pending, ret);
+		(void)text_size(status.bytes_behind + stats.bytes_pending, ret->size);
 	else if (status.root_seq < stats.roots_last)
-		(void)snprintf(ret, TEXT_SIZE_LENGTH, "the newest root");
+		(void)snprintf(ret->size, sizeof(ret->size), "the newest root");
 	else
 		return;
-	log_warning("'%s' is stopping, and %s of it is not in its cloud yet: the next "
-		    "mount uploads it (`protofs umount --flush` waits for it)",
-		    serve->store, ret);
+	ret->fenced = status.state == CLOUD_FENCED;
+	if (ret->fenced)
+		log_warning("'%s' is stopping, and %s of it stays only in this store: another "
+			    "store owns its cloud",
+			    serve->store, ret->size);
+	else
+		log_warning("'%s' is stopping, and %s of it is not in its cloud yet: the next "
+			    "mount uploads it (`protofs umount --flush` waits for it)",
+			    serve->store, ret->size);
 }
 
 int serve_begin(const struct serve *serve)

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "fs/fs.h"
 
+struct backlog;
 struct daemon;
 struct http;
 struct etcd_settings;
@@ -58,9 +59,8 @@ MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct ret
 
 /*
  * Logs what has not been uploaded when STORE is about to be closed, including uncommitted data.
- * RET is the amount as text, or "", for lock_owner_closed().
+ * RET is for lock_owner_closed().
  */
-void serve_report_backlog(const struct serve *serve, struct store *store,
-			  char ret[static TEXT_SIZE_LENGTH]);
+void serve_report_backlog(const struct serve *serve, struct store *store, struct backlog *ret);
 
 #endif

@@ -158,7 +158,7 @@ static int run_role(void *arg)
 
 int standalone_run(struct serve *serve)
 {
-	char behind[TEXT_SIZE_LENGTH];
+	struct backlog backlog;
 	struct reterr err = {0};
 	struct standalone self = {.serve = serve, .err = &err};
 
@@ -172,12 +172,12 @@ int standalone_run(struct serve *serve)
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	int code = serve_loop(serve, run_role, &self);
-	serve_report_backlog(serve, &self.store, behind);
+	serve_report_backlog(serve, &self.store, &backlog);
 	r = store_finish(&self.store, code < 0 ? NULL : &err);
 	if (code < 0)
 		r = code;
 	if (r == 0 && !store_is_memory(serve->store))
-		lock_owner_closed(serve->store, behind);
+		lock_owner_closed(serve->store, &backlog);
 	int closed = store_close(&self.store, r == 0 ? &err : NULL);
 	if (r == 0)
 		r = closed;

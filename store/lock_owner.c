@@ -13,7 +13,7 @@
 
 enum { LOCK_SIZE = 64 };
 
-static const char closed_line[] = "closed\n";
+static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n";
 
 static int open_lock(const char *path, int flags)
 {
@@ -45,16 +45,18 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	};
 	if (closed) {
 		const char *behind = closed + strlen(closed_line);
-		(void)snprintf(ret->behind, sizeof(ret->behind), "%.*s", (int)strcspn(behind, "\n"),
-			       behind);
+		(void)snprintf(ret->backlog.size, sizeof(ret->backlog.size), "%.*s",
+			       (int)strcspn(behind, "\n"), behind);
+		ret->backlog.fenced = strstr(behind, fenced_line) != NULL;
 	}
 	return 0;
 }
 
-void lock_owner_closed(const char *path, const char *behind)
+void lock_owner_closed(const char *path, const struct backlog *backlog)
 {
 	char text[LOCK_SIZE];
-	int n = snprintf(text, sizeof(text), "%s%s%s", closed_line, behind, *behind ? "\n" : "");
+	int n = snprintf(text, sizeof(text), "%s%s%s%s", closed_line, backlog->size,
+			 *backlog->size ? "\n" : "", backlog->fenced ? fenced_line : "");
 	CLEANUP(fd_close) int fd = open_lock(path, O_WRONLY | O_APPEND);
 	int r = fd < 0 ? fd : fd_write(fd, text, (size_t)n);
 	(void)r; /* readers then assume an unclean close */

@@ -11,18 +11,23 @@
 #include "base/attr.h"
 #include "codec/text.h"
 
+/* What a closed store has not uploaded. */
+struct backlog {
+	char size[TEXT_SIZE_LENGTH]; /* as text; empty if there is none */
+	bool fenced;                 /* it never will: another store owns the remote */
+};
+
 struct lock_owner {
-	pid_t pid;   /* 0: unknown */
-	bool held;   /* a process holds the lock now */
-	bool closed; /* PID has closed the store, and all of it is durable */
-	/* If CLOSED, the upload backlog as text; empty if there is none. */
-	char behind[TEXT_SIZE_LENGTH];
+	pid_t pid;              /* 0: unknown */
+	bool held;              /* a process holds the lock now */
+	bool closed;            /* PID has closed the store, and all of it is durable */
+	struct backlog backlog; /* if CLOSED */
 };
 
 /* Reads the lock file of the store in PATH. */
 MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
 
 /* Records a clean close. The caller holds the lock. */
-void lock_owner_closed(const char *path, const char *behind);
+void lock_owner_closed(const char *path, const struct backlog *backlog);
 
 #endif
