@@ -202,7 +202,8 @@ int tail_list(struct cloud_reader *reader, const struct location *location, stru
 	const uint64_t length = reader_block_length(reader, location->segment, location->position);
 
 	int r = list_once(reader, location, ret, err);
-	if (r < 0 || length == UINT64_MAX || covers(*ret, 0, length))
+	if (r < 0 || (length == UINT64_MAX ? covers(*ret, location->offset, location->offset + 1)
+					   : covers(*ret, 0, length)))
 		return r;
 	/* The owner may have died between a manifest and its deltas. */
 	r = carried_refresh(reader->store, err);

@@ -93,6 +93,15 @@ def a_manifest_whose_deltas_never_arrive_is_complete():
         for args in (), ("--full",), ("--at", "now"):
             with store.clone(*args) as clone, clone.mount() as copy:
                 check_eq(read(copy / "file"), b"12" + b"3" * 8192, f"the file of a clone {args}")
+        with temporary_dir() as download, CloneOf(store) as restored:
+            for key, data in store.objects().items():
+                os.makedirs(os.path.dirname(f"{download}/{key}"), exist_ok=True)
+                write(f"{download}/{key}", data)
+            protofs("restore", f"{download}/{PREFIX}", restored.dir)
+            with restored.mount() as copy:
+                check_eq(read(copy / "file"), b"12" + b"3" * 8192, "the file of a restored download")
+            remote = bare_restore.Place(bare_restore.Directory(f"{download}/{PREFIX}"))
+            check(all(remote.length(uuid) >= length for uuid, length in remote.known_lengths().items()), "a segment is short")
         server.clear()
         mark = server.mark()
         with store.clone("--take-over") as clone, clone.mount() as successor:
@@ -115,7 +124,7 @@ def a_deposed_owner_is_fenced():
             check_errno(errno.EROFS, "a commit of the old owner", append, mnt / "file", b"stale")
             wait_for(lambda: cloud_of(mnt)["state"] == "fenced", "the fence")
             check_eq({key for key in store.objects() if "/roots/" in key}, manifests, "the manifests")
-            mnt.kill9()
+            check_in("stays only in this store", protofs("umount", mnt).err, "the warning of umount")
 
 
 @test
