@@ -85,7 +85,7 @@ def sqlite(seconds: float, reused: bool = False) -> Workload:
     REUSED from then on, which spares ext4 its journal.
     """
     def workload(side: Side, number: int) -> float:
-        with contextlib.closing(sqlite3.connect(side.path / f"{number}.db", isolation_level=None)) as base:
+        with contextlib.closing(sqlite3.connect(side.path / f"{number}-{reused}.db", isolation_level=None)) as base:
             base.execute("PRAGMA journal_mode = WAL")
             base.execute("PRAGMA synchronous = FULL")
             base.execute("CREATE TABLE t (i INTEGER PRIMARY KEY, x TEXT)")
