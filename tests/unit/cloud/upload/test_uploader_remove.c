@@ -411,20 +411,27 @@ START_TEST(test_damaged)
 }
 END_TEST
 
-/* Other uploads continue, and the refusal is reported once. */
-START_TEST(test_refused)
+/* Returns the number of the segment that stays. */
+static uint32_t upload_two_and_remove_one(void)
 {
 	struct uuid goes = source_model_uuid(7), stays = source_model_uuid(8);
-	unsigned told = 0;
-	begin();
 	uint32_t number = source_model_add(&world.source, &goes, 7, false);
 	source_model_append(&world.source, number, 10);
 	source_model_finish(&world.source, number);
 	run_rounds(source_model_add(&world.source, &stays, 8, true), 3);
 	world.source.segments[number - 1].removed = true;
+	return number + 1;
+}
+
+/* Other uploads continue, and the refusal is reported once. */
+START_TEST(test_refused)
+{
+	unsigned told = 0;
+	begin();
+	const uint32_t stays = upload_two_and_remove_one();
 	world.remote->refuse_deletes = true;
 	for (unsigned i = 0; i < 10 * KEEP_MS / INTERVAL_MS; i++) {
-		run_rounds(number + 1, 1);
+		run_rounds(stays, 1);
 		told += world.writer.plan->backoff.notice.code == -EACCES;
 		world.writer.plan->backoff.notice.code = 0;
 	}
@@ -433,7 +440,7 @@ START_TEST(test_refused)
 	ck_assert(!upload_in_backoff(&world.writer.plan->backoff));
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 1);
 	world.remote->refuse_deletes = false;
-	run_rounds(number + 1, 2 * UPLOAD_DELETE_MS / INTERVAL_MS);
+	run_rounds(stays, 2 * UPLOAD_DELETE_MS / INTERVAL_MS);
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
 	end();
 }
@@ -443,20 +450,15 @@ END_TEST
 START_TEST(test_full_remote_frees_itself)
 {
 	static const char *const refused[] = {"", "wal/", "roots/"};
-	struct uuid goes = source_model_uuid(7), stays = source_model_uuid(8);
 	synchronous = _i % 2;
 	begin();
-	uint32_t number = source_model_add(&world.source, &goes, 7, false);
-	source_model_append(&world.source, number, 10);
-	source_model_finish(&world.source, number);
-	run_rounds(source_model_add(&world.source, &stays, 8, true), 3);
-	world.source.segments[number - 1].removed = true;
-	run_rounds(number + 1, 3);
+	const uint32_t stays = upload_two_and_remove_one();
+	run_rounds(stays, 3);
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 1);
 
 	const uint64_t before = world.writer.plan->chain.n;
 	world.remote->full = refused[_i / 2];
-	source_model_append(&world.source, number + 1, 1);
+	source_model_append(&world.source, stays, 1);
 	writer_commit(&world.writer);
 	for (unsigned i = 0; i < 3 * KEEP_MS / INTERVAL_MS; i++) {
 		while (writer_step(&world.writer, &world.random))
