@@ -13,6 +13,7 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 struct backup {
@@ -67,11 +68,12 @@ static void print_summary(const struct backup *backup, const struct backup_resul
 /* Whether DIR lies in WHERE, or in the store that is mounted there. */
 static bool is_inside(const char *dir, const char *where)
 {
-	char *real_dir = realpath(dir, NULL), *real_where = realpath(where, NULL);
+	char *real_dir = realpath(dir, NULL), *real_where = NULL;
 	struct mountinfo mount;
 
-	bool inside = real_dir && real_where && mountinfo_is_below(real_dir, real_where);
-	if (!inside && real_dir && store_find_mount(where, &mount, NULL) == 0) {
+	bool inside = real_dir && locate_path(where, &real_where, NULL) == 0 &&
+		      mountinfo_is_below(real_dir, real_where);
+	if (!inside && real_dir && locate_mount(where, &mount, NULL) == 0) {
 		inside = mountinfo_is_below(real_dir, mount.source) ||
 			 mountinfo_is_below(real_dir, mount.mountpoint);
 		mountinfo_done(&mount);

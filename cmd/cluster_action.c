@@ -9,6 +9,7 @@
 #include "admin/target/target.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 #define BLANKS " \t\r\n"
@@ -39,7 +40,7 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 	char *store;
 
 	int r = target_store(where, &store, err);
-	if (r == -EINVAL)
+	if (r == -EINVAL && !locate_is_url(where))
 		return reterr_set(err, r, "a mem: store cannot be a member of a cluster");
 	if (r < 0)
 		return r;

@@ -27,6 +27,7 @@
 #include "store/bucket_keys.h"
 #include "store/config/settings.h"
 #include "store/destination.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 enum { OPTION_LEAVE = 256 };
@@ -282,12 +283,15 @@ int cluster_create(int argc, char **argv)
 
 	args_parse(&argp, argc, argv, &joining);
 	/* A mountpoint stands for its store, which then is in use. */
-	joining.directory = target_store(joining.slots[0], &store, NULL) == 0 ? store
-									      : joining.slots[0];
-	int r = store_is_memory(joining.directory)
-			? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
-			: membership_set_addresses(joining.listen, joining.address,
-						   &joining.membership.identity, &err);
+	struct reterr why = {0};
+	int r = target_store(joining.slots[0], &store, &why);
+	if (r < 0 && locate_is_url(joining.slots[0]))
+		return cluster_exit_code("make a cluster of", joining.slots[0], r, &why);
+	joining.directory = r == 0 ? store : joining.slots[0];
+	r = store_is_memory(joining.directory)
+		    ? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
+		    : membership_set_addresses(joining.listen, joining.address,
+					       &joining.membership.identity, &err);
 	if (r == 0)
 		r = etcd_args_check(&joining.etcd, &err);
 	if (r == 0) /* with --leave, a mistyped path must not create an empty store */

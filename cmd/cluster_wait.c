@@ -12,6 +12,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/progress.h"
+#include "store/locate.h"
 
 enum { POLL_MS = 200, SILENT_MS = 5000, MOUNT_MS = 30000 };
 
@@ -117,6 +118,8 @@ static bool is_vacant(const char *path)
 {
 	char *real;
 
+	if (locate_is_url(path))
+		return false;
 	int r = mountinfo_resolve(path, &real);
 	if (r < 0)
 		return r == -ENOENT;

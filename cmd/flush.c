@@ -5,6 +5,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 static error_t parse_flush(int key, char *arg, struct argp_state *state)
@@ -18,7 +19,7 @@ int subcommand_flush(int argc, char **argv)
 		.parser = parse_flush,
 		.args_doc = "MNT",
 		.doc = "Wait until everything written to MNT so far is in its cloud.\v"
-		       "MNT may also be the directory of a mounted store. A terminal shows a "
+		       "MNT may also be the directory or URL of a mounted store. A terminal shows a "
 		       "progress bar. Interrupting the command does not stop the upload.",
 	};
 	const char *path = NULL;
@@ -26,7 +27,7 @@ int subcommand_flush(int argc, char **argv)
 	struct mountinfo mount;
 
 	args_parse(&argp, argc, argv, (void *)&path);
-	int r = store_find_mount(path, &mount, &err);
+	int r = locate_mount(path, &mount, &err);
 	if (r < 0) {
 		log_error("cannot flush '%s': %s", path, store_why(&err, r));
 		return EXIT_CODE_FAILED;

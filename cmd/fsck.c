@@ -20,6 +20,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/settings.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 /* What may be discarded. Each older spelling of --allow-data-loss keeps its narrower scope. */
@@ -345,6 +346,28 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	return files == FSCK_FILES_BAD ? EXIT_CODE_FAILED : code;
 }
 
+static int check_store(struct fsck *fsck)
+{
+	struct reterr err = {0};
+
+	int code = refuse_mountpoint(fsck->options.store);
+	if (code == EXIT_CODE_DONE)
+		code = refuse_foreign(fsck->options.store);
+	if (code == EXIT_CODE_DONE && fsck->options.repair)
+		code = refuse_member(fsck->options.store);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	struct fsck_session session;
+	int r = fsck_session_begin(&fsck->options, &session, &err);
+	if (r < 0) {
+		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	code = check_all(fsck, &session);
+	fsck_session_end(&session);
+	return code;
+}
+
 int subcommand_fsck(int argc, char **argv)
 {
 	static const struct argp argp = {
@@ -362,20 +385,16 @@ int subcommand_fsck(int argc, char **argv)
 		log_error("cannot check 'mem:': such a store lives in its mount alone");
 		return EXIT_CODE_USAGE;
 	}
-	int code = refuse_mountpoint(fsck.options.store);
-	if (code == EXIT_CODE_DONE)
-		code = refuse_foreign(fsck.options.store);
-	if (code == EXIT_CODE_DONE && fsck.options.repair)
-		code = refuse_member(fsck.options.store);
-	if (code != EXIT_CODE_DONE)
-		return code;
-	struct fsck_session session;
-	int r = fsck_session_begin(&fsck.options, &session, &err);
-	if (r < 0) {
-		log_error("cannot check '%s': %s", fsck.options.store, store_why(&err, r));
-		return EXIT_CODE_FAILED;
+	char *store = NULL;
+	if (locate_is_url(fsck.options.store)) {
+		int r = locate_path(fsck.options.store, &store, &err);
+		if (r < 0) {
+			log_error("cannot check '%s': %s", fsck.options.store, store_why(&err, r));
+			return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+		}
+		fsck.options.store = store;
 	}
-	code = check_all(&fsck, &session);
-	fsck_session_end(&session);
+	int code = check_store(&fsck);
+	free(store);
 	return code;
 }

@@ -71,9 +71,10 @@ static void print_help(void)
 		else
 			(void)printf("  %-26s  %s\n", left, subcommands[i].summary);
 	}
-	(void)puts("\nWHERE is a store directory or a mountpoint.\n"
-		   "See `protofs COMMAND --help` and protofs(1) for details.\n"
-		   "Exit codes: 0 success, 1 failure, 2 usage error.");
+	(void)puts(
+		"\nWHERE is a store directory, a mountpoint, or the URL by which it was mounted.\n"
+		"See `protofs COMMAND --help` and protofs(1) for details.\n"
+		"Exit codes: 0 success, 1 failure, 2 usage error.");
 }
 
 /* mount.fuse3 calls us as it calls every FUSE filesystem: protofs STORE MNT [-o OPTIONS]. */

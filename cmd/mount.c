@@ -19,6 +19,7 @@
 #include "process/mountinfo.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
+#include "store/locate.h"
 #include "store/probe.h"
 #include "store/store.h"
 
@@ -76,7 +77,7 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[0];
 
-	if (mount->options.store && !mount_is_url(given))
+	if (mount->options.store && !locate_is_url(given))
 		return reterr_set(err, -EINVAL, "option store is for a mount by URL");
 	if (store_is_memory(given)) {
 		mount->store = strdup(given);
@@ -84,7 +85,7 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 	}
 	if (mount->options.memory_size)
 		return reterr_set(err, -EINVAL, "option size is for a mem: store");
-	if (mount_is_url(given))
+	if (locate_is_url(given))
 		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
 	if (r == -ENOENT)
@@ -212,7 +213,7 @@ static bool is_repeated(const struct mount *mount)
 	char *mountpoint = NULL;
 	bool same = false;
 
-	if (!mount->is_helper || !mount_is_url(mount->slots[0]) ||
+	if (!mount->is_helper || !locate_is_url(mount->slots[0]) ||
 	    mountinfo_of(mount->store, &there) < 0)
 		return false;
 	if (mountinfo_resolve(mount->slots[1], &mountpoint) == 0)
@@ -242,7 +243,7 @@ static int check(struct mount *mount, struct reterr *err)
 	if (r == 0 && mount->options.follow &&
 	    (mount->options.take_over || mount->options.take_back))
 		r = reterr_set(err, -EINVAL, "option follow excludes take_over and take_back");
-	if (r == 0 && mount_is_url(mount->slots[0]))
+	if (r == 0 && locate_is_url(mount->slots[0]))
 		r = prepare_url(mount, err);
 	if (r == 0)
 		r = resolve_settings(mount, err);

@@ -16,7 +16,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/file.h>
 #include <time.h>
 #include <unistd.h>
@@ -38,13 +37,6 @@
 #include "store/probe.h"
 #include "store/state_dir.h"
 #include "store/store.h"
-
-bool mount_is_url(const char *argument)
-{
-	return (strstr(argument, "://") ||
-		strncasecmp(argument, "file:/", strlen("file:/")) == 0) &&
-	       !store_exists(argument);
-}
 
 /* ---- Locating the store ---------------------------------------------------------------------- */
 

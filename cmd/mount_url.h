@@ -2,15 +2,10 @@
 #ifndef PROTOFS_CMD_MOUNT_URL_H
 #define PROTOFS_CMD_MOUNT_URL_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 
 struct mount;
-
-/* Whether the argument names a cloud rather than a store's directory. */
-bool mount_is_url(const char *argument);
 
 /* Sets `store`, which may not exist yet, and the option `cloud`. -EINVAL options conflict. */
 MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);

@@ -16,6 +16,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "status/activity.h"
+#include "store/locate.h"
 #include "store/store.h"
 #include "store/views.h"
 
@@ -245,7 +246,7 @@ int subcommand_stats(int argc, char **argv)
 	struct mountinfo mount;
 
 	args_parse(&argp, argc, argv, &stats);
-	int r = store_find_mount(stats.path, &mount, &err);
+	int r = locate_mount(stats.path, &mount, &err);
 	if (r < 0) {
 		log_error("cannot watch '%s': %s", stats.path, store_why(&err, r));
 		return EXIT_CODE_FAILED;

@@ -12,6 +12,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
 
@@ -217,14 +218,14 @@ int subcommand_umount(int argc, char **argv)
 		.args_doc = "MNT",
 		.doc = "Unmount the store that is mounted at MNT, and wait until its daemon has made "
 		       "everything durable and closed it.\v"
-		       "MNT may also be the store's own directory.",
+		       "MNT may also be the store's own directory, or its URL.",
 	};
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
 	struct reterr err = {0};
 	struct mountinfo mount;
 
 	args_parse(&argp, argc, argv, &umount);
-	int r = store_find_mount(umount.mountpoint, &mount, &err);
+	int r = locate_mount(umount.mountpoint, &mount, &err);
 	if (r < 0) {
 		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
 		return EXIT_CODE_FAILED;

@@ -61,6 +61,7 @@ static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query
 	return strcmp(type, MOUNTINFO_TYPE) == 0 &&
 	       (!query->mountpoint || strcmp(target, query->mountpoint) == 0) &&
 	       (!query->holding || mountinfo_is_below(query->holding, target)) &&
+	       (!query->accepts || query->accepts(query->arg, source, user_of(entry))) &&
 	       (!query->source || is_trusted(user_of(entry), source));
 }
 

@@ -32,7 +32,9 @@ void mountinfo_done(struct mountinfo *mount);
 struct mountinfo_query {
 	const char *mountpoint, *source;
 	const char *holding; /* a path at or below the mountpoint */
-	dev_t device;        /* instead selects the device's first mount, of any type and user */
+	bool (*accepts)(const void *arg, const char *source, uid_t user);
+	const void *arg;
+	dev_t device; /* instead selects the device's first mount, of any type and user */
 };
 
 /*

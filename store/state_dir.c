@@ -71,7 +71,7 @@ static int make_parents(char *path, struct reterr *err)
 	return r;
 }
 
-int state_dir_store(const char *url, char **ret, struct reterr *err)
+int state_dir_path(const char *url, char **ret, struct reterr *err)
 {
 	const char *state = own_directory("XDG_STATE_HOME");
 	const char *base = state ? state : home_directory();
@@ -83,7 +83,17 @@ int state_dir_store(const char *url, char **ret, struct reterr *err)
 	if (asprintf(&path, "%s%s/protofs/%s.%016" PRIx64, base, state ? "" : "/.local/state",
 		     *label ? label : "store", hash64_of(url, strlen(url))) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	int r = make_parents(path, err);
+	*ret = path;
+	return 0;
+}
+
+int state_dir_store(const char *url, char **ret, struct reterr *err)
+{
+	char *path = NULL;
+
+	int r = state_dir_path(url, &path, err);
+	if (path)
+		r = make_parents(path, err);
 	if (r < 0) {
 		free(path);
 		return r;

@@ -7,8 +7,10 @@
 
 /*
  * The path of the store for the normalized URL: $XDG_STATE_HOME/protofs/NAME, by default in
- * ~/.local/state. Creates the directories above it with mode 0700. The caller frees *RET.
+ * ~/.local/state. The caller frees *RET.
  */
+MUST_CHECK int state_dir_path(const char *url, char **ret, struct reterr *err);
+/* The same, and creates the directories above the store with mode 0700. */
 MUST_CHECK int state_dir_store(const char *url, char **ret, struct reterr *err);
 
 #endif

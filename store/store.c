@@ -18,7 +18,6 @@
 #include "process/inherited.h"
 #include "process/io.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/cloud.h"
 #include "store/cloud_witness.h"
 #include "store/config/settings.h"
@@ -186,21 +185,6 @@ bool store_is_in_cloud(const char *path)
 	struct store_geometry geometry = {0};
 
 	return store_geometry_at(path, &geometry) == 0 && geometry.in_cloud;
-}
-
-int store_find_mount(const char *path, struct mountinfo *ret, struct reterr *err)
-{
-	char *real;
-	if (store_is_memory(path))
-		return mountinfo_of(path, ret);
-	int r = mountinfo_resolve(path, &real);
-	if (r < 0)
-		return r;
-	r = mountinfo_at(real, ret);
-	if (r == -ENOENT)
-		r = mountinfo_of(real, ret);
-	free(real);
-	return r == -ENOENT ? reterr_set(err, r, "no store is mounted there") : r;
 }
 
 int store_lock(struct store *store, bool exclusive, struct reterr *err)

@@ -13,7 +13,6 @@ struct disk;
 struct engine;
 struct engine_format_options;
 struct engine_options;
-struct mountinfo;
 struct settings;
 struct store_cloud;
 
@@ -59,9 +58,6 @@ MUST_CHECK int store_geometry(const struct store *store, struct store_geometry *
 			      struct reterr *err);
 /* The same for the store at PATH, which need not be open. */
 MUST_CHECK int store_geometry_at(const char *path, struct store_geometry *ret);
-
-/* Finds the mount whose mountpoint or store is PATH. -ENOENT there is none. */
-MUST_CHECK int store_find_mount(const char *path, struct mountinfo *ret, struct reterr *err);
 
 /* The in_cloud flag of the store at PATH; false if it cannot be read. */
 bool store_is_in_cloud(const char *path);

@@ -1,4 +1,4 @@
-/* Resolves a path to a target: through the mount if the store is mounted, otherwise directly. */
+/* Resolves a name to a target: through the mount if the store is mounted, otherwise directly. */
 #include "admin/target/target.h"
 
 #include <errno.h>
@@ -8,6 +8,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate.h"
 #include "store/store.h"
 
 /* Refuses an absolute PATH that lies below MOUNTPOINT. */
@@ -63,9 +64,9 @@ static int target_open(const char *path, enum target_access access, struct reter
 	if (store_is_memory(path))
 		return reterr_set(err, -EINVAL,
 				  "a mem: store exists only in its mount: name the mountpoint");
-	int r = mountinfo_resolve(path, &real);
+	int r = locate_path(path, &real, err);
 	if (r < 0)
-		return reterr_set(err, r, "%s", strerror(-r));
+		return r;
 	r = open_mounted(real, err, ret);
 	if (r > 0) {
 		log_info("'%s' is not mounted: opening the store itself", path);
@@ -93,9 +94,9 @@ int target_store(const char *path, char **ret, struct reterr *err)
 	struct mountinfo mount;
 	char *real;
 
-	int r = mountinfo_resolve(path, &real);
+	int r = locate_path(path, &real, err);
 	if (r < 0)
-		return reterr_set(err, r, "%s", strerror(-r));
+		return r;
 	r = mountinfo_at(real, &mount);
 	if (r == 0) {
 		free(real);

@@ -150,8 +150,8 @@ enum target_access {
 };
 
 /*
- * Opens PATH (borrowed until target_close). Under TARGET_READ nothing is written to a store, not
- * even what recovery would. Returns the exit code. On failure it has logged why.
+ * Opens PATH, a store, mountpoint or URL (borrowed until target_close). Under TARGET_READ nothing is
+ * written, not even what recovery would. Returns the exit code. On failure it has logged why.
  */
 MUST_CHECK int target_open_for(const char *path, enum target_access access, struct target **ret);
 /*
