@@ -222,6 +222,19 @@ struct cloud_policy {
 	uint64_t keep_ms;     /* bucket_keep */
 };
 
+/* Names the first manifest of a session. Zeroed: none. */
+struct cloud_claim {
+	uint64_t n, session;
+};
+
+/* A manifest's place in the timeline of its remote (manifest/timeline.h). Zeroed: unknown. */
+struct cloud_position {
+	uint64_t n;
+	struct hash hash;
+	uint64_t epoch;
+	struct cloud_claim claim; /* of its session; none if an older version wrote it */
+};
+
 struct restore_segment {
 	struct uuid uuid;
 	uint8_t class;            /* enum engine_class of its store */
@@ -240,7 +253,7 @@ struct restore_point {
 	uint64_t time_ns;    /* of its recovery point; 0: not recorded */
 	struct uuid owner;   /* the store that wrote it */
 	char owner_name[65]; /* its host */
-	uint64_t epoch;
+	struct cloud_position position;
 	uint64_t block_size;
 	struct cloud_policy policy;
 	struct source_root root;          /* seq 0: none was published */
@@ -304,7 +317,8 @@ struct uploader;
 struct uploader_member {
 	struct uuid cluster;
 	uint64_t term;
-	bool alone; /* the only member, so an empty remote is not suspicious */
+	bool alone;  /* the only member, so an empty remote is not suspicious */
+	bool forced; /* it leads without an election, so it may lack what its cluster has uploaded */
 	/* Limits uploads to what a majority has, so every later leader has it too. Borrowed. */
 	struct remote_keeper *majority;
 };

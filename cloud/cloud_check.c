@@ -25,10 +25,7 @@
 #include "cloud/manifest/chain.h"
 #include "cloud/upload/source.h"
 
-enum {
-	MISSING_REPORTED_MAX = 100,    /* blocks of one gap reported individually */
-	MANIFESTS_LISTED_MAX = 100000, /* without DEEP */
-};
+enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
 
 struct check {
 	struct segment_source *source;
@@ -559,58 +556,6 @@ static int read_journal(struct check *c)
 	return r == -ENOMEM ? reterr_set(c->err, r, "no memory for the uploader's journal") : 0;
 }
 
-/* ---- Manifests that are missing ------------------------------------------------------------- */
-
-struct manifests {
-	struct check *check;
-	uint64_t last;
-};
-
-/*
- * No reader needs the manifests FROM to TO. But a stale copy of this store would find their numbers
- * free, and so escape fencing.
- */
-static void fill_gap(struct check *c, uint64_t from, uint64_t to)
-{
-	struct reterr finding, why = {0};
-	char last[32] = "";
-	int r = c->options->repair && c->owns ? 0 : -EPERM;
-	for (uint64_t n = from; r == 0 && n <= to; n++)
-		r = manifest_repeat(c->store, n, &why);
-	if (from < to)
-		(void)snprintf(last, sizeof(last), " to %" PRIu64, to);
-	(void)reterr_set(&finding, -ENOENT,
-			 "missing: manifest %" PRIu64
-			 "%s, which no reader needs; but an old copy of the store that put "
-			 "it would not be fenced%s%.200s",
-			 from, last, r < 0 && why.code ? "; it cannot be put: " : "",
-			 r < 0 && why.code ? why.text : "");
-	found(c, &finding, r == 0);
-}
-
-static int take_manifest(void *arg, const struct block_object *manifest)
-{
-	struct manifests *m = arg;
-	const uint64_t n = manifest->key.position;
-	if (m->last > 0 && n > m->last + 1)
-		fill_gap(m->check, m->last + 1, n - 1);
-	m->last = n;
-	return 0;
-}
-
-/*
- * Looks for gaps in the numbers of a readable chain. The uploader deletes old manifests from the
- * first one on, which leaves no gap.
- */
-static int check_gaps(struct check *c)
-{
-	struct manifests m = {.check = c};
-	if (c->chain.newest.n == 0 || (c->newest > MANIFESTS_LISTED_MAX && !c->options->deep))
-		return 0;
-	int r = block_list_manifests(c->store, "", take_manifest, &m, c->err);
-	return r == -E2BIG ? 0 : r;
-}
-
 int cloud_check(struct segment_source *source, struct block_store *store, uint64_t block_size,
 		const struct cloud_check_options *options, struct cloud_check_result *ret,
 		struct reterr *err)
@@ -631,8 +576,6 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 	if (r == 0 && options->repair && c.newest == 0 &&
 	    (c.plan.chain.n > 0 || c.plan.remembered.count > 0))
 		r = cloud_check_remote(store, err);
-	if (r == 0)
-		r = check_gaps(&c);
 	if (r == 0)
 		r = make_lists(&c);
 	if (r == 0)

@@ -102,7 +102,8 @@ static int step_back(struct upload_plan *plan, struct block_store *remote, uint6
 		manifest_done(&manifest);
 	if (!ours)
 		return not_ours(n, err);
-	upload_chain_step_back(plan, n, hash);
+	const struct cloud_position damaged = {.n = n, .hash = *hash};
+	upload_chain_step_back(plan, r == 0 ? manifest_position(&manifest, hash) : damaged);
 	return 0;
 }
 

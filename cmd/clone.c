@@ -35,6 +35,7 @@
 #include "store/cloud.h"
 #include "store/config/settings.h"
 #include "store/destination.h"
+#include "store/position.h"
 #include "store/replica.h"
 #include "store/segments.h"
 #include "store/store.h"
@@ -116,8 +117,8 @@ static int inherit(const struct clone *clone, struct engine *e,
 	const struct manifest_segment entry = {
 		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
 	struct engine_inherited inherited;
-	int r = catch_up_describe(&entry, clone->point.root.node, clone->point.epoch, &inherited,
-				  err);
+	int r = catch_up_describe(&entry, clone->point.root.node, clone->point.position.epoch,
+				  &inherited, err);
 	if (r < 0)
 		return r;
 	r = engine_inherit(e, &inherited, &cause);
@@ -178,6 +179,8 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = fill(clone, err);
+	if (r == 0)
+		r = position_save(clone->destination.partial, &clone->point.position, err);
 	if (r == 0)
 		r = bucket_keys_install(clone->destination.partial, &clone->settings, err);
 	if (r == 0)

@@ -25,8 +25,8 @@
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
+#include "store/attach.h"
 #include "store/destination.h"
-#include "store/probe.h"
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS };
@@ -178,12 +178,13 @@ static int choose_addresses(struct start *start, struct reterr *err)
 }
 
 /* A store in the bucket is what remains of a cluster whose members have lost all their disks. */
-static int check_bucket(const struct settings *settings, struct reterr *err)
+static int check_bucket(const struct settings *settings, bool encrypts, struct reterr *err)
 {
 	struct reterr why = {0};
 
-	int r = settings->cloud ? probe_has_store(settings, &why) : 0;
-	if (r > 0)
+	int r = settings->cloud ? store_attach_new(settings, ATTACH_WRITE, encrypts, &why)
+				: VERDICT_CREATE;
+	if (r == VERDICT_CLONE)
 		return reterr_set(
 			err, -EAGAIN,
 			"all peers are blank, but '%.200s' holds a store. To restore it, stop this "
@@ -205,7 +206,7 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
 	int r = etcd_args_check(&start->etcd, err);
 	if (r == 0)
-		r = check_bucket(settings, err);
+		r = check_bucket(settings, start->mount.keys.encrypt, err);
 	if (r == 0 && start->occupied.code)
 		r = reterr_set(err, -EAGAIN, "%s", start->occupied.text);
 	if (r == 0)

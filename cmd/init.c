@@ -11,10 +11,10 @@
 #include "cmd/subcommand.h"
 #include "engine/engine.h"
 #include "process/log.h"
+#include "store/attach.h"
 #include "store/bucket_keys.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
-#include "store/probe.h"
 #include "store/store.h"
 
 struct init {
@@ -125,7 +125,7 @@ static int run(struct init *init)
 		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	probe_cloud(init->store, &init->settings, PROBE_INIT);
+	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT);
 	if (init->keys.encrypt)
 		key_args_advise(init->store);
 	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);

@@ -151,7 +151,7 @@ int key_args_check_store(const struct key_args *args, const char *store, struct 
 
 void key_args_advise(const char *store)
 {
-	log_info("without the passphrase, only the recovery key opens the bucket: keep the "
-		 "output of `protofs key export %s` in a safe place",
-		 store);
+	log_warning("without the passphrase, only the recovery key opens the bucket: keep the "
+		    "output of `protofs key export %s` in a safe place",
+		    store);
 }

@@ -17,10 +17,10 @@
 #include "daemon/standalone.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/attach.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
 #include "store/locate.h"
-#include "store/probe.h"
 #include "store/store.h"
 
 enum { OPTION_STORE = 's' << 8 };
@@ -266,8 +266,8 @@ static void probe(const struct mount *mount)
 			    identity_exists(mount->store);
 
 	if (!options->follow) /* a replica uploads nothing */
-		probe_cloud(mount->store, &options->settings,
-			    shared ? PROBE_MOUNT_SHARED : PROBE_MOUNT);
+		store_attach_warn(mount->store, &options->settings,
+				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT);
 }
 
 static int run_remount(struct mount *mount)

@@ -1,12 +1,10 @@
 /*
- * A mount by URL. The cloud decides what the local store is:
+ * A mount by URL. The verdict of attach_decide() says what becomes of the local store:
  *
- *    local store   cloud            result
- *    none          empty            a new store, which claims the cloud at once
- *    none          has an owner     a clone, mounted as a read replica
- *    owner         its own, or down mounted as it is
- *    owner         another owner    renamed, since it may hold unsent changes; then as for none
- *    clone         any              mounted as a read replica
+ *    CREATE    a new store, which claims the bucket at once
+ *    CLONE     a clone, mounted as a read replica unless it takes over
+ *    DEPOSED   such a clone replaces the store, which is kept since it may hold unsent changes
+ *    other     the store is mounted as it is, and its uploader or poller decides again
  */
 #include "cmd/mount_url.h"
 
@@ -31,10 +29,10 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/attach.h"
 #include "store/cloud.h"
 #include "store/config/cloud_url.h"
 #include "store/destination.h"
-#include "store/probe.h"
 #include "store/state_dir.h"
 #include "store/store.h"
 
@@ -104,8 +102,6 @@ static int create_owner(struct mount *mount, const struct destination *to, struc
 {
 	struct options *options = &mount->options;
 
-	if (options->read_only || options->follow || options->take_over || options->take_back)
-		return reterr_set(err, -ENOENT, "no store was ever uploaded there: check the URL");
 	int r = init_store(to->partial, &options->settings, &mount->keys, err);
 	if (r == 0)
 		r = claim(to->partial, err);
@@ -115,11 +111,19 @@ static int create_owner(struct mount *mount, const struct destination *to, struc
 		io_remove_tree(to->partial);
 		return r;
 	}
-	log_info("created a new filesystem at '%s'; its local store is '%s'",
-		 options->settings.cloud, mount->store);
+	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
+		    options->settings.format.encrypted ? "encrypted" : "unencrypted",
+		    options->settings.cloud, mount->store);
 	if (mount->keys.encrypt)
 		key_args_advise(mount->store);
 	return 0;
+}
+
+static enum attach_intent intent_of(const struct options *options)
+{
+	if (options->take_over || options->take_back)
+		return ATTACH_TAKE_OVER;
+	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
 }
 
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
@@ -137,11 +141,12 @@ static int create(void *arg, struct reterr *err)
 	if (r == 0)
 		r = settings_take_environment(settings, err);
 	if (r == 0)
-		r = probe_has_store(settings, err);
+		r = store_attach_new(settings, intent_of(&mount->options), mount->keys.encrypt,
+				     err);
 	if (r < 0)
 		return r;
-	return r ? clone_store(mount->store, settings, &mount->keys, err)
-		 : create_owner(mount, &to, err);
+	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
+				  : create_owner(mount, &to, err);
 }
 
 /* ---- A store that exists --------------------------------------------------------------------- */
@@ -166,12 +171,12 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 	return 0;
 }
 
-/* The user's own directory, a cluster's member and a mounted store are never renamed. */
+/* A cluster's member and a mounted store are never renamed, the user's own directory only on request. */
 static bool is_replaceable(const struct mount *mount)
 {
 	struct mountinfo there;
 
-	if (mount->options.store || mount->options.take_back || store_is_clone(mount->store) ||
+	if ((mount->options.store && !mount->options.take_back) || store_is_clone(mount->store) ||
 	    identity_exists(mount->store))
 		return false;
 	if (mountinfo_of(mount->store, &there) < 0)
@@ -180,30 +185,95 @@ static bool is_replaceable(const struct mount *mount)
 	return false;
 }
 
-/* Renames a deposed owner. Its successor, a clone, keeps its settings and its key. */
-static int set_aside(struct mount *mount, struct settings *saved, struct reterr *err)
+/* -EROFS the bucket has something that the store at PATH lacks. */
+static int check_covers(const char *path, const struct settings *settings, struct reterr *err)
 {
-	const time_t now = time(NULL);
-	char aside[PATH_MAX], date[32];
+	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_LOOK,
+				  &(struct engine_options){.read_only = true}, err);
+	if (r == 0)
+		r = store_attach_check(&store, &candidate, err);
+	store_abandon(&store);
+	return r;
+}
+
+static void name_aside(const char *store, char ret[static PATH_MAX])
+{
+	time_t now = time(NULL);
+	char date[32];
 	struct tm utc;
 
-	/* Else two machines with take_over in fstab would depose each other at every boot. */
-	if (mount->options.take_over)
-		return reterr_set(err, -EROFS,
-				  "another machine has taken it over from this one; mount it once "
-				  "without take_over, as a read replica, before you take it back");
-	(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
-	(void)snprintf(aside, sizeof(aside), "%s.deposed-%s", mount->store, date);
-	int r = rename(mount->store, aside) < 0 ? -errno : io_sync_parent(aside);
+	do {
+		(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+		(void)snprintf(ret, PATH_MAX, "%s.deposed-%s", store, date);
+		now++;
+	} while (access(ret, F_OK) == 0);
+}
+
+/* Swaps two directories, atomically where the filesystem can. */
+static int exchange(const char *a, const char *b)
+{
+	char between[PATH_MAX + sizeof(".partial")];
+
+	int r = renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE);
+	if (r < 0 && errno == EINVAL) {
+		(void)snprintf(between, sizeof(between), "%s.partial", a);
+		r = rename(a, between) < 0 || rename(b, a) < 0 ? -1 : rename(between, b);
+	}
+	return r < 0 ? -errno : io_sync_parent(a);
+}
+
+struct deposed {
+	const struct mount *mount;
+	struct settings *settings; /* of its store */
+};
+
+/*
+ * Replaces a deposed owner by a clone with its settings and its key. The clone is made first, so the
+ * machine never forgets that key. Runs in a child, like create().
+ */
+static int replace(void *arg, struct reterr *err)
+{
+	const struct deposed *deposed = arg;
+	const struct mount *mount = deposed->mount;
+	char aside[PATH_MAX];
+
+	/* A store that lacks nothing is taken back as it is, with its unsent changes. */
+	int r = mount->options.take_back ? check_covers(mount->store, deposed->settings, err)
+					 : -EROFS;
+	if (r != -EROFS)
+		return r;
+	name_aside(mount->store, aside);
+	r = clone_store(aside, deposed->settings, &mount->keys, err);
 	if (r < 0)
-		return reterr_set(err, r, "cannot rename '%.300s': %s", mount->store, strerror(-r));
+		return r;
+	r = exchange(aside, mount->store);
+	if (r < 0)
+		return reterr_set(err, r,
+				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
+				  mount->store, aside, strerror(-r));
 	log_warning("another machine has taken over '%s'. Changes that this one never uploaded are "
 		    "only in '%s': mount that with -o ro to copy them out, then delete it",
-		    saved->cloud, aside);
-	settings_done(&mount->options.settings);
-	mount->options.settings = *saved;
-	*saved = (struct settings){0};
+		    deposed->settings->cloud, aside);
 	return 0;
+}
+
+static int handle_deposed(const struct mount *mount, struct settings *saved, struct reterr *err)
+{
+	struct deposed deposed = {.mount = mount, .settings = saved};
+
+	/* Else two machines with take_over in fstab would depose each other at every boot. */
+	if (mount->options.take_over && !mount->options.take_back)
+		return reterr_set(
+			err, -EROFS,
+			"another machine has taken it over from this one. Mount it without take_over "
+			"for a read replica, or once with --take-back to write here again");
+	return child_call(replace, &deposed, 0, err);
 }
 
 static int check_store(struct mount *mount, struct reterr *err)
@@ -220,8 +290,9 @@ static int check_store(struct mount *mount, struct reterr *err)
 			"the local store has the key, so the passphrase is neither read nor checked");
 	if (r == 0 && settings_override(&saved, &mount->options.settings) < 0)
 		r = reterr_set(err, -ENOMEM, "out of memory");
-	if (r == 0 && is_replaceable(mount) && probe_is_taken(mount->store, &saved))
-		r = set_aside(mount, &saved, err);
+	if (r == 0 && is_replaceable(mount) &&
+	    store_attach_is_deposed(mount->store, &saved, mount->options.take_back))
+		r = handle_deposed(mount, &saved, err);
 	settings_done(&saved);
 	return r;
 }
@@ -248,6 +319,11 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	struct options *options = &mount->options;
 	CLEANUP(fd_close) int lock = -1;
 
+	if (options->no_create && !store_exists(mount->store))
+		return reterr_set(
+			err, -ENOENT,
+			"there is no store at '%.250s', and no_create forbids making one. Is its disk mounted, and the URL right? The first mount must be without no_create",
+			mount->store);
 	if (!options->store) {
 		lock = lock_store(mount->store, err);
 		if (lock < 0)

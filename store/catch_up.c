@@ -6,9 +6,9 @@
 #include "store/catch_up.h"
 
 #include <errno.h>
-#include <inttypes.h>
 
 #include "engine/follow.h"
+#include "store/position.h"
 #include "store/segments.h"
 
 int catch_up_describe(const struct manifest_segment *entry, uint32_t node, uint64_t epoch,
@@ -95,32 +95,37 @@ static int apply_removals(struct engine *engine, const struct manifest_chain *ch
 	return r;
 }
 
-static int check_continues(struct engine *engine, const struct manifest *newest, struct reterr *err)
+/* Moves the position before the state, so that the clone never shows more than it has recorded. */
+static int advance(struct catch_up *clone, const struct manifest_chain *chain, struct reterr *err)
 {
+	const struct cloud_position next = manifest_position(&chain->newest, &chain->hash);
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
 	struct engine_stats stats;
 
-	engine_stats(engine, &stats);
-	if (newest->block_size != stats.block_size)
-		return reterr_set(err, -ESTALE,
-				  "the bucket holds another store, with blocks of %" PRIu64
-				  " bytes: make a new clone",
-				  newest->block_size);
-	if (newest->root.seq < stats.roots_last)
-		return reterr_set(err, -ESTALE,
-				  "the bucket was rolled back or replaced: it has root %" PRIu64
-				  ", this clone has root %" PRIu64,
-				  newest->root.seq, stats.roots_last);
-	return 0;
+	engine_stats(clone->engine, &stats);
+	struct attach_store store = {.role = ATTACH_CLONE,
+				     .uuid = stats.store,
+				     .block_size = stats.block_size,
+				     .root_seq = stats.roots_last};
+	int r = position_load(clone->path, &store.position, err);
+	if (r < 0)
+		return r;
+	if (next.n > 0)
+		attach_survey_from(clone->remote, &store, &chain->newest, &chain->hash, &bucket);
+	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
+	if (r < 0)
+		clone->applied = 0; /* another manifest may come to have its number */
+	return r < 0 || next.n == store.position.n ? r : position_save(clone->path, &next, err);
 }
 
 int catch_up(struct catch_up *clone, struct reterr *err)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 
-	int r = manifest_feed_poll(clone->remote, &clone->cursor, err, &chain);
+	int r = manifest_feed_poll(clone->remote, clone->applied, err, &chain);
 	if (r <= 0)
 		return r;
-	r = check_continues(clone->engine, &chain.newest, err);
+	r = advance(clone, &chain, err);
 	if (r == 0)
 		r = apply_segments(clone->engine, &chain, false, err);
 	if (r == 0)
@@ -131,7 +136,7 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 		r = apply_removals(clone->engine, &chain, err);
 	if (r < 0)
 		return r;
-	clone->cursor = (struct manifest_cursor){.n = chain.newest.n, .hash = chain.hash};
+	clone->applied = chain.newest.n;
 	clone->newest = chain.newest;
 	return 0;
 }

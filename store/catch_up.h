@@ -2,20 +2,23 @@
 #ifndef PROTOFS_STORE_CATCH_UP_H
 #define PROTOFS_STORE_CATCH_UP_H
 
+#include "cloud/attach/attach.h"
 #include "cloud/manifest/feed.h"
 #include "engine/engine.h"
 
-/* Zeroed but for the first two fields, which are borrowed. One caller at a time. */
+/* The pointers are borrowed. One caller at a time. */
 struct catch_up {
 	struct engine *engine;
 	struct block_store *remote;
-	struct manifest_cursor cursor;
-	struct manifest newest; /* the cursor's manifest, without its list */
+	const char *path; /* of the clone */
+	enum attach_intent intent;
+	uint64_t applied;       /* the manifest whose state the clone is known to have; 0: none */
+	struct manifest newest; /* the last one that was applied here, without its list */
 };
 
 /*
- * After a failure the clone may have a part of the changes, and the next call repeats them.
- * -ESTALE the remote is older than the clone, or is another store's; as manifest_feed_poll().
+ * After a failure the clone may have a part of the changes, and the next call repeats them. Errors as
+ * manifest_feed_poll(), and as attach_explain() if the remote does not continue the clone's position.
  */
 MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
 

@@ -741,6 +741,7 @@ int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *a
 {
 	const struct poller_options options = {.engine = cloud->engine,
 					       .remote = cloud->remote,
+					       .path = cloud->store,
 					       .applied = applied,
 					       .report = cloud->options.report,
 					       .arg = cloud->options.report_arg};

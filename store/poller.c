@@ -66,7 +66,7 @@ static enum poller_state record(struct poller *poller, int r, const struct reter
 	} else {
 		poller->current_ms = start_ms;
 		poller->pause_ms = pause_for(&poller->clone.newest.policy);
-		poller->manifest = poller->clone.cursor.n;
+		poller->manifest = poller->clone.applied;
 		poller->root_seq = poller->clone.newest.root.seq;
 	}
 	(void)pthread_cond_broadcast(&poller->changed);
@@ -144,7 +144,10 @@ int poller_start(const struct poller_options *options, struct poller **ret)
 	if (!poller)
 		return -ENOMEM;
 	poller->options = *options;
-	poller->clone = (struct catch_up){.engine = options->engine, .remote = options->remote};
+	poller->clone = (struct catch_up){.engine = options->engine,
+					  .remote = options->remote,
+					  .path = options->path,
+					  .intent = ATTACH_READ};
 	poller->current_ms = clock_now_ms();
 	poller->pause_ms = PAUSE_FAILED_MS;
 	(void)pthread_mutex_init(&poller->lock, NULL);

@@ -14,6 +14,7 @@ struct poller;
 struct poller_options {
 	struct engine *engine; /* see engine/follow.h */
 	struct block_store *remote;
+	const char *path;                                      /* of the clone */
 	void (*applied)(void *arg);                            /* after each successful poll */
 	void (*report)(void *arg, const struct reterr *event); /* when a failure begins and ends */
 	void *arg;

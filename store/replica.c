@@ -52,6 +52,7 @@ static int begin(struct store *store, const char *path, const struct settings *s
 	if (r == 0)
 		r = store_cloud_remote(store->cloud, err, &clone->remote);
 	clone->engine = store->engine;
+	clone->path = path;
 	return r;
 }
 
@@ -65,7 +66,7 @@ static int end(struct store *store, int r, struct reterr *err)
 int replica_refresh(struct store *store, const char *path, const struct settings *settings,
 		    struct restore_point *ret, struct reterr *err)
 {
-	struct catch_up clone = {0};
+	struct catch_up clone = {.intent = ATTACH_READ};
 
 	int r = begin(store, path, settings, &clone, err);
 	if (r == 0)
@@ -84,9 +85,10 @@ static int fence(struct catch_up *clone, struct reterr *err)
 	engine_stats(clone->engine, &stats);
 	if (gethostname(host, sizeof(host) - 1) < 0)
 		host[0] = '\0';
+	const struct timeline_writer writer = {.store = stats.store, .host = host};
 	int r = catch_up(clone, err);
 	if (r == 0)
-		r = manifest_feed_fence(clone->remote, clone->cursor.n, &stats.store, host, err);
+		r = manifest_feed_fence(clone->remote, clone->applied, &writer, err);
 	if (r == 0)
 		r = catch_up(clone, err);
 	if (r == 0 && !uuid_equal(&clone->newest.owner, &stats.store))
@@ -100,7 +102,7 @@ int replica_fence_owner(struct store *store, const char *path, const struct sett
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
 	struct store_geometry geometry;
-	struct catch_up clone = {.cursor.n = manifest};
+	struct catch_up clone = {.intent = ATTACH_TAKE_OVER, .applied = manifest};
 	struct reterr why = {0};
 
 	int r = store_geometry(store, &geometry, err);
@@ -110,10 +112,8 @@ int replica_fence_owner(struct store *store, const char *path, const struct sett
 	/* If the bucket has lost objects, only its owner can repair it. */
 	if (r == 0 && manifest == 0)
 		r = restore_point_find(clone.remote, false, &why, &point);
-	if (r == 0)
+	if (r == 0 || (r == -ENOENT && clone.remote))
 		r = fence(&clone, &why);
-	else if (r == -ENOENT && clone.remote)
-		r = 0; /* no owner to fence; the uploader asks whether the bucket is the right one */
 	r = end(store, r, &why);
 	if (r == 0 || r == -EINVAL)
 		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;

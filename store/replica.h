@@ -26,8 +26,8 @@ MUST_CHECK int replica_refresh(struct store *store, const char *path,
 
 /*
  * The same, but fences the owner before the last step, so that the clone has all that the owner
- * ever confirmed. The caller then opens STORE with take_over. Does nothing unless STORE is a clone
- * whose bucket has a manifest. After an error STORE is still a clone, and may try again.
+ * ever confirmed. The caller then opens STORE with take_over. Does nothing unless STORE is a clone.
+ * After an error STORE is still a clone, and may try again.
  * MANIFEST is 0, or the one whose checked state the clone was given a moment ago.
  */
 MUST_CHECK int replica_fence_owner(struct store *store, const char *path,

@@ -3,7 +3,7 @@
  * deltas that it lists, and holds a copy of them in case they never arrive.
  *
  * Only the newest manifest's deltas can be missing: a writer uploads them before it appends a
- * manifest, or carries them again. Until then, block_store_carried_new() serves the copies.
+ * manifest. Until then, block_store_carried_new() serves the copies.
  */
 #ifndef PROTOFS_CLOUD_MANIFEST_CARRIED_H
 #define PROTOFS_CLOUD_MANIFEST_CARRIED_H

@@ -9,7 +9,11 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/codec/object.h"
 
-enum { FIRST_READ_SIZE = 65536, FIND_ROUNDS_MAX = 1000 };
+enum {
+	FIRST_READ_SIZE = 65536,
+	FIND_ROUNDS_MAX = 10000,
+	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
+};
 
 /* ---- The newest ----------------------------------------------------------------------------- */
 
@@ -42,7 +46,7 @@ int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err
 	return 0;
 }
 
-/* Exponential, then binary search for the end of consecutive numbers. LOW exists. */
+/* Exponential, then binary search for the end of consecutive numbers. LOW exists, or is 0. */
 static int search(struct block_store *store, uint64_t low, struct reterr *err, uint64_t *ret)
 {
 	uint64_t high = low, step = 1;
@@ -69,58 +73,60 @@ static int search(struct block_store *store, uint64_t low, struct reterr *err, u
 	return 0;
 }
 
-/* The same search across gaps, using listings instead of HEADs. */
-static int search_behind(struct block_store *store, uint64_t low, struct reterr *err, uint64_t *ret)
+struct listing {
+	uint64_t last;
+	unsigned count;
+};
+
+static int note_last(void *arg, const struct block_object *manifest)
 {
-	uint64_t high = BLOCK_KEY_POSITION_MAX, step = 1, next;
-	bool doubling = true;
-	while (low < high) {
-		uint64_t at = low + (high - low) / 2;
-		if (doubling && step < high - low)
-			at = low + step;
-		int r = manifest_find_next(store, at, err, &next);
+	struct listing *listing = arg;
+
+	listing->last = manifest->key.position;
+	return ++listing->count < LISTED_MAX ? 0 : -ERANGE;
+}
+
+/* Listings cross the gaps between old claims. Consecutive numbers may be millions, and are searched. */
+static int find_after(struct block_store *store, uint64_t after, struct reterr *err, uint64_t *ret)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct listing listing = {.last = 0};
+
+	for (unsigned round = 0; round < FIND_ROUNDS_MAX; round++) {
+		listing.count = 0;
+		int r = block_list_manifests(store,
+					     after > 0 ? block_key_of_manifest(after, key) : "",
+					     note_last, &listing, err);
+		if (listing.count == LISTED_MAX)
+			r = search(store, listing.last, err, &listing.last);
 		if (r < 0)
 			return r;
-		doubling = doubling && next > 0;
-		step *= 2;
-		if (next > 0)
-			low = next;
-		else
-			high = at;
+		if (listing.count < LISTED_MAX) {
+			*ret = listing.last;
+			return 0;
+		}
+		after = listing.last;
 	}
-	*ret = low;
-	return 0;
+	return reterr_set(err, -E2BIG, "the numbers of the manifests have too many gaps");
+}
+
+int manifest_find_last(struct block_store *store, uint64_t hint, struct reterr *err, uint64_t *ret)
+{
+	int r = find_after(store, hint > 0 ? hint - 1 : 0, err, ret);
+	return r == 0 && *ret == 0 && hint > 1 ? find_after(store, 0, err, ret) : r;
 }
 
 int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t *ret)
 {
-	uint64_t n = 0, next = 0;
-	/* There may be millions, so probe by name, and list only past the last one found. */
-	int first = exists(store, 1, err);
-	/* A refused HEAD has no body. Let the listing produce the explanation. */
-	if (first < 0 && first != -EACCES)
-		return first;
-	if (first > 0) {
-		int r = search(store, 1, err, &n);
-		if (r < 0)
-			return r;
-	}
-	/* With an active uploader there is always a newer one, so bound the search. */
-	for (unsigned round = 0; round < FIND_ROUNDS_MAX; round++) {
-		int r = manifest_find_next(store, n, err, &next);
-		if (r < 0)
-			return r;
-		if (next == 0 && n == 0)
-			return reterr_set(err, -ENOENT, "there is no manifest");
-		/* If N has a successor only now, it was the newest a moment ago. */
-		if (next == 0 || (round > 0 && n > 0 && next == n + 1))
-			break;
-		/* Old manifests may have expired; the remaining ones are consecutive. */
-		r = n == 0 || next == n + 1 ? search(store, next, err, &n)
-					    : search_behind(store, next, err, &n);
-		if (r < 0)
-			return r;
-	}
+	uint64_t n = 0;
+
+	int r = find_after(store, 0, err, &n);
+	if (r == 0) /* the listings of some servers lag */
+		r = search(store, n, err, &n);
+	if (r < 0)
+		return r;
+	if (n == 0)
+		return reterr_set(err, -ENOENT, "there is no manifest");
 	*ret = n;
 	return 0;
 }
@@ -181,36 +187,6 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	if (ret_head)
 		*ret_head = head;
 	return 0;
-}
-
-int manifest_put_successor(struct block_store *store, const struct manifest *head,
-			   const struct hash *hash, struct reterr *err)
-{
-	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
-	char key[BLOCK_KEY_MAX + 1];
-	struct manifest next = *head;
-
-	next.segment_count = 0;
-	next.n = head->n + 1;
-	next.previous = *hash;
-	next.since = head->n;
-	next.since_hash = (struct hash){0};
-	int r = manifest_print(&next, &text);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for a manifest");
-	return block_store_put(store, block_key_of_manifest(next.n, key), text.data, text.size,
-			       BLOCK_NO_FRAME, err);
-}
-
-int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
-{
-	struct manifest manifest;
-	struct hash before;
-	int r = manifest_get(store, n - 1, err, &manifest, &before, NULL);
-	if (r < 0)
-		return r;
-	manifest_done(&manifest); /* frees only the lists */
-	return manifest_put_successor(store, &manifest, &before, err);
 }
 
 /* ---- Reading the chain ---- */

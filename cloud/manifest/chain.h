@@ -54,6 +54,9 @@ struct manifest_chain {
  * -ENOENT there is none; the errors of the store.
  */
 MUST_CHECK int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t *ret);
+/* Finds the last manifest that is listed; 0 if there is none. One request if that is near HINT. */
+MUST_CHECK int manifest_find_last(struct block_store *store, uint64_t hint, struct reterr *err,
+				  uint64_t *ret);
 /* Finds the first manifest after N; 0 if there is none. */
 MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err,
 				  uint64_t *ret);
@@ -62,12 +65,6 @@ MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct 
 MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,
 			    struct manifest *ret, struct hash *ret_hash,
 			    struct block_head *ret_head);
-
-/* Puts the manifest after HEAD, whose bytes had HASH. It lists no change, and carries the same deltas. */
-MUST_CHECK int manifest_put_successor(struct block_store *store, const struct manifest *head,
-				      const struct hash *hash, struct reterr *err);
-/* Fills the gap at N with a manifest that repeats N - 1. Errors of manifest_get() and of a put. */
-MUST_CHECK int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err);
 
 /*
  * Reads the newest state. -ENOENT no manifest; -EBADMSG broken chain; -E2BIG beyond the limits;

@@ -1,79 +1,32 @@
 /*
- * A poll lists the manifests from the cursor's on. Asking for the next number by name would be
+ * A poll lists the manifests from the applied one on. Asking for the next number by name would be
  * cheaper, but its absence also describes a manifest that has expired, and an emptied bucket.
  */
 #include "cloud/manifest/feed.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
-
-#include "cloud/backend/block_list.h"
 
 enum {
-	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
 	FENCE_ATTEMPTS_MAX = 200,
 	FENCE_STEPS = 4, /* single steps along the chain, before a listing skips ahead */
 };
 
-struct listing {
-	uint64_t last;
-	unsigned count;
-};
-
-static int note_manifest(void *arg, const struct block_object *manifest)
-{
-	struct listing *listing = arg;
-
-	listing->last = manifest->key.position;
-	return ++listing->count < LISTED_MAX ? 0 : -E2BIG;
-}
-
-/* Finds the newest manifest, which is N or a later one. */
-static int find_from(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
-{
-	char key[BLOCK_KEY_MAX + 1];
-	struct listing listing = {.last = 0};
-
-	int r = block_list_manifests(store, n > 1 ? block_key_of_manifest(n - 1, key) : "",
-				     note_manifest, &listing, err);
-	if (listing.count == LISTED_MAX)
-		return manifest_find_newest(store, err, ret);
-	if (r < 0)
-		return r;
-	if (listing.last < n)
-		return reterr_set(err, -ESTALE,
-				  "the bucket was emptied or rolled back: manifest %" PRIu64
-				  " is no longer there",
-				  n);
-	*ret = listing.last;
-	return 0;
-}
-
-int manifest_feed_poll(struct block_store *store, const struct manifest_cursor *cursor,
-		       struct reterr *err, struct manifest_chain *ret)
+int manifest_feed_poll(struct block_store *store, uint64_t applied, struct reterr *err,
+		       struct manifest_chain *ret)
 {
 	uint64_t n = 0;
 
-	int r = cursor->n ? find_from(store, cursor->n, err, &n)
-			  : manifest_find_newest(store, err, &n);
-	if (r < 0 || n == cursor->n)
+	int r = manifest_find_last(store, applied, err, &n);
+	if (r < 0 || (n > 0 && n == applied))
 		return r;
-	r = manifest_chain_read_since(store, n, cursor->n, err, ret);
-	/* A repair of the bucket may have replaced the cursor's manifest. */
-	if (r == 0 && ret->since > 0 && ret->since == cursor->n &&
-	    !hash_equal(&cursor->hash, &(struct hash){0}) &&
-	    !hash_equal(&ret->since_hash, &cursor->hash)) {
-		manifest_chain_done(ret);
-		r = manifest_chain_read_at(store, n, err, ret);
-	}
+	*ret = (struct manifest_chain){.count = 0};
+	r = n > 0 ? manifest_chain_read_since(store, n, applied, err, ret) : 0;
 	return r < 0 ? r : 1;
 }
 
 struct fence {
 	struct block_store *store;
-	const struct uuid *owner;
-	const char *host;
+	const struct timeline_writer *writer;
 	bool asked; /* the owner, to yield */
 };
 
@@ -107,34 +60,34 @@ static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
 	int r = manifest_get(fence->store, n, err, &manifest, &hash, NULL);
 	if (r < 0)
 		return r;
-	manifest.owner = *fence->owner;
-	manifest.cluster = (struct uuid){0};
-	manifest.term = 0;
-	(void)snprintf(manifest.host, sizeof(manifest.host), "%s", fence->host);
-	r = manifest_put_successor(fence->store, &manifest, &hash, err);
+	r = timeline_claim(fence->store, &manifest, &hash, fence->writer, err);
 	if (r != -EEXIST || !manifest.policy.synchronous || !is_conditional(fence->store) ||
 	    fence->asked)
 		return r;
 	fence->asked = true;
+	manifest.owner = fence->writer->store;
 	r = ask_to_yield(fence->store, manifest, err);
 	return r < 0 ? r : -EEXIST;
 }
 
 /*
- * An attempt takes two round trips, and an ordinary round of the owner at least three. An owner
- * that carries deltas needs only one, so it is asked to yield (cloud/upload/carry.h).
+ * An attempt puts its claim in two round trips, and an ordinary round of the owner takes at least
+ * three. An owner that carries deltas needs only one, so it is asked to yield (upload/carry.h).
  */
-int manifest_feed_fence(struct block_store *store, uint64_t n, const struct uuid *owner,
-			const char *host, struct reterr *err)
+int manifest_feed_fence(struct block_store *store, uint64_t n, const struct timeline_writer *writer,
+			struct reterr *err)
 {
-	struct fence fence = {.store = store, .owner = owner, .host = host};
+	struct fence fence = {.store = store, .writer = writer};
 	struct reterr why = {0};
+	const uint64_t seen = n;
 	int r = -EEXIST;
 
 	for (unsigned attempt = 0; r == -EEXIST && attempt < FENCE_ATTEMPTS_MAX; attempt++, n++) {
-		r = attempt % FENCE_STEPS == 0 ? find_from(store, n, &why, &n) : 0;
+		r = attempt % FENCE_STEPS == 0 ? manifest_find_last(store, n, &why, &n) : 0;
 		if (r == 0)
-			r = fence_after(&fence, n, &why);
+			r = n < seen ? reterr_set(&why, -ESTALE,
+						  "the bucket was rolled back meanwhile")
+				     : fence_after(&fence, n, &why);
 	}
 	/* If the request stays, each later session yields once. */
 	if (fence.asked)

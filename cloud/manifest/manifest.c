@@ -48,12 +48,12 @@ static void put_segment(struct json_writer *w, const struct manifest_segment *se
 	json_close(w, JSON_MAP);
 }
 
-static void put_session(struct json_writer *w, uint64_t session)
+static void put_session(struct json_writer *w, const char *name, uint64_t session)
 {
 	uint8_t bytes[8];
 	for (unsigned i = 0; i < 8; i++)
 		bytes[i] = (uint8_t)(session >> (56 - 8 * i));
-	put_hex(w, "session", bytes, sizeof(bytes));
+	put_hex(w, name, bytes, sizeof(bytes));
 }
 
 static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
@@ -64,6 +64,18 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 		json_name_uint(w, "interval_ms", policy->interval_ms);
 	if (policy->keep_ms > 0)
 		json_name_uint(w, "keep_ms", policy->keep_ms);
+}
+
+static void put_timeline(struct json_writer *w, const struct manifest *m)
+{
+	if (m->is_claim)
+		json_name_bool(w, "claim", true);
+	if (m->last_claim.n > 0)
+		json_name_uint(w, "last_claim", m->last_claim.n);
+	if (m->last_claim.n > 0 && m->is_claim)
+		put_session(w, "last_session", m->last_claim.session);
+	if (m->pruned > 0)
+		json_name_uint(w, "pruned", m->pruned);
 }
 
 static bool has_gone(const struct manifest *m)
@@ -114,11 +126,12 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 	json_name_uuid(w, "owner", &m->owner);
 	json_name_string(w, "host", m->host);
 	json_name_uint(w, "epoch", m->epoch);
-	put_session(w, m->session);
+	put_session(w, "session", m->session);
 	if (!uuid_is_zero(&m->cluster)) {
 		json_name_uuid(w, "cluster", &m->cluster);
 		json_name_uint(w, "term", m->term);
 	}
+	put_timeline(w, m);
 	json_name_uint(w, "block_size", m->block_size);
 	put_policy(w, &m->policy);
 	if (m->point_ns > 0)
@@ -150,6 +163,16 @@ int manifest_print(const struct manifest *manifest, struct buf *ret)
 		return -E2BIG;
 	struct json_writer w = {.out = ret, .style = JSON_COMPACT};
 	return put_manifest(&w, manifest);
+}
+
+struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash)
+{
+	const struct cloud_claim self = {.n = manifest->n, .session = manifest->session};
+
+	return (struct cloud_position){.n = manifest->n,
+				       .hash = *hash,
+				       .epoch = manifest->epoch,
+				       .claim = manifest->is_claim ? self : manifest->last_claim};
 }
 
 void manifest_done(struct manifest *manifest)

@@ -68,10 +68,13 @@ struct manifest {
 	struct hash since_hash; /* of the bytes of SINCE; given if it is neither 0 nor n-1 */
 	struct uuid owner;      /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
-	uint64_t epoch;      /* grows with each session that writes here */
-	uint64_t session;    /* random; distinguishes copies of one store */
-	struct uuid cluster; /* which the owner leads; zero: none */
-	uint64_t term;       /* in which it was elected */
+	uint64_t epoch;                /* grows with each session that writes here */
+	uint64_t session;              /* random; distinguishes copies of one store */
+	struct uuid cluster;           /* which the owner leads; zero: none */
+	uint64_t term;                 /* in which it was elected */
+	bool is_claim;                 /* the first of its session: see timeline.h */
+	struct cloud_claim last_claim; /* before this manifest; none after one of an older version */
+	uint64_t pruned;               /* only claims are left below this number */
 	uint64_t block_size;
 	struct cloud_policy policy;
 	uint64_t point_ns; /* time of the newest whole recovery point; 0: none, or not recorded */
@@ -90,6 +93,9 @@ MUST_CHECK int manifest_print(const struct manifest *manifest, struct buf *ret);
  * -EPROTONOSUPPORT written by a newer protofs; -ENOMEM.
  */
 MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);
+
+/* HASH is that of its bytes. */
+struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash);
 
 void manifest_done(struct manifest *manifest); /* accepts a zeroed one */
 

@@ -39,6 +39,10 @@ enum member {
 	MEMBER_SESSION,
 	MEMBER_CLUSTER,
 	MEMBER_TERM,
+	MEMBER_CLAIM,
+	MEMBER_LAST_CLAIM,
+	MEMBER_LAST_SESSION,
+	MEMBER_PRUNED,
 	MEMBER_BLOCK_SIZE,
 	MEMBER_SYNCHRONOUS,
 	MEMBER_INTERVAL,
@@ -88,6 +92,10 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SESSION] = {"session", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_CLUSTER] = {"cluster", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_TERM] = {"term", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_CLAIM] = {"claim", AT_TOP, KIND_TRUE, 0, false},
+	[MEMBER_LAST_CLAIM] = {"last_claim", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
+	[MEMBER_LAST_SESSION] = {"last_session", AT_TOP, KIND_STRING, 0, false},
+	[MEMBER_PRUNED] = {"pruned", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
@@ -196,6 +204,8 @@ static int on_boolean(void *arg, int value)
 		p->seen &= ~(UINT64_C(1) << p->member); /* as if it were not there */
 	else if (p->member == MEMBER_SEGMENT_ENDED)
 		last_segment(p)->ended = true;
+	else if (p->member == MEMBER_CLAIM)
+		p->m->is_claim = true;
 	else if (p->member == MEMBER_SYNCHRONOUS)
 		p->m->policy.synchronous = true;
 	return 1;
@@ -211,6 +221,10 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->epoch;
 	case MEMBER_TERM:
 		return &m->term;
+	case MEMBER_LAST_CLAIM:
+		return &m->last_claim.n;
+	case MEMBER_PRUNED:
+		return &m->pruned;
 	case MEMBER_BLOCK_SIZE:
 		return &m->block_size;
 	case MEMBER_INTERVAL:
@@ -338,6 +352,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_host(text, size, m->host);
 	case MEMBER_SESSION:
 		return take_session(text, size, &m->session);
+	case MEMBER_LAST_SESSION:
+		return take_session(text, size, &m->last_claim.session);
 	case MEMBER_SINCE_HASH:
 		return take_hash(text, size, &m->since_hash);
 	case MEMBER_ROOT_SEGMENT:
@@ -598,6 +614,11 @@ static int judge(struct parse *p)
 		return bad(p, "\"full\", \"since\" and \"since_hash\" contradict each other");
 	if (since && (m->since == 0 || m->since >= m->n))
 		return bad(p, "\"since\" names no earlier one");
+	if (m->last_claim.n >= m->n ||
+	    (m->last_claim.n > 0 && m->is_claim) != (p->seen >> MEMBER_LAST_SESSION & 1))
+		return bad(p, "\"last_claim\" and \"last_session\" name no earlier claim");
+	if (m->last_claim.n > 0 && !m->is_claim)
+		m->last_claim.session = m->session;
 	if (!full && m->n == 1)
 		return bad(p, "the first one must be full");
 	if (!full && !since) {

@@ -283,7 +283,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		.manifest = chain->newest.n,
 		.time_ns = chain->newest.point_ns,
 		.owner = chain->newest.owner,
-		.epoch = chain->newest.epoch,
+		.position = manifest_position(&chain->newest, &chain->hash),
 		.block_size = chain->newest.block_size,
 		.policy = chain->newest.policy,
 		.root = chain->newest.root,

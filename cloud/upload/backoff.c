@@ -7,8 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cloud/manifest/chain.h"
-
 bool upload_in_backoff(const struct upload_backoff *backoff)
 {
 	return backoff->retry_ms > 0;
@@ -121,43 +119,6 @@ bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret)
 	if (ret->code == 0)
 		(void)reterr_set(ret, 0, "uploading again");
 	return true;
-}
-
-/*
- * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
- * a foreign server, and the journal would forget the real one.
- */
-int upload_refuse_empty(struct reterr *err)
-{
-	int r = reterr_set(err, -ENOMEDIUM,
-			   "the bucket is empty, though this store was uploaded: it may be one "
-			   "of the same name on another server. Correct the endpoint, the "
-			   "region or the profile, or restore its contents, and the upload "
-			   "resumes. Only if all is to be uploaded there again: `echo cloud > "
-			   "MOUNTPOINT/.ctl/allow-data-loss`");
-	if (err)
-		err->answered = true;
-	return r;
-}
-
-int upload_refuse_empty_member(struct reterr *err)
-{
-	int r = reterr_set(err, -ENOMEDIUM,
-			   "the cloud is empty, though members of this cluster may have "
-			   "uploaded: see that all of them name the same one, and can reach "
-			   "it. If it is new, or all is to be uploaded there again: `echo "
-			   "cloud > MOUNTPOINT/.ctl/allow-data-loss`");
-	err->answered = true;
-	return r;
-}
-
-int cloud_check_remote(struct block_store *remote, struct reterr *err)
-{
-	struct block_store_status status;
-	uint64_t newest;
-	block_store_status(remote, &status);
-	int r = status.anonymous ? manifest_find_newest(remote, err, &newest) : 0;
-	return r == -ENOENT ? upload_refuse_empty(err) : r;
 }
 
 void upload_set_gaps(struct upload_backoff *backoff, struct upload_segment *s,

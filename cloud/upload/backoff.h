@@ -52,9 +52,6 @@ void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind);
 void upload_set_fenced(struct upload_backoff *backoff, const struct upload_result *result);
 /* Retries at once, after the operator confirmed the empty remote. -ENOENT not paused for that. */
 MUST_CHECK int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms);
-/* Explains that the remote is empty and may be the wrong one. Returns -ENOMEDIUM. */
-int upload_refuse_empty(struct reterr *err);
-int upload_refuse_empty_member(struct reterr *err);
 /* Warns that the remote lacks conditional writes. */
 void upload_note_weak(struct upload_backoff *backoff);
 

@@ -128,7 +128,8 @@ void upload_carry_done(struct upload_plan *plan, const struct manifest *draft)
 
 bool upload_may_be_early(const struct manifest *draft)
 {
-	return draft->policy.synchronous && draft->n > 1 && draft->since == draft->n - 1;
+	return draft->policy.synchronous && !draft->is_claim && draft->n > 1 &&
+	       draft->since == draft->n - 1;
 }
 
 void upload_carry_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step)

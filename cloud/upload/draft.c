@@ -218,6 +218,9 @@ static int prepare(struct upload_plan *plan, bool claim)
 		.session = plan->session,
 		.cluster = plan->member.cluster,
 		.term = plan->member.term,
+		.is_claim = claim,
+		.last_claim = chain->claim,
+		.pruned = chain->pruned,
 		.block_size = plan->table.block_size,
 		.policy = plan->policy,
 		.point_ns = chain->point_ns,
@@ -382,6 +385,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->n = draft->n;
 	chain->hash = plan->draft.hash;
 	chain->epoch = draft->epoch;
+	chain->claim = manifest_position(draft, &plan->draft.hash).claim;
 	chain->root = draft->root;
 	chain->point_ns = draft->point_ns;
 	chain->owner = draft->owner;
@@ -420,6 +424,8 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->n = read->newest.n;
 		chain->hash = read->hash;
 		chain->epoch = read->newest.epoch;
+		chain->claim = manifest_position(&read->newest, &read->hash).claim;
+		chain->pruned = read->newest.pruned;
 		chain->root = read->newest.root;
 		chain->point_ns = read->newest.point_ns;
 		chain->run_count = read->run_count;
@@ -439,10 +445,13 @@ void upload_chain_forget(struct upload_plan *plan)
 	plan->draft.manifest.n = 0;
 }
 
-void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash)
+void upload_chain_step_back(struct upload_plan *plan, struct cloud_position end)
 {
+	const uint64_t n = end.n;
 	plan->chain.n = n;
-	plan->chain.hash = *hash;
+	plan->chain.hash = end.hash;
+	plan->chain.claim = end.claim;
+	plan->chain.pruned = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
 		if (plan->table.segments[i].listed_n > n)
 			plan->table.segments[i].listed_n = n;

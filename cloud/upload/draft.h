@@ -64,8 +64,8 @@ void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *ch
 void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read);
 /* Resets the chain and the draft. */
 void upload_chain_forget(struct upload_plan *plan);
-/* A repair has found that the remote ends with manifest N. */
-void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash);
+/* A repair has found that the remote ends at END. */
+void upload_chain_step_back(struct upload_plan *plan, struct cloud_position end);
 /* Forces the next manifest to be full, after a repair found the chain broken. */
 void upload_chain_want_full(struct upload_chain *chain);
 

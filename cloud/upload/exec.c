@@ -9,7 +9,9 @@
 #include <sys/mman.h>
 
 #include "base/invariant.h"
+#include "cloud/attach/attach.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/manifest/timeline.h"
 
 enum {
 	COMPARE_SIZE = 65536,
@@ -104,12 +106,13 @@ static int is_ours(struct upload_io *io, const struct upload_step *step, const c
 	return 0;
 }
 
-static void collision(struct upload_io *io, const struct upload_step *step, const char *key,
-		      const struct block_head *head, struct upload_result *ret)
+static void collision(const char *key, const struct block_head *head, struct upload_result *ret)
 {
-	char what[200];
-	(void)snprintf(what, sizeof(what), "%s holds %" PRIu64 " other bytes", key, head->size);
-	ret->r = upload_report_owner(io, step->n + 1, what, ret);
+	ret->fenced = true;
+	ret->r = reterr_set(&ret->err, -EROFS,
+			    "another owner writes to this remote: %s holds %" PRIu64
+			    " other bytes. " ATTACH_FENCED_ADVICE,
+			    key, head->size);
 }
 
 /* Uploads the buffer. An identical existing object counts as success. */
@@ -138,7 +141,7 @@ static void put(struct upload_io *io, const struct upload_step *step, const char
 		goto out;
 	r = is_ours(io, step, key, &head, &ret->err);
 	if (r == 0) {
-		collision(io, step, key, &head, ret);
+		collision(key, &head, ret);
 		return;
 	}
 out:
@@ -191,6 +194,7 @@ struct victims {
 	bool all;    /* otherwise only deltas that end at or below TO */
 	uint64_t to; /* all begin before it */
 	size_t count;
+	uint64_t positions[UPLOAD_REMOVE_MAX];
 	const char *names[UPLOAD_REMOVE_MAX];
 	char keys[UPLOAD_REMOVE_MAX][BLOCK_KEY_MAX + 1];
 };
@@ -204,18 +208,18 @@ static int note_victim(void *arg, const struct block_object *object)
 	if (!victims->all &&
 	    (key->kind != BLOCK_KEY_DELTA || key->position + key->to > victims->to))
 		return 0;
+	victims->positions[victims->count] = key->position;
 	victims->names[victims->count] = victims->keys[victims->count];
 	memcpy(victims->keys[victims->count++], object->text, strlen(object->text) + 1);
 	return 0;
 }
 
-/* Deletes as many objects of SEGMENT as one request can; manifests if it is NULL. */
+/* Deletes as many objects of SEGMENT as one request can. */
 static int delete_some(struct upload_io *io, const struct uuid *segment, const char *after,
 		       struct victims *victims, struct reterr *err)
 {
 	victims->count = 0;
-	int r = segment ? block_list_segment(io->store, segment, after, note_victim, victims, err)
-			: block_list_manifests(io->store, after, note_victim, victims, err);
+	int r = block_list_segment(io->store, segment, after, note_victim, victims, err);
 	if (r < 0 && r != -ERANGE)
 		return r;
 	return victims->count > 0
@@ -248,6 +252,34 @@ static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 	free(victims);
 }
 
+/* Deletes the next manifests from FROM on, except for the claims. */
+static int prune(struct upload_io *io, uint64_t from, struct victims *victims,
+		 struct upload_result *ret)
+{
+	char after[BLOCK_KEY_MAX + 1];
+	bool keep[UPLOAD_REMOVE_MAX];
+
+	victims->count = 0;
+	int r = block_list_manifests(io->store,
+				     from > 1 ? block_key_of_manifest(from - 1, after) : "",
+				     note_victim, victims, &ret->err);
+	if (r < 0 && r != -ERANGE)
+		return r;
+	const size_t listed = victims->count;
+	victims->count = 0;
+	r = timeline_find_claims(io->store, victims->positions, listed, keep, &ret->err);
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < listed; i++)
+		if (!keep[i])
+			victims->names[victims->count++] = victims->keys[i];
+	ret->pruned = listed == UPLOAD_REMOVE_MAX ? victims->positions[listed - 1] + 1
+						  : victims->to;
+	return victims->count > 0 ? block_store_delete_all(io->store, victims->names,
+							   victims->count, &ret->err)
+				  : 0;
+}
+
 /*
  * Deletes objects of a removed segment, or manifests before TO. It first checks for a newer
  * manifest, since a store that has taken over may need them.
@@ -270,8 +302,9 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	if (!victims)
 		return;
 	victims->all = true;
-	ret->r = delete_some(io, step->index == UPLOAD_MANIFESTS ? NULL : &step->segment, "",
-			     victims, &ret->err);
+	ret->r = step->index == UPLOAD_MANIFESTS
+			 ? prune(io, step->from, victims, ret)
+			 : delete_some(io, &step->segment, "", victims, &ret->err);
 	ret->more = victims->count == UPLOAD_REMOVE_MAX;
 	ret->deleted = victims->count;
 	free(victims);

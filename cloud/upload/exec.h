@@ -18,20 +18,11 @@ struct upload_gate {
 	unsigned free;
 };
 
-/*
- * Advice for a fenced store. take_over does not work twice, or two stores could alternate forever.
- */
-#define UPLOAD_FENCED_ADVICE                                                                       \
-	"This store uploads nothing more and is read-only. For a replica, run `protofs clone URL " \
-	"NEW` and mount NEW with follow; if the other store is not in use any more, mount this "   \
-	"one once with take_back"
-
 /* The I/O context of one thread. */
 struct upload_io {
 	struct segment_source *source;
 	struct block_store *store;
 	uint64_t block_size;
-	struct uuid owner; /* the source's store */
 
 	/*
 	 * Shared by all threads; NULL if there is only one. One thread at a time reads the source,
@@ -54,13 +45,30 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret);
 
 /* exec_chain.c */
-void upload_verify(struct upload_io *io, const struct upload_draft *draft,
+void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 		   const struct upload_step *step, struct upload_result *ret);
-void upload_put_manifest(struct upload_io *io, const struct upload_draft *draft,
+void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret);
-/* Marks RET as fenced, naming WHAT collided and the owner of manifest N. Returns -EROFS. */
-int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
-			struct upload_result *ret);
+
+/* exec_attach.c */
+void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
+		    struct upload_result *ret);
+/*
+ * Decides again, since the remote does not end as the journal says. Returns 0 only if the remote is
+ * empty and may be filled.
+ */
+MUST_CHECK int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
+				 const struct upload_step *step, struct upload_result *ret);
+
+/* What entitles a store to continue the chain in plan->chain_read. */
+enum upload_title {
+	TITLE_ELECTED,   /* its cluster wrote the chain, and has elected it */
+	TITLE_AUTHOR,    /* it wrote the listed segments, or has replicas of them */
+	TITLE_SUCCESSOR, /* it takes over */
+};
+/* cover.c. Fills in plan->coverage. -EROFS the chain lists something that the store lacks. */
+MUST_CHECK int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
+			    struct upload_result *ret);
 
 /* exec_scan.c. MAJORITY is NULL outside a cluster. -ENOMEM, -E2BIG. */
 MUST_CHECK int upload_run_scan(struct upload_io *io, struct upload_scan *scan,

@@ -1,51 +1,11 @@
-/* Executes the steps that verify and extend the manifest chain, and that detect another owner. */
+/* Executes the steps that verify and extend the manifest chain. */
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
+#include "cloud/attach/attach.h"
 #include "cloud/manifest/carried.h"
+#include "cloud/manifest/timeline.h"
 #include "cloud/upload/exec.h"
-
-/* ---- Naming the owner ---- */
-
-static void format_time(uint64_t ns, char *text, size_t size)
-{
-	time_t seconds = (time_t)(ns / 1000000000);
-	struct tm tm;
-	if (ns == 0 || !gmtime_r(&seconds, &tm) ||
-	    strftime(text, size, "at %Y-%m-%d %H:%M:%S UTC", &tm) == 0)
-		(void)snprintf(text, size, "at an unknown time");
-}
-
-int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
-			struct upload_result *ret)
-{
-	struct manifest manifest;
-	struct block_head head;
-	struct hash hash;
-	char uuid[UUID_TEXT_LENGTH + 1], when[64];
-	ret->fenced = true;
-	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
-	if (r < 0)
-		return reterr_set(&ret->err, -EROFS,
-				  "another owner writes to this remote: %s. " UPLOAD_FENCED_ADVICE,
-				  what);
-	format_time(head.modified_ns, when, sizeof(when));
-	manifest_done(&manifest);
-	if (uuid_equal(&manifest.owner, &io->owner))
-		return reterr_set(
-			&ret->err, -EROFS,
-			"this remote or this store's directory was rolled back to an older "
-			"copy, or a copy of it writes there: the store itself put manifest "
-			"%" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
-			n, manifest.host, when, what);
-	return reterr_set(&ret->err, -EROFS,
-			  "another owner writes to this remote: store %s on host %s put "
-			  "manifest %" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
-			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
-}
 
 /* ---- The chain ------------------------------------------------------------------------------ */
 
@@ -61,28 +21,6 @@ static int look_at(struct block_store *store, uint64_t n, const struct hash *has
 	if (r < 0)
 		return r;
 	return hash && hash_equal(&head.hash, hash) ? 1 : -EEXIST;
-}
-
-/*
- * Explains why confirmed manifest N is missing. -ENOENT the remote is empty; -EBADMSG the remote
- * was rolled back; -EROFS this store is stale: there are manifests beyond NEXT, and N has expired.
- */
-static int report_missing(struct upload_io *io, uint64_t n, uint64_t next,
-			  struct upload_result *ret)
-{
-	uint64_t newest;
-	int r = manifest_find_newest(io->store, &ret->err, &newest);
-	if (r == -ENOENT)
-		return reterr_set(&ret->err, r, "the remote has lost everything");
-	if (r < 0)
-		return r;
-	if (newest > next)
-		return upload_report_owner(io, newest, "it came after ours", ret);
-	return reterr_set(&ret->err, -EBADMSG,
-			  "the remote was rolled back to an older copy: manifest %" PRIu64
-			  ", the newest of this store, is missing there. Bring it back, or "
-			  "upload to another, empty remote (`cloud =` in cloud.conf)",
-			  n);
 }
 
 /*
@@ -104,31 +42,36 @@ static int withdraw(struct upload_io *io, const struct upload_draft *draft, stru
 	return r == -EEXIST || r == -EACCES ? 0 : r;
 }
 
-/* Turns FOUND, what look_at() said of confirmed manifest N, into 0 or an error of report_missing(). */
-static int judge_confirmed(struct upload_io *io, const struct upload_draft *draft, uint64_t n,
-			   int found, struct upload_result *ret)
+/* Whether FOUND, what look_at() said of the confirmed manifest, shows that it is lost. */
+static bool is_lost(int found)
 {
-	if (found != 0 && found != -EEXIST)
-		return found < 0 ? found : 0;
-	int r = withdraw(io, draft, &ret->err);
-	if (r < 0)
-		return r;
-	return found == 0 ? report_missing(io, n, n + (draft->state >= DRAFT_PRINTED), ret)
-			  : upload_report_owner(io, n, "it is not ours", ret);
+	return found == 0 || found == -EEXIST;
 }
 
-void upload_verify(struct upload_io *io, const struct upload_draft *draft,
+/* Returns 0 if the chain ends with the confirmed manifest or the draft; -EEXIST if it goes on. */
+static int check_end(struct upload_io *io, const struct upload_plan *plan, struct reterr *err)
+{
+	const struct hash *pending = plan->draft.state >= DRAFT_PRINTED ? &plan->draft.hash : NULL;
+
+	int r = look_at(io->store, plan->chain.n + 1, pending, err);
+	/* Until its own claim, the store may be a stale copy whose next number was pruned. */
+	if (r >= 0 && plan->phase != PHASE_RUN)
+		r = timeline_check_end(io->store, plan->chain.n + (pending != NULL), err);
+	return r < 0 ? r : 0;
+}
+
+void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 		   const struct upload_step *step, struct upload_result *ret)
 {
-	const int found = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
-	int r = judge_confirmed(io, draft, step->n, found, ret);
-	ret->empty = found == 0 && r == -ENOENT;
-	if (r == 0)
-		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
-			    &ret->err);
-	if (r == -EEXIST)
-		r = upload_report_owner(io, step->n + 1, "it was not there before", ret);
-	ret->r = r < 0 && !ret->empty ? r : 0;
+	const struct upload_chain *chain = &plan->chain;
+	int r = chain->n > 0 ? look_at(io->store, chain->n, &chain->hash, &ret->err) : 1;
+	const bool lost = is_lost(r);
+
+	if (lost)
+		r = withdraw(io, &plan->draft, &ret->err);
+	else if (r > 0)
+		r = check_end(io, plan, &ret->err);
+	ret->r = (lost && r == 0) || r == -EEXIST ? upload_reconsider(io, plan, step, ret) : r;
 }
 
 /* ---- The requests that upload a manifest ---- */
@@ -238,35 +181,37 @@ static void send_all(const struct upload_io *io, struct request *requests, size_
 			(void)pthread_join(requests[i].thread, NULL);
 }
 
-/* The verification after a failure decides what to do about a missing predecessor. */
+/* -EEXIST the predecessor is lost. */
 static int judge_predecessor(struct upload_io *io, const struct request *request,
 			     struct upload_result *ret)
 {
 	if (request->r < 0)
 		ret->err = request->err;
-	int r = judge_confirmed(io, request->draft, request->draft->manifest.n - 1, request->r,
-				ret);
-	return r == -ENOENT ? -EAGAIN : r;
+	if (!is_lost(request->r))
+		return request->r < 0 ? request->r : 0;
+	int r = withdraw(io, request->draft, &ret->err);
+	return r < 0 ? r : -EEXIST;
 }
 
-static int judge_put(struct upload_io *io, const struct request *request, struct upload_result *ret)
+static int judge_put(const struct request *request, struct upload_result *ret)
 {
-	if (request->r == -EEXIST)
-		return upload_report_owner(io, request->draft->manifest.n,
-					   request->delta ? request->err.text : "ours came later",
-					   ret);
 	if (request->r >= 0)
 		return 0;
 	ret->err = request->err;
-	return request->r;
+	if (request->r != -EEXIST || !request->delta)
+		return request->r;
+	ret->fenced = true;
+	return reterr_set(&ret->err, -EROFS,
+			  "another owner writes to this remote: %.200s. " ATTACH_FENCED_ADVICE,
+			  request->err.text);
 }
 
 /*
- * Readers walk the chain backwards, so a manifest counts only if its predecessor is there. That also
- * fences a store whose next number is free again, since the new owner has deleted old manifests.
+ * Readers walk the chain backwards, so a manifest counts only if its predecessor is there. -EEXIST
+ * the chain does not end with the draft.
  */
-void upload_put_manifest(struct upload_io *io, const struct upload_draft *draft,
-			 const struct upload_step *step, struct upload_result *ret)
+static int put_draft(struct upload_io *io, const struct upload_draft *draft,
+		     const struct upload_step *step, struct upload_result *ret)
 {
 	const size_t count = DELTAS + draft->manifest.carried_count;
 	struct request requests[REQUESTS_MAX] = {0};
@@ -285,19 +230,32 @@ void upload_put_manifest(struct upload_io *io, const struct upload_draft *draft,
 		requests[PREDECESSOR].send = status.encoded ? send_get : send_head;
 	} else {
 		requests[PREDECESSOR].r = send_head(&requests[PREDECESSOR]);
-		ret->r = judge_predecessor(io, &requests[PREDECESSOR], ret);
-		if (ret->r < 0)
-			return;
+		if (requests[PREDECESSOR].r <= 0)
+			return judge_predecessor(io, &requests[PREDECESSOR], ret);
 	}
 	send_all(io, requests, count);
-	ret->r = judge_predecessor(io, &requests[PREDECESSOR], ret);
+	int r = judge_predecessor(io, &requests[PREDECESSOR], ret);
 	for (size_t i = MANIFEST; i < count; i++) {
 		ret->bytes += requests[i].bytes;
-		if (ret->r == 0)
-			ret->r = judge_put(io, &requests[i], ret);
+		if (r == 0)
+			r = judge_put(&requests[i], ret);
 	}
 	ret->yield = requests[YIELD].hash;
 	/* Some servers reveal a lack of conditional writes only now. */
 	block_store_status(io->store, &status);
 	ret->weak = !status.conditional;
+	if (r == 0 && draft->manifest.is_claim)
+		r = timeline_check_end(io->store, draft->manifest.n, &ret->err);
+	return r;
+}
+
+void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
+			 const struct upload_step *step, struct upload_result *ret)
+{
+	ret->r = put_draft(io, &plan->draft, step, ret);
+	if (ret->r != -EEXIST)
+		return;
+	ret->r = upload_reconsider(io, plan, step, ret);
+	if (ret->r == 0) /* the verification after this failure begins to fill it */
+		ret->r = reterr_set(&ret->err, -EAGAIN, "the remote has lost everything");
 }

@@ -85,11 +85,14 @@ static void put_root(struct buf *buf, const struct source_root *root)
 	put_bytes(buf, root->payload, root->payload_size);
 }
 
-/* The point's time precedes its chain as "manifest 0", which older versions drop as superseded. */
-static int record_point(struct buf *record, uint64_t point_ns)
+/* Newer fields precede their chain as "manifest 0", which older versions drop as superseded. */
+static int record_extension(struct buf *record, const struct upload_chain *chain)
 {
-	uint8_t bytes[8];
-	store_le64(bytes, point_ns);
+	uint8_t bytes[32];
+	store_le64(bytes, chain->point_ns);
+	store_le64(bytes + 8, chain->pruned);
+	store_le64(bytes + 16, chain->claim.n);
+	store_le64(bytes + 24, chain->claim.session);
 	return upload_record_manifest(record, 0, (struct slice){bytes, sizeof(bytes)});
 }
 
@@ -97,7 +100,7 @@ int upload_record_chain(struct buf *record, const struct upload_chain *chain)
 {
 	size_t size = 16 + 8 + 8 + 16 + 8 + 48 + chain->root.payload_size + 4 +
 		      (size_t)chain->run_count * 32;
-	int r = chain->point_ns > 0 ? record_point(record, chain->point_ns) : 0;
+	int r = record_extension(record, chain);
 	if (r == 0)
 		r = begin_item(record, ITEM_CHAIN, size);
 	if (r < 0)
@@ -276,14 +279,28 @@ static int take_segment(struct slice *in, struct upload_segment *s)
 	return possible(s) ? 0 : -EBADMSG;
 }
 
-static int visit_chain(struct slice in, uint64_t point_ns,
+/* Version 0.3.0 wrote only the point's time. */
+static int take_extension(struct slice in, struct upload_chain *chain)
+{
+	int r = slice_take_le64(&in, &chain->point_ns);
+	if (r == 0 && in.size == 0)
+		return 0;
+	if (r == 0)
+		r = take_le64s(
+			&in,
+			(uint64_t *const[]){&chain->pruned, &chain->claim.n, &chain->claim.session},
+			3);
+	return r < 0 ? -EBADMSG : 0;
+}
+
+static int visit_chain(struct slice in, struct upload_chain *chain,
 		       const struct upload_record_visitor *visitor)
 {
-	struct upload_chain chain = {.point_ns = point_ns};
-	int r = take_chain(&in, &chain);
-	if (r < 0 || in.size > 0)
+	int r = take_chain(&in, chain);
+	if (r < 0 || in.size > 0 || chain->claim.n > chain->n ||
+	    chain->pruned > BLOCK_KEY_POSITION_MAX)
 		return -EBADMSG;
-	return visitor->chain(visitor->arg, &chain);
+	return visitor->chain(visitor->arg, chain);
 }
 
 static int visit_segment(struct slice in, const struct upload_record_visitor *visitor)
@@ -311,20 +328,20 @@ static int visit_fenced(struct slice in, const struct upload_record_visitor *vis
 	return visitor->fenced(visitor->arg, why, &remote);
 }
 
-static int visit(uint32_t item, struct slice in, uint64_t *point_ns,
+static int visit(uint32_t item, struct slice in, struct upload_chain *chain,
 		 const struct upload_record_visitor *visitor)
 {
 	uint64_t n;
 	switch (item) {
 	case ITEM_CHAIN:
-		return visit_chain(in, *point_ns, visitor);
+		return visit_chain(in, chain, visitor);
 	case ITEM_SEGMENT:
 		return visit_segment(in, visitor);
 	case ITEM_MANIFEST:
 		if (slice_take_le64(&in, &n) < 0 || in.size > MANIFEST_SIZE_MAX)
 			return -EBADMSG;
 		if (n == 0)
-			return slice_take_le64(&in, point_ns) < 0 ? -EBADMSG : 0;
+			return take_extension(in, chain);
 		return visitor->manifest(visitor->arg, n, in);
 	case ITEM_FENCED:
 		return visit_fenced(in, visitor);
@@ -336,7 +353,7 @@ static int visit(uint32_t item, struct slice in, uint64_t *point_ns,
 int upload_record_read(struct slice record, const struct upload_record_visitor *visitor)
 {
 	struct slice body;
-	uint64_t point_ns = 0;
+	struct upload_chain chain = {.n = 0};
 	uint32_t magic, item, size;
 	if (record.size < SUM_SIZE || slice_take(&record, record.size - SUM_SIZE, &body) < 0 ||
 	    load_le64(record.data) != hash64_of(body.data, body.size))
@@ -348,7 +365,7 @@ int upload_record_read(struct slice record, const struct upload_record_visitor *
 		if (slice_take_le32(&body, &item) < 0 || slice_take_le32(&body, &size) < 0 ||
 		    slice_take(&body, size, &in) < 0)
 			return -EBADMSG;
-		int r = visit(item, in, &point_ns, visitor);
+		int r = visit(item, in, &chain, visitor);
 		if (r < 0)
 			return r;
 	}

@@ -27,7 +27,9 @@ struct upload_chain {
 	uint64_t n; /* of the newest confirmed manifest; 0: there is none */
 	struct hash hash;
 	uint64_t epoch;
-	uint64_t point_ns; /* time of the newest whole recovery point; 0: unknown */
+	struct cloud_claim claim; /* of the session that wrote manifest N */
+	uint64_t pruned;          /* only claims are left below this number */
+	uint64_t point_ns;        /* time of the newest whole recovery point; 0: unknown */
 	struct source_root root;
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones after it */

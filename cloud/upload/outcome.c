@@ -20,6 +20,9 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 			      plan->emptiness == EMPTY_IS_MEANT ? "the empty remote was accepted"
 								: "the remote has lost everything");
 		upload_forget_remote(plan);
+		plan->session =
+			hash64_of(&plan->session, sizeof(plan->session)); /* a new timeline */
+		plan->owner_fresh = plan->owner_mine = false;
 		plan->remote_empty = true;
 		plan->phase = PHASE_CLAIM;
 	}
@@ -231,11 +234,8 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 }
 
 /* What a step has found out about the remote itself. */
-static void judge_remote(struct upload_plan *plan, struct upload_result *result)
+static void judge_remote(struct upload_plan *plan, const struct upload_result *result)
 {
-	if (result->r == 0 && result->empty && plan->emptiness == EMPTY_IS_ASKED)
-		result->r = upload_is_member(plan) ? upload_refuse_empty_member(&result->err)
-						   : upload_refuse_empty(&result->err);
 	if (result->weak && plan->conditional) {
 		plan->conditional = false;
 		upload_note_weak(&plan->backoff);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cloud/attach/attach.h"
 #include "cloud/upload/exec.h"
 
 enum { OWNER_SIZE_MAX = 4096 };
@@ -50,7 +51,7 @@ static void refuse(const struct manifest *owner, struct upload_result *ret)
 	ret->fenced = true;
 	ret->r = reterr_set(&ret->err, -EROFS,
 			    "another owner writes to this remote: store %s on host %s, says its "
-			    "object \"owner\". " UPLOAD_FENCED_ADVICE,
+			    "object \"owner\". " ATTACH_FENCED_ADVICE,
 			    uuid_format(&owner->owner, uuid), owner->host);
 }
 

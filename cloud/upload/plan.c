@@ -62,6 +62,8 @@ int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back &&
 	    !upload_is_member(plan))
 		plan->take_over = false;
+	if (!plan->journal.has_chain && !upload_is_member(plan))
+		plan->take_back = false; /* it never was the owner, so it only takes over */
 	int r = upload_state_loaded(plan, err);
 	plan->phase = r > 0 ? PHASE_VERIFY : PHASE_RECOVER;
 	return r < 0 ? r : 0;
@@ -92,7 +94,7 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 		upload_retry_later(&plan->backoff, now_ms, &failed);
 		return false;
 	}
-	*ret = (struct upload_step){.kind = kind};
+	*ret = (struct upload_step){.kind = kind, .may_refill = plan->emptiness != EMPTY_IS_ASKED};
 	plan->serial_out = true;
 	return true;
 }
@@ -109,16 +111,6 @@ static bool verified(const struct upload_plan *plan, uint64_t now_ms)
 	if (patience < UPLOAD_VERIFY_MS)
 		patience = UPLOAD_VERIFY_MS;
 	return plan->verified_ms > 0 && now_ms < plan->verified_ms + patience;
-}
-
-static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
-{
-	bool done = out(plan, now_ms, 0, UPLOAD_VERIFY, ret);
-	ret->n = plan->chain.n;
-	ret->hash = plan->chain.hash;
-	ret->has_pending = plan->draft.state >= DRAFT_PRINTED;
-	ret->pending = plan->draft.hash;
-	return done;
 }
 
 static bool check_age(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
@@ -156,17 +148,14 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 /* Chooses among the steps that send requests or prepare them. */
 static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (plan->phase == PHASE_RECOVER) {
-		bool done = out(plan, now_ms, 0, UPLOAD_RECOVER, ret);
-		ret->claiming = plan->take_over;
-		return done;
-	}
+	if (plan->phase == PHASE_RECOVER)
+		return out(plan, now_ms, 0, UPLOAD_RECOVER, ret);
 	bool work = plan->draft.state >= DRAFT_SUMMED || upload_dirty(plan) || plan->look ||
 		    upload_removals_due(plan, now_ms);
 	bool begins = plan->phase == PHASE_VERIFY || !verified(plan, now_ms) || plan->look;
 	if (begins && work)
 		return (!plan->verify_alone || plan->transfers_out == 0) &&
-		       verify(plan, now_ms, ret);
+		       out(plan, now_ms, 0, UPLOAD_VERIFY, ret);
 	if (begins && plan->phase == PHASE_RUN)
 		return next_run(plan, now_ms, ret);
 	if (!work && plan->phase != PHASE_RUN) {

@@ -128,7 +128,7 @@ struct upload_plan_options {
 
 static inline bool upload_is_member(const struct upload_plan *plan)
 {
-	return plan->member.majority != NULL;
+	return !uuid_is_zero(&plan->member.cluster);
 }
 
 /* -ENOMEM. Done accepts one that init failed for, or a zeroed one. */

@@ -74,7 +74,7 @@ void upload_removals_restart(struct upload_plan *plan)
 static bool has_old_manifests(const struct upload_plan *plan)
 {
 	const uint64_t first = first_needed(plan);
-	return first > 1 && plan->removals.first < first;
+	return first > 1 && plan->chain.pruned < first;
 }
 
 static bool manifests_due(const struct upload_plan *plan)
@@ -179,6 +179,7 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 				    .has_pending = pending};
 	removals->out = true;
 	if (removals->due == 0) {
+		ret->from = plan->chain.pruned;
 		ret->to = first_needed(plan);
 		return true;
 	}
@@ -235,11 +236,9 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 		return;
 	}
 	note_versions(plan, result);
-	if (result->more)
-		return;
 	if (!s) {
-		removals->first = step->to;
-	} else if (s->gone == GONE_DUE) { /* else it came back */
+		plan->chain.pruned = result->pruned;
+	} else if (!result->more && s->gone == GONE_DUE) { /* unless it came back */
 		upload_set_gone(plan, s, GONE_DELETED);
 		s->unsaved = true;
 		upload_table_wake(&plan->table, s);

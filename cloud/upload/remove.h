@@ -3,7 +3,8 @@
  *
  * A manifest marks a segment as gone only if it closes a round that began after the removal and
  * missed nothing, so the segment's replacement is uploaded. The objects stay for KEEP_MS more, for
- * clones of earlier manifests. So do the manifests before the last full list.
+ * clones of earlier manifests. So do the manifests before the last full list, of which the claims
+ * stay for good (cloud/manifest/timeline.h).
  *
  * Ages come from the remote's own timestamps, so no restart, lost journal or wrong local clock
  * causes an early deletion. Deletions run one at a time, beside the uploads.
@@ -37,7 +38,6 @@ struct upload_removals {
 	size_t due;        /* ... of them DUE */
 	uint64_t bytes;    /* of those that wait, as far as the journal knows */
 	uint64_t old_n;    /* manifests up to this one are older than KEEP_MS */
-	uint64_t first;    /* the oldest remaining manifest; 0: unknown */
 	uint64_t look_ms;  /* when to ask again how old they are */
 	uint64_t after_ms; /* nothing is removed before that */
 	size_t cursor;     /* in the table: no segment before it is DUE */

@@ -171,12 +171,17 @@ static int remember_inherited(struct segment_source *source, struct upload_plan 
 	return r;
 }
 
-int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
+int upload_replay_journal(struct segment_source *source, struct upload_plan *plan,
+			  struct reterr *err)
 {
 	struct load load = {.plan = plan, .err = err};
 	int r = source->ops->journal_load(source, load_record, &load, err);
-	if (r >= 0)
-		r = upload_plan_loaded(plan, err);
+	return r < 0 ? r : upload_plan_loaded(plan, err);
+}
+
+int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
+{
+	int r = upload_replay_journal(source, plan, err);
 	return r < 0 ? r : remember_inherited(source, plan, err);
 }
 

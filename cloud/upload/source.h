@@ -22,10 +22,10 @@ MUST_CHECK int upload_sum(struct segment_source *source, const struct uuid *segm
 			  uint64_t length, uint8_t *buffer, size_t size, struct hash *ret,
 			  struct reterr *err);
 
-/*
- * Replays the journal into PLAN and, for a take-over, adds the inherited segments to it. -EBADMSG,
- * -ENOMEM; the errors of SOURCE.
- */
+/* Replays the journal into PLAN. -EBADMSG, -ENOMEM; the errors of SOURCE. */
+MUST_CHECK int upload_replay_journal(struct segment_source *source, struct upload_plan *plan,
+				     struct reterr *err);
+/* The same, and for a take-over it journals the inherited segments. */
 MUST_CHECK int upload_load_journal(struct segment_source *source, struct upload_plan *plan,
 				   struct reterr *err);
 /*

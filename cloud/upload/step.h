@@ -42,13 +42,13 @@ struct upload_step {
 	bool look_first;     /* it may exist: HEAD first */
 	bool last;           /* final block: a longer object with this prefix is accepted */
 	uint64_t full;       /* REPAIR: blocks cover the bytes below it */
-	uint64_t n;          /* of MANIFEST and VERIFY; of COMPARE the segment's number */
-	struct hash hash;    /* VERIFY: of manifest n */
-	struct hash pending; /* VERIFY, REMOVE: of our manifest n + 1 */
+	uint64_t n;          /* the manifest; of COMPARE the segment's number */
+	struct hash pending; /* REMOVE: of our manifest n + 1 */
 	bool has_pending;
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
 	bool listens;             /* MANIFEST: also looks for a request to yield */
-	bool claiming;            /* OWNER, RECOVER */
+	bool claiming;            /* OWNER */
+	bool may_refill;          /* RECOVER, VERIFY, MANIFEST: an empty remote is the right one */
 	uint64_t age_ms, keep_ms; /* AGE: manifest n's age, and the retention */
 };
 
@@ -57,11 +57,13 @@ struct upload_result {
 	bool local;               /* the failure is local */
 	bool remote_read;         /* reading evicted bytes from the remote failed */
 	bool fenced;              /* another store owns the remote */
+	bool superseded;          /* ... which is a later leader of this cluster */
 	bool weak;                /* the remote lacks conditional writes */
-	bool empty;               /* the remote is unexpectedly empty */
+	bool empty;               /* the remote is empty, and is to be filled again */
 	bool more;                /* of REMOVE: not all is deleted yet */
 	bool unreadable;          /* of SUM: a delta cannot be carried */
 	struct hash yield;        /* of MANIFEST: identifies a request to yield; zero: none */
+	uint64_t pruned;          /* of REMOVE: only claims are left below this manifest */
 	size_t deleted;           /* objects deleted by this step */
 	bool versions;            /* the remote keeps old versions of them */
 	uint64_t old_n, young_ms; /* AGE: newest expired manifest; time until the next. 0: none */

@@ -366,10 +366,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (!u)
 		return reterr_set(err, -ENOMEM, "no memory for the uploader");
 	u->clock = options->clock ? options->clock : clock_system();
-	u->io = (struct upload_io){.source = source,
-				   .store = store,
-				   .block_size = options->block_size,
-				   .owner = options->store};
+	u->io = (struct upload_io){
+		.source = source, .store = store, .block_size = options->block_size};
 	u->io.reading = &u->reading;
 	u->io.sending = &u->sending;
 	u->bandwidth = options->bandwidth;

@@ -28,6 +28,7 @@ struct options {
 	bool debug;
 	bool remount; /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;
+	bool no_create;
 	struct option_owner uid, gid;
 	uint64_t flush_interval_ms; /* 0 here and below: the engine's, or the mount's, default */
 	uint64_t cache_size_max;

@@ -309,12 +309,13 @@ static int note_first(void *arg, const char *text, uint64_t size)
 	return -EEXIST;
 }
 
+/* The first one after the claim, which stays. */
 static uint64_t first_manifest(void)
 {
 	uint64_t first = 0;
-	ck_assert_int_eq(
-		block_store_list(&world.remote->base, "roots/", "", note_first, &first, NULL),
-		-EEXIST);
+	ck_assert_int_eq(block_store_list(&world.remote->base, "roots/",
+					  "roots/00000000000000000001", note_first, &first, NULL),
+			 -EEXIST);
 	return first;
 }
 

@@ -1,0 +1,119 @@
+/*
+ * What happens when a store meets a bucket. attach_survey() collects the facts, attach_decide() judges
+ * them, and attach_explain() tells the user. docs/reference/ownership.md has the table.
+ */
+#ifndef PROTOFS_CLOUD_ATTACH_ATTACH_H
+#define PROTOFS_CLOUD_ATTACH_ATTACH_H
+
+#include "cloud/manifest/manifest.h"
+
+enum attach_intent {
+	ATTACH_READ,      /* clone, follow */
+	ATTACH_WRITE,     /* mount, roll back, found or lead a cluster */
+	ATTACH_TAKE_OVER, /* to take back is the same, for a store that has dropped its position */
+	ATTACH_INTENTS
+};
+
+enum attach_role {
+	ATTACH_NO_STORE,
+	ATTACH_NEW_STORE, /* has put nothing in the bucket, or the operator has written that off */
+	ATTACH_CLONE,
+	ATTACH_WRITER, /* has uploaded, or may have */
+};
+
+struct attach_store {
+	enum attach_role role;
+	struct uuid uuid;
+	struct uuid cluster; /* zero: none */
+	uint64_t term;
+	uint64_t block_size;
+	/* The last manifest that it wrote or, as a clone, showed. Its number is 0 if unknown. */
+	struct cloud_position position;
+	struct hash pending; /* of a manifest after it, whose upload is unconfirmed; zero: none */
+	uint64_t root_seq;   /* of a clone */
+	bool encrypts;       /* without a store: a new one would */
+};
+
+enum attach_content {
+	ATTACH_UNREADABLE, /* no answer, another key or format, or a damaged manifest */
+	ATTACH_NOTHING,
+	ATTACH_REMAINS, /* objects without a manifest; looked for only without a store */
+	ATTACH_FILESYSTEM,
+};
+
+struct attach_bucket {
+	enum attach_content content;
+	struct manifest newest; /* without its lists */
+	struct hash hash;       /* of NEWEST */
+	bool diverged;          /* its timeline does not include the store's position */
+	/*
+	 * It lists something that the store neither has nor has itself removed. That takes a comparison
+	 * of all segments, so a caller sets it only after the verdict CLAIM, and decides again.
+	 */
+	bool uncovered;
+	struct reterr detail; /* why it is UNREADABLE or uncovered */
+};
+
+/* The rows of the table. The first that matches applies. */
+enum attach_case {
+	CASE_UNREADABLE,
+	CASE_VACANT,      /* no store, and nothing in the bucket */
+	CASE_REMAINS,     /* no store, and objects without a manifest */
+	CASE_FOUND,       /* no store, and a filesystem */
+	CASE_UNUSED,      /* a new store, and no manifest */
+	CASE_EMPTIED,     /* any other store, and no manifest */
+	CASE_ROLLED_BACK, /* the bucket ends before the store's position */
+	CASE_DIVERGED,
+	CASE_FOLLOWED,   /* the store is a clone */
+	CASE_LATER_TERM, /* a later leader of the store's cluster wrote last */
+	CASE_UNCOVERED,
+	CASE_OURS,
+	CASE_SUCCEEDED, /* another writer has continued from the store's position */
+	CASE_FOREIGN,   /* another's, and the store has no position */
+	ATTACH_CASES
+};
+
+enum attach_verdict {
+	VERDICT_REFUSE, /* the command fails, and changes nothing */
+	VERDICT_HOLD,   /* serve local state, leave the bucket alone, report it, and retry */
+	VERDICT_CREATE,
+	VERDICT_CLONE,
+	VERDICT_FOLLOW,
+	VERDICT_CLAIM,
+	VERDICT_STEP_DOWN, /* stop uploading; the cluster's election does the rest */
+	VERDICT_FENCE,     /* become read-only */
+	VERDICT_DEPOSED,   /* the same, and a clone of the bucket may replace the store */
+};
+
+struct attach_decision {
+	enum attach_case found;
+	enum attach_verdict verdict;
+};
+
+/* Reads only. A failure makes the bucket ATTACH_UNREADABLE. */
+void attach_survey(struct block_store *remote, const struct attach_store *store,
+		   struct attach_bucket *ret);
+/* The same for a caller that has read the NEWEST manifest, whose bytes have HASH. */
+void attach_survey_from(struct block_store *remote, const struct attach_store *store,
+			const struct manifest *newest, const struct hash *hash,
+			struct attach_bucket *ret);
+
+/* Pure. */
+struct attach_decision attach_decide(const struct attach_store *store,
+				     const struct attach_bucket *bucket, enum attach_intent intent);
+
+/*
+ * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to
+ * do: -ENOENT no filesystem; -ENOMEDIUM emptied; -EBADMSG rolled back; -EROFS another's; or the error
+ * that made the bucket unreadable.
+ */
+int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
+		   struct attach_decision decision, struct reterr *err);
+
+/* take_over does not work twice, or two stores could alternate forever. */
+#define ATTACH_FENCED_ADVICE                                                                       \
+	"This store uploads nothing more and is read-only. For a replica, run `protofs clone URL " \
+	"NEW` and mount NEW with follow; if the other store is not in use any more, mount this "   \
+	"one once with take_back"
+
+#endif

@@ -1,0 +1,71 @@
+/* The one place that decides whose a bucket is. No I/O, clock or state. */
+#include "cloud/attach/attach.h"
+
+static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
+	/* read, write, take over */
+	[CASE_UNREADABLE] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
+	[CASE_VACANT] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_REFUSE},
+	[CASE_REMAINS] = {VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_FOUND] = {VERDICT_CLONE, VERDICT_CLONE, VERDICT_CLONE},
+	[CASE_UNUSED] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_CREATE},
+	[CASE_EMPTIED] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
+	[CASE_ROLLED_BACK] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE},
+	[CASE_DIVERGED] = {VERDICT_HOLD, VERDICT_FENCE, VERDICT_REFUSE},
+	[CASE_FOLLOWED] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM},
+	[CASE_LATER_TERM] = {VERDICT_REFUSE, VERDICT_STEP_DOWN, VERDICT_STEP_DOWN},
+	[CASE_UNCOVERED] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_FENCE},
+	[CASE_OURS] = {VERDICT_REFUSE, VERDICT_CLAIM, VERDICT_CLAIM},
+	[CASE_SUCCEEDED] = {VERDICT_REFUSE, VERDICT_DEPOSED, VERDICT_DEPOSED},
+	[CASE_FOREIGN] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_CLAIM},
+};
+
+/* Whether the bucket is older than what the store knows. Clones of 0.3.0 know only their root. */
+static bool went_back(const struct attach_store *store, const struct manifest *newest)
+{
+	return newest->n < store->position.n || newest->root.seq < store->root_seq;
+}
+
+static enum attach_case classify_writer(const struct attach_store *store,
+					const struct attach_bucket *bucket)
+{
+	const struct manifest *newest = &bucket->newest;
+	const bool same_cluster = !uuid_is_zero(&store->cluster) &&
+				  uuid_equal(&store->cluster, &newest->cluster);
+
+	if (same_cluster && newest->term > store->term)
+		return CASE_LATER_TERM;
+	if (bucket->uncovered)
+		return CASE_UNCOVERED;
+	/* A copy of the store has the same UUID, so a position outranks the name. */
+	if (store->position.n > 0)
+		return newest->n == store->position.n || hash_equal(&bucket->hash, &store->pending)
+			       ? CASE_OURS
+			       : CASE_SUCCEEDED;
+	return same_cluster || uuid_equal(&newest->owner, &store->uuid) ? CASE_OURS : CASE_FOREIGN;
+}
+
+static enum attach_case classify(const struct attach_store *store,
+				 const struct attach_bucket *bucket)
+{
+	if (bucket->content == ATTACH_UNREADABLE)
+		return CASE_UNREADABLE;
+	if (store->role == ATTACH_NO_STORE && bucket->content == ATTACH_FILESYSTEM)
+		return CASE_FOUND;
+	if (store->role == ATTACH_NO_STORE)
+		return bucket->content == ATTACH_NOTHING ? CASE_VACANT : CASE_REMAINS;
+	if (bucket->content != ATTACH_FILESYSTEM)
+		return store->role == ATTACH_NEW_STORE ? CASE_UNUSED : CASE_EMPTIED;
+	if (went_back(store, &bucket->newest))
+		return CASE_ROLLED_BACK;
+	if (bucket->diverged || bucket->newest.block_size != store->block_size)
+		return CASE_DIVERGED;
+	return store->role == ATTACH_CLONE ? CASE_FOLLOWED : classify_writer(store, bucket);
+}
+
+struct attach_decision attach_decide(const struct attach_store *store,
+				     const struct attach_bucket *bucket, enum attach_intent intent)
+{
+	const enum attach_case found = classify(store, bucket);
+
+	return (struct attach_decision){.found = found, .verdict = table[found][intent]};
+}

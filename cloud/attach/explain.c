@@ -1,0 +1,138 @@
+/* Says why a store may not use a bucket, and what the operator can do. */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "cloud/attach/attach.h"
+
+#define CLONE_ADVICE "This clone keeps what it has. To accept the bucket as it is, make a new clone"
+
+/*
+ * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
+ * a foreign server, and the journal would forget the real one.
+ */
+static int explain_emptied(const struct attach_store *store, struct reterr *err)
+{
+	const char *text =
+		"the bucket is empty, though this store was uploaded: it may be one of the same name "
+		"on another server. Correct the endpoint, the region or the profile, or restore its "
+		"contents, and the upload resumes. Only if all is to be uploaded there again: `echo "
+		"cloud > MOUNTPOINT/.ctl/allow-data-loss`";
+
+	if (store->role == ATTACH_CLONE)
+		text = "the bucket was emptied, or is one of the same name on another server. Correct "
+		       "the endpoint, or restore its contents";
+	else if (!uuid_is_zero(&store->cluster))
+		text = "the cloud is empty, though members of this cluster may have uploaded: see that "
+		       "all of them name the same one, and can reach it. If it is new, or all is to be "
+		       "uploaded there again: `echo cloud > MOUNTPOINT/.ctl/allow-data-loss`";
+	(void)reterr_set(err, -ENOMEDIUM, "%s", text);
+	if (err)
+		err->answered = true;
+	return -ENOMEDIUM;
+}
+
+static int explain_rolled_back(const struct attach_store *store, const struct manifest *newest,
+			       struct reterr *err)
+{
+	if (store->role == ATTACH_CLONE)
+		return reterr_set(err, -EBADMSG,
+				  "the bucket was rolled back to manifest %" PRIu64
+				  ", which is older than this clone. " CLONE_ADVICE,
+				  newest->n);
+	return reterr_set(
+		err, -EBADMSG,
+		"the remote was rolled back to an older copy: manifest %" PRIu64
+		", the newest of this store, is missing there. Bring it back, run `protofs "
+		"fsck --cloud --repair`, or upload to another, empty remote (`cloud =` in "
+		"cloud.conf)",
+		store->position.n);
+}
+
+static int explain_other_owner(const struct attach_store *store, const struct manifest *newest,
+			       struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	(void)uuid_format(&newest->owner, uuid);
+	if (store->role == ATTACH_NEW_STORE)
+		return reterr_set(
+			err, -EROFS,
+			"this remote belongs to another store, %s on host %s. Nothing of this "
+			"one is there or anywhere else: mount it with an empty remote of its "
+			"own (-o cloud=URL). To use the other store here, run `protofs clone "
+			"URL STORE`",
+			uuid, newest->host);
+	if (uuid_equal(&newest->owner, &store->uuid))
+		return reterr_set(
+			err, -EROFS,
+			"this store's directory was rolled back to an older copy, or a copy of "
+			"it writes to this remote: its manifest %" PRIu64
+			" from host %s came after ours. " ATTACH_FENCED_ADVICE,
+			newest->n, newest->host);
+	return reterr_set(
+		err, -EROFS,
+		"another owner writes to this remote: store %s on host %s put manifest %" PRIu64
+		". " ATTACH_FENCED_ADVICE,
+		uuid, newest->host, newest->n);
+}
+
+static int explain_diverged(const struct attach_store *store, const struct manifest *newest,
+			    struct reterr *err)
+{
+	if (store->role == ATTACH_NEW_STORE)
+		return explain_other_owner(store, newest, err);
+	return reterr_set(
+		err, -EROFS,
+		"the bucket was replaced, or rolled back and written again: manifest %" PRIu64
+		" from host %s does not continue this store's history. %s",
+		newest->n, newest->host,
+		store->role == ATTACH_CLONE
+			? CLONE_ADVICE
+			: "This store is read-only, and may have files that the bucket lacks. "
+			  "Compare it with a new clone (`protofs clone URL NEW`), or upload it "
+			  "to another, empty remote (`cloud =` in cloud.conf)");
+}
+
+int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
+		   struct attach_decision decision, struct reterr *err)
+{
+	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_CLONE ||
+	    decision.verdict == VERDICT_FOLLOW || decision.verdict == VERDICT_CLAIM)
+		return 0;
+	switch (decision.found) {
+	case CASE_UNREADABLE:
+	case CASE_UNCOVERED:
+		if (err)
+			*err = bucket->detail;
+		return bucket->detail.code;
+	case CASE_VACANT:
+	case CASE_UNUSED:
+		return reterr_set(err, -ENOENT, "no store was ever uploaded there: check the URL");
+	case CASE_REMAINS:
+		return reterr_set(
+			err, -ENOMEDIUM,
+			"it holds objects of a filesystem, but no manifest (roots/). Restore "
+			"the manifests; for a new filesystem, choose an empty prefix");
+	case CASE_EMPTIED:
+		return explain_emptied(store, err);
+	case CASE_ROLLED_BACK:
+		return explain_rolled_back(store, &bucket->newest, err);
+	case CASE_DIVERGED:
+		return explain_diverged(store, &bucket->newest, err);
+	case CASE_LATER_TERM:
+		return reterr_set(
+			err, -EROFS,
+			"this member uploads no more: the one on host %s was elected after "
+			"it, and is the leader",
+			bucket->newest.host);
+	case CASE_SUCCEEDED:
+	case CASE_FOREIGN:
+		return explain_other_owner(store, &bucket->newest, err);
+	case CASE_FOUND:
+	case CASE_FOLLOWED:
+	case CASE_OURS:
+	case ATTACH_CASES:
+		break;
+	}
+	return reterr_set(err, -EINVAL, "only a clone can follow a bucket");
+}

@@ -1,0 +1,106 @@
+/* Collects what attach_decide() needs to know of a bucket. */
+#include <errno.h>
+#include <string.h>
+
+#include "cloud/attach/attach.h"
+#include "cloud/manifest/timeline.h"
+
+static void set_unreadable(struct attach_bucket *bucket, int r)
+{
+	bucket->content = ATTACH_UNREADABLE;
+	if (bucket->detail.text[0] == '\0')
+		(void)reterr_set(&bucket->detail, r, "%s", strerror(-r));
+	bucket->detail.code = r;
+}
+
+static int note_object(void *arg, const char *key, uint64_t size)
+{
+	struct attach_bucket *bucket = arg;
+
+	(void)key;
+	(void)size;
+	bucket->content = ATTACH_REMAINS;
+	return -EEXIST; /* one is enough */
+}
+
+/* An interrupted creation leaves a key object, which stands only against a plain filesystem. */
+static int find_remains(struct block_store *remote, const struct attach_store *store,
+			struct attach_bucket *bucket)
+{
+	int r = block_store_list(remote, BLOCK_KEY_SEGMENTS, "", note_object, bucket,
+				 &bucket->detail);
+	if (r == 0 && !store->encrypts)
+		r = block_store_list(remote, BLOCK_KEY_KEYS, "", note_object, bucket,
+				     &bucket->detail);
+	return bucket->content == ATTACH_REMAINS ? 0 : r;
+}
+
+void attach_survey_from(struct block_store *remote, const struct attach_store *store,
+			const struct manifest *newest, const struct hash *hash,
+			struct attach_bucket *ret)
+{
+	*ret = (struct attach_bucket){
+		.content = ATTACH_FILESYSTEM, .newest = *newest, .hash = *hash};
+	if (store->position.n == 0)
+		return;
+	int r = timeline_includes(remote, newest, hash, &store->position, &ret->detail);
+	ret->diverged = r == 0;
+	if (r < 0)
+		set_unreadable(ret, r);
+}
+
+/* Without a store there may be no key yet, so no manifest is read. */
+static int survey_names(struct block_store *remote, const struct attach_store *store,
+			struct attach_bucket *ret)
+{
+	uint64_t first = 0;
+
+	int r = manifest_find_next(remote, 0, &ret->detail, &first);
+	if (first > 0)
+		ret->content = ATTACH_FILESYSTEM;
+	return r < 0 || first > 0 ? r : find_remains(remote, store, ret);
+}
+
+static int survey_newest(struct block_store *remote, const struct attach_store *store,
+			 struct attach_bucket *ret)
+{
+	struct manifest newest;
+	struct hash hash;
+	uint64_t n = 0;
+
+	int r = manifest_find_last(remote, store->position.n, &ret->detail, &n);
+	if (r < 0 || n == 0)
+		return r;
+	r = manifest_get(remote, n, &ret->detail, &newest, &hash, NULL);
+	if (r < 0)
+		return r == -ENOENT ? -EAGAIN : r;
+	manifest_done(&newest);
+	attach_survey_from(remote, store, &newest, &hash, ret);
+	return 0;
+}
+
+void attach_survey(struct block_store *remote, const struct attach_store *store,
+		   struct attach_bucket *ret)
+{
+	*ret = (struct attach_bucket){.content = ATTACH_NOTHING};
+	int r = store->role == ATTACH_NO_STORE ? survey_names(remote, store, ret)
+					       : survey_newest(remote, store, ret);
+	if (r < 0)
+		set_unreadable(ret, r);
+}
+
+int cloud_check_remote(struct block_store *remote, struct reterr *err)
+{
+	const struct attach_store store = {.role = ATTACH_WRITER};
+	const struct attach_bucket empty = {.content = ATTACH_NOTHING};
+	struct block_store_status status;
+	uint64_t first = 0;
+
+	block_store_status(remote, &status);
+	if (!status.anonymous)
+		return 0;
+	int r = manifest_find_next(remote, 0, err, &first);
+	if (r < 0 || first > 0)
+		return r;
+	return attach_explain(&store, &empty, attach_decide(&store, &empty, ATTACH_WRITE), err);
+}

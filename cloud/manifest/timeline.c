@@ -1,0 +1,150 @@
+/* Follows, extends and preserves the claims. Versions before 0.4.0 wrote none. */
+#include "cloud/manifest/timeline.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cloud/manifest/carried.h"
+
+/* Reads manifest N without its lists. Returns 1, or 0 if it is missing or damaged. */
+static int read_head(struct block_store *store, uint64_t n, struct manifest *ret,
+		     struct hash *ret_hash, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	int r = manifest_get(store, n, &why, ret, ret_hash, NULL);
+	if (r == 0)
+		manifest_done(ret);
+	else if (r == -ENOENT || r == -EBADMSG)
+		return 0;
+	else if (err)
+		*err = why;
+	return r < 0 ? r : 1;
+}
+
+/* Moves CLAIM back to the one that was in force at manifest N. Returns 1, or 0 if one is lost. */
+static int claim_at(struct block_store *store, uint64_t n, struct cloud_claim *claim,
+		    struct reterr *err)
+{
+	while (claim->n > n) {
+		struct manifest manifest;
+		struct hash hash;
+		int r = read_head(store, claim->n, &manifest, &hash, err);
+		if (r <= 0 || !manifest.is_claim || manifest.session != claim->session)
+			return r < 0 ? r : 0;
+		*claim = manifest.last_claim;
+	}
+	return 1;
+}
+
+int timeline_includes(struct block_store *store, const struct manifest *newest,
+		      const struct hash *hash, const struct cloud_position *position,
+		      struct reterr *err)
+{
+	struct cloud_claim claim = newest->last_claim;
+	struct manifest manifest;
+	struct hash there;
+
+	if (newest->n <= position->n)
+		return hash_equal(hash, &position->hash);
+	if (newest->n == position->n + 1)
+		return hash_equal(&newest->previous, &position->hash);
+	const int whole = claim_at(store, position->n, &claim, err);
+	if (whole < 0)
+		return whole;
+	if (whole && claim.n > 0 && position->claim.n > 0)
+		return claim.n == position->claim.n && claim.session == position->claim.session;
+
+	int r = read_head(store, position->n, &manifest, &there, err);
+	if (r != 0)
+		return r < 0 ? r : hash_equal(&there, &position->hash);
+	/* A version without claims wrote here, and the manifest has expired. Only epochs remain. */
+	return whole && newest->epoch >= position->epoch;
+}
+
+int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err)
+{
+	uint64_t next = 0;
+
+	int r = manifest_find_next(store, n, err, &next);
+	if (r < 0 || next == 0)
+		return r;
+	return reterr_set(err, -EEXIST, "manifest %" PRIu64 " follows manifest %" PRIu64, next, n);
+}
+
+int timeline_claim(struct block_store *store, const struct manifest *last, const struct hash *hash,
+		   const struct timeline_writer *writer, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
+	char key[BLOCK_KEY_MAX + 1];
+	struct manifest claim = *last;
+	struct uuid random;
+
+	/* A claim outlives bucket_keep, so it must not carry the contents of files. */
+	for (size_t i = 0; i < last->carried_count; i++) {
+		int r = carried_put(store, &last->carried[i], err);
+		if (r < 0)
+			return r == -EEXIST ? -EBADMSG : r;
+	}
+	int r = uuid_random(&random);
+	if (r < 0)
+		return reterr_set(err, r, "no random numbers for a session");
+	claim.session = hash64_of(&random, sizeof(random));
+	claim.segment_count = claim.carried_count = 0;
+	claim.n = last->n + 1;
+	claim.since = last->n;
+	claim.previous = *hash;
+	claim.is_claim = true;
+	claim.last_claim = manifest_position(last, hash).claim;
+	claim.owner = writer->store;
+	claim.cluster = writer->cluster;
+	claim.term = writer->term;
+	(void)snprintf(claim.host, sizeof(claim.host), "%s", writer->host);
+	r = manifest_print(&claim, &text);
+	if (r < 0)
+		return reterr_set(err, r, "no memory for a manifest");
+	r = block_store_put(store, block_key_of_manifest(claim.n, key), text.data, text.size,
+			    BLOCK_NO_FRAME, err);
+	return r < 0 ? r : timeline_check_end(store, claim.n, err);
+}
+
+/* Returns 1 if manifest N is of the session of LATER, which names no claim; else 0. */
+static int is_same_session(struct block_store *store, uint64_t n, const struct manifest *later,
+			   struct reterr *err)
+{
+	struct manifest manifest;
+	struct hash hash;
+
+	int r = read_head(store, n, &manifest, &hash, err);
+	return r <= 0 ? r
+		      : manifest.session == later->session && manifest.last_claim.n == 0 &&
+				!manifest.is_claim;
+}
+
+int timeline_find_claims(struct block_store *store, const uint64_t *numbers, size_t count,
+			 bool *ret_keep, struct reterr *err)
+{
+	uint64_t unknown = UINT64_MAX; /* no manifest above this one, and left to do, is a claim */
+
+	for (size_t i = count; i-- > 0;) {
+		struct manifest manifest;
+		struct hash hash;
+		ret_keep[i] = false;
+		if (numbers[i] > unknown)
+			continue;
+		int r = read_head(store, numbers[i], &manifest, &hash, err);
+		if (r < 0)
+			return r;
+		ret_keep[i] = r == 0 || manifest.is_claim;
+		if (ret_keep[i])
+			continue;
+		r = manifest.last_claim.n > 0 ? 1
+					      : is_same_session(store, numbers[0], &manifest, err);
+		if (r < 0)
+			return r;
+		if (r > 0)
+			unknown = manifest.last_claim.n;
+	}
+	return 0;
+}

@@ -1,0 +1,49 @@
+/*
+ * The timeline of a remote: the sequence of sessions that wrote its manifests. A *claim* is the
+ * first manifest of a session, and every manifest names the last claim before it.
+ *
+ * Two rules fence a writer, however long it was paused:
+ *
+ * 1. A claim is never deleted. It occupies the number that the previous writer needs next.
+ * 2. A claim counts only if no manifest follows it once it is there. Otherwise its number was free
+ *    because it had been pruned.
+ */
+#ifndef PROTOFS_CLOUD_MANIFEST_TIMELINE_H
+#define PROTOFS_CLOUD_MANIFEST_TIMELINE_H
+
+#include "cloud/manifest/chain.h"
+
+/*
+ * Returns 1 if NEWEST, whose bytes have HASH, is POSITION or descends from it, else 0. Sends no
+ * request if both are of one session. The errors of the store.
+ */
+MUST_CHECK int timeline_includes(struct block_store *store, const struct manifest *newest,
+				 const struct hash *hash, const struct cloud_position *position,
+				 struct reterr *err);
+
+/* -EEXIST there is a manifest after N. For a claim that was just put, this is rule 2. */
+MUST_CHECK int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err);
+
+struct timeline_writer {
+	struct uuid store;
+	const char *host;
+	struct uuid cluster; /* zero: none */
+	uint64_t term;
+};
+
+/*
+ * Appends a claim of WRITER that changes nothing to LAST, whose bytes have HASH. -EEXIST another
+ * manifest follows LAST; the errors of a put.
+ */
+MUST_CHECK int timeline_claim(struct block_store *store, const struct manifest *last,
+			      const struct hash *hash, const struct timeline_writer *writer,
+			      struct reterr *err);
+
+/*
+ * Rule 1: sets RET_KEEP for each of the ascending manifest NUMBERS that is a claim, or is too damaged
+ * to tell. Reads two manifests per session.
+ */
+MUST_CHECK int timeline_find_claims(struct block_store *store, const uint64_t *numbers,
+				    size_t count, bool *ret_keep, struct reterr *err);
+
+#endif

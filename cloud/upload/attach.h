@@ -1,0 +1,26 @@
+/* attach_decide() for a store whose uploader is not running. Nothing here changes the store. */
+#ifndef PROTOFS_CLOUD_UPLOAD_ATTACH_H
+#define PROTOFS_CLOUD_UPLOAD_ATTACH_H
+
+#include "cloud/attach/attach.h"
+#include "cloud/manifest/timeline.h"
+
+/* Reads STORE's position from its journal. Of SOURCE it uses only JOURNAL_LOAD. -EBADMSG, -ENOMEM. */
+MUST_CHECK int upload_load_position(struct segment_source *source, struct attach_store *store,
+				    struct reterr *err);
+
+struct upload_candidate {
+	struct timeline_writer writer; /* a member's term is the one in which it would lead */
+	uint64_t block_size;
+	enum attach_intent intent;
+	bool claim; /* if it may write, fence the present writer now */
+};
+
+/*
+ * Whether the store may continue the remote, judged by its contents alone: neither its position nor an
+ * election vouches for it. Returns as attach_explain(); -EAGAIN the claim lost a race.
+ */
+MUST_CHECK int upload_check_candidate(struct segment_source *source, struct block_store *remote,
+				      const struct upload_candidate *candidate, struct reterr *err);
+
+#endif

@@ -1,0 +1,171 @@
+/* Compares a store with the state that a remote's manifests list, segment by segment. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "cloud/upload/exec.h"
+
+static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
+		  uint64_t there, uint64_t here)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	return reterr_set(&ret->err, -EROFS,
+			  "segment %s has %" PRIu64 " bytes in the remote and %" PRIu64 " here: %s",
+			  uuid_format(segment, uuid), there, here, format);
+}
+
+/* Checks the local segment against the checksum in its manifest entry. */
+static int same_bytes(struct upload_io *io, const struct manifest_segment *entry,
+		      struct upload_result *ret)
+{
+	struct hash sum;
+	if (!entry->summed || entry->length == 0)
+		return 0;
+	int r = upload_sum(io->source, &entry->uuid, entry->length, io->buffer,
+			   (size_t)io->block_size, &sum, &ret->err);
+	if (r < 0) {
+		ret->local = true;
+		return r;
+	}
+	if (hash_equal(&sum, &entry->sum))
+		return 0;
+	return refuse(ret, "they differ. The remote is of another history of this store",
+		      &entry->uuid, entry->length, entry->length);
+}
+
+/*
+ * After a repair truncated the journal, the disk may have lost more. The store still owns the
+ * remote: a conflicting segment stops alone, and a differing or unreadable one is compared later.
+ */
+static int compare_after_gap(struct upload_io *io, const struct manifest_segment *entry,
+			     const struct source_segment *here, struct restore_coverage *coverage)
+{
+	struct upload_result differs = {.r = 0};
+	if (here->durable < entry->length) {
+		coverage->lost = true;
+		coverage->lost_at = here->durable;
+		return 0;
+	}
+	int r = here->inherited ? 0 : same_bytes(io, entry, &differs);
+	coverage->lost = r < 0;
+	return r == -ENOMEM ? r : 0;
+}
+
+/*
+ * A segment that only the remote has was removed here, provided that this store ever knew it.
+ * Otherwise this directory is a stale copy.
+ */
+static bool was_removed(const struct upload_plan *plan, const struct uuid *segment)
+{
+	return (plan->journal.gap && !upload_is_member(plan)) ||
+	       upload_table_find(&plan->remembered, segment);
+}
+
+/* Whether a clone that takes over once had all of ENTRY. */
+static bool was_collected(const struct upload_plan *plan, const struct manifest_segment *entry)
+{
+	const struct upload_segment *s = upload_table_find(&plan->remembered, &entry->uuid);
+	return s && s->listed >= entry->length && !plan->take_back && !plan->journal.gap;
+}
+
+static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
+			   enum upload_title title, struct upload_result *ret)
+{
+	const bool mine = title != TITLE_SUCCESSOR, elected = title == TITLE_ELECTED;
+	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
+	struct restore_coverage *coverage = &plan->coverage[i];
+	struct source_segment here;
+	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
+		if (!mine && was_collected(plan, entry))
+			return 0;
+		if (elected || (mine && was_removed(plan, &entry->uuid))) {
+			/*
+			 * The disk may have lost it along with journal records. The remote then
+			 * keeps it.
+			 */
+			coverage->lost = plan->journal.gap && !upload_is_member(plan);
+			return 0;
+		}
+		return refuse(
+			ret,
+			mine ? "this directory is an older copy of the store. Clone the remote"
+			     : "another owner has added it. Clone the remote",
+			&entry->uuid, entry->length, 0);
+	}
+	coverage->created_ns = here.created_ns;
+	if (mine && plan->journal.gap && !upload_is_member(plan))
+		return compare_after_gap(io, entry, &here, coverage);
+	/*
+	 * An elected leader has all uploaded bytes, except of a segment that its peers have collected.
+	 * That never grows again, and the remote keeps its longer copy until it is removed here too.
+	 */
+	if (here.durable < entry->length && elected && here.class >= SOURCE_CLASS_TREE_LOG)
+		return 0;
+	if (here.durable < entry->length)
+		return refuse(
+			ret,
+			mine ? "this directory is an older copy of the store. Clone the remote"
+			     : "another owner has extended it. Clone the remote",
+			&entry->uuid, entry->length, here.durable);
+	/* A member has compared what it evicted. The checksum would cost a download per segment. */
+	if (upload_is_member(plan) && entry->length > 0 &&
+	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))
+		return 0;
+	if (!here.inherited)
+		return same_bytes(io, entry, ret);
+	if (mine && upload_is_member(plan))
+		return 0;
+
+	/* The previous owner may have uploaded more, even after it was fenced. */
+	if (here.durable > coverage->length)
+		return reterr_set(&ret->err, -EBADMSG,
+				  "segment %s: the remote has lost bytes that this clone counts on",
+				  uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
+	coverage->length = here.durable;
+	if (coverage->blocks > here.durable)
+		coverage->blocks = here.durable - here.durable % io->block_size;
+	return 0;
+}
+
+/* Refuses a clone that inherited segments which the owner has since removed. */
+static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
+		       struct upload_result *ret)
+{
+	struct source_segment here;
+	for (size_t i = 0; i < chain->gone; i++) {
+		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
+		if (io->source->ops->find(io->source, uuid, &here))
+			return refuse(ret, "another owner has removed it. Clone the remote", uuid,
+				      0, here.durable);
+	}
+	return 0;
+}
+
+int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
+		 struct upload_result *ret)
+{
+	const struct manifest_chain *chain = &plan->chain_read;
+	struct source_root root;
+
+	int r = restore_cover(io->store, chain, false, &ret->err, &plan->coverage);
+	if (r < 0)
+		return r;
+	if (!io->buffer)
+		io->buffer = malloc((size_t)io->block_size);
+	if (!io->buffer)
+		return -ENOMEM;
+	io->source->ops->root(io->source, &root);
+	if (chain->newest.root.seq > root.seq)
+		return reterr_set(&ret->err, -EROFS,
+				  "the remote has root %" PRIu64 ", this store only %" PRIu64
+				  ": it is an older copy. Clone the remote",
+				  chain->newest.root.seq, root.seq);
+	r = title == TITLE_SUCCESSOR ? refuse_gone(io, chain, ret) : 0;
+	for (size_t i = 0; i < chain->count && r == 0; i++) {
+		const struct upload_segment *known =
+			upload_table_find(&plan->table, &chain->segments[i].segment.uuid);
+		if (!known || !known->lost)
+			r = compare_segment(io, plan, i, title, ret);
+	}
+	return r;
+}

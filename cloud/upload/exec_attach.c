@@ -1,0 +1,199 @@
+/* Puts the uploader's facts before attach_decide(), and turns its verdict into a step's result. */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "base/array.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/manifest/carried.h"
+#include "cloud/upload/attach.h"
+#include "cloud/upload/exec.h"
+
+/* Inherited bytes exist only in the remote that the clone was made from. */
+static bool has_inherited(struct segment_source *source)
+{
+	struct source_segment segment;
+	for (uint32_t after = 0; source->ops->next(source, after, &segment); after = segment.number)
+		if (segment.inherited)
+			return true;
+	return false;
+}
+
+static struct attach_store describe(const struct upload_plan *plan)
+{
+	const struct upload_chain *chain = &plan->chain;
+	const bool uploaded = chain->n > 0 || plan->remembered.count > 0 ||
+			      (upload_is_member(plan) && !plan->member.alone);
+
+	return (struct attach_store){
+		.role = uploaded ? ATTACH_WRITER : ATTACH_NEW_STORE,
+		.uuid = plan->store,
+		.cluster = plan->member.cluster,
+		.term = plan->member.term,
+		.block_size = plan->table.block_size,
+		.position = {.n = chain->n,
+			     .hash = chain->hash,
+			     .epoch = chain->epoch,
+			     .claim = chain->claim},
+		.pending = plan->draft.state >= DRAFT_PRINTED ? plan->draft.hash
+							      : (struct hash){{0}},
+	};
+}
+
+/* Returns as attach_explain(). A running uploader cannot refuse, so that verdict fences it. */
+static int conclude(struct attach_store store, const struct attach_bucket *bucket,
+		    enum attach_intent intent, bool may_refill, struct upload_result *ret)
+{
+	if (bucket->content == ATTACH_NOTHING && may_refill)
+		store.role = ATTACH_NEW_STORE;
+	const struct attach_decision decision = attach_decide(&store, bucket, intent);
+	const int r = attach_explain(&store, bucket, decision, &ret->err);
+
+	ret->empty = decision.verdict == VERDICT_CREATE;
+	ret->fenced = r < 0 && decision.verdict != VERDICT_HOLD;
+	ret->superseded = decision.verdict == VERDICT_STEP_DOWN;
+	return r;
+}
+
+int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
+		      const struct upload_step *step, struct upload_result *ret)
+{
+	const struct attach_store store = describe(plan);
+	struct attach_bucket bucket;
+
+	attach_survey(io->store, &store, &bucket);
+	int r = conclude(store, &bucket, ATTACH_WRITE, step->may_refill, ret);
+	if (r < 0 || ret->empty)
+		return r;
+	/* A copy of this store, or another member, has won the race for the first manifest. */
+	ret->fenced = plan->chain.n == 0;
+	if (ret->fenced)
+		return reterr_set(
+			&ret->err, -EROFS,
+			"another owner writes to this remote, from host %s. " ATTACH_FENCED_ADVICE,
+			bucket.newest.host);
+	return reterr_set(&ret->err, -EAGAIN,
+			  "the remote contradicts itself about manifest %" PRIu64
+			  ". If that lasts, run `protofs fsck --cloud --repair`",
+			  plan->chain.n);
+}
+
+/* ---- Without a position ---- */
+
+static enum upload_title title_of(const struct upload_plan *plan, enum attach_case found)
+{
+	if (!upload_is_member(plan))
+		return found == CASE_OURS ? TITLE_AUTHOR : TITLE_SUCCESSOR;
+	return !plan->member.forced &&
+			       uuid_equal(&plan->chain_read.newest.cluster, &plan->member.cluster)
+		       ? TITLE_ELECTED
+		       : TITLE_AUTHOR;
+}
+
+/* Reads the remote's state into plan->chain_read, and decides by comparing the store with it. */
+static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool may_refill,
+			  struct upload_result *ret)
+{
+	const enum attach_intent intent = plan->take_over ? ATTACH_TAKE_OVER : ATTACH_WRITE;
+	struct manifest_chain *chain = &plan->chain_read;
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
+	struct attach_store store = describe(plan);
+
+	if (has_inherited(io->source))
+		store.role = ATTACH_WRITER;
+	int r = manifest_chain_read(io->store, &ret->err, chain);
+	if (r == 0)
+		attach_survey_from(io->store, &store, &chain->newest, &chain->hash, &bucket);
+	else if (r != -ENOENT)
+		return r;
+	const struct attach_decision first = attach_decide(&store, &bucket, intent);
+	if (first.verdict == VERDICT_CLAIM) {
+		r = upload_cover(io, plan, title_of(plan, first.found), ret);
+		if (r != -EROFS)
+			return r;
+		bucket.uncovered = true;
+		bucket.detail = ret->err;
+	}
+	return conclude(store, &bucket, intent, may_refill, ret);
+}
+
+/* Collects the segments that have objects but are in no manifest, as many as the table can take. */
+static int note_unlisted(void *arg, const struct block_object *object)
+{
+	struct upload_plan *plan = arg;
+	struct upload_unlisted *list = &plan->unlisted;
+	const struct manifest_chain *chain = &plan->chain_read;
+	const struct uuid *uuid = &object->key.segment;
+
+	if ((list->count > 0 && uuid_equal(&list->uuids[list->count - 1], uuid)) ||
+	    manifest_chain_find(chain, uuid) || manifest_chain_is_gone(chain, uuid) ||
+	    chain->count + chain->gone + list->count >= UPLOAD_SEGMENTS_MAX / 2)
+		return 0;
+	int r = array_reserve(&list->uuids, &list->capacity, list->count + 1, sizeof(*list->uuids));
+	if (r == 0)
+		list->uuids[list->count++] = *uuid;
+	return r;
+}
+
+void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
+		    struct upload_result *ret)
+{
+	ret->r = judge_contents(io, plan, step->may_refill, ret);
+	if (ret->r < 0 || ret->empty)
+		return;
+	ret->r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);
+	/* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
+	if (ret->r == 0 && !plan->journal.gap)
+		ret->r = block_list_segment(io->store, NULL, "", note_unlisted, plan, &ret->err);
+}
+
+/* ---- Without an uploader ---- */
+
+int upload_load_position(struct segment_source *source, struct attach_store *store,
+			 struct reterr *err)
+{
+	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+
+	int r = upload_open_journal(source, &store->uuid, store->block_size, &plan, false, err);
+	if (r == 0)
+		*store = describe(&plan);
+	return r;
+}
+
+static int claim_after(struct block_store *remote, const struct manifest_chain *chain,
+		       const struct timeline_writer *writer, struct reterr *err)
+{
+	int r = carried_put_all(remote, &chain->newest, err);
+	if (r == 0)
+		r = timeline_claim(remote, &chain->newest, &chain->hash, writer, err);
+	return r == -EEXIST ? reterr_set(err, -EAGAIN, "host %s still writes to the bucket",
+					 chain->newest.host)
+			    : r;
+}
+
+int upload_check_candidate(struct segment_source *source, struct block_store *remote,
+			   const struct upload_candidate *candidate, struct reterr *err)
+{
+	const struct timeline_writer *writer = &candidate->writer;
+	const struct upload_plan_options options = {
+		.store = writer->store,
+		.block_size = candidate->block_size,
+		.take_back = candidate->intent == ATTACH_TAKE_OVER,
+		.member = {.cluster = writer->cluster, .term = writer->term, .forced = true},
+	};
+	CLEANUP(upload_io_done)
+	struct upload_io io = {
+		.source = source, .store = remote, .block_size = candidate->block_size};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+	struct upload_result result = {.r = 0};
+
+	int r = upload_plan_init(&plan, &options);
+	if (r == 0)
+		r = upload_replay_journal(source, &plan, &result.err);
+	if (r == 0) /* an empty remote has nothing to lose */
+		r = judge_contents(&io, &plan, true, &result);
+	if (r == 0 && candidate->claim && !result.empty)
+		r = claim_after(remote, &plan.chain_read, writer, &result.err);
+	if (r == 0)
+		return 0;
+	return result.err.code ? reterr_set(err, r, "%s", result.err.text) : upload_explain(err, r);
+}
