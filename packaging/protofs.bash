@@ -14,7 +14,7 @@ _protofs_options() {
 	key) echo "$common $secret --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
-			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --follow --gid= --http= --http-public --log=" \
+			"--debug --election-timeout= --no-create --take-over --take-back --fence-programs --fence-root --flush-interval= --follow --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
 			"--snapshot-interval= --snapshot-keep= --strict-root --uid= --store= $keys"
 		;;
