@@ -8,6 +8,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "base/core_dump.h"
 #include "base/fd.h"
 #include "cloud/keys/key_object.h"
 
@@ -22,6 +23,7 @@ static int take(int fd, bool line, struct passphrase *ret)
 	size_t size = 0;
 	ssize_t n;
 
+	core_dump_disable();
 	do {
 		n = read(fd, ret->bytes + size, sizeof(ret->bytes) - size);
 		if (n < 0 && errno != EINTR)

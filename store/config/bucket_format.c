@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/core_dump.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "engine/meta/superblock.h"
@@ -54,6 +55,7 @@ static int read_key(int directory, const char *name, const struct key_id *id,
 	CLEANUP(buf_done) struct buf text = {.max = KEY_FILE_SIZE_MAX};
 	struct key_id found;
 
+	core_dump_disable();
 	int r = io_read_file(directory, name, &text);
 	if (r == -EFBIG ||
 	    (r == 0 && recovery_key_parse(key_secret_trim(buf_slice(&text)), ret) < 0))
@@ -198,6 +200,8 @@ int bucket_format_take(struct slice *text, struct bucket_format *ret, struct ret
 			"the cluster's bucket has an unknown format: use a newer protofs");
 	ret->compressed = fixed.data[1] & SHARED_COMPRESSED;
 	ret->encrypted = fixed.data[1] & SHARED_ENCRYPTED;
+	if (ret->encrypted)
+		core_dump_disable();
 	ret->has_object = rest.size > 0;
 	memcpy(ret->key.bytes, fixed.data + 2, sizeof(ret->key.bytes));
 	text->size = (size_t)(begin - text->data);
