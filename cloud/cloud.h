@@ -176,6 +176,11 @@ struct block_cache_options {
 	 * Write every block to disk, even if readers must wait. Otherwise a slow disk skips some.
 	 */
 	bool keep_all;
+	/*
+	 * The files have no names, so they vanish with the process. If DIR is NULL or cannot hold such
+	 * files, a smaller cache is kept in memory.
+	 */
+	bool temporary;
 	const struct clock *clock; /* NULL: the system's */
 };
 

@@ -20,7 +20,6 @@
 #include "cloud/evictor.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
-#include "process/io.h"
 #include "status/cloud.h"
 #include "store/backup_dir.h"
 #include "store/barrier_chain.h"
@@ -51,8 +50,7 @@ struct store_cloud {
 	struct remote_reader reader; /* for the engine: connects lazily, then forwards to BLOCKS */
 	struct fs_cloud fs;
 	struct store_cloud_options options;
-	char *store;              /* an owned copy of options.store */
-	char temporary[PATH_MAX]; /* a cache directory to remove at the end; "": none */
+	char *store; /* an owned copy of options.store */
 
 	pthread_mutex_t connecting; /* serializes connecting, which sends no request */
 	atomic_bool connected;
@@ -142,43 +140,41 @@ int store_cloud_open_remote(const struct settings *settings, enum store_cloud_op
 		     : 0;
 }
 
+static bool cache_is_temporary(const struct store_cloud *cloud)
+{
+	return cloud->options.read_only || !cloud->options.store;
+}
+
 static uint64_t cache_max(const struct store_cloud *cloud)
 {
 	const struct settings *settings = cloud->options.settings;
-	if (cloud->temporary[0])
-		return CACHE_TEMPORARY_BLOCKS * cloud->options.block_size;
 	if (settings->cache_max)
 		return settings->cache_max;
 	return settings->disk_max ? settings->disk_max / CACHE_PART : CACHE_MAX_DEFAULT;
 }
 
-static int make_temporary(struct store_cloud *cloud, struct reterr *err)
+/* Decrypted blocks never reach a disk outside the store. */
+static const char *cache_directory(const struct store_cloud *cloud)
 {
-	const char *base = getenv("TMPDIR");
-	int n = snprintf(cloud->temporary, sizeof(cloud->temporary), "%s/protofs-cache-XXXXXX",
-			 base && *base ? base : "/tmp");
+	const char *tmpdir = getenv("TMPDIR");
 
-	if (n > 0 && (size_t)n < sizeof(cloud->temporary) && mkdtemp(cloud->temporary))
-		return 0;
-	int r = n > 0 && (size_t)n < sizeof(cloud->temporary) ? -errno : -ENAMETOOLONG;
-	cloud->temporary[0] = '\0';
-	return reterr_set(err, r, "cannot make a directory for the cache in '%s': %s",
-			  base && *base ? base : "/tmp", strerror(-r));
+	if (!cache_is_temporary(cloud) || cloud->options.settings->format.encrypted)
+		return cloud->options.store;
+	return tmpdir && *tmpdir ? tmpdir : "/tmp";
 }
 
 static int open_cache(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct settings *settings = cloud->options.settings;
-	int r = cloud->options.read_only || !cloud->options.store ? make_temporary(cloud, err) : 0;
-	if (r < 0)
-		return r;
-
+	const bool temporary = cache_is_temporary(cloud);
 	char number[DECIMAL_SIZE];
 	const struct block_cache_options options = {
-		.dir = cloud->temporary[0] ? cloud->temporary : cloud->options.store,
-		.lent = cloud->temporary[0] ? cloud->options.store : NULL,
+		.dir = cache_directory(cloud),
+		.lent = temporary ? cloud->options.store : NULL,
+		.temporary = temporary,
 		.server = settings_server_id(settings, cloud->options.node, number),
-		.size_max = cache_max(cloud),
+		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
+				      : cache_max(cloud),
 		.block_size = cloud->options.block_size,
 		.keep_all = cloud->options.keep_all,
 	};
@@ -191,9 +187,6 @@ static int disconnect(struct store_cloud *cloud)
 	cloud_reader_free(cloud->blocks);
 	int r = block_cache_close(cloud->cache);
 	block_store_free(cloud->remote);
-	if (cloud->temporary[0])
-		io_remove_tree(cloud->temporary);
-	cloud->temporary[0] = '\0';
 	cloud->blocks = NULL;
 	cloud->cache = NULL;
 	cloud->remote = NULL;

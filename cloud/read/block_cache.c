@@ -43,7 +43,9 @@ static int verify(struct block_cache *cache, struct cache_entry *entry)
 	pthread_mutex_unlock(&cache->lock);
 	if (!entry->sums) /* owned by the thread that set BUSY */
 		entry->sums = calloc(cache_file_pages(entry->file.head.size), sizeof(*entry->sums));
-	int r = cache_file_verify(cache_dir_of(cache, entry), &entry->file, entry->sums);
+	int r = entry->unnamed
+			? cache_file_verify_fd(entry->fd, &entry->file, entry->sums)
+			: cache_file_verify(cache_dir_of(cache, entry), &entry->file, entry->sums);
 	pthread_mutex_lock(&cache->lock);
 	entry->busy = false;
 	entry->verified = r == 0;
@@ -72,8 +74,12 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 	pthread_mutex_unlock(&cache->lock);
 	struct block_head head = entry->file.head;
 	size_t got;
-	r = cache_file_read(cache_dir_of(cache, entry), &entry->file, entry->sums, request->data,
-			    request->size, request->offset, &got);
+	if (entry->unnamed)
+		r = cache_file_read_fd(entry->fd, &entry->file, entry->sums, request->data,
+				       request->size, request->offset, &got);
+	else
+		r = cache_file_read(cache_dir_of(cache, entry), &entry->file, entry->sums,
+				    request->data, request->size, request->offset, &got);
 	pthread_mutex_lock(&cache->lock);
 	if (--entry->pins == 0)
 		(void)pthread_cond_broadcast(&cache->changed);
@@ -373,9 +379,10 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 				     ? cache->buffers_max - CACHE_BUFFERS_ASKED
 				     : CACHE_THREADS_MAX;
 	conds_init(cache);
-	int r = cache_table_init(&cache->table,
-				 options->size_max ? options->size_max : SIZE_MAX_DEFAULT,
-				 options->block_size);
+	uint64_t size_max = options->size_max ? options->size_max : SIZE_MAX_DEFAULT;
+	if (options->temporary)
+		size_max = cache_make_temporary(cache, options->dir, size_max);
+	int r = cache_table_init(&cache->table, size_max, options->block_size);
 	if (r < 0)
 		(void)reterr_set(err, r, "no memory for the cache");
 	else

@@ -75,7 +75,9 @@ struct block_cache {
 	/* Constant. */
 	struct block_store *below;
 	const struct clock *clock;
-	int dir_fd;
+	int dir_fd;              /* -1: a temporary cache in memory */
+	bool temporary;          /* its files have no names */
+	uint64_t charge_min;     /* per file; bounds the descriptors of a temporary cache */
 	int lent_fd;             /* directory of the read-only second cache; -1: none */
 	char name[NAME_MAX + 1]; /* of the directory: server_<id> */
 	uint64_t block_size;
@@ -125,12 +127,17 @@ struct block_cache {
 
 /* ---- block_cache_store.c: the files ---- */
 
+/* Makes CACHE temporary, before cache_load(). Returns its size limit, at most LIMIT. */
+uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit);
+
 /*
  * Opens or creates the directory and fills the table, also from LENT (may be NULL). Call before the
  * cache is shared.
  */
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
 			  struct reterr *err);
+/* The bytes that an object of SIZE counts against the limit. */
+uint64_t cache_charge(const struct block_cache *cache, uint64_t size);
 /* Writes the fetched object to disk; false if there is no space. Temporarily releases the lock. */
 bool cache_keep(struct block_cache *cache, struct fetch *fetch);
 /* Removes a corrupt ENTRY that the caller has not pinned. Temporarily releases the lock. */

@@ -87,6 +87,8 @@ void cache_export(struct block_cache *cache)
 {
 	static const char temporary[] = CACHE_FILE_TEMPORARY "mappings";
 	struct mappings mappings;
+	if (cache->temporary)
+		return;
 	int r = snapshot(cache, &mappings);
 	if (r < 0)
 		return; /* the next export will catch up */

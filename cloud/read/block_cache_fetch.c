@@ -152,7 +152,7 @@ static void park(struct block_cache *cache, struct fetch *fetch)
 /* Whether the admission policy wants it on disk. The lock is held. */
 static bool is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
-	uint64_t disk = cache_file_disk(fetch->file.head.size);
+	uint64_t disk = cache_charge(cache, fetch->file.head.size);
 	return cache->keep_all || cache->used + cache->reserved + disk <= cache->table.size_max ||
 	       cache_table_is_worth(&cache->table, &fetch->id, cache->clock->now_ms(cache->clock));
 }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -157,27 +158,46 @@ static int write_buffered(int fd, uint8_t *header, uint8_t *data, size_t size)
 	return write_all(fd, parts, ARRAY_SIZE(parts));
 }
 
+static int write_object(int fd, const struct cache_file *file, void *data, size_t capacity)
+{
+	_Alignas(DISK_UNIT) uint8_t header[CACHE_FILE_HEADER_SIZE];
+	const size_t size = (size_t)file->head.size;
+	const bool direct = size >= CACHE_FILE_DIRECT_MIN && pages_of(size) <= capacity &&
+			    (uintptr_t)data % DISK_UNIT == 0;
+
+	cache_file_encode(file, header);
+	const int r = direct ? write_direct(fd, header, data, size) : -EINVAL;
+	return r == -EINVAL ? write_buffered(fd, header, data, size) : r;
+}
+
+int cache_file_write_unnamed(int dir_fd, const struct cache_file *file, void *data, size_t capacity)
+{
+	int fd = dir_fd < 0 ? memfd_create("protofs-cache", MFD_CLOEXEC)
+			    : openat(dir_fd, ".", O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
+	if (fd < 0)
+		return -errno;
+	int r = write_object(fd, file, data, capacity);
+	if (r == 0 && fcntl(fd, F_SETFL, 0) < 0) /* reads are not aligned for O_DIRECT */
+		r = -errno;
+	if (r < 0)
+		fd_close(&fd);
+	return r < 0 ? r : fd;
+}
+
 int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file, void *data,
 		     size_t capacity)
 {
 	char temporary[64], name[CACHE_FILE_NAME_SIZE];
-	_Alignas(DISK_UNIT) uint8_t header[CACHE_FILE_HEADER_SIZE];
-	size_t size = (size_t)file->head.size;
 	(void)snprintf(temporary, sizeof(temporary), CACHE_FILE_TEMPORARY "%" PRIu64, number);
 	(void)cache_file_name(file->key, name);
-	cache_file_encode(file, header);
 
 	int fd = openat(dir_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC,
 			0600);
 	if (fd < 0)
 		return -errno;
-	bool direct = size >= CACHE_FILE_DIRECT_MIN && pages_of(size) <= capacity &&
-		      (uintptr_t)data % DISK_UNIT == 0;
 	int r = fd_give_to_owner(fd, dir_fd);
 	if (r == 0)
-		r = direct ? write_direct(fd, header, data, size) : -EINVAL;
-	if (r == -EINVAL)
-		r = write_buffered(fd, header, data, size);
+		r = write_object(fd, file, data, capacity);
 	if (close(fd) < 0 && r == 0)
 		r = -errno;
 	if (r == 0 && renameat(dir_fd, temporary, dir_fd, name) < 0)
@@ -269,16 +289,13 @@ static int hash_rest(int fd, uint64_t size, uint64_t *sums, struct hash *ret)
 	return r;
 }
 
-int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
+int cache_file_verify_fd(int fd, const struct cache_file *file, uint64_t *sums)
 {
-	CLEANUP(fd_close) int fd = -1;
 	char name[CACHE_FILE_NAME_SIZE];
 	struct cache_file found = {0};
 	struct hash hash = {0};
 	uint64_t used_ns;
-	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
-	if (r == 0)
-		r = load(fd, name, &found, &used_ns);
+	int r = load(fd, cache_file_name(file->key, name), &found, &used_ns);
 	/* SUMS was sized for the expected length. */
 	if (r == 0 && found.head.size != file->head.size)
 		r = -EBADMSG;
@@ -287,6 +304,14 @@ int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
 	if (r < 0)
 		return r;
 	return hash_equal(&hash, &file->head.hash) ? 0 : -EBADMSG;
+}
+
+int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
+{
+	CLEANUP(fd_close) int fd = -1;
+	char name[CACHE_FILE_NAME_SIZE];
+	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
+	return r < 0 ? r : cache_file_verify_fd(fd, file, sums);
 }
 
 /* The page at AT, whole, into PAGE; RET is its size. */
@@ -327,23 +352,29 @@ static int read_pages(int fd, const struct cache_file *file, const uint64_t *sum
 	return r;
 }
 
+int cache_file_read_fd(int fd, const struct cache_file *file, const uint64_t *sums, void *data,
+		       size_t size, uint64_t offset, size_t *ret)
+{
+	*ret = 0;
+	if (offset >= file->head.size)
+		return 0;
+	if (size > file->head.size - offset)
+		size = (size_t)(file->head.size - offset);
+	if (sums) {
+		int r = read_pages(fd, file, sums, data, size, offset);
+		*ret = r == 0 ? size : 0;
+		return r;
+	}
+	int r = fd_read_at(fd, data, size, CACHE_FILE_HEADER_SIZE + offset, ret);
+	return r == 0 && *ret < size ? -EBADMSG : r;
+}
+
 int cache_file_read(int dir_fd, const struct cache_file *file, const uint64_t *sums, void *data,
 		    size_t size, uint64_t offset, size_t *ret)
 {
 	CLEANUP(fd_close) int fd = -1;
 	char name[CACHE_FILE_NAME_SIZE];
 	*ret = 0;
-	if (offset >= file->head.size)
-		return 0;
-	if (size > file->head.size - offset)
-		size = (size_t)(file->head.size - offset);
 	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
-	if (r == 0 && sums) {
-		r = read_pages(fd, file, sums, data, size, offset);
-		*ret = r == 0 ? size : 0;
-		return r;
-	}
-	if (r == 0)
-		r = fd_read_at(fd, data, size, CACHE_FILE_HEADER_SIZE + offset, ret);
-	return r == 0 && *ret < size ? -EBADMSG : r;
+	return r < 0 ? r : cache_file_read_fd(fd, file, sums, data, size, offset, ret);
 }

@@ -84,4 +84,14 @@ MUST_CHECK int cache_file_verify(int dir_fd, const struct cache_file *file, uint
 MUST_CHECK int cache_file_read(int dir_fd, const struct cache_file *file, const uint64_t *sums,
 			       void *data, size_t size, uint64_t offset, size_t *ret);
 
+/*
+ * The same for a file without a name, which vanishes with its descriptor. Writing returns that
+ * descriptor. If DIR_FD is -1, the file is in memory.
+ */
+MUST_CHECK int cache_file_write_unnamed(int dir_fd, const struct cache_file *file, void *data,
+					size_t capacity);
+MUST_CHECK int cache_file_verify_fd(int fd, const struct cache_file *file, uint64_t *sums);
+MUST_CHECK int cache_file_read_fd(int fd, const struct cache_file *file, const uint64_t *sums,
+				  void *data, size_t size, uint64_t offset, size_t *ret);
+
 #endif

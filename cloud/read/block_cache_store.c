@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -20,7 +21,19 @@
 #include "base/io.h"
 #include "cloud/read/block_cache.h"
 
+enum {
+	MEMORY_SIZE = 32 << 20, /* a cache in memory holds this much, and MEMORY_BLOCKS more */
+	MEMORY_BLOCKS = 2,
+	DESCRIPTORS_PART = 4, /* a temporary cache uses this fraction of RLIMIT_NOFILE */
+};
+
 /* ---- Eviction and insertion ---- */
+
+uint64_t cache_charge(const struct block_cache *cache, uint64_t size)
+{
+	const uint64_t disk = cache_file_disk(size);
+	return disk > cache->charge_min ? disk : cache->charge_min;
+}
 
 /* ENTRY is busy and unpinned, so the caller owns it. Temporarily releases the lock. */
 static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, bool remember)
@@ -28,7 +41,9 @@ static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, b
 	char name[CACHE_FILE_NAME_SIZE];
 	(void)cache_file_name(entry->file.key, name);
 	pthread_mutex_unlock(&cache->lock);
-	if (!entry->lent)
+	if (entry->unnamed)
+		fd_close(&entry->fd);
+	else if (!entry->lent)
 		(void)unlinkat(cache->dir_fd, name, 0);
 	pthread_mutex_lock(&cache->lock);
 	invariant(cache->used >= entry->disk);
@@ -94,17 +109,29 @@ static bool not_kept(struct block_cache *cache, struct cache_entry *entry, int w
 	return false;
 }
 
+static int write_entry(const struct block_cache *cache, uint64_t number, void *data,
+		       struct cache_entry *entry)
+{
+	const size_t capacity = (size_t)cache->block_size;
+
+	if (!cache->temporary)
+		return cache_file_write(cache->dir_fd, number, &entry->file, data, capacity);
+	entry->fd = cache_file_write_unnamed(cache->dir_fd, &entry->file, data, capacity);
+	entry->unnamed = entry->fd >= 0;
+	return entry->unnamed ? 0 : entry->fd;
+}
+
 static bool keep(struct block_cache *cache, const struct fetch *fetch)
 {
 	struct cache_entry *entry = entry_new(&fetch->file);
 	if (!entry)
 		return not_kept(cache, NULL, -ENOMEM);
+	entry->disk = cache_charge(cache, fetch->file.head.size);
 	if (!reserve_space(cache, entry->disk, fetch->warm))
 		return not_kept(cache, entry, -ENOSPC);
 	uint64_t number = cache->files++;
 	pthread_mutex_unlock(&cache->lock);
-	int r = cache_file_write(cache->dir_fd, number, &fetch->file, fetch->buffer,
-				 (size_t)cache->block_size);
+	int r = write_entry(cache, number, fetch->buffer, entry);
 	pthread_mutex_lock(&cache->lock);
 	cache->reserved -= entry->disk;
 	if (r < 0) /* a full disk, most likely */
@@ -157,6 +184,22 @@ static int open_dir(const char *dir, const char *name)
 	int fd = enter(all_fd, name);
 	(void)close(all_fd);
 	return fd;
+}
+
+uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit)
+{
+	const uint64_t memory_max = MEMORY_SIZE + MEMORY_BLOCKS * cache->block_size;
+	CLEANUP(fd_close) int probe = dir ? open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600) : -1;
+	struct rlimit descriptors;
+
+	cache->temporary = true;
+	if (dir && probe >= 0)
+		cache->dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	if (cache->dir_fd < 0 && limit > memory_max)
+		limit = memory_max;
+	if (getrlimit(RLIMIT_NOFILE, &descriptors) == 0)
+		cache->charge_min = limit / (descriptors.rlim_cur / DESCRIPTORS_PART + 1);
+	return limit;
 }
 
 /* ---- Loading existing files ---- */
@@ -269,7 +312,7 @@ static void load_lent(struct block_cache *cache, const char *dir)
 		fill_table(cache, &findings);
 }
 
-int cache_load(struct block_cache *cache, const char *dir, const char *lent, struct reterr *err)
+static int load_own(struct block_cache *cache, const char *dir, struct reterr *err)
 {
 	CLEANUP(findings_done) struct findings findings = {0};
 	int fd = open_dir(dir, cache->name);
@@ -282,7 +325,13 @@ int cache_load(struct block_cache *cache, const char *dir, const char *lent, str
 		return reterr_set(err, r, "cannot read the cache %s/cloud_page_cache/%s: %s", dir,
 				  cache->name, strerror(-r));
 	fill_table(cache, &findings);
-	if (lent)
-		load_lent(cache, lent);
 	return 0;
+}
+
+int cache_load(struct block_cache *cache, const char *dir, const char *lent, struct reterr *err)
+{
+	const int r = cache->temporary ? 0 : load_own(cache, dir, err);
+	if (r == 0 && lent)
+		load_lent(cache, lent);
+	return r;
 }

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/fd.h"
+
 enum {
 	AGAIN_MS = 5000,     /* longer than one reader takes from a block's beginning to its end */
 	SCAN_MS = 60 * 1000, /* entries replaced faster than this indicate a scan */
@@ -79,8 +81,11 @@ int cache_table_init(struct cache_table *table, uint64_t size_max, uint64_t bloc
 
 void cache_entry_free(struct cache_entry *entry)
 {
-	if (entry)
-		free(entry->sums);
+	if (!entry)
+		return;
+	if (entry->unnamed)
+		fd_close(&entry->fd);
+	free(entry->sums);
 	free(entry);
 }
 

@@ -22,8 +22,10 @@
 struct cache_entry {
 	struct hash id; /* of its key: the name of its file */
 	struct cache_file file;
-	uint64_t disk;  /* bytes charged to this cache */
-	bool lent;      /* the file is another cache's: it is only read */
+	uint64_t disk; /* bytes charged to this cache */
+	bool lent;     /* the file is another cache's: it is only read */
+	bool unnamed;  /* the file exists only as FD */
+	int fd;
 	bool verified;  /* its checksum was checked by this process */
 	uint64_t *sums; /* of its pages, if it is verified; NULL: there was no memory */
 	bool busy;      /* being verified or removed */
