@@ -93,6 +93,8 @@ foreach(module IN LISTS modules)
 endforeach()
 target_compile_definitions(unit_cloud_codec_test_vectors PRIVATE
 	BUCKET_FORMAT_PAGE="${CMAKE_SOURCE_DIR}/docs/internals/bucket-format.md")
+target_compile_definitions(unit_cloud_attach_test_decide PRIVATE
+	OWNERSHIP_PAGE="${CMAKE_SOURCE_DIR}/docs/reference/ownership.md")
 
 # --- tests/crash ---
 file(GLOB sources CONFIGURE_DEPENDS crash/test_*.c)

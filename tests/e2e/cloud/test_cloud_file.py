@@ -2043,22 +2043,24 @@ def a_lost_manifest_is_uploaded_again():
 
 
 @test
-def only_fsck_misses_an_unneeded_manifest():
+def a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
     with clouded() as store, store.mount() as mnt:
-        for _ in range(5):
-            put(mnt, random_bytes(100))
-            flush(mnt)
+        fill(mnt)
         mnt.umount()
-        first, _, third = (os.path.join(store.cloud.dir, key) for key in store.cloud.manifests()[:3])
-        os.unlink(first)
-        store.fsck("--cloud", "--repair")  # from now on all that are there are old ones
-        os.unlink(third)
-        with cloned(store) as other:
-            check_in("missing: manifest 3", other.fsck("--cloud", "--repair", ok=1).err, "fsck of a clone")
-        check(not os.path.exists(third), "a clone has written to the remote")
-        check_in("which no reader needs", store.fsck("--cloud", ok=1).err, "fsck --cloud")
+        shutil.copytree(store.dir, store.dir + ".copy")
+        known = len(store.cloud.manifests())
+        mnt.start()
+        fill(mnt)
+        mnt.umount()
+        os.unlink(os.path.join(store.cloud.dir, store.cloud.manifests()[known]))
         check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
-        check_in("cloud: clean", store.fsck("--cloud").out, "fsck --cloud after the repair")
+        check_in("cloud: clean", store.fsck("--cloud").out, "fsck --cloud of a gap that no reader crosses")
+        manifests = store.cloud.manifests()
+        shutil.rmtree(store.dir)
+        os.rename(store.dir + ".copy", store.dir)
+        with store.mount("take_over", QUICK) as stale:
+            wait_for(lambda: cloud_of(stale)["state"] == "fenced", "the copy to be fenced")
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
 
 
 @test

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """`protofs mount URL MNT`: the local store is created or found, and a second machine becomes a read replica."""
 import glob
+import shutil
 
 from cloud_lib import *
 
@@ -10,6 +11,7 @@ class Machine:
 
     def __init__(self, base, name, url, **variables):
         self.url, self.home, self.mnt = url, f"{base}/{name}", f"{base}/{name}-mnt"
+        self.bucket = url.removeprefix("file://")
         self.env = clean_environment(**variables, HOME=self.home)
         self.env.pop("XDG_STATE_HOME", None)
         os.mkdir(self.home)
@@ -97,7 +99,7 @@ def encryption_is_never_dropped():
         write(wrong, b"another long passphrase\n", mode=0o600)
         with a.mounted("-o", f"encrypt,key_file={key}"):
             a.save("secret-name", b"secret text")
-        run(["grep", "-r", "secret", a.url.removeprefix("file://")], ok=1)
+        run(["grep", "-r", "secret", a.bucket], ok=1)
         b.refuses(says=["encrypted"], stdin=subprocess.DEVNULL)
         b.refuses("--key-file", wrong, says=["passphrase"])
         check_eq(b.stores(), [], "stores after a wrong key")
@@ -157,7 +159,70 @@ def mistakes_create_nothing():
         a.refuses("--durability", "quorum", code=2, says=["no cluster"])
         a.refuses("--cloud", "file:///other", code=2, says=["second URL"])
         check_eq(a.stores(), [], "the stores")
-        check(not os.path.exists(a.url.removeprefix("file://")), "the bucket was created")
+        check(not os.path.exists(a.bucket), "the bucket was created")
+
+
+@test
+def a_new_filesystem_is_announced_or_forbidden():
+    with machines() as (a, b):
+        a.refuses("--no-create", says=["no_create"])
+        check(not os.path.exists(a.bucket), "the bucket was created")
+        write(f"{a.home}/key", b"correct horse battery staple\n", mode=0o600)
+        for url, args, words in ((a.url, [], ["new, unencrypted filesystem"]),
+                                 (f"{a.url}2", ["--key-file", f"{a.home}/key"], ["new, encrypted", "protofs key export"])):
+            said = protofs("mount", url, a.mnt, *args, env=a.env).err
+            protofs("umount", a.mnt)
+            for word in words:
+                check_in(word, said, "what the first mount says without -v")
+        b.refuses("-o", f"no_create,take_over,store={b.home}/late-disk", says=["late-disk"])
+        check_eq(os.listdir(b.home), [], "what a refused take-over has left")
+        with a.mounted("--no-create"):
+            a.save("one", b"1")
+        for suffix in "", "2":  # data remains in the first, and a key object in the second
+            shutil.rmtree(f"{a.bucket}{suffix}/roots")
+            refused("mount", b.url + suffix, b.mnt, env=b.env, says=["no manifest"])
+
+
+@test
+def a_url_is_taken_back_in_one_command():
+    for own_directory in False, True:
+        with machines() as (a, b):
+            store = ["--store", f"{a.home}/store"] if own_directory else []
+            with a.mounted(*store):
+                a.save("one", b"1")
+            with b.mounted("--take-over"):
+                b.save("two", b"2")
+            with a.mounted("--take-back", *store) as said:
+                check_in(".deposed-", said, "where the old store is")
+                a.sees("two", b"2")
+                a.save("three", b"3")
+            with b.mounted():
+                b.sees("three", b"3")
+
+
+@test
+def nobody_accepts_a_bucket_that_went_back():
+    with machines() as (a, b):
+        with a.mounted():
+            a.save("file", b"old")
+        run(["cp", "-a", a.bucket, f"{a.bucket}.old"])
+        with a.mounted():
+            a.save("file", b"new")
+        with b.mounted():
+            b.sees("file", b"new")
+        manifests = len(os.listdir(f"{a.bucket}/roots"))
+        shutil.rmtree(a.bucket)
+        os.rename(f"{a.bucket}.old", a.bucket)
+        for cause in "was rolled back to", "does not continue":
+            b.refuses("--take-over", says=[cause])
+            for machine in a, b:
+                with machine.mounted():
+                    wait_for(lambda: cause in protofs("status", machine.mnt, ok=None).out, "the cause in the status")
+                    check_eq(read(f"{machine.mnt}/file"), b"new", "the file")
+                check_eq(len(machine.stores()), 1, "the machine's stores")
+            with b.mounted("--take-over", "--store", f"{b.home}/stranger"):
+                for _ in range(manifests):
+                    b.save("file", b"diverged")
 
 
 @test
