@@ -90,7 +90,11 @@ replace those in _cloud.conf_.
 
 *take_back*
 	Reclaim the cloud from a store that took over and is out of use. Never put this in fstab. If that store has uploaded
-	data, this is refused: use *protofs clone*.
+	data, a _STORE_ stays read-only. A mount by _URL_ then renames its store to _NAME.deposed-TIME_, and goes on with the
+	bucket's state.
+
+*no_create*
+	With a _URL_: fail unless its local store exists, instead of creating a filesystem or a clone. Use this in fstab.
 
 *flush_interval*=_TIME_
 	How soon data becomes durable without *fsync* (default 1s).
