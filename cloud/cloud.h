@@ -38,6 +38,11 @@ MUST_CHECK int block_store_dir_open(const char *dir, struct reterr *err, struct 
  */
 MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret);
 
+/* How S3 stores new objects: as the fields of struct s3_options, with "" for NULL. */
+struct cloud_storage {
+	char sse[16], kms_key[192], class[64];
+};
+
 struct s3_options {
 	const char *bucket;
 	const char *prefix;   /* without slashes at its ends; NULL or "": none */
@@ -49,8 +54,11 @@ struct s3_options {
 	const char *sse;           /* AES256, aws:kms or aws:kms:dsse; NULL: the bucket's default */
 	const char *sse_kms_key;   /* implies aws:kms; NULL: the account's default key */
 	const char *storage_class; /* of full blocks; NULL: the bucket's default */
-	bool instance_role;        /* credentials may come from EC2's metadata service */
-	bool virtual_host;         /* bucket.host/key instead of host/bucket/key */
+	/* Optional: replaces those three with valid values, for each PUT. Any thread. */
+	void (*storage)(void *arg, struct cloud_storage *ret);
+	void *storage_arg;
+	bool instance_role; /* credentials may come from EC2's metadata service */
+	bool virtual_host;  /* bucket.host/key instead of host/bucket/key */
 	/* http:// beyond this machine too; also by PROTOFS_S3_ALLOW_HTTP=1. Else -EINVAL. */
 	bool allow_http;
 	uint64_t connect_timeout_ms; /* 0: 10,000 */
@@ -65,6 +73,8 @@ struct s3_options {
 MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				   struct block_store **ret);
 
+/* The spelling that S3 wants for the sse KIND; NULL if there is none. */
+const char *s3_sse_find(const char *kind);
 /* Checks only sse, sse_kms_key and storage_class. -EINVAL. */
 MUST_CHECK int s3_options_check_storage(const struct s3_options *options, struct reterr *err);
 
@@ -218,13 +228,14 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 /* ---- Restore points ------------------------------------------------------------------------- */
 
 /*
- * The settings that decide what the loss of a machine can cost. Every manifest records those of
- * its uploader, so that a clone inherits them. A zero field means the default.
+ * The settings of an upload. Every manifest records those of its uploader, so that the next owner
+ * inherits them. A zero field means the default.
  */
 struct cloud_policy {
 	bool synchronous;     /* fsync waits for the upload: durability=cloud */
 	uint64_t interval_ms; /* upload_interval */
 	uint64_t keep_ms;     /* bucket_keep */
+	struct cloud_storage storage;
 };
 
 /* Names the first manifest of a session. Zeroed: none. */
@@ -330,13 +341,11 @@ struct uploader_member {
 
 struct uploader_options {
 	uint64_t block_size;
-	uint64_t upload_interval_ms; /* 0: 5,000 */
-	unsigned transfers;          /* at once, CLOUD_TRANSFERS_MAX at most; 0: 8 */
-	uint64_t bandwidth;          /* bytes a second; 0: no limit */
-	uint64_t disk_max;           /* the source's parts are evicted above it; 0: never */
-	uint64_t keep_ms; /* objects of removed segments stay for so long, for older clones; 0: a day */
-	struct uuid store; /* the owner recorded in manifests */
-	const char *host;  /* shown to a store that this one fences */
+	unsigned transfers; /* at once, CLOUD_TRANSFERS_MAX at most; 0: 8 */
+	uint64_t bandwidth; /* bytes a second; 0: no limit */
+	uint64_t disk_max;  /* the source's parts are evicted above it; 0: never */
+	struct uuid store;  /* the owner recorded in manifests */
+	const char *host;   /* shown to a store that this one fences */
 	/*
 	 * Identifies the remote, so that being fenced from one does not affect another. NULL:
 	 * fencing applies to any remote. This and HOST are borrowed for the call.
@@ -350,6 +359,7 @@ struct uploader_options {
 	bool claim; /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
+	bool held;                  /* send no request until uploader_set_policy() */
 	const struct clock *clock;  /* NULL: the system's */
 	/* Optional. Called once when a failure begins and ends; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
@@ -394,6 +404,8 @@ MUST_CHECK int uploader_start(struct segment_source *source, struct block_store 
  * store first, or this waits for the transfers.
  */
 void uploader_free(struct uploader *uploader);
+/* Applies from the next step on. Does not block. */
+void uploader_set_policy(struct uploader *uploader, const struct cloud_policy *policy);
 void uploader_status(struct uploader *uploader, struct uploader_status *ret);
 /*
  * Waits until everything that was durable at the call, and its root, is uploaded. -ETIMEDOUT after

@@ -186,6 +186,8 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r == 0)
 		r = settings_save(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
+		r = settings_save_properties(clone->destination.partial, &clone->settings, err);
+	if (r == 0)
 		r = destination_take(&clone->destination, err);
 	if (r < 0)
 		io_remove_tree(clone->destination.partial);

@@ -138,6 +138,8 @@ static int write_settings(const struct joining *joining, struct reterr *err)
 		r = settings_parse(text, &settings, err);
 	if (r == 0)
 		r = settings_save(joining->directory, &settings, err);
+	if (r == 0)
+		r = settings_save_properties(joining->directory, &settings, err);
 	settings_done(&settings);
 	return r;
 }

@@ -90,6 +90,8 @@ static int make(struct init *init, struct reterr *err)
 		r = store_make(init->store, &init->format, err);
 	if (r == -EEXIST)
 		r = store_format(init->store, &init->format, err);
+	if (r == 0)
+		r = settings_save_properties(init->store, &init->settings, err);
 	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
 }
 

@@ -29,6 +29,7 @@ static const struct subcommand subcommands[] = {
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
 	{"snapshot", subcommand_snapshot, "create | list | diff | rollback | delete ...",
 	 "manage snapshots of all files"},
+	{"config", subcommand_config, "get | set WHERE ...", "show and change settings"},
 	{"put", subcommand_put, "WHERE FILE...", "append files as atoms, print their pointers"},
 	{"cat", subcommand_cat, "WHERE POINTER", "print an atom"},
 	{"ls", subcommand_ls, "WHERE [segments | atoms SEGMENT | roots | cloud]",

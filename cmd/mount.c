@@ -9,6 +9,7 @@
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
 #include "cmd/mount_url.h"
+#include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "daemon/daemon.h"
 #include "daemon/hidden.h"
@@ -116,8 +117,7 @@ static void warn(const struct mount *mount)
 			log_warning("%s has no unit and is taken as milliseconds; write it as in "
 				    "500ms or 30s",
 				    names[i]);
-	if (mount->options.snapshot_keep_ms && !mount->options.snapshot_interval_ms)
-		log_warning("snapshot_keep has no effect without snapshot_interval");
+	settings_warn(settings, identity_exists(mount->store));
 	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
 	    store_is_in_cloud(mount->store))
 		log_warning("'%s' was uploaded to a cloud and no longer has one: nothing is "

@@ -24,6 +24,7 @@
 #include "store/backup_dir.h"
 #include "store/bucket_keys.h"
 #include "store/destination.h"
+#include "store/properties.h"
 #include "store/store.h"
 
 enum { OPTION_NO_ENCRYPT = 256 };
@@ -82,6 +83,24 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	}
 }
 
+/* Gives the new store its copy of the restored properties. */
+static int restore_properties(const char *path, struct engine *engine, struct reterr *err)
+{
+	const struct settings none = {0};
+	struct properties *properties;
+	struct property_file file;
+
+	if (properties_new(path, &none, &(struct engine_options){0}, &properties) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	int r = properties_learn(properties, engine, err);
+	properties_free(properties);
+	property_file_load(path, &file);
+	if (*file.values.of[PROPERTY_SNAPSHOT_INTERVAL].value)
+		log_warning(
+			"the snapshot schedule is restored too, and deletes scheduled snapshots past snapshot_keep. To keep them, run `protofs config set STORE snapshot_interval=` before you mount");
+	return r;
+}
+
 static int fill(struct restore *restore, struct reterr *err)
 {
 	const struct engine_options options = {.strict_root = true};
@@ -96,6 +115,8 @@ static int fill(struct restore *restore, struct reterr *err)
 		return r;
 	}
 	r = restore_run(restore->from, store.engine, &restore->result, err);
+	if (r == 0)
+		r = restore_properties(restore->destination.partial, store.engine, err);
 	struct reterr cause = {0};
 	int closed = store_close(&store, &cause);
 	if (r == 0 && closed < 0)

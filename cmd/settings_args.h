@@ -13,4 +13,7 @@
 error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings);
 
+/* Warns where the resolved SETTINGS of a mount do not have the effect that they seem to have. */
+void settings_warn(const struct settings *settings, bool is_member);
+
 #endif

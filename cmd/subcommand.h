@@ -16,6 +16,7 @@ subcommand_fn subcommand_bench;
 subcommand_fn subcommand_cat;
 subcommand_fn subcommand_clone;
 subcommand_fn subcommand_cluster;
+subcommand_fn subcommand_config;
 subcommand_fn subcommand_flush;
 subcommand_fn subcommand_fsck;
 subcommand_fn subcommand_history;

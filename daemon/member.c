@@ -23,6 +23,7 @@
 #include "store/cloud.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
+#include "store/properties.h"
 #include "store/requests.h"
 #include "store/store.h"
 #include "store/tier.h"
@@ -157,7 +158,7 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 {
 	const struct self *self = arg;
 
-	if (self->serve->options->settings.durability == DURABILITY_LOCAL)
+	if (properties_durability(self->store.properties) == DURABILITY_LOCAL)
 		return 0;
 	return cluster_commit_point(self->cluster, caller, err);
 }
@@ -170,7 +171,7 @@ static uint32_t yield(void *arg)
 /* With durability=local, the leader acknowledges roots that no majority has. */
 static bool hides_roots(const struct self *self)
 {
-	return self->serve->options->settings.durability != DURABILITY_LOCAL;
+	return properties_durability(self->store.properties) != DURABILITY_LOCAL;
 }
 
 /* A root that was visible while none were hidden stays so: a lock's holder may build on it. */
@@ -245,8 +246,8 @@ static int begin_leading(struct self *self, struct reterr *err)
 	const struct options *options = self->serve->options;
 	struct cluster_status status;
 
-	if (options->settings.durability != DURABILITY_LOCAL)
-		engine_set_keeper(self->store.engine, cluster_barrier(self->cluster));
+	properties_attach_majority(self->store.properties, self->store.engine,
+				   cluster_barrier(self->cluster));
 	await_root(self); /* its predecessor may have acknowledged the newest root */
 	cluster_status(self->cluster, &status);
 	/* If already deposed, status.term is the successor's and must not be uploaded. */

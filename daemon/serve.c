@@ -23,6 +23,7 @@
 #include "store/cloud.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
+#include "store/properties.h"
 #include "store/store.h"
 
 enum {
@@ -203,8 +204,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
 		.noprotect = options->noprotect,
-		.snapshot_interval_ms = options->snapshot_interval_ms,
-		.snapshot_keep_ms = options->snapshot_keep_ms,
+		.properties = properties_fs(store->properties),
 		.fence_root = options->fence_root,
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,

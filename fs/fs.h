@@ -27,6 +27,7 @@ struct hash;
 struct members_status;
 struct remote_caller;
 struct request;
+struct tree;
 struct uuid;
 
 #define FS_BLOB_SIZE_MAX_DEFAULT ((uint64_t)2 << 30)
@@ -83,6 +84,25 @@ struct fs_cluster {
 	void *arg;
 };
 
+enum { FS_PROPERTIES_TEXT_MAX = 1024 };
+
+struct fs_schedule {
+	int64_t interval_ms; /* 0: no snapshots are made or deleted automatically */
+	int64_t keep_ms;
+};
+
+/* The settings that are stored in the tree. Thread-safe; all but SCHEDULE may block. */
+struct fs_properties {
+	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
+	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
+	/* Appends the text of .ctl/config. */
+	int (*describe)(void *arg, struct tree *tree, struct buf *out, struct reterr *err);
+	/* Stores and applies the lines "NAME=VALUE". The caller syncs TREE. -EINVAL. */
+	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
+	struct fs_schedule (*schedule)(void *arg);
+	void *arg;
+};
+
 /* What the engine was opened for. Every role but the first can be followed by fs_resume(). */
 enum fs_role {
 	FS_ROLE_STANDALONE,
@@ -120,12 +140,10 @@ struct fs_options {
 	uint64_t read_ahead_size; /* bytes; 0 is 8 MiB */
 	uint32_t read_size_max;   /* of one request; 0: what the kernel wants */
 
-	uint64_t snapshot_interval_ms; /* 0: no snapshots are made or deleted automatically */
-	uint64_t snapshot_keep_ms;     /* 0 is 30 days */
-
 	bool appends_wait;                /* an append may block until eviction frees space */
 	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */
 	const struct fs_cluster *cluster; /* the same; NULL: the store belongs to none */
+	const struct fs_properties *properties; /* the same; may be NULL */
 	enum fs_role role;
 
 	/* Called for each entry of .ctl/errors, on any thread, with no lock held. May be NULL. */

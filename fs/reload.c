@@ -25,6 +25,7 @@ static bool reload_tree(struct fs *fs)
 		(void)!tree_close(tree, NULL); /* never modified */
 		return false;
 	}
+	view_tree_reconcile(fs, tree);
 	atomic_store(&fs->states[FS_MODULE_TREE], tree);
 	/* Makes the next root wait until this tree's auxiliary files are durable. */
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);

@@ -22,11 +22,12 @@
 #include "fs/fs.h"
 #include "status/cloud.h"
 #include "store/backup_dir.h"
-#include "store/barrier_chain.h"
 #include "store/cloud_checksums.h"
+#include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/corruption.h"
 #include "store/poller.h"
+#include "store/properties.h"
 #include "store/segments.h"
 
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
@@ -66,7 +67,6 @@ struct store_cloud {
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
-	struct barrier_chain barriers;
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
@@ -96,6 +96,7 @@ static int refuse_backup(const char *url, struct reterr *err)
 
 struct cloud_options store_cloud_backend_options(const struct settings *settings)
 {
+	const struct property_set *values = &settings->saved.values;
 	struct cloud_options options = {
 		.s3 =
 			{
@@ -104,9 +105,10 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 				.profile = settings->profile,
 				.credentials_file = settings->credentials,
 				.ca_bundle = settings->ca_bundle,
-				.sse = settings->sse,
-				.sse_kms_key = settings->sse_kms_key,
-				.storage_class = settings->storage_class,
+				.sse = effective_value(settings, values, PROPERTY_SSE),
+				.sse_kms_key = effective_kms_key(settings, values),
+				.storage_class =
+					effective_value(settings, values, PROPERTY_STORAGE_CLASS),
 				.instance_role = settings->instance_role == OPTION_YES,
 				.virtual_host = settings->virtual_host == OPTION_YES,
 			},
@@ -118,8 +120,13 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 	return options;
 }
 
-int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
-			    struct reterr *err, struct block_store **ret)
+static void storage_now(void *properties, struct cloud_storage *ret)
+{
+	*ret = properties_policy(properties).storage;
+}
+
+static int open_remote(const struct settings *settings, struct properties *properties,
+		       enum store_cloud_open_mode how, struct reterr *err, struct block_store **ret)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	const struct bucket_format *format = &settings->format;
@@ -127,6 +134,8 @@ int store_cloud_open_remote(const struct settings *settings, enum store_cloud_op
 
 	if (format->unusable.code)
 		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);
+	options.s3.storage = properties ? storage_now : NULL;
+	options.s3.storage_arg = properties;
 	options.make = how == STORE_CLOUD_CREATE;
 	options.await = how == STORE_CLOUD_AWAIT;
 	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
@@ -143,6 +152,12 @@ int store_cloud_open_remote(const struct settings *settings, enum store_cloud_op
 static bool cache_is_temporary(const struct store_cloud *cloud)
 {
 	return cloud->options.read_only || !cloud->options.store;
+}
+
+int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
+			    struct reterr *err, struct block_store **ret)
+{
+	return open_remote(settings, NULL, how, err, ret);
 }
 
 static uint64_t cache_max(const struct store_cloud *cloud)
@@ -241,7 +256,8 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 		how = STORE_CLOUD_AWAIT;
 	else if (cloud->options.read_only)
 		how = STORE_CLOUD_EXISTING;
-	int r = store_cloud_open_remote(cloud->options.settings, how, err, &cloud->remote);
+	int r = open_remote(cloud->options.settings, cloud->options.properties, how, err,
+			    &cloud->remote);
 	if (r == 0)
 		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
 	if (r < 0) {
@@ -422,7 +438,8 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	struct block_cache_status cache = {0};
 
 	*ret = (struct cloud_status){
-		.durability = settings_durability(settings, cloud->options.member),
+		.durability =
+			option_durability_name(properties_durability(cloud->options.properties)),
 		.state = CLOUD_READING,
 		.encrypted = settings->format.encrypted,
 		.compressed = settings->format.compressed,
@@ -505,7 +522,8 @@ static int flush(struct store_cloud *cloud, uint64_t timeout_ms, const struct re
 		return reterr_set(err, -EROFS,
 				  "this mount is read-only and uploads nothing to '%s'",
 				  cloud->options.settings->cloud);
-	return uploader_flush(cloud->uploader, timeout_ms, caller, err);
+	int r = properties_check_known(cloud->options.properties, err);
+	return r < 0 ? r : uploader_flush(cloud->uploader, timeout_ms, caller, err);
 }
 
 int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err)
@@ -679,6 +697,8 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	engine_stats(engine, &stats);
 	if (stats.read_only)
 		return 0;
+	/* If this fails, the uploader stays held until the mount has its metadata. */
+	(void)!properties_learn(cloud->options.properties, engine, NULL);
 	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
 		       settings->endpoint ? settings->endpoint : "");
 	if (gethostname(host, sizeof(host) - 1) < 0)
@@ -687,12 +707,10 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	const uint64_t disk_max = cloud->options.member ? 0 : parts_max(cloud);
 	const struct uploader_options options = {
 		.block_size = stats.block_size,
-		.upload_interval_ms = settings->upload_interval_ms,
 		.transfers = (unsigned)settings->transfers,
 		.bandwidth = settings->bandwidth,
 		/* Start early, so that concurrent writes still find space. */
 		.disk_max = disk_max - disk_max / EVICT_EARLY_PART,
-		.keep_ms = settings->bucket_keep_ms,
 		.store = stats.store,
 		.host = host,
 		.remote_name = remote,
@@ -700,7 +718,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.take_back = take_back,
 		.claim = cloud->options.claim,
 		.member = cloud->member,
-		.policy = settings_policy(settings),
+		.held = true,
 		.report = cloud->options.report,
 		.report_arg = cloud->options.report_arg,
 	};
@@ -710,11 +728,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (r < 0)
 		return r;
 	atomic_store(&cloud->uploader, uploader);
-	if (settings->durability != DURABILITY_CLOUD)
-		return 0;
-	barrier_chain_init(&cloud->barriers, cloud->member.majority, uploader_keeper(uploader));
-	engine_set_keeper(engine, cloud->member.majority ? &cloud->barriers.keeper
-							 : uploader_keeper(uploader));
+	properties_attach_uploader(cloud->options.properties, engine, uploader);
 	return 0;
 }
 
@@ -780,7 +794,7 @@ void store_cloud_end_upload(struct store_cloud *cloud)
 	evictor_free(atomic_exchange(&cloud->evictor, NULL));
 	if (!cloud->uploader)
 		return;
-	engine_set_keeper(cloud->engine, NULL);
+	properties_attach_uploader(cloud->options.properties, cloud->engine, NULL);
 	uploader_free(cloud->uploader);
 	cloud->uploader = NULL;
 }

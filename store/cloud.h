@@ -20,6 +20,7 @@ struct engine;
 struct engine_options;
 struct fs_cloud;
 struct hash;
+struct properties;
 struct remote_reader;
 struct segment_source;
 struct settings;
@@ -30,8 +31,9 @@ struct uuid;
 
 struct store_cloud_options {
 	const struct settings *settings; /* borrowed; cloud is set */
-	const char *store;               /* the directory. NULL: a mem: store */
-	uint64_t block_size;             /* of the store */
+	struct properties *properties; /* borrowed; NULL if the cloud is only read, without a mount */
+	const char *store;             /* the directory. NULL: a mem: store */
+	uint64_t block_size;           /* of the store */
 	uint32_t node;
 	bool in_cloud; /* the store has uploaded data, or may have */
 	/* Never write to the store's directory: read its cache, and fetch into a temporary one. */

@@ -11,6 +11,7 @@
 #include "store/catch_up.h"
 #include "store/cloud.h"
 #include "store/config/settings.h"
+#include "store/properties.h"
 #include "store/segments.h"
 #include "store/store.h"
 
@@ -77,7 +78,7 @@ int replica_refresh(struct store *store, const char *path, const struct settings
 }
 
 /* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
-static int fence(struct catch_up *clone, struct reterr *err)
+static int fence(struct catch_up *clone, struct properties *properties, struct reterr *err)
 {
 	char host[MANIFEST_HOST_MAX + 1] = "";
 	struct engine_stats stats;
@@ -87,6 +88,8 @@ static int fence(struct catch_up *clone, struct reterr *err)
 		host[0] = '\0';
 	const struct timeline_writer writer = {.store = stats.store, .host = host};
 	int r = catch_up(clone, err);
+	if (r == 0)
+		r = properties_inherit(properties, clone->engine, &clone->newest.policy, err);
 	if (r == 0)
 		r = manifest_feed_fence(clone->remote, clone->applied, &writer, err);
 	if (r == 0)
@@ -113,7 +116,7 @@ int replica_fence_owner(struct store *store, const char *path, const struct sett
 	if (r == 0 && manifest == 0)
 		r = restore_point_find(clone.remote, false, &why, &point);
 	if (r == 0 || (r == -ENOENT && clone.remote))
-		r = fence(&clone, &why);
+		r = fence(&clone, store->properties, &why);
 	r = end(store, r, &why);
 	if (r == 0 || r == -EINVAL)
 		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;

@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
-#include "store/config/settings.h"
+#include "store/config/effective.h"
 #include "store/segments.h"
 #include "store/store.h"
 
@@ -44,7 +44,8 @@ void store_report(struct engine *engine, const struct settings *settings, bool i
 	ret->cloud.state = CLOUD_UNMOUNTED;
 	ret->cloud.encrypted = settings->format.encrypted;
 	ret->cloud.compressed = settings->format.compressed;
-	ret->cloud.durability = settings_durability(settings, is_member);
+	ret->cloud.durability = option_durability_name(
+		effective_durability(settings, &settings->saved.values, is_member));
 	(void)snprintf(ret->cloud.url, sizeof(ret->cloud.url), "%s", settings->cloud);
 	/* A member's journal does not know what other leaders have uploaded. */
 	if (!is_member)

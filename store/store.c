@@ -21,6 +21,7 @@
 #include "store/cloud.h"
 #include "store/cloud_witness.h"
 #include "store/config/settings.h"
+#include "store/properties.h"
 
 bool store_is_memory(const char *path)
 {
@@ -238,6 +239,7 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 		return r;
 	const struct store_cloud_options cloud = {
 		.settings = settings,
+		.properties = store->properties,
 		.store = store_is_memory(path) ? NULL : path,
 		.block_size = geometry.block_size,
 		.node = geometry.node,
@@ -289,6 +291,9 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 {
 	struct engine_options with = *options;
 
+	if (properties_new(store_is_memory(path) ? NULL : path, settings, options,
+			   &store->properties) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
 	/* A member refetches lost data from its peers. Its upload journal may be stale. */
 	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
 	if (!settings->cloud)
@@ -325,6 +330,8 @@ int store_shut(struct store *store, struct reterr *err)
 	int kept = store_cloud_free(store->cloud);
 
 	store->cloud = NULL;
+	properties_free(store->properties);
+	store->properties = NULL;
 	if (r == 0 && kept < 0)
 		r = reterr_set(err, kept, "not all downloaded data could be cached: %s",
 			       strerror(-kept));
@@ -346,6 +353,7 @@ void store_abandon(struct store *store)
 	if (store->engine)
 		engine_abandon(store->engine);
 	store_cloud_free(store->cloud);
+	properties_free(store->properties);
 	disk_free(store->disk);
 	*store = (struct store){0};
 }

@@ -13,13 +13,15 @@ struct disk;
 struct engine;
 struct engine_format_options;
 struct engine_options;
+struct properties;
 struct settings;
 struct store_cloud;
 
 struct store {
 	struct disk *disk;
-	struct engine *engine;     /* NULL until store_open */
-	struct store_cloud *cloud; /* NULL: none is configured, or it was not opened */
+	struct engine *engine;         /* NULL until store_open */
+	struct store_cloud *cloud;     /* NULL: none is configured, or it was not opened */
+	struct properties *properties; /* NULL until store_open_with_cloud */
 };
 
 #define STORE_MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)

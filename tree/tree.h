@@ -22,6 +22,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
+#include "base/slice.h"
 
 struct engine;
 struct uuid;
@@ -411,6 +412,12 @@ MUST_CHECK int tree_getxattr(struct tree *tree, uint64_t inode, const char *name
 MUST_CHECK int tree_setxattr(struct tree *tree, uint64_t inode, const char *name, const void *value,
 			     size_t size, int flags);
 MUST_CHECK int tree_removexattr(struct tree *tree, uint64_t inode, const char *name);
+/*
+ * Sets an attribute of TREE_SPACE, of up to 1 KiB, without completing tree_adopt(). If DEFERRED,
+ * logging waits for the next transaction.
+ */
+MUST_CHECK int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value,
+				    bool deferred);
 /* Appends each name with its NUL. */
 MUST_CHECK int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret);
 

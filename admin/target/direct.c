@@ -22,7 +22,7 @@
 #include "process/progress.h"
 #include "status/status.h"
 #include "store/cloud.h"
-#include "store/config/settings.h"
+#include "store/config/effective.h"
 #include "store/report.h"
 #include "store/store.h"
 #include "tree/tree.h"
@@ -479,6 +479,11 @@ int target_direct_tree(struct target *target, struct tree **ret, struct reterr *
 	return r;
 }
 
+const struct store *target_direct_store(struct target *target)
+{
+	return &direct_of(target)->store;
+}
+
 int target_direct_upload(struct target *target, struct reterr *err)
 {
 	struct store_cloud *cloud = direct_of(target)->store.cloud;
@@ -617,7 +622,9 @@ static enum store_cloud_use cloud_use(const struct direct *direct, enum target_a
 {
 	if (access == TARGET_UPLOAD)
 		return STORE_CLOUD_UPLOAD;
-	return access == TARGET_WRITE && direct->settings.durability == DURABILITY_CLOUD
+	return access == TARGET_WRITE && effective_durability(&direct->settings,
+							      &direct->settings.saved.values,
+							      false) == DURABILITY_CLOUD
 		       ? STORE_CLOUD_UPLOAD
 		       : STORE_CLOUD_READ;
 }

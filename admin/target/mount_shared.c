@@ -31,8 +31,7 @@ int target_mount_attribute(const char *path, const char *name, char *text, size_
 
 /* ---- Errors --------------------------------------------------------------------------------- */
 
-/* The last event of .ctl/errors, on one line. */
-static void last_event(struct mounted *mounted, char *text, size_t size)
+void target_mount_last_event(struct mounted *mounted, char *text, size_t size)
 {
 	CLEANUP(buf_done) struct buf errors = {.max = ERRORS_SIZE_MAX};
 
@@ -64,7 +63,7 @@ int target_mount_failed(struct mounted *mounted, int r, const char *what, struct
 				  what);
 	why[0] = '\0';
 	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
-		last_event(mounted, why, sizeof(why));
+		target_mount_last_event(mounted, why, sizeof(why));
 	return reterr_set(err, r, "%s: %s%s%s%s", what, strerror(-r), why[0] ? " (" : "", why,
 			  why[0] ? ")" : "");
 }

@@ -23,6 +23,7 @@ struct collect_options;
 struct collect_result;
 struct point_file;
 struct source;
+struct store;
 struct target;
 struct tree;
 
@@ -172,6 +173,7 @@ MUST_CHECK int target_direct_open(const char *path, enum target_access access, s
 				  struct target **ret);
 /* Only for an unmounted TARGET: its tree, borrowed until the close. Refuses a damaged one. */
 MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
+const struct store *target_direct_store(struct target *target);
 /* Likewise, under TARGET_UPLOAD: waits until the cloud, if there is one, has all durable data. */
 MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
 /* Borrows the open engine E, which may be in use, for backup_run(). */

@@ -64,6 +64,12 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 		json_name_uint(w, "interval_ms", policy->interval_ms);
 	if (policy->keep_ms > 0)
 		json_name_uint(w, "keep_ms", policy->keep_ms);
+	if (policy->storage.sse[0])
+		json_name_string(w, "sse", policy->storage.sse);
+	if (policy->storage.kms_key[0])
+		json_name_string(w, "sse_kms_key", policy->storage.kms_key);
+	if (policy->storage.class[0])
+		json_name_string(w, "storage_class", policy->storage.class);
 }
 
 static void put_timeline(struct json_writer *w, const struct manifest *m)

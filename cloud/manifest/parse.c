@@ -47,6 +47,9 @@ enum member {
 	MEMBER_SYNCHRONOUS,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
+	MEMBER_SSE,
+	MEMBER_KMS_KEY,
+	MEMBER_STORAGE_CLASS,
 	MEMBER_POINT_TIME,
 	MEMBER_FULL,
 	MEMBER_SINCE,
@@ -100,6 +103,9 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_SSE] = {"sse", AT_TOP, KIND_STRING, 0, false},
+	[MEMBER_KMS_KEY] = {"sse_kms_key", AT_TOP, KIND_STRING, 0, false},
+	[MEMBER_STORAGE_CLASS] = {"storage_class", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_POINT_TIME] = {"point_time", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
@@ -322,6 +328,18 @@ static bool take_host(const unsigned char *text, size_t size, char *host)
 	return true;
 }
 
+static bool take_setting(const unsigned char *text, size_t size, char *ret, size_t capacity)
+{
+	if (size >= capacity)
+		return false;
+	for (size_t i = 0; i < size; i++)
+		if (text[i] < ' ' || text[i] > '~')
+			return false;
+	memcpy(ret, text, size);
+	ret[size] = '\0';
+	return true;
+}
+
 static bool take_payload(const unsigned char *text, size_t size, struct source_root *root)
 {
 	root->payload_size = (uint32_t)(size / 2);
@@ -350,6 +368,15 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_uuid(text, size, &m->cluster);
 	case MEMBER_HOST:
 		return take_host(text, size, m->host);
+	case MEMBER_SSE:
+		return take_setting(text, size, m->policy.storage.sse,
+				    sizeof(m->policy.storage.sse));
+	case MEMBER_KMS_KEY:
+		return take_setting(text, size, m->policy.storage.kms_key,
+				    sizeof(m->policy.storage.kms_key));
+	case MEMBER_STORAGE_CLASS:
+		return take_setting(text, size, m->policy.storage.class,
+				    sizeof(m->policy.storage.class));
 	case MEMBER_SESSION:
 		return take_session(text, size, &m->session);
 	case MEMBER_LAST_SESSION:

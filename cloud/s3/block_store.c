@@ -75,21 +75,20 @@ int s3_request_check(const struct s3_request *request, struct reterr *err)
  * Adds up to three headers, and returns how many. Only full blocks get the storage class: the other
  * objects are small and soon deleted, and colder classes bill a minimum size and age.
  */
-static size_t storage_headers(const struct s3_settings *settings, const char *key,
+static size_t storage_headers(const struct cloud_storage *storage, const char *key,
 			      struct sigv4_pair *headers)
 {
 	struct block_key parsed;
 	size_t count = 0;
-	if (settings->sse)
-		headers[count++] =
-			(struct sigv4_pair){"x-amz-server-side-encryption", settings->sse};
-	if (settings->sse_kms_key[0])
+	if (storage->sse[0] || storage->kms_key[0])
+		headers[count++] = (struct sigv4_pair){"x-amz-server-side-encryption",
+						       storage->sse[0] ? storage->sse : "aws:kms"};
+	if (storage->kms_key[0])
 		headers[count++] = (struct sigv4_pair){
-			"x-amz-server-side-encryption-aws-kms-key-id", settings->sse_kms_key};
-	if (settings->storage_class[0] && block_key_parse(key, &parsed) == 0 &&
+			"x-amz-server-side-encryption-aws-kms-key-id", storage->kms_key};
+	if (storage->class[0] && block_key_parse(key, &parsed) == 0 &&
 	    parsed.kind == BLOCK_KEY_BLOCK)
-		headers[count++] =
-			(struct sigv4_pair){"x-amz-storage-class", settings->storage_class};
+		headers[count++] = (struct sigv4_pair){"x-amz-storage-class", storage->class};
 	return count;
 }
 
@@ -120,7 +119,10 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
 	if (conditional)
 		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};
-	count += storage_headers(&store->client.settings, key, headers + count);
+	struct cloud_storage storage = store->client.settings.storage;
+	if (store->storage)
+		store->storage(store->storage_arg, &storage);
+	count += storage_headers(&storage, key, headers + count);
 	request.call.headers = headers;
 	request.call.header_count = count;
 	request.call.body = data;
@@ -275,6 +277,8 @@ static int store_new(const struct s3_options *options, struct s3_settings *setti
 		return reterr_set(err, r, "%s", strerror(-r));
 	}
 	store->base.ops = &s3_ops;
+	store->storage = options->storage;
+	store->storage_arg = options->storage_arg;
 	atomic_init(&store->conditional, true);
 	*ret = &store->base;
 	return 0;

@@ -14,6 +14,8 @@
 struct s3_store {
 	struct block_store base;
 	struct s3_client client;
+	void (*storage)(void *arg, struct cloud_storage *ret); /* as in struct s3_options */
+	void *storage_arg;
 	/* Whether If-None-Match works there: true until the server says 501, or ignores it. */
 	atomic_bool conditional;
 	atomic_bool one_by_one; /* the server lacks DeleteObjects */

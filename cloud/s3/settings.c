@@ -69,31 +69,36 @@ static int take_place(struct loading *loading)
 
 /* ---- How objects are stored ---- */
 
-static int take_encryption(struct loading *loading)
+const char *s3_sse_find(const char *kind)
 {
 	static const char *const kinds[] = {"AES256", "aws:kms", "aws:kms:dsse"};
-	struct s3_settings *settings = loading->settings;
+
+	for (size_t i = 0; i < ARRAY_SIZE(kinds); i++)
+		if (strcasecmp(kind, kinds[i]) == 0)
+			return kinds[i];
+	return NULL;
+}
+
+static int take_encryption(struct loading *loading)
+{
+	struct cloud_storage *storage = &loading->settings->storage;
 	const char *kind = given(loading->options->sse),
 		   *key = given(loading->options->sse_kms_key);
 
-	if (!kind && !key)
-		return 0;
-	for (size_t i = 0; i < ARRAY_SIZE(kinds); i++) {
-		if (strcasecmp(kind ? kind : "aws:kms", kinds[i]) == 0)
-			settings->sse = kinds[i];
-	}
-	if (!settings->sse)
+	const char *sse = kind ? s3_sse_find(kind) : "";
+	if (!sse)
 		return reterr_set(loading->err, -EINVAL,
 				  "sse is \"%.40s\": it can be AES256, aws:kms or aws:kms:dsse",
 				  kind);
+	(void)snprintf(storage->sse, sizeof(storage->sse), "%s", sse);
 	if (!key)
 		return 0;
-	if (settings->sse == kinds[0] || !s3_is_printable(key))
+	if (strcmp(sse, "AES256") == 0 || !s3_is_printable(key))
 		return reterr_set(
 			loading->err, -EINVAL,
 			"sse_kms_key takes the id, ARN or alias of a key, and needs sse=aws:kms");
-	return s3_copy_setting(loading->err, settings->sse_kms_key, sizeof(settings->sse_kms_key),
-			       key, "sse_kms_key");
+	return s3_copy_setting(loading->err, storage->kms_key, sizeof(storage->kms_key), key,
+			       "sse_kms_key");
 }
 
 /* Other servers have classes of their own, so only those known to be archives are refused. */
@@ -112,8 +117,8 @@ static int take_storage_class(struct loading *loading)
 	if (!s3_is_printable(name) || strchr(name, ' '))
 		return reterr_set(loading->err, -EINVAL,
 				  "storage_class takes a name such as STANDARD_IA");
-	return s3_copy_setting(loading->err, settings->storage_class,
-			       sizeof(settings->storage_class), name, "storage_class");
+	return s3_copy_setting(loading->err, settings->storage.class,
+			       sizeof(settings->storage.class), name, "storage_class");
 }
 
 int s3_options_check_storage(const struct s3_options *options, struct reterr *err)

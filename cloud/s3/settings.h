@@ -23,8 +23,7 @@ struct s3_settings {
 	char ca_bundle[S3_PATH_SIZE]; /* "" the system's */
 	struct s3_endpoint endpoint;
 	struct s3_chain chain;
-	const char *sse; /* x-amz-server-side-encryption; static; NULL: the bucket's default */
-	char sse_kms_key[2049], storage_class[64]; /* "" the default */
+	struct cloud_storage storage;
 };
 
 /* -EINVAL, -EACCES, -ENOMEM as block_store_s3_open. */

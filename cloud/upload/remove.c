@@ -68,6 +68,17 @@ void upload_removals_restart(struct upload_plan *plan)
 	upload_forget_gone(plan);
 }
 
+void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
+{
+	if (keep_ms == plan->removals.keep_ms)
+		return;
+	plan->removals.keep_ms = keep_ms;
+	plan->removals.old_n = plan->removals.look_ms = 0;
+	for (size_t i = 0; i < plan->table.count; i++)
+		if (plan->table.segments[i].gone == GONE_DUE)
+			upload_set_gone(plan, &plan->table.segments[i], GONE_LISTED);
+}
+
 /* ---- When ----------------------------------------------------------------------------------- */
 
 /* Manifests before the last full list are left, or may be. */

@@ -47,6 +47,9 @@ struct upload_removals {
 	bool told; /* refused deletes or versioning were reported */
 };
 
+/* After a change of the retention, nothing is deleted until its age is checked again. */
+void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms);
+
 /* The only function that changes a segment's removal state. */
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 		     enum upload_gone state);

@@ -116,16 +116,43 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	(void)pthread_cond_broadcast(&u->done);
 }
 
+/* Only between steps, which read the plan without the lock, and not within a carried round. */
+static void take_policy(struct uploader *u)
+{
+	const struct cloud_policy *policy = &u->policy;
+	struct upload_plan *plan = &u->plan;
+
+	upload_removals_set_keep(plan, policy->keep_ms > 0 ? policy->keep_ms : KEEP_DEFAULT_MS);
+	plan->interval_ms = policy->interval_ms > 0 ? policy->interval_ms : INTERVAL_DEFAULT_MS;
+	if (plan->round.carried)
+		return;
+	plan->policy = *policy;
+	/* Manifests are not rate-limited. A member's successor may be an older version. */
+	plan->carry.enabled = policy->synchronous && u->bandwidth == 0 && !upload_is_member(plan);
+}
+
+void uploader_set_policy(struct uploader *u, const struct cloud_policy *policy)
+{
+	pthread_mutex_lock(&u->lock);
+	u->policy = *policy;
+	u->held = false;
+	(void)pthread_cond_signal(&u->planner_work);
+	pthread_mutex_unlock(&u->lock);
+}
+
 static void *planner(void *arg)
 {
 	struct uploader *u = arg;
 	struct upload_io io = u->io;
 	struct upload_step step;
 	pthread_mutex_lock(&u->lock);
+	while (u->held && !u->stopping)
+		uploader_wait(u, &u->planner_work, UINT64_MAX);
 	while (!u->stopping) {
 		report_news(u);
 		if (u->stopping)
 			break;
+		take_policy(u);
 		/*
 		 * Read the clock once per iteration, so that each timer is either handled now or
 		 * waited for.
@@ -214,7 +241,7 @@ static void *transferrer(void *arg)
 	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
 	pthread_mutex_lock(&u->lock);
 	while (!u->stopping) {
-		if (upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
+		if (!u->held && upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
 			transfer(u, &io, &step);
 		else
 			await_work(u, &io);
@@ -246,18 +273,11 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.store = options->store,
 		.host = options->host,
 		.block_size = options->block_size,
-		.interval_ms = options->upload_interval_ms > 0 ? options->upload_interval_ms
-							       : INTERVAL_DEFAULT_MS,
 		.disk_max = options->disk_max,
-		.keep_ms = options->keep_ms > 0 ? options->keep_ms : KEEP_DEFAULT_MS,
 		.take_over = options->take_over,
 		.take_back = options->take_back,
 		.claim = options->claim,
 		.member = options->member,
-		.policy = options->policy,
-		/* Manifests are not rate-limited. A member's successor may be an older version. */
-		.carry = options->policy.synchronous && options->bandwidth == 0 &&
-			 !options->member.majority,
 	};
 	if (options->remote_name)
 		plan.remote_id = hash_of(options->remote_name, strlen(options->remote_name));
@@ -371,6 +391,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->io.reading = &u->reading;
 	u->io.sending = &u->sending;
 	u->bandwidth = options->bandwidth;
+	u->policy = options->policy;
+	u->held = options->held;
 	u->report = options->report;
 	u->report_arg = options->report_arg;
 	init_sync(u, transfers);
@@ -380,6 +402,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (r == 0)
 		r = upload_load_journal(source, &u->plan, err);
 	if (r == 0) {
+		take_policy(u);
 		source->ops->listen(source, source_changed, u);
 		r = start_threads(u, transfers + UPLOADER_AHEAD);
 		if (r < 0) {

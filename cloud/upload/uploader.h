@@ -39,6 +39,8 @@ struct uploader {
 	pthread_cond_t left;         /* the last such caller has returned */
 	bool stopping;
 	bool keeper_stopped;
+	bool held;                  /* as in struct uploader_options */
+	struct cloud_policy policy; /* the planner passes it to the plan */
 	bool fence_reported;
 	unsigned waiting;   /* callers waiting on DONE */
 	uint64_t gather_ms; /* the planner pauses until then */

@@ -9,6 +9,7 @@
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
+ *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
  *    run     see run.h
  *    allow-data-loss   see data_loss.h; accept is its older name
  *
@@ -141,6 +142,14 @@ static int make_upload(struct fs_request *request, struct buf *out)
 	return report.has_cloud ? cloud_status_as_text(&report.cloud, out) : -ENOENT;
 }
 
+static int make_config(struct fs_request *request, struct buf *out)
+{
+	const struct fs_properties *properties = fs_options(request->fs)->properties;
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+
+	return properties ? properties->describe(properties->arg, tree, out, &request->err) : 0;
+}
+
 /* ---- Commands: TEXT is what was written, without the white space around it ------------------- */
 
 MUST_CHECK static int sync_all(struct fs_request *request)
@@ -207,6 +216,23 @@ static int do_flush(struct fs_request *request, const char *text)
 	return cloud->flush(cloud->arg, &caller, &request->err);
 }
 
+static int do_config(struct fs_request *request, const char *text)
+{
+	const struct fs_properties *properties = fs_options(request->fs)->properties;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	const struct remote_caller caller = request_caller(request);
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+
+	int r = properties ? request_check_leader(request) : -ENOTSUP;
+	if (r == 0)
+		r = engine_check_writable(request->engine, &request->err);
+	if (r == 0)
+		r = properties->change(properties->arg, tree, text, &request->err);
+	if (r == 0) /* a higher durability also covers the earlier writes */
+		r = sync_all(request);
+	return r < 0 || !cloud ? r : cloud->flush(cloud->arg, &caller, &request->err);
+}
+
 /* ---- Files ---------------------------------------------------------------------------------- */
 
 /* A file has either its own VIEW, or MAKE for reading, COMMAND for writing, or both. */
@@ -246,6 +272,7 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "gc", .make = make_gc, .command = do_gc, .takes = COLLECT_COMMANDS},
 	{.name = "run", .view = &view_ctl_run},
 	{.name = "counters", .make = make_counters},
+	{.name = "config", .make = make_config, .command = do_config, .takes = "NAME=VALUE"},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -308,7 +335,7 @@ int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 	return -ENOENT;
 }
 
-enum { COMMAND_SIZE = UUID_TEXT_LENGTH + 8 };
+enum { COMMAND_SIZE = FS_PROPERTIES_TEXT_MAX };
 
 static bool is_space(char c)
 {

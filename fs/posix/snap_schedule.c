@@ -11,19 +11,19 @@
 
 #include "base/array.h"
 #include "base/sleeper.h"
+#include "engine/engine.h"
 #include "fs/core/core.h"
 
 #define MS_NS INT64_C(1000000)
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
-#define KEEP_DEFAULT_MS (30 * DAY_MS)
 
 enum { RECENT_COUNT = 24, POLL_MS = 500, RETRY_MS = 60000 };
 
 struct snap_schedule {
 	struct fs *fs;
 	const struct snap_handles *handles;
-	int64_t interval_ms, keep_ms;
+	int64_t interval_ms, keep_ms; /* only the thread uses them */
 	pthread_t thread;
 	struct sleeper stop;
 };
@@ -112,6 +112,8 @@ MUST_CHECK static int run_round(const struct snap_schedule *schedule, int64_t no
 	/* The first transaction would end a restore through wal/in/. */
 	if (!tree_has_own_log(tree))
 		return -EAGAIN;
+	if (engine_check_writable(schedule->fs->engine, NULL) == -EROFS)
+		return -EAGAIN; /* a clone or a fenced store, which has reported that */
 	int r = tree_snapshots(tree, add_scheduled, &series);
 	if (r == 0)
 		r = series.result;
@@ -135,18 +137,38 @@ static int64_t coarse_now_ms(void)
 	return (int64_t)now.tv_sec * 1000 + now.tv_nsec / MS_NS;
 }
 
+/* Returns whether the properties have changed. */
+static bool refresh(struct snap_schedule *schedule)
+{
+	const struct fs_properties *properties = schedule->fs->options.properties;
+	const struct fs_schedule now = properties->schedule(properties->arg);
+	const bool changed = now.interval_ms != schedule->interval_ms ||
+			     now.keep_ms != schedule->keep_ms;
+
+	schedule->interval_ms = now.interval_ms;
+	schedule->keep_ms = now.keep_ms;
+	return changed;
+}
+
+static uint64_t retry_ms(const struct snap_schedule *schedule)
+{
+	return schedule->interval_ms < RETRY_MS ? (uint64_t)schedule->interval_ms : RETRY_MS;
+}
+
 static void *run(void *arg)
 {
 	struct snap_schedule *schedule = arg;
-	const int64_t retry_ms = schedule->interval_ms < RETRY_MS ? schedule->interval_ms
-								  : RETRY_MS;
 	int64_t done = -1; /* the interval of the last successful round */
 	bool failing = false;
 	struct reterr event;
 
-	while (!sleeper_sleep_for(&schedule->stop, failing ? (uint64_t)retry_ms : POLL_MS)) {
+	while (!sleeper_sleep_for(&schedule->stop, failing ? retry_ms(schedule) : POLL_MS)) {
 		const int64_t now_ms = coarse_now_ms();
-		if (now_ms / schedule->interval_ms == done)
+		if (refresh(schedule)) {
+			done = -1;
+			failing = false;
+		}
+		if (schedule->interval_ms == 0 || now_ms / schedule->interval_ms == done)
 			continue;
 		int r = run_round(schedule, now_ms);
 		if (r == -EAGAIN)
@@ -169,16 +191,10 @@ int snap_schedule_start(struct fs *fs, const struct snap_handles *handles,
 			struct snap_schedule **ret)
 {
 	struct snap_schedule *schedule = malloc(sizeof(*schedule));
-	const int64_t keep_ms = (int64_t)fs->options.snapshot_keep_ms;
 
 	if (!schedule)
 		return -ENOMEM;
-	*schedule = (struct snap_schedule){
-		.fs = fs,
-		.handles = handles,
-		.interval_ms = (int64_t)fs->options.snapshot_interval_ms,
-		.keep_ms = keep_ms ? keep_ms : KEEP_DEFAULT_MS,
-	};
+	*schedule = (struct snap_schedule){.fs = fs, .handles = handles};
 	sleeper_init(&schedule->stop);
 	int r = -pthread_create(&schedule->thread, NULL, run, schedule);
 	if (r < 0) {

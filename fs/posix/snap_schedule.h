@@ -1,4 +1,4 @@
-/* The thread behind the mount option snapshot_interval. It runs only in a role that can write. */
+/* The thread behind the property snapshot_interval. It runs only in a role that can write. */
 #ifndef PROTOFS_FS_POSIX_SNAP_SCHEDULE_H
 #define PROTOFS_FS_POSIX_SNAP_SCHEDULE_H
 

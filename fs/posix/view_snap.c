@@ -433,8 +433,7 @@ static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state
 	if (!snaps)
 		return -ENOMEM;
 	int r = snaps->handles ? 0 : snap_handles_new(&snaps->handles);
-	if (r < 0 || fs->options.snapshot_interval_ms == 0 || fs->options.read_only ||
-	    fs_only_reads(fs))
+	if (r < 0 || !fs->options.properties || fs->options.read_only || fs_only_reads(fs))
 		return r;
 	return snap_schedule_start(fs, snaps->handles, &snaps->schedule);
 }

@@ -848,6 +848,16 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 	return tree_open(fs->engine, &options, err, ret);
 }
 
+void view_tree_reconcile(struct fs *fs, struct tree *tree)
+{
+	const struct fs_properties *properties = fs->options.properties;
+	const bool writes = !fs->options.read_only && engine_check_writable(fs->engine, NULL) == 0;
+
+	/* The tree has reported that it is unreachable, and reload.c calls this again. */
+	if (properties && (writes || fs->options.cluster))
+		(void)properties->reconcile(properties->arg, tree, writes, NULL);
+}
+
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	struct tree *tree;
@@ -855,6 +865,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	if (r < 0)
 		return r;
 	fs->placeholder = tree_log_is_unreachable(tree) ? tree : NULL;
+	view_tree_reconcile(fs, tree);
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;
@@ -909,6 +920,8 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 int view_tree_follow(struct fs *fs, struct reterr *err)
 {
 	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
+	if (r == 0)
+		view_tree_reconcile(fs, fs_state(fs, FS_MODULE_TREE));
 	return r == -EAGAIN ? 0 : r; /* no complete transaction has arrived */
 }
 

@@ -7,6 +7,8 @@
 struct tree;
 struct tree_attr;
 
+/* Applies the properties in TREE, which was opened, replaced or replicated. */
+void view_tree_reconcile(struct fs *fs, struct tree *tree);
 /* As tree_open(), with the options of this mount and role. */
 MUST_CHECK int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret);
 

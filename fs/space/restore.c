@@ -10,6 +10,7 @@
 
 #include "fs/core/core.h"
 #include "fs/posix/view_top.h"
+#include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
 /* Opens the tree of the restored segments. RET is NULL while required segments are missing. */
@@ -182,6 +183,7 @@ MUST_CHECK static int show(struct fs_request *request, struct tree *before)
 		return r;
 	if (tree_replace(space_tree(space), after) == 0) {
 		atomic_store(&request->fs->tree_replaced, true);
+		view_tree_reconcile(request->fs, space_tree(space));
 		r = top_check_layout(space_tree(space), top_layout(request->fs), &request->err);
 	} else {
 		report_hidden_files(request, after);

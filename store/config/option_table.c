@@ -227,6 +227,7 @@ static int check_storage(const struct option_row *option, const char *value, str
 {
 	const struct s3_options s3 = {
 		.sse = strcmp(option->name, "sse") == 0 ? value : NULL,
+		.sse_kms_key = strcmp(option->name, "sse_kms_key") == 0 ? value : NULL,
 		.storage_class = strcmp(option->name, "storage_class") == 0 ? value : NULL,
 	};
 	return s3_options_check_storage(&s3, err);
@@ -291,14 +292,28 @@ static int read_answer(const struct option_row *option, const char *value, bool 
 static const char *const durabilities[] = {
 	[DURABILITY_LOCAL] = "local", [DURABILITY_QUORUM] = "quorum", [DURABILITY_CLOUD] = "cloud"};
 
-static int set_durability(enum option_durability *durability, const char *level, struct reterr *err)
+enum option_durability option_durability_find(const char *name)
 {
 	for (size_t i = DURABILITY_LOCAL; i < ARRAY_SIZE(durabilities); i++)
-		if (strcasecmp(level, durabilities[i]) == 0) {
-			*durability = (enum option_durability)i;
-			return 0;
-		}
-	return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'", level);
+		if (strcasecmp(name, durabilities[i]) == 0)
+			return (enum option_durability)i;
+	return DURABILITY_UNSET;
+}
+
+const char *option_durability_name(enum option_durability level)
+{
+	return durabilities[level];
+}
+
+static int set_durability(enum option_durability *durability, const char *name, struct reterr *err)
+{
+	const enum option_durability level = option_durability_find(name);
+
+	if (level == DURABILITY_UNSET)
+		return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'",
+				  name);
+	*durability = level;
+	return 0;
 }
 
 static int read_number(const struct option_row *option, const char *value, uint64_t *ret,
@@ -442,6 +457,45 @@ void option_clear(const struct option_row *option, struct settings *settings)
 	if (is_text(option))
 		free(value_of(option, settings).text);
 	memset(field_of(option, settings), 0, size_of(option));
+}
+
+static void show(const struct option_row *option, union value value,
+		 char ret[static OPTION_LINE_MAX + 1])
+{
+	char number[VALUE_TEXT_SIZE];
+	const char *text;
+
+	if (is_text(option))
+		text = strcmp(option->name, "sse") == 0 ? s3_sse_find(value.text) : value.text;
+	else if (option->kind == OPTION_ANSWER)
+		text = value.answer == OPTION_YES ? "yes" : "no";
+	else if (option->kind == OPTION_DURABILITY)
+		text = durabilities[value.durability];
+	else
+		text = value_print(option->unit, value.number, number);
+	(void)snprintf(ret, OPTION_LINE_MAX + 1, "%s", text);
+}
+
+void option_show(const struct option_row *option, const struct settings *settings,
+		 char ret[static OPTION_LINE_MAX + 1])
+{
+	show(option, value_of(option, settings), ret);
+}
+
+int option_normalize(const struct option_row *option, const char *value,
+		     char ret[static OPTION_LINE_MAX + 1], struct reterr *err)
+{
+	struct option_row alone = *option;
+	union value parsed = {.number = 0};
+
+	alone.field = 0;
+	int r = option_set(&alone, &parsed, value, err);
+	if (r < 0)
+		return r;
+	show(option, parsed, ret);
+	if (is_text(option))
+		free(parsed.text);
+	return 0;
 }
 
 /* Quotes a value that contains a quote or a comment character. */

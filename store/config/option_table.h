@@ -72,11 +72,22 @@ const struct option_row *option_find(const struct option_row *first, const char 
 MUST_CHECK int option_set(const struct option_row *option, void *record, const char *value,
 			  struct reterr *err);
 
+/* Validates VALUE likewise, and writes it as option_show() would. For numbers, texts and levels. */
+MUST_CHECK int option_normalize(const struct option_row *option, const char *value,
+				char ret[static OPTION_LINE_MAX + 1], struct reterr *err);
+
+/* DURABILITY_UNSET if NAME is no level. */
+enum option_durability option_durability_find(const char *name);
+const char *option_durability_name(enum option_durability level);
+
 /* For cloud options only. A zero field is unset. */
 bool option_is_set(const struct option_row *option, const struct settings *settings);
 MUST_CHECK int option_copy(const struct option_row *option, struct settings *to,
 			   const struct settings *from); /* -ENOMEM */
 void option_clear(const struct option_row *option, struct settings *settings);
+/* Writes a value that is set, for people: without quotes, and with units. */
+void option_show(const struct option_row *option, const struct settings *settings,
+		 char ret[static OPTION_LINE_MAX + 1]);
 /* Appends its value as option_set() reads it back. -ENOMEM; -EFBIG. */
 MUST_CHECK int option_print(const struct option_row *option, const struct settings *settings,
 			    struct buf *out);

@@ -124,7 +124,7 @@ int options_set(struct options *options, const char *name, const char *value, st
 		int r = option_set(option, options, value, err);
 		if (option->unit == VALUE_TIME)
 			options->unit_missing = r > 0 ? option->name : NULL;
-		return r < 0 ? r : 0;
+		return r < 0 ? r : settings_note_option(&options->settings, name, value, err);
 	}
 	if (strcmp(name, "remount") == 0 && !value) {
 		options->remount = true;

@@ -2,12 +2,11 @@
 #include "store/config/settings.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/clock.h"
 #include "cloud/cloud.h"
 
 void settings_done(struct settings *settings)
@@ -16,6 +15,32 @@ void settings_done(struct settings *settings)
 		option_clear(option, settings);
 	bucket_format_done(&settings->format);
 	*settings = (struct settings){0};
+}
+
+static uint64_t bit_of(const struct option_row *option)
+{
+	return UINT64_C(1) << (option - option_table_cloud());
+}
+
+bool settings_is_given(const struct settings *settings, const struct option_row *option)
+{
+	return settings->given & bit_of(option);
+}
+
+int settings_note_option(struct settings *settings, const char *name, const char *value,
+			 struct reterr *err)
+{
+	const enum property_id id = property_find(name);
+
+	if (id == PROPERTY_COUNT)
+		return 0;
+	int r = property_set_put(&settings->options, id, value, err);
+	if (r < 0)
+		return r;
+	settings->options.of[id].stamp = clock_wall_ns() / 1000000;
+	if (property_may_mean_months(id, value))
+		settings->unit_ambiguous = property_name(id);
+	return 0;
 }
 
 int settings_set(struct settings *settings, const char *name, const char *value, struct reterr *err)
@@ -27,7 +52,10 @@ int settings_set(struct settings *settings, const char *name, const char *value,
 	int r = option_set(option, settings, value, err);
 	if (option->unit == VALUE_TIME)
 		settings->unit_missing = r > 0 ? option->name : NULL;
-	return r < 0 ? r : 0;
+	if (r < 0)
+		return r;
+	settings->given |= bit_of(option);
+	return settings_note_option(settings, name, value, err);
 }
 
 int settings_override(struct settings *settings, const struct settings *over)
@@ -37,45 +65,24 @@ int settings_override(struct settings *settings, const struct settings *over)
 			return -ENOMEM;
 	if (over->upload_interval_ms)
 		settings->unit_missing = over->unit_missing;
+	if (over->unit_ambiguous)
+		settings->unit_ambiguous = over->unit_ambiguous;
+	settings->given |= over->given;
+	property_set_merge(&settings->options, &over->options);
 	return 0;
-}
-
-const char *settings_durability(const struct settings *settings, bool is_member)
-{
-	if (settings->durability == DURABILITY_CLOUD)
-		return "cloud";
-	return is_member && settings->durability != DURABILITY_LOCAL ? "quorum" : "local";
-}
-
-struct cloud_policy settings_policy(const struct settings *settings)
-{
-	return (struct cloud_policy){
-		.synchronous = settings->durability == DURABILITY_CLOUD,
-		.interval_ms = settings->upload_interval_ms,
-		.keep_ms = settings->bucket_keep_ms,
-	};
-}
-
-/* Goes through the parser for its range check. */
-static int set_ms(struct settings *settings, const char *name, uint64_t ms, struct reterr *err)
-{
-	char text[32];
-
-	(void)snprintf(text, sizeof(text), "%" PRIu64 "ms", ms);
-	return settings_set(settings, name, text, err);
 }
 
 int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
 		     struct reterr *err)
 {
-	int r = 0;
+	struct property_set inherited;
 
-	if (policy->synchronous && settings->durability == DURABILITY_UNSET)
-		settings->durability = DURABILITY_CLOUD;
-	if (policy->interval_ms && !settings->upload_interval_ms)
-		r = set_ms(settings, "upload_interval", policy->interval_ms, err);
-	if (r == 0 && policy->keep_ms && !settings->bucket_keep_ms)
-		r = set_ms(settings, "bucket_keep", policy->keep_ms, err);
+	int r = property_set_of_policy(policy, &inherited, err);
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_SSE; id++) {
+		const struct option_row *option = option_find(option_table, property_name(id));
+		if (inherited.of[id].stamp && !option_is_set(option, settings))
+			r = option_set(option, settings, inherited.of[id].value, err);
+	}
 	return r;
 }
 
@@ -135,8 +142,10 @@ bool settings_any(const struct settings *settings)
 
 int settings_check(const struct settings *settings, struct reterr *err)
 {
+	const struct s3_options s3 = {.sse = settings->sse, .sse_kms_key = settings->sse_kms_key};
+
 	if (settings->cloud)
-		return 0;
+		return is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;
 	if (settings->durability == DURABILITY_CLOUD)
 		return reterr_set(
 			err, -EINVAL,

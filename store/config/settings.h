@@ -1,6 +1,8 @@
 /*
  * A store's cloud settings. `init` and `clone` save them in cloud.conf, and mount options override
  * them. The file holds no secrets: credentials come from the environment, ~/.aws or a named file.
+ *
+ * The fields of properties only hold a line or an option. effective.h has the values that apply.
  */
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_H
@@ -15,6 +17,7 @@
 #include "base/slice.h"
 #include "store/config/bucket_format.h"
 #include "store/config/option_table.h"
+#include "store/config/property_file.h"
 
 struct buf;
 struct cloud_policy;
@@ -45,6 +48,11 @@ struct settings {
 	struct bucket_format format;
 	/* The name of a duration that was given without a unit, for a warning; else NULL. */
 	const char *unit_missing;
+	const char *unit_ambiguous; /* likewise, a retention such as "6m" */
+
+	uint64_t given;              /* see settings_is_given() */
+	struct property_set options; /* the properties among the options, stamped when given */
+	struct property_file saved;  /* with the edits of cloud.conf applied */
 };
 
 void settings_done(struct settings *settings);
@@ -53,15 +61,19 @@ void settings_done(struct settings *settings);
 MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
 			    struct reterr *err);
 
+/* Records the valid option NAME, if it is a property. settings_set() includes this. -ENOMEM. */
+MUST_CHECK int settings_note_option(struct settings *settings, const char *name, const char *value,
+				    struct reterr *err);
+/* Whether the value of OPTION comes from the command line, and not from cloud.conf. */
+bool settings_is_given(const struct settings *settings, const struct option_row *option);
+
 /* Copies every field that is set in OVER. -ENOMEM. */
 MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
 
-/* What fsync waits for, with the default applied: "local", "quorum" or "cloud". */
-const char *settings_durability(const struct settings *settings, bool is_member);
-
-/* The settings that travel with the store, in its manifests. */
-struct cloud_policy settings_policy(const struct settings *settings);
-/* Fills those that are unset from POLICY, which is untrusted. -EINVAL a value is out of range. */
+/*
+ * Fills unset lines from POLICY, which is untrusted, for versions that read only cloud.conf. -EINVAL a
+ * value is out of range.
+ */
 MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
 				struct reterr *err);
 
@@ -101,6 +113,9 @@ MUST_CHECK int settings_print(const struct settings *settings, struct buf *text)
 /* Replaces the file, durably. */
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,
 			     struct reterr *err);
+/* For a new STORE with its cloud.conf: makes the options in SETTINGS properties of the filesystem. */
+MUST_CHECK int settings_save_properties(const char *store, const struct settings *settings,
+					struct reterr *err);
 
 /* The <id> of the cache directory cloud_page_cache/server_<id>: server_id, or NODE printed into NUMBER. */
 const char *settings_server_id(const struct settings *settings, uint32_t node,

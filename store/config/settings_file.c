@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/buf.h"
@@ -129,6 +130,20 @@ static int on_value(void *arg, const char *section, const char *name, const char
 	return settings_set(reading->settings, name, plain_value(text), &reading->err) == 0;
 }
 
+/* settings_set() has taken the lines for options. */
+static void mark_as_lines(struct settings *settings)
+{
+	struct property_set *lines = &settings->saved.lines;
+
+	*lines = settings->options;
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (lines->of[i].stamp)
+			lines->of[i].stamp = PROPERTY_UNDATED;
+	settings->saved.values = *lines;
+	settings->options = (struct property_set){0};
+	settings->given = 0;
+}
+
 int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 {
 	struct settings settings = {0};
@@ -142,6 +157,7 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 			SETTINGS_FILE);
 	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
 	if (line == 0 && !reading.too_long) {
+		mark_as_lines(&settings);
 		*ret = settings;
 		return 0;
 	}
@@ -155,6 +171,21 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 			  reading.err.code ? reading.err.text : "it is not `name = value`");
 }
 
+static void load_properties(const char *store, int fd, struct settings *settings)
+{
+	const struct property_set lines = settings->saved.lines;
+	struct stat st;
+
+	property_file_load(store, &settings->saved);
+	/* A file that was lost or emptied is no request to reset the properties. */
+	if (fstatat(fd, SETTINGS_FILE, &st, 0) < 0 || st.st_size == 0) {
+		settings->saved.lines = lines;
+		return;
+	}
+	const int64_t time_ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;
+	property_file_take_lines(&settings->saved, &lines, time_ms > 0 ? (uint64_t)time_ms : 0);
+}
+
 int settings_load(const char *store, struct settings *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
@@ -166,6 +197,8 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
 	r = settings_parse(buf_slice(&text), ret, err);
+	if (r == 0)
+		load_properties(store, fd, ret);
 	if (r == 0)
 		bucket_format_load(store, ret->key_path, &ret->format);
 	return r;
@@ -214,6 +247,19 @@ int settings_save(const char *store, const struct settings *settings, struct ret
 	if (r == 0)
 		r = io_replace_file(fd, SETTINGS_FILE, text.data, text.size, 0600);
 	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", SETTINGS_FILE, strerror(-r)) : 0;
+}
+
+int settings_save_properties(const char *store, const struct settings *settings, struct reterr *err)
+{
+	struct settings written = {0};
+
+	int r = settings_load(store, &written, err);
+	property_set_merge(&written.saved.values, &settings->options);
+	if (r == 0 && (written.cloud ||
+		       !property_set_equal(&written.saved.values, &(struct property_set){0})))
+		r = property_file_save(store, &written.saved, err);
+	settings_done(&written);
+	return r;
 }
 
 /* ---- Merging saved and given settings -------------------------------------------------------- */
@@ -288,9 +334,6 @@ int settings_remember(const char *store, const struct settings *settings, struct
 		.profile = settings->profile,
 		.credentials = settings->credentials,
 		.ca_bundle = settings->ca_bundle,
-		.sse = settings->sse,
-		.sse_kms_key = settings->sse_kms_key,
-		.storage_class = settings->storage_class,
 		.instance_role = settings->instance_role,
 		.virtual_host = settings->virtual_host,
 	};

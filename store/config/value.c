@@ -12,8 +12,6 @@
 #include "base/digits.h"
 #include "codec/text.h"
 
-enum { PRINTED_SIZE = 32 };
-
 struct unit {
 	const char *name;
 	uint64_t factor;
@@ -39,7 +37,7 @@ static const struct unit sizes[] = {
 	{"T", UINT64_C(1) << 40},
 };
 
-enum { TIMES_PRINTED = 6 };
+enum { TIMES_PRINTED = 5 };
 
 static bool is_time(enum value_unit unit)
 {
@@ -148,8 +146,7 @@ static int parse(enum value_unit unit, const char *text, uint64_t *ret)
 
 /* ---- Diagnostics ----------------------------------------------------------------------------- */
 
-/* Uses the largest unit that divides VALUE. */
-static const char *print(enum value_unit unit, uint64_t value, char text[static PRINTED_SIZE])
+const char *value_print(enum value_unit unit, uint64_t value, char text[static VALUE_TEXT_SIZE])
 {
 	const struct unit *units = is_time(unit) ? times : sizes;
 	size_t count = is_time(unit) ? (size_t)TIMES_PRINTED : ARRAY_SIZE(sizes);
@@ -158,7 +155,7 @@ static const char *print(enum value_unit unit, uint64_t value, char text[static 
 	for (size_t i = 1; unit != VALUE_COUNT && value && i < count; i++)
 		if (value % units[i].factor == 0)
 			best = i;
-	(void)snprintf(text, PRINTED_SIZE, "%" PRIu64 "%s", value / units[best].factor,
+	(void)snprintf(text, VALUE_TEXT_SIZE, "%" PRIu64 "%s", value / units[best].factor,
 		       unit == VALUE_COUNT ? "" : units[best].name);
 	return text;
 }
@@ -180,20 +177,20 @@ static int refuse_form(enum value_unit unit, const char *text, struct reterr *er
 static int refuse_range(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
 			struct reterr *err)
 {
-	char from[PRINTED_SIZE], to[PRINTED_SIZE];
+	char from[VALUE_TEXT_SIZE], to[VALUE_TEXT_SIZE];
 
-	print(unit, min, from);
+	value_print(unit, min, from);
 	if (unit == VALUE_COUNT)
 		return max == UINT64_MAX
 			       ? reterr_set(err, -EINVAL, "'%.100s' is no number from %s on", text,
 					    from)
 			       : reterr_set(err, -EINVAL, "'%.100s' is no number from %s to %s",
-					    text, from, print(unit, max, to));
+					    text, from, value_print(unit, max, to));
 	if (max == UINT64_MAX)
 		return reterr_set(err, -EINVAL, "'%.100s' is out of range: %s is the least", text,
 				  from);
 	return reterr_set(err, -EINVAL, "'%.100s' is out of range: from %s to %s", text, from,
-			  print(unit, max, to));
+			  value_print(unit, max, to));
 }
 
 int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max, uint64_t *ret,

@@ -43,9 +43,9 @@ static void start_upload(struct machine *m, struct segment_source *source, uint6
 
 	engine_stats(d->engine, &stats);
 	struct uploader_options options = {.block_size = BLOCK_BYTES,
-					   .upload_interval_ms = UPLOAD_INTERVAL_MS,
+					   .policy.interval_ms = UPLOAD_INTERVAL_MS,
 					   .transfers = 2,
-					   .keep_ms = BUCKET_KEEP_MS,
+					   .policy.keep_ms = BUCKET_KEEP_MS,
 					   .store = stats.store,
 					   .host = "simulated",
 					   .take_over = m->takes_over,

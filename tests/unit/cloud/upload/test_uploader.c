@@ -45,8 +45,8 @@ static void start_with(struct uploader_options options)
 	options.report = on_report;
 	if (uuid_is_zero(&options.store))
 		options.store = source_model_uuid(9);
-	if (options.upload_interval_ms == 0)
-		options.upload_interval_ms = 20;
+	if (options.policy.interval_ms == 0)
+		options.policy.interval_ms = 20;
 	int r = uploader_start(&source.source, net, &options, &err, &uploader);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -176,7 +176,7 @@ START_TEST(test_commits_leave_idle_threads_asleep)
 {
 	enum { SCANS = 40 };
 	start_with((struct uploader_options){.transfers = CLOUD_TRANSFERS_MAX,
-					     .upload_interval_ms = 3600000});
+					     .policy.interval_ms = 3600000});
 	flush();
 	const long before = sleeps_of_others();
 	for (unsigned i = 0; i < SCANS; i++) {
@@ -309,7 +309,7 @@ static int wait_end(struct waiter *w)
 START_TEST(test_barrier_wait)
 {
 	struct waiter bytes, root;
-	start_with((struct uploader_options){.upload_interval_ms = 3600000});
+	start_with((struct uploader_options){.policy.interval_ms = 3600000});
 	source_model_append(&source, log_number, 100);
 	flush();
 	for (unsigned i = 0; i < 20; i++) {
@@ -404,7 +404,7 @@ START_TEST(test_removed_while_waited_for)
 	struct waiter waiter;
 	source_model_append(&source, source_model_add(&source, &uuid, 2, false), 10);
 	source.segments[1].unreadable = true;
-	start_with((struct uploader_options){.upload_interval_ms = 3600000});
+	start_with((struct uploader_options){.policy.interval_ms = 3600000});
 	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, NULL), -EROFS);
 	atomic_store(&held, true);
 	faulty_store_set(net, &holds);
@@ -777,7 +777,7 @@ START_TEST(test_idle)
 	source_model_append(&source, log_number, 3 * BLOCK + 1);
 	source_model_publish(&source, log_number);
 	faulty_store_set(net, &counted);
-	start_with((struct uploader_options){.upload_interval_ms = 5});
+	start_with((struct uploader_options){.policy.interval_ms = 5});
 	flush();
 	(void)wait_state(UPLOADER_IDLE);
 	unsigned before = atomic_load(&requests);

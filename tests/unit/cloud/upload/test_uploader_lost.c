@@ -25,7 +25,7 @@ static void setup(void)
 static void start(void)
 {
 	const struct uploader_options options = {.block_size = BLOCK,
-						 .upload_interval_ms = 10,
+						 .policy.interval_ms = 10,
 						 .store = store,
 						 .host = "here",
 						 .disk_max = disk_max};

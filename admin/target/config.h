@@ -1,0 +1,15 @@
+/* Reads and changes the settings of a target. */
+#ifndef PROTOFS_ADMIN_TARGET_CONFIG_H
+#define PROTOFS_ADMIN_TARGET_CONFIG_H
+
+#include "admin/target/target.h"
+
+/* Appends "NAME\tVALUE\tSOURCE\n" for every setting. */
+MUST_CHECK int target_config_get(struct target *target, struct buf *ret, struct reterr *err);
+/*
+ * Applies all lines "NAME=VALUE" of TEXT or none, and waits until they are durable and uploaded.
+ * Needs TARGET_UPLOAD. -EINVAL a value does not fit this store.
+ */
+MUST_CHECK int target_config_set(struct target *target, const char *text, struct reterr *err);
+
+#endif

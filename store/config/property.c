@@ -1,0 +1,222 @@
+/* Validates, merges and serializes properties. */
+#include "store/config/property.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/digits.h"
+#include "cloud/cloud.h"
+
+static const struct {
+	const char *name, *fallback;
+} rows[PROPERTY_COUNT] = {
+	[PROPERTY_DURABILITY] = {"durability", ""},
+	[PROPERTY_UPLOAD_INTERVAL] = {"upload_interval", "5s"},
+	[PROPERTY_BUCKET_KEEP] = {"bucket_keep", "1d"},
+	[PROPERTY_SNAPSHOT_INTERVAL] = {"snapshot_interval", ""},
+	[PROPERTY_SNAPSHOT_KEEP] = {"snapshot_keep", "30d"},
+	[PROPERTY_SSE] = {"sse", ""},
+	[PROPERTY_SSE_KMS_KEY] = {"sse_kms_key", ""},
+	[PROPERTY_STORAGE_CLASS] = {"storage_class", ""},
+};
+
+const char *property_name(enum property_id id)
+{
+	return rows[id].name;
+}
+
+enum property_id property_find(const char *name)
+{
+	const struct option_row *option = option_find(option_table, name);
+
+	for (enum property_id id = 0; option && id < PROPERTY_COUNT; id++)
+		if (strcmp(option->name, rows[id].name) == 0)
+			return id;
+	return PROPERTY_COUNT;
+}
+
+const char *property_default(enum property_id id)
+{
+	return rows[id].fallback;
+}
+
+uint64_t property_ms(enum property_id id, const char *value)
+{
+	uint64_t ms;
+
+	int r = value_read(VALUE_AGE, *value ? value : rows[id].fallback, 0, UINT64_MAX, &ms, NULL);
+	return r < 0 ? 0 : ms;
+}
+
+/* ---- Input ----------------------------------------------------------------------------------- */
+
+int property_set_put(struct property_set *set, enum property_id id, const char *text,
+		     struct reterr *err)
+{
+	const struct option_row *option = option_find(option_table, rows[id].name);
+	struct property property = {.stamp = PROPERTY_UNDATED};
+
+	int r = *text ? option_normalize(option, text, property.value, err) : 0;
+	if (r == 0)
+		set->of[id] = property;
+	return r;
+}
+
+static int refuse_name(const char *name, struct reterr *err)
+{
+	if (strcmp(name, "encryption") == 0 || strcmp(name, "encrypt") == 0 ||
+	    strcmp(name, "compression") == 0)
+		return reterr_set(err, -EINVAL, "%s is fixed when a filesystem is created", name);
+	if (option_find(option_table, name))
+		return reterr_set(err, -EINVAL, "%s is a setting of one machine: %s", name,
+				  option_find(option_table_cloud(), name)
+					  ? "edit cloud.conf in the store, and mount again"
+					  : "give it as a mount option");
+	return reterr_set(err, -EINVAL, "there is no setting '%s'; `protofs config get` lists them",
+			  name);
+}
+
+int property_set_assign(struct property_set *set, const char *assignment, struct reterr *err)
+{
+	const char *equals = strchr(assignment, '=');
+	char name[100];
+	uint64_t bare;
+
+	if (!equals)
+		return reterr_set(err, -EINVAL, "'%.100s' is not NAME=VALUE", assignment);
+	(void)snprintf(name, sizeof(name), "%.*s", (int)(equals - assignment), assignment);
+	const char *value = equals + 1;
+	const enum property_id id = property_find(name);
+	if (id == PROPERTY_COUNT)
+		return refuse_name(name, err);
+	if (id == PROPERTY_UPLOAD_INTERVAL && digits_parse(value, &bare) == 0)
+		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
+	if (property_may_mean_months(id, value))
+		return reterr_set(err, -EINVAL,
+				  "%.100s could be minutes or months: write min, or d for days",
+				  assignment);
+	return property_set_put(set, id, value, err);
+}
+
+bool property_is_retention(enum property_id id)
+{
+	return id == PROPERTY_BUCKET_KEEP || id == PROPERTY_SNAPSHOT_KEEP;
+}
+
+bool property_may_mean_months(enum property_id id, const char *text)
+{
+	return property_is_retention(id) && strcmp(text + strspn(text, "0123456789. "), "m") == 0;
+}
+
+/* ---- Merging --------------------------------------------------------------------------------- */
+
+void property_change(struct property *property, const char *value, uint64_t time_ms)
+{
+	const uint64_t floor = property->stamp ? property->stamp : PROPERTY_UNDATED;
+
+	property->stamp = time_ms > floor ? time_ms : floor + 1;
+	(void)snprintf(property->value, sizeof(property->value), "%s", value);
+}
+
+void property_set_merge(struct property_set *set, const struct property_set *from)
+{
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (from->of[i].stamp >= set->of[i].stamp)
+			set->of[i] = from->of[i];
+}
+
+void property_set_fill(struct property_set *set, const struct property_set *from)
+{
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (set->of[i].stamp == PROPERTY_ABSENT)
+			set->of[i] = from->of[i];
+}
+
+bool property_set_equal(const struct property_set *a, const struct property_set *b)
+{
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (a->of[i].stamp != b->of[i].stamp || strcmp(a->of[i].value, b->of[i].value) != 0)
+			return false;
+	return true;
+}
+
+static int put_ms(struct property_set *set, enum property_id id, uint64_t ms, struct reterr *err)
+{
+	char text[VALUE_TEXT_SIZE];
+
+	return ms ? property_set_put(set, id, value_print(VALUE_AGE, ms, text), err) : 0;
+}
+
+int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,
+			   struct reterr *err)
+{
+	const char *const texts[PROPERTY_COUNT] = {
+		[PROPERTY_DURABILITY] = policy->synchronous ? "cloud" : "",
+		[PROPERTY_SSE] = policy->storage.sse,
+		[PROPERTY_SSE_KMS_KEY] = policy->storage.kms_key,
+		[PROPERTY_STORAGE_CLASS] = policy->storage.class,
+	};
+
+	*ret = (struct property_set){0};
+	int r = put_ms(ret, PROPERTY_UPLOAD_INTERVAL, policy->interval_ms, err);
+	if (r == 0)
+		r = put_ms(ret, PROPERTY_BUCKET_KEEP, policy->keep_ms, err);
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
+		if (texts[id] && *texts[id])
+			r = property_set_put(ret, id, texts[id], err);
+	return r;
+}
+
+/* ---- The stored form ------------------------------------------------------------------------- */
+
+int property_set_print(const struct property_set *set, struct buf *out)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < PROPERTY_COUNT; i++)
+		if (set->of[i].stamp)
+			r = buf_printf(out, "%" PRIu64 " %s=%s\n", set->of[i].stamp, rows[i].name,
+				       set->of[i].value);
+	return r < 0 ? r : buf_append_text(out, "\n");
+}
+
+static int parse_line(char *line, struct property_set *set)
+{
+	char *equals = strchr(line, '=');
+	const char *at = line;
+	uint64_t stamp;
+
+	if (!equals || digits_take(&at, &stamp) < 0 || *at != ' ' || !stamp || stamp > INT64_MAX)
+		return -EBADMSG;
+	*equals = '\0';
+	const enum property_id id = property_find(at + 1);
+	int r = id < PROPERTY_COUNT ? property_set_put(set, id, equals + 1, NULL) : -EINVAL;
+	if (r == 0)
+		set->of[id].stamp = stamp;
+	return r == -EINVAL ? 0 : r;
+}
+
+int property_set_take(struct slice *in, struct property_set *ret)
+{
+	struct property_set set = {0};
+	char line[PROPERTY_TEXT_MAX];
+	struct slice taken;
+
+	for (;;) {
+		const uint8_t *end = in->size ? memchr(in->data, '\n', in->size) : NULL;
+		if (!end || slice_take(in, (size_t)(end - in->data) + 1, &taken) < 0)
+			return -EBADMSG;
+		if (taken.size == 1)
+			break;
+		(void)snprintf(line, sizeof(line), "%.*s", (int)taken.size - 1,
+			       (const char *)taken.data);
+		int r = parse_line(line, &set);
+		if (r < 0)
+			return r;
+	}
+	*ret = set;
+	return 0;
+}

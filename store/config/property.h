@@ -1,0 +1,76 @@
+/*
+ * Properties: the settings that belong to the filesystem, and not to a machine. No I/O.
+ *
+ * Each value has a stamp, and where two copies meet the higher stamp wins. A change is stamped with
+ * its time, but always above the value that it replaces, so a wrong clock cannot make it lose.
+ */
+#ifndef PROTOFS_STORE_CONFIG_PROPERTY_H
+#define PROTOFS_STORE_CONFIG_PROPERTY_H
+
+#include "base/slice.h"
+#include "store/config/option_table.h"
+
+struct cloud_policy;
+
+enum property_id {
+	PROPERTY_DURABILITY,
+	PROPERTY_UPLOAD_INTERVAL,
+	PROPERTY_BUCKET_KEEP,
+	PROPERTY_SNAPSHOT_INTERVAL,
+	PROPERTY_SNAPSHOT_KEEP,
+	PROPERTY_SSE, /* from here on: how S3 stores objects */
+	PROPERTY_SSE_KMS_KEY,
+	PROPERTY_STORAGE_CLASS,
+	PROPERTY_COUNT,
+};
+
+enum {
+	PROPERTY_ABSENT = 0,
+	PROPERTY_UNDATED = 1, /* the stamp of a value that yields to every change */
+	PROPERTY_TEXT_MAX = 1024,
+};
+
+struct property {
+	uint64_t stamp;                  /* one of the above, or milliseconds since 1970 */
+	char value[OPTION_LINE_MAX + 1]; /* valid and canonical; "": the default */
+};
+
+struct property_set {
+	struct property of[PROPERTY_COUNT];
+};
+
+const char *property_name(enum property_id id);
+/* As option_find(). PROPERTY_COUNT if NAME is no property. */
+enum property_id property_find(const char *name);
+/* "" if the default is to have no value. That of durability depends on the store. */
+const char *property_default(enum property_id id);
+/* The VALUE of a duration, or else its default; 0 if it has neither. */
+uint64_t property_ms(enum property_id id, const char *value);
+bool property_is_retention(enum property_id id);
+/* Whether TEXT is a retention such as "6m", which is read as minutes. */
+bool property_may_mean_months(enum property_id id, const char *text);
+
+/* Validates TEXT, and makes it the undated value of ID. -EINVAL. */
+MUST_CHECK int property_set_put(struct property_set *set, enum property_id id, const char *text,
+				struct reterr *err);
+/* Likewise for a user's "NAME=VALUE". Also refuses ambiguous units. */
+MUST_CHECK int property_set_assign(struct property_set *set, const char *assignment,
+				   struct reterr *err);
+
+/* Records a change to the canonical VALUE, made at TIME_MS. */
+void property_change(struct property *property, const char *value, uint64_t time_ms);
+/* Takes each value of FROM that is no older. */
+void property_set_merge(struct property_set *set, const struct property_set *from);
+/* Takes each value of FROM that SET lacks. */
+void property_set_fill(struct property_set *set, const struct property_set *from);
+bool property_set_equal(const struct property_set *a, const struct property_set *b);
+/* The undated values that a manifest's POLICY records. -EINVAL. */
+MUST_CHECK int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,
+				      struct reterr *err);
+
+/* Appends a line "STAMP NAME=VALUE" for each value, and an empty line. -ENOMEM; -EFBIG. */
+MUST_CHECK int property_set_print(const struct property_set *set, struct buf *out);
+/* Takes that text from IN. Skips the names and values of later versions. -EBADMSG. */
+MUST_CHECK int property_set_take(struct slice *in, struct property_set *ret);
+
+#endif

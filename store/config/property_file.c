@@ -1,0 +1,73 @@
+/* The file is two sets of properties, followed by the XXH3-128 of their text in hexadecimal. */
+#include "store/config/property_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/fd.h"
+#include "base/hash.h"
+#include "process/io.h"
+
+enum { FILE_SIZE_MAX = 16 << 10 };
+
+static const char *checksum(const uint8_t *data, size_t size,
+			    char text[static HASH_TEXT_LENGTH + 1])
+{
+	const struct hash hash = hash_of(data, size);
+
+	return hash_format(&hash, text);
+}
+
+void property_file_load(const char *store, struct property_file *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct property_file file = {.exists = true};
+	char sum[HASH_TEXT_LENGTH + 1];
+
+	*ret = (struct property_file){0};
+	if (fd < 0 || io_read_file(fd, PROPERTY_FILE, &text) < 0)
+		return;
+	struct slice rest = buf_slice(&text);
+	if (property_set_take(&rest, &file.values) < 0 ||
+	    property_set_take(&rest, &file.lines) < 0 || rest.size < HASH_TEXT_LENGTH)
+		return;
+	if (memcmp(rest.data, checksum(text.data, text.size - rest.size, sum), HASH_TEXT_LENGTH) ==
+	    0)
+		*ret = file;
+}
+
+int property_file_save(const char *store, const struct property_file *file, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char sum[HASH_TEXT_LENGTH + 1];
+
+	int r = fd < 0 ? -errno : property_set_print(&file->values, &text);
+	if (r == 0)
+		r = property_set_print(&file->lines, &text);
+	if (r == 0)
+		r = buf_printf(&text, "%s\n", checksum(text.data, text.size, sum));
+	if (r == 0)
+		r = io_replace_file(fd, PROPERTY_FILE, text.data, text.size, 0600);
+	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/" PROPERTY_FILE "': %s", store,
+				  strerror(-r))
+		     : 0;
+}
+
+void property_file_take_lines(struct property_file *file, const struct property_set *lines,
+			      uint64_t time_ms)
+{
+	for (size_t i = 0; file->exists && i < PROPERTY_COUNT; i++) {
+		const char *before = file->lines.of[i].value, *now = lines->of[i].value;
+		const bool was_stale = strcmp(before, file->values.of[i].value) != 0;
+
+		/* Deleting a stale line only tidies up. */
+		if (strcmp(before, now) != 0 && (*now || !was_stale))
+			property_change(&file->values.of[i], now, time_ms);
+	}
+	property_set_fill(&file->values, lines);
+	file->lines = *lines;
+}

@@ -1,0 +1,27 @@
+/*
+ * STORE/properties: the store's copy of the properties, for use before its tree is open. It also
+ * has the lines of cloud.conf as they were last seen, which tells an edited line from a stale one.
+ */
+#ifndef PROTOFS_STORE_CONFIG_PROPERTY_FILE_H
+#define PROTOFS_STORE_CONFIG_PROPERTY_FILE_H
+
+#include "store/config/property.h"
+
+#define PROPERTY_FILE "properties"
+
+struct property_file {
+	bool exists; /* and is intact */
+	struct property_set values;
+	struct property_set lines;
+};
+
+/* A file that cannot be read counts as missing: the tree has the values too. */
+void property_file_load(const char *store, struct property_file *ret);
+/* Replaces the file, durably. */
+MUST_CHECK int property_file_save(const char *store, const struct property_file *file,
+				  struct reterr *err);
+/* Applies the edits that have led to LINES, those of a cloud.conf that was written at TIME_MS. */
+void property_file_take_lines(struct property_file *file, const struct property_set *lines,
+			      uint64_t time_ms);
+
+#endif
