@@ -26,6 +26,8 @@
 #include "store/report.h"
 #include "store/store.h"
 #include "tree/tree.h"
+#include "fs/fs.h"
+#include "store/properties.h"
 
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
@@ -476,7 +478,10 @@ int target_direct_tree(struct target *target, struct tree **ret, struct reterr *
 		return reterr_set(err, -EIO, "its metadata is in the cloud, which is unreachable");
 	if (r == 0 && tree_is_damaged(*ret))
 		return reterr_set(err, -EIO, "its metadata is damaged; `protofs fsck` has details");
-	return r;
+	if (r < 0 || engine_check_writable(direct_of(target)->engine, NULL) < 0)
+		return r;
+	const struct fs_properties *properties = properties_fs(direct_of(target)->store.properties);
+	return properties->reconcile(properties->arg, *ret, true, err);
 }
 
 const struct store *target_direct_store(struct target *target)

@@ -1,0 +1,220 @@
+#!/usr/bin/python3
+"""protofs config: settings apply at once, and stay with the filesystem wherever it is opened."""
+import glob
+
+from cloud_lib import *
+from cluster_lib import *
+
+ALL = {"durability": "cloud", "upload_interval": "70ms", "bucket_keep": "14d", "snapshot_interval": "3650d",
+       "snapshot_keep": "90d", "sse": "aws:kms", "sse_kms_key": "alias/a#b", "storage_class": "STANDARD_IA"}
+
+
+def get(where, *names, **run):
+    rows = json.loads(protofs("config", "get", where, *names, "--json", **run).out)
+    return {name: (row["value"], row["source"]) for name, row in rows.items()}
+
+
+def change(where, **values):
+    protofs("config", "set", where, *(f"{name}={value}" for name, value in values.items()))
+
+
+def check_stored(where, what, **values):
+    check_eq(get(where, *values), {name: (value, "filesystem") for name, value in values.items()}, what)
+
+
+def edit(store, old, new):
+    text = read_text(store / "cloud.conf")
+    check_in(old, text, "cloud.conf")
+    write(store / "cloud.conf", text.replace(old, new).encode())
+
+
+@contextlib.contextmanager
+def with_bucket(*init_args):
+    with temporary_dir() as top, Store("--block-size", "64K", "--cloud", f"file://{top}/b", *init_args) as store:
+        store.bucket, store.url = f"{top}/b", f"file://{top}/b"
+        yield store
+
+
+def remove_a_segment(store, mnt):
+    """Returns its directory in the bucket."""
+    uuid = new_uuid()
+    append(mnt / f"space/{uuid}", frame(b"x"))
+    flush(mnt)
+    os.unlink(mnt / f"space/{uuid}")
+    wait_for(lambda: cloud_of(mnt)["segments_removed"] > 0, "a manifest without the segment")
+    return f"{store.bucket}/wal/{uuid}"
+
+
+def check_headers(server, since, sse, storage_class):
+    puts = server.log("PUT", since=since)
+    blocks = [put for put in puts if "/wal/" in put.key and "+" not in put.key]
+    check_eq({put.headers.get("x-amz-server-side-encryption") for put in puts}, {sse}, "sse of all PUTs")
+    check_eq({put.headers.get("x-amz-storage-class") for put in blocks}, {storage_class}, "the class of all blocks")
+
+
+@test
+def get_shows_values_and_sources():
+    with with_bucket("--bucket-keep", "48h", "--transfers", "3") as store, store.mount(QUICK, "bandwidth=9M") as mnt:
+        want = {"durability": ("local", "default"), "upload_interval": ("50ms", "option"), "bucket_keep": ("2d", "filesystem"),
+                "sse": ("", "default"), "encryption": ("off", "fixed"), "compression": ("none", "fixed"),
+                "transfers": ("3", "cloud.conf"), "bandwidth": ("9M", "option")}
+        check_eq(get(mnt, *want), want, "the settings")
+        check_eq(protofs("config", "get", store, "Bucket-Keep", "sse").out.split(),
+                 "NAME VALUE SOURCE bucket_keep 2d filesystem sse - default".split(), "the columns")
+        change(mnt, upload_interval="1s", bucket_keep="")
+        check_stored(mnt, "a change replaces an option", upload_interval="1s")
+        check_eq(get(mnt)["bucket_keep"], ("1d", "default"), "an empty value")
+        mnt.remount(QUICK)
+        check_in("overrides the filesystem's setting", read_text(mnt.logs[-1]), "the log")
+
+
+@test
+def a_mistake_changes_nothing():
+    with Store() as store:
+        def refuses(*words, says):
+            refused("config", "set", store, "snapshot_keep=9d", *words, code=2, says=[says])
+
+        for word, says in (("colour=red", "no setting"), ("sse", "NAME=VALUE"), ("bucket_keep=6m", "months"),
+                           ("upload_interval=5", "unit"), ("encryption=on", "fixed"), ("disk_max=1G", "cloud.conf"),
+                           ("storage_class=GLACIER", "GLACIER_IR"), ("sse_kms_key=a\nsse=", "sse_kms_key"),
+                           ("durability=cloud", "bucket")):
+            refuses(word, says=says)
+        refused("config", "get", store, "colour", code=2, says=["colour"])
+        with store.mount("snapshot_keep=6m") as mnt:
+            check_in("minutes, not months", read_text(mnt.logs[-1]), "the log")
+            refuses("durability=quorum", says="peers")
+            refuses("sse=aes256", "sse_kms_key=k", says="exclude")
+        with store.mount("ro"):
+            refused("config", "set", store, "sse=", says=["read-only"])
+        check_eq(get(store)["snapshot_keep"], ("30d", "default"), "after all refusals")
+        change(store, snapshot_keep="9d")
+        store.fsck()
+
+
+@test
+def settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
+    with with_bucket("--bucket-keep", "2d") as store, temporary_dir() as top:
+        with store.mount() as mnt:
+            protofs("snapshot", "create", mnt, "before")
+            protofs("clone", store.url, f"{top}/early")
+            change(mnt, **ALL)
+            mnt.kill9()
+        protofs("clone", store.url, f"{top}/clone")
+        check_stored(f"{top}/clone", "a clone", **ALL)
+        refused("config", "set", f"{top}/clone", "sse=", says=["clone"])
+        protofs("snapshot", "rollback", store, "before")
+        protofs("gc", store)
+        write(store / "properties", read(store / "properties").replace(b" bucket_keep=14d", b"9 bucket_keep=14s"))
+        check_stored(store, "after a rollback, and with a corrupt copy", **ALL)
+        protofs("backup", store, f"{top}/backup")
+        with Store(init=False) as restored:
+            check_in("schedule", protofs("restore", f"{top}/backup", restored).err, "the warning")
+            with restored.mount() as mnt:
+                check_in("durability=cloud is not possible", read_text(mnt.logs[-1]), "the log")
+                mnt.remount(f"cloud=file://{top}/new")
+                check_stored(mnt, "a restored store", **ALL)
+        protofs("clone", store.url, f"{top}/early", "--take-over")
+        check_stored(f"{top}/early", "an older clone that took over", **ALL)
+        with open(max(glob.glob(f"{store.bucket}/roots/0*"))) as newest:
+            check_eq(json.load(newest)["keep_ms"], 14 * 86400000, "its uploader's retention")
+
+
+@test
+def an_edited_line_applies_and_a_stale_one_does_not():
+    with with_bucket("--bucket-keep", "2d", "--upload-interval", "2s") as store, Store(init=False) as clone:
+        change(store, bucket_keep="3d", upload_interval="3s")
+        edit(store, "2000ms", "4s")
+        os.utime(store / "cloud.conf", (1, 1))
+        with store.mount() as mnt:
+            flush(mnt)
+        protofs("clone", store.url, clone)
+        for where in store, clone:
+            check_stored(where, "after an edit of one line", bucket_keep="3d", upload_interval="4s")
+        edit(store, "bucket_keep", "#")
+        edit(store, "upload_interval", "#")
+        check_stored(store, "without the stale line", bucket_keep="3d")
+        check_eq(get(store)["upload_interval"], ("5s", "default"), "without the line that applied")
+
+
+@test
+def retention_holds_offline_and_changes_at_once():
+    with with_bucket() as store:
+        with store.mount(QUICK, "bucket_keep=30d") as mnt:
+            history = remove_a_segment(store, mnt)
+            protofs("snapshot", "create", mnt, "s")
+            flush_and_stop(mnt)
+        for path in glob.glob(f"{store.bucket}/roots/*"):
+            os.utime(path, (time.time() - 3 * 86400,) * 2)
+        os.unlink(store / "properties")
+        protofs("snapshot", "rollback", store, "s")
+        with store.mount() as mnt:
+            check_stored(mnt, "a longer retention outlasts its mount", bucket_keep="30d")
+            check(os.path.exists(history), "history was deleted")
+            change(mnt, bucket_keep="2d", snapshot_interval="1s")
+            wait_for(lambda: not os.path.exists(history), "the deletion")
+            wait_for(lambda: glob.glob(mnt / "snap/auto-*"), "a scheduled snapshot")
+
+
+@test
+def durability_changes_at_once():
+    with faulty() as (server, store), store.mount("upload_interval=1h") as mnt:
+        change(mnt, durability="cloud")
+        write(mnt / "f", b"synced", sync=True)
+        with store.clone() as clone, clone.mount() as there:
+            check_eq(read(there / "f"), b"synced", "the bucket after an fsync")
+        server.fault("status", method="PUT", times=None, status=503)
+        refused("config", "set", mnt, "durability=local", "--wait", "2", says=["not confirmed"])
+        wait_for(lambda: cloud_of(mnt)["durability"] == "local", "the change")
+        write(mnt / "g", b"during the outage", sync=True)
+        server.clear()
+
+
+@test
+def every_put_of_a_new_owner_has_the_storage_headers():
+    with faulty("--sse", "aes256", "--storage-class", "ONEZONE_IA") as (server, store):
+        with store.mount() as mnt:
+            put(mnt, b"only atoms, so there is no tree")
+            flush_and_stop(mnt)
+        with store.clone("--take-over") as second, store.clone() as third:
+            with second.mount() as mnt:
+                write(mnt / "a", random_bytes(2 * BLOCK))
+                flush(mnt)
+                check_headers(server, 0, "AES256", "ONEZONE_IA")
+                change(mnt, sse="aws:kms", storage_class="STANDARD_IA")
+                since = server.mark()
+                write(mnt / "b", random_bytes(2 * BLOCK))
+                flush_and_stop(mnt)
+            with third.mount("take_over") as mnt:
+                write(mnt / "c", random_bytes(2 * BLOCK))
+                flush(mnt)
+            check_headers(server, since, "aws:kms", "STANDARD_IA")
+
+
+@test
+def settings_survive_a_failover():
+    with faulty("--bucket-keep", "2d") as (server, store), Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster:
+        leader = cluster.writer()
+        follower = next(member for member in cluster.members if member is not leader)
+        refused("config", "set", follower, "sse=", says=["leader"])
+        refused("config", "set", leader, "durability=local", code=2, says=["quorum"])
+        change(leader, **ALL)
+        wait_for(lambda: cloud_of(follower)["durability"] == "cloud", "the follower to apply it")
+        leader.kill9()
+        since = server.mark()
+        leader = cluster.writer()
+        write(leader / "f", random_bytes(2 * BLOCK), sync=True)
+        check_stored(leader, "the next leader", **ALL)
+        check_headers(server, since, "aws:kms", "STANDARD_IA")
+
+
+@test
+def the_settings_of_init_do_not_end_a_restore_through_the_mount():
+    with Store() as old, old.mount() as source, with_bucket("--bucket-keep", "2d") as store, store.mount() as mnt:
+        write(source / "f", b"restored")
+        change(source, snapshot_keep="9d")
+        shell(f"cp {source}/wal/????????-????-????-????-????????????* {mnt}/wal/in/")
+        check_eq(read(mnt / "f"), b"restored", "the file")
+        check_stored(mnt, "both", bucket_keep="2d", snapshot_keep="9d")
+
+
+main()
