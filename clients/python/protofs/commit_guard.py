@@ -39,6 +39,11 @@ class CommitGuard(threading.local):
                                f"the transaction may be incomplete after an earlier error ({self._failure}); "
                                "nothing was committed, so repeat it in a new transaction") from self._failure
 
+    def explain(self, error: object) -> None:
+        """Raises the pending failure in place of ERROR: ProtoBase reports the effect of a swallowed one as corruption."""
+        if isinstance(self._failure, OSError) and isinstance(error, Exception) and not isinstance(error, OSError):
+            raise self._failure
+
     def end_commit(self, failed: bool) -> None:
         """Called when the thread releases the root lock."""
         if failed or self._refused:

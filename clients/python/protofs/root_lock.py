@@ -55,17 +55,23 @@ class RootLock:
             raise
         return self
 
-    def __exit__(self, error_type: object = None, *_: object) -> None:
+    def __exit__(self, error_type: object = None, error: object = None, *_: object) -> None:
         self._depth -= 1
         try:
             if self._depth == 0:
-                self.guard.end_commit(failed=error_type is not None)
-                self._space = -1
-                # If the daemon has died since, the lock is gone with it, and what was published has been acknowledged.
-                with contextlib.suppress(OSError):
-                    self._held.close()
+                try:
+                    self.guard.explain(error)
+                finally:
+                    self._release(failed=error_type is not None)
         finally:
             self._thread.release()
+
+    def _release(self, failed: bool) -> None:
+        self.guard.end_commit(failed)
+        self._space = -1
+        # If the daemon has died since, the lock is gone with it, and what was published has been acknowledged.
+        with contextlib.suppress(OSError):
+            self._held.close()
 
     def _take(self, deadline: float) -> None:
         with contextlib.ExitStack() as held:

@@ -53,6 +53,12 @@ class FailedReadTest(unittest.TestCase):
             self.storage.get_bytes(self.old).result()
         self.check_published()
 
+    def test_a_commit_raises_the_failure_and_not_its_effect(self):
+        with self.assertRaises(ProtofsError), self.storage.root_context_manager(), failing("pread"):
+            self.storage.get_atom(self.old)
+            raise ValueError("corrupt")
+        self.check_published()
+
     def test_an_unreadable_configuration_is_not_an_empty_one(self):
         self.assertEqual(self.storage.block_provider.get_config_data().sections(), [])
         os.symlink("space.config", os.path.join(self.mount.space, "space.config"))
