@@ -77,6 +77,22 @@ int replica_refresh(struct store *store, const char *path, const struct settings
 	return end(store, r, err);
 }
 
+/* The fence is a PUT, and so needs the filesystem's server-side encryption. */
+static int inherit(const struct catch_up *clone, struct properties *properties, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest fetched = {0};
+	const bool has_manifest = clone->newest.n == clone->applied;
+	struct hash hash;
+
+	int r = has_manifest
+			? 0
+			: manifest_get(clone->remote, clone->applied, err, &fetched, &hash, NULL);
+	if (r < 0)
+		return r;
+	return properties_inherit(properties, clone->engine,
+				  has_manifest ? &clone->newest.policy : &fetched.policy, err);
+}
+
 /* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
 static int fence(struct catch_up *clone, struct properties *properties, struct reterr *err)
 {
@@ -89,7 +105,7 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	const struct timeline_writer writer = {.store = stats.store, .host = host};
 	int r = catch_up(clone, err);
 	if (r == 0)
-		r = properties_inherit(properties, clone->engine, &clone->newest.policy, err);
+		r = inherit(clone, properties, err);
 	if (r == 0)
 		r = manifest_feed_fence(clone->remote, clone->applied, &writer, err);
 	if (r == 0)
