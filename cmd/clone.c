@@ -393,8 +393,7 @@ int subcommand_clone(int argc, char **argv)
 		       "or an empty directory, or an earlier clone of URL, which is then updated."
 		       "\vBytes are fetched when they are read. The clone is"
 		       " read-only until it is taken over. Cloud options are saved in "
-		       "STORE/cloud.conf; durability, upload interval and retention default to the"
-		       " original's.",
+		       "STORE/cloud.conf; the properties (`protofs config`) default to the original's.",
 	};
 	struct clone clone = {0};
 	struct reterr err = {0};

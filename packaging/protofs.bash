@@ -20,6 +20,7 @@ _protofs_options() {
 		;;
 	umount) echo "$common --flush --lazy --shared --wait=" ;;
 	snapshot) echo "$common --discard --json" ;;
+	config) echo "$common --json --wait=" ;;
 	put) echo "$common --format=" ;;
 	cat) echo "$common --json --frame" ;;
 	ls) echo "$common --json" ;;
@@ -69,12 +70,14 @@ _protofs_words() {
 	cluster:1) echo 'start create invite join wait status promote remove move rotate renew coordinator' ;;
 	key:1) echo 'status passwd export import' ;;
 	snapshot:1) echo 'create list diff rollback delete' ;;
+	config:1) echo 'get set' ;;
+	config:[3-9]) echo 'durability upload_interval bucket_keep snapshot_interval snapshot_keep sse sse_kms_key storage_class' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }
 
 _protofs_verbs() {
-	echo 'init mount flush warm umount snapshot put cat ls root status stats fsck scrub backup restore clone history key cluster run prune gc bench version'
+	echo 'init mount flush warm umount snapshot config put cat ls root status stats fsck scrub backup restore clone history key cluster run prune gc bench version'
 }
 
 _protofs() {

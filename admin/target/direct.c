@@ -16,6 +16,7 @@
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/disk.h"
+#include "fs/fs.h"
 #include "process/inherited.h"
 #include "process/io.h"
 #include "process/log.h"
@@ -23,11 +24,10 @@
 #include "status/status.h"
 #include "store/cloud.h"
 #include "store/config/effective.h"
+#include "store/properties.h"
 #include "store/report.h"
 #include "store/store.h"
 #include "tree/tree.h"
-#include "fs/fs.h"
-#include "store/properties.h"
 
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 

@@ -68,7 +68,7 @@ read replica, unless *take_over* is given. A store in that directory whose bucke
 _NAME.deposed-TIME_, and replaced by a replica.
 
 Each option is also a flag: *-o ro,uid=1000* is *--ro --uid 1000*, and '-' equals '\_' in names. The options of *THE CLOUD*
-replace those in _cloud.conf_.
+replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *ro*
 	Write nothing to the store, not even for crash recovery. A cluster member is mounted without its cluster.
@@ -203,6 +203,24 @@ second, and the median and 99th percentile of their latency. Reads from the kern
 lines or when _MNT_ is unmounted, and fails if the daemon dies. *--json* prints an object per line, with _time_, _seconds_, _read_,
 _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seconds_; the last two are null without an fsync.
 
+# SETTINGS
+
+*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *sse*, *sse_kms_key* and *storage_class* are
+_properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
+
+The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
+that mount. Of those, a longer retention is also stored, as is the first *sse*, *sse_kms_key* or *storage_class*.
+
+## protofs config get TARGET [NAME...] [-j|--json]
+
+Prints the properties, encryption, compression and this machine's cloud settings. The source of each is *option*, *filesystem*,
+*cloud.conf*, *fixed* or *default*.
+
+## protofs config set TARGET NAME=VALUE... [-w|--wait TIME]
+
+Changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
+uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
+
 # SNAPSHOTS
 
 ## protofs snapshot create TARGET [NAME] | delete TARGET NAME...
@@ -316,7 +334,7 @@ command names it and fails.
 ## protofs clone URL STORE
 
 Creates a read-only store from the newest state in the cloud. Data is fetched on demand. Takes *--node* and the options of
-*THE CLOUD*, as *init* does. It inherits *durability=cloud*, *upload_interval* and *bucket_keep* from the owner. If
+*THE CLOUD*, as *init* does. It inherits the properties of *SETTINGS*. If
 _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
 *--full*
@@ -583,6 +601,8 @@ These files in _.ctl/_ take commands:
 :< "1" makes everything durable; "disk" does not wait for the cloud
 |  _flush_
 :  "1" waits for the upload; "last" first waits for due garbage collection
+|  _config_
+:  lines "_NAME_=_VALUE_", as *protofs config set*; reading gives each name, value and source
 |  _seal_
 :  "1" seals all open segments
 |  _sweep_

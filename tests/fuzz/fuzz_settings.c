@@ -1,4 +1,4 @@
-/* A store's cloud.conf: what parses is written again and parses to the same. */
+/* cloud.conf and the properties: what parses is written again and parses to the same. */
 #include <stdint.h>
 #include <string.h>
 
@@ -10,12 +10,25 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { TEXT_MAX = 64 << 10 };
 
+static void check_properties(struct slice text)
+{
+	CLEANUP(buf_done) struct buf printed = {.max = PROPERTY_TEXT_MAX};
+	struct property_set first, second;
+
+	if (property_set_take(&text, &first) < 0)
+		return;
+	invariant(property_set_print(&first, &printed) == 0);
+	text = buf_slice(&printed);
+	invariant(property_set_take(&text, &second) == 0 && property_set_equal(&first, &second));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf first = {.max = TEXT_MAX}, second = {.max = TEXT_MAX};
 	struct settings settings = {0}, again = {0};
 	struct reterr err = {0};
 
+	check_properties((struct slice){.data = data, .size = size});
 	int r = settings_parse((struct slice){.data = data, .size = size}, &settings, &err);
 	if (r < 0) {
 		invariant(err.code == r && err.text[0]);
