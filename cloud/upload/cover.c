@@ -107,6 +107,10 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 			mine ? "this directory is an older copy of the store. Clone the remote"
 			     : "another owner has extended it. Clone the remote",
 			&entry->uuid, entry->length, here.durable);
+	/* A successor ends what it inherits, and nothing can follow a segment's last block. */
+	if (here.durable > entry->length && entry->ended && !here.inherited && !elected)
+		return refuse(ret, "another owner has ended it there. Clone the remote",
+			      &entry->uuid, entry->length, here.durable);
 	/* A member has compared what it evicted. The checksum would cost a download per segment. */
 	if (upload_is_member(plan) && entry->length > 0 &&
 	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))

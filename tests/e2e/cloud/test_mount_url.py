@@ -201,6 +201,21 @@ def a_url_is_taken_back_in_one_command():
 
 
 @test
+def unsent_changes_in_an_ended_segment_are_set_aside():
+    """A successor ends the log that it inherits, even if it writes nothing. The rest of that log can never be uploaded."""
+    with machines() as (a, b):
+        with a.mounted():
+            a.save("one", b"1")
+            protofs("clone", b.url, f"{b.home}/store", "--take-over")
+            with contextlib.suppress(OSError):  # the fence may come before the fsync
+                write(f"{a.mnt}/unsent", b"2", sync=True)
+        with a.mounted("--take-back") as said:
+            check_in(".deposed-", said, "where the old store is")
+            a.sees("one", b"1")
+            a.save("three", b"3")
+
+
+@test
 def nobody_accepts_a_bucket_that_went_back():
     with machines() as (a, b):
         with a.mounted():
