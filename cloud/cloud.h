@@ -337,6 +337,12 @@ struct uploader_member {
 	bool forced; /* it leads without an election, so it may lack what its cluster has uploaded */
 	/* Limits uploads to what a majority has, so every later leader has it too. Borrowed. */
 	struct remote_keeper *majority;
+	/*
+	 * Optional; replaces the source's FENCE. SUPERSEDED: the remote's owner is a later leader of
+	 * this cluster. No lock is held.
+	 */
+	void (*fence)(void *arg, const struct reterr *reason, bool superseded);
+	void *fence_arg;
 };
 
 struct uploader_options {

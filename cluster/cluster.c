@@ -424,6 +424,8 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	peer_cache_init(&cluster->peer_cache, cluster);
 	r = recorder_load(cluster, err);
 	if (r == 0)
+		r = fence_load(cluster, err);
+	if (r == 0)
 		r = start(cluster, err);
 	if (r < 0) {
 		cluster_close(cluster);

@@ -142,12 +142,15 @@ struct cluster_status {
 	bool removed;     /* the other members have removed this one; not sent either */
 	bool etcd;        /* it is the coordinator; not sent, as NO_FAILOVER */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
+	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
 	uint64_t config_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
+/* Leader: sets cluster_status.fenced, durably. The followers copy it within seconds. */
+void cluster_set_fenced(struct cluster *cluster, const char *reason);
 /* Takes note of the STATUS that another member has reported. */
 void cluster_heard_status(struct cluster *cluster, const struct cluster_status *status);
 /* The status that the current leader has reported to this follower. False: none is recent. */

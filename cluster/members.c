@@ -70,6 +70,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	core_set_time(&cluster->core, time_ms);
 	ret->majority = core->phase == CORE_LEADER ? core_has_majority(core) : ret->leader != 0;
 	coordination_describe(cluster, ret);
+	memcpy(ret->fenced, cluster->fenced, sizeof(ret->fenced));
 	ret->config_number = config->number;
 	ret->count = config->count;
 	for (unsigned i = 0; i < config->count; i++) {

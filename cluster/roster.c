@@ -14,6 +14,8 @@ void cluster_heard_status(struct cluster *cluster, const struct cluster_status *
 	if (status->role == CLUSTER_LEADER) {
 		roster->view = *status;
 		roster->view_ms = clock_now_ms();
+		if (status->term >= cluster->core.state.term)
+			fence_set(cluster, status->fenced);
 	}
 	if (status->leader != 0 && status->term >= cluster->core.state.term)
 		roster->vouched = (struct vouched){.node = status->leader, .term = status->term};

@@ -213,6 +213,7 @@ struct cluster {
 	bool barrier_stopped;
 	bool removed; /* as a peer has reported, since this member last heard a leader */
 	bool closing;
+	char fenced[RETERR_TEXT_SIZE]; /* as in struct cluster_status */
 
 	pthread_mutex_t sink_lock; /* serializes writes to SINK */
 	struct peer_client clients[MEMBERS_MAX];
@@ -312,6 +313,12 @@ void recorder_stop(struct cluster *cluster); /* requires CLOSING */
 void recorder_save(struct cluster *cluster, bool flush);
 /* As cluster_await_root(), but under LOCK, which it releases. Returns the newest visible root. */
 uint64_t recorder_await_root(struct cluster *cluster);
+
+/* fence.c */
+MUST_CHECK int fence_load(struct cluster *cluster,
+			  struct reterr *err); /* before the threads start */
+/* As cluster_set_fenced(), but under LOCK. */
+void fence_set(struct cluster *cluster, const char *reason);
 
 /* notices.c */
 /* Under LOCK: reports what the core has noticed. */

@@ -16,6 +16,7 @@
 #include "cluster/admin/membership.h"
 #include "cluster/admin/peer_registry.h"
 #include "cluster/cluster.h"
+#include "daemon/leader_cloud.h"
 #include "daemon/notify.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -45,10 +46,18 @@ struct self {
 	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
+	struct leader_cloud cloud;
 	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
 	uint32_t number_last;         /* highest segment number exposed in earlier roles */
 	struct backlog backlog;       /* not uploaded when the leader was unmounted */
 };
+
+/* A fenced engine is read-only too, but another leader would not do better. */
+static int check_disk(struct self *self, struct engine *engine, struct reterr *err)
+{
+	const int r = engine_check_writable(engine, err);
+	return atomic_load(&self->cloud.fenced) ? 0 : r;
+}
 
 /* The engine's report callback. A disk error on the leader reopens the engine. */
 static void report(void *arg, const struct reterr *event)
@@ -57,7 +66,7 @@ static void report(void *arg, const struct reterr *event)
 	struct engine *leader = atomic_load(&self->leader);
 
 	notify_report(NULL, event);
-	if (!leader || (event->code != -EIO && engine_check_writable(leader, NULL) == 0))
+	if (!leader || (event->code != -EIO && check_disk(self, leader, NULL) == 0))
 		return;
 	atomic_store(&self->disk_failed, true);
 	notify_reopen(NULL);
@@ -121,6 +130,7 @@ static void show_status(void *arg, struct members_status *ret)
 		.count = status.count,
 	};
 	memcpy(ret->no_failover, status.no_failover, sizeof(ret->no_failover));
+	memcpy(ret->fenced, status.fenced, sizeof(ret->fenced));
 	for (unsigned i = 0; i < status.count; i++) {
 		show_member(&status.members[i], &ret->members[i]);
 		if (ret->members[i].node == ret->node)
@@ -243,24 +253,10 @@ static void drain(const struct self *self)
 /* Makes fsync wait for a quorum, and starts the uploader. */
 static int begin_leading(struct self *self, struct reterr *err)
 {
-	const struct options *options = self->serve->options;
-	struct cluster_status status;
-
 	properties_attach_majority(self->store.properties, self->store.engine,
 				   cluster_barrier(self->cluster));
 	await_root(self); /* its predecessor may have acknowledged the newest root */
-	cluster_status(self->cluster, &status);
-	/* If already deposed, status.term is the successor's and must not be uploaded. */
-	if (!self->store.cloud || status.role != CLUSTER_LEADER)
-		return 0;
-	const struct uploader_member member = {.cluster = self->identity.cluster,
-					       .term = status.term,
-					       .alone = status.count == 1,
-					       .majority = cluster_barrier(self->cluster)};
-	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
-	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
-					options->take_over || options->take_back, notify_report,
-					err);
+	return leader_cloud_start(&self->cloud, err);
 }
 
 /*
@@ -338,7 +334,7 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 		atomic_store(&self->leader, self->store.engine);
 		code = serve_role(self, role, err);
 		atomic_store(&self->leader, NULL);
-		r = engine_check_writable(self->store.engine, &why);
+		r = check_disk(self, self->store.engine, &why);
 		self->disk_failures += atomic_load(&self->disk_failed);
 		if (r == 0 && self->disk_failures >= DISK_FAILURES_MAX)
 			r = reterr_set(&why, -EIO, "its disk has failed repeatedly");
@@ -367,14 +363,15 @@ static int check_intact(struct engine *engine, struct reterr *err)
 			  stats.read_only_reason);
 }
 
-/* A full leader hands over even if it cannot write back its files. Exiting would not save them. */
-static int report_unwritten(void)
+/* A full or fenced leader hands over without writing back its files. Exiting would not save them. */
+static int report_unwritten(int code)
 {
-	static const struct reterr event = {
-		.code = -ENOSPC,
-		.text = "writes that no fsync has acknowledged are lost, as the disk was full when "
-			"this member stopped leading"};
+	struct reterr event;
 
+	(void)reterr_set(
+		&event, code,
+		"writes that no fsync has acknowledged are lost, as %s when this member stopped leading",
+		code == -ENOSPC ? "the disk was full" : "the store was fenced");
 	notify_report(NULL, &event);
 	return EXIT_CODE_DONE;
 }
@@ -409,9 +406,11 @@ static int run_role(void *arg)
 		return EXIT_CODE_FAILED;
 	}
 	engine_skip_numbers(self->store.engine, self->number_last);
+	atomic_store(&self->cloud.fenced, false);
 	int code = serve_writable(self, role, &err);
-	if (code == -ENOSPC && self->serve->fs)
-		code = report_unwritten();
+	if (self->serve->fs &&
+	    (code == -ENOSPC || (code == -EROFS && atomic_load(&self->cloud.fenced))))
+		code = report_unwritten(code);
 	self->number_last = engine_number_last(self->store.engine);
 	r = store_shut(&self->store, code < 0 ? NULL : &err);
 	if (code < 0)
@@ -547,6 +546,11 @@ int member_run(struct serve *serve)
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
+	self.cloud = (struct leader_cloud){.cluster = self.cluster,
+					   .id = &self.identity.cluster,
+					   .store = &self.store,
+					   .take_over = serve->options->take_over ||
+							serve->options->take_back};
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);
 	cluster_close(self.cluster);

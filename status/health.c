@@ -132,6 +132,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_LEARNER, "");
 	else if (cluster->lagging && cluster->leader != 0 && cluster->leader != cluster->node)
 		add(health, HEALTH_BEHIND, "");
+	if (cluster->fenced[0])
+		add(health, HEALTH_READ_ONLY, cluster->fenced);
 	if (cluster->no_failover[0])
 		add(health, HEALTH_NO_FAILOVER, cluster->no_failover);
 	if (!cluster->is_leader)

@@ -38,6 +38,7 @@ struct members_status {
 	bool fences;                        /* this member is mounted with fence_programs */
 	bool etcd;                          /* it is the coordinator */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
+	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };

@@ -452,8 +452,6 @@ static void fs_status(void *arg, struct cloud_status *ret)
 		add_upload(cloud, ret);
 	if (cloud->poller)
 		poller_status(cloud->poller, ret);
-	if (ret->state == CLOUD_FENCED && cloud->options.member) /* its store stays writable */
-		ret->state = CLOUD_FAILED;
 	cloud_status_detect_outage(ret, clock_now_ms());
 	block_cache_status(cloud->cache, &cache);
 	ret->cache_hits = cache.hits;

@@ -73,7 +73,9 @@ static void report_news(struct uploader *u)
 	    !u->fence_reported) {
 		event = plan->backoff.error;
 		pthread_mutex_unlock(&u->lock);
-		if (!upload_is_member(plan)) /* in a cluster, only an election deposes */
+		if (plan->member.fence)
+			plan->member.fence(plan->member.fence_arg, &event, false);
+		else
 			u->io.source->ops->fence(u->io.source, &event);
 		pthread_mutex_lock(&u->lock);
 		u->fence_reported = true;

@@ -9,7 +9,7 @@
  *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
  *   status   u8 role, u8 majority, u32 leader, u64 term, the configuration with term 0;
  *            per member u8 connected, u8 in_sync, u64 behind, u64 heard_ms;
- *            then u32 protocol and text program, which older versions omit
+ *            then u32 protocol and text program, which older versions omit; then text fenced, if any
  */
 #include "cluster/admin/control_message.h"
 
@@ -216,7 +216,9 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 		store_le64(extra + 10, member->heard_ms);
 		r = buf_append(out, extra, sizeof(extra));
 	}
-	return r < 0 ? r : add_version(out, &status->version);
+	if (r == 0)
+		r = add_version(out, &status->version);
+	return r < 0 || !status->fenced[0] ? r : add_text(out, status->fenced);
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -247,6 +249,7 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 	}
 	if (payload.size > 0 && take_version(&payload, &status.version) < 0)
 		return -EBADMSG;
+	(void)take_text(&payload, status.fenced, sizeof(status.fenced)); /* optional */
 	*ret = status;
 	return 0;
 }

@@ -83,7 +83,7 @@ static enum standing standing_of(const struct fs *fs)
 	if (!cluster)
 		return LEADS;
 	cluster->status(cluster->arg, &status);
-	if (!status.is_leader)
+	if (!status.is_leader || status.fenced[0])
 		return FOLLOWS;
 	return status.majority ? LEADS : LEADS_WITHOUT_QUORUM;
 }

@@ -122,7 +122,7 @@ def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
             protofs("cluster", "create", member.store, "--leave", env=store.env)
         before = store.objects()
         with behind.store.mount("take_over", env=store.env) as mnt:
-            wait_for(state_is(mnt, "failed"), "the upload stops")
+            wait_for(state_is(mnt, "fenced"), "the upload stops")
             check_in("Clone the remote", upload_text(mnt), "the advice")
         check_eq(store.objects(), before, "the bucket, after a member that is behind has tried")
         with level.store.mount("take_over", env=store.env) as mnt:
@@ -130,6 +130,50 @@ def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
             flush(mnt)
         with store.clone() as other, other.mount() as mnt:
             check_files(mnt, files)
+
+
+@test
+def a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
+    def is_fenced(member):
+        return '{reason="read_only"} 1' in read_text(member / ".ctl/metrics")
+
+    def check_read_only(member):
+        check_errno(errno.EROFS, "a write", write, member / "refused", b"x")
+        check_in("another", protofs("status", member, ok=None).out, "the reason")
+        check_files(member, files)
+
+    files = {}
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
+        first = cluster.writer()
+        save(first, files, "before")
+        flush(first)
+        protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
+        with contextlib.suppress(OSError):
+            write(first / "noticed", b"x", sync=True)
+        protofs("flush", first, ok=1)
+        wait_for(lambda: all(map(is_fenced, cluster.members)), "all members know")
+        check_read_only(cluster.writer())
+
+        os.rename(f"{top}/bucket", f"{top}/away")
+        second = cluster.followers()[0]
+        for member in cluster.members:
+            member.kill9()
+        for member in cluster.members:
+            member.start()
+        check_read_only(cluster.writer())
+        cluster.elect(second)
+        check_read_only(second)
+
+        os.rename(f"{top}/away", f"{top}/bucket")
+        first.mount.umount()
+        first.mount = first.store.mount(QUICK, "take_back").start()
+        cluster.elect(first)
+        save(first, files, "taken back")
+        flush(first)
+        cluster.elect(second)
+        save(second, files, "by the next leader")
+        flush(second)
+        wait_for(lambda: not any(map(is_fenced, cluster.members)), "no member is fenced")
 
 
 @test

@@ -1,0 +1,80 @@
+/*
+ * Every new leader asks the bucket, because another member may have taken it back. Without an answer,
+ * the cluster stays as it was: writable, or fenced.
+ */
+#include "daemon/leader_cloud.h"
+
+#include <errno.h>
+
+#include "base/clock.h"
+#include "cloud/cloud.h"
+#include "daemon/notify.h"
+#include "engine/engine.h"
+#include "fs/fs.h"
+#include "status/cloud.h"
+#include "store/cloud.h"
+
+enum {
+	ANSWER_MS = 250, /* delays a failover */
+	ANSWER_IF_FENCED_MS = 10000,
+	POLL_MS = 5,
+};
+
+/* A superseded leader's cluster still owns the bucket, so its fence ends with its role. */
+static void fence(void *arg, const struct reterr *reason, bool superseded)
+{
+	struct leader_cloud *leader = arg;
+
+	atomic_store(&leader->fenced, true);
+	engine_fence(leader->store->engine, reason);
+	if (!superseded)
+		cluster_set_fenced(leader->cluster, reason->text);
+}
+
+/* Whether the uploader has accepted the bucket within WAIT_MS. */
+static bool owns_bucket(const struct leader_cloud *leader, uint64_t wait_ms)
+{
+	const struct fs_cloud *cloud = store_cloud_fs(leader->store->cloud);
+	const uint64_t until_ms = clock_now_ms() + wait_ms;
+	struct cloud_status status;
+
+	do {
+		cloud->status(cloud->arg, &status);
+		if (status.state != CLOUD_BUSY && status.state != CLOUD_IDLE)
+			return false;
+	} while (status.manifest == 0 && clock_now_ms() < until_ms && notify_sleep(POLL_MS));
+	return status.manifest > 0;
+}
+
+int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
+{
+	struct cluster_status status;
+	struct reterr reason;
+
+	cluster_status(leader->cluster, &status);
+	/* If already deposed, status.term is the successor's and must not be uploaded. */
+	if (!leader->store->cloud || status.role != CLUSTER_LEADER)
+		return 0;
+	const struct uploader_member member = {.cluster = *leader->id,
+					       .term = status.term,
+					       .alone = status.count == 1,
+					       .majority = cluster_barrier(leader->cluster),
+					       .fence = fence,
+					       .fence_arg = leader};
+	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
+	int r = store_cloud_start_member(leader->store->cloud, leader->store->engine, &member,
+					 leader->take_over, notify_report, err);
+	if (r < 0)
+		return r;
+	const bool owns = owns_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
+	if (!status.fenced[0] || atomic_load(&leader->fenced))
+		return 0;
+	if (owns || leader->take_over)
+		cluster_set_fenced(leader->cluster, "");
+	/* The uploader may have been fenced since the test above. */
+	if (!(owns || leader->take_over) || atomic_load(&leader->fenced)) {
+		(void)reterr_set(&reason, -EROFS, "%s", status.fenced);
+		fence(leader, &reason, false);
+	}
+	return 0;
+}

@@ -1,0 +1,22 @@
+/* The bucket of a cluster's leader: starts the uploader, and makes the leader read-only if it is fenced. */
+#ifndef PROTOFS_DAEMON_LEADER_CLOUD_H
+#define PROTOFS_DAEMON_LEADER_CLOUD_H
+
+#include <stdatomic.h>
+
+#include "cluster/cluster.h"
+#include "store/store.h"
+
+/* Must outlive the uploader. */
+struct leader_cloud {
+	struct cluster *cluster;
+	const struct uuid *id; /* of the cluster */
+	struct store *store;
+	bool take_over;
+	atomic_bool fenced; /* the bucket, not the disk, has made the current engine read-only */
+};
+
+/* Call before the leader accepts writes. Does nothing without a cloud. Fails as store_cloud_start(). */
+MUST_CHECK int leader_cloud_start(struct leader_cloud *leader, struct reterr *err);
+
+#endif
