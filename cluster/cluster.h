@@ -49,6 +49,11 @@ struct cluster_options {
 	void (*report)(void *arg, const struct reterr *event);
 	/* Logs that a member, the quorum or the leader is lost or back. Same rules; may be NULL. */
 	void (*log)(void *arg, const struct reterr *event);
+	/*
+	 * Approves cluster_force(), after which this member leads in TERM. ELECTED: it does already.
+	 * The store is attached and no lock is held. May block; may be NULL.
+	 */
+	int (*approve_force)(void *arg, uint64_t term, bool elected, struct reterr *err);
 	void *arg;
 };
 
@@ -183,7 +188,8 @@ MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct re
 uint32_t cluster_yield(struct cluster *cluster);
 /*
  * Makes NODE, which is this member and one of two voters, the leader, and removes the other voter.
- * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers.
+ * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers;
+ * or as cluster_options.approve_force.
  */
 MUST_CHECK int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Changes the coordinator. -EREMCHG; -EAGAIN: a member is missing or too old, as ERR says. */

@@ -185,7 +185,7 @@ void coordination_bypass(struct cluster *cluster)
 }
 
 /* Under LOCK. */
-static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
+static int check_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 
@@ -205,7 +205,51 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 				  core_partner(core));
 	if (core->phase != CORE_LEADER && !core_may_run(core))
 		return reterr_set(err, -EAGAIN, "this member cannot lead now. Try again");
-	int r = core_go_alone(core, core_next_term(core), true);
+	return 0;
+}
+
+static int approve_force(struct cluster *cluster, uint64_t term, bool elected, struct reterr *err)
+{
+	const struct cluster_options *options = &cluster->options;
+	struct store_pin pin;
+
+	if (!options->approve_force)
+		return 0;
+	cluster_pin_store(cluster, &pin);
+	const int r =
+		pin.source && elected == !pin.sink
+			? options->approve_force(options->arg, term, elected, err)
+			: reterr_set(err, -EAGAIN, "this member is changing its role. Try again");
+	cluster_unpin_store(cluster, &pin);
+	return r;
+}
+
+/* Under LOCK. */
+static uint64_t forced_term(const struct core *core)
+{
+	return core->phase == CORE_LEADER ? core->state.term : core_next_term(core);
+}
+
+/* Under LOCK, which is released during the approval. */
+static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	struct core *core = &cluster->core;
+	const bool elected = core->phase == CORE_LEADER;
+	const uint64_t term = forced_term(core);
+
+	int r = check_force(cluster, node, err);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	r = approve_force(cluster, term, elected, err);
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (r == 0)
+		r = check_force(cluster, node, err);
+	if (r < 0)
+		return r;
+	if (forced_term(core) != term)
+		return reterr_set(err, -EAGAIN, "there was an election meanwhile. Try again");
+	r = core_go_alone(core, term, true);
 	if (r < 0)
 		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
 				  strerror(-r));
@@ -215,8 +259,11 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 
 int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
+	if (atomic_exchange(&cluster->forcing, true))
+		return reterr_set(err, -EAGAIN, "another --force is in progress");
 	(void)pthread_mutex_lock(&cluster->lock);
 	int r = force(cluster, node, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
+	atomic_store(&cluster->forcing, false);
 	return r < 0 ? r : cluster_promote(cluster, node, err);
 }

@@ -205,6 +205,7 @@ struct cluster {
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */
 	atomic_uint forwarders;
+	atomic_bool forcing;            /* cluster_force() runs */
 	struct locker *lockers, locker; /* FIFO whose head holds the root lock; own entry */
 	pthread_cond_t unlocked;
 	struct forward_connection pool[POOL_SIZE], lock_connection;

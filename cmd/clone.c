@@ -219,20 +219,19 @@ static int find_point(struct clone *clone, struct reterr *err)
 
 /* ---- Taking over ---------------------------------------------------------------------------- */
 
-/* Returns once the bucket has a manifest of this store, which fences the previous owner. */
-static int take_over(const struct clone *clone, struct reterr *err)
+int clone_take_over(const char *path, const struct settings *settings, uint64_t manifest,
+		    struct reterr *err)
 {
 	const struct engine_options options = {.take_over = true, .report = log_event};
 	struct store store;
 
-	int r = store_disk(clone->slots[1], 0, err, &store);
+	int r = store_disk(path, 0, err, &store);
 	if (r < 0)
 		return r;
-	r = replica_fence_owner(&store, clone->slots[1], &clone->settings, clone->point.manifest,
-				err);
+	r = replica_fence_owner(&store, path, settings, manifest, err);
 	if (r == 0)
-		r = store_open_with_cloud(&store, clone->slots[1], &clone->settings,
-					  STORE_CLOUD_UPLOAD, &options, err);
+		r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_UPLOAD, &options,
+					  err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	return finish(&store, r, err);
@@ -340,7 +339,7 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
-		r = take_over(clone, err);
+		r = clone_take_over(clone->slots[1], &clone->settings, clone->point.manifest, err);
 		if (r < 0)
 			log_warning(
 				"'%s' was created, but has not taken over; `protofs mount -o take_over` does it",

@@ -1,4 +1,4 @@
-/* What `protofs clone` does, for a mount by URL. */
+/* What `protofs clone` does, for a mount by URL and the recovery of a cluster. */
 #ifndef PROTOFS_CMD_CLONE_H
 #define PROTOFS_CMD_CLONE_H
 
@@ -10,5 +10,12 @@
  */
 MUST_CHECK int clone_store(const char *path, struct settings *settings, const struct key_args *keys,
 			   struct reterr *err);
+
+/*
+ * Returns once the bucket has a manifest of the clone in PATH, which fences the previous owner.
+ * MANIFEST is as for replica_fence_owner().
+ */
+MUST_CHECK int clone_take_over(const char *path, const struct settings *settings, uint64_t manifest,
+			       struct reterr *err);
 
 #endif

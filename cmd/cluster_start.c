@@ -17,6 +17,7 @@
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
+#include "cmd/cluster_recover.h"
 #include "cmd/etcd_args.h"
 #include "cmd/key_args.h"
 #include "cmd/layout_args.h"
@@ -29,7 +30,7 @@
 #include "store/destination.h"
 #include "store/store.h"
 
-enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS };
+enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
 enum { MEMBERS_DEFAULT = 3 };
 enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
 
@@ -44,7 +45,8 @@ struct start {
 	enum layout layout;
 	struct secret secret;
 
-	/* While the store is missing. */
+	/* While the store is missing, or is to be recovered. */
+	struct recovery recovery;
 	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
 	struct identity addresses;
 	struct destination destination;
@@ -54,6 +56,11 @@ struct start {
 	uint64_t listed_ms;     /* since when etcd has answered with PEERS; 0: it does not */
 	struct reterr occupied; /* why etcd's last answer allows no new cluster, or code 0 */
 };
+
+static bool recovers(const struct start *start)
+{
+	return !uuid_is_zero(&start->recovery.id);
+}
 
 static void check_arguments(struct start *start, struct argp_state *state)
 {
@@ -98,6 +105,11 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	case OPTION_PEERS:
 		if (peer_list_add(&start->peers, arg, &err) < 0)
 			argp_error(state, "--peers: %s", err.text);
+		return 0;
+	case OPTION_RECOVER: /* empty, as from an unset variable in a unit: none */
+		if (*arg && (uuid_parse_typed(arg, &start->recovery.id) < 0 || !recovers(start)))
+			argp_error(state, "--recover needs the ID that the log names, not '%s'",
+				   arg);
 		return 0;
 	case OPTION_SECRET_FILE:
 		start->secret_file = arg;
@@ -177,25 +189,35 @@ static int choose_addresses(struct start *start, struct reterr *err)
 	return r == -ENOENT ? -EAGAIN : r; /* DNS may learn a new container's name late */
 }
 
-/* A store in the bucket is what remains of a cluster whose members have lost all their disks. */
-static int check_bucket(const struct settings *settings, bool encrypts, struct reterr *err)
+/*
+ * Whether the founder may begin empty or, with --recover, continue. A store in the bucket is what
+ * remains of a cluster whose members have lost their disks.
+ */
+static int check_bucket(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
 {
+	const struct settings *settings = &start->mount.options.settings;
 	struct reterr why = {0};
 
-	int r = settings->cloud ? store_attach_new(settings, ATTACH_WRITE, encrypts, &why)
-				: VERDICT_CREATE;
-	if (r == VERDICT_CLONE)
-		return reterr_set(
-			err, -EAGAIN,
-			"all peers are blank, but '%.200s' holds a store. To restore it, stop this "
-			"member, and run `protofs clone URL STORE --take-over` and `protofs cluster "
-			"create STORE`. To begin empty, choose another prefix",
-			settings->cloud);
+	if (start->recovery.survivor)
+		return recovery_check(&start->recovery, err);
+	int r = settings->cloud
+			? store_attach_new(settings, ATTACH_WRITE, start->mount.keys.encrypt, &why)
+			: VERDICT_CREATE;
 	if (r < 0)
 		return reterr_set(err, r == -EINVAL ? r : -EAGAIN,
 				  "cannot see whether '%.150s' holds a store: %.300s",
 				  settings->cloud, store_why(&why, r));
-	return 0;
+	if (r == VERDICT_CREATE && recovers(start))
+		return reterr_set(
+			err, -EAGAIN,
+			"there is nothing to recover: all peers are blank, and no bucket holds a store. Check --cloud, or leave out --recover to begin empty");
+	if (r == VERDICT_CREATE)
+		return 0;
+	if (recovery_needs_key(&start->recovery)) {
+		bootstrap_close(*bootstrap);
+		*bootstrap = NULL;
+	}
+	return recovery_check(&start->recovery, err);
 }
 
 static int found(const struct start *start, struct membership *ret, struct reterr *err)
@@ -204,13 +226,7 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	struct uuid store;
 
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
-	int r = etcd_args_check(&start->etcd, err);
-	if (r == 0)
-		r = check_bucket(settings, start->mount.keys.encrypt, err);
-	if (r == 0 && start->occupied.code)
-		r = reterr_set(err, -EAGAIN, "%s", start->occupied.text);
-	if (r == 0)
-		r = layout_new_uuid(start->layout, &store);
+	int r = layout_new_uuid(start->layout, &store);
 	if (r == 0)
 		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
 	ret->state.config.etcd = start->etcd;
@@ -239,8 +255,8 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 	}
 	if (start->listed_ms == 0)
 		start->listed_ms = clock_now_ms();
-	start->occupied = now.occupied;
-	if (!now.occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
+	start->occupied = recovers(start) ? (struct reterr){0} : now.occupied;
+	if (!start->occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
 		(void)reterr_set(&start->occupied, -EAGAIN,
 				 "all peers are blank. It founds a cluster unless a running member "
 				 "registers in etcd within %d s",
@@ -252,11 +268,15 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 static int attempt(struct start *start, struct bootstrap **bootstrap, struct membership *ret,
 		   struct reterr *err)
 {
-	const struct bootstrap_options options = {.secret = &start->secret,
-						  .peers = &start->peers,
-						  .peers_min = start->members,
-						  .addresses = &start->addresses,
-						  .scratch = start->scratch};
+	const struct bootstrap_options options = {
+		.secret = &start->secret,
+		.peers = &start->peers,
+		.peers_min = start->members,
+		.addresses = &start->addresses,
+		.scratch = start->scratch,
+		.encrypts = start->mount.keys.encrypt || start->recovery.settings.format.encrypted,
+		.recovers = recovers(start),
+		.survivor = start->recovery.survivor};
 
 	int r = start->members ? refresh_peers(start, bootstrap, err) : 0;
 	if (r == 0 && !*bootstrap)
@@ -265,11 +285,17 @@ static int attempt(struct start *start, struct bootstrap **bootstrap, struct mem
 		r = bootstrap_step(*bootstrap, ret, err);
 	if (r != BOOTSTRAP_FOUNDER)
 		return r;
-	r = found(start, ret, err);
+	r = etcd_args_check(&start->recovery.etcd, err);
+	if (r == 0)
+		r = check_bucket(start, bootstrap, err);
+	if (r == 0 && start->occupied.code)
+		r = reterr_set(err, -EAGAIN, "%s", start->occupied.text);
+	if (r == 0 && !recovers(start))
+		r = found(start, ret, err);
 	return r < 0 ? r : BOOTSTRAP_FOUNDER;
 }
 
-/* Returns the outcome, and the membership in RET. */
+/* Returns the outcome, and the membership in RET unless this peer is to recover the cluster. */
 static int await_membership(struct start *start, struct membership *ret, struct reterr *err)
 {
 	struct bootstrap *bootstrap = NULL;
@@ -291,11 +317,12 @@ static int await_membership(struct start *start, struct membership *ret, struct 
 static int take_scratch(struct start *start, struct reterr *err)
 {
 	struct destination *destination = &start->destination;
-	const int length = (int)(strrchr(destination->partial, '.') - destination->partial);
+	const char *sibling = start->recovery.clone;
+	const int length = (int)(strrchr(sibling, '.') - sibling);
 	char certificates[PATH_MAX];
 
 	if (snprintf(start->scratch, sizeof(start->scratch), "%.*s" SCRATCH_SUFFIX, length,
-		     destination->partial) >= (int)sizeof(start->scratch))
+		     sibling) >= (int)sizeof(start->scratch))
 		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
 	CLEANUP(fd_close)
 	int fd = mkdir(start->scratch, 0700) < 0 && errno != EEXIST
@@ -333,6 +360,11 @@ static int make_store(struct start *start, struct reterr *err)
 	if (lock < 0)
 		return lock;
 	const int outcome = await_membership(start, &membership, err);
+	if (outcome == BOOTSTRAP_FOUNDER && recovers(start)) {
+		const int recovered = recovery_run(&start->recovery, &start->addresses, err);
+		io_remove_tree(start->scratch);
+		return recovered;
+	}
 	int r = outcome < 0 ? outcome
 			    : cluster_make_store(&membership, start->destination.partial, err);
 	if (r == 0)
@@ -438,22 +470,30 @@ static int prepare(struct start *start, struct reterr *err)
 {
 	const bool blank = !identity_exists(start->mount.slots[0]);
 	struct identity identity;
+	const bool known = !blank && identity_read(start->mount.slots[0], &identity, NULL) == 0;
+	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
 
 	int r = secret_read(start->secret_file, &start->secret, err);
 	if (r == 0)
 		r = prepare_mountpoint(&start->mount, err);
 	if (r == 0 && blank)
 		r = check_blank(start, err);
-	if (r == 0 && blank)
+	if (r == 0 && (blank || survivor))
+		r = recovery_init(&start->recovery, survivor ? &identity : NULL,
+				  &start->mount.options.settings, &start->etcd, err);
+	if (r == 0 && blank && !recovers(start))
 		r = key_args_create(&start->mount.keys, &start->founder, err);
 	if (r < 0)
 		return r;
 	warn_of_mode(start->secret_file);
 	cover(&start->mount);
-	if (blank)
+	if (blank || survivor)
 		return make_store(start, err);
-	if (identity_read(start->mount.slots[0], &identity, NULL) < 0)
+	if (!known)
 		return 0; /* the mount reports it */
+	if (recovers(start))
+		log_warning("--recover has no effect, because this member is of the cluster %s",
+			    uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){0}));
 	warn_of_address(start, &identity);
 	if (start->members)
 		register_again(start, &identity);
@@ -475,6 +515,9 @@ int cluster_start(int argc, char **argv)
 		 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
 		 0},
 		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
+		{"recover", OPTION_RECOVER, "ID", 0,
+		 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards",
+		 0},
 		LAYOUT_OPTION,
 		KEY_OPTIONS,
 		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
@@ -498,7 +541,14 @@ int cluster_start(int argc, char **argv)
 	args_parse(&argp, argc, argv, &start);
 	start.mount.secret = &start.secret;
 	start.mount.registry = start.members ? &start.etcd : NULL;
+	start.mount.expected =
+		(struct expected){.peers = start.members ? NULL : &start.peers,
+				  .members = start.members ? start.members : start.peers.count,
+				  .etcd = start.etcd.urls[0] != '\0'};
+	start.recovery.store = start.mount.slots[0];
+	start.recovery.keys = &start.mount.keys;
 	int r = prepare(&start, &err);
+	recovery_done(&start.recovery);
 	settings_done(&start.founder);
 	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
 			 : mount_run(&start.mount);

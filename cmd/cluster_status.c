@@ -229,6 +229,8 @@ static bool advise_etcd_down(const struct status_args *subcommand)
 
 static void advise_no_leader(const struct status_args *subcommand, unsigned voters)
 {
+	char id[UUID_TEXT_LENGTH + 1];
+
 	if (survey_voters(&subcommand->survey, REACH_ANSWERS) > voters / 2) {
 		if (!advise_etcd_down(subcommand))
 			(void)printf(
@@ -243,9 +245,9 @@ static void advise_no_leader(const struct status_args *subcommand, unsigned vote
 		(void)printf(
 			"\nNobody can write now. %u of the %u members that vote have to be "
 			"connected: mount the stores of those that are away. If they are lost for "
-			"good, unmount this one, and `protofs cluster create STORE --leave`. They may "
+			"good, stop this one, and run its `protofs cluster start` with `--recover %s`, or else `protofs cluster create STORE --leave`. They may "
 			"hold newer commits, which are then lost.\n",
-			voters / 2 + 1, voters);
+			voters / 2 + 1, voters, uuid_format(&subcommand->identity.cluster, id));
 	}
 }
 

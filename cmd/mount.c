@@ -307,6 +307,7 @@ int mount_run(struct mount *mount)
 		.options = &mount->options,
 		.secret = mount->secret,
 		.registry = mount->registry,
+		.expected = mount->expected,
 		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
 	};
 	if (serve.daemon) {

@@ -5,6 +5,7 @@
 #include <argp.h>
 #include <stdbool.h>
 
+#include "cluster/admin/expected.h"
 #include "cmd/key_args.h"
 #include "daemon/hidden.h"
 #include "store/config/options.h"
@@ -23,6 +24,7 @@ struct mount {
 	struct key_args keys;
 	const struct secret *secret; /* with which blank peers can join; borrowed, or NULL */
 	const struct etcd_settings *registry; /* where they find this member; likewise */
+	struct expected expected;             /* of its cluster, or zero */
 };
 
 /* For a parser's default case: -f, -o, the flags of option_table, KEY_OPTIONS, STORE and MNT. */

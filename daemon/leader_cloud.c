@@ -12,6 +12,7 @@
 #include "engine/engine.h"
 #include "fs/fs.h"
 #include "status/cloud.h"
+#include "store/attach.h"
 #include "store/cloud.h"
 
 enum {
@@ -76,5 +77,51 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 		(void)reterr_set(&reason, -EROFS, "%s", status.fenced);
 		fence(leader, &reason, false);
 	}
+	return 0;
+}
+
+/* ---- Forced promotion ------------------------------------------------------------------------ */
+
+/* All that an elected member needs. It also keeps an outage from blocking the comparison. */
+static int check_term(const struct leader_cloud *leader, uint64_t term, struct reterr *err)
+{
+	struct attach_bucket bucket;
+	struct engine_stats stats;
+
+	engine_stats(leader->store->engine, &stats);
+	const struct attach_store self = {.role = ATTACH_WRITER,
+					  .uuid = stats.store,
+					  .cluster = *leader->id,
+					  .term = term,
+					  .block_size = stats.block_size};
+	store_attach_survey(leader->settings, &self, &bucket);
+	if (bucket.content == ATTACH_NOTHING)
+		return 0;
+	return attach_explain(&self, &bucket, attach_decide(&self, &bucket, ATTACH_WRITE), err);
+}
+
+int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t term, bool elected,
+			       struct reterr *err)
+{
+	const struct store_attach_candidate candidate = {
+		.intent = ATTACH_WRITE, .cluster = *leader->id, .term = term, .claim = true};
+	char id[UUID_TEXT_LENGTH + 1];
+	struct reterr why = {0};
+
+	if (!leader->store->cloud)
+		return 0;
+	int r = check_term(leader, term, &why);
+	if (r == 0 && !elected)
+		r = store_attach_check(leader->store, &candidate, &why);
+	if (r == -EROFS)
+		return reterr_set(
+			err, r,
+			"the bucket is ahead of this member, so nothing was changed. To continue without a loss, stop this member and run `protofs cluster start` with `--recover %s`. The cause: %.280s",
+			uuid_format(leader->id, id), why.text);
+	if (r < 0)
+		return reterr_set(
+			err, -EAGAIN,
+			"the bucket may have data that this member lacks, and cannot be claimed: %.350s. Fix that, and try again",
+			store_why(&why, r));
 	return 0;
 }

@@ -131,6 +131,8 @@ static void show_status(void *arg, struct members_status *ret)
 	};
 	memcpy(ret->no_failover, status.no_failover, sizeof(ret->no_failover));
 	memcpy(ret->fenced, status.fenced, sizeof(ret->fenced));
+	(void)!expected_check(&self->serve->expected, self->identity.address, &status,
+			      &ret->mismatch);
 	for (unsigned i = 0; i < status.count; i++) {
 		show_member(&status.members[i], &ret->members[i]);
 		if (ret->members[i].node == ret->node)
@@ -480,6 +482,23 @@ static int create_remote(const struct self *self, struct reterr *err)
 	return r;
 }
 
+static int approve_force(void *arg, uint64_t term, bool elected, struct reterr *err)
+{
+	return leader_cloud_approve_force(&((struct self *)arg)->cloud, term, elected, err);
+}
+
+/* Peers that have yet to join are normal at first, so only the health shows them. */
+static void warn_of_options(const struct self *self)
+{
+	struct cluster_status status;
+	struct reterr why;
+
+	cluster_status(self->cluster, &status);
+	if (expected_check(&self->serve->expected, self->identity.address, &status, &why) ==
+	    -EINVAL)
+		log_warning("%s", why.text);
+}
+
 static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
@@ -507,6 +526,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.replicated = notify_replicated,
 		.report = notify_report,
 		.log = log_event,
+		.approve_force = approve_force,
 		.arg = self,
 	};
 	if (r == 0)
@@ -549,8 +569,10 @@ int member_run(struct serve *serve)
 	self.cloud = (struct leader_cloud){.cluster = self.cluster,
 					   .id = &self.identity.cluster,
 					   .store = &self.store,
+					   .settings = &serve->options->settings,
 					   .take_over = serve->options->take_over ||
 							serve->options->take_back};
+	warn_of_options(&self);
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);
 	cluster_close(self.cluster);

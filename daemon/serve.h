@@ -7,6 +7,7 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "cluster/admin/expected.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
@@ -27,6 +28,7 @@ struct serve {
 	const struct options *options;
 	const struct secret *secret;          /* with which blank peers can join, or NULL */
 	const struct etcd_settings *registry; /* where they find this member, or NULL */
+	struct expected expected;             /* by `cluster start`, or zero */
 	struct daemon *daemon;                /* NULL in the foreground */
 	struct http *http;                    /* while it is mounted, if options->http */
 	struct timeline *timeline;            /* for the status page, if there is one */

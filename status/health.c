@@ -54,6 +54,8 @@ static const struct {
 				  "a voter is catching up, and does not count for fsync"},
 	[HEALTH_NO_FAILOVER] = {"no_failover", HEALTH_DEGRADED,
 				"etcd could not make this member take over"},
+	[HEALTH_CLUSTER_MISMATCH] = {"cluster_mismatch", HEALTH_DEGRADED,
+				     "the cluster differs from the options of `cluster start`"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
@@ -134,6 +136,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_BEHIND, "");
 	if (cluster->fenced[0])
 		add(health, HEALTH_READ_ONLY, cluster->fenced);
+	if (cluster->mismatch.code)
+		add(health, HEALTH_CLUSTER_MISMATCH, cluster->mismatch.text);
 	if (cluster->no_failover[0])
 		add(health, HEALTH_NO_FAILOVER, cluster->no_failover);
 	if (!cluster->is_leader)

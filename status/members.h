@@ -39,6 +39,7 @@ struct members_status {
 	bool etcd;                          /* it is the coordinator */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
+	struct reterr mismatch;             /* with the options of `cluster start`, or code 0 */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };

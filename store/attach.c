@@ -39,6 +39,15 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	return 0;
 }
 
+void store_attach_survey(const struct settings *settings, const struct attach_store *store,
+			 struct attach_bucket *ret)
+{
+	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
+				      .detail = settings->format.unusable};
+	if (!ret->detail.code)
+		(void)survey(settings, store, ret);
+}
+
 int store_attach_new(const struct settings *settings, enum attach_intent intent, bool encrypts,
 		     struct reterr *err)
 {

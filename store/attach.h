@@ -14,6 +14,10 @@ struct store;
 MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_intent intent,
 				bool encrypts, struct reterr *err);
 
+/* attach_survey() of the bucket in SETTINGS. Gives up retrying within a second. */
+void store_attach_survey(const struct settings *settings, const struct attach_store *store,
+			 struct attach_bucket *ret);
+
 enum store_attach_purpose {
 	STORE_ATTACH_INIT,
 	STORE_ATTACH_MOUNT,  /* the mount itself reports missing credentials and invalid options */

@@ -84,6 +84,7 @@ void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind)
 void upload_set_fenced(struct upload_backoff *backoff, const struct upload_result *result)
 {
 	set_trouble(backoff, UPLOADER_FENCED, result);
+	backoff->superseded = result->superseded;
 }
 
 int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms)

@@ -37,6 +37,7 @@ struct upload_backoff {
 	struct reterr error;
 	bool local;           /* the journal or memory failed, not the remote */
 	bool full;            /* the remote had no space, and has accepted no write since */
+	bool superseded;      /* FENCED by a later leader of this cluster */
 	bool news;            /* state or error changed: to be reported */
 	struct reterr notice; /* to be reported once; code 0: none */
 	struct upload_damage damage;

@@ -71,10 +71,11 @@ static void report_news(struct uploader *u)
 	/* Journal the fence first: a fenced source accepts no record. */
 	if (plan->backoff.state == UPLOADER_FENCED && plan->journal.fence_noted &&
 	    !u->fence_reported) {
+		const bool superseded = plan->backoff.superseded;
 		event = plan->backoff.error;
 		pthread_mutex_unlock(&u->lock);
 		if (plan->member.fence)
-			plan->member.fence(plan->member.fence_arg, &event, false);
+			plan->member.fence(plan->member.fence_arg, &event, superseded);
 		else
 			u->io.source->ops->fence(u->io.source, &event);
 		pthread_mutex_lock(&u->lock);

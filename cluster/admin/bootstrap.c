@@ -12,10 +12,17 @@ enum { REQUEST_MS = 2000 }; /* a silent client delays the others by this much */
 
 enum state { BLANK, JOINING };
 
+/*
+ * The traits of a peer are part of its digest, and the asking peer tries each combination. A version
+ * that would ignore them sees another list of peers, and founds nothing.
+ */
+enum trait { ENCRYPTS = 1, SURVIVOR = 2, SAW_MEMBER = 4, RECOVERS = 8, TRAITS_ALL = 15 };
+
 struct bootstrap {
 	struct bootstrap_options options;
 	enum state state;
-	struct discovery self;     /* constant */
+	unsigned traits;
+	struct discovery self;     /* constant while BLANK */
 	struct identity temporary; /* with a CA of its own, since TLS needs some certificate */
 	struct listener *listener; /* while BLANK */
 	pthread_t thread;          /* likewise */
@@ -23,13 +30,15 @@ struct bootstrap {
 
 /* What a blank peer at ADDRESS with our list reports. */
 static int digest_peers(const struct bootstrap_options *options, const char *address,
-			uint8_t ret[static SECRET_PROOF_SIZE], struct reterr *err)
+			unsigned traits, uint8_t ret[static SECRET_PROOF_SIZE], struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = (MEMBERS_MAX + 2) * (MEMBER_ADDRESS_MAX + 1)};
 
 	int r = buf_append_text(&text, address);
 	for (unsigned i = 0; r == 0 && i < options->peers->count; i++)
 		r = buf_printf(&text, ",%s", options->peers->addresses[i]);
+	if (r == 0 && traits)
+		r = buf_printf(&text, " %u", traits);
 	if (r == 0)
 		r = secret_prove(options->secret, SECRET_PEERS, buf_slice(&text), ret);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
@@ -88,6 +97,21 @@ static int start_answering(struct bootstrap *bootstrap, struct reterr *err)
 	return reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
 }
 
+static int enter_blank(struct bootstrap *bootstrap, struct reterr *err)
+{
+	const struct bootstrap_options *options = &bootstrap->options;
+
+	int r = uuid_random(&bootstrap->self.incarnation);
+	if (r == 0)
+		r = digest_peers(options, options->addresses->address, bootstrap->traits,
+				 bootstrap->self.peers, err);
+	if (r == 0)
+		r = start_answering(bootstrap, err);
+	if (r == 0)
+		bootstrap->state = BLANK;
+	return r;
+}
+
 static void leave_blank(struct bootstrap *bootstrap)
 {
 	if (bootstrap->state != BLANK)
@@ -107,11 +131,10 @@ int bootstrap_open(const struct bootstrap_options *options, struct bootstrap **r
 	if (!bootstrap)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	bootstrap->options = *options;
-	int r = uuid_random(&bootstrap->self.incarnation);
-	if (r == 0)
-		r = digest_peers(options, options->addresses->address, bootstrap->self.peers, err);
-	if (r == 0)
-		r = start_answering(bootstrap, err);
+	bootstrap->traits = (options->encrypts ? ENCRYPTS : 0U) |
+			    (options->survivor ? SURVIVOR : 0U) |
+			    (options->recovers ? RECOVERS : 0U);
+	int r = enter_blank(bootstrap, err);
 	if (r < 0) {
 		free(bootstrap);
 		return r;
@@ -134,6 +157,7 @@ struct round {
 	struct uuid incarnations[MEMBERS_MAX]; /* of the blank ones */
 	struct reterr obstacle;                /* why no cluster may be founded, or code 0 */
 	struct reterr refusal;                 /* why a member did not admit this peer, or code 0 */
+	unsigned traits[MEMBERS_MAX];
 };
 
 /* The proof is a credential, so it goes only to a server of the CA that MEMBER has vouched for. */
@@ -157,15 +181,21 @@ static int enroll(const struct bootstrap *bootstrap, const char *address,
 }
 
 static int check_blank(const struct bootstrap *bootstrap, const char *address,
-		       const struct discovery *peer, struct reterr *err)
+		       const struct discovery *peer, unsigned *ret_traits, struct reterr *err)
 {
 	uint8_t expected[SECRET_PROOF_SIZE];
 
-	int r = digest_peers(&bootstrap->options, address, expected, err);
-	if (r == 0 && memcmp(expected, peer->peers, sizeof(expected)) != 0)
-		r = reterr_set(err, -EINVAL,
-			       "it has another list of peers, or takes itself for another one");
-	return r;
+	for (unsigned traits = 0; traits <= TRAITS_ALL; traits++) {
+		int r = digest_peers(&bootstrap->options, address, traits, expected, err);
+		if (r < 0)
+			return r;
+		if (memcmp(expected, peer->peers, sizeof(expected)) == 0) {
+			*ret_traits = traits;
+			return 0;
+		}
+	}
+	return reterr_set(err, -EINVAL,
+			  "it has another list of peers, or takes itself for another one");
 }
 
 /* True if a member has admitted this peer, and RET is its membership. */
@@ -181,7 +211,15 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 		if (strcmp(address, options->addresses->address) == 0)
 			continue;
 		int r = discovery_ask(options->secret, address, &peer, &why);
+		if (r == 0 && peer.is_member && options->survivor) {
+			(void)reterr_set(
+				&round->refusal, -EAGAIN,
+				"peer %.100s is a running member, so nothing is recovered. If it is of this store's cluster, leave out --recover, or move one of the two stores away. If the cluster was recovered there, move this store away",
+				address);
+			continue;
+		}
 		if (r == 0 && peer.is_member) {
+			bootstrap->traits |= SAW_MEMBER;
 			leave_blank(bootstrap);
 			if (enroll(bootstrap, address, &peer, ret, &why) == 0)
 				return true;
@@ -191,7 +229,7 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 			continue;
 		}
 		if (r == 0)
-			r = check_blank(bootstrap, address, &peer, &why);
+			r = check_blank(bootstrap, address, &peer, &round->traits[i], &why);
 		/* A wrong secret or list needs the operator, so it outranks a peer that is down. */
 		if (r < 0 && (round->obstacle.code == 0 || r == -EACCES || r == -EINVAL))
 			(void)reterr_set(&round->obstacle, r, "peer %.100s: %.350s", address,
@@ -201,26 +239,74 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 	return false;
 }
 
+/* The address of another peer with TRAIT, or NULL. */
+static const char *find_peer(const struct bootstrap *bootstrap, const struct round *round,
+			     unsigned trait)
+{
+	for (unsigned i = 0; i < bootstrap->options.peers->count; i++)
+		if (round->traits[i] & trait)
+			return bootstrap->options.peers->addresses[i];
+	return NULL;
+}
+
+/* Rules 5 to 7, once all peers have answered. */
+static int check_traits(const struct bootstrap *bootstrap, const struct round *round,
+			struct reterr *err)
+{
+	const struct bootstrap_options *options = &bootstrap->options;
+	const char *first = options->peers->addresses[0], *self = options->addresses->address;
+	const char *survivor = find_peer(bootstrap, round, SURVIVOR);
+	const char *encrypts = find_peer(bootstrap, round, ENCRYPTS);
+	const char *recovers = find_peer(bootstrap, round, RECOVERS);
+	const char *witness =
+		bootstrap->traits & SAW_MEMBER ? self : find_peer(bootstrap, round, SAW_MEMBER);
+
+	if (survivor && options->survivor)
+		return reterr_set(
+			err, -EAGAIN,
+			"peer %s has a store of the cluster too. If a majority has one, leave out --recover. Otherwise keep the store with the most data, and move the others away",
+			survivor);
+	if (survivor)
+		return reterr_set(err, -EAGAIN, "%s recovers the cluster", survivor);
+	if (!options->survivor && strcmp(first, self) != 0)
+		return reterr_set(err, -EAGAIN, "all peers are blank, and %s founds the cluster%s",
+				  first,
+				  options->recovers ? ", so that peer needs --recover too" : "");
+	if (recovers && !options->recovers)
+		return reterr_set(
+			err, -EAGAIN,
+			"peer %s has --recover, so no empty cluster is founded: give this peer the same option",
+			recovers);
+	if (witness && !options->recovers)
+		return reterr_set(
+			err, -EAGAIN,
+			"there was a cluster, and now all peers are blank. To go on without its members, start %s again",
+			witness);
+	if (encrypts && !options->encrypts)
+		return reterr_set(
+			err, -EAGAIN,
+			"peer %s expects an encrypted bucket, and this one would upload plaintext: give all peers the same --cloud and --key-file",
+			encrypts);
+	return 0;
+}
+
 static int check_founder(const struct bootstrap *bootstrap, const struct round *round,
 			 struct reterr *err)
 {
-	const char *first = bootstrap->options.peers->addresses[0];
+	const struct bootstrap_options *options = &bootstrap->options;
 
 	if (round->refusal.code)
 		return reterr_set(err, -EAGAIN, "%s", round->refusal.text);
 	if (round->obstacle.code)
-		return reterr_set(err, -EAGAIN, "%s", round->obstacle.text);
-	if (bootstrap->state == JOINING)
-		return reterr_set(err, -EAGAIN,
-				  "there was a cluster, and now all peers are blank. To found an "
-				  "empty one, start this member again");
-	if (bootstrap->options.peers->count < bootstrap->options.peers_min)
+		return reterr_set(
+			err, -EAGAIN, "%.420s%s", round->obstacle.text,
+			options->recovers
+				? ". A recovery needs all peers: list only those that remain in --peers"
+				: "");
+	if (options->peers->count < options->peers_min)
 		return reterr_set(err, -EAGAIN, "only %u of %u members have registered in etcd",
-				  bootstrap->options.peers->count, bootstrap->options.peers_min);
-	if (strcmp(first, bootstrap->options.addresses->address) != 0)
-		return reterr_set(err, -EAGAIN, "all peers are blank, and %s founds the cluster",
-				  first);
-	return 0;
+				  options->peers->count, options->peers_min);
+	return check_traits(bootstrap, round, err);
 }
 
 int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret, struct reterr *err)
@@ -230,7 +316,11 @@ int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret, struct r
 	for (size_t i = 0; i < ARRAY_SIZE(rounds); i++) {
 		if (ask_peers(bootstrap, &rounds[i], ret))
 			return BOOTSTRAP_JOINED;
-		int r = check_founder(bootstrap, &rounds[i], err);
+		int r = bootstrap->state == JOINING && !rounds[i].refusal.code
+				? enter_blank(bootstrap, err)
+				: 0;
+		if (r == 0)
+			r = check_founder(bootstrap, &rounds[i], err);
 		if (r < 0)
 			return r;
 	}

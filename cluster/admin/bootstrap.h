@@ -1,17 +1,22 @@
 /*
- * Decides what a blank peer becomes, which is one without a store.
+ * Decides what a peer without a running cluster becomes. It is blank, which is without a store, or a
+ * survivor, whose store is to begin a new cluster.
  *
  *              a peer is a member               a member admits it
  *   BLANK  ------------------------>  JOINING  -------------------->  joined
- *     |
+ *     |    <------------------------
+ *     |        no member answers
  *     +----------------------------------------------------------->  founder
- *          it is first in the list, and all other peers are BLANK
+ *          all other peers are BLANK, and it is the only survivor or, without one, first in the list
  *
  * 1. Only a BLANK peer listens and says so. Any other answer, or none, may hide a cluster.
- * 2. A process never returns to BLANK. If two rounds find the same processes BLANK, all of them
+ * 2. Each entry into BLANK has a new incarnation. If two rounds find the same incarnations, all peers
  *    were BLANK at the instant between the rounds, so no cluster existed among them.
  * 3. All peers must have the same list, so that there is one founder.
  * 4. A joining peer is a new member with a new id. It inherits no vote from its former self.
+ * 5. A survivor stays BLANK, and never joins.
+ * 6. If any peer has seen a member or expects a recovery, only a recovery founds a cluster.
+ * 7. If any peer expects encryption, so must the founder.
  *
  * One thread at a time. A process may exit at any point, and start again as a blank peer.
  */
@@ -31,6 +36,9 @@ struct bootstrap_options {
 	unsigned peers_min;               /* a shorter list is incomplete, and founds nothing */
 	const struct identity *addresses; /* of this peer */
 	const char *scratch;              /* an empty directory, for a temporary certificate */
+	bool encrypts;
+	bool recovers; /* as the founder, it would continue with existing data */
+	bool survivor;
 };
 
 enum bootstrap_outcome { BOOTSTRAP_JOINED, BOOTSTRAP_FOUNDER };

@@ -279,9 +279,21 @@ static int serve_discover(struct service *service, struct reterr *err)
 
 static int serve_enroll(struct service *service, struct reterr *err)
 {
+	char id[UUID_TEXT_LENGTH + 1];
+	struct cluster_status status;
+
 	int r = discovery_check(cluster_secret(service->cluster), SECRET_ENROLL, service->request,
 				err);
-	return r < 0 ? r : admit_in_layout(service, err);
+	if (r == 0)
+		r = admit_in_layout(service, err);
+	cluster_status(service->cluster, &status);
+	if (r != -EAGAIN || status.majority)
+		return r;
+	return reterr_set(
+		err, r,
+		"the cluster has no %s. If a majority has lost its stores, start that member again with `--recover %s`",
+		status.leader ? "majority" : "leader",
+		uuid_format(&service->identity->cluster, id));
 }
 
 /* ---- Dispatch -------------------------------------------------------------------------------- */

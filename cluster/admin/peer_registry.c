@@ -154,12 +154,15 @@ int peer_registry_add(const struct etcd_settings *etcd, const struct secret *sec
 static int renew(struct peer_registry *registry)
 {
 	struct etcd_request *request = &registry->request;
+	char id[UUID_TEXT_LENGTH + 1];
 	struct peer_list peers;
 
+	(void)uuid_format(&registry->member->cluster, id);
 	int r = read_keys(registry, NULL);
-	if (r == 0 && !find(registry, CLUSTER_KEY)) {
+	const struct etcd_entry *known = r == 0 ? find(registry, CLUSTER_KEY) : NULL;
+	if (r == 0 && (!known || strcmp(known->value, id) != 0)) {
 		request->writes[0] = (struct etcd_entry){.key = CLUSTER_KEY, .exists = true};
-		(void)uuid_format(&registry->member->cluster, request->writes[0].value);
+		memcpy(request->writes[0].value, id, sizeof(id));
 		request->write_count = 1;
 		r = transact(registry, NULL);
 	}

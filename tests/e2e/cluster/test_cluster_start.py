@@ -36,6 +36,12 @@ class Peer:
             return stats(self.mnt)["cluster"]
         return {}
 
+    def advice(self):
+        return wait_for(lambda: re.search(r"`(--recover) (\S+)`", self.said()), f"{self.log} advises a recovery").groups()
+
+    def differs_from_options(self):
+        return '{reason="cluster_mismatch"} 1' in read_text(f"{self.mnt}/.ctl/metrics")
+
     def stop(self):
         with prompt("SIGTERM"):
             self.process.terminate()
@@ -94,6 +100,10 @@ class Peers(contextlib.ExitStack):
                 return True
             return False
         wait_for(lambda: any(map(writes, self.all)), f"a member writes {name}")
+
+    def flush(self):
+        wait_for(lambda: any(peer.state().get("role") == "writer" and protofs("flush", peer.mnt, ok=None).code == 0
+                             for peer in self.all), "the leader has uploaded")
 
     def wait_shown(self, name):
         def shows(peer):
@@ -283,6 +293,138 @@ def no_empty_cluster_is_founded_over_a_bucket_with_a_store():
 
 
 @test
+def an_encrypted_cluster_is_recovered_from_its_bucket_once():
+    with Etcd() as etcd, Peers(2) as peers:
+        a, b = peers.all
+        write(f"{peers.base}/passphrase", b"the passphrase of the cluster", mode=0o600)
+        plain = [*etcd.options, "--cloud", f"file://{peers.base}/bucket"]
+        flags = [*plain, "--key-file", f"{peers.base}/passphrase"]
+        a.start(*plain)
+        b.start(*flags)
+        a.waits("would upload plaintext")
+        a.stop()
+        a.start(*flags, "--recover", new_uuid())
+        a.waits("nothing to recover")
+        a.stop()
+        a.start(*flags, "--recover=")
+        peers.wait_voters()
+        peers.write("kept")
+        peers.flush()
+        for peer in a, b:
+            peer.lose_disk()
+        for peer in a, b:
+            peer.start(*flags)
+        flags += a.advice()
+        for peer in a, b:
+            peer.stop()
+        peers.start(*flags)
+        peers.wait_shown("kept")
+        check_in(etcd.urls, protofs("cluster", "coordinator", b.mnt).out, "the coordinator")
+        peers.write("later")
+        peers.flush()
+
+        b.stop()
+        b.start(*flags)
+        b.wait_said("--recover has no effect")
+        for peer in a, b:
+            peer.lose_disk()
+        for peer in a, b:
+            peer.start(*flags)
+        a.waits("that --recover does not name")
+
+
+@test
+def only_the_last_survivor_recovers_a_cluster():
+    with Peers(2) as peers:
+        a, b = peers.all
+        cloud = ["--cloud", f"file://{peers.base}/bucket", "--upload-interval", "1h"]
+        peers.start(*cloud)
+        peers.flush()
+        peers.write("not uploaded")
+        recover = ("--recover", json.loads(protofs("cluster", "status", a.mnt, "--json").out)["cluster"])
+        b.stop()
+        b.start(*recover)
+        b.wait_said("is a running member")
+        a.kill9()
+        a.start(*recover)
+        for peer in a, b:
+            peer.wait_said("has a store of the cluster too")
+        b.stop()
+        a.lose_disk()
+        b.start()
+        a.start(*cloud)
+        check_eq(a.advice(), recover, "the advice")
+        b.stop()
+        b.start(*recover)
+        peers.wait_voters()
+        check_in("from its own data", b.said(), "the log")
+        peers.wait_shown("not uploaded")
+        peers.write("later")
+        peers.flush()
+
+
+@test
+def a_member_is_degraded_while_its_cluster_differs_from_its_options():
+    with Peers(2) as peers:
+        a, b = peers.all
+        protofs("cluster", "create", a.store)
+        a.start()
+        a.wait_said("cannot find this one")
+        a.stop()
+        protofs("cluster", "move", a.store, "--listen", a.address)
+        a.start()
+        wait_for(a.state, "the member is mounted")
+        check(a.differs_from_options(), "one of two peers is healthy")
+        b.start()
+        peers.wait_voters()
+        check(not a.differs_from_options(), "the complete cluster is degraded")
+        b.stop()
+        b.start("--etcd", f"http://{a.address}")  # never contacted
+        wait_for(b.state, "the member is mounted")
+        check(b.differs_from_options() and "etcd is not the coordinator" in b.said(), b.said())
+
+
+@test
+def a_stale_member_cannot_be_forced_and_recovers_from_the_bucket():
+    with Peers(2) as peers:
+        a, b = peers.all
+        peers.start("--cloud", f"file://{peers.base}/bucket")
+        peers.write("on both")
+        peers.flush()
+        protofs("cluster", "promote", a.mnt)
+        a.stop()
+        wait_for(lambda: protofs("cluster", "promote", b.mnt, "--force", ok=None).code == 0, "the member with all data is forced")
+        write(f"{b.mnt}/only in the bucket", b"hi\n", sync=True)
+        protofs("flush", b.mnt)
+        b.lose_disk()
+        a.start()
+        wait_for(a.state, "the stale member is mounted")
+        before = sorted(os.listdir(f"{peers.base}/bucket/roots"))
+        os.rename(f"{peers.base}/bucket", f"{peers.base}/away")
+        refused("cluster", "promote", a.mnt, "--force", says=["cannot be claimed"])
+        os.rename(f"{peers.base}/away", f"{peers.base}/bucket")
+        recover = re.search(r"`(--recover) (\S+)`", protofs("cluster", "promote", a.mnt, "--force", ok=1).err).groups()
+        check_eq((len(a.state()["members"]), sorted(os.listdir(f"{peers.base}/bucket/roots"))), (2, before), "members and manifests")
+        a.stop()
+
+        # A recovery that fails after it has claimed the bucket resumes.
+        aside = f"{a.store}.replaced-{recover[1]}"
+        write(aside, b"in the way")
+        a.start(*recover)
+        b.start(*recover)
+        check_eq(a.process.wait(PATIENCE), 1, "the exit code")
+        check_in("cannot rename", read_text(a.log), "the log")
+        os.unlink(aside)
+        a.start(*recover)
+        peers.wait_voters()
+        peers.wait_shown("only in the bucket")
+        peers.write("later")
+        peers.flush()
+        with Store(init=False, at=aside) as old, old.mount("ro") as mnt:
+            check_eq(file_names(mnt), ["on both"], "the files of the old store")
+
+
+@test
 def nothing_is_written_below_the_mount():
     need_root("to mount a read-only tmpfs")
     with Peers(2) as peers:
@@ -309,6 +451,7 @@ def wrong_use_makes_no_store():
                 (secret, 2, "--peers"),
                 ([*secret, *peers.finds, "--members", "2"], 2, "exclude"),
                 (peers.finds, 2, "--secret-file"),
+                ([*secret, *peers.finds, "--recover", "yes"], 2, "needs the ID"),
                 ([*secret, "--peers", f"{a.address},{a.address}"], 2, "twice"),
                 ([*secret, "--peers", f"{a.address},"], 2, "no member can be reached"),
                 ([*secret, "--peers", ",".join(f"127.0.0.1:{n}" for n in range(1, 9))], 2, "at most 7"),
@@ -347,8 +490,7 @@ def members_receive_the_key_and_every_leader_encrypts():
         leader.kill9()
         peers.all.remove(leader)
         peers.write("after the failover")
-        wait_for(lambda: any(peer.state().get("role") == "writer" and protofs("flush", peer.mnt, ok=None).code == 0
-                             for peer in peers.all), "the new leader has uploaded")
+        peers.flush()
         for path in glob.glob(f"{peers.base}/bucket/wal/*/*"):
             check(b"the failover" not in read(path), f"{path} is plaintext")
         protofs("clone", url, clone.dir, "--key-file", passphrase)
