@@ -54,6 +54,12 @@ static int explain_other_owner(const struct attach_store *store, const struct ma
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)uuid_format(&newest->owner, uuid);
+	if (!uuid_is_zero(&store->cluster))
+		return reterr_set(
+			err, -EROFS,
+			"another owner writes to this remote: store %s on host %s put manifest %" PRIu64
+			". This cluster uploads nothing more and is read-only. If the other owner is not in use any more, mount the leader once with take_back, or move all stores away and follow the advice of `protofs cluster start`",
+			uuid, newest->host, newest->n);
 	if (store->role == ATTACH_NEW_STORE)
 		return reterr_set(
 			err, -EROFS,
