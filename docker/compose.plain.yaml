@@ -21,6 +21,7 @@ x-member: &member
     - --peers=a:7420,b:7420,c:7420
     - --listen=*:7420
     - --secret-file=/run/secrets/secret
+    - --recover=${PROTOFS_RECOVER:-}
     - -o
     - allow_other,private_views,http=*:9100,http_public
   depends_on:

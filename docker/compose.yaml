@@ -25,6 +25,7 @@ x-member: &member
     - --peers=a:7420,b:7420,c:7420
     - --listen=*:7420
     - --secret-file=/run/secrets/secret
+    - --recover=${PROTOFS_RECOVER:-}
     - --etcd=https://etcd:2379
     - --etcd-cacert=/run/secrets/etcd-ca.pem
     - --etcd-cert=/run/secrets/etcd-client.pem

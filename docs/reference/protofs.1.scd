@@ -377,6 +377,11 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 	other there, and _N_ (default 3) must have registered before a cluster is founded. None is founded while etcd knows one
 	with the same secret.
 
+*--recover* _ID_
+	Replace the cluster _ID_, which has lost most of its stores; the log names it. All peers must answer, and only one may have a
+	store. The new cluster begins with that store or, if the cloud has more, with the cloud; the store is then kept as
+	_STORE_.replaced-_ID_. The option has no effect on another cluster, or if _ID_ is empty.
+
 *--secret-file* _FILE_
 	At least 32 random characters, the same on all members. The secret grants access to all data.
 
@@ -431,7 +436,7 @@ for election without etcd.
 
 *--force*
 	_TARGET_ is one of two voters, and the other is permanently lost: remove that one, and lead alone. What it has committed
-	alone is lost.
+	alone and not uploaded is lost. Refused if the cloud is unreachable, or has data that _TARGET_ lacks.
 
 ## protofs cluster coordinator TARGET [embedded|URLS]
 

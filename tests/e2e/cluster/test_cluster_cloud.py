@@ -148,14 +148,12 @@ def a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
         save(first, files, "before")
         flush(first)
         protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
-        with contextlib.suppress(OSError):
-            write(first / "noticed", b"x", sync=True)
-        protofs("flush", first, ok=1)
+        cluster.elect(cluster.followers()[0])
         wait_for(lambda: all(map(is_fenced, cluster.members)), "all members know")
         check_read_only(cluster.writer())
 
         os.rename(f"{top}/bucket", f"{top}/away")
-        second = cluster.followers()[0]
+        second = next(member for member in cluster.followers() if member is not first)
         for member in cluster.members:
             member.kill9()
         for member in cluster.members:
@@ -174,6 +172,26 @@ def a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
         save(second, files, "by the next leader")
         flush(second)
         wait_for(lambda: not any(map(is_fenced, cluster.members)), "no member is fenced")
+
+
+@test
+def a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload():
+    files = {}
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(2, QUICK, first_at=store.dir) as cluster:
+        leader = cluster.writer()
+        save(leader, files, "before")
+        flush(leader)
+        protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
+        with contextlib.suppress(OSError):
+            save(leader, {}, "too late", size=100)
+        wait_for(state_is(leader, "fenced"), "the leader is fenced")
+        check_errno(errno.EROFS, "a write", write, leader / "refused", b"x")
+        cluster.elect(cluster.followers()[0])
+        leader.mount.umount()
+        leader.mount = leader.store.mount(QUICK, "take_back").start()
+        cluster.elect(leader)
+        wait_for(lambda: "has ended it" in upload_text(leader), "take_back is refused")
+        check_files(leader, files)
 
 
 @test
