@@ -157,6 +157,13 @@ struct codec_format {
  */
 MUST_CHECK int codec_probe(struct block_store *store, struct reterr *err, struct codec_format *ret);
 
+/*
+ * 1 if an authentic header among the oldest manifests shows compression, otherwise 0. STORE is as
+ * for codec_probe(), and OPTIONS have the key.
+ */
+MUST_CHECK int codec_probe_compression(struct block_store *store,
+				       const struct codec_options *options, struct reterr *err);
+
 /* ---- The stack ---- */
 
 struct cloud_options {

@@ -5,9 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/check/keys.h"
 #include "admin/target/target.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
+#include "cloud/keys/key_audit.h"
 #include "cmd/args.h"
 #include "cmd/at_args.h"
 #include "cmd/key_args.h"
@@ -16,6 +18,7 @@
 #include "process/log.h"
 #include "store/bucket_keys.h"
 #include "store/cloud.h"
+#include "store/config/key_files.h"
 #include "store/store.h"
 
 struct key_command {
@@ -51,8 +54,10 @@ static int read_ring(const struct key_command *command, struct bucket_survey *re
 					: 0;
 	if (r < 0)
 		return r;
-	if (ret->kind == BUCKET_EMPTY && format->has_object)
-		ret->ring.entries[ret->ring.count++].object = format->object;
+	if (ret->ring_error.code)
+		return reterr_set(err, ret->ring_error.code, "%s", ret->ring_error.text);
+	if (ret->kind == BUCKET_EMPTY && format->record.state == KEY_RECORD_CURRENT)
+		ret->ring.entries[ret->ring.count++].object = format->record.object;
 	if (ret->kind != BUCKET_EMPTY &&
 	    (ret->kind != BUCKET_ENCRYPTED || !key_id_equal(&ret->id, &format->id)))
 		return reterr_set(err, -EKEYREJECTED,
@@ -93,6 +98,21 @@ static void print_text(const struct settings *settings, const struct key_ring *r
 	}
 }
 
+static int verify_ring(const struct key_command *command, struct reterr *err)
+{
+	struct keys_fsck fsck = {.store = command->store, .format = &command->settings.format};
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(&command->settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = keys_fsck(&fsck, remote, err);
+	block_store_free(remote);
+	return r == 0 && fsck.problem.code
+		       ? reterr_set(err, fsck.problem.code, "%s", fsck.problem.text)
+		       : r;
+}
+
 static int run_status(struct key_command *command, struct reterr *err)
 {
 	struct bucket_survey found;
@@ -109,7 +129,7 @@ static int run_status(struct key_command *command, struct reterr *err)
 		return reterr_set(
 			err, -ENOKEY,
 			"no passphrase opens its bucket: set one with `protofs key passwd`");
-	return r;
+	return r == 0 && found.kind == BUCKET_ENCRYPTED ? verify_ring(command, err) : r;
 }
 
 static int run_export(struct key_command *command, struct reterr *err)
@@ -124,24 +144,77 @@ static int run_export(struct key_command *command, struct reterr *err)
 	return 0;
 }
 
+/* Tries the store's own key object, and then those of the bucket. */
+static int unlock(const struct key_command *command, struct slice secret, struct bucket_format *ret,
+		  struct reterr *err)
+{
+	const struct bucket_format *stored = &command->settings.format;
+	struct bucket_survey found = {.id = stored->id};
+
+	if (stored->record.state != KEY_RECORD_NONE)
+		found.ring.entries[found.ring.count++].object = stored->record.object;
+	const int local = bucket_keys_unlock(&found, secret, ret, err);
+	ret->record = stored->record;
+	if (local == 0 || recovery_key_has_prefix(secret))
+		return local;
+	int r = read_ring(command, &found, err);
+	if (r < 0)
+		return r;
+	if (found.kind == BUCKET_EMPTY || found.ring.count == 0)
+		return local;
+	r = bucket_keys_unlock(&found, secret, ret, err);
+	return r < 0 ? r : bucket_keys_confirm(&command->settings, &found.ring, secret, ret, err);
+}
+
 static int run_import(struct key_command *command, struct reterr *err)
 {
 	CLEANUP(passphrase_done) struct passphrase secret = {0};
 	CLEANUP(bucket_format_done) struct bucket_format format = {0};
-	struct bucket_survey found = {0};
 
 	int r = passphrase_read(command->args.file, &secret, err);
-	if (r == 0 && recovery_key_parse(secret.text, &format.key) == -ENOMSG)
-		r = read_ring(command, &found, err); /* a recovery key needs no bucket */
 	if (r == 0)
-		r = bucket_keys_unlock(&command->settings.format.id, &found.ring, secret.text,
-				       &format, err);
+		r = unlock(command, secret.text, &format, err);
 	if (r == 0)
 		r = bucket_format_save_key(command->store, command->settings.key_path, &format,
 					   err);
 	if (r == 0)
 		log_info("'%s' has its key again", command->slots[1]);
 	return r;
+}
+
+static int replace(const struct key_command *command, struct block_store *remote,
+		   const struct key_object *object, struct reterr *err)
+{
+	const struct bucket_format *format = &command->settings.format;
+	struct reterr cause = {0};
+	struct key_audit audit;
+
+	int r = key_audit_read(remote, &format->id, &format->record, &audit, err);
+	if (r == 0)
+		r = key_audit_replace(remote, &audit, object, err);
+	if (r < 0)
+		return r;
+	r = key_files_save(command->store, &audit.record, &cause);
+	if (r == 0)
+		r = key_audit_repair(remote, &audit, &cause);
+	if (r == 0 && audit.problem.code) {
+		cause = audit.problem;
+		r = cause.code;
+	}
+	return r < 0 ? reterr_set(
+			       err, r,
+			       "%.380s. The change is incomplete: keep both passphrases, and run this again",
+			       store_why(&cause, r))
+		     : 0;
+}
+
+static int replace_in_store(const struct key_command *command, const struct key_object *object,
+			    struct reterr *err)
+{
+	struct key_record record = command->settings.format.record;
+
+	key_record_advance(&record, object);
+	return key_files_save(command->store, &record, err);
 }
 
 /* Also before the first upload: a running daemon would otherwise put the old key object. */
@@ -155,7 +228,7 @@ static int replace_in_bucket(const struct key_command *command, const struct key
 	int r = store_cloud_open_remote(&command->settings, how, err, &remote);
 	if (r < 0)
 		return r;
-	r = key_ring_replace(remote, object, err);
+	r = replace(command, remote, object, err);
 	block_store_free(remote);
 	return r;
 }
@@ -181,8 +254,8 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 				    format->compressed, &object);
 	if (r == 0 && command->settings.cloud)
 		r = replace_in_bucket(command, &object, err);
-	if (r == 0)
-		r = bucket_format_save_object(command->store, &object, err);
+	else if (r == 0)
+		r = replace_in_store(command, &object, err);
 	if (r == 0)
 		log_info("the passphrase is changed; the key and the recovery key stay the same");
 	return r;
@@ -251,7 +324,7 @@ int subcommand_key(int argc, char **argv)
 		.parser = parse_key,
 		.args_doc = "status | passwd | export | import WHERE",
 		.doc = "Manage the key of a store whose bucket is encrypted.\v"
-		       "status  prints the key ID, and checks that the bucket has a passphrase\n"
+		       "status  prints the key ID, and verifies the bucket's key object\n"
 		       "passwd  sets a new passphrase; the old one is not needed\n"
 		       "export  prints the recovery key, which --key-file also takes\n"
 		       "import  restores a lost key file from the passphrase or recovery key",

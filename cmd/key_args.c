@@ -28,6 +28,7 @@ bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_arg
 		args->ask = true;
 		break;
 	case KEY_ARG_ENCRYPT:
+		args->has_encrypt = true;
 		break;
 	default:
 		return false;
@@ -57,24 +58,31 @@ static int check_empty(const struct settings *settings, struct reterr *err)
 				    "choose an empty prefix");
 }
 
-static int generate(const char *file, struct bucket_format *format, struct reterr *err)
+/* Without a PASSPHRASE, the key gets no key object. */
+static int generate(const struct passphrase *passphrase, struct bucket_format *format,
+		    struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
-
-	int r = passphrase_read_new(file, &passphrase, err);
-	if (r < 0)
-		return r;
-	r = master_key_generate(&format->key);
+	int r = master_key_generate(&format->key);
 	if (r == 0)
-		r = key_object_wrap(&format->key, passphrase.text, KEY_COST_DEFAULT,
-				    format->compressed, &format->object);
+		r = master_key_id(&format->key, &format->id);
+	format->record =
+		(struct key_record){.state = passphrase ? KEY_RECORD_CURRENT : KEY_RECORD_NONE};
+	if (r == 0 && passphrase)
+		r = key_object_wrap(&format->key, passphrase->text, KEY_COST_DEFAULT,
+				    format->compressed, &format->record.object);
 	if (r < 0)
 		return reterr_set(err, r, "cannot make a key, which takes 128 MiB: %s",
 				  strerror(-r));
-	format->id = format->object.id;
 	format->encrypted = true;
-	format->has_object = true;
 	return 0;
+}
+
+static int ask_and_generate(const char *file, struct bucket_format *format, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
+
+	const int r = passphrase_read_new(file, &passphrase, err);
+	return r < 0 ? r : generate(&passphrase, format, err);
 }
 
 int key_args_create(const struct key_args *args, struct settings *settings, struct reterr *err)
@@ -86,7 +94,7 @@ int key_args_create(const struct key_args *args, struct settings *settings, stru
 		return reterr_set(err, -EEXIST, "'%.200s' exists: name a new file as key_path",
 				  settings->key_path);
 	int r = check_empty(settings, err);
-	return r < 0 ? r : generate(args->file, &settings->format, err);
+	return r < 0 ? r : ask_and_generate(args->file, &settings->format, err);
 }
 
 static int adopt_unencrypted(const struct key_args *args, enum bucket_kind kind,
@@ -107,9 +115,11 @@ static int adopt_unencrypted(const struct key_args *args, enum bucket_kind kind,
 	return refuse_key_path(settings, err);
 }
 
-int key_args_unlock(const struct key_args *args, struct settings *settings, struct reterr *err)
+/* Leaves the secret of an encrypted bucket in SECRET. */
+static int unlock(const struct key_args *args, struct settings *settings, struct passphrase *secret,
+		  struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = {0};
 	struct bucket_survey found;
 
 	int r = bucket_keys_survey(settings, true, &found, err);
@@ -124,13 +134,42 @@ int key_args_unlock(const struct key_args *args, struct settings *settings, stru
 		return reterr_set(err, -ENOKEY,
 				  "the bucket is encrypted: pass its passphrase or recovery key "
 				  "with --ask-passphrase or --key-file FILE");
-	r = passphrase_read(args->file, &passphrase, err);
+	r = passphrase_read(args->file, secret, err);
 	if (r == 0)
-		r = bucket_keys_unlock(&found.id, &found.ring, passphrase.text, &settings->format,
-				       err);
-	if (r == 0 && args->has_compression)
-		settings->format.compressed = args->compress;
+		r = bucket_keys_unlock(&found, secret->text, &format, err);
+	if (r == 0)
+		r = bucket_keys_confirm(settings, &found.ring, secret->text, &format, err);
+	if (args->has_compression)
+		format.compressed = args->compress;
+	if (r == 0)
+		settings->format = format;
 	return r;
+}
+
+int key_args_unlock(const struct key_args *args, struct settings *settings, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	return unlock(args, settings, &secret, err);
+}
+
+int key_args_rekey(const struct key_args *args, struct settings *settings,
+		   struct bucket_format *ret, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase secret = {0};
+
+	const int kind = bucket_keys_kind(settings, NULL); /* unlock() reports a failure */
+	if (args->has_encrypt && (kind == BUCKET_PLAIN || kind == BUCKET_COMPRESSED)) {
+		log_warning("the source is not encrypted, so its contents cannot be authenticated");
+		settings->format.compressed = kind == BUCKET_COMPRESSED;
+		ret->compressed = !args->has_compression || args->compress;
+		return ask_and_generate(args->file, ret, err);
+	}
+	const int r = unlock(args, settings, &secret, err);
+	ret->compressed = settings->format.compressed;
+	if (r < 0 || !settings->format.encrypted)
+		return r;
+	const bool is_recovery_key = recovery_key_parse(secret.text, &ret->key) == 0;
+	return generate(is_recovery_key ? NULL : &secret, ret, err);
 }
 
 int key_args_check_store(const struct key_args *args, const char *store, struct reterr *err)

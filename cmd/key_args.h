@@ -26,6 +26,7 @@ struct key_args {
 	bool encrypt; /* also set by the next two */
 	bool ask;
 	const char *file;
+	bool has_encrypt; /* --encrypt itself was given */
 	bool has_compression, compress;
 };
 
@@ -43,6 +44,13 @@ MUST_CHECK int key_args_create(const struct key_args *args, struct settings *set
 /* For the bucket in SETTINGS. -ENOKEY ARGS name no secret; -EKEYREJECTED it is wrong or unneeded. */
 MUST_CHECK int key_args_unlock(const struct key_args *args, struct settings *settings,
 			       struct reterr *err);
+
+/*
+ * As key_args_unlock(), for a restore. RET is the format of the new store, with a new key under the
+ * same passphrase. After a recovery key it has no passphrase. --encrypt accepts a plain bucket.
+ */
+MUST_CHECK int key_args_rekey(const struct key_args *args, struct settings *settings,
+			      struct bucket_format *ret, struct reterr *err);
 
 /* -EINVAL ARGS ask for what the existing STORE does not do. Reads no secret. */
 MUST_CHECK int key_args_check_store(const struct key_args *args, const char *store,

@@ -97,7 +97,7 @@ int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr 
 				  PASSPHRASE_SIZE_MIN);
 	r = recovery_key_parse(ret->text, &key);
 	explicit_bzero(&key, sizeof(key));
-	if (r != -ENOMSG)
+	if (r == 0 || recovery_key_has_prefix(ret->text))
 		return reterr_set(err, -EINVAL,
 				  "that is a recovery key, and a new passphrase is needed here");
 	if (file)

@@ -34,7 +34,8 @@ struct restore {
 	struct restore_options options;
 	struct key_args keys;
 	bool no_encrypt;
-	struct settings settings; /* the format of the new store; the URL of a bucket */
+	struct settings settings; /* the format of the new store */
+	struct settings source;   /* the URL and format of a bucket */
 	bool json;
 	bool has_layout;
 	enum layout layout;
@@ -149,6 +150,21 @@ static void print_summary(const struct restore *restore)
 			     result->unverified);
 }
 
+static void advise_new_key(const struct restore *restore)
+{
+	const char *store = restore->slots[1];
+
+	if (restore->settings.format.record.state == KEY_RECORD_NONE)
+		log_warning(
+			"'%s' has a new key and no passphrase, and the old recovery key does not open its bucket: run `protofs key passwd %s`",
+			store, store);
+	else if (restore->source.format.encrypted)
+		log_warning(
+			"'%s' has a new key under the same passphrase: the old recovery key does not open its bucket",
+			store);
+	key_args_advise(store);
+}
+
 static int restore_all(struct restore *restore, struct reterr *err)
 {
 	struct engine_format_options format = {0};
@@ -178,6 +194,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 			"one",
 			restore->slots[0], restore->slots[1]);
 	print_summary(restore);
+	if (restore->settings.format.encrypted)
+		advise_new_key(restore);
 	return 0;
 }
 
@@ -194,19 +212,21 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
 }
 
-/* The new store keeps the bucket's format and key, for the bucket that it is given later. */
+/* The new store gets a new key, or objects of its bucket would authenticate in this one. */
 static int open_bucket(struct restore *restore, const char *dir, struct reterr *err)
 {
 	char real[PATH_MAX];
 
 	if (!realpath(dir, real))
 		return reterr_set(err, -errno, "%s", strerror(errno));
-	if (asprintf(&restore->settings.cloud, "file://%s", real) < 0) {
-		restore->settings.cloud = NULL;
+	if (asprintf(&restore->source.cloud, "file://%s", real) < 0) {
+		restore->source.cloud = NULL;
 		return reterr_set(err, -ENOMEM, "out of memory");
 	}
-	int r = key_args_unlock(&restore->keys, &restore->settings, err);
-	restore->options.format = &restore->settings.format;
+	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
+				    : key_args_rekey(&restore->keys, &restore->source,
+						     &restore->settings.format, err);
+	restore->options.format = &restore->source.format;
 	return r < 0 ? r : restore_from_bucket(dir, &restore->options, err, &restore->from);
 }
 
@@ -251,6 +271,7 @@ int subcommand_restore(int argc, char **argv)
 		restore.from->ops->close(restore.from);
 	}
 	settings_done(&restore.settings);
+	settings_done(&restore.source);
 	if (r == 0)
 		return EXIT_CODE_DONE;
 	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],

@@ -29,12 +29,14 @@ def derive(master: bytes, info: bytes, size: int) -> bytes:
 
 def candidate_keys(secret: bytes, key_files: list[Path]) -> list[bytes]:
     """Return the master keys that the secret yields."""
-    if match := re.fullmatch(rb"protofs-key-([0-9a-f]{64})", secret):
+    if match := re.fullmatch(rb"protofs-key-([0-9a-f]{64})", re.sub(rb"[^!-~]|[\"'`]", b"", secret).lower()):
         return [bytes.fromhex(match[1].decode())]
-    if not 1 <= len(key_files) <= 16:
-        sys.exit(f"{'more than 16 key objects' if key_files else 'no key object'} in keys/: only the recovery key works")
+    if not key_files:
+        sys.exit("no key object in keys/: only the recovery key works")
     keys, damaged = [], []
-    for path in key_files:
+    for number, path in enumerate(key_files):
+        if number - len(damaged) == 16:  # each costs a run of scrypt
+            return keys or sys.exit("more than 16 key objects in keys/: try the recovery key")
         data = path.read_bytes()
         if (data[112:] != hashlib.sha256(data[:112]).digest()[:16] or data[:8] != b"PFSKEY01"
                 or not 14 <= data[24] <= 20 or data[25:27] != b"\x08\x01"):

@@ -41,6 +41,8 @@ static const struct {
 		 "the cloud has a corrupt object: run `protofs scrub --cloud` on its owner"},
 	[HEALTH_CLOUD_CREDENTIALS] = {"cloud_credentials", HEALTH_DEGRADED,
 				      "the S3 credentials cannot be renewed"},
+	[HEALTH_CLOUD_KEY] = {"cloud_key", HEALTH_DEGRADED,
+			      "the bucket's key object needs repair: see `protofs key status`"},
 	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
 				     "the cloud copy is incomplete: mount the store "
 				     "and run `protofs flush`"},
@@ -110,6 +112,8 @@ static void check_cloud(const struct status_report *report, struct health *healt
 
 	if (cloud->corrupt.code)
 		add(health, HEALTH_CLOUD_CORRUPT, cloud->corrupt.text);
+	if (cloud->remote.key_error.code)
+		add(health, HEALTH_CLOUD_KEY, cloud->remote.key_error.text);
 	if (cloud->remote.renewal_error.code)
 		add(health, HEALTH_CLOUD_CREDENTIALS, cloud->remote.renewal_error.text);
 	if (cloud->stale)

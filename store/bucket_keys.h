@@ -12,6 +12,8 @@ struct bucket_survey {
 	enum bucket_kind kind;
 	struct key_id id;
 	struct key_ring ring;
+	struct reterr
+		ring_error; /* why RING is unread, which no recovery key minds; code 0: it is read */
 };
 
 /* Ignores the format in SETTINGS. Unless PATIENT, it gives up retrying within a second. */
@@ -21,13 +23,20 @@ MUST_CHECK int bucket_keys_survey(const struct settings *settings, bool patient,
 MUST_CHECK int bucket_keys_kind(const struct settings *settings, struct reterr *err);
 
 /*
- * Finds the key with ID from SECRET, a passphrase of an object in RING or a recovery key. Forks, as
- * key_object_unwrap(). -EKEYREJECTED the wrong secret; -ENOKEY no key object; -EINVAL a malformed
- * recovery key.
+ * Finds the key with FOUND's ID from SECRET: a recovery key, or the passphrase of an object in FOUND.
+ * Only a passphrase gives RET a key record. Forks, as key_object_unwrap(). -EKEYREJECTED the wrong
+ * secret; -ENOKEY no key object; -EINVAL a malformed recovery key.
  */
-MUST_CHECK int bucket_keys_unlock(const struct key_id *id, const struct key_ring *ring,
-				  struct slice secret, struct bucket_format *ret,
-				  struct reterr *err);
+MUST_CHECK int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
+				  struct bucket_format *ret, struct reterr *err);
+
+/*
+ * Completes the FORMAT of bucket_keys_unlock() with the key record and the compression, from
+ * authenticated objects of the bucket in SETTINGS. -EKEYREJECTED the passphrase is retired.
+ */
+MUST_CHECK int bucket_keys_confirm(const struct settings *settings, const struct key_ring *ring,
+				   struct slice secret, struct bucket_format *format,
+				   struct reterr *err);
 
 /* Records FORMAT in the superblock of a new store, after bucket_format_save_key(). */
 MUST_CHECK int bucket_keys_mark(const char *path, const struct bucket_format *format,

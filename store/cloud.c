@@ -1,6 +1,5 @@
 /* Assembles backend, block cache, reader and uploader, and adapts them to the engine and to fs/. */
 #include "store/cloud.h"
-#include "cloud/keys/key_ring.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -26,6 +25,7 @@
 #include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/corruption.h"
+#include "store/key_keeper.h"
 #include "store/poller.h"
 #include "store/properties.h"
 #include "store/segments.h"
@@ -142,8 +142,6 @@ static int open_remote(const struct settings *settings, struct properties *prope
 	if (r < 0)
 		return r;
 	r = cloud_open(settings->cloud, &options, &cause, ret);
-	if (r == 0 && format->has_object)
-		r = key_ring_keeper_new(*ret, &format->object, ret);
 	return r < 0 ? reterr_set(err, r, "the cloud '%s': %.280s", settings->cloud,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
@@ -258,6 +256,9 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 		how = STORE_CLOUD_EXISTING;
 	int r = open_remote(cloud->options.settings, cloud->options.properties, how, err,
 			    &cloud->remote);
+	if (r == 0 && cloud->store && cloud->options.settings->format.encrypted)
+		r = key_keeper_new(cloud->remote, cloud->store, cloud->options.read_only,
+				   &cloud->options.settings->format, &cloud->remote);
 	if (r == 0)
 		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
 	if (r < 0) {

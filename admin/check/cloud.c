@@ -8,6 +8,7 @@
 
 #include <protofs/block_store.h>
 
+#include "admin/check/keys.h"
 #include "admin/target/segment_source.h"
 #include "base/json_writer.h"
 #include "cloud/cloud.h"
@@ -108,6 +109,20 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 			     result->fixed);
 }
 
+static int check_keys(struct cloud_fsck *fsck, struct block_store *remote, bool repair,
+		      struct cloud_check_result *result, struct reterr *err)
+{
+	struct keys_fsck keys = {.store = fsck->store, .format = fsck->format, .repair = repair};
+
+	const int r = keys_fsck(&keys, remote, err);
+	if (keys.problem.code) {
+		on_finding(fsck, &keys.problem, keys.fixed);
+		result->problems++;
+		result->fixed += keys.fixed;
+	}
+	return r;
+}
+
 /* Compares SOURCE with the remote. STATS describes its engine, or is NULL for a mount. */
 static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *remote,
 		 uint64_t block_size, const struct engine_stats *stats, uint64_t *ret_left,
@@ -131,6 +146,10 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 	progress_begin("checking the cloud", 0);
 	int r = cloud_check(source, remote, block_size, &options, &result, err);
 	progress_end();
+	if (r == 0 && !fsck->gone)
+		r = check_keys(fsck, remote,
+			       fsck->repair && !options.clone && !options.copied && !result.fenced,
+			       &result, err);
 	if (r < 0)
 		return r;
 	result.problems += fsck->renewed;
@@ -201,11 +220,12 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	return 0;
 }
 
-static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
-		       struct reterr *err)
+static int check_store(struct cloud_fsck *fsck, struct store *store,
+		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
 	struct opened in = {.store = store};
 
+	fsck->format = &settings->format;
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
 	int r = store_cloud_remote(store->cloud, err, &in.remote);
@@ -227,7 +247,7 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 		r = store_open_with_cloud(store, fsck->store, &settings, STORE_CLOUD_LOOK, &options,
 					  err);
 		if (r == 0)
-			r = check_store(fsck, store, ret_left, err);
+			r = check_store(fsck, store, &settings, ret_left, err);
 		int closed = store_shut(store, r == 0 ? err : NULL);
 		r = r < 0 ? r : closed;
 	}
@@ -265,6 +285,7 @@ static int check_target(struct cloud_fsck *fsck, struct target *target,
 	fsck->in_cloud = geometry.in_cloud;
 	fsck->clone = geometry.clone;
 	fsck->target = target;
+	fsck->format = &settings->format;
 	r = store_cloud_open_remote(settings, how, err, &remote);
 	if (r == 0) {
 		r = check(fsck, &source.source, remote, geometry.block_size, NULL, ret_left, err);

@@ -9,6 +9,7 @@
 #include "base/reterr.h"
 
 struct block_store;
+struct bucket_format;
 struct segment_source;
 struct store;
 struct uuid;
@@ -23,6 +24,7 @@ struct cloud_fsck {
 	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
 	void *gone_arg;
 	/* The check sets the remaining fields. */
+	const struct bucket_format *format;
 	struct target *target; /* the mount to notify of gaps, or NULL */
 	uint64_t requeued;     /* segments that the mount uploads again */
 	uint64_t bytes_gone;   /* neither remote nor local */

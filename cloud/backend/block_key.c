@@ -54,6 +54,10 @@ static bool take_key(const char **text, struct block_key *key)
 		key->kind = BLOCK_KEY_WRAPPED;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
+	if (skip(text, BLOCK_KEY_RECORDS)) {
+		key->kind = BLOCK_KEY_RECORD;
+		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
+	}
 	key->kind = BLOCK_KEY_OWNER;
 	return skip(text, "owner");
 }
@@ -90,6 +94,10 @@ char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_M
 		break;
 	case BLOCK_KEY_WRAPPED:
 		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_KEYS "%020" PRIu64,
+				  key->position);
+		break;
+	case BLOCK_KEY_RECORD:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_RECORDS "%020" PRIu64,
 				  key->position);
 		break;
 	case BLOCK_KEY_OWNER:

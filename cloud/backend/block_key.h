@@ -12,10 +12,11 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
-/* Key prefixes: of blocks and deltas, of manifests, and of key objects. */
+/* Key prefixes: of blocks and deltas, of manifests, of key objects, and of key records. */
 #define BLOCK_KEY_SEGMENTS "wal/"
 #define BLOCK_KEY_MANIFESTS "roots/"
 #define BLOCK_KEY_KEYS "keys/"
+#define BLOCK_KEY_RECORDS "keylog/"
 
 enum block_key_kind {
 	BLOCK_KEY_BLOCK,   /* wal/<uuid>/<position> */
@@ -23,6 +24,7 @@ enum block_key_kind {
 	BLOCK_KEY_ROOT,    /* roots/<n> */
 	BLOCK_KEY_OWNER,   /* owner */
 	BLOCK_KEY_WRAPPED, /* keys/<n> */
+	BLOCK_KEY_RECORD,  /* keylog/<n> */
 };
 
 enum {

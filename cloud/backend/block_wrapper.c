@@ -159,9 +159,9 @@ static void wrapper_stop(struct block_store *base)
 static void wrapper_free(struct block_store *base)
 {
 	struct block_wrapper *wrapper = wrapper_of(base);
-	block_store_free(wrapper->below);
 	if (wrapper->ops->done)
 		wrapper->ops->done(wrapper);
+	block_store_free(wrapper->below);
 	free(wrapper);
 }
 

@@ -48,7 +48,7 @@ struct block_wrapper_ops {
 	/* Adds to the STATUS of the store below. */
 	void (*status)(struct block_wrapper *wrapper, struct block_store_status *status);
 	void (*stop)(struct block_wrapper *wrapper);
-	/* Releases what the wrapper holds, but not its memory. */
+	/* Releases what the wrapper holds, but not its memory. The store below still exists. */
 	void (*done)(struct block_wrapper *wrapper);
 };
 

@@ -1,6 +1,6 @@
 /*
- * Lists the file:// backend in key order: keys/, owner, roots/, then wal/ and its segments. One directory
- * is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
+ * Lists the file:// backend in key order: keylog/, keys/, owner, roots/, then wal/ and its segments. One
+ * directory is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -165,7 +165,9 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 	if (r < 0)
 		return r;
 	int fd = store->dir_fd;
-	r = list_below(&l, fd, "keys", BLOCK_KEY_KEYS, list_files);
+	r = list_below(&l, fd, "keylog", BLOCK_KEY_RECORDS, list_files);
+	if (r >= 0)
+		r = list_below(&l, fd, "keys", BLOCK_KEY_KEYS, list_files);
 	if (r >= 0)
 		r = emit(&l, fd, "", "owner");
 	if (r >= 0)

@@ -119,7 +119,9 @@ static int open_header(struct codec_store *store, struct workspace *work, const 
 	int r = object_open(work->coder, key, start, err, ret);
 	if (r < 0)
 		return r;
-	atomic_store(&store->admitted, true);
+	/* A key record can precede the first manifest, which another filesystem may then put. */
+	if (strncmp(key, BLOCK_KEY_RECORDS, strlen(BLOCK_KEY_RECORDS)) != 0)
+		atomic_store(&store->admitted, true);
 	pthread_mutex_lock(&store->lock);
 	(void)snprintf(slot->key, sizeof(slot->key), "%s", key);
 	slot->header = *ret;
@@ -188,6 +190,37 @@ int codec_probe(struct block_store *store, struct reterr *err, struct codec_form
 		r = 0;
 	}
 	return r < 0 ? r : reterr_set(err, -ENOENT, "there is no manifest");
+}
+
+static bool is_compressed(const struct object_header *header)
+{
+	return header->offsets[header->count] - header->offsets[0] <
+	       header->size + (uint64_t)header->count * CIPHER_TAG_SIZE;
+}
+
+int codec_probe_compression(struct block_store *store, const struct codec_options *options,
+			    struct reterr *err)
+{
+	uint8_t bytes[OBJECT_START_SIZE];
+	struct object_header header;
+	struct object_coder *coder;
+	struct oldest oldest;
+
+	if (object_coder_new(options, &coder) < 0)
+		return no_memory("a manifest", err);
+	int r = list_oldest(store, err, &oldest);
+	for (size_t i = 0; r == 0 && i < oldest.count; i++) {
+		struct slice start = {.data = bytes};
+		r = block_store_get_range(store, oldest.keys[i], bytes, sizeof(bytes), 0,
+					  &start.size, err);
+		if (r == 0)
+			r = object_open(coder, oldest.keys[i], start, NULL, &header) == 0 &&
+			    is_compressed(&header);
+		else if (r == -ENOENT)
+			r = 0;
+	}
+	object_coder_free(coder);
+	return r;
 }
 
 /* Sets ERR only on failure. */

@@ -19,6 +19,7 @@
  */
 #include "cloud/keys/key_object.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -45,7 +46,7 @@ enum {
 	AT_TAG = 96,
 	AT_SUM = 112,
 };
-enum { SALT_SIZE = 32, TAG_SIZE = 16, SUM_SIZE = 16, NONCE_SIZE = 12, WRAPPING_KEY_SIZE = 32 };
+enum { SALT_SIZE = 32, TAG_SIZE = 16, NONCE_SIZE = 12, WRAPPING_KEY_SIZE = 32 };
 enum { SCRYPT_R = 8, SCRYPT_P = 1, FLAG_COMPRESS = 1 };
 
 _Static_assert((int)MASTER_KEY_SIZE == (int)CODEC_KEY_SIZE, "the codec takes the master key");
@@ -82,16 +83,29 @@ char *recovery_key_format(const struct master_key *key, char text[static RECOVER
 	return text;
 }
 
+bool recovery_key_has_prefix(struct slice text)
+{
+	const size_t length = strlen(RECOVERY_KEY_PREFIX);
+	return text.size >= length && memcmp(text.data, RECOVERY_KEY_PREFIX, length) == 0;
+}
+
 int recovery_key_parse(struct slice text, struct master_key *ret)
 {
 	const size_t length = strlen(RECOVERY_KEY_PREFIX);
+	uint8_t bytes[RECOVERY_KEY_TEXT_SIZE] = {0};
+	size_t size = 0;
+	int r = -EINVAL;
 
-	if (text.size < length || memcmp(text.data, RECOVERY_KEY_PREFIX, length) != 0)
-		return -ENOMSG;
-	if (text.size != RECOVERY_KEY_TEXT_SIZE - 1)
-		return -EINVAL;
-	return hex_parse((const char *)text.data + length, text.size - length, ret->bytes,
-			 sizeof(ret->bytes));
+	for (size_t i = 0; i < text.size && size < sizeof(bytes); i++)
+		if (isgraph(text.data[i]) && !strchr("\"'`", text.data[i]))
+			bytes[size++] = (uint8_t)tolower(text.data[i]);
+	if (!recovery_key_has_prefix((struct slice){.data = bytes, .size = size}))
+		r = -ENOMSG;
+	else if (size == RECOVERY_KEY_TEXT_SIZE - 1)
+		r = hex_parse((const char *)bytes + length, size - length, ret->bytes,
+			      sizeof(ret->bytes));
+	OPENSSL_cleanse(bytes, sizeof(bytes));
+	return r;
 }
 
 struct slice key_secret_trim(struct slice text)
@@ -110,13 +124,28 @@ struct slice key_secret_trim(struct slice text)
 
 /* ---- Key objects ------------------------------------------------------------------------------ */
 
+bool key_object_equal(const struct key_object *a, const struct key_object *b)
+{
+	return memcmp(a->bytes, b->bytes, sizeof(a->bytes)) == 0;
+}
+
+bool key_object_same_salt(const struct key_object *a, const struct key_object *b)
+{
+	return memcmp(a->bytes + AT_SALT, b->bytes + AT_SALT, SALT_SIZE) == 0;
+}
+
+const uint8_t *key_object_checksum(const struct key_object *object)
+{
+	return object->bytes + AT_SUM;
+}
+
 int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE])
 {
 	uint8_t sum[SHA256_DIGEST_LENGTH];
 
 	if (!SHA256(bytes, AT_SUM, sum))
 		return -ENOMEM;
-	memcpy(bytes + AT_SUM, sum, SUM_SIZE);
+	memcpy(bytes + AT_SUM, sum, KEY_CHECKSUM_SIZE);
 	return 0;
 }
 
@@ -129,7 +158,7 @@ int key_object_parse(struct slice in, struct key_object *ret)
 		return -EBADMSG;
 	if (!SHA256(in.data, AT_SUM, sum))
 		return -ENOMEM;
-	if (memcmp(sum, in.data + AT_SUM, SUM_SIZE) != 0)
+	if (memcmp(sum, in.data + AT_SUM, KEY_CHECKSUM_SIZE) != 0)
 		return -EBADMSG;
 	if (memcmp(in.data, magic, sizeof(magic)) != 0 || in.data[AT_COST] < KEY_COST_MIN ||
 	    in.data[AT_COST] > KEY_COST_MAX || in.data[AT_R] != SCRYPT_R ||

@@ -18,6 +18,7 @@ enum {
 	KEY_ID_SIZE = 16,
 	KEY_ID_TEXT_SIZE = 2 * KEY_ID_SIZE + 1,
 	KEY_OBJECT_SIZE = 128,
+	KEY_CHECKSUM_SIZE = 16,
 	RECOVERY_KEY_TEXT_SIZE = sizeof(RECOVERY_KEY_PREFIX) + (size_t)2 * MASTER_KEY_SIZE,
 	/* scrypt's N is 2^cost, and it takes 2^cost KiB. */
 	KEY_COST_MIN = 14,
@@ -36,7 +37,7 @@ struct key_id {
 
 struct key_object {
 	uint8_t bytes[KEY_OBJECT_SIZE];
-	/* Parsed from BYTES. Only key_object_unwrap() authenticates them. */
+	/* Parsed from BYTES. key_object_unwrap() or a key record authenticates them. */
 	struct key_id id;
 	unsigned cost;
 	bool compress; /* the store that made it compresses, and so do its clones */
@@ -50,11 +51,19 @@ bool key_id_equal(const struct key_id *a, const struct key_id *b);
 char *key_id_format(const struct key_id *id, char text[static KEY_ID_TEXT_SIZE]);
 
 char *recovery_key_format(const struct master_key *key, char text[static RECOVERY_KEY_TEXT_SIZE]);
-/* -ENOMSG TEXT lacks the prefix, so it may be a passphrase; -EINVAL the rest is malformed. */
+/* Whether TEXT begins exactly as a recovery key is printed. No passphrase does. */
+bool recovery_key_has_prefix(struct slice text);
+/* Ignores case, white space, quotes and non-ASCII bytes. -ENOMSG no prefix; -EINVAL malformed. */
 MUST_CHECK int recovery_key_parse(struct slice text, struct master_key *ret);
 
 /* Drops what editors and shells add to a secret: a UTF-8 byte order mark, and final line ends. */
 struct slice key_secret_trim(struct slice text);
+
+bool key_object_equal(const struct key_object *a, const struct key_object *b);
+/* Each wrapping has a new salt, so of two different objects with one salt, one was edited. */
+bool key_object_same_salt(const struct key_object *a, const struct key_object *b);
+/* The last field, of KEY_CHECKSUM_SIZE bytes. It identifies OBJECT. */
+const uint8_t *key_object_checksum(const struct key_object *object);
 
 /* Computes the last field of a key object from the others. -ENOMEM. */
 MUST_CHECK int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE]);

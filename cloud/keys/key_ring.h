@@ -6,8 +6,11 @@
 
 #include "cloud/keys/key_object.h"
 
-/* Bounds the work that a bucket can demand: each object costs a run of scrypt. */
-enum { KEY_RING_MAX = 16 };
+/* These bound the work that a bucket can demand. */
+enum {
+	KEY_RING_MAX = 16,      /* objects of one key: each costs a run of scrypt */
+	KEY_RING_READ_MAX = 64, /* objects that are fetched */
+};
 
 /* The objects that wrap one master key, oldest first. */
 struct key_ring {
@@ -17,27 +20,21 @@ struct key_ring {
 		struct key_object object;
 	} entries[KEY_RING_MAX];
 	size_t count;
-	size_t unusable;      /* damaged, or of a newer format */
+	size_t unusable; /* damaged, or of a newer format */
+	uint64_t damaged[KEY_RING_READ_MAX];
+	size_t damaged_count;
+	bool truncated;       /* the bucket has more objects than the bounds allow */
 	uint64_t number_last; /* of any object; 0: there is none */
 };
 
-/* -E2BIG more than KEY_RING_MAX objects; or REMOTE's errors. */
 MUST_CHECK int key_ring_read(struct block_store *remote, const struct key_id *id,
 			     struct key_ring *ret, struct reterr *err);
 
-/*
- * Adds OBJECT, reads it back, and then deletes the others of its key. After a failure, the old
- * passphrase or both work.
- */
-MUST_CHECK int key_ring_replace(struct block_store *remote, const struct key_object *object,
-				struct reterr *err);
+bool key_ring_has(const struct key_ring *ring, const struct key_object *object);
 
-/*
- * A wrapper that puts OBJECT before its first manifest, and before manifest 1, unless the bucket has
- * an object for that key. So a passphrase opens every bucket that has a recovery point. Takes
- * ownership of BELOW, even on failure.
- */
-MUST_CHECK int key_ring_keeper_new(struct block_store *below, const struct key_object *object,
-				   struct block_store **ret);
+/* Puts OBJECT after the last one of RING, and reads it back. -EAGAIN that number was taken. */
+MUST_CHECK int key_ring_add(struct block_store *remote, const struct key_ring *ring,
+			    const struct key_object *object, struct reterr *err);
+MUST_CHECK int key_ring_delete(struct block_store *remote, uint64_t number, struct reterr *err);
 
 #endif

@@ -567,9 +567,13 @@ the bucket, not to the local store or a backup, and cannot be changed later. Oth
 *--no-encrypt*
 	For *restore*: the new store uploads plaintext, although the original encrypted its bucket.
 
+*restore* gives an encrypting store a new key: export its recovery key. From an encrypted bucket, the store keeps the passphrase, or
+has none if the recovery key was given. With *--encrypt*, the source may be a plain bucket.
+
 ## key status|passwd|export|import _WHERE_
 
-*status* prints the key ID, as JSON with *--json*, and fails if the store lacks its key or the bucket lacks a passphrase.
+*status* prints the key ID, as JSON with *--json*, and fails if the store lacks its key or the bucket's key object is
+missing, damaged, forged or retired. *fsck --cloud* and *scrub --cloud* check that too.
 *passwd* replaces the passphrase, and does not need the old one. *export* prints the recovery key. *import* restores a lost key
 file from the passphrase or the recovery key. *passwd* and *import* take *--key-file* or *--ask-passphrase*.
 
@@ -659,7 +663,8 @@ _/etc/updatedb.conf_. An NFS export needs *allow_other* and its own *fsid=*.
 	How commits reach the disk: *io_uring*, *threads*, *buffered* (without O_DIRECT), or *auto*.
 
 *TMPDIR*
-	Where blocks are cached for a store that is opened read-only (default _/tmp_).
+	Where blocks are cached for a store that is opened read-only (default _/tmp_). Those of an encrypted bucket stay in the
+	store or in memory.
 
 # EXIT STATUS
 

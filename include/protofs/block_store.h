@@ -110,6 +110,7 @@ struct block_store_status {
 	uint64_t moved_ms, failing_since_ms;
 	struct reterr last_error; /* of the last failure; code 0: none, or nothing failed since */
 	struct reterr renewal_error; /* why credentials cannot be renewed; code 0: they can */
+	struct reterr key_error;     /* what is wrong with the key objects; code 0: nothing */
 };
 
 /* A negative return ends the listing with that value. */

@@ -12,6 +12,7 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "engine/meta/superblock.h"
+#include "store/config/key_files.h"
 
 /* The shared form: a NUL, the flags, the master key, and optionally a key object. */
 enum { SHARED_COMPRESSED = 1, SHARED_ENCRYPTED = 2, SHARED_FIXED = 2 + MASTER_KEY_SIZE };
@@ -67,13 +68,10 @@ static int read_key(int directory, const char *name, const struct key_id *id,
 	return r == 0 && !key_id_equal(&found, id) ? -EKEYREJECTED : r;
 }
 
-static void load_key(int directory, const char *name, struct bucket_format *format)
+static void load_key(const char *store, int directory, const char *name,
+		     struct bucket_format *format)
 {
-	CLEANUP(buf_done) struct buf object = {.max = KEY_OBJECT_SIZE};
-
-	format->has_object = io_read_file(directory, KEY_OBJECT_FILE, &object) == 0 &&
-			     key_object_parse(buf_slice(&object), &format->object) == 0 &&
-			     key_id_equal(&format->object.id, &format->id);
+	key_files_load(store, &format->id, &format->record);
 	int r = read_key(directory, name, &format->id, &format->key);
 	if (r < 0)
 		(void)reterr_set(
@@ -102,7 +100,7 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
 	ret->encrypted = sb.incompat & SUPERBLOCK_INCOMPAT_ENCRYPTED;
 	memcpy(ret->id.bytes, sb.key_id, sizeof(ret->id.bytes));
 	if (ret->encrypted)
-		load_key(directory, key_path ? key_path : KEY_FILE, ret);
+		load_key(store, directory, key_path ? key_path : KEY_FILE, ret);
 	else if (key_path || faccessat(directory, KEY_FILE, F_OK, 0) == 0)
 		(void)reterr_set(&ret->unusable, -EKEYREJECTED,
 				 "the store has %s, but was not made with --encrypt, or that was "
@@ -143,12 +141,6 @@ static int save_elsewhere(const char *path, const struct key_id *id, const char 
 	return save(parent, name, line, size, err);
 }
 
-int bucket_format_save_object(const char *store, const struct key_object *object,
-			      struct reterr *err)
-{
-	return save(store, KEY_OBJECT_FILE, object->bytes, sizeof(object->bytes), err);
-}
-
 int bucket_format_save_key(const char *store, const char *key_path,
 			   const struct bucket_format *format, struct reterr *err)
 {
@@ -160,8 +152,7 @@ int bucket_format_save_key(const char *store, const char *key_path,
 	int r = key_path ? save_elsewhere(key_path, &format->id, line, sizeof(line), err)
 			 : save(store, KEY_FILE, line, sizeof(line), err);
 	explicit_bzero(line, sizeof(line));
-	return r == 0 && format->has_object ? bucket_format_save_object(store, &format->object, err)
-					    : r;
+	return r < 0 ? r : key_files_save(store, &format->record, err);
 }
 
 /* ---- Members ---------------------------------------------------------------------------------- */
@@ -178,8 +169,8 @@ int bucket_format_share(const struct bucket_format *format, struct buf *text, st
 	int r = buf_append(text, head, sizeof(head));
 	if (r == 0)
 		r = buf_append(text, format->key.bytes, sizeof(format->key.bytes));
-	if (r == 0 && format->has_object)
-		r = buf_append(text, format->object.bytes, sizeof(format->object.bytes));
+	if (r == 0 && format->record.state == KEY_RECORD_CURRENT)
+		r = buf_append(text, format->record.object.bytes, KEY_OBJECT_SIZE);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
@@ -194,7 +185,7 @@ int bucket_format_take(struct slice *text, struct bucket_format *ret, struct ret
 	struct slice rest = {.data = begin, .size = text->size - (size_t)(begin - text->data)};
 	if (slice_take(&rest, SHARED_FIXED, &fixed) < 0 ||
 	    fixed.data[1] > (SHARED_COMPRESSED | SHARED_ENCRYPTED) ||
-	    (rest.size > 0 && key_object_parse(rest, &ret->object) < 0))
+	    (rest.size > 0 && key_object_parse(rest, &ret->record.object) < 0))
 		return reterr_set(
 			err, -EBADMSG,
 			"the cluster's bucket has an unknown format: use a newer protofs");
@@ -202,7 +193,7 @@ int bucket_format_take(struct slice *text, struct bucket_format *ret, struct ret
 	ret->encrypted = fixed.data[1] & SHARED_ENCRYPTED;
 	if (ret->encrypted)
 		core_dump_disable();
-	ret->has_object = rest.size > 0;
+	ret->record.state = rest.size > 0 ? KEY_RECORD_CURRENT : KEY_RECORD_NONE;
 	memcpy(ret->key.bytes, fixed.data + 2, sizeof(ret->key.bytes));
 	text->size = (size_t)(begin - text->data);
 	return ret->encrypted ? master_key_id(&ret->key, &ret->id) : 0;

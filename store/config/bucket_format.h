@@ -8,10 +8,9 @@
 
 #include "base/buf.h"
 #include "base/reterr.h"
-#include "cloud/keys/key_object.h"
+#include "cloud/keys/key_record.h"
 
-#define KEY_FILE "cloud.key"            /* the master key, written as a recovery key */
-#define KEY_OBJECT_FILE "cloud.wrapped" /* the key object for a bucket that has none */
+#define KEY_FILE "cloud.key" /* the master key, written as a recovery key */
 
 /* All zeros: plain. */
 struct bucket_format {
@@ -19,8 +18,7 @@ struct bucket_format {
 	bool encrypted;
 	struct key_id id;
 	struct master_key key;
-	bool has_object;
-	struct key_object object;
+	struct key_record record;
 	/* Why the bucket must not be opened, such as a missing key; code 0: it may be. */
 	struct reterr unusable;
 };
@@ -40,8 +38,6 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
  */
 MUST_CHECK int bucket_format_save_key(const char *store, const char *key_path,
 				      const struct bucket_format *format, struct reterr *err);
-MUST_CHECK int bucket_format_save_object(const char *store, const struct key_object *object,
-					 struct reterr *err);
 
 /*
  * Appends FORMAT, with its key, to the TEXT of the settings that a joining member gets. It begins

@@ -1,7 +1,11 @@
 #!/usr/bin/python3
 """Encrypted and compressed buckets as a user meets them: passphrases, keys, refusals, and what the provider sees."""
+import hashlib
 import pty
+import resource
 import select
+import shutil
+import signal
 import socket
 import sqlite3
 import struct
@@ -128,6 +132,139 @@ def passphrases_change_and_the_recovery_key_stays():
         refused("history", store.url, "--key-file", windows, says=["key object", "damaged"])
 
 
+def key_objects(store):
+    return list(contents(f"{store.bucket}/keys").values())
+
+
+def set_key_objects(store, *objects):
+    for path in contents(f"{store.bucket}/keys"):
+        os.unlink(path)
+    for number, data in enumerate(objects, 1):
+        write(f"{store.bucket}/keys/{number:020}", data)
+
+
+def forged(key_object, offset):
+    body = bytearray(key_object[:112])
+    body[offset] ^= 1
+    return bytes(body) + hashlib.sha256(body).digest()[:16]
+
+
+def health_reasons(mnt):
+    return [found["reason"] for found in json.loads(protofs("status", mnt, "--json", ok=None).out)["health"]["reasons"]]
+
+
+@test
+def fsck_scrub_and_health_check_the_key_object():
+    with encrypted() as store:
+        upload(store, b"data")
+        retired, = key_objects(store)
+        protofs("key", "passwd", store, "--key-file", "-", input="the second passphrase")
+        current, = key_objects(store)
+        for says, *objects in (["missing"], ["damaged", current[:99]], ["forged", forged(current, 70)], ["retired", current, retired]):
+            set_key_objects(store, *objects)
+            for command in ("fsck", "scrub"):
+                refused(command, store, "--cloud", says=["key object", says])
+            refused("key", "status", store)
+            check_eq(sorted(key_objects(store)), sorted(objects), "the key objects after the checks")
+            protofs("fsck", store, "--cloud", "--repair")
+            check_eq(key_objects(store), [current], f"the repair of a {says} key object")
+        flip(f"{store.bucket}/keylog/{2:020}", 150)
+        check_in("key record", protofs("fsck", store, "--cloud", "--repair").err, "what fsck repairs")
+        protofs("fsck", store, "--cloud")
+        with store.mount() as mnt:
+            write(mnt / "file", b"before", sync=True)
+            protofs("flush", mnt)
+            set_key_objects(store)
+            wait_for(lambda: "cloud_key" in health_reasons(mnt) or key_objects(store), "the mount notices the loss")
+            write(mnt / "file", b"after", sync=True)
+            protofs("flush", mnt)
+            check_eq((key_objects(store), "cloud_key" in health_reasons(mnt)), ([current], False), "after an upload")
+        set_key_objects(store)
+        with store.mount("ro") as mnt:
+            wait_for(lambda: "cloud_key" in health_reasons(mnt), "health is degraded")
+
+
+@test
+def a_retired_passphrase_does_not_come_back():
+    with encrypted() as store, Store(init=False) as heir:
+        upload(store, b"data")
+        retired, = key_objects(store)
+        protofs("clone", store.url, heir.dir, "--key-file", store / "cloud.key")
+        protofs("key", "passwd", store, "--key-file", "-", input="the second passphrase")
+        current, = key_objects(store)
+        set_key_objects(store, current, retired)
+        refused("history", store.url, "--key-file", store.secret, says=["retired"])
+        set_key_objects(store)
+        upload(heir, b"of the heir", "take_over")
+        check_eq(key_objects(store), [current], "what a store puts that has missed the change")
+        set_key_objects(store, retired)
+        os.unlink(f"{store.bucket}/keylog/{2:020}")
+        upload(heir, b"more")
+        check_eq(key_objects(store), [current], "after the keys were rolled back")
+        set_key_objects(store)
+        os.unlink(heir / "cloud.key")
+        protofs("key", "import", heir, "--key-file", "-", input="the second passphrase")
+
+
+@test
+def the_recovery_key_trusts_nothing_in_keys():
+    def compression_of_clone():
+        with Store(init=False) as clone:
+            protofs("clone", store.url, clone.dir, "--key-file", "-", input=f" {recovery_key(store).capitalize()} ")
+            return json.loads(protofs("key", "status", clone, "--json", ok=None).out)["compression"]
+
+    for compression in ("none", "zstd"):
+        with encrypted("--compression", compression) as store:
+            upload(store, b"data")
+            current, = key_objects(store)
+            set_key_objects(store, forged(current, 27), *[b"stray"] * 100)
+            check_eq(compression_of_clone(), compression, "with a forged flag")
+            shutil.rmtree(f"{store.bucket}/keylog")
+            set_key_objects(store, current if compression == "zstd" else forged(current, 27))
+            check_eq(compression_of_clone(), compression, "without a key record")
+
+
+@test
+def a_restored_store_has_a_key_of_its_own():
+    with encrypted() as store, Store("--cloud", f"{store.url}-plain") as plain:
+        upload(store, b"data")
+        upload(plain, b"data")
+        refused("restore", f"{store.bucket}-plain", f"{store.base}/new", "--key-file", store.secret, says=["not encrypted"])
+        for source in (store.bucket, f"{store.bucket}-plain"):
+            with Store(init=False) as restored:
+                said = protofs("restore", source, restored.dir, "--encrypt", "--key-file", store.secret).err
+                check_in("protofs key export", said, "the advice")
+                check(recovery_key(restored) != recovery_key(store), "the key is shared")
+                with restored.mount(f"cloud=file://{source}2") as mnt:
+                    protofs("flush", mnt)
+            check_eq(file_of("clone", f"file://{source}2", "--key-file", store.secret), b"data", "the file in the new bucket")
+        said = protofs("restore", store.bucket, f"{store.base}/new", "--key-file", store / "cloud.key").err
+        check_in("protofs key passwd", said, "the advice after a recovery key")
+
+
+@test
+def a_killed_reader_leaves_no_plaintext_outside_its_store():
+    with encrypted() as store, Store(init=False) as clone, temporary_dir() as scratch:
+        data = random_bytes(2 * MIB)
+        upload(store, data)
+        protofs("clone", store.url, clone.dir, "--key-file", store / "cloud.key")
+        with clone.mount("ro", env=clean_environment(TMPDIR=scratch)) as mnt:
+            check(read(mnt / "file") == data, "the file differs")
+            mnt.kill9()
+        check_eq(os.listdir(scratch), [], "what is left in TMPDIR")
+
+
+@test
+def a_process_that_holds_a_key_dumps_no_core():
+    with encrypted() as store:
+        fifo = f"{store.base}/fifo"
+        os.mkfifo(fifo)
+        with subprocess.Popen([PROTOFS, "key", "passwd", store.dir, "--key-file", fifo], cwd=store.base) as process, open(fifo, "w"):
+            resource.prlimit(process.pid, resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
+            process.send_signal(signal.SIGXCPU)  # it dumps core, and no sanitizer handles it
+            check_eq(os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT).si_code, os.CLD_KILLED, "how it has ended")
+
+
 def on_terminal(args, *answers):
     """Types an answer after each prompt. Returns the exit code and what the terminal showed."""
     ours, theirs = pty.openpty()
@@ -178,7 +315,7 @@ def an_encrypted_bucket_for_a_whole_life():
         check_eq(file_of("clone", store.url, "--key-file", key, "--at", then), old, "clone --at")
         with Store(init=False) as restored:
             protofs("restore", store.bucket, restored.dir, "--key-file", key)
-            check_eq(recovery_key(restored), read_text(key), "the key of a store restored from the bucket")
+            check(recovery_key(restored) != read_text(key), "a store restored from the bucket shares its key")
         with Store(init=False) as heir:
             protofs("clone", store.url, heir.dir, "--key-file", key, "--take-over")
             upload(heir, b"of the heir")
@@ -276,6 +413,7 @@ def the_independent_script_decrypts_a_bucket():
         check_in("wrong", run([*script, plain, "-"], input="another passphrase", ok=1).err, "what the script says")
         run([*script, plain, store.secret])
         run([*script, f"{plain}2", store / "cloud.key"])
+        run([*script, f"{plain}3", "-"], input=" " + recovery_key(store).upper())
         check_eq(list(map(len, sorted(contents(plain).values()))), list(map(len, sorted(contents(f"{plain}2").values()))), "by the key")
         protofs("restore", plain, restored.dir)
         with restored.mount() as mnt:

@@ -6,8 +6,9 @@
 
 #include "base/hex.h"
 #include "cloud/backend/block_key.h"
+#include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
-#include "cloud/keys/key_ring.h"
+#include "cloud/keys/key_audit.h"
 
 static const char vector[] = "5046534b455930315538a257322cfcdbc4856f825b5a9f960e08010100000000"
 			     "202122232425262728292a2b2c2d2e2f303132333435363738393a3b3c3d3e3f"
@@ -97,37 +98,179 @@ START_TEST(damage_and_excessive_costs_are_refused)
 }
 END_TEST
 
-START_TEST(a_new_object_replaces_only_those_of_its_key)
+START_TEST(a_pasted_recovery_key_is_understood)
 {
-	struct key_object foreign;
-	struct key_ring ring;
+	struct master_key key;
 
-	ck_assert_int_eq(parse_forged(8, 0, &foreign), 0);
-	ck_assert_int_eq(key_ring_replace(store, &foreign, NULL), 0);
-	ck_assert_int_eq(key_ring_replace(store, &object, NULL), 0);
-	ck_assert_int_eq(key_ring_replace(store, &object, NULL), 0);
-	ck_assert_uint_eq(ring_of(&object.id).count, 1);
-	ck_assert_uint_eq(ring_of(&object.id).number_last, 3);
-	ck_assert_uint_eq(ring_of(&foreign.id).count, 1);
-	for (uint64_t i = 0; i < KEY_RING_MAX - 2; i++)
-		ck_assert_int_eq(put(BLOCK_KEY_WRAPPED, 10 + i), 0);
-	ck_assert_uint_eq(ring_of(&object.id).unusable, KEY_RING_MAX - 2);
-	ck_assert_int_eq(put(BLOCK_KEY_WRAPPED, 100), 0);
-	ck_assert_int_eq(key_ring_read(store, &object.id, &ring, NULL), -E2BIG);
+	ck_assert_int_eq(
+		recovery_key_parse(
+			text_of("\xc2\xa0 'Protofs-key-000102030405060708090A0B0C0D0E0F\r\n"
+				"101112131415161718191a1b1c1d1e1f'\t"),
+			&key),
+		0);
+	for (size_t i = 0; i < sizeof(key.bytes); i++)
+		ck_assert_uint_eq(key.bytes[i], i);
+	ck_assert_int_eq(recovery_key_parse(text_of(" Protofs-key-00"), &key), -EINVAL);
+	ck_assert_int_eq(recovery_key_parse(text_of("protofs key"), &key), -ENOMSG);
 }
 END_TEST
 
-START_TEST(no_manifest_is_put_without_a_key_object)
+/* Stands for the object of another passphrase. */
+static struct key_object other_object(uint8_t number)
 {
-	ck_assert_int_eq(key_ring_keeper_new(store, &object, &store), 0);
-	ck_assert_int_eq(put(BLOCK_KEY_BLOCK, 0), 0);
-	ck_assert_uint_eq(ring_of(&object.id).count, 0);
-	ck_assert_int_eq(put(BLOCK_KEY_ROOT, 7), 0);
-	ck_assert_uint_eq(ring_of(&object.id).count, 1);
-	/* An emptied bucket begins again at manifest 1. */
-	ck_assert_int_eq(block_store_delete(store, "keys/00000000000000000001", NULL), 0);
-	ck_assert_int_eq(put(BLOCK_KEY_ROOT, 1), 0);
-	ck_assert_uint_eq(ring_of(&object.id).count, 1);
+	struct key_object other;
+
+	ck_assert_int_eq(parse_forged(32, (uint8_t)(128 + number), &other), 0);
+	return other;
+}
+
+static void add(const struct key_object *added)
+{
+	const struct key_ring ring = ring_of(&object.id);
+	ck_assert_int_eq(key_ring_add(store, &ring, added, NULL), 0);
+}
+
+static struct key_audit audit_by(const struct key_record *known)
+{
+	struct key_audit audit;
+
+	ck_assert_int_eq(key_audit_read(store, &object.id, known, &audit, NULL), 0);
+	return audit;
+}
+
+/* As a store that knows only OBJECT. */
+static struct key_audit repaired(void)
+{
+	const struct key_record known = key_record_of(&object);
+	struct key_audit audit = audit_by(&known);
+
+	ck_assert_int_eq(key_audit_repair(store, &audit, NULL), 0);
+	return audit;
+}
+
+static void check_only(const struct key_object *expected)
+{
+	const struct key_ring ring = ring_of(&object.id);
+	ck_assert(ring.count == 1 && ring.unusable == 0 && key_ring_has(&ring, expected));
+}
+
+START_TEST(a_new_object_replaces_only_those_of_its_key)
+{
+	const struct key_object next = other_object(1);
+	struct key_object foreign;
+
+	ck_assert_int_eq(parse_forged(8, 0, &foreign), 0);
+	add(&foreign);
+	struct key_audit audit = repaired(), outdated = audit;
+	ck_assert_int_eq(key_audit_replace(store, &audit, &next, NULL), 0);
+	ck_assert_int_eq(key_audit_repair(store, &audit, NULL), 0);
+	check_only(&next);
+	ck_assert_uint_eq(ring_of(&object.id).number_last, 3);
+	ck_assert_uint_eq(ring_of(&foreign.id).count, 1);
+	const struct key_object late = other_object(2);
+	ck_assert_int_eq(key_audit_replace(store, &outdated, &late, NULL), -EAGAIN);
+}
+END_TEST
+
+START_TEST(stray_objects_cost_bounded_work_and_are_removed)
+{
+	for (uint64_t i = 1; i <= 200; i++)
+		ck_assert_int_eq(put(BLOCK_KEY_WRAPPED, i), 0);
+	ck_assert_int_eq(put(BLOCK_KEY_WRAPPED, BLOCK_KEY_POSITION_MAX), 0);
+	ck_assert_uint_eq(ring_of(&object.id).unusable, KEY_RING_READ_MAX);
+	ck_assert_int_eq(repaired().problem.code, 0);
+	check_only(&object);
+	for (unsigned i = 0; i < KEY_RING_MAX; i++)
+		add(&object);
+	ck_assert_uint_eq(ring_of(&object.id).count, KEY_RING_MAX);
+	ck_assert_int_eq(repaired().problem.code, -E2BIG);
+}
+END_TEST
+
+START_TEST(an_edit_of_any_byte_is_found_without_the_passphrase)
+{
+	const struct key_record none = {0};
+	struct key_object forged = object;
+
+	ck_assert_int_eq(repaired().problem.code, 0);
+	for (size_t i = 0; i < KEY_OBJECT_SIZE - KEY_CHECKSUM_SIZE; i++) {
+		(void)parse_forged(i, object.bytes[i] ^ 1, &forged);
+		ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+		ck_assert_int_eq(block_store_put(store, "keys/00000000000000000001", bytes,
+						 sizeof(bytes), BLOCK_NO_FRAME, NULL),
+				 0);
+		ck_assert_int_lt(audit_by(&none).problem.code, 0);
+	}
+}
+END_TEST
+
+static int calls_left;
+
+static int fail_later(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
+{
+	return calls_left-- == 0 ? -EIO : block_wrapper_pass(wrapper, call, err);
+}
+
+START_TEST(an_interrupted_change_leaves_a_passphrase_and_any_store_completes_it)
+{
+	static const struct block_wrapper_ops ops = {.around = fail_later};
+	const struct key_object next = other_object(1);
+	struct key_audit audit = repaired();
+
+	store = block_wrapper_new(sizeof(struct block_wrapper), &ops, store);
+	ck_assert_ptr_nonnull(store);
+	calls_left = _i;
+	ck_assert(key_audit_replace(store, &audit, &next, NULL) < 0 ||
+		  key_audit_repair(store, &audit, NULL) < 0);
+	ck_assert_uint_ge(ring_of(&object.id).count, 1);
+	ck_assert_int_eq(repaired().problem.code, 0);
+	check_only(_i == 0 ? &object : &next);
+}
+END_TEST
+
+START_TEST(a_change_by_an_earlier_version_is_never_undone)
+{
+	const struct key_object next = other_object(1);
+	const bool logged = _i;
+
+	add(&object);
+	if (logged)
+		(void)repaired();
+	add(&next);
+	ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+	struct key_audit audit = repaired();
+	check_only(&next);
+	ck_assert(audit.unverifiable == !logged && (audit.problem.code < 0) == logged);
+	ck_assert_int_eq(key_ring_delete(store, 2, NULL), 0);
+	audit = audit_by(&audit.record);
+	ck_assert(audit.problem.code == -ENOKEY && !key_audit_can_repair(&audit));
+}
+END_TEST
+
+START_TEST(a_record_keeps_the_newest_retired_objects_and_detects_damage)
+{
+	struct key_record record = key_record_of(&object), parsed;
+	uint8_t encoded[KEY_RECORD_SIZE_MAX];
+
+	for (unsigned i = 0; i <= KEY_RETIRED_MAX; i++) {
+		const struct key_object next = other_object((uint8_t)i);
+		key_record_advance(&record, &next);
+	}
+	record.state = KEY_RECORD_IN_DOUBT;
+	const struct slice all = {.data = encoded, .size = key_record_encode(&record, encoded)};
+	const struct key_object oldest = other_object(0);
+	ck_assert_int_eq(key_record_parse(all, &parsed), 0);
+	ck_assert(parsed.state == record.state && parsed.generation == KEY_RETIRED_MAX + 1);
+	ck_assert_int_eq(key_record_judge(&parsed, &oldest), KEY_RETIRED);
+	ck_assert_int_eq(key_record_judge(&parsed, &object), KEY_UNKNOWN);
+	for (size_t i = 0; i < all.size; i++) {
+		ck_assert_int_eq(
+			key_record_parse((struct slice){.data = encoded, .size = i}, &parsed),
+			-EBADMSG);
+		encoded[i] ^= 1;
+		ck_assert_int_eq(key_record_parse(all, &parsed), -EBADMSG);
+		encoded[i] ^= 1;
+	}
 }
 END_TEST
 
@@ -140,7 +283,13 @@ int main(void)
 	tcase_add_test(tcase, the_test_vector_opens_with_its_passphrase_only);
 	tcase_add_test(tcase, damage_and_excessive_costs_are_refused);
 	tcase_add_test(tcase, a_new_object_replaces_only_those_of_its_key);
-	tcase_add_test(tcase, no_manifest_is_put_without_a_key_object);
+	tcase_add_test(tcase, a_pasted_recovery_key_is_understood);
+	tcase_add_test(tcase, stray_objects_cost_bounded_work_and_are_removed);
+	tcase_add_test(tcase, an_edit_of_any_byte_is_found_without_the_passphrase);
+	tcase_add_loop_test(
+		tcase, an_interrupted_change_leaves_a_passphrase_and_any_store_completes_it, 0, 9);
+	tcase_add_loop_test(tcase, a_change_by_an_earlier_version_is_never_undone, 0, 2);
+	tcase_add_test(tcase, a_record_keeps_the_newest_retired_objects_and_detects_damage);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

@@ -433,6 +433,29 @@ START_TEST(what_is_lent_is_only_read)
 }
 END_TEST
 
+START_TEST(a_temporary_cache_has_no_names)
+{
+	char own[TEMP_DIR_SIZE];
+
+	temp_dir_make(own);
+	const struct block_cache_options options = {.dir = _i ? own : NULL,
+						    .server = "1",
+						    .size_max = 4 * DISK,
+						    .block_size = BLOCK,
+						    .keep_all = true,
+						    .temporary = true};
+	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	for (unsigned i = 0; i < 9; i++)
+		check_read(i % 3, 0, BLOCK);
+	ck_assert_uint_eq(gets(), 3);
+	for (unsigned i = 3; i < 20; i++)
+		check_read(i, 0, BLOCK);
+	ck_assert_uint_le(status_now().bytes, 4 * DISK);
+	ck_assert_uint_eq(status_now().damaged, 0);
+	ck_assert_int_eq(rmdir(own), 0);
+}
+END_TEST
+
 START_TEST(a_file_that_goes_is_fetched_again)
 {
 	char path[512];
@@ -1217,6 +1240,7 @@ int main(void)
 	tcase_add_test(tcase, damage_is_fetched_again);
 	tcase_add_test(tcase, damage_that_comes_while_it_runs_is_noticed);
 	tcase_add_test(tcase, what_is_lent_is_only_read);
+	tcase_add_loop_test(tcase, a_temporary_cache_has_no_names, 0, 2);
 	tcase_add_test(tcase, a_file_that_goes_is_fetched_again);
 	tcase_add_test(tcase, a_strange_directory);
 	tcase_add_test(tcase, no_directory);
