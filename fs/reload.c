@@ -42,11 +42,14 @@ bool fs_reload_metadata(struct fs *fs)
 	const bool done = reload_tree(fs) && space_import(space, NULL) == 0 &&
 			  !space_is_unreachable(space);
 	(void)pthread_mutex_unlock(&space->importing);
-	return done;
+	if (done && atomic_load(&fs->lacks_properties))
+		view_tree_reconcile(fs, fs_state(fs, FS_MODULE_TREE));
+	return done && !atomic_load(&fs->lacks_properties);
 }
 
 bool fs_lacks_metadata(const struct fs *fs)
 {
 	/* The auxiliary files of space/ are unreachable whenever the tree is. */
-	return fs->options.cloud && space_is_unreachable(fs_state(fs, FS_MODULE_SPACE));
+	return fs->options.cloud && (space_is_unreachable(fs_state(fs, FS_MODULE_SPACE)) ||
+				     atomic_load(&fs->lacks_properties));
 }

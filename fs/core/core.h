@@ -44,8 +44,9 @@ struct fs {
 	pthread_mutex_t atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 
-	struct tree *placeholder;  /* the role began with this empty tree (reload.c), or NULL */
-	atomic_bool tree_replaced; /* a restore has replaced the tree during this mount */
+	struct tree *placeholder;     /* the role began with this empty tree (reload.c), or NULL */
+	atomic_bool lacks_properties; /* they were unreachable; reload.c retries */
+	atomic_bool tree_replaced;    /* a restore has replaced the tree during this mount */
 	struct unlinked unlinked;
 	struct mappings mappings;
 	int drain_error; /* result of mappings_drain() */

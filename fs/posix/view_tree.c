@@ -853,9 +853,10 @@ void view_tree_reconcile(struct fs *fs, struct tree *tree)
 	const struct fs_properties *properties = fs->options.properties;
 	const bool writes = !fs->options.read_only && engine_check_writable(fs->engine, NULL) == 0;
 
-	/* The tree has reported that it is unreachable, and reload.c calls this again. */
+	/* A read-only mount outside a cluster has nothing to apply. */
 	if (properties && (writes || fs->options.cluster))
-		(void)properties->reconcile(properties->arg, tree, writes, NULL);
+		atomic_store(&fs->lacks_properties,
+			     properties->reconcile(properties->arg, tree, writes, NULL) < 0);
 }
 
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
