@@ -222,8 +222,8 @@ static void note_stuck(struct evictor *evictor, bool stuck, const struct reterr 
 			 " bytes of disk, and disk_max leaves them %" PRIu64 ": %.300s",
 			 evictor->used, evictor->options.disk_max,
 			 why->code ? why->text
-				   : "they are not in the cloud yet; see `protofs status` on the "
-				     "leader");
+				   : "they hold metadata, or are not in the cloud yet; see "
+				     "`protofs status` on the leader");
 	if (evictor->options.report)
 		evictor->options.report(evictor->options.report_arg, &event);
 }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/resident.h"
 
 /* ---- Starting and ending parts --------------------------------------------------------------- */
 
@@ -207,18 +208,23 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 		return 0;
 	uint64_t used = e->options.disk_max ? engine_disk_used(e) : 0;
 	bool waits = used > e->options.disk_max;
+	const uint64_t charged = waits ? engine_disk_charged(e) : used;
 
 	/*
 	 * A follower that refused bytes would stall the quorum, so up to twice the limit it only
 	 * waits once. The leader's own limit bounds what the remote lacks.
 	 */
-	if (waits && e->options.member == ENGINE_FOLLOWER && used / 2 <= e->options.disk_max) {
+	if (waits && e->options.member == ENGINE_FOLLOWER && charged / 2 <= e->options.disk_max) {
 		segment->slowed = !segment->slowed;
 		if (segment->slowed)
 			(void)!wait_for_room(segment);
 		return segment->slowed;
 	}
+	/* Excess metadata costs one wait, which fails while the remote takes no uploads. */
+	if (atomic_exchange(&segment->slowed, false) && charged <= e->options.disk_max)
+		waits = false;
 	if (!waits || wait_for_room(segment) == 0) {
+		atomic_store(&segment->slowed, waits);
 		atomic_store(&e->disk_max_reported, false);
 		return waits;
 	}

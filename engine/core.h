@@ -61,6 +61,9 @@ struct part {
 	uint64_t sealed_used; /* tick of the last use */
 };
 
+/* See resident.h. */
+enum residence { RESIDENCE_BY_CLASS, RESIDENCE_KEPT, RESIDENCE_EVICTABLE };
+
 struct engine_segment {
 	/* Immutable. */
 	struct engine *engine;
@@ -82,6 +85,7 @@ struct engine_segment {
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
+	_Atomic enum residence residence;
 
 	pthread_mutex_t lock;   /* of all below */
 	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
@@ -99,7 +103,7 @@ struct engine_segment {
 	/* The catalogue has a record of it. Set at open and by segment_record(); it is stable for the owner of APPENDING. */
 	bool registered;
 
-	bool slowed; /* a follower's append has waited at disk_max; for the owner of GROWING */
+	atomic_bool slowed; /* an append has waited at disk_max, and may now exceed it once */
 
 	enum segment_loaded loaded; /* see segment_state.h */
 	unsigned commits_waiting;   /* waiting for a writeback slice; blocks further slices */

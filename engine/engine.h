@@ -685,7 +685,7 @@ PROTOFS_API MUST_CHECK int engine_segment_fileless(struct engine *e, struct engi
 /*
  * Evicts the bytes below AWAY of the sealed part at START. The caller guarantees that the remote
  * has them. Checksums and index stay local, to verify later fetches.
- * -ENOENT no such local part; -EBUSY not sealed, or a growing segment needs its last MiB.
+ * -ENOENT no such local part; -EBUSY resident, not sealed, or a growing segment needs its last MiB.
  */
 PROTOFS_API MUST_CHECK int engine_evict(struct engine *e, struct engine_segment *segment,
 					uint64_t start, uint64_t away, struct reterr *err);

@@ -24,6 +24,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/resident.h"
 
 enum {
 	SEAL_LARGE_SIZE = 1 << 20,
@@ -75,6 +76,22 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 	return NULL;
 }
 
+void engine_set_resident(struct engine_segment *segment, bool resident)
+{
+	atomic_store(&segment->residence, resident ? RESIDENCE_KEPT : RESIDENCE_EVICTABLE);
+}
+
+static bool is_resident(const struct engine_segment *segment)
+{
+	const enum residence residence = atomic_load(&segment->residence);
+
+	if (atomic_load(&segment->retired))
+		return false;
+	if (residence != RESIDENCE_BY_CLASS)
+		return residence == RESIDENCE_KEPT;
+	return segment->class == ENGINE_CLASS_TREE_RUN || segment->class == ENGINE_CLASS_TREE_LOG;
+}
+
 /* Segment locked: 0 if PART may be evicted. */
 static int check_part(struct engine_segment *segment, const struct part *part, bool final,
 		      struct reterr *err)
@@ -87,6 +104,8 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 		return reterr_set(err, -ENOENT, "segment %s: no such part is on this disk", text);
 	if (segment_claimed(segment, SEGMENT_IMPORTING))
 		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
+	if (is_resident(segment))
+		return reterr_set(err, -EBUSY, "segment %s holds metadata", text);
 	if (part->wal)
 		return reterr_set(err, -EBUSY, "segment %s: the part is not sealed yet", text);
 	if (kept_from(segment, part, final) <= local_from(part))
@@ -290,7 +309,7 @@ static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 	return kept + 1;
 }
 
-/* Segment locked: auxiliary files and runs are evicted last, because every mount reads them. */
+/* Segment locked: segments that may hold small files are evicted last. */
 static uint64_t last_use(const struct engine_segment *segment, const struct part *part)
 {
 	bool by_mounts = segment_has_files(segment) || segment->class == ENGINE_CLASS_TREE_RUN ||
@@ -435,6 +454,26 @@ uint64_t engine_disk_used(struct engine *e)
 	     number = segment->number)
 		used += segment_used(e, segment);
 	return used;
+}
+
+uint64_t engine_disk_charged(struct engine *e)
+{
+	const uint64_t used = engine_disk_used(e), share = e->options.disk_max / 2;
+	struct engine_segment *segment;
+	uint64_t resident = 0;
+
+	for (uint32_t number = 0; (segment = segment_next_readable(e, number));
+	     number = segment->number)
+		if (is_resident(segment))
+			resident += segment_used(e, segment);
+	if (share == 0 || resident <= share)
+		return used;
+	return share + (used > resident ? used - resident : 0);
+}
+
+uint64_t engine_disk_max(const struct engine *e)
+{
+	return e->options.disk_max;
 }
 
 /* ---- Replicas that grow after all ------------------------------------------------------------ */

@@ -60,6 +60,10 @@ static const struct {
 				     "the cluster differs from the options of `cluster start`"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
+	[HEALTH_METADATA_REMOTE] = {"metadata_remote", HEALTH_DEGRADED,
+				    "the metadata is still being copied from the cloud"},
+	[HEALTH_METADATA_LARGE] = {"metadata_large", HEALTH_DEGRADED,
+				   "the metadata needs more disk space: raise disk_max"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
 				 "the disk will be full within two days"},
 };
@@ -93,6 +97,10 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_OLD_PROGRAM, "");
 	if (stats->read_only)
 		add(health, HEALTH_READ_ONLY, stats->read_only_reason);
+	if (report->metadata_remote)
+		add(health, HEALTH_METADATA_REMOTE, "");
+	if (report->metadata_large)
+		add(health, HEALTH_METADATA_LARGE, "");
 	if (stats->disk_max_stops)
 		add(health, HEALTH_DISK_MAX, "");
 	if (report->disk_full)

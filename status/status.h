@@ -41,6 +41,8 @@ struct status_report {
 	bool disk_full;               /* writes or commits fail with ENOSPC */
 	bool fenced;                  /* a program of an earlier role or daemon still exists */
 	bool read_from_peers;         /* other members had to supply data that is corrupt here */
+	bool metadata_remote;         /* a writer has some metadata only in the cloud */
+	bool metadata_large;          /* it takes more than its share of disk_max */
 	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
 	bool has_cloud, has_members;  /* whether the next two fields are valid */
 	struct cloud_status cloud;

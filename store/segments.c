@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "engine/tier.h"
 
 enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
@@ -322,8 +323,8 @@ static bool of_small_files(struct engine *e, const struct engine_part *part)
 }
 
 /*
- * Returns how many of PARTS may be evicted. Auxiliary files and metadata come last, and stay until
- * they take a quarter of the store: mounting reads them, and must not wait for the remote.
+ * Returns how many of PARTS may be evicted. Auxiliary files and the small files in checkpointed log
+ * segments come last, and stay until they take a quarter of the store.
  */
 static size_t without_small_files(struct engine *e, const struct engine_part *parts, size_t n)
 {
@@ -332,7 +333,7 @@ static size_t without_small_files(struct engine *e, const struct engine_part *pa
 
 	while (others > 0 && of_small_files(e, &parts[others - 1]))
 		bytes += parts[--others].size;
-	return bytes > engine_disk_used(e) / SMALL_FILES_PART ? n : others;
+	return bytes > engine_disk_charged(e) / SMALL_FILES_PART ? n : others;
 }
 
 static size_t source_parts(struct segment_source *source, struct source_part *ret, size_t count)

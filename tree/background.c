@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
+#include "engine/resident.h"
 #include "tree/core.h"
 
 enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10 };
@@ -17,16 +19,18 @@ struct flusher {
 	pthread_cond_t wake;
 	bool stop;           /* protected by LOCK */
 	atomic_bool compact; /* a full compaction was requested; set under LOCK */
+	atomic_bool woken;   /* the next round was requested; set under LOCK */
 	/* State of the writeback thread: */
 	bool failed;  /* the last round failed, and reported it */
 	uint64_t seq; /* log.seq at the end of the last round */
 	/* State of the collector thread: */
-	bool checkpoint_failed;
-	uint64_t changes;       /* index.changes at the last round */
-	unsigned idle;          /* rounds since then */
-	int pause;              /* rounds to skip after a failure */
-	atomic_bool collecting; /* a round is running */
-	atomic_uint rounds;     /* completed rounds */
+	bool checkpoint_failed, localize_failed;
+	unsigned localize_pause; /* rounds until the next attempt */
+	uint64_t changes;        /* index.changes at the last round */
+	unsigned idle;           /* rounds since then */
+	int pause;               /* rounds to skip after a failure */
+	atomic_bool collecting;  /* a round is running */
+	atomic_uint rounds;      /* completed rounds */
 };
 
 int tree_checkpoint(struct tree *tree, bool always)
@@ -73,12 +77,28 @@ int tree_collect(struct tree *tree, bool always)
 	return gc_run(tree->gc, always);
 }
 
+enum tree_residence tree_residence(struct tree *tree)
+{
+	const uint64_t disk_max = engine_disk_max(tree->engine);
+
+	if (atomic_load(&tree->gc->remote))
+		return TREE_LOCALIZING;
+	return disk_max > 0 && atomic_load(&tree->gc->runs_size) > disk_max / 2 ? TREE_OVERSIZED
+										: TREE_LOCAL;
+}
+
+static bool is_requested(const struct flusher *flusher)
+{
+	return atomic_load(&flusher->compact) ||
+	       (atomic_load(&flusher->woken) && !flusher->checkpoint_failed);
+}
+
 /* Under flusher.lock: sleeps until the next round. Returns false if the thread must exit. */
 static bool wait_for_round(struct flusher *flusher, uint64_t period_ms, bool compacts)
 {
 	const struct timespec until = cond_deadline(period_ms);
 	int r = 0;
-	while (!flusher->stop && !(compacts && atomic_load(&flusher->compact)) && r != ETIMEDOUT)
+	while (!flusher->stop && !(compacts && is_requested(flusher)) && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
 	return !flusher->stop;
 }
@@ -115,6 +135,55 @@ void flusher_request_compaction(struct flusher *flusher)
 	atomic_store(&flusher->compact, true);
 	(void)pthread_cond_broadcast(&flusher->wake);
 	(void)pthread_mutex_unlock(&flusher->lock);
+}
+
+void flusher_wake(struct flusher *flusher)
+{
+	if (atomic_load(&flusher->woken))
+		return;
+	(void)pthread_mutex_lock(&flusher->lock);
+	atomic_store(&flusher->woken, true);
+	(void)pthread_cond_broadcast(&flusher->wake);
+	(void)pthread_mutex_unlock(&flusher->lock);
+}
+
+/* The collector does the work, because a checkpoint may wait for the remote without a limit. */
+void flusher_localize(struct flusher *flusher)
+{
+	enum { AWAITED_SIZE_MAX = 32 << 20, WAIT_MS = 10000, POLL_MS = 2 };
+	const uint64_t until_ms = clock_now_ms() + WAIT_MS;
+	struct collector *gc = flusher->tree->gc;
+
+	if (!atomic_load(&gc->remote))
+		return;
+	flusher_wake(flusher);
+	/* A failover must not wait. */
+	if (flusher->tree->options.member || atomic_load(&gc->runs_size) > AWAITED_SIZE_MAX)
+		return;
+	while (atomic_load(&gc->remote) && atomic_load(&flusher->rounds) == 0 &&
+	       clock_now_ms() < until_ms)
+		clock_sleep_ms(POLL_MS);
+}
+
+/* Without a log of its own, the tree has no change to lose, and a restore may be in progress. */
+static bool may_localize(const struct tree *tree)
+{
+	return !tree->options.only_copy && atomic_load(&tree->log->owned) &&
+	       engine_check_writable(tree->engine, NULL) == 0;
+}
+
+/* Looks again now and then: a restored run may have been evicted before it was marked resident. */
+static void localize_if_due(struct flusher *flusher)
+{
+	enum { RETRY_ROUNDS = 10 };
+	struct collector *gc = flusher->tree->gc;
+
+	if (!may_localize(flusher->tree) || flusher->localize_pause-- > 0)
+		return;
+	report_once(flusher, localize_run(gc), &flusher->localize_failed,
+		    "cannot copy the metadata from the cloud to this disk",
+		    "Until a retry succeeds, changes that are not uploaded depend on the cloud");
+	flusher->localize_pause = atomic_load(&gc->remote) ? RETRY_ROUNDS : PAUSE_S;
 }
 
 MUST_CHECK static int compact_all(struct collector *gc)
@@ -175,8 +244,10 @@ static void update_accounts(struct flusher *flusher)
 
 static void gc_round(struct flusher *flusher)
 {
+	atomic_store(&flusher->woken, false);
 	update_accounts(flusher);
 	atomic_store(&flusher->collecting, true);
+	localize_if_due(flusher);
 	gc_if_due(flusher);
 	atomic_store(&flusher->collecting, false);
 	atomic_fetch_add(&flusher->rounds, 1);
@@ -189,7 +260,7 @@ static bool has_work(struct flusher *flusher)
 
 	return (atomic_load(&tree->log->owned) &&
 		(checkpoint_is_due(tree->gc) || gc_is_due(tree->gc))) ||
-	       atomic_load(&flusher->collecting);
+	       atomic_load(&tree->gc->remote) || atomic_load(&flusher->collecting);
 }
 
 void tree_await_collection(struct tree *tree, const struct remote_caller *caller)
@@ -241,6 +312,8 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 		return -ENOMEM;
 	flusher->tree = tree;
 	flusher->seq = tree->log->seq;
+	if (may_localize(tree))
+		(void)localize_is_due(tree->gc);
 	(void)pthread_mutex_init(&flusher->lock, NULL);
 	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {

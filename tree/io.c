@@ -144,6 +144,8 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		r = limit_dirty_memory(tree);
 	if (r == 0)
 		r = free_space_take_write(tree->gc, number, &range);
+	if (tree->flusher && checkpoint_makes_room(tree->gc))
+		flusher_wake(tree->flusher);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)

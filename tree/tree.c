@@ -128,6 +128,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		tree->log->read_only = true;
 	if (tree->log->read_only)
 		return 0;
+	log_mark_resident(tree->log);
 	if (segments_count(tree->index) > 1)
 		log_note_ended(tree->log, 1);
 	owners_report_lost(tree);
@@ -223,6 +224,8 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 		r = forget_files(&tree);
 	if (r == 0 && options->member && !options->follows)
 		begin_as_leader(tree);
+	if (r == 0 && tree->flusher)
+		flusher_localize(tree->flusher);
 	if (r < 0) {
 		tree_free(tree);
 		return reterr_set(err, r, "the tree of files cannot be opened: %s", strerror(-r));

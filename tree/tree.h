@@ -106,6 +106,13 @@ MUST_CHECK int tree_follow(struct tree *tree, struct reterr *err);
 
 /* Whether a lookup may have to fetch metadata from the remote. */
 bool tree_may_wait_for_cloud(struct tree *tree);
+/* Where a tree that accepts changes has its metadata. Lock-free. */
+enum tree_residence {
+	TREE_LOCAL,
+	TREE_LOCALIZING, /* some is only in the remote, until the collector has rewritten it */
+	TREE_OVERSIZED,  /* local, but so large that the store may exceed disk_max */
+};
+enum tree_residence tree_residence(struct tree *tree);
 
 /* ---- Restored trees ------------------------------------------------------------------------- */
 

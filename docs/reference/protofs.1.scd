@@ -21,6 +21,8 @@ store can hold immutable records called _atoms_. A _pointer_, *<uuid>/<offset>*,
 was published last; everything written before it is durable before it becomes visible. Earlier roots stay readable.
 
 _STORE_ is a store's directory and _MNT_ its mount point. _TARGET_ is either: commands reach a mounted store through its mount.
+The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
+only while you have it mounted.
 
 Every command takes *-h*, *--help* and *--usage*; *-v*, *--verbose*; and *-q*, *--quiet*, which leaves only errors and hides
 progress bars. Commands that print state take *-j*, *--json*.
@@ -515,7 +517,8 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *disk_max*=_SIZE_
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
 	are throttled; while the cloud is unreachable they fail with ENOSPC. At least 320 MiB with the default block
-	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict.
+	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is
+	never evicted, and counts for at most half of the budget.
 
 *cache_max*=_SIZE_
 	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB).

@@ -41,6 +41,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.fenced = fs_is_fenced(fs),
 		.read_from_peers = engine_has_asked_others(engine),
+		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,
+		.metadata_large = tree_residence(tree) == TREE_OVERSIZED,
 		.pinned_bytes = engine_pinned_size(engine),
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,

@@ -16,15 +16,23 @@
 #include <string.h>
 
 #include "base/waiting.h"
+#include "engine/resident.h"
 #include "tree/gc/collector.h"
 
 /* A checkpoint is due when the memtable or the log to replay exceeds its limit. */
-enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20 };
+enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20, LOG_SHARE = 8 };
+
+bool checkpoint_makes_room(const struct collector *gc)
+{
+	const uint64_t disk_max = engine_disk_max(gc->engine);
+
+	return disk_max > 0 && atomic_load(&gc->log->replay_size) > disk_max / LOG_SHARE;
+}
 
 bool checkpoint_is_due(const struct collector *gc)
 {
 	return atomic_load(&gc->index->memtable_size) > ITEMS_SIZE ||
-	       atomic_load(&gc->log->replay_size) > LOG_SIZE;
+	       atomic_load(&gc->log->replay_size) > LOG_SIZE || checkpoint_makes_room(gc);
 }
 
 /* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
@@ -85,6 +93,21 @@ MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
 	return 0;
 }
 
+/*
+ * Under log.lock. The segment of the replay point stays resident, because a mount reads its header.
+ * Starts a new one if the last may be remote, or large for the disk_max of any member.
+ */
+MUST_CHECK static int leave_log_segment(struct collector *gc)
+{
+	enum { LARGE = 1 << 20 };
+	const bool may_evict = gc->log->options->member || engine_disk_max(gc->engine) > 0;
+
+	if (!atomic_load(&gc->remote) && !(may_evict && atomic_load(&gc->log->replay_size) > LARGE))
+		return 0;
+	int r = log_commit_local(gc->log);
+	return r < 0 ? r : log_rotate(gc->log);
+}
+
 /* Returns 1 if there is now a frozen memtable, or 0 if the tree has no log yet. */
 MUST_CHECK static int begin(struct collector *gc)
 {
@@ -100,6 +123,8 @@ MUST_CHECK static int begin(struct collector *gc)
 	/* A damaged tree comes here only from tree_accept_loss(). */
 	bool has_log = gc->log->segment || !uuid_is_zero(&gc->log->previous) ||
 		       log_is_damaged(gc->log);
+	if (r == 0 && has_log && !log_is_damaged(gc->log))
+		r = leave_log_segment(gc);
 	if (r == 0 && has_log)
 		r = freeze(gc, fresh);
 	(void)pthread_mutex_unlock(&gc->log->lock);
@@ -363,6 +388,7 @@ static void remove_dead_segments(struct collector *gc)
 	struct engine_segment *segment;
 	uint32_t number = 0, at = 0;
 
+	log_mark_resident(gc->log);
 	(void)gc_count_live(gc);
 	while ((segment = engine_segment_next(gc->engine, number))) {
 		number = engine_segment_number(segment);

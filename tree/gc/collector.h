@@ -52,6 +52,7 @@ struct collector {
 	struct file_table *files;
 	uint64_t garbage_min;
 	atomic_bool stopping; /* the tree is closing: end after the current step */
+	atomic_bool remote;   /* the last answer of localize_is_due() */
 
 	atomic_ullong runs_size;
 	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */
@@ -150,6 +151,8 @@ MUST_CHECK int checkpoint(struct collector *gc, enum compaction compaction,
 /* Implements tree_checkpoint(). */
 MUST_CHECK int checkpoint_run(struct collector *gc, bool always);
 bool checkpoint_is_due(const struct collector *gc);
+/* Whether the log takes too much of disk_max. Its file data is evictable only after a checkpoint. */
+bool checkpoint_makes_room(const struct collector *gc);
 /* Returns true, once, when scans have wasted more work on tombstones than a full compaction costs. */
 bool compaction_claim(struct collector *gc);
 /* Recomputes the live bytes of each segment, and returns gc.live. Requires gc.lock. */
@@ -157,6 +160,10 @@ uint64_t gc_count_live(struct collector *gc);
 /* Whether SEGMENT is the tree's. If so, INFO gets the class that it had before a restore. */
 bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine_segment_info *info,
 	     const struct tree_segment *known);
+
+/* localize.c. Whether some metadata is not on the local disk. Requires gc.lock. */
+bool localize_is_due(struct collector *gc);
+MUST_CHECK int localize_run(struct collector *gc); /* rewrites it, if so */
 
 /* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
 MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,

@@ -70,6 +70,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	log->previous_end = fresh->previous_end;
 	log->replay = fresh->replay;
 	(void)pthread_rwlock_unlock(&log->apply_lock);
+	log_mark_resident(log);
 }
 
 /*

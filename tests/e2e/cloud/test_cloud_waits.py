@@ -101,13 +101,14 @@ def work_locally(mnt, port):
 
 
 @contextlib.contextmanager
-def cold(fill):
+def cold(fill, prepare=lambda server, filled: filled):
     """A writable mount of which only the bucket has what FILL wrote. here/ is local."""
     port = free_port()
     with faulty() as (server, store):
         with store.mount() as mnt:
             filled = fill(mnt)
             flush_and_stop(mnt)
+        filled = prepare(server, filled)
         with store.clone("--take-over") as other, other.mount("receivers=1", f"http=127.0.0.1:{port}") as there:
             os.mkdir(there / "here")
             work_locally(there, port)
@@ -180,13 +181,21 @@ def requests_for_cold_metadata_delay_no_other():
         for name in names:
             write(mnt / name, b"")
         protofs("gc", mnt)
+        return max(os.scandir(mnt / "wal"), key=lambda entry: entry.stat().st_size).name
 
-    with cold(fill) as (server, mnt, port, _), Outage(server, mnt, "GET") as outage:
+    def refuse_a_block(server, run):
+        """The new owner cannot copy the run, so it stays remote."""
+        keys = sorted(key for key in server.buckets["bucket"] if run in key)
+        return server.fault("status", status=403, method="GET", key=f"*{keys[1]}", times=None)
+
+    with cold(fill, refuse_a_block) as (server, mnt, port, refusal), Outage(server, mnt, "GET") as outage:
+        check_in("metadata_remote", str(stats(mnt)["health"]), "the health")
         fds = {kind: outage.open(kind) for kind in kinds}
         write(mnt / "here/source", page, sync=True)
         source = outage.open("here/source")
         os.stat(mnt / "many")
         outage.begin()
+        refusal.times = 0
         middle = size // 2
         outage.start(PAGE, os.pwrite, fds["write"], page, middle + PAGE)
         outage.start(None, os.ftruncate, fds["truncate"], middle)

@@ -1,0 +1,22 @@
+/*
+ * Resident segments are never evicted. Without its metadata, a store could not read the changes
+ * that only it has. The tree's runs and log segments are resident until the tree says otherwise.
+ */
+#ifndef PROTOFS_ENGINE_RESIDENT_H
+#define PROTOFS_ENGINE_RESIDENT_H
+
+#include "engine/engine.h"
+
+/* Applies until the engine is closed. Lock-free. */
+void engine_set_resident(struct engine_segment *segment, bool resident);
+
+/*
+ * The disk usage that counts against disk_max. Resident segments count for at most half of that
+ * limit: the deletions and checkpoints that shrink them need space too.
+ */
+uint64_t engine_disk_charged(struct engine *e);
+
+/* engine_options.disk_max; 0: no limit. */
+uint64_t engine_disk_max(const struct engine *e);
+
+#endif

@@ -1,0 +1,31 @@
+/* What a mount reads, the runs and the log from the replay point on, stays on the local disk. */
+#include "engine/resident.h"
+
+#include "tree/log/log.h"
+
+void log_mark_resident(struct tree_log *log)
+{
+	const struct run_set *set = log->index->run_set;
+
+	for (unsigned i = 0; i < set->count; i++)
+		engine_set_resident(set->runs[i]->segment, true);
+	for (uint32_t i = 1; i < segments_count(log->index); i++) {
+		const struct tree_segment *segment = segment_by_number(log->index, i);
+		if (segment && segment->engine)
+			engine_set_resident(segment->engine,
+					    log_is_replayed(log, segment->class, &segment->uuid));
+	}
+}
+
+bool log_is_remote(struct tree_log *log)
+{
+	struct engine_segment_info info = {.remote = 0};
+
+	for (uint32_t i = 1; info.remote == 0 && i < segments_count(log->index); i++) {
+		const struct tree_segment *segment = segment_by_number(log->index, i);
+		if (segment && segment->engine &&
+		    log_is_replayed(log, segment->class, &segment->uuid))
+			engine_segment_info(log->engine, segment->engine, &info);
+	}
+	return info.remote > 0;
+}
