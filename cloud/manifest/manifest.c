@@ -142,6 +142,8 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 	put_policy(w, &m->policy);
 	if (m->point_ns > 0)
 		json_name_uint(w, "point_time", m->point_ns);
+	if (m->clock_step > 0)
+		json_name_uint(w, "clock_step", m->clock_step);
 	if (m->since == 0) {
 		json_name_bool(w, "full", true);
 	} else if (m->since != m->n - 1) {

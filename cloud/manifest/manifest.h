@@ -77,7 +77,8 @@ struct manifest {
 	uint64_t pruned;               /* only claims are left below this number */
 	uint64_t block_size;
 	struct cloud_policy policy;
-	uint64_t point_ns; /* time of the newest whole recovery point; 0: none, or not recorded */
+	uint64_t point_ns;   /* time of the newest whole recovery point; 0: none, or not recorded */
+	uint64_t clock_step; /* the last manifest at which POINT_NS decreased; 0: none */
 	struct source_root root;           /* seq 0: none yet */
 	struct manifest_segment *segments; /* by UUID, each once */
 	size_t segment_count;

@@ -51,6 +51,7 @@ enum member {
 	MEMBER_KMS_KEY,
 	MEMBER_STORAGE_CLASS,
 	MEMBER_POINT_TIME,
+	MEMBER_CLOCK_STEP,
 	MEMBER_FULL,
 	MEMBER_SINCE,
 	MEMBER_SINCE_HASH,
@@ -107,6 +108,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_KMS_KEY] = {"sse_kms_key", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_STORAGE_CLASS] = {"storage_class", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_POINT_TIME] = {"point_time", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_CLOCK_STEP] = {"clock_step", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_SINCE_HASH] = {"since_hash", AT_TOP, KIND_STRING, 0, false},
@@ -239,6 +241,8 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->policy.keep_ms;
 	case MEMBER_POINT_TIME:
 		return &m->point_ns;
+	case MEMBER_CLOCK_STEP:
+		return &m->clock_step;
 	case MEMBER_SINCE:
 		return &m->since;
 	case MEMBER_ROOT_SEQ:

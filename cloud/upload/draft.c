@@ -224,6 +224,7 @@ static int prepare(struct upload_plan *plan, bool claim)
 		.block_size = plan->table.block_size,
 		.policy = plan->policy,
 		.point_ns = chain->point_ns,
+		.clock_step = chain->clock_step,
 		.root = chain->root,
 	};
 	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));
@@ -231,8 +232,10 @@ static int prepare(struct upload_plan *plan, bool claim)
 	bool whole = plan->draft.closes && !plan->round.lacks;
 	if (whole && plan->round.root.seq > chain->root.seq)
 		plan->draft.manifest.root = plan->round.root;
-	if (whole && plan->round.point_ns > chain->point_ns)
+	if (whole && plan->round.point_ns > 0)
 		plan->draft.manifest.point_ns = plan->round.point_ns;
+	if (plan->draft.manifest.point_ns < chain->point_ns)
+		plan->draft.manifest.clock_step = chain->n + 1;
 
 	uint64_t since = chain->n;
 	if (run_due(plan)) {
@@ -388,6 +391,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->claim = manifest_position(draft, &plan->draft.hash).claim;
 	chain->root = draft->root;
 	chain->point_ns = draft->point_ns;
+	chain->clock_step = draft->clock_step;
 	chain->owner = draft->owner;
 	plan->draft.confirmed_ms = now_ms;
 	upload_eviction_wanted(&plan->eviction);
@@ -428,6 +432,7 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->pruned = read->newest.pruned;
 		chain->root = read->newest.root;
 		chain->point_ns = read->newest.point_ns;
+		chain->clock_step = read->newest.clock_step;
 		chain->run_count = read->run_count;
 		memcpy(chain->runs, read->runs, sizeof(chain->runs));
 	}

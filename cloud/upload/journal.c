@@ -88,11 +88,12 @@ static void put_root(struct buf *buf, const struct source_root *root)
 /* Newer fields precede their chain as "manifest 0", which older versions drop as superseded. */
 static int record_extension(struct buf *record, const struct upload_chain *chain)
 {
-	uint8_t bytes[32];
+	uint8_t bytes[40];
 	store_le64(bytes, chain->point_ns);
 	store_le64(bytes + 8, chain->pruned);
 	store_le64(bytes + 16, chain->claim.n);
 	store_le64(bytes + 24, chain->claim.session);
+	store_le64(bytes + 32, chain->clock_step);
 	return upload_record_manifest(record, 0, (struct slice){bytes, sizeof(bytes)});
 }
 
@@ -286,10 +287,10 @@ static int take_extension(struct slice in, struct upload_chain *chain)
 	if (r == 0 && in.size == 0)
 		return 0;
 	if (r == 0)
-		r = take_le64s(
-			&in,
-			(uint64_t *const[]){&chain->pruned, &chain->claim.n, &chain->claim.session},
-			3);
+		r = take_le64s(&in,
+			       (uint64_t *const[]){&chain->pruned, &chain->claim.n,
+						   &chain->claim.session, &chain->clock_step},
+			       4);
 	return r < 0 ? -EBADMSG : 0;
 }
 

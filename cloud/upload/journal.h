@@ -30,6 +30,7 @@ struct upload_chain {
 	struct cloud_claim claim; /* of the session that wrote manifest N */
 	uint64_t pruned;          /* only claims are left below this number */
 	uint64_t point_ns;        /* time of the newest whole recovery point; 0: unknown */
+	uint64_t clock_step;      /* as in struct manifest */
 	struct source_root root;
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones after it */

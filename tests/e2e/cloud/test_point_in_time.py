@@ -1,6 +1,11 @@
 #!/usr/bin/python3
 """`clone --at`, `restore --at` and `history`."""
+from datetime import datetime
+
 from lib import *
+from wall_clock import WallClock
+
+HOUR = 3600
 
 
 def now():
@@ -67,6 +72,67 @@ def the_range_begins_after_deleted_segments():
         found = history(bucket)
         refused("restore", bucket, f"{base}/new", "--at", first, says=["earliest", found["oldest"]])
         check_eq([file_at("restore", bucket, found[end]) for end in ("oldest", "newest")], [b"second", b"third"], "the ends")
+
+
+def upload_with_clocks(store, mounts):
+    """Each of MOUNTS lists the errors of its clock, one per state. Returns (time, data, error) of the states."""
+    clock, states = WallClock(f"{store.base}/clock"), []
+    for errors in mounts:
+        clock.set(errors[0])
+        with store.mount(env=clock.env) as mnt:
+            for error in errors:
+                clock.set(error)
+                data = b"state %d" % len(states)
+                states.append((upload(mnt, data, collect=False), data, error))
+                time.sleep(0.02)  # the timestamp of a file may lag by a tick
+    return states
+
+
+@test
+def a_wrong_clock_misplaces_no_state():
+    for mounts in ([0], [8 * HOUR], [0, 0]), ([0], [-8 * HOUR], [0, 8 * HOUR, -HOUR]):
+        with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+            bucket, began = f"{base}/bucket", time.time()
+            states = upload_with_clocks(store, mounts)
+            for when, data, _ in states:
+                check_eq(file_at("restore", bucket, when), data, f"the state of {when} after {mounts}")
+            found = history(bucket)
+            oldest, newest = (datetime.fromisoformat(found[end]).timestamp() for end in ("oldest", "newest"))
+            check(began <= oldest < newest <= time.time(), f"the range after {mounts}: {found}")
+
+
+@test
+def a_copy_without_timestamps_has_the_states_of_the_corrected_clock():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        states = upload_with_clocks(store, ([0], [8 * HOUR] * 6 + [0], [0]))
+        for entry in os.scandir(f"{base}/bucket/roots"):
+            os.utime(entry, (time.time() + 24 * HOUR,) * 2)
+        for when, data, error in states:
+            if error == 0:
+                check_eq(file_at("restore", f"{base}/bucket", when), data, f"the state of {when}")
+
+
+@test
+def the_claims_that_pruning_leaves_are_not_history():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        bucket, times = f"{base}/bucket", []
+        for _ in range(3):
+            with store.mount() as mnt:
+                times.append(upload(mnt, b"expired", collect=False))
+        with store.mount("bucket_keep=1s") as mnt:
+            upload(mnt, b"expired")
+            last = max(os.listdir(f"{bucket}/roots"))
+
+            def pruned():
+                write(mnt / "file", b"kept", sync=True)
+                write(mnt / ".ctl/flush", b"1", os.O_WRONLY)
+                return not os.path.exists(f"{bucket}/roots/{last}")
+            wait_for(pruned, "the pruning", interval=0)
+        check(min(os.listdir(f"{bucket}/roots")) < last, "no claim is left")
+        oldest = history(bucket)["oldest"]
+        for when in times:
+            refused("restore", bucket, f"{base}/new", "--at", when, says=["has expired", oldest])
+        check_eq(file_at("restore", bucket, oldest), b"kept", "the oldest state")
 
 
 @test
