@@ -70,8 +70,8 @@ def it_may_outgrow_disk_max():
             names = small_files(mnt, 400)
             wait_for(lambda: stats(mnt)["disk_used_bytes"] <= 16 * MIB, "the eviction of small files")
             for name in names:
-                for n in range(4):
-                    os.setxattr(mnt / f"d/{name}", f"user.{n}", bytes(3000))
+                for n in range(12):
+                    os.setxattr(mnt / f"d/{name}", f"user.{n}", bytes(1000))
             protofs("gc", mnt)
             check_in("metadata_large", reasons(mnt), "the health")
             write(mnt / "large", bytes(8 * MIB), sync=True)
