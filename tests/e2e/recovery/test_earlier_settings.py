@@ -1,0 +1,107 @@
+#!/usr/bin/python3
+"""Filesystems of the third release keep their files, history, settings and keys, however they are opened."""
+import glob
+
+from cluster_lib import *
+from stored_cluster import FILES, StoredCluster, make_original, unpack
+from stored_settings import KINDS, UNSENT, VERSIONS, key_flags
+
+STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
+UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}
+NEW = b"written by a later version\n"
+
+
+@contextlib.contextmanager
+def filesystems():
+    with temporary_dir() as base:
+        unpack(f"{STORES}/settings/3.tar.xz", base)
+        for kind, name in itertools.product(KINDS, ("store", "clone")):
+            make_original(f"{base}/{kind}/{name}")
+        yield [f"{base}/{kind}" for kind in KINDS]
+
+
+@contextlib.contextmanager
+def mounted(path, *options):
+    with Store(init=False, at=path) as store, store.mount(*options) as mnt:
+        yield mnt
+
+
+def check_files(mnt, files):
+    for name, data in files.items():
+        check_eq(read(mnt / name), data, f"{name} in {mnt}")
+
+
+def write_and_upload(top, mnt):
+    write(mnt / "new", NEW, sync=True)
+    protofs("flush", mnt)
+    objects = [read(path) for path in glob.glob(f"{top}/bucket/**", recursive=True) if os.path.isfile(path)]
+    check_eq(any(NEW in data for data in objects), not key_flags(top), "whether the bucket has plaintext")
+    if not key_flags(top):
+        manifest = json.loads(read(max(glob.glob(f"{top}/bucket/roots/0*"))))
+        check_eq((manifest["keep_ms"], manifest["interval_ms"]), (3000 * 86_400_000, 420_000), "the settings")
+
+
+@test
+def the_owner_goes_on_and_its_clone_follows():
+    with filesystems() as tops:
+        for top in tops:
+            with mounted(f"{top}/store") as mnt:
+                check_files(mnt, UPLOADED | {"unsent": UNSENT})
+                write_and_upload(top, mnt)
+            protofs("fsck", f"{top}/store", "--deep", "--cloud")
+            with mounted(f"{top}/clone", "follow") as mnt:
+                wait_for(lambda: os.path.exists(mnt / "new"), "the new file on the replica")
+                check_files(mnt, UPLOADED | {"unsent": UNSENT})
+
+
+@test
+def the_clone_takes_over_and_the_history_stays():
+    with filesystems() as tops:
+        for top in tops:
+            with mounted(f"{top}/clone", "take_over") as mnt:
+                check_files(mnt, UPLOADED)
+                write_and_upload(top, mnt)
+            with mounted(f"{top}/store") as mnt:
+                wait_for(lambda: is_read_only(mnt), "the fencing of the old owner")
+                check_files(mnt, {"unsent": UNSENT})
+            for when, data in zip(json.loads(read(f"{top}/times.json")), VERSIONS):
+                protofs("clone", f"file://{top}/bucket", f"{top}/{when}", "--at", when, *key_flags(top))
+                with mounted(f"{top}/{when}") as mnt:
+                    check_files(mnt, {"file": data})
+
+
+@test
+def a_new_machine_has_only_the_bucket_or_the_backup():
+    with filesystems() as tops:
+        for top in tops:
+            key = ("--key-file", f"{top}/recovery-key") if key_flags(top) else ()
+            protofs("clone", f"file://{top}/bucket", f"{top}/successor", "--take-over", *key)
+            with mounted(f"{top}/successor") as mnt:
+                check_files(mnt, UPLOADED)
+                write_and_upload(top, mnt)
+            protofs("restore", f"{top}/backup", f"{top}/restored", *(("--encrypt", *key_flags(top)) if key else ()))
+            with mounted(f"{top}/restored") as mnt:
+                write(mnt / "new", NEW, sync=True)
+                mnt.remount()
+                check_files(mnt, UPLOADED | {"new": NEW})
+
+
+@test
+def a_cluster_keeps_its_bucket():
+    with StoredCluster(f"{STORES}/clusters/3-bucket.tar.xz") as cluster:
+        for member in reversed(cluster.members):
+            member.start()
+        cluster.wait_level()
+        write_and_upload(cluster.base, cluster.writer())
+        for member in cluster.members:
+            wait_for(lambda: os.path.exists(member / "new"), f"the new file on {member.name}")
+            check_files(member, FILES)
+        for member in cluster.members:
+            member.kill9()
+        protofs("clone", f"file://{cluster.base}/bucket", f"{cluster.base}/successor", "--take-over")
+        with mounted(f"{cluster.base}/successor") as mnt:
+            check_files(mnt, FILES | {"new": NEW})
+            write_and_upload(cluster.base, mnt)
+
+
+main()
