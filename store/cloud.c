@@ -17,6 +17,7 @@
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "store/cloud_private.h"
 #include "store/config/settings.h"
 #include "store/key_keeper.h"
@@ -268,7 +269,7 @@ static int wait_for_space(void *arg)
 			waited_ms = 0;
 		uploaded = status.bytes_uploaded;
 		clock_sleep_ms(SPACE_POLL_MS);
-		if (engine_disk_used(engine) <= parts_max(cloud))
+		if (engine_disk_charged(engine) <= parts_max(cloud))
 			return 0;
 	}
 	return -ENOSPC;

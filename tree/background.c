@@ -81,7 +81,7 @@ enum tree_residence tree_residence(struct tree *tree)
 {
 	const uint64_t disk_max = engine_disk_max(tree->engine);
 
-	if (atomic_load(&tree->gc->remote))
+	if (atomic_load(&tree->gc->locality) == METADATA_REMOTE)
 		return TREE_LOCALIZING;
 	return disk_max > 0 && atomic_load(&tree->gc->runs_size) > disk_max / 2 ? TREE_OVERSIZED
 										: TREE_LOCAL;
@@ -137,7 +137,7 @@ void flusher_request_compaction(struct flusher *flusher)
 	(void)pthread_mutex_unlock(&flusher->lock);
 }
 
-void flusher_wake(struct flusher *flusher)
+static void flusher_wake(struct flusher *flusher)
 {
 	if (atomic_load(&flusher->woken))
 		return;
@@ -147,6 +147,13 @@ void flusher_wake(struct flusher *flusher)
 	(void)pthread_mutex_unlock(&flusher->lock);
 }
 
+void flusher_note_use(struct flusher *flusher)
+{
+	if (flusher &&
+	    (localize_note_use(flusher->tree->gc) || checkpoint_makes_room(flusher->tree->gc)))
+		flusher_wake(flusher);
+}
+
 /* The collector does the work, because a checkpoint may wait for the remote without a limit. */
 void flusher_localize(struct flusher *flusher)
 {
@@ -154,14 +161,14 @@ void flusher_localize(struct flusher *flusher)
 	const uint64_t until_ms = clock_now_ms() + WAIT_MS;
 	struct collector *gc = flusher->tree->gc;
 
-	if (!atomic_load(&gc->remote))
+	if (atomic_load(&gc->locality) == METADATA_LOCAL)
 		return;
 	flusher_wake(flusher);
 	/* A failover must not wait. */
 	if (flusher->tree->options.member || atomic_load(&gc->runs_size) > AWAITED_SIZE_MAX)
 		return;
-	while (atomic_load(&gc->remote) && atomic_load(&flusher->rounds) == 0 &&
-	       clock_now_ms() < until_ms)
+	while (atomic_load(&gc->locality) == METADATA_REMOTE &&
+	       atomic_load(&flusher->rounds) == 0 && clock_now_ms() < until_ms)
 		clock_sleep_ms(POLL_MS);
 }
 
@@ -183,7 +190,9 @@ static void localize_if_due(struct flusher *flusher)
 	report_once(flusher, localize_run(gc), &flusher->localize_failed,
 		    "cannot copy the metadata from the cloud to this disk",
 		    "Until a retry succeeds, changes that are not uploaded depend on the cloud");
-	flusher->localize_pause = atomic_load(&gc->remote) ? RETRY_ROUNDS : PAUSE_S;
+	flusher->localize_pause = flusher->localize_failed ? RETRY_ROUNDS : 0;
+	if (atomic_load(&gc->locality) == METADATA_LOCAL)
+		flusher->localize_pause = PAUSE_S;
 }
 
 MUST_CHECK static int compact_all(struct collector *gc)
@@ -260,7 +269,8 @@ static bool has_work(struct flusher *flusher)
 
 	return (atomic_load(&tree->log->owned) &&
 		(checkpoint_is_due(tree->gc) || gc_is_due(tree->gc))) ||
-	       atomic_load(&tree->gc->remote) || atomic_load(&flusher->collecting);
+	       atomic_load(&tree->gc->locality) == METADATA_REMOTE ||
+	       atomic_load(&flusher->collecting);
 }
 
 void tree_await_collection(struct tree *tree, const struct remote_caller *caller)
@@ -270,6 +280,8 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 
 	if (!flusher)
 		return;
+	if (!log_is_inherited(tree->log))
+		flusher_note_use(flusher);
 	/* Wait for the current round and one more. Work left after that is failing or new. */
 	const unsigned first = atomic_load(&flusher->rounds);
 	while (has_work(flusher) && atomic_load(&flusher->rounds) - first < 2 &&

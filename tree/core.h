@@ -72,7 +72,8 @@ void owners_report_lost(struct tree *tree);
 /* background.c */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_request_compaction(struct flusher *flusher);
-void flusher_wake(struct flusher *flusher); /* starts the collector's next round now */
+/* A file is about to be read or written, which may make work due at once. Accepts NULL. */
+void flusher_note_use(struct flusher *flusher);
 /* Starts to copy remote metadata to the local disk, and waits a while if there is little of it. */
 void flusher_localize(struct flusher *flusher);
 void flusher_stop(struct flusher *flusher); /* accepts NULL */

@@ -74,6 +74,7 @@ void tree_release(struct tree *tree, uint64_t inode)
 int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
 	      size_t *ret)
 {
+	flusher_note_use(tree->flusher);
 	return files_read(tree->files, inode, data, size, offset, ret);
 }
 
@@ -144,8 +145,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		r = limit_dirty_memory(tree);
 	if (r == 0)
 		r = free_space_take_write(tree->gc, number, &range);
-	if (tree->flusher && checkpoint_makes_room(tree->gc))
-		flusher_wake(tree->flusher);
+	flusher_note_use(tree->flusher);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)

@@ -102,7 +102,8 @@ MUST_CHECK static int leave_log_segment(struct collector *gc)
 	enum { LARGE = 1 << 20 };
 	const bool may_evict = gc->log->options->member || engine_disk_max(gc->engine) > 0;
 
-	if (!atomic_load(&gc->remote) && !(may_evict && atomic_load(&gc->log->replay_size) > LARGE))
+	if (atomic_load(&gc->locality) == METADATA_LOCAL &&
+	    !(may_evict && atomic_load(&gc->log->replay_size) > LARGE))
 		return 0;
 	int r = log_commit_local(gc->log);
 	return r < 0 ? r : log_rotate(gc->log);

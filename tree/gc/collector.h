@@ -45,6 +45,9 @@ struct usage {
 	uint64_t counted_ms, took_ms;
 };
 
+/* See localize.c. */
+enum locality { METADATA_LOCAL, METADATA_CACHED, METADATA_REMOTE };
+
 struct collector {
 	struct engine *engine;
 	struct tree_index *index;
@@ -52,7 +55,8 @@ struct collector {
 	struct file_table *files;
 	uint64_t garbage_min;
 	atomic_bool stopping; /* the tree is closing: end after the current step */
-	atomic_bool remote;   /* the last answer of localize_is_due() */
+	_Atomic enum locality locality;
+	atomic_bool used; /* a file was read or written while LOCALITY was not METADATA_LOCAL */
 
 	atomic_ullong runs_size;
 	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */
@@ -163,7 +167,9 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 
 /* localize.c. Whether some metadata is not on the local disk. Requires gc.lock. */
 bool localize_is_due(struct collector *gc);
-MUST_CHECK int localize_run(struct collector *gc); /* rewrites it, if so */
+MUST_CHECK int localize_run(struct collector *gc); /* takes the next step, if so */
+/* Call before a file is read or written. Returns true if that makes a step due. Lock-free. */
+bool localize_note_use(struct collector *gc);
 
 /* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
 MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,

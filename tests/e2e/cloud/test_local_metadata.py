@@ -37,9 +37,10 @@ def a_new_owner_copies_it():
                 flush(mnt)
             protofs("clone", f"file://{base}/bucket", second.dir, "--take-over")
             with second.mount() as mnt:
-                wait_for(lambda: "metadata_remote" not in reasons(mnt), "the copy")
+                wait_for(lambda: "metadata_remote" not in reasons(mnt), "the fetch")
                 os.rename(f"{base}/bucket", f"{base}/away")
                 write(mnt / "last", b"the only copy", sync=True)
+                wait_for(lambda: "metadata_remote" not in reasons(mnt), "the rewrite")
                 mnt.kill9()
             check_alone(second, names)
 

@@ -235,7 +235,7 @@ def a_new_writer_makes_no_directory_that_is_not_mounted():
 
 
 @test
-def a_member_whose_names_are_in_a_cloud_that_refuses_gives_errors_in_each_role():
+def a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role():
     files = {}
     with faulty() as (server, store):
         with store.mount() as mnt:
@@ -244,6 +244,7 @@ def a_member_whose_names_are_in_a_cloud_that_refuses_gives_errors_in_each_role()
             flush_and_stop(mnt)
         with store.clone("--take-over") as other, cluster_of(other) as cluster:
             first, second, _ = cluster.members
+            protofs("flush", cluster.writer())
             wait_same(cluster.members)
             for promoted in second, first:
                 cluster.elect(second)
@@ -252,11 +253,9 @@ def a_member_whose_names_are_in_a_cloud_that_refuses_gives_errors_in_each_role()
                 refusal = server.fault("status", status=403, code="AccessDenied", method="GET", key="*wal/*", times=None)
                 first.start()
                 cluster.elect(promoted)
-                for function, name in (os.listdir, ""), (os.stat, "before the cluster"), (os.listdir, "space"):
-                    check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, first / name)
-                check_in("AccessDenied", errors_text(first), "the cause in .ctl/errors")
+                check_in("before the cluster", os.listdir(first), "the top directory")
+                check_eq(os.path.getsize(first / "space/small"), 100, "the size of an auxiliary file")
                 refusal.times = 0
-                wait_for(lambda: os.path.exists(first / "space/small"), "the files, when the cloud is back")
                 check_files(first, files)
                 save(cluster.writer(), files, "new")
                 wait_same(cluster.members)
