@@ -68,6 +68,26 @@ static bool was_collected(const struct upload_plan *plan, const struct manifest_
 	return s && s->listed >= entry->length && !plan->take_back && !plan->journal.gap;
 }
 
+/* Judges segment I of the remote, which the store does not have. */
+static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_title title,
+			  struct upload_result *ret)
+{
+	const bool mine = title != TITLE_SUCCESSOR;
+	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
+
+	if (!mine && was_collected(plan, entry))
+		return 0;
+	if (title == TITLE_ELECTED || (mine && was_removed(plan, &entry->uuid))) {
+		/* The disk may have lost it along with journal records. The remote then keeps it. */
+		plan->coverage[i].lost = plan->journal.gap && !upload_is_member(plan);
+		return 0;
+	}
+	return refuse(ret,
+		      mine ? "this directory is an older copy of the store. Clone the remote"
+			   : "another owner has added it. Clone the remote",
+		      &entry->uuid, entry->length, 0);
+}
+
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
 			   enum upload_title title, struct upload_result *ret)
 {
@@ -75,23 +95,8 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
 	struct restore_coverage *coverage = &plan->coverage[i];
 	struct source_segment here;
-	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
-		if (!mine && was_collected(plan, entry))
-			return 0;
-		if (elected || (mine && was_removed(plan, &entry->uuid))) {
-			/*
-			 * The disk may have lost it along with journal records. The remote then
-			 * keeps it.
-			 */
-			coverage->lost = plan->journal.gap && !upload_is_member(plan);
-			return 0;
-		}
-		return refuse(
-			ret,
-			mine ? "this directory is an older copy of the store. Clone the remote"
-			     : "another owner has added it. Clone the remote",
-			&entry->uuid, entry->length, 0);
-	}
+	if (!io->source->ops->find(io->source, &entry->uuid, &here))
+		return compare_absent(plan, i, title, ret);
 	coverage->created_ns = here.created_ns;
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
