@@ -134,8 +134,8 @@ static int take_object(void *arg, const struct block_object *object)
 		take_block(c, object);
 	else
 		r = take_delta(c, object);
-	/* An unlisted object counts only if HEAD and listing agree. */
-	if (r == 0 && c->check_tails && c->coverage.length > before &&
+	/* An unlisted object counts only if HEAD and listing agree, and never past the end. */
+	if (r == 0 && c->check_tails && !c->said->ended && c->coverage.length > before &&
 	    c->coverage.length > c->said->length)
 		r = check_head(c, object->text, object->size);
 	return r;

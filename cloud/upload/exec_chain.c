@@ -23,6 +23,13 @@ static int look_at(struct block_store *store, uint64_t n, const struct hash *has
 	return hash && hash_equal(&head.hash, hash) ? 1 : -EEXIST;
 }
 
+/* Whether FOUND, a result of look_at(), shows another writer's manifest, of any key or format. */
+static bool is_foreign(int found)
+{
+	return found == -EEXIST || found == -EKEYREJECTED || found == -ENOKEY ||
+	       found == -EMEDIUMTYPE;
+}
+
 /*
  * Deletes the draft if it was uploaded early into a remote that lacks its predecessor. No reader can
  * use it there, and it would make an empty remote look rolled back.
@@ -39,13 +46,13 @@ static int withdraw(struct upload_io *io, const struct upload_draft *draft, stru
 		r = look_at(io->store, n, &draft->hash, err);
 	if (r > 0)
 		r = block_store_delete(io->store, block_key_of_manifest(n, key), err);
-	return r == -EEXIST || r == -EACCES ? 0 : r;
+	return is_foreign(r) || r == -EACCES ? 0 : r;
 }
 
 /* Whether FOUND, what look_at() said of the confirmed manifest, shows that it is lost. */
 static bool is_lost(int found)
 {
-	return found == 0 || found == -EEXIST;
+	return found == 0 || is_foreign(found);
 }
 
 /* Returns 0 if the chain ends with the confirmed manifest or the draft; -EEXIST if it goes on. */

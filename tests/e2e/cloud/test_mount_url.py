@@ -216,6 +216,28 @@ def unsent_changes_in_an_ended_segment_are_set_aside():
 
 
 @test
+def a_former_owner_does_not_harm_a_restore_under_a_new_key():
+    """Its commit reaches the bucket before it can learn that the filesystem was replaced."""
+    with machines() as (a, b):
+        key, restored = ["--key-file", f"{a.home}/key"], f"{b.home}/restored"
+        write(key[1], b"correct horse battery staple\n", mode=0o600)
+        with a.mounted(*key, "--durability", "cloud"):
+            a.save("one", b"1")
+            protofs("backup", a.mnt, f"{b.home}/backup")
+            protofs("restore", f"{b.home}/backup", restored, "--encrypt", *key)
+            os.rename(a.bucket, f"{a.bucket}.lost")
+            with b.mounted("--cloud", b.url, url=restored):
+                b.save("two", b"2")
+            with subprocess.Popen(["dd", "if=/dev/zero", f"of={a.mnt}/late", "count=1", "conv=fsync"]) as writer:
+                try:
+                    wait_for(lambda: (cloud := cloud_of(a.mnt))["error"] and not cloud["in_flight"], "the failed commit")
+                finally:
+                    writer.kill()
+        with b.mounted(*key):
+            check_eq(file_names(b.mnt), ["one", "two"], "the files of a new replica")
+
+
+@test
 def nobody_accepts_a_bucket_that_went_back():
     with machines() as (a, b):
         with a.mounted():
