@@ -98,7 +98,8 @@ class Mutation:
             program = str(self.build(build, Path(scratch)))
             if self.mounts:
                 return first_failure([sys.executable, "-B", str(TOP / "tests" / self.test), self.case], scratch, {
-                    "PROTOFS": program, "FAILFS": str(build / "tests/e2e/failfs"), "PYTHONPATH": str(TOP / "tests/e2e/lib")})
+                    "PROTOFS": program, "FAILFS": str(build / "tests/e2e/failfs"), "PYTHONPATH": str(TOP / "tests/e2e/lib"),
+                    "PROTOFS_BUILD": str(build)})
             env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))
 

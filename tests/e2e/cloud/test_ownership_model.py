@@ -1,0 +1,84 @@
+#!/usr/bin/python3
+"""
+Random sequences of every way to attach a store to a bucket, checked against a model. lib/ownership/ has the parts.
+
+By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences run from SEED on, JOBS at a time.
+"""
+import multiprocessing
+
+from lib import *
+from ownership.driver import PAUSE_LIBRARY, Driver
+from ownership.model import TABLE
+from ownership.sequence import STEPS, Sequence
+
+SEQUENCES = int(os.environ.get("SEQUENCES") or bool(os.environ.get("SEED")))
+JOBS = int(os.environ.get("JOBS") or 2)
+# A change to sequence.py changes what each seed does. Check then that tests/mutations/ownership.toml is still detected.
+QUICK_SEEDS = [1859, 2182, 1726, 576, 2334]
+SLOW_SEEDS = [1701, 3554, 77, 30]
+
+
+def report(seed, site, error):
+    cause = str(error) if isinstance(error, Failure) else traceback.format_exc()
+    logs = [f"{machine.name}: {line}" for machine in site.machines if os.path.exists(machine.log)
+            for line in machine.said().splitlines()[-5:]]
+    return "\n    ".join([f"SEED={seed} fails: {cause}", f"D={site.base}", *site.transcript, "# the ends of the logs", *logs])
+
+
+def run_sequence(seed):
+    """Returns SEED, and the report of its failure or None."""
+    driver, failure = Driver(temporary()), None
+    try:
+        driver.perform(Sequence(seed).do)
+    except Exception as error:
+        failure = report(seed, driver.site, error)
+    finally:
+        if not (failure and os.environ.get("KEEP")):
+            remove_tree(driver.site.base)
+    return seed, failure
+
+
+def run_sequences(seeds):
+    check(os.path.exists(PAUSE_LIBRARY), f"{PAUSE_LIBRARY} is missing: set PROTOFS_BUILD to the build directory")
+    failed = []
+    with multiprocessing.get_context("fork").Pool(JOBS, die_with_parent) as pool:
+        for count, (seed, failure) in enumerate(pool.imap_unordered(run_sequence, seeds), 1):
+            if failure:
+                failed.append(seed)
+                print(failure)
+                check(SEQUENCES, f"seed {seed} fails")  # only a random run goes on
+            if count % 50 == 0:
+                print(f"{count} of {len(seeds)} sequences, {len(failed)} failed")
+        pool.close()
+        pool.join()
+    check(not failed, f"these seeds fail: {sorted(failed)}")
+
+
+def the_fixed_seeds_reach_every_step_and_row():
+    missing = {function.__name__ for function, _, _ in STEPS} | set(TABLE)
+    for seed in QUICK_SEEDS + SLOW_SEEDS:
+        missing -= Sequence(seed).covered
+    if missing:
+        best = max(range(2000), key=lambda seed: len(Sequence(seed).covered & missing))
+        fail(f"no fixed seed reaches {missing}; {best} reaches most of that")
+
+
+def single_stores_follow_the_model():
+    run_sequences(QUICK_SEEDS)
+
+
+def clusters_keys_and_pruning_follow_the_model():
+    run_sequences(SLOW_SEEDS)
+
+
+def random_sequences_follow_the_model():
+    run_sequences(range(SEED, SEED + SEQUENCES))
+
+
+if SEQUENCES:
+    test(random_sequences_follow_the_model)
+else:
+    test(the_fixed_seeds_reach_every_step_and_row)
+    test(single_stores_follow_the_model)
+    test(clusters_keys_and_pruning_follow_the_model)
+main(timeout=60 * SEQUENCES)

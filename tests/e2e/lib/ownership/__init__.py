@@ -1,0 +1,10 @@
+"""
+The parts of e2e.ownership_model.
+
+    model.py      stores, buckets, and the table of what happens when they meet
+    sequence.py   turns a seed into a list of actions, each with the result that the model expects
+    driver.py     performs the actions, and checks their results
+    machines.py   the processes and directories of a machine or a cluster
+
+The first two do no I/O, so a seed always gives the same actions.
+"""
