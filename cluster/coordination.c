@@ -8,7 +8,7 @@
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/running.h"
 
-enum { APPOINT_MS = 30000 };
+enum { APPOINT_MS = 30000, FORCE_SKIPS_TERMS = 1000000 };
 
 /* ---- The thread. All functions run under LOCK, and release it while they talk to etcd -------- */
 
@@ -224,10 +224,17 @@ static int approve_force(struct cluster *cluster, uint64_t term, bool elected, s
 	return r;
 }
 
-/* Under LOCK. */
-static uint64_t forced_term(const struct core *core)
+/*
+ * Under LOCK. If the other voter had gone on alone and returns, it elects itself, one term per start.
+ * It must never reach the term in the bucket, or it would replace that state with its own.
+ */
+static uint64_t forced_term(const struct cluster *cluster)
 {
-	return core->phase == CORE_LEADER ? core->state.term : core_next_term(core);
+	const struct core *core = &cluster->core;
+
+	if (core->phase == CORE_LEADER)
+		return core->state.term;
+	return core_next_term(core) + (cluster->options.cloud ? FORCE_SKIPS_TERMS : 0);
 }
 
 /* Under LOCK, which is released during the approval. */
@@ -235,7 +242,7 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 	const bool elected = core->phase == CORE_LEADER;
-	const uint64_t term = forced_term(core);
+	const uint64_t term = forced_term(cluster);
 
 	int r = check_force(cluster, node, err);
 	if (r < 0)
@@ -243,11 +250,14 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 	(void)pthread_mutex_unlock(&cluster->lock);
 	r = approve_force(cluster, term, elected, err);
 	(void)pthread_mutex_lock(&cluster->lock);
+	/* The bucket may have the term now, so a later election must exceed it. */
+	if (r != -EROFS && core->term_seen < term)
+		core->term_seen = term;
 	if (r == 0)
 		r = check_force(cluster, node, err);
 	if (r < 0)
 		return r;
-	if (forced_term(core) != term)
+	if (elected != (core->phase == CORE_LEADER) || (!elected && core->state.term >= term))
 		return reterr_set(err, -EAGAIN, "there was an election meanwhile. Try again");
 	r = core_go_alone(core, term, true);
 	if (r < 0)

@@ -21,14 +21,16 @@ enum {
 	POLL_MS = 5,
 };
 
-/* A superseded leader's cluster still owns the bucket, so its fence ends with its role. */
+/* The fence of a superseded leader ends with its role. A sole voter has no leader to follow. */
 static void fence(void *arg, const struct reterr *reason, bool superseded)
 {
 	struct leader_cloud *leader = arg;
+	struct cluster_config config;
 
 	atomic_store(&leader->fenced, true);
 	engine_fence(leader->store->engine, reason);
-	if (!superseded)
+	cluster_get_config(leader->cluster, &config);
+	if (!superseded || cluster_config_voters(&config) == 1)
 		cluster_set_fenced(leader->cluster, reason->text);
 }
 

@@ -294,6 +294,7 @@ def no_empty_cluster_is_founded_over_a_bucket_with_a_store():
 
 @test
 def an_encrypted_cluster_is_recovered_from_its_bucket_once():
+    need_full_run("etcd")
     with Etcd() as etcd, Peers(2) as peers:
         a, b = peers.all
         write(f"{peers.base}/passphrase", b"the passphrase of the cluster", mode=0o600)
@@ -422,6 +423,28 @@ def a_stale_member_cannot_be_forced_and_recovers_from_the_bucket():
         peers.flush()
         with Store(init=False, at=aside) as old, old.mount("ro") as mnt:
             check_eq(file_names(mnt), ["on both"], "the files of the old store")
+
+
+@test
+def a_sole_voter_that_returns_after_a_forced_promotion_is_fenced():
+    with Peers(2) as peers:
+        a, b = peers.all
+        peers.start("--cloud", f"file://{peers.base}/bucket")
+        peers.write("on both")
+        protofs("cluster", "promote", a.mnt)
+        peers.flush()
+        b.stop()
+        wait_for(lambda: protofs("cluster", "promote", a.mnt, "--force", ok=None).code == 0, "the leader goes on alone")
+        a.kill9()
+        b.start()
+        wait_for(lambda: protofs("cluster", "promote", b.store, "--force", ok=None).code == 0, "the follower is forced")
+        for _ in range(2):
+            a.start()
+            wait_for(lambda: a.state() and "FENCED" in read_text(f"{a.mnt}/.ctl/upload"), "the former leader is fenced")
+            check_errno(errno.EROFS, "a write", write, f"{a.mnt}/refused", b"x")
+            a.stop()
+        write(f"{b.mnt}/later", b"x", sync=True)
+        protofs("flush", b.mnt)
 
 
 @test
