@@ -3,7 +3,7 @@
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
-         "clone", "history", "key", "cluster", "run", "prune", "gc", "bench", "flush", "warm", "snapshot", "version")
+         "clone", "history", "key", "cluster", "run", "prune", "gc", "bench", "flush", "warm", "snapshot", "config", "version")
 
 
 @contextlib.contextmanager
