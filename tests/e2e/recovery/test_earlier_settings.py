@@ -34,7 +34,10 @@ def check_files(mnt, files):
 def write_and_upload(top, mnt):
     write(mnt / "new", NEW, sync=True)
     protofs("flush", mnt)
-    objects = [read(path) for path in glob.glob(f"{top}/bucket/**", recursive=True) if os.path.isfile(path)]
+    objects = []
+    for path in glob.glob(f"{top}/bucket/**", recursive=True):
+        with contextlib.suppress(IsADirectoryError, FileNotFoundError):  # the owner deletes superseded deltas
+            objects.append(read(path))
     check_eq(any(NEW in data for data in objects), not key_flags(top), "whether the bucket has plaintext")
     if not key_flags(top):
         manifest = json.loads(read(max(glob.glob(f"{top}/bucket/roots/0*"))))
