@@ -473,6 +473,10 @@ static int prepare(struct start *start, struct reterr *err)
 	const bool known = !blank && identity_read(start->mount.slots[0], &identity, NULL) == 0;
 	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
 
+	if (start->mount.options.no_create && !store_exists(start->mount.slots[0]))
+		return reterr_set(
+			err, -ENOENT,
+			"there is no store, and no_create forbids making one. Is its disk mounted?");
 	int r = secret_read(start->secret_file, &start->secret, err);
 	if (r == 0)
 		r = prepare_mountpoint(&start->mount, err);

@@ -96,7 +96,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	bucket's state.
 
 *no_create*
-	With a _URL_: fail unless its local store exists, instead of creating a filesystem or a clone. Use this in fstab.
+	With a _URL_ or *cluster start*: fail unless the local store exists, instead of creating one. Use this in fstab.
 
 *flush_interval*=_TIME_
 	How soon data becomes durable without *fsync* (default 1s).

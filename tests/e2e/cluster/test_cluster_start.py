@@ -220,6 +220,8 @@ def a_blank_peer_is_not_taken_for_a_member_with_another_ca():
 def wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
     with Peers(1) as peers:
         a, = peers.all
+        refused("cluster", "start", f"{a.store}-late", a.mnt, *peers.finds, "--secret-file", peers.secret, "--no-create",
+                says=["no_create"])
         refused("cluster", "wait", a.mnt, "-t", "0", says=["nothing is mounted", "cluster start"])
         with subprocess.Popen([PROTOFS, "cluster", "wait", a.mnt, "-t", f"{int(PATIENCE)}s"], stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE, text=True) as waiting:
