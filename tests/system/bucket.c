@@ -170,7 +170,7 @@ struct disk *bucket_clone(uint64_t *ret_time_ms)
 	struct disk *disk = machine_format(1);
 	struct engine *engine = machine_open_offline("the clone", disk, false);
 	for (size_t i = 0; i < point.segment_count; i++)
-		inherit(engine, &point.segments[i], point.epoch);
+		inherit(engine, &point.segments[i], point.position.epoch);
 	require(store_segments_root(&point.root, &root, &err), "cloning", &err);
 	require(engine_make_clone(engine, point.root.seq ? &root : NULL, &err), "cloning", &err);
 	require(engine_close(engine, &err), "cloning", &err);
