@@ -58,12 +58,14 @@ int property_file_save(const char *store, const struct property_file *file, stru
 }
 
 void property_file_take_lines(struct property_file *file, const struct property_set *lines,
-			      uint64_t time_ms)
+			      uint64_t time_ms, bool saved_since)
 {
 	for (size_t i = 0; file->exists && i < PROPERTY_COUNT; i++) {
 		const char *before = file->lines.of[i].value, *now = lines->of[i].value;
 		const bool was_stale = strcmp(before, file->values.of[i].value) != 0;
 
+		if (saved_since && file->values.of[i].stamp > time_ms)
+			continue;
 		/* Deleting a stale line only tidies up. */
 		if (strcmp(before, now) != 0 && (*now || !was_stale))
 			property_change(&file->values.of[i], now, time_ms);

@@ -20,8 +20,11 @@ void property_file_load(const char *store, struct property_file *ret);
 /* Replaces the file, durably. */
 MUST_CHECK int property_file_save(const char *store, const struct property_file *file,
 				  struct reterr *err);
-/* Applies the edits that have led to LINES, those of a cloud.conf that was written at TIME_MS. */
+/*
+ * Applies the edits that have led to LINES, those of a cloud.conf that was written at TIME_MS. If a
+ * running mount has SAVED_SINCE then, the values that were set after the edit stay.
+ */
 void property_file_take_lines(struct property_file *file, const struct property_set *lines,
-			      uint64_t time_ms);
+			      uint64_t time_ms, bool saved_since);
 
 #endif

@@ -96,6 +96,8 @@ MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct re
 
 /* Reads STORE's cloud.conf; a missing file sets nothing. Errors as settings_parse(). */
 MUST_CHECK int settings_load(const char *store, struct settings *ret, struct reterr *err);
+/* Whether those settings can be read, and name the normalized URL. */
+bool settings_name_url(const char *store, const char *url);
 /* Whether cloud.conf exists and is not blank. Such a file without a URL disables the cloud. */
 bool settings_exist(const char *store);
 typedef bool settings_uploaded_fn(const char *store);

@@ -171,6 +171,14 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 			  reading.err.code ? reading.err.text : "it is not `name = value`");
 }
 
+/* The ctime, since tools that install a file often keep its mtime. */
+static uint64_t changed_ms(const struct stat *st)
+{
+	return st->st_ctim.tv_sec > 0 ? (uint64_t)st->st_ctim.tv_sec * 1000 +
+						(uint64_t)st->st_ctim.tv_nsec / 1000000
+				      : 0;
+}
+
 static void load_properties(const char *store, int fd, struct settings *settings)
 {
 	const struct property_set lines = settings->saved.lines;
@@ -182,8 +190,10 @@ static void load_properties(const char *store, int fd, struct settings *settings
 		settings->saved.lines = lines;
 		return;
 	}
-	const int64_t time_ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;
-	property_file_take_lines(&settings->saved, &lines, time_ms > 0 ? (uint64_t)time_ms : 0);
+	const uint64_t edited_ms = changed_ms(&st);
+	const bool saved_since = fstatat(fd, PROPERTY_FILE, &st, 0) == 0 &&
+				 changed_ms(&st) > edited_ms;
+	property_file_take_lines(&settings->saved, &lines, edited_ms, saved_since);
 }
 
 int settings_load(const char *store, struct settings *ret, struct reterr *err)
@@ -346,4 +356,14 @@ int settings_remember(const char *store, const struct settings *settings, struct
 	}
 	settings_done(&stored);
 	return r;
+}
+
+bool settings_name_url(const char *store, const char *url)
+{
+	struct settings saved = {0};
+
+	const bool same = settings_load(store, &saved, NULL) == 0 && saved.cloud &&
+			  strcmp(saved.cloud, url) == 0;
+	settings_done(&saved);
+	return same;
 }

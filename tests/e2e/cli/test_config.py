@@ -137,6 +137,18 @@ def an_edited_line_applies_and_a_stale_one_does_not():
 
 
 @test
+def a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
+    with with_bucket("--bucket-keep", "2d", "--upload-interval", "2s") as store:
+        with store.mount() as mnt:
+            edit(store, "2000ms", "4s")
+            edit(store, "bucket_keep", "bucket_keep = 1h\n#")
+            wait_for(lambda: os.utime(store.base) or os.stat(store.base).st_ctime > os.stat(store / "cloud.conf").st_ctime + 0.002,
+                     "the next tick of the file clock")
+            change(mnt, bucket_keep="90d")
+        check_stored(store, "after the unmount", bucket_keep="90d", upload_interval="4s")
+
+
+@test
 def retention_holds_offline_and_changes_at_once():
     with with_bucket() as store:
         with store.mount(QUICK, "bucket_keep=30d") as mnt:
