@@ -159,8 +159,10 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 	const char *endpoint = settings_endpoint(given);
 
 	if (!saved->cloud || strcmp(saved->cloud, given->cloud) != 0)
-		return reterr_set(err, -EINVAL, "the store '%.200s' belongs to %.200s",
-				  mount->store, saved->cloud ? saved->cloud : "no cloud");
+		return reterr_set(
+			err, -EINVAL,
+			"the store '%.200s' belongs to %.150s; --store DIR names another store",
+			mount->store, saved->cloud ? saved->cloud : "no cloud");
 	if (endpoint && !(saved->endpoint && cloud_url_same_endpoint(endpoint, saved->endpoint)))
 		return reterr_set(
 			err, -EINVAL,

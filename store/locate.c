@@ -35,14 +35,11 @@ static bool is_wanted(const void *arg, const char *store, uid_t user)
 {
 	const struct wanted *wanted = arg;
 	struct store_geometry geometry = {0};
-	struct settings saved = {0};
 
 	if (user != geteuid() || store_is_memory(store) || strcmp(store, wanted->except) == 0)
 		return false;
-	const bool same = settings_load(store, &saved, NULL) == 0 && saved.cloud &&
-			  strcmp(saved.cloud, wanted->url) == 0;
-	settings_done(&saved);
-	return same && store_geometry_at(store, &geometry) == 0 && !geometry.fixed;
+	return settings_name_url(store, wanted->url) && store_geometry_at(store, &geometry) == 0 &&
+	       !geometry.fixed;
 }
 
 static int find_mounted(const char *url, char **ret, struct reterr *err)

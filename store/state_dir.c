@@ -3,7 +3,9 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,10 +15,11 @@
 
 #include "base/hash.h"
 #include "process/io.h"
+#include "store/config/settings.h"
 
 #define ELSEWHERE "; --store DIR keeps the store elsewhere"
 
-enum { LABEL_SIZE = 65 };
+enum { LABEL_SIZE = 65, HASH_DIGITS = 16 };
 
 /* Under `sudo -E` the variables name another user's directories, and at boot they are unset. */
 static const char *own_directory(const char *variable)
@@ -71,6 +74,34 @@ static int make_parents(char *path, struct reterr *err)
 	return r;
 }
 
+/* Deposed and partial stores have another suffix after the hash. */
+static bool is_current_name(const char *name)
+{
+	const char *dot = strchr(name, '.');
+
+	return dot && strlen(dot + 1) == HASH_DIGITS;
+}
+
+/* A store keeps its name when an edit of cloud.conf moves it to URL. Replaces *PATH by that store. */
+static int find_moved(const char *url, char **path)
+{
+	char other[PATH_MAX];
+	const int length = (int)(strrchr(*path, '/') - *path);
+	const struct dirent *entry;
+
+	(void)snprintf(other, sizeof(other), "%.*s", length, *path);
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(AT_FDCWD, other);
+	while (dir && (entry = readdir(dir))) {
+		(void)snprintf(other, sizeof(other), "%.*s/%s", length, *path, entry->d_name);
+		if (!is_current_name(entry->d_name) || !settings_name_url(other, url))
+			continue;
+		free(*path);
+		*path = strdup(other);
+		return *path ? 0 : -ENOMEM;
+	}
+	return 0;
+}
+
 int state_dir_path(const char *url, char **ret, struct reterr *err)
 {
 	const char *state = own_directory("XDG_STATE_HOME");
@@ -81,7 +112,8 @@ int state_dir_path(const char *url, char **ret, struct reterr *err)
 		return reterr_set(err, -ENOENT, "you have no home directory" ELSEWHERE);
 	label_of(url, label);
 	if (asprintf(&path, "%s%s/protofs/%s.%016" PRIx64, base, state ? "" : "/.local/state",
-		     *label ? label : "store", hash64_of(url, strlen(url))) < 0)
+		     *label ? label : "store", hash64_of(url, strlen(url))) < 0 ||
+	    (access(path, F_OK) < 0 && find_moved(url, &path) < 0))
 		return reterr_set(err, -ENOMEM, "out of memory");
 	*ret = path;
 	return 0;

@@ -263,6 +263,20 @@ def nobody_accepts_a_bucket_that_went_back():
 
 
 @test
+def a_store_is_found_by_the_url_that_it_was_moved_to():
+    with machines() as (a, _):
+        with a.mounted():
+            a.save("one", b"1")
+        store, = a.stores()
+        os.makedirs(f"{a.bucket}2/roots")
+        write(f"{store}/cloud.conf", read_text(f"{store}/cloud.conf").replace(a.url, f"{a.url}2").encode())
+        with a.mounted(url=f"{a.url}2"):
+            check_eq(read(f"{a.mnt}/one"), b"1", "the file")
+            a.save("two", b"2")
+        check_eq(a.stores(), [store], "the stores")
+
+
+@test
 def the_store_can_be_elsewhere():
     with machines() as (a, b):
         a.env["XDG_STATE_HOME"] = f"{a.home}/state"
