@@ -4,7 +4,8 @@
 
 #include "cloud/attach/attach.h"
 
-#define CLONE_ADVICE "This clone keeps what it has. To accept the bucket as it is, make a new clone"
+#define CLONE_ADVICE                                                                               \
+	"This clone keeps what it has. To accept the bucket as it is, delete the clone's store (`findmnt MNT` names it), and clone or mount the URL again"
 
 /*
  * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
@@ -39,6 +40,11 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 				  "the bucket was rolled back to manifest %" PRIu64
 				  ", which is older than this clone. " CLONE_ADVICE,
 				  newest->n);
+	if (uuid_is_zero(&store->cluster) && !uuid_equal(&newest->owner, &store->uuid))
+		return reterr_set(
+			err, -EBADMSG,
+			"the remote was rolled back to an older copy, which another store on host %s wrote last. Bring the newer state back. If it is lost, copy this store's files out; those that it inherited may be gone. Then clone the remote, take it over, and copy them in",
+			newest->host);
 	return reterr_set(
 		err, -EBADMSG,
 		"the remote was rolled back to an older copy: manifest %" PRIu64
