@@ -8,7 +8,8 @@
 
 #include "base/clock.h"
 
-#define TOLERANCE_NS (UINT64_C(10) * 1000 * 1000 * 1000)
+#define RESOLUTION_NS (UINT64_C(1000) * 1000 * 1000) /* of S3's times */
+#define TOLERANCE_NS (10 * RESOLUTION_NS)
 
 enum { WITNESSES_MAX = 8, SKIPPED_MAX = 1024 };
 
@@ -47,7 +48,8 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 	*ret = (struct dated){.n = n,
 			      .time_ns = manifest.point_ns,
 			      .stamp_ns = manifest.point_ns,
-			      .stored_ns = head.modified_ns,
+			      .stored_ns = head.modified_ns == dating->reset_ns ? 0
+										: head.modified_ns,
 			      .epoch = manifest.epoch,
 			      .clock_step = manifest.clock_step,
 			      .pruned = manifest.pruned,
@@ -142,6 +144,36 @@ static int find_first(struct dating *dating)
 }
 
 /*
+ * An archive or a migration may give all objects one time. That shows in points which were taken
+ * seconds apart, and yet stored at the same instant as the manifest before them.
+ */
+static int find_reset(struct dating *dating)
+{
+	struct dated first, m;
+	uint64_t earliest_ns = 0;
+
+	int r = read_from(dating, dating->first, &first);
+	m = first;
+	while (r == 0 && m.n < dating->newest.n) {
+		const uint64_t n = m.n + 1 + (m.n - dating->first) / WITNESSES_MAX;
+		r = read_from(dating, n < dating->newest.n ? n : dating->newest.n, &m);
+		if (r < 0 || m.stored_ns != first.stored_ns)
+			break;
+		if (m.epoch != first.epoch) { /* another session, perhaps with another clock */
+			first = m;
+			earliest_ns = 0;
+		} else if (earliest_ns == 0 && m.stamp_ns != first.stamp_ns) {
+			earliest_ns = m.stamp_ns;
+		}
+		if (earliest_ns > 0 && m.stamp_ns > earliest_ns + RESOLUTION_NS) {
+			dating->reset_ns = first.stored_ns;
+			return read_from(dating, dating->newest.n, &dating->newest);
+		}
+	}
+	return r;
+}
+
+/*
  * The remote's clock needs a second one that agrees. If an early manifest has that, the later ones
  * are no copies either. A copy's times are only too late, so they still expose a clock that was ahead.
  */
@@ -175,6 +207,8 @@ int dating_begin(struct block_store *store, struct reterr *err, struct dating *r
 		r = read_from(ret, n, &ret->newest);
 	if (r == 0)
 		r = find_first(ret);
+	if (r == 0)
+		r = find_reset(ret);
 	if (r == 0)
 		r = find_proof(ret);
 	return r < 0 ? r : correct(ret, &ret->newest);

@@ -23,6 +23,7 @@ struct dating {
 	struct reterr *err;
 	uint64_t first; /* the manifests below this number have expired */
 	struct dated newest;
+	uint64_t reset_ns; /* a time that objects were given afterwards, which proves nothing; 0: none */
 	enum dating_proof proof;
 	uint64_t witness; /* only the stamps after this manifest can be proved behind */
 };

@@ -113,6 +113,16 @@ def a_copy_without_timestamps_has_the_states_of_the_corrected_clock():
 
 
 @test
+def objects_that_were_all_given_one_time_prove_no_clock_wrong():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        states = upload_with_clocks(store, [[-5, 0, 0]])[1:]
+        for entry in os.scandir(f"{base}/bucket/roots"):
+            os.utime(entry, (HOUR, HOUR))
+        for when, data, _ in states + upload_with_clocks(store, [[0]]):
+            check_eq(file_at("restore", f"{base}/bucket", when), data, f"the state of {when}")
+
+
+@test
 def the_claims_that_pruning_leaves_are_not_history():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         bucket, times = f"{base}/bucket", []
