@@ -61,11 +61,11 @@ static bool was_removed(const struct upload_plan *plan, const struct uuid *segme
 	       upload_table_find(&plan->remembered, segment);
 }
 
-/* Whether a clone that takes over once had all of ENTRY. */
+/* Whether a store that takes over or back once had all of ENTRY. */
 static bool was_collected(const struct upload_plan *plan, const struct manifest_segment *entry)
 {
 	const struct upload_segment *s = upload_table_find(&plan->remembered, &entry->uuid);
-	return s && s->listed >= entry->length && !plan->take_back && !plan->journal.gap;
+	return s && s->listed >= entry->length && !plan->journal.gap;
 }
 
 /* Judges segment I of the remote, which the store does not have. */
