@@ -4,7 +4,7 @@ Random sequences of every way to attach a store to a bucket, checked against a m
 
 By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences run from SEED on, JOBS at a time.
 """
-import multiprocessing
+import multiprocessing.connection
 
 from lib import *
 from ownership.driver import PAUSE_LIBRARY, Driver
@@ -12,10 +12,10 @@ from ownership.model import TABLE
 from ownership.sequence import STEPS, Sequence
 
 SEQUENCES = int(os.environ.get("SEQUENCES") or bool(os.environ.get("SEED")))
-JOBS = int(os.environ.get("JOBS") or 2)
+JOBS = int(os.environ.get("JOBS") or 3)
 # A change to sequence.py changes what each seed does. Check then that tests/mutations/ownership.toml is still detected.
-QUICK_SEEDS = [1859, 2182, 1726, 576, 2334]
-SLOW_SEEDS = [1701, 3554, 77, 30]
+QUICK_SEEDS = [5799, 4396, 3078, 815, 310, 2959, 181]
+SLOW_SEEDS = [3486, 641, 2987, 1935]
 
 
 def report(seed, site, error):
@@ -26,31 +26,36 @@ def report(seed, site, error):
 
 
 def run_sequence(seed):
-    """Returns SEED, and the report of its failure or None."""
-    driver, failure = Driver(temporary()), None
+    """Runs in a process of its own, whose exit code is the result."""
+    die_with_parent()
+    sequence = Sequence(seed)
+    driver, failure = Driver(temporary(), sequence.on_s3), None
     try:
-        driver.perform(Sequence(seed).do)
+        driver.perform(sequence.do)
     except Exception as error:
         failure = report(seed, driver.site, error)
+        print(failure + "\n", end="")  # in one piece
     finally:
         if not (failure and os.environ.get("KEEP")):
             remove_tree(driver.site.base)
-    return seed, failure
+    sys.exit(1 if failure else 0)
 
 
 def run_sequences(seeds):
     check(os.path.exists(PAUSE_LIBRARY), f"{PAUSE_LIBRARY} is missing: set PROTOFS_BUILD to the build directory")
-    failed = []
-    with multiprocessing.get_context("fork").Pool(JOBS, die_with_parent) as pool:
-        for count, (seed, failure) in enumerate(pool.imap_unordered(run_sequence, seeds), 1):
-            if failure:
-                failed.append(seed)
-                print(failure)
-                check(SEQUENCES, f"seed {seed} fails")  # only a random run goes on
-            if count % 50 == 0:
-                print(f"{count} of {len(seeds)} sequences, {len(failed)} failed")
-        pool.close()
-        pool.join()
+    waiting, running, failed = list(seeds), {}, []
+    while waiting or running:
+        while waiting and len(running) < JOBS:
+            process = multiprocessing.get_context("fork").Process(target=run_sequence, args=[waiting[0]], daemon=True)
+            process.start()
+            running[process.sentinel] = process, waiting.pop(0)
+        process, seed = running.pop(multiprocessing.connection.wait(running)[0])
+        process.join()
+        if process.exitcode != 0:
+            failed.append(seed)
+            check(SEQUENCES, f"seed {seed} fails")  # only a random run goes on
+        if (done := len(seeds) - len(waiting) - len(running)) % 50 == 0:
+            print(f"{done} of {len(seeds)} sequences, {len(failed)} failed")
     check(not failed, f"these seeds fail: {sorted(failed)}")
 
 
@@ -68,6 +73,7 @@ def single_stores_follow_the_model():
 
 
 def clusters_keys_and_pruning_follow_the_model():
+    need_full_run("elections, and thousands of commits")
     run_sequences(SLOW_SEEDS)
 
 

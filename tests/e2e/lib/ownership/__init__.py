@@ -5,6 +5,7 @@ The parts of e2e.ownership_model.
     sequence.py   turns a seed into a list of actions, each with the result that the model expects
     driver.py     performs the actions, and checks their results
     machines.py   the processes and directories of a machine or a cluster
+    buckets.py    the bucket, and ways to tamper with it
 
 The first two do no I/O, so a seed always gives the same actions.
 """

@@ -1,4 +1,5 @@
 """Performs a sequence's actions with the real program. NAME is that of a machine or cluster, and STATE the model's."""
+from .buckets import DirectoryBucket, S3Bucket
 from .machines import *
 
 COMMITS_PER_FULL_MANIFEST = 1100  # at most; only manifests before a full one are deleted
@@ -9,14 +10,13 @@ def contents(file):
 
 
 class Driver:
-    def __init__(self, base):
-        self.site = Site(base)
+    def __init__(self, base, on_s3):
+        self.site = Site(base, S3Bucket() if on_s3 else DirectoryBucket(base))
         self.nodes = {}
         self.writes = {}  # name -> its write in progress: the file and the process
         self.unacknowledged = set()  # files that may be missing
         self.in_doubt = set()  # files of a paused commit, whose data a new clone may find without the manifest
         self.watched = None  # the bucket's manifests and keys, while they must not change
-        os.mkdir(self.site.bucket)
 
     def perform(self, actions):
         try:
@@ -24,16 +24,19 @@ class Driver:
                 getattr(self, action)(*args)
         finally:
             with contextlib.ExitStack() as stack:
+                stack.callback(self.site.bucket.close)
                 for _, process in self.writes.values():
                     stack.callback(process.wait, PATIENCE)
                 for machine in self.site.machines:
                     stack.callback(machine.stop)
         self.check_no_plaintext()
 
-    def note(self, text):
+    def begin_step(self, text):
+        self.check_bucket_unchanged()
         self.site.transcript.append(f"# {text}")
-        if not text.startswith(" "):
-            self.check_bucket_unchanged()
+
+    def note(self, text):
+        self.site.transcript.append(f"#   {text}")
 
     def add_machine(self, name, by_url):
         self.nodes[name] = Machine(self.site, name, by_url)
@@ -69,8 +72,8 @@ class Driver:
             machine.run("clone", self.site.url, machine.target, *self.passphrase_flags(passphrase), ok=code)
 
     def check_no_plaintext(self):
-        for path in filter(os.path.isfile, glob.glob(f"{self.site.bucket}*/**", recursive=True)):
-            check(b"confidential" not in read(path), f"{path} holds plaintext of an encrypted filesystem")
+        for path, data in self.site.bucket.objects_of_all_versions().items():
+            check(b"confidential" not in data, f"{path} holds plaintext of an encrypted filesystem")
 
     # ---- Attaching ----
 
@@ -265,7 +268,7 @@ class Driver:
     def prune(self, name):
         """Commits until the owner deletes the manifests that follow the present one."""
         path, doomed = f"{self.on(name).mnt}/scratch", self.newest_manifest() + 3
-        self.note(f"  {name} syncs {COMMITS_PER_FULL_MANIFEST} times, and deletes old manifests")
+        self.note(f"{name} syncs {COMMITS_PER_FULL_MANIFEST} times, and deletes old manifests")
         with open(path, "wb", buffering=0) as file:
             for _ in range(COMMITS_PER_FULL_MANIFEST):
                 file.write(b".")
@@ -311,14 +314,14 @@ class Driver:
     # ---- The bucket ----
 
     def manifests(self):
-        return {int(name) for name in os.listdir(f"{self.site.bucket}/roots")}
+        return {int(os.path.basename(key)) for key in self.site.bucket.keys("roots")}
 
     def newest_manifest(self):
         return max(self.manifests())
 
     def commit_objects(self):
         """Data objects do not count: an owner sends them before it can know that it was deposed."""
-        return {path for folder in ("roots", "keys") for path in glob.glob(f"{folder}/*", root_dir=self.site.bucket)}
+        return self.site.bucket.keys("roots") | self.site.bucket.keys("keys")
 
     def watch_bucket(self):
         self.watched = self.commit_objects()
@@ -328,23 +331,15 @@ class Driver:
             check_eq(self.commit_objects() ^ self.watched, set(), "objects that were added or deleted without an owner")
         self.watched = None
 
-    def shell(self, *command):
-        self.site.record("", *command)
-        run(command)
-
-    def copy_bucket(self, owner, directory):
+    def copy_bucket(self, owner, version):
         self.pause(owner)
-        self.shell("cp", "-a", self.site.bucket, f"{self.site.base}/{directory}")
+        self.note(f"the bucket is copied to {version}")
+        self.site.bucket.copy(version)
         self.resume(owner)
 
-    def replace_bucket(self, old, bucket):
-        old, new = f"{self.site.base}/{old}", f"{self.site.base}/{bucket.directory}"
-        self.shell("mv", "-T", self.site.bucket, old)
-        if not bucket.timeline:
-            self.shell("mkdir" if bucket.reachable else "touch", new)  # a file in its place makes every request fail
-        if bucket.remains:
-            self.shell("cp", "-a", f"{old}/wal", new)
-        self.shell("mv", "-T", new, self.site.bucket)
+    def replace_bucket(self, version, bucket):
+        self.note(f"the bucket is moved to {version}, and {bucket.name} takes its place")
+        self.site.bucket.replace(version, bucket)
 
     # ---- Clusters ----
 
@@ -385,6 +380,7 @@ class Driver:
         cluster.start([cluster.other])
         self.force(cluster.other, False)
         cluster.other.stop()
+        self.check_bucket_unchanged()
 
     def recover(self, name, key):
         """All stores are lost. The option stays for later starts, as it would in a unit file."""

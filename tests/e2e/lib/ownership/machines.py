@@ -3,6 +3,7 @@ import glob
 import shlex
 
 from cluster_lib import *
+from s3_lib import clean_environment
 
 PAUSE_LIBRARY = os.path.join(os.environ.get("PROTOFS_BUILD", f"{CHECKOUT}/build/dev"), "tests/e2e/pause_commit.so")
 
@@ -14,8 +15,8 @@ def until(condition, what):
 class Site:
     """The directory of one sequence, and the transcript of its commands."""
 
-    def __init__(self, base):
-        self.base, self.bucket, self.url = base, f"{base}/bucket", f"file://{base}/bucket"
+    def __init__(self, base, bucket):
+        self.base, self.bucket, self.url = base, bucket, bucket.url
         self.transcript = []
         self.machines = []
 
@@ -35,7 +36,7 @@ class Machine:
         self.home = f"{site.base}/{name}"
         self.mnt, self.log, self.pause_request = (f"{self.home}.{end}" for end in ("mnt", "log", "pause"))
         self.target = site.url if by_url else f"{self.home}/store"
-        self.env = os.environ | {"HOME": self.home, "XDG_STATE_HOME": self.home}
+        self.env = clean_environment(HOME=self.home, XDG_STATE_HOME=self.home, **site.bucket.env)
         self.flags = []  # of every mount
         self.excused = {"disk_filling", "member_unreachable", "member_behind", "no_quorum"}  # a busy machine causes these
         self.daemon = None

@@ -54,7 +54,7 @@ class Upload(NamedTuple):
 
 
 class Bucket(NamedTuple):
-    directory: str
+    name: str
     timeline: tuple = ()  # of Upload
     state: State | None = None
     reachable: bool = True

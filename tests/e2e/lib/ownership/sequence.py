@@ -18,6 +18,7 @@ SETTINGS = {
     "bucket_keep": ("2d", "30d"),
     "snapshot_keep": ("5d", "90d"),
 }
+S3_SETTINGS = {"sse": ("AES256",), "storage_class": ("STANDARD_IA", "ONEZONE_IA")}
 SHORT_RETENTION = {"durability": "cloud", "bucket_keep": "1s"}
 FLAGS = {READ: ["--follow"], WRITE: [], TAKE_OVER: ["--take-over"], TAKE_BACK: ["--take-back"]}
 
@@ -61,13 +62,14 @@ class Sequence:
         self.random = random.Random(seed)
         self.serials = itertools.count(1)
         self.do = Actions()
-        self.covered = set()  # names of steps, and cells of the table
+        self.covered = set()  # names of steps, and rows of the table
         self.bucket = Bucket("bucket0")
         self.shelf = []  # buckets that can take its place
         self.backup = None
         self.machines = [self.new_machine(*args) for args in (("a", True), ("b", False), ("c", self.chance(0.5)))]
         # What takes long is left to a minority of the sequences.
         self.encrypts, self.prunes, self.tampers = self.chance(0.15), self.chance(0.08), self.chance(0.6)
+        self.on_s3 = not self.prunes and self.chance(0.2)  # only there does an emptied bucket differ from an unreachable one
 
         if self.chance(0.12):
             self.machines.append(Machine("cluster", members=2))
@@ -81,7 +83,7 @@ class Sequence:
 
     def take(self, function, machine):
         self.covered.add(function.__name__)
-        self.do.note(f"{function.__name__} ({machine.name})")
+        self.do.begin_step(f"{function.__name__} ({machine.name})")
         function(self, machine)
         for replica in self.machines:
             if replica.mode is FOLLOWING:
@@ -114,8 +116,8 @@ class Sequence:
         outcome, row = decide(machine.store, self.bucket, intent), (role(machine.store), relation(machine.store, self.bucket))
         if machine.members and machine.mode is DOWN and row[1] == "rolled back":
             outcome = COMPARE  # a new leader has no position
-        self.covered |= {row, (*row, intent.name)}
-        self.do.note(f"  {machine.name}: store {row[0]}, bucket {row[1]}, {intent.name}: {outcome.name}")
+        self.covered.add(row)
+        self.do.note(f"{machine.name}: store {row[0]}, bucket {row[1]}, {intent.name}: {outcome.name}")
         return outcome
 
     def owns(self, machine):
@@ -235,7 +237,6 @@ class Sequence:
         else:
             self.do.mount(machine.name, flags, key)
         if set_aside:
-            self.covered.add(f"set aside, {intent.name}")
             self.do.check_set_aside(machine.name, store.state, set(store.written_here))
         if set_aside or not machine.store or outcome is CLAIM and machine.store.is_clone:
             self.download(machine)
@@ -334,8 +335,9 @@ class Sequence:
 
     @step(3, lambda self, m: self.owns(m) and not self.prunes)
     def configure(self, machine):
-        name = self.random.choice([name for name in SETTINGS if name != "durability" or not machine.members])
-        value = self.random.choice(SETTINGS[name])
+        choices = SETTINGS | (S3_SETTINGS if self.on_s3 else {})
+        name = self.random.choice([name for name in choices if name != "durability" or not machine.members])
+        value = self.random.choice(choices[name])
         self.do.configure(machine.name, name, value)
         self.change(machine, settings=machine.store.state.settings | {name: value})
         self.expect_owner(machine)
@@ -381,7 +383,7 @@ class Sequence:
         self.do.pause(machine.name)
         machine.mode = PAUSED
 
-    @step(2, lambda self, m: self.owns(m) and not m.members)
+    @step(2, lambda self, m: self.owns(m) and not m.members and not self.on_s3)
     def pause_in_commit(self, machine):
         machine.mode, machine.committing = PAUSED, self.new_file(machine)
         self.do.pause_in_commit(machine.name, machine.committing)
@@ -435,7 +437,7 @@ class Sequence:
         self.stop_former_owners()
         for machine in filter(self.owns, self.machines):
             self.do.flush(machine.name)
-        self.do.replace_bucket(self.bucket.directory, bucket)
+        self.do.replace_bucket(self.bucket.name, bucket)
         if self.bucket.timeline:
             self.shelf.append(self.bucket)
         self.bucket = bucket
@@ -456,8 +458,8 @@ class Sequence:
     def copy_bucket(self, machine):
         """The commits around the copy put every store clearly before it or after it."""
         self.commit(machine)
-        self.shelf.append(self.bucket._replace(directory=self.new_name("bucket")))
-        self.do.copy_bucket(machine.name, self.shelf[-1].directory)
+        self.shelf.append(self.bucket._replace(name=self.new_name("bucket")))
+        self.do.copy_bucket(machine.name, self.shelf[-1].name)
         self.commit(machine)
 
     @step(1.5, lambda self, m: self.can_tamper(m) and self.shelf)
