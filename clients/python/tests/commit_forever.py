@@ -35,6 +35,7 @@ def main(mountpoint, name, client, reopen=False):
             try:
                 if database is None:
                     database = ObjectSpace(Storage(mountpoint)).open_database(name)
+                began = time.monotonic()
                 key = commit(database, value)
                 break
             except ProtofsError as error:  # the daemon was killed, and will be back
@@ -46,6 +47,8 @@ def main(mountpoint, name, client, reopen=False):
                 if type(error).__name__ != "ProtoLockingException":  # somebody else was faster
                     raise
         print(f"{key}={value}", flush=True)
+        if n % 4 == 3:  # the winner of a conflict has a head start in the next one, and would starve the others
+            time.sleep(3 * min(time.monotonic() - began, 2))
 
 
 main(*sys.argv[1:])

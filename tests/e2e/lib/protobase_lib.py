@@ -71,7 +71,11 @@ space.close()
             for name, client in self.running.items():
                 check(client.poll() is None, f"client {name} ended: {read_text(self.errors)[-2000:]}")
             return all(len(lines) >= before[name] + count for name, lines in self.acknowledged().items())
-        wait_for(done, f"{count} more commits", timeout=120)
+        try:
+            wait_for(done, f"{count} more commits", timeout=PATIENCE)
+        except Failure as failure:
+            made = {name: len(lines) - before[name] for name, lines in self.acknowledged().items()}
+            raise Failure(f"{failure}; they made {made}, and said: {read_text(self.errors)[-1000:]}") from None
 
     def check(self):
         """Every acknowledged commit is there, read by a new process."""
