@@ -33,7 +33,8 @@ def candidate_keys(secret: bytes, key_files: list[Path]) -> list[bytes]:
         return [bytes.fromhex(match[1].decode())]
     if not key_files:
         sys.exit("no key object in keys/: only the recovery key works")
-    keys, damaged = [], []
+    keys: list[bytes] = []
+    damaged: list[str] = []
     for number, path in enumerate(key_files):
         if number - len(damaged) == 16:  # each costs a run of scrypt
             return keys or sys.exit("more than 16 key objects in keys/: try the recovery key")
