@@ -20,8 +20,11 @@ enum {
 	POLL_MS = 1000,
 	/* A rate below this many bytes per second counts as a stall. */
 	STALL_BYTES = 128,
-	/* Smaller bodies are sent without Expect: 100-continue, which costs a round trip. */
-	ASK_FIRST_SIZE = 64 << 10,
+	/*
+	 * Smaller bodies are sent without Expect: 100-continue, which costs a round trip. That includes
+	 * the manifest of a small commit, which carries up to 128 KiB in base64.
+	 */
+	ASK_FIRST_SIZE = 512 << 10,
 };
 
 /*

@@ -48,6 +48,15 @@ def check_one_round_trip(server, commit, check_kind):
 
 
 @test
+def no_request_of_a_carried_commit_waits_for_100_continue():
+    with owned("--block-size", "1M") as (server, store, mnt):
+        for size in 56 << 10, 120 << 10:
+            put(mnt, random_bytes(size))
+            check(newest(store)["carried"], f"a commit of {size} bytes was not carried")
+        check_eq([seen.key for seen in server.log() if "expect" in seen.headers], [], "requests that asked first")
+
+
+@test
 def a_commit_takes_one_round_trip():
     with owned() as (server, store, mnt):
         for commit in (lambda: append(mnt / "file", b"3" * 4096), lambda: write(mnt / "new", b"4", sync=True),
