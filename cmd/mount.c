@@ -40,11 +40,22 @@ static void take_key_options(struct mount *mount, struct argp_state *state)
 				     &mount->keys);
 }
 
+static void take_environment(struct mount *mount, struct argp_state *state)
+{
+	const char *timeout = getenv("PROTOFS_STOP_TIMEOUT");
+	struct reterr err = {0};
+
+	if (timeout && *timeout && options_set(&mount->options, "stop_timeout", timeout, &err) < 0)
+		argp_error(state, "PROTOFS_STOP_TIMEOUT: %s", err.text);
+}
+
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
 {
 	const struct option_row *option = args_flag_of(option_table, key);
 	struct reterr err = {0};
 
+	if (key == ARGP_KEY_INIT)
+		take_environment(mount, state);
 	if (key == 'f') {
 		mount->foreground = true;
 		return 0;

@@ -31,6 +31,7 @@ struct umount {
 	bool lazy;
 	bool shared;
 	uint64_t wait_ms;
+	bool wait_given; /* then it includes the upload */
 };
 
 static const struct argp_option umount_options[] = {
@@ -39,7 +40,8 @@ static const struct argp_option umount_options[] = {
 	 "Unmount even if files are open: they are served until they are closed", 0},
 	{"shared", OPTION_SHARED, NULL, 0,
 	 "Do not wait if a bind mount or a container still has it", 0},
-	{"wait", 'w', "TIME", 0, "How long to wait for the daemon (default 60s; 0: not at all)", 0},
+	{"wait", 'w', "TIME", 0,
+	 "How long to wait for the daemon (default: its upload, and 60s; 0: not at all)", 0},
 	{0},
 };
 
@@ -58,6 +60,7 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'w':
 		umount->wait_ms = args_value(state, "--wait", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
+		umount->wait_given = true;
 		return 0;
 	default:
 		return args_positional(state, key, arg, &umount->mountpoint, 1);
@@ -95,9 +98,10 @@ static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr
 			"that of process %d: unmount it there%s",
 			(int)user, end);
 	else
-		(void)reterr_set(ret, -EBUSY,
-				 "wait until all data is durable and no process uses the mount%s",
-				 end);
+		(void)reterr_set(
+			ret, -EBUSY,
+			"wait until all data is durable and uploaded, and no process uses the mount%s",
+			end);
 	return user > 0;
 }
 
@@ -139,6 +143,18 @@ static int report_closed(const struct umount *umount, const char *store,
 	return EXIT_CODE_DONE;
 }
 
+/* Returns the time since *START_MS. Without --wait, the upload does not count: the daemon limits it. */
+static uint64_t await_upload(const struct umount *umount, const char *store, uint64_t *start_ms)
+{
+	const uint64_t waited_ms = clock_now_ms() - *start_ms;
+
+	if (!umount->wait_given && lock_owner_await_upload(store, UINT64_MAX))
+		*start_ms = clock_now_ms();
+	if (umount->wait_given && waited_ms < umount->wait_ms)
+		(void)lock_owner_await_upload(store, umount->wait_ms - waited_ms);
+	return clock_now_ms() - *start_ms;
+}
+
 /*
  * After the unmount, DAEMON (0: unknown) holds the store's lock until it has committed and sealed.
  */
@@ -152,7 +168,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 	bool warned = false;
 
 	for (;;) {
-		uint64_t waited_ms = clock_now_ms() - start_ms;
+		const uint64_t waited_ms = await_upload(umount, store, &start_ms);
 		if (lock_owner_find(store, &lock_owner) < 0)
 			return EXIT_CODE_DONE;
 		if (!lock_owner.held || (daemon && lock_owner.pid != daemon))
@@ -217,7 +233,7 @@ int subcommand_umount(int argc, char **argv)
 		.parser = parse_umount,
 		.args_doc = "MNT",
 		.doc = "Unmount the store that is mounted at MNT, and wait until its daemon has made "
-		       "everything durable and closed it.\v"
+		       "everything durable, uploaded its backlog and closed it.\v"
 		       "MNT may also be the store's own directory, or its URL.",
 	};
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};

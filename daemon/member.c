@@ -316,7 +316,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (role == CLUSTER_LEADER)
 		drain(self);
 	if (role == CLUSTER_LEADER && !serve->fs)
-		serve_report_backlog(serve, &self->store, &self->backlog);
+		final_upload_report(&serve->upload, &self->backlog);
 	cluster_detach(self->cluster);
 	store_tier_done(&tier);
 	return code;

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "daemon/lifecycle.h"
 #include "fs/fs.h"
 #include "process/log.h"
@@ -28,12 +29,29 @@ static struct {
 
 static const int stop_signals[] = {SIGTERM, SIGINT, SIGHUP};
 
+enum { ECHO_MS = 1000 }; /* timeout(1) and sudo can deliver one signal twice */
+
+static _Atomic(uint64_t) first_signal_ms;
+static atomic_bool signalled_again;
+
+/* SIGHUP does not count: a terminal that closes says nothing about the upload. */
+static void take_signal(int number)
+{
+	const uint64_t now_ms = clock_now_ms();
+	uint64_t first_ms = 0;
+
+	(void)lifecycle_step(ON_STOP);
+	if (number != SIGHUP &&
+	    !atomic_compare_exchange_strong(&first_signal_ms, &first_ms, now_ms) &&
+	    now_ms >= first_ms + ECHO_MS)
+		atomic_store(&signalled_again, true);
+}
+
 static void on_stop_signal(int number)
 {
 	int saved_errno = errno;
 	struct fs *fs = atomic_load(&serving);
-	(void)number;
-	(void)lifecycle_step(ON_STOP);
+	take_signal(number);
 	if (fs)
 		fs_stop(fs);
 	errno = saved_errno;
@@ -101,8 +119,8 @@ void notify_set_fs(struct fs *fs)
 			log_event(NULL, &early.events[i]);
 	early.count = 0;
 	early.wanted = false;
-	/* Deliver a role change that was requested before FS existed. */
-	if (fs && lifecycle_state() == LIFECYCLE_DRAINING)
+	/* Deliver a role change or a stop that was requested before FS existed. */
+	if (fs && lifecycle_state() >= LIFECYCLE_DRAINING)
 		fs_stop(fs);
 	(void)pthread_mutex_unlock(&reporting);
 }
@@ -118,15 +136,28 @@ void notify_reopen(void *arg)
 	(void)pthread_mutex_unlock(&reporting);
 }
 
-bool notify_sleep(uint64_t wait_ms)
+static void await_signal(uint64_t wait_ms)
 {
 	const struct timespec wait = {.tv_sec = (time_t)(wait_ms / 1000),
 				      .tv_nsec = (long)(wait_ms % 1000) * 1000000};
 	sigset_t set = stop_set();
 
-	if (lifecycle_state() != LIFECYCLE_STOPPING && sigtimedwait(&set, NULL, &wait) > 0)
-		(void)lifecycle_step(ON_STOP);
+	const int number = sigtimedwait(&set, NULL, &wait);
+	if (number > 0)
+		take_signal(number);
+}
+
+bool notify_sleep(uint64_t wait_ms)
+{
+	if (lifecycle_state() != LIFECYCLE_STOPPING)
+		await_signal(wait_ms);
 	return lifecycle_state() != LIFECYCLE_STOPPING;
+}
+
+bool notify_signalled_again(void)
+{
+	await_signal(0);
+	return atomic_load(&signalled_again);
 }
 
 void notify_replicated(void *arg)

@@ -19,10 +19,8 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "status/cloud.h"
 #include "store/cloud.h"
 #include "store/config/options.h"
-#include "store/lock_owner.h"
 #include "store/properties.h"
 #include "store/store.h"
 
@@ -283,6 +281,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	notify_set_fs(serve->fs);
 	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) && retry_start(&yield) < 0)
 		(void)yield_if_fenced(serve);
+	final_upload_arm(&serve->upload, serve->store, store, serve->options->stop_timeout_ms);
 	int code = serve_mounted(serve, store->engine, first, &reload);
 	retry_stop(&yield);
 	http_stop(serve->http);
@@ -302,6 +301,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		fs_free(serve->fs);
 		serve->fs = NULL;
 	}
+	final_upload_disarm(&serve->upload);
 	return r < 0 ? r : code;
 }
 
@@ -320,36 +320,6 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 	timeline_free(serve->timeline);
 	serve->timeline = NULL;
 	return code;
-}
-
-void serve_report_backlog(const struct serve *serve, struct store *store, struct backlog *ret)
-{
-	struct cloud_status status;
-	struct engine_stats stats;
-
-	*ret = (struct backlog){0};
-	if (!store->cloud)
-		return;
-	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
-	cloud->status(cloud->arg, &status);
-	engine_stats(store->engine, &stats);
-	if (cloud_status_only_reads(&status))
-		return;
-	if (status.bytes_behind + stats.bytes_pending > 0)
-		(void)text_size(status.bytes_behind + stats.bytes_pending, ret->size);
-	else if (status.root_seq < stats.roots_last)
-		(void)snprintf(ret->size, sizeof(ret->size), "the newest root");
-	else
-		return;
-	ret->fenced = status.state == CLOUD_FENCED;
-	if (ret->fenced)
-		log_warning("'%s' is stopping, and %s of it stays only in this store: another "
-			    "store owns its cloud",
-			    serve->store, ret->size);
-	else
-		log_warning("'%s' is stopping, and %s of it is not in its cloud yet: the next "
-			    "mount uploads it (`protofs umount --flush` waits for it)",
-			    serve->store, ret->size);
 }
 
 int serve_begin(const struct serve *serve)

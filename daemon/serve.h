@@ -9,10 +9,10 @@
 #include "base/reterr.h"
 #include "cluster/admin/expected.h"
 #include "codec/text.h"
+#include "daemon/final_upload.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 
-struct backlog;
 struct daemon;
 struct http;
 struct etcd_settings;
@@ -35,6 +35,7 @@ struct serve {
 	struct fs *fs;                        /* outlives each engine; NULL before the first one */
 	enum fs_role role;                    /* of the current engine */
 	const struct fs_cluster *cluster;     /* NULL for a standalone store */
+	struct final_upload upload;
 };
 
 /* Call once, before any thread starts. Blocks the stop signals. Returns the exit code. */
@@ -58,11 +59,5 @@ MUST_CHECK int serve_loop(struct serve *serve, int (*run_role)(void *arg), void 
  * ends. Returns the exit code, or -errno if accepted writes could not be passed to the engine.
  */
 MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
-
-/*
- * Logs what has not been uploaded when STORE is about to be closed, including uncommitted data.
- * RET is for lock_owner_closed().
- */
-void serve_report_backlog(const struct serve *serve, struct store *store, struct backlog *ret);
 
 #endif

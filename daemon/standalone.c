@@ -172,7 +172,9 @@ int standalone_run(struct serve *serve)
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	int code = serve_loop(serve, run_role, &self);
-	serve_report_backlog(serve, &self.store, &backlog);
+	if (serve->upload.state == FINAL_UPLOAD_RUNNING)
+		final_upload_run(&serve->upload, NULL, NULL);
+	final_upload_report(&serve->upload, &backlog);
 	r = store_finish(&self.store, code < 0 ? NULL : &err);
 	if (code < 0)
 		r = code;

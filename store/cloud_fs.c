@@ -8,6 +8,7 @@
 #include "engine/engine.h"
 #include "status/cloud.h"
 #include "store/cloud_private.h"
+#include "store/cloud_stop.h"
 #include "store/poller.h"
 #include "store/properties.h"
 
@@ -197,7 +198,27 @@ static void fs_stop_waiting(void *arg)
 		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
 		keeper->ops->stop(keeper);
 	}
+	if (!cloud->stays_open || !cloud->stays_open(cloud->stays_open_arg))
+		store_cloud_cancel(cloud);
+}
+
+void store_cloud_on_stop(struct store_cloud *cloud, bool (*stays_open)(void *arg), void *arg)
+{
+	cloud->stays_open = stays_open;
+	cloud->stays_open_arg = arg;
+}
+
+void store_cloud_cancel(struct store_cloud *cloud)
+{
 	cloud->reader.ops->stop(&cloud->reader);
+}
+
+struct uploader *store_cloud_uploader(struct store_cloud *cloud)
+{
+	struct uploader *uploader = cloud ? atomic_load(&cloud->uploader) : NULL;
+
+	return uploader && properties_check_known(cloud->options.properties, NULL) == 0 ? uploader
+											: NULL;
 }
 
 const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud)

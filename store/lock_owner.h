@@ -1,11 +1,13 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and a line with any upload backlog.
+ * During the upload before that, the last line is "stopping" and the bytes left.
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
 #define PROTOFS_STORE_LOCK_OWNER_H
 
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 #include "base/attr.h"
@@ -27,6 +29,14 @@ struct lock_owner {
 /* Reads the lock file of the store in PATH. */
 MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
 
+/*
+ * Waits, and shows the progress, while a stopping daemon uploads the store in PATH. Returns false if none
+ * does. Returns early after WAIT_MS, if that daemon is frozen, or if a blocked stop signal is pending.
+ */
+bool lock_owner_await_upload(const char *path, uint64_t wait_ms);
+
+/* Records the progress of the upload at a stop. The caller holds the lock. */
+void lock_owner_stopping(const char *path, uint64_t bytes);
 /* Records a clean close. The caller holds the lock. */
 void lock_owner_closed(const char *path, const struct backlog *backlog);
 

@@ -21,6 +21,7 @@
 #include "store/cloud.h"
 #include "store/cloud_witness.h"
 #include "store/config/settings.h"
+#include "store/lock_owner.h"
 #include "store/properties.h"
 
 bool store_is_memory(const char *path)
@@ -73,6 +74,7 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 		if (r < 0)
 			return r;
 		inherited_limits();
+		(void)lock_owner_await_upload(path, UINT64_MAX);
 		r = disk_posix_open(path, disk_path, err, &disk);
 	}
 	if (r == 0)

@@ -87,11 +87,17 @@ void upload_set_fenced(struct upload_backoff *backoff, const struct upload_resul
 	backoff->superseded = result->superseded;
 }
 
+void upload_retry_now(struct upload_backoff *backoff, uint64_t now_ms)
+{
+	if (upload_in_backoff(backoff))
+		backoff->retry_ms = now_ms > 0 ? now_ms : 1;
+}
+
 int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms)
 {
 	if (!upload_in_backoff(backoff) || backoff->error.code != -ENOMEDIUM)
 		return -ENOENT;
-	backoff->retry_ms = now_ms > 0 ? now_ms : 1;
+	upload_retry_now(backoff, now_ms);
 	return 0;
 }
 

@@ -51,6 +51,8 @@ void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 /* A step of KIND succeeded. */
 void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind);
 void upload_set_fenced(struct upload_backoff *backoff, const struct upload_result *result);
+/* Makes a scheduled retry due. */
+void upload_retry_now(struct upload_backoff *backoff, uint64_t now_ms);
 /* Retries at once, after the operator confirmed the empty remote. -ENOENT not paused for that. */
 MUST_CHECK int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms);
 /* Warns that the remote lacks conditional writes. */

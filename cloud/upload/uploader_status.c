@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cloud/upload/hurry.h"
 #include "cloud/upload/uploader.h"
 
 enum { CALLER_LOOK_MS = 1000 };
@@ -103,6 +104,26 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 				      .keeper = caller != NULL,
 				      .caller = caller};
 	return wait_for(u, waiter, err);
+}
+
+uint64_t uploader_hurry(struct uploader *u, bool retry)
+{
+	pthread_mutex_lock(&u->lock);
+	const uint64_t now_ms = uploader_now_ms(u);
+	if (retry)
+		upload_retry_now(&u->plan.backoff, now_ms);
+	const uint64_t ticket = upload_plan_want(&u->plan, now_ms);
+	(void)pthread_cond_signal(&u->planner_work);
+	pthread_mutex_unlock(&u->lock);
+	return ticket;
+}
+
+bool uploader_round_ended(struct uploader *u, uint64_t ticket)
+{
+	pthread_mutex_lock(&u->lock);
+	const bool ended = u->plan.round.ended >= ticket;
+	pthread_mutex_unlock(&u->lock);
+	return ended;
 }
 
 int uploader_accept_empty(struct uploader *u, struct reterr *err)

@@ -60,7 +60,7 @@ as flags and saved in _STORE/cloud.conf_.
 ## protofs mount STORE|URL MNT [-f] [-o OPTION,...]
 
 Mounts the store and returns when it is usable. A dead mount at _MNT_ is removed first. _STORE_ may be *mem:*, a volatile store
-in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable and exits. It logs to syslog or, with *-f*,
+in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, uploads its backlog and exits. It logs to syslog or, with *-f*,
 *--foreground*, to standard error.
 
 With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
@@ -146,6 +146,11 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
 	Workers that wait for requests (one per two CPUs), and how long they poll before sleeping (50; never on a busy machine).
+
+*stop_timeout*=_TIME_
+	How long the daemon may upload its backlog after an unmount or a signal (default 4min; 0: not at all). It gives up
+	earlier if the bucket refuses or makes no progress for 8 s, and at a second SIGTERM or SIGINT. Commands that need the
+	store wait meanwhile.
 
 *election_timeout*=_TIME_
 	A follower starts an election after one to two times this without a heartbeat: 1s to 1min (default 1500ms). A leader
@@ -661,6 +666,9 @@ _/etc/updatedb.conf_. An NFS export needs *allow_other* and its own *fsid=*.
 
 *PROTOFS_S3_ALLOW_HTTP*
 	1 allows an unencrypted http:// endpoint beyond loopback.
+
+*PROTOFS_STOP_TIMEOUT*
+	The default of the mount option *stop_timeout*.
 
 *PROTOFS_DISK_PATH*
 	How commits reach the disk: *io_uring*, *threads*, *buffered* (without O_DIRECT), or *auto*.

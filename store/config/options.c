@@ -9,7 +9,12 @@
 #include "fs/fuse/version.h"
 #include "store/config/option_table.h"
 
-enum { FUSE_OPTIONS_SIZE_MAX = 4096, SPIN_US_DEFAULT = 50 };
+enum {
+	FUSE_OPTIONS_SIZE_MAX = 4096,
+	STOP_TIMEOUT_DEFAULT_MS =
+		240000, /* within the 5 minutes of the unit and the compose files */
+	SPIN_US_DEFAULT = 50
+};
 
 /* Options of mount(8) and fstab that are irrelevant or always in effect. */
 static const char *const ignored[] = {
@@ -59,6 +64,7 @@ static const char *const passed_on[] = {
 void options_init(struct options *options)
 {
 	*options = (struct options){.spin_us = SPIN_US_DEFAULT,
+				    .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS,
 				    .fuse = {.max = FUSE_OPTIONS_SIZE_MAX}};
 }
 

@@ -40,6 +40,7 @@ struct options {
 	uint64_t receivers;
 	uint64_t spin_us;
 	uint64_t election_ms;
+	uint64_t stop_timeout_ms; /* 0: a stop uploads nothing */
 	uint64_t snapshot_interval_ms, snapshot_keep_ms;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */

@@ -301,6 +301,9 @@ def remove_tree(path):
 
 # ---- Daemons -------------------------------------------------------------------------------------
 
+# A test decides what its bucket holds, and often ends in an outage. The mount option stop_timeout overrides this.
+KEEP_BACKLOG = {"PROTOFS_STOP_TIMEOUT": "0"}
+
 PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -326,7 +329,7 @@ class Daemon:
         with open(self.log, "wb") as out:
             self.process = subprocess.Popen(
                 self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT,
-                preexec_fn=die_with_parent, env={**os.environ, **(env or {})})
+                preexec_fn=die_with_parent, env={**os.environ, **KEEP_BACKLOG, **(env or {})})
         self.wrapped = bool(wrapper)
         self._wait_mounted(timeout)
 

@@ -36,7 +36,7 @@ class Machine:
         self.home = f"{site.base}/{name}"
         self.mnt, self.log, self.pause_request = (f"{self.home}.{end}" for end in ("mnt", "log", "pause"))
         self.target = site.url if by_url else f"{self.home}/store"
-        self.env = clean_environment(HOME=self.home, XDG_STATE_HOME=self.home, **site.bucket.env)
+        self.env = clean_environment(HOME=self.home, XDG_STATE_HOME=self.home, **KEEP_BACKLOG, **site.bucket.env)
         self.flags = []  # of every mount
         self.excused = {"disk_filling", "member_unreachable", "member_behind", "no_quorum"}  # a busy machine causes these
         self.daemon = None

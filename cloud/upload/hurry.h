@@ -1,0 +1,15 @@
+/* A flush that does not block, for a daemon that stops. Any thread. */
+#ifndef PROTOFS_CLOUD_UPLOAD_HURRY_H
+#define PROTOFS_CLOUD_UPLOAD_HURRY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct uploader;
+
+/* Asks for a round now, and returns its ticket. RETRY also ends a backoff. */
+uint64_t uploader_hurry(struct uploader *uploader, bool retry);
+/* Whether that round has ended. It may lack segments that are unreadable. */
+bool uploader_round_ended(struct uploader *uploader, uint64_t ticket);
+
+#endif

@@ -1,0 +1,99 @@
+#!/usr/bin/python3
+"""A clean stop uploads its backlog while the bucket makes progress."""
+from concurrent.futures import ThreadPoolExecutor
+
+from cloud_lib import *
+
+DATA = random_bytes(5 * BLOCK + 1)
+
+
+@contextlib.contextmanager
+def behind(*options):
+    """A mount with the default stop_timeout, whose file is neither synced nor uploaded."""
+    with faulty() as (server, store), store.mount("upload_interval=1h", *options, env=store.env | {"PROTOFS_STOP_TIMEOUT": ""}) as mnt:
+        write(mnt / "file", b"old", sync=True)
+        flush(mnt)
+        write(mnt / "file", DATA)
+        yield server, store, mnt
+
+
+def check_complete(store):
+    with store.clone() as other, other.mount() as mnt:
+        check_eq(read(mnt / "file"), DATA, "the file in the bucket")
+
+
+def by_command(mnt):
+    said = protofs("umount", mnt).err
+    check_eq(mnt.daemon.wait(), 0, "the daemon's exit code")
+    mnt.ended()
+    return said
+
+
+@test
+def every_kind_of_stop_completes_the_bucket():
+    for stop in Mount.umount, Mount.terminate, by_command:
+        with behind() as (server, store, mnt):
+            server.fault("status", status=503, code="SlowDown", method="PUT")
+            stop(mnt)
+            check("not in its cloud" not in mnt.output(), mnt.tail())
+            check_complete(store)
+
+
+@test
+def a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
+    with behind() as (server, store, mnt):
+        server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
+        with prompt("the unmount"):
+            check_in("not in its cloud yet", by_command(mnt), "the warning")
+        check_in("AccessDenied", mnt.output().partition("The cause")[2], "the log")
+        mnt.start()
+        wait_for(state_is(mnt, "paused"), "the backoff of a minute")
+        server.clear()
+        mnt.terminate()
+        check_complete(store)
+
+
+@test
+def a_hung_bucket_is_given_up():
+    def stop(mnt, cause):
+        def has_ended():
+            if "signal" in cause:
+                mnt.daemon.process.terminate()
+            return not mnt.daemon.alive()
+        mnt.daemon.process.terminate()
+        wait_for(has_ended, "the daemon to end", interval=0.1)
+        mnt.umount()
+        check_in(cause, mnt.output().partition("The cause")[2], "the log")
+
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
+        stops = []
+        for options, cause in ([], "does not answer"), (["stop_timeout=500ms"], "stop_timeout"), ([], "second signal"):
+            server, store, mnt = stack.enter_context(behind(*options))
+            server.fault("hang", seconds=600, times=None)
+            stops.append(pool.submit(stop, mnt, cause))
+        for done in stops:
+            done.result()
+        server.clear()
+        mnt.start().umount()
+        check_complete(store)
+
+
+@test
+def a_command_that_needs_the_store_waits_for_the_upload():
+    for command in "fsck", "mount":
+        with behind("bandwidth=1K") as (_, store, mnt):
+            protofs("umount", mnt, "--wait", "0")
+            wait_for(lambda: "stopping" in read_text(store / "lock"), "the upload")
+            args = [mnt.path, "--stop-timeout=0"] if command == "mount" else []
+            with subprocess.Popen([PROTOFS, command, store, *args], env=store.env, stdout=subprocess.DEVNULL,
+                                  stderr=subprocess.PIPE, text=True) as waiting:
+                said = waiting.stderr.readline()
+                wait_for(lambda: mnt.daemon.process.terminate() or not mnt.daemon.alive(), "the daemon to end", interval=0.1)
+                check_in("waiting until its daemon has uploaded", said, f"the message of {command}")
+                check_eq(waiting.wait(PATIENCE), 0, f"the exit code of {command}")
+            if args:
+                check_eq(read(mnt / "file"), DATA, "the file")
+                protofs("umount", mnt)
+
+
+main()
