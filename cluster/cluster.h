@@ -25,6 +25,7 @@
 #include "cluster/transport/identity.h"
 
 struct cluster;
+struct departure_answer;
 struct secret;
 
 enum cluster_role {
@@ -54,6 +55,8 @@ struct cluster_options {
 	 * The store is attached and no lock is held. May block; may be NULL.
 	 */
 	int (*approve_force)(void *arg, uint64_t term, bool elected, struct reterr *err);
+	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be NULL. */
+	void (*departure)(void *arg, struct departure_answer *ret);
 	void *arg;
 };
 

@@ -49,6 +49,7 @@ static void abandon(struct final_upload *upload, const char *why)
 {
 	upload->state = FINAL_UPLOAD_ABANDONED;
 	(void)reterr_set(&upload->why, -ECANCELED, "%s", why);
+	/* Pending requests of the mount must end, too. */
 	if (upload->store->cloud)
 		store_cloud_cancel(upload->store->cloud);
 }
@@ -90,7 +91,7 @@ bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes)
 	return upload->state == FINAL_UPLOAD_RUNNING;
 }
 
-/* Takes one sample. True if the upload is abandoned. */
+/* Takes one sample. True if this uploader is given up. */
 static bool watch(void *arg)
 {
 	struct final_upload *upload = arg;
@@ -102,6 +103,11 @@ static bool watch(void *arg)
 	if (!final_upload_goes_on(upload, status.bytes_behind + stats.bytes_pending))
 		return true;
 	uploader_status(store_cloud_uploader(upload->store->cloud), &uploader);
+	if (uploader.state ==
+	    UPLOADER_FENCED) { /* a deposed leader may still be needed as a follower */
+		store_cloud_cancel(upload->store->cloud);
+		return true;
+	}
 	if (!stall_sample(&upload->stall, &uploader, &status.remote, clock_now_ms()))
 		return false;
 	abandon(upload, uploader.error.code             ? uploader.error.text
@@ -164,8 +170,11 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 		const uint64_t now_ms = clock_now_ms(), idle_ms = now_ms - upload->stall.busy_ms;
 		if (!has_data && now_ms >= began_ms + BRIEF_MS)
 			return;
-		if (is_stranded && idle_ms >= (is_stranded(arg) ? BRIEF_MS : STALL_MS))
-			abandon(upload, "only what a majority of the cluster has can be uploaded");
+		if (is_stranded && idle_ms >= (is_stranded(arg) ? BRIEF_MS : STALL_MS)) {
+			(void)reterr_set(&upload->why, -EAGAIN,
+					 "only what a majority of the cluster has can be uploaded");
+			return;
+		}
 		clock_sleep_ms(POLL_MS);
 	}
 }

@@ -17,6 +17,8 @@
 #include "cluster/admin/peer_registry.h"
 #include "cluster/cluster.h"
 #include "daemon/leader_cloud.h"
+#include "daemon/lifecycle.h"
+#include "daemon/member_stop.h"
 #include "daemon/notify.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -47,6 +49,7 @@ struct self {
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
 	struct leader_cloud cloud;
+	struct member_stop stop;
 	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
 	uint32_t number_last;         /* highest segment number exposed in earlier roles */
 	struct backlog backlog;       /* not uploaded when the leader was unmounted */
@@ -242,14 +245,26 @@ static void wait_for_role(const struct self *self)
 }
 
 /* Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. */
-static void drain(const struct self *self)
+static void drain(const struct self *self, bool leaves)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
-	if (!cluster_drain(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
+	if (!cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
 		log_warning("'%s' is stopping, and a majority of its cluster does not have all of "
 			    "it: if another member is elected before this one is mounted again, "
 			    "unsynced writes are lost",
 			    self->serve->store);
+}
+
+static void end_leading(struct self *self)
+{
+	const bool stops = !self->serve->fs, is_last = stops && member_stop_is_last(&self->stop);
+
+	drain(self, stops && !is_last);
+	if (is_last)
+		member_stop_upload(&self->stop);
+	if (stops)
+		final_upload_report(&self->serve->upload, &self->backlog);
+	member_stop_set_leading(&self->stop, NULL);
 }
 
 /* Makes fsync wait for a quorum, and starts the uploader. */
@@ -304,19 +319,23 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (code == 0 && self->store.cloud)
 		code = store_cloud_start_tier(self->store.cloud, cluster_peer_cache(self->cluster),
 					      err);
+	/* A member that has unmounted takes a role only to complete the bucket. */
+	const bool serves = code == 0 && (serve->fs || lifecycle_state() != LIFECYCLE_STOPPING);
 	if (code == 0 && role == CLUSTER_LEADER)
+		member_stop_set_leading(&self->stop, &self->store);
+	if (serves && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
 	serve->cluster = &shown;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
-	if (code == 0 && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
+	if (serves && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
 	cluster_serve(self->cluster, NULL);
 	if (role == CLUSTER_LEADER)
-		drain(self);
-	if (role == CLUSTER_LEADER && !serve->fs)
-		final_upload_report(&serve->upload, &self->backlog);
+		end_leading(self);
+	else if (code == 0 && !serve->fs && member_stop_is_needed(&self->stop))
+		member_stop_follow(&self->stop);
 	cluster_detach(self->cluster);
 	store_tier_done(&tier);
 	return code;
@@ -487,6 +506,11 @@ static int approve_force(void *arg, uint64_t term, bool elected, struct reterr *
 	return leader_cloud_approve_force(&((struct self *)arg)->cloud, term, elected, err);
 }
 
+static void answer_departure(void *arg, struct departure_answer *ret)
+{
+	member_stop_answer(&((struct self *)arg)->stop, ret);
+}
+
 /* Peers that have yet to join are normal at first, so only the health shows them. */
 static void warn_of_options(const struct self *self)
 {
@@ -527,6 +551,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.report = notify_report,
 		.log = log_event,
 		.approve_force = approve_force,
+		.departure = answer_departure,
 		.arg = self,
 	};
 	if (r == 0)
@@ -548,7 +573,10 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 int member_run(struct serve *serve)
 {
 	CLEANUP(buf_done) struct buf settings = {.max = SETTINGS_SIZE_MAX};
-	struct self self = {.serve = serve};
+	struct self self = {.serve = serve,
+			    .stop = {.identity = &self.identity,
+				     .upload = &serve->upload,
+				     .lock = PTHREAD_MUTEX_INITIALIZER}};
 	struct reterr err = {0};
 
 	int code = serve_begin(serve);
@@ -572,9 +600,13 @@ int member_run(struct serve *serve)
 					   .settings = &serve->options->settings,
 					   .take_over = serve->options->take_over ||
 							serve->options->take_back};
+	self.stop.cluster = self.cluster;
 	warn_of_options(&self);
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);
+	while (code == EXIT_CODE_DONE && member_stop_is_needed(&self.stop))
+		code = run_role(&self);
+	notify_set_fs(NULL);
 	cluster_close(self.cluster);
 	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)

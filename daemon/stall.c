@@ -29,7 +29,7 @@ bool stall_sample(struct stall *stall, const struct uploader_status *upload,
 	if (arrived || waits || upload->in_flight > 0)
 		stall->busy_ms = now_ms;
 
-	if (upload->state == UPLOADER_FENCED || upload->retry_ms > 0)
+	if (upload->retry_ms > 0)
 		return true;
 	/* An attempt that fails moves bytes, too. */
 	const bool fails = stall->failing_ms > 0 && remote->moved_ms == 0 && remote->retrying > 0;

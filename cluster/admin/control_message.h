@@ -38,9 +38,10 @@ enum control_type {
 	CONTROL_COORDINATOR, /* returns a description, as text */
 	CONTROL_SET_COORDINATOR,
 	/* Bootstrapping. */
-	CONTROL_DISCOVER = 85, /* anonymous; see discovery.h */
-	CONTROL_ENROLL,        /* JOIN with a proof of the secret in place of a token */
-	CONTROL_REPLACE,       /* ADD, after removing the member that had the address */
+	CONTROL_DISCOVER = 85,   /* anonymous; see discovery.h */
+	CONTROL_ENROLL,          /* JOIN with a proof of the secret in place of a token */
+	CONTROL_REPLACE,         /* ADD, after removing the member that had the address */
+	CONTROL_DEPARTURE = 100, /* returns departure_answer */
 };
 
 struct control_request {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cluster/admin/control_message.h"
+#include "cluster/admin/departure.h"
 #include "cluster/admin/monitor.h"
 #include "cluster/admin/rotation.h"
 #include "cluster/running.h"
@@ -32,6 +33,10 @@ static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uin
 
 	if (rotation_serve(cluster, &net->identity, link, type, payload))
 		return true;
+	if (type == CONTROL_DEPARTURE) {
+		departure_serve(cluster, link, payload);
+		return true;
+	}
 	const bool served = control_serve(cluster, &net->identity, link, type, payload);
 	if (type == CONTROL_STATUS)
 		monitor_heard(cluster, link->peer, payload);

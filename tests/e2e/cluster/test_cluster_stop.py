@@ -1,0 +1,66 @@
+#!/usr/bin/python3
+"""A cluster that stops as a whole leaves its bucket complete. A member that is not needed leaves at once."""
+from cloud_lib import *
+from cluster_lib import *
+
+
+@contextlib.contextmanager
+def behind():
+    """Yields the server, the leader, the followers, and a function that writes the file which the bucket must get."""
+    data = random_bytes(20 * BLOCK)
+    with faulty() as (server, store):
+        with Cluster(3, "upload_interval=1h", "stop_timeout=4min", first_at=store.dir, env=store.env) as cluster:
+            leader = cluster.writer()
+            write(leader / "file", b"old", sync=True)
+            flush(leader)
+            yield server, leader, cluster.followers(), lambda **how: write(leader / "file", data, **how)
+            for member in cluster.alive():
+                member.mount.daemon.wait()
+        with store.clone() as other, other.mount() as mnt:
+            check_eq(read(mnt / "file"), data, "the file in the bucket")
+
+
+def terminate(*members):
+    for member in members:
+        os.kill(member.mount.pid, signal.SIGTERM)
+
+
+@test
+def all_members_stop_together():
+    with behind() as (server, leader, followers, save):
+        server.fault("hang", seconds=0.3, answer=True, method="PUT", times=None)
+        save()  # unsynced, so the leader needs a majority after its unmount
+        terminate(leader, *followers)
+
+
+@test
+def the_followers_stop_before_the_leader():
+    with behind() as (server, leader, followers, save):
+        server.fault("hang", seconds=0.3, answer=True, method="PUT", times=None)
+        save(sync=True)
+        for member in followers:
+            member.mount.umount()
+        leader.kill9()
+
+
+@test
+def the_followers_stop_while_they_have_no_leader():
+    with behind() as (_, leader, followers, save):
+        save(sync=True)
+        leader.kill9()
+        terminate(*followers)
+
+
+@test
+def a_leader_with_a_successor_does_not_wait_for_the_bucket():
+    with behind() as (server, leader, followers, save):
+        release = threading.Event()
+        server.fault("hold", until=release, method="PUT", times=None)
+        save(sync=True)
+        leader.mount.terminate()
+        release.set()
+        check("The cause" not in leader.mount.output(), leader.mount.tail())
+        terminate(*followers)
+
+
+main()
