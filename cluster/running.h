@@ -26,6 +26,7 @@
 #include "cluster/consensus/handlers.h"
 #include "cluster/coordinator/coordinator.h"
 #include "cluster/link.h"
+#include "cluster/offers.h"
 #include "cluster/peer_cache.h"
 
 /* The transport: TLS in production, memory in tests. */
@@ -139,10 +140,17 @@ struct vouched {
 	uint64_t term;
 };
 
+struct offer {
+	uint32_t node;
+	uint64_t term, until_ms;
+	char text[CLUSTER_OFFER_SIZE];
+};
+
 struct roster {
 	struct cluster_status view; /* the leader's, as of VIEW_MS */
 	uint64_t view_ms;
 	struct vouched vouched; /* the leader that another member has named last */
+	struct offer offers[MEMBERS_MAX];
 };
 
 struct watchdog {

@@ -235,3 +235,18 @@ uint32_t cluster_yield(struct cluster *cluster)
 	cluster_wake_clock(cluster);
 	return target;
 }
+
+bool cluster_yield_to(struct cluster *cluster, uint32_t node)
+{
+	struct core *core = &cluster->core;
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const struct peer *peer = core_peer(core, node);
+	const bool begins = core->phase == CORE_LEADER && has_leader(cluster) && peer &&
+			    !obstacle(core, peer, 0);
+	if (begins)
+		cluster->promoted = node;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	cluster_wake_clock(cluster);
+	return begins;
+}

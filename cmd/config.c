@@ -209,7 +209,7 @@ int subcommand_config(int argc, char **argv)
 		.args_doc = "get WHERE [NAME...]\nset WHERE NAME=VALUE...",
 		.doc = "Show or change the settings of a filesystem.\v"
 		       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
-		       "snapshot_keep, sse, sse_kms_key and storage_class. They apply at once, and are "
+		       "snapshot_keep, run_handover, sse, sse_kms_key and storage_class. They apply at once, and are "
 		       "stored with the filesystem. An empty VALUE restores the default.",
 	};
 	struct config config = {.wait_s = WAIT_DEFAULT_S};

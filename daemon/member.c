@@ -20,6 +20,7 @@
 #include "daemon/lifecycle.h"
 #include "daemon/member_stop.h"
 #include "daemon/notify.h"
+#include "daemon/placement.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "status/members.h"
@@ -50,6 +51,7 @@ struct self {
 	unsigned disk_failures;
 	struct leader_cloud cloud;
 	struct member_stop stop;
+	struct placement placement;
 	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
 	uint32_t number_last;         /* highest segment number exposed in earlier roles */
 	struct backlog backlog;       /* not uploaded when the leader was unmounted */
@@ -327,10 +329,12 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
 	serve->cluster = &shown;
+	serve->placement = &self->placement;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
 	if (serves && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
+	serve->placement = NULL;
 	cluster_serve(self->cluster, NULL);
 	if (role == CLUSTER_LEADER)
 		end_leading(self);
@@ -601,6 +605,9 @@ int member_run(struct serve *serve)
 					   .take_over = serve->options->take_over ||
 							serve->options->take_back};
 	self.stop.cluster = self.cluster;
+	self.placement = (struct placement){.cluster = self.cluster,
+					    .node = self.identity.node,
+					    .mountpoint = serve->mountpoint};
 	warn_of_options(&self);
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);

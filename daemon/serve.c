@@ -13,6 +13,7 @@
 #include "daemon/http.h"
 #include "daemon/lifecycle.h"
 #include "daemon/notify.h"
+#include "daemon/placement.h"
 #include "daemon/retry.h"
 #include "daemon/timeline.h"
 #include "daemon/unmount_watcher.h"
@@ -161,16 +162,20 @@ static int start_http(struct serve *serve, bool first, struct reterr *err)
 	return 0;
 }
 
-/* Mounts if ENGINE is the FIRST, and serves until the role ends. Returns the exit code. */
-static int serve_mounted(struct serve *serve, struct engine *engine, bool first,
+/* Mounts if STORE's engine is the FIRST, and serves until the role ends. Returns the exit code. */
+static int serve_mounted(struct serve *serve, const struct store *store, bool first,
 			 struct retry *reload)
 {
+	struct engine *engine = store->engine;
 	struct fs *fs = serve->fs;
 	struct reterr err = {0};
 	int r = 0;
 
 	if (lifecycle_step(fs_lacks_metadata(fs) ? ON_NO_METADATA : ON_READY) == LIFECYCLE_LOADING)
 		r = retry_start(reload);
+	if (r == 0 && serve->placement)
+		r = placement_start(serve->placement, fs, store->properties,
+				    serve->role == FS_ROLE_LEADER);
 	notify_handle_signals(!serve->daemon);
 	if (r == 0 && serve->options->http)
 		r = start_http(serve, first, &err);
@@ -282,7 +287,8 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) && retry_start(&yield) < 0)
 		(void)yield_if_fenced(serve);
 	final_upload_arm(&serve->upload, serve->store, store, serve->options->stop_timeout_ms);
-	int code = serve_mounted(serve, store->engine, first, &reload);
+	int code = serve_mounted(serve, store, first, &reload);
+	placement_stop(serve->placement);
 	retry_stop(&yield);
 	http_stop(serve->http);
 	serve->http = NULL;

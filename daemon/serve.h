@@ -17,6 +17,7 @@ struct daemon;
 struct http;
 struct etcd_settings;
 struct options;
+struct placement;
 struct secret;
 struct store;
 struct timeline;
@@ -35,6 +36,7 @@ struct serve {
 	struct fs *fs;                        /* outlives each engine; NULL before the first one */
 	enum fs_role role;                    /* of the current engine */
 	const struct fs_cluster *cluster;     /* NULL for a standalone store */
+	struct placement *placement;          /* likewise */
 	struct final_upload upload;
 };
 

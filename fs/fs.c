@@ -174,7 +174,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	invariant(fs->opens && !fs->engine);
 	fs->had_role[fs->options.role] = true;
 	options_fill(fs, options);
-	programs_next_role(&fs->programs);
+	programs_next_role(&fs->programs, options->role != FS_ROLE_FOLLOWER);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
 	int r = role_begin(fs, e, err);

@@ -27,6 +27,8 @@ struct hash;
 struct members_status;
 struct remote_caller;
 struct request;
+struct run_lease;
+struct run_table;
 struct tree;
 struct uuid;
 
@@ -219,6 +221,10 @@ bool fs_leads(struct fs *fs);
 
 /* Whether a program of an earlier role still exists (core/programs.h). No role becomes fenced later. */
 bool fs_is_fenced(struct fs *fs);
+/* What the supervisors of `protofs run` have reported. Lives as long as FS. */
+struct run_table *fs_supervisors(struct fs *fs);
+/* Call before fs_run, which borrows LEASE. NULL: programs start without one. */
+void fs_set_lease(struct fs *fs, const struct run_lease *lease);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */
 void fs_report(struct fs *fs, const struct reterr *event);

@@ -71,7 +71,7 @@ _protofs_words() {
 	key:1) echo 'status passwd export import' ;;
 	snapshot:1) echo 'create list diff rollback delete' ;;
 	config:1) echo 'get set' ;;
-	config:[3-9]) echo 'durability upload_interval bucket_keep snapshot_interval snapshot_keep sse sse_kms_key storage_class' ;;
+	config:[3-9]) echo 'durability upload_interval bucket_keep snapshot_interval snapshot_keep run_handover sse sse_kms_key storage_class' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -14,9 +15,10 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/fd.h"
 #include "process/log.h"
 
-enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200 };
+enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
 
 /* Asks the keeper to kill the command, since it could not forward a SIGKILL. */
 #define SIGNAL_KILL_COMMAND SIGRTMAX
@@ -29,18 +31,57 @@ static int status_of(int wait_status)
 
 /* ---- Killing descendants --------------------------------------------------------------------- */
 
-/* The pid of a child cannot be reused before it is reaped, so this never hits another process. */
-static void kill_children(void)
+static bool is_child(long pid)
 {
+	siginfo_t unused;
+
+	return waitid(P_PID, (id_t)pid, &unused, WEXITED | WNOHANG | WNOWAIT) == 0;
+}
+
+/* 0 if there is none. */
+static long parent_of(long pid)
+{
+	static const char label[] = "\nPPid:";
+	char path[64], text[512] = "";
+
+	(void)snprintf(path, sizeof(path), "/proc/%ld/status", pid);
+	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const char *line = fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 ? strstr(text, label)
+									   : NULL;
+	return line ? strtol(line + strlen(label), NULL, 10) : 0;
+}
+
+static bool is_descendant(long pid)
+{
+	for (int i = 0; i < GENERATIONS_MAX && pid > 1; i++) {
+		pid = parent_of(pid);
+		if (pid == getpid())
+			return true;
+	}
+	return false;
+}
+
+/* Whether /proc belongs to the pid namespace of this process. */
+static bool has_own_proc(void)
+{
+	char self[32] = "";
+
+	return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+	       strtol(self, NULL, 10) == getpid();
+}
+
+/* A killed child that closes a file of a frozen mount cannot exit, so it keeps its own children. */
+static void sweep(void)
+{
+	const bool sees_parents = has_own_proc();
 	DIR *processes = opendir("/proc");
 	const struct dirent *entry;
-	siginfo_t unused;
 
 	if (!processes)
 		return; /* the caller keeps waiting for them */
 	while ((entry = readdir(processes))) {
 		const long pid = strtol(entry->d_name, NULL, 10);
-		if (pid > 0 && waitid(P_PID, (id_t)pid, &unused, WEXITED | WNOHANG | WNOWAIT) == 0)
+		if (pid > 0 && (is_child(pid) || (sees_parents && is_descendant(pid))))
 			(void)kill((pid_t)pid, SIGKILL);
 	}
 	(void)closedir(processes);
@@ -55,7 +96,7 @@ static void kill_descendants(void)
 	while ((reaped = waitpid(-1, NULL, WNOHANG)) >= 0) {
 		if (reaped > 0)
 			continue;
-		kill_children();
+		sweep();
 		clock_sleep_ms(pause_ms);
 		if (pause_ms < SWEEP_PAUSE_MAX_MS)
 			pause_ms += SWEEP_PAUSE_MS;
@@ -124,30 +165,47 @@ static bool has_exited(pid_t command)
 	}
 }
 
-/* Forwards the signals of PARENT until the command has to end. Returns its exit status. */
-static int keep(pid_t parent, pid_t command, const sigset_t *signals)
+/* Forwards the signals of PARENT until the command has to end. Returns the reason of must_end, if any. */
+static const char *watch(pid_t parent, const struct keeper_command *options, pid_t command,
+			 const sigset_t *signals)
 {
-	int status = 0;
+	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
 
 	while (getppid() == parent && !has_exited(command)) {
+		const char *reason = options->must_end ? options->must_end(options->arg) : NULL;
+		if (reason)
+			return reason;
 		siginfo_t info;
-		const int number = sigwaitinfo(signals, &info);
+		const int number = sigtimedwait(signals, &info, options->must_end ? &pause : NULL);
 		if (number < 0 || number == SIGCHLD || number == SIGCONT || info.si_pid != parent)
 			continue;
 		if (number == SIGNAL_KILL_COMMAND)
 			break;
 		(void)kill(command, number);
 	}
+	return NULL;
+}
+
+/* Returns the exit status of the command. */
+static int keep(pid_t parent, const struct keeper_command *options, pid_t command,
+		const sigset_t *signals)
+{
+	const char *reason = watch(parent, options, command, signals);
+	int status = SIGKILL;
+
 	(void)kill(command, SIGKILL); /* it may not have its process group yet */
 	(void)kill(-command, SIGKILL);
-	(void)waitpid(command, &status, 0);
+	if (reason) {
+		sweep(); /* the log may block */
+		log_warning("killing '%s': %s", options->argv[0], reason);
+	}
+	(void)waitpid(command, &status, WNOHANG); /* it may have exited by itself */
 	kill_descendants();
 	return status_of(status);
 }
 
 /* Runs in the keeper, and returns its exit status. All SIGNALS are blocked. */
-static int run_keeper(pid_t parent, char *const argv[], const struct passwd *user,
-		      const sigset_t *signals)
+static int run_keeper(pid_t parent, const struct keeper_command *options, const sigset_t *signals)
 {
 	int sockets[2];
 	pid_t command = -1;
@@ -159,15 +217,15 @@ static int run_keeper(pid_t parent, char *const argv[], const struct passwd *use
 	    socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) == 0)
 		command = fork();
 	if (command > 0)
-		return keep(parent, command, signals);
-	const int r = command < 0 ? -errno : execute(argv, user, sockets);
-	log_error("cannot start '%s': %s", argv[0], strerror(-r));
+		return keep(parent, options, command, signals);
+	const int r = command < 0 ? -errno : execute(options->argv, options->user, sockets);
+	log_error("cannot start '%s': %s", options->argv[0], strerror(-r));
 	return KEEPER_CANNOT_EXECUTE;
 }
 
 /* ---- The caller ------------------------------------------------------------------------------ */
 
-int keeper_start(char *const argv[], const struct passwd *user, pid_t *ret)
+int keeper_start(const struct keeper_command *command, pid_t *ret)
 {
 	const pid_t parent = getpid();
 	sigset_t all, before;
@@ -178,7 +236,7 @@ int keeper_start(char *const argv[], const struct passwd *user, pid_t *ret)
 	(void)sigprocmask(SIG_BLOCK, &all, &before);
 	const pid_t keeper = fork();
 	if (keeper == 0)
-		_exit(run_keeper(parent, argv, user, &all));
+		_exit(run_keeper(parent, command, &all));
 	const int r = keeper < 0 ? -errno : 0;
 	(void)sigprocmask(SIG_SETMASK, &before, NULL);
 	if (r == 0)

@@ -24,11 +24,19 @@
 /* Exit statuses, as a shell reports them. */
 enum { KEEPER_CANNOT_EXECUTE = 127, KEEPER_SIGNALLED = 128 /* plus the signal */ };
 
+struct keeper_command {
+	char *const *argv;
+	const struct passwd *user; /* NULL: the caller's */
+	/* The keeper polls this, and kills the command if it returns a reason. May be NULL. */
+	const char *(*must_end)(const void *arg);
+	const void *arg;
+};
+
 /*
- * Starts ARGV in a new session, as USER unless that is NULL. The command inherits the descriptors
- * that lack FD_CLOEXEC. RET is the keeper. -errno of fork(2).
+ * Starts COMMAND in a new session. It inherits the descriptors that lack FD_CLOEXEC. RET is the
+ * keeper. -errno of fork(2).
  */
-MUST_CHECK int keeper_start(char *const argv[], const struct passwd *user, pid_t *ret);
+MUST_CHECK int keeper_start(const struct keeper_command *command, pid_t *ret);
 
 /* Sends the signal NUMBER to the command. SIGKILL goes to all of its descendants too. */
 void keeper_signal(pid_t keeper, int number);

@@ -10,8 +10,7 @@
 #include "base/fd.h"
 #include "base/hash.h"
 
-/* Opens the directory, and applies the fcntl(2) COMMAND to LOCK at the mountpoint's offset. */
-static int apply(const char *mountpoint, int command, struct flock *lock)
+int run_lock_open_directory(const char *mountpoint)
 {
 	const char *slash = strrchr(mountpoint, '/');
 	char parent[PATH_MAX];
@@ -19,11 +18,22 @@ static int apply(const char *mountpoint, int command, struct flock *lock)
 	if (!slash)
 		return -EINVAL;
 	(void)snprintf(parent, sizeof(parent), "%.*s/", (int)(slash - mountpoint), mountpoint);
+	const int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+/* Opens the directory, and applies the fcntl(2) COMMAND to LOCK at the mountpoint's offset. */
+static int apply(const char *mountpoint, int command, struct flock *lock)
+{
+	const char *slash = strrchr(mountpoint, '/');
+
+	if (!slash)
+		return -EINVAL;
 	lock->l_whence = SEEK_SET;
 	lock->l_start = (off_t)(hash64_of(slash, strlen(slash)) >> 2);
 	lock->l_len = 1;
-	CLEANUP(fd_close) int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0 || fcntl(fd, command, lock) < 0)
+	CLEANUP(fd_close) int fd = run_lock_open_directory(mountpoint);
+	if (fd >= 0 && fcntl(fd, command, lock) < 0)
 		return -errno;
 	return fd_take(&fd);
 }

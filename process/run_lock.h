@@ -6,12 +6,15 @@
  * lock on the directory that contains the mountpoint, at an offset derived from the mountpoint's
  * name. The kernel releases it when the last process that inherited it exits.
  *
- * MOUNTPOINT is canonical. Neither function accesses the mount.
+ * MOUNTPOINT is canonical. No function accesses the mount.
  */
 #ifndef PROTOFS_PROCESS_RUN_LOCK_H
 #define PROTOFS_PROCESS_RUN_LOCK_H
 
 #include "base/attr.h"
+
+/* Opens the directory that contains MOUNTPOINT. Returns the descriptor, or -errno. */
+MUST_CHECK int run_lock_open_directory(const char *mountpoint);
 
 /* Returns the descriptor that holds the lock, or -errno. */
 MUST_CHECK int run_lock_take(const char *mountpoint);

@@ -1,6 +1,9 @@
-/* What a daemon tells `protofs run` through .ctl/run. fs/core/programs.h has the rules. */
+/* What a daemon and `protofs run` tell each other. fs/core/programs.h has the rules. */
 #ifndef PROTOFS_PROCESS_RUN_ORDER_H
 #define PROTOFS_PROCESS_RUN_ORDER_H
+
+#include <stdbool.h>
+#include <stddef.h>
 
 enum run_order {
 	RUN_ORDER_WAIT,   /* this member does not lead */
@@ -22,6 +25,39 @@ static inline const char *run_order_line(enum run_order order)
 	static const char *const lines[RUN_ORDERS] = {"wait\n", "fenced\n", "run\n", "stop\n",
 						      "kill\n"};
 	return lines[order];
+}
+
+/* What a supervisor writes to .ctl/supervisors: the prefix of an event, then its name. */
+enum run_event {
+	RUN_EVENT_PRESENT,
+	RUN_EVENT_STARTED,
+	RUN_EVENT_STOPPED, /* on an order or a signal */
+	RUN_EVENT_FAILED,
+	RUN_EVENT_FINISHED, /* by itself, with status 0 */
+	RUN_EVENTS,
+};
+
+enum {
+	RUN_NAME_SIZE = 64,
+	RUN_PRESENT_MS = 1000, /* between two reports */
+	RUN_STABLE_MS = 10000, /* a command that has run this long has started successfully */
+};
+
+static inline const char *run_event_prefix(enum run_event event)
+{
+	static const char *const prefixes[RUN_EVENTS] = {
+		"present:", "started:", "stopped:", "failed:", "finished:"};
+	return prefixes[event];
+}
+
+/* Whether NAME can be reported as it is. Any other is reported by its hash. */
+static inline bool run_name_is_plain(const char *name)
+{
+	size_t length = 0;
+
+	while (name[length] > ' ' && name[length] <= '~')
+		length++;
+	return name[length] == '\0' && length < RUN_NAME_SIZE;
 }
 
 #endif

@@ -58,6 +58,10 @@ static const struct {
 				"etcd could not make this member take over"},
 	[HEALTH_CLUSTER_MISMATCH] = {"cluster_mismatch", HEALTH_DEGRADED,
 				     "the cluster differs from the options of `cluster start`"},
+	[HEALTH_RUN_FAILING] = {"run_failing", HEALTH_DEGRADED,
+				"a command of `protofs run` keeps failing: see its log"},
+	[HEALTH_RUN_MISSING] = {"run_missing", HEALTH_DEGRADED,
+				"a command runs nowhere: start `protofs run` on this leader"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
 	[HEALTH_METADATA_REMOTE] = {"metadata_remote", HEALTH_DEGRADED,
@@ -171,6 +175,10 @@ void health_evaluate(const struct status_report *report, struct health *ret)
 {
 	*ret = (struct health){.state = HEALTH_OK};
 	check_store(report, ret);
+	if (report->run_failing.code)
+		add(ret, HEALTH_RUN_FAILING, report->run_failing.text);
+	if (report->run_missing.code)
+		add(ret, HEALTH_RUN_MISSING, report->run_missing.text);
 	if (report->has_cloud)
 		check_cloud(report, ret);
 	if (report->has_members)

@@ -44,6 +44,8 @@ struct status_report {
 	bool metadata_remote;         /* a writer has some metadata only in the cloud */
 	bool metadata_large;          /* it takes more than its share of disk_max */
 	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
+	struct reterr run_failing;    /* a command of `protofs run`; code 0: none */
+	struct reterr run_missing;    /* likewise, one whose supervisor only other members have */
 	bool has_cloud, has_members;  /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;

@@ -55,6 +55,13 @@ enum option_durability properties_durability(struct properties *p)
 	return atomic_load(&p->durability);
 }
 
+bool properties_run_handover(struct properties *p)
+{
+	const struct property_set values = values_now(p);
+
+	return strcmp(effective_value(p->settings, &values, PROPERTY_RUN_HANDOVER), "no") != 0;
+}
+
 struct cloud_policy properties_policy(struct properties *p)
 {
 	const struct property_set values = values_now(p);

@@ -46,6 +46,7 @@ void properties_attach_uploader(struct properties *properties, struct engine *en
 				struct uploader *uploader);
 
 enum option_durability properties_durability(struct properties *properties);
+bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
 
 /* For the mount, and for commands that open the tree. Lives as long as PROPERTIES. */

@@ -1,6 +1,7 @@
 /*
- * The supervisor polls .ctl/run for orders (process/run_order.h). That file is its only channel to
- * the daemon, so it also works in another container.
+ * The supervisor polls .ctl/run for orders, and reports to .ctl/supervisors (process/run_order.h). It
+ * needs only the mount and the directory above, so it also works in another container. A frozen daemon
+ * blocks the supervisor, so the keeper watches the lease (process/run_lease.h).
  *
  *              RUN                STOP, or SIGTERM             timeout, KILL
  *    WAITING -------> RUNNING ---------------------> STOPPING ---------------> KILLING
@@ -16,17 +17,21 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/digits.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "process/exit_code.h"
 #include "process/keeper.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/run_lease.h"
 #include "process/run_lock.h"
 #include "process/run_order.h"
 #include "store/store.h"
@@ -34,17 +39,18 @@
 
 enum {
 	POLL_MS = 50,
-	RESTART_MS = 1000, /* after a failure; doubles until the command runs for STABLE_MS */
+	RESTART_MS = 1000, /* after a failure; doubles until the command runs for RUN_STABLE_MS */
 	RESTART_MAX_MS = 8000,
-	STABLE_MS = 10000,
 	INHERITED_FD_MIN = 100, /* shell scripts redirect the low numbers */
 };
 
 enum state { WAITING, RUNNING, STOPPING, KILLING };
 
 struct registration {
-	int orders; /* .ctl/run */
-	int lock;   /* of process/run_lock.h; negative if it cannot be taken */
+	int orders;               /* .ctl/run */
+	int lock;                 /* of process/run_lock.h; negative if it cannot be taken */
+	bool leased;              /* the daemon holds a lease that is visible here */
+	uint64_t clock_offset_ms; /* from this clock to the daemon's, modulo 2^64 */
 };
 
 struct supervisor {
@@ -55,8 +61,9 @@ struct supervisor {
 	pid_t keeper;
 	uint64_t restart_ms;     /* the last pause after a failure */
 	uint64_t start_after_ms; /* the end of that pause */
-	const char *obstacle;    /* the reason for waiting that was logged last */
-	bool exits;              /* when the state is next WAITING */
+	uint64_t report_due_ms;
+	const char *obstacle; /* the reason for waiting that was logged last */
+	bool exits;           /* when the state is next WAITING */
 	int exit_code;
 };
 
@@ -69,14 +76,14 @@ static void enter(struct supervisor *self, enum state state)
 
 /* ---- The daemon ------------------------------------------------------------------------------ */
 
-static int open_orders(const char *mountpoint, int flags)
+static int open_control(const char *mountpoint, const char *name, int flags)
 {
 	char path[PATH_MAX];
 	CLEANUP(fd_close) int views = views_open(mountpoint, path);
 
 	if (views < 0)
 		return views;
-	const int fd = openat(views, ".ctl/run", flags | O_CLOEXEC);
+	const int fd = openat(views, name, flags | O_CLOEXEC);
 	return fd < 0 ? -errno : fd;
 }
 
@@ -93,10 +100,60 @@ static int read_order(int fd)
 	return -EPROTO;
 }
 
+/* The command does not depend on reports: an older daemon takes none, and a newer one logs a refusal. */
+static void report(struct supervisor *self, enum run_event event)
+{
+	const char *mountpoint = self->options->mountpoint, *name = self->options->name;
+
+	if (event == RUN_EVENT_PRESENT && clock_now_ms() < self->report_due_ms)
+		return;
+	self->report_due_ms = clock_now_ms() + RUN_PRESENT_MS;
+	if (mountinfo_at(mountpoint, NULL) < 0)
+		return;
+	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
+	if (fd >= 0 && run_name_is_plain(name))
+		(void)dprintf(fd, "%s%s", run_event_prefix(event), name);
+	else if (fd >= 0)
+		(void)dprintf(fd, "%s#%" PRIx64, run_event_prefix(event),
+			      hash64_of(name, strlen(name)));
+}
+
+/* A daemon with a lease shows its clock, which differs from this one in another time namespace. */
+static int find_lease(const char *mountpoint, struct registration *ret)
+{
+	const uint64_t before_ms = clock_now_ms();
+	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_RDONLY);
+	const uint64_t after_ms = clock_now_ms();
+	char line[32] = "";
+	const char *text = line;
+	uint64_t daemon_ms = 0;
+
+	if (fd < 0)
+		return fd == -ENOENT ? 0 : fd;
+	if (read(fd, line, sizeof(line) - 1) < 0)
+		return -errno;
+	ret->leased = digits_take(&text, &daemon_ms) == 0;
+	ret->clock_offset_ms =
+		before_ms <= daemon_ms && daemon_ms <= after_ms ? 0 : daemon_ms - after_ms;
+	return 0;
+}
+
+/* Runs in the keeper. */
+static const char *check_lease(const void *arg)
+{
+	const struct supervisor *self = arg;
+	const uint64_t now_ms = clock_now_ms() + self->registration.clock_offset_ms;
+
+	if (!run_lease_has_expired(self->registration.lock, self->options->mountpoint, now_ms))
+		return NULL;
+	return "its lease has ended: the daemon is frozen or gone, or no longer leads";
+}
+
 static void registration_done(struct registration *registration)
 {
 	fd_close(&registration->lock);
 	fd_close(&registration->orders);
+	registration->leased = false;
 }
 
 static int make_inheritable(int *fd)
@@ -128,7 +185,7 @@ static int enroll(const struct supervisor_options *options, struct registration 
 	/* A copy of a mount has the file too. */
 	if (mountinfo_at(options->mountpoint, NULL) < 0)
 		return -ENOENT;
-	ret->orders = open_orders(options->mountpoint, O_RDWR);
+	ret->orders = open_control(options->mountpoint, ".ctl/run", O_RDWR);
 	if (ret->orders == -EAGAIN || ret->orders == -EROFS)
 		return RUN_ORDER_WAIT;
 	int r = ret->orders < 0 ? ret->orders : lock_name(ret->orders, options->name);
@@ -143,11 +200,13 @@ static int enroll(const struct supervisor_options *options, struct registration 
 	if (pwrite(ret->orders, "1", 1, 0) < 0 && errno == ENOLCK)
 		log_warning(
 			"the daemon cannot see a lock on the directory above '%s', so after a crash "
-			"it would not wait for the command to end: make that directory readable, and "
+			"it would not wait for the command to end, and a freeze would not end it: make that directory readable, and "
 			"share it between the containers",
 			options->mountpoint);
+	else
+		r = find_lease(options->mountpoint, ret);
 	/* The daemon is still alive, so its successor will find the lock. */
-	return read_order(ret->orders);
+	return r < 0 ? r : read_order(ret->orders);
 }
 
 /* ---- Waiting --------------------------------------------------------------------------------- */
@@ -194,10 +253,12 @@ static const char *obstacle_of(const char *mountpoint, int result)
 static void try_to_start(struct supervisor *self)
 {
 	const struct supervisor_options *options = self->options;
-	int reader = open_orders(options->mountpoint, O_RDONLY);
+	int reader = open_control(options->mountpoint, ".ctl/run", O_RDONLY);
 	int r = reader < 0 ? reader : read_order(reader);
 
 	fd_close(&reader);
+	if (r >= 0)
+		report(self, RUN_EVENT_PRESENT);
 	if (r == -EACCES && mountinfo_at(options->mountpoint, NULL) < 0)
 		r = -ENOENT;    /* the bare directory may be closed */
 	if (r != RUN_ORDER_RUN) /* failures in an earlier leadership do not delay the next */
@@ -208,7 +269,13 @@ static void try_to_start(struct supervisor *self)
 		r = enroll(options, &self->registration);
 	if (r == RUN_ORDER_RUN) {
 		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
-		r = keeper_start(options->argv, options->user, &self->keeper);
+		const struct keeper_command command = {
+			.argv = options->argv,
+			.user = options->user,
+			.must_end = self->registration.leased ? check_lease : NULL,
+			.arg = self};
+		r = keeper_start(&command, &self->keeper);
+		report(self, RUN_EVENT_STARTED);
 		if (r == 0) {
 			enter(self, RUNNING);
 			return;
@@ -267,12 +334,13 @@ static void note_exit(struct supervisor *self, int status)
 {
 	const uint64_t now_ms = clock_now_ms();
 
+	report(self, status == 0 ? RUN_EVENT_FINISHED : RUN_EVENT_FAILED);
 	if (status == 0 || status == KEEPER_CANNOT_EXECUTE) {
 		self->exits = true;
 		self->exit_code = status == 0 ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 		return;
 	}
-	if (self->restart_ms == 0 || now_ms - self->since_ms >= STABLE_MS)
+	if (self->restart_ms == 0 || now_ms - self->since_ms >= RUN_STABLE_MS)
 		self->restart_ms = RESTART_MS;
 	else if (self->restart_ms < RESTART_MAX_MS)
 		self->restart_ms *= 2;
@@ -288,12 +356,15 @@ static void watch(struct supervisor *self)
 	if (!keeper_reap(self->keeper, &status)) {
 		if (self->state != KILLING)
 			follow_order(self);
+		report(self, RUN_EVENT_PRESENT);
 		return;
 	}
 	/* A command may notice a failover first. Its status then says nothing about it. */
 	if (self->state == RUNNING && !self->exits &&
 	    read_order(self->registration.orders) == RUN_ORDER_RUN)
 		note_exit(self, status);
+	else
+		report(self, RUN_EVENT_STOPPED);
 	registration_done(&self->registration);
 	enter(self, WAITING);
 }

@@ -51,7 +51,7 @@ struct control_request {
 	uint8_t secret[JOIN_SECRET_SIZE];     /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD; STATUS from a member: its own */
-	struct slice certificate;  /* JOIN, RENEW: a signing request; or see rotation.c */
+	struct slice certificate;  /* JOIN, RENEW: a CSR; STATUS: an offer; or see rotation.c */
 	struct etcd_settings etcd; /* sent only with SET_COORDINATOR */
 };
 

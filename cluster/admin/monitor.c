@@ -1,7 +1,8 @@
 /*
  * A follower asks its leader for the status or, while it has none, all members. The request
  * carries the follower's address, so a member that has moved is found again as soon as it reaches
- * any other. Older versions answer such a request too, and ignore the address.
+ * any other. It also carries the follower's offer (offers.h). Older versions answer such a request
+ * too, and ignore both.
  */
 #include "cluster/admin/monitor.h"
 
@@ -15,6 +16,7 @@
 #include "base/cond.h"
 #include "cluster/admin/changes.h"
 #include "cluster/admin/control_client.h"
+#include "cluster/offers.h"
 #include "cluster/transport/address.h"
 
 enum { TICK_MS = 500, ASK_LEADER_MS = 3000, ASK_ALL_MS = 1000, ANSWER_MS = 2000 };
@@ -24,6 +26,7 @@ struct monitor {
 	const struct identity *identity;
 	struct changes changes;
 	uint64_t asked_ms, asked_term;
+	char offer[CLUSTER_OFFER_SIZE]; /* as last sent */
 	pthread_t thread;
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
@@ -54,6 +57,8 @@ static void ask(struct monitor *monitor, const struct member *member)
 	if (link_dial(monitor->identity, member->address, member->node, ANSWER_MS, &link, NULL) < 0)
 		return;
 	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
+	request.certificate = (struct slice){.data = (const uint8_t *)monitor->offer,
+					     .size = strlen(monitor->offer)};
 	int r = control_ask(link, &request, ANSWER_MS, &answer, NULL);
 	link->ops->free(link);
 	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
@@ -63,11 +68,15 @@ static void ask(struct monitor *monitor, const struct member *member)
 static void ask_others(struct monitor *monitor, const struct cluster_status *status)
 {
 	const uint32_t self = monitor->identity->node;
-	const bool knows_view = status->leader != 0 && status->term == monitor->asked_term;
+	char offer[CLUSTER_OFFER_SIZE] = "";
 
+	cluster_get_offer(monitor->cluster, self, offer);
+	const bool is_routine = status->leader != 0 && status->term == monitor->asked_term &&
+				strcmp(offer, monitor->offer) == 0;
 	if (status->leader == self ||
-	    clock_now_ms() < monitor->asked_ms + (knows_view ? ASK_LEADER_MS : ASK_ALL_MS))
+	    clock_now_ms() < monitor->asked_ms + (is_routine ? ASK_LEADER_MS : ASK_ALL_MS))
 		return;
+	memcpy(monitor->offer, offer, sizeof(offer));
 	for (unsigned i = 0; i < status->count && pause_for(monitor, 0); i++) {
 		const struct member *member = &status->members[i].member;
 		if (member->node != self && (status->leader == 0 || status->leader == member->node))
@@ -100,9 +109,11 @@ void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
 	struct control_request request;
 	struct address address;
 
-	if (control_read_request(CONTROL_STATUS, payload, &request) == 0 &&
-	    address_split(request.address, &address, NULL) == 0)
-		cluster_set_address(cluster, peer, request.address);
+	if (control_read_request(CONTROL_STATUS, payload, &request) < 0 ||
+	    address_split(request.address, &address, NULL) < 0)
+		return; /* `protofs cluster` sends no address */
+	cluster_set_offer(cluster, peer, request.certificate);
+	cluster_set_address(cluster, peer, request.address);
 }
 
 static void destroy(struct monitor *monitor)

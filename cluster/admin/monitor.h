@@ -21,7 +21,7 @@ MUST_CHECK int monitor_start(struct cluster *cluster, const struct identity *ide
 void monitor_stop(struct monitor *monitor);
 void monitor_free(struct monitor *monitor);
 
-/* Takes the address that the monitor of member PEER has put into the status request PAYLOAD. */
+/* Takes the address and offer that the monitor of PEER has put into the status request PAYLOAD. */
 void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload);
 
 #endif

@@ -201,8 +201,9 @@ struct core {
 	uint64_t election_due_ms; /* when the election timer expires */
 	uint64_t term_seen;       /* highest term reported by any peer */
 	uint64_t pre_vote_term;
-	bool removed;    /* a peer reported that this member was removed */
-	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
+	bool removed;     /* a peer reported that this member was removed */
+	uint32_t target;  /* of a leadership transfer: a peer, this candidate, or 0 */
+	bool handed_over; /* this member has won its last election as such a target */
 
 	enum core_resignation resigned; /* for the caller to report and to clear */
 	uint32_t gone_back;          /* likewise: a peer that has less than it acknowledged, or 0 */

@@ -111,6 +111,7 @@ static void next_phase(struct core *core)
 		begin_term(core);
 	if (core->phase == CORE_CANDIDATE && is_elected(core)) {
 		core->leader = core->node;
+		core->handed_over = core->target == core->node;
 		core->target = 0;
 		enter(core, CORE_CATCH_UP);
 		core_note_progress(core);

@@ -156,6 +156,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	A follower starts an election after one to two times this without a heartbeat: 1s to 1min (default 1500ms). A leader
 	steps down after three times this without a majority. Use the same value on all members.
 
+*run_handover*=yes|no
+	Whether a leader hands over if *protofs run* is missing or failing there (default yes). For maintenance, set it to no
+	with *protofs config set*.
+
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
 	working directory is stale, or in a dead mount, can change no file by any path, so a server that outlived a failover
@@ -212,7 +216,7 @@ _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seco
 
 # SETTINGS
 
-*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *sse*, *sse_kms_key* and *storage_class* are
+*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
@@ -483,7 +487,11 @@ root or as the owner of the mount. It waits while _MNT_ is not mounted. _COMMAND
 
 _COMMAND_ is stopped before a leadership transfer, and before the daemon exits on a signal. It is killed, with all its descendants,
 when the member is deposed or its disk is too full for a clean stop, or when the daemon or *protofs run* dies. Until they have all ended, the member accepts no change as a
-leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds.
+leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds. If the daemon of a member freezes, _COMMAND_ is killed
+before the next leader starts it.
+
+If _COMMAND_ fails three times in a row, or only followers have a *protofs run* of its name, health is degraded. The leader then
+hands over to a member whose *protofs run* waits, unless *run_handover* is no.
 
 SIGTERM, SIGINT and SIGQUIT stop _COMMAND_ and end *protofs run*; SIGHUP, SIGUSR1 and SIGUSR2 are passed on. The exit status is 0
 then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be executed, or exits with 127.
@@ -610,7 +618,7 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
 :  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data), _run_
-   (for *protofs run*)
+   and _supervisors_ (for *protofs run*)
 
 These files in _.ctl/_ take commands:
 

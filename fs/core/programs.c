@@ -7,6 +7,7 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
+#include "process/run_lease.h"
 #include "process/run_lock.h"
 #include "status/members.h"
 #include "tree/tree.h"
@@ -23,21 +24,34 @@ void programs_init(struct programs *programs, const char *mountpoint)
 {
 	*programs = (struct programs){.role = 1, .may_inherit = may_be_locked(mountpoint)};
 	pthread_mutex_init(&programs->lock, NULL);
+	run_table_init(&programs->supervisors);
 }
 
 void programs_done(struct programs *programs)
 {
+	run_table_done(&programs->supervisors);
 	pthread_mutex_destroy(&programs->lock);
 }
 
-void programs_next_role(struct programs *programs)
+void programs_next_role(struct programs *programs, bool leads)
 {
 	pthread_mutex_lock(&programs->lock);
 	programs->role++;
 	programs->earlier += programs->current;
 	programs->current = 0;
 	programs->stop_until_ms = 0;
+	run_table_next_role(&programs->supervisors, leads, clock_now_ms());
 	pthread_mutex_unlock(&programs->lock);
+}
+
+struct run_table *fs_supervisors(struct fs *fs)
+{
+	return &fs->programs.supervisors;
+}
+
+void fs_set_lease(struct fs *fs, const struct run_lease *lease)
+{
+	fs->programs.lease = lease;
 }
 
 /* ---- The fence ------------------------------------------------------------------------------- */
@@ -107,14 +121,20 @@ bool fs_leads(struct fs *fs)
 	return standing_of(fs) == LEADS && !fs_is_fenced(fs) && !fs_is_stopping(fs);
 }
 
+bool programs_may_start(struct fs *fs)
+{
+	return fs_leads(fs) && (!fs->programs.lease || run_lease_allows_start(fs->programs.lease));
+}
+
 int programs_add(struct fs *fs, uint64_t *ret)
 {
 	struct programs *programs = &fs->programs;
 
-	if (!fs_leads(fs))
+	if (!programs_may_start(fs))
 		return -EAGAIN;
 	pthread_mutex_lock(&programs->lock);
 	programs->current++;
+	run_table_set_programs(&programs->supervisors, programs->current);
 	*ret = programs->role;
 	pthread_mutex_unlock(&programs->lock);
 	return 0;
@@ -127,6 +147,7 @@ void programs_remove(struct programs *programs, uint64_t ticket)
 		programs->current--;
 	else
 		programs->earlier--;
+	run_table_set_programs(&programs->supervisors, programs->current);
 	pthread_mutex_unlock(&programs->lock);
 }
 

@@ -15,7 +15,8 @@
  * 3. The same holds while a program of an earlier daemon exists (process/run_lock.h).
  * 4. A leader that stays fenced hands over (daemon/serve.c).
  *
- * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is a leaf.
+ * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is
+ * taken before that of the supervisors' table.
  */
 #ifndef PROTOFS_FS_CORE_PROGRAMS_H
 #define PROTOFS_FS_CORE_PROGRAMS_H
@@ -25,6 +26,7 @@
 
 #include "fs/core/view.h"
 #include "process/run_order.h"
+#include "process/run_table.h"
 
 struct programs {
 	pthread_mutex_t lock;
@@ -33,6 +35,8 @@ struct programs {
 	uint64_t stop_until_ms;  /* 0 before STOP; under LOCK */
 	atomic_uint earlier;     /* programs of earlier roles; written under LOCK */
 	atomic_bool may_inherit; /* an earlier daemon's programs are not known to have ended */
+	struct run_table supervisors;
+	const struct run_lease *lease; /* of a leader, or NULL; constant while requests are served */
 };
 
 void programs_init(struct programs *programs, const char *mountpoint);
@@ -42,14 +46,16 @@ void programs_done(struct programs *programs);
 bool fs_is_stopping(const struct fs *fs);
 
 /* Call between two roles. */
-void programs_next_role(struct programs *programs);
+void programs_next_role(struct programs *programs, bool leads);
 /* Call repeatedly after fs_stop(). Whether the role should go on, for programs that are stopping. */
 bool programs_delay_stop(struct fs *fs);
 
 /* -EROFS if fs_is_fenced(), and ERR says why. */
 MUST_CHECK int programs_check_fence(struct fs *fs, struct reterr *err);
 
-/* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless fs_leads(). */
+/* Whether fs_leads(), and the lease allows a start. */
+bool programs_may_start(struct fs *fs);
+/* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless one may start. */
 MUST_CHECK int programs_add(struct fs *fs, uint64_t *ret);
 void programs_remove(struct programs *programs, uint64_t ticket);
 /* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */

@@ -278,6 +278,8 @@ struct view {
 	 * request_check_leader().
 	 */
 	bool any_member;
+	/* Writes change nothing in the store, so they reach the view in every role. */
+	bool stores_nothing;
 };
 
 /* ---- Services for views --------------------------------------------------------------------- */

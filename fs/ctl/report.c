@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
+#include "process/run_table.h"
 #include "tree/tree.h"
 
 /* The uploader sees only durable bytes. The cloud also lacks those that are still in memory. */
@@ -47,6 +48,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,
 	};
+	run_table_problems(fs_supervisors(fs), clock_now_ms(), &ret->run_failing,
+			   &ret->run_missing);
 	tree_dirty(tree, &dirty);
 	engine_stats(engine, &ret->stats);
 	ret->stats.bytes_pending += dirty.bytes;

@@ -2,9 +2,12 @@
 #include "fs/ctl/run.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/core/core.h"
+#include "process/run_lease.h"
 #include "process/run_lock.h"
 
 int ctl_run_open(struct fs_request *request, int flags, struct opened *ret)
@@ -18,7 +21,7 @@ static enum run_order order_for(struct fs *fs, uint64_t ticket)
 {
 	if (ticket != 0)
 		return programs_order(fs, ticket);
-	if (fs_leads(fs))
+	if (programs_may_start(fs))
 		return RUN_ORDER_RUN;
 	return !fs_only_reads(fs) && fs_is_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
 }
@@ -64,4 +67,26 @@ bool ctl_run_resume(struct fs_request *request, int flags)
 	(void)request;
 	(void)flags;
 	return true;
+}
+
+/* ---- .ctl/supervisors ------------------------------------------------------------------------ */
+
+int ctl_run_show_clock(struct fs_request *request, struct buf *out)
+{
+	const struct run_lease *lease = request->fs->programs.lease;
+
+	return lease && lease->directory >= 0 ? buf_printf(out, "%" PRIu64 "\n", clock_now_ms())
+					      : 0;
+}
+
+int ctl_run_hear(struct fs_request *request, const char *text)
+{
+	const int r = run_table_hear(fs_supervisors(request->fs), text, clock_now_ms());
+
+	if (r != -ENOSPC)
+		return r;
+	return reterr_set(
+		&request->err, r,
+		"health and handovers cover only %d commands of `protofs run`: combine some",
+		RUN_COMMANDS_MAX);
 }

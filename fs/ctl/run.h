@@ -20,4 +20,8 @@ MUST_CHECK int ctl_run_write(struct fs_request *request, uint64_t handle, int fl
 void ctl_run_release(struct fs_request *request, uint64_t handle, int flags);
 bool ctl_run_resume(struct fs_request *request, int flags);
 
+/* .ctl/supervisors reads as the clock of the lease, if there is one, and takes the reports of run_order.h. */
+MUST_CHECK int ctl_run_show_clock(struct fs_request *request, struct buf *out);
+MUST_CHECK int ctl_run_hear(struct fs_request *request, const char *text);
+
 #endif

@@ -10,7 +10,7 @@
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
  *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
- *    run     see run.h
+ *    run, supervisors   see run.h
  *    allow-data-loss   see data_loss.h; accept is its older name
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
@@ -235,7 +235,7 @@ static int do_config(struct fs_request *request, const char *text)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/* A file has either its own VIEW, or MAKE for reading, COMMAND for writing, or both. */
+/* The usual view calls MAKE for reading and COMMAND for writing. A file may have its own VIEW. */
 struct ctl_file {
 	const char *name;
 	const struct view *view;
@@ -245,7 +245,7 @@ struct ctl_file {
 	bool of_cloud;     /* exists only if the store has a cloud */
 };
 
-static const struct view view_ctl_roots, view_ctl_run;
+static const struct view view_ctl_roots, view_ctl_run, view_ctl_supervisors;
 
 #define LOSS_COMMANDS "the UUID of a segment in wal/in/, or space, or cloud"
 
@@ -273,6 +273,11 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "run", .view = &view_ctl_run},
 	{.name = "counters", .make = make_counters},
 	{.name = "config", .make = make_config, .command = do_config, .takes = "NAME=VALUE"},
+	{.name = "supervisors",
+	 .view = &view_ctl_supervisors,
+	 .make = ctl_run_show_clock,
+	 .command = ctl_run_hear,
+	 .takes = "the reports of `protofs run`"},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -410,6 +415,18 @@ static const struct view view_ctl_run = {
 	.write = ctl_run_write,
 	.release = ctl_run_release,
 	.resume = ctl_run_resume,
+};
+
+static const struct view view_ctl_supervisors = {
+	.name = "supervisors of .ctl",
+	.getattr = file_getattr,
+	.setattr = file_setattr,
+	.open = file_open,
+	.read = text_read,
+	.write = file_write,
+	.release = text_release,
+	.resume = text_resume,
+	.stores_nothing = true,
 };
 
 /* ---- The directory -------------------------------------------------------------------------- */

@@ -73,6 +73,8 @@ const struct option_row option_table[] = {
 	 "How long a worker polls for the next request before it sleeps (default 50)"},
 	{"election_timeout", OPTION_NUMBER, VALUE_TIME, MOUNT(election_ms), 1000, 60000, "TIME",
 	 "Fail over when the leader is silent for this long: 1s to 1m (default 1500ms)"},
+	{"run_handover", OPTION_ANSWER, 0, MOUNT(run_handover), 0, 0, "yes|no",
+	 "Hand over if `protofs run` is missing or failing on the leader (default yes)"},
 	FLAG("fence_programs", fence_programs,
 	     "When a leader steps down, open files and working directories become stale"),
 	FLAG("follow", follow, "Mount a clone as a read replica, which follows its bucket"),

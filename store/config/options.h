@@ -41,6 +41,7 @@ struct options {
 	uint64_t spin_us;
 	uint64_t election_ms;
 	uint64_t stop_timeout_ms; /* 0: a stop uploads nothing */
+	enum option_answer run_handover;
 	uint64_t snapshot_interval_ms, snapshot_keep_ms;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */

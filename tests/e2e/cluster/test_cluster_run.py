@@ -39,10 +39,14 @@ def wait_ended(pids):
     wait_for(lambda: not any(map(is_alive, pids)), "all processes of the command end")
 
 
+def reasons(mnt):
+    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
+
+
 def check_fenced(mnt):
     check_errno(errno.EROFS, "a change while an old process exists", write, mnt / "new", b"")
     check_in("still has a process", errors_text(mnt), ".ctl/errors")
-    check_in("old_program", [reason["reason"] for reason in stats(mnt)["health"]["reasons"]], "the health")
+    check_in("old_program", reasons(mnt), "the health")
 
 
 @test
@@ -228,6 +232,7 @@ def a_deposed_member_changes_nothing_until_its_command_has_ended():
         old, others = cluster.writer(), cluster.followers()
         pids = wait_started(old.supervisor, old, [])
         pause(old.supervisor.process.pid)
+        pause(pids[0])  # or the keeper would end the command with its lease
         pause(old.mount.pid)
         new = wait_for(lambda: next((member for member in others if answer(member, "/leader") == 200), None), "a failover")
         wait_started(new.supervisor, new, ["start"])
@@ -247,6 +252,55 @@ def a_deposed_member_changes_nothing_until_its_command_has_ended():
         cluster.elect(old)
         old.supervisor.wait_says("started\n", 2)
         wait_only_leader(cluster, old)
+
+
+@test
+def the_command_of_a_frozen_daemon_ends():
+    # The shell cannot exit while it closes its file, so the keeper never becomes the parent of its child.
+    server = 'setsid sleep 1000 & exec 3>"$0/open"; echo "child $!."; wait'
+    with Cluster(2) as cluster:
+        leader = cluster.writer()
+        with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
+            supervisor.wait_says("child")
+            pause(leader.mount.pid)
+            try:
+                supervisor.wait_says("its lease has ended")
+                children = re.findall(r"child (\d+)\.", supervisor.output())
+                wait_ended(children)
+            finally:
+                os.kill(leader.mount.pid, signal.SIGCONT)
+            supervisor.wait_says("child", len(children) + 1)
+
+
+@test
+def a_failing_command_gives_each_member_one_turn():
+    need_full_run("pauses between restarts")
+    with Cluster(2, "election_timeout=1m") as cluster, contextlib.ExitStack() as stack:
+        old, new = cluster.writer(), cluster.followers()[0]
+        for member in old, new:
+            member.supervisor = stack.enter_context(Supervisor("--name=my db", member, "--", "false"))
+        wait_for(lambda: "run_failing" in reasons(old), "the health of the first leader", interval=0.1)
+        wait_for(lambda: "run_failing" in reasons(new), "the other member has had its turn", interval=0.1)
+        check_in("times in a row", errors_text(old), "the reason for the handover")
+        new.supervisor.wait_says("has failed", 4)
+        check("hands over" not in errors_text(new), "the leadership has returned at once")
+
+
+@test
+def leadership_moves_to_a_supervisor_unless_that_is_paused():
+    need_full_run("the grace period")
+    with Cluster(3, "election_timeout=1m") as cluster:
+        first, (bare, supervised) = cluster.writer(), cluster.followers()
+        protofs("config", "set", first, "run_handover=Off")
+        cluster.elect(bare)
+        with serving(supervised) as supervisor:
+            wait_for(lambda: "run_missing" in reasons(bare), "the health of the leader", interval=0.1)
+            time.sleep(1)  # nothing must happen
+            check_eq(bare.role(), "writer", "the role while handovers are paused")
+            protofs("config", "set", bare, "run_handover=", ok=(0, 1))  # on a slow disk, the handover interrupts its sync
+            wait_started(supervisor, supervised, [])
+            check_in("has a supervisor on member", errors_text(bare), "the reason for the handover")
+            check("run_missing" not in reasons(bare) + reasons(supervised), "the reason remains")
 
 
 main()

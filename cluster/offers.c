@@ -1,0 +1,59 @@
+/* The newest offer of each member; see offers.h. */
+#include "cluster/offers.h"
+
+#include <string.h>
+
+#include "cluster/running.h"
+
+/* The monitor repeats an offer more often than this. */
+enum { OFFER_VALID_MS = 7000 };
+
+/* Under LOCK. NULL if NODE is no member. After a membership change, the slot may hold another's. */
+static struct offer *slot_of(struct cluster *cluster, uint32_t node)
+{
+	const struct cluster_config *config = &cluster->core.state.config;
+	const struct member *member = cluster_config_find(config, node);
+
+	return member ? &cluster->roster.offers[member - config->members] : NULL;
+}
+
+void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	struct offer *offer = slot_of(cluster, node);
+	if (offer) {
+		*offer = (struct offer){.node = node,
+					.term = cluster->core.state.term,
+					.until_ms = clock_now_ms() + OFFER_VALID_MS};
+		if (text.size > 0 && text.size < sizeof(offer->text))
+			memcpy(offer->text, text.data, text.size);
+	}
+	(void)pthread_mutex_unlock(&cluster->lock);
+}
+
+void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE])
+{
+	ret[0] = '\0';
+	(void)pthread_mutex_lock(&cluster->lock);
+	const struct offer *offer = slot_of(cluster, node);
+	if (offer && offer->node == node && offer->term == cluster->core.state.term &&
+	    clock_now_ms() < offer->until_ms)
+		memcpy(ret, offer->text, sizeof(offer->text));
+	(void)pthread_mutex_unlock(&cluster->lock);
+}
+
+uint64_t cluster_election_ms(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	const uint64_t election_ms = cluster->core.election_ms;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return election_ms;
+}
+
+bool cluster_was_handed_over(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	const bool handed_over = cluster->core.handed_over;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return handed_over;
+}

@@ -1,0 +1,23 @@
+/*
+ * What the daemon needs to place the commands of `protofs run`. A follower's *offer* is a text that
+ * its monitor sends with each status request. Older members send none, and ignore it. Thread-safe.
+ */
+#ifndef PROTOFS_CLUSTER_OFFERS_H
+#define PROTOFS_CLUSTER_OFFERS_H
+
+#include "cluster/cluster.h"
+
+enum { CLUSTER_OFFER_SIZE = 2049 };
+
+/* Records the offer of member NODE, which may be this one. One that is too long counts as empty. */
+void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text);
+/* RET is empty unless NODE has made an offer lately, and in this term. */
+void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE]);
+
+uint64_t cluster_election_ms(struct cluster *cluster);
+/* Whether this leader was elected by a leadership transfer, so that its predecessor has stopped. */
+bool cluster_was_handed_over(struct cluster *cluster);
+/* Begins a leadership transfer to NODE. False: NODE is not eligible, or another transfer has begun. */
+bool cluster_yield_to(struct cluster *cluster, uint32_t node);
+
+#endif

@@ -1,0 +1,35 @@
+/*
+ * A member's thread for the commands of `protofs run`. On a follower it publishes which supervisors
+ * wait. On the leader it renews their lease (process/run_lease.h), and hands over to a member that
+ * would serve them better (process/run_table.h).
+ */
+#ifndef PROTOFS_DAEMON_PLACEMENT_H
+#define PROTOFS_DAEMON_PLACEMENT_H
+
+#include "daemon/retry.h"
+#include "process/run_lease.h"
+
+struct cluster;
+struct fs;
+struct properties;
+
+struct placement {
+	struct cluster *cluster;
+	uint32_t node;
+	const char *mountpoint;
+	/* Private, initially zero: */
+	struct fs *fs;
+	struct properties *properties;
+	bool leads;
+	struct run_lease lease;  /* while it LEADS */
+	uint64_t yield_after_ms; /* outlasts a transfer that fails */
+	struct retry thread;
+};
+
+/* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as retry_start(). */
+MUST_CHECK int placement_start(struct placement *placement, struct fs *fs,
+			       struct properties *properties, bool leads);
+/* Accepts NULL, and a PLACEMENT that has not started. */
+void placement_stop(struct placement *placement);
+
+#endif
