@@ -21,6 +21,7 @@
 #include "daemon/member_stop.h"
 #include "daemon/notify.h"
 #include "daemon/placement.h"
+#include "daemon/space_watch.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "status/members.h"
@@ -345,14 +346,25 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	return code;
 }
 
-/* The same, but a leader that cannot write exits, which causes a failover. */
+static int serve_follower(struct self *self, struct reterr *err)
+{
+	struct space_watch watch = {0};
+
+	if (engine_needs_room(self->store.engine))
+		space_watch_start(&watch, self->serve->store);
+	const int code = serve_role(self, CLUSTER_FOLLOWER, err);
+	space_watch_stop(&watch);
+	return code;
+}
+
+/* As serve_role(), but a leader that cannot write exits, which causes a failover. */
 static int serve_writable(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct reterr why = {0};
 	int code = EXIT_CODE_DONE;
 
 	if (role == CLUSTER_FOLLOWER)
-		return serve_role(self, role, err);
+		return serve_follower(self, err);
 	int r = engine_check_writable(self->store.engine, &why);
 	if (r == 0) {
 		atomic_store(&self->disk_failed, false);
@@ -401,6 +413,25 @@ static int report_unwritten(int code)
 	return EXIT_CODE_DONE;
 }
 
+/* If a full disk prevents a clean close between two roles, the next engine recovers as after a crash. */
+static int close_engine(struct self *self, struct reterr *err)
+{
+	struct reterr cause = {0}, event;
+
+	self->number_last = engine_number_last(self->store.engine);
+	const int r = store_shut(&self->store, &cause);
+	if (r == 0)
+		return 0;
+	if (!self->serve->fs || (r != -ENOSPC && r != -EDQUOT))
+		return reterr_set(err, r, "%s", store_why(&cause, r));
+	(void)reterr_set(
+		&event, r,
+		"this member changes its role on a full disk (%.300s). Acknowledged data is safe. Free space here",
+		store_why(&cause, r));
+	notify_report(NULL, &event);
+	return 0;
+}
+
 /* Opens, serves and closes one engine. Returns the exit code. */
 static int run_role(void *arg)
 {
@@ -436,8 +467,7 @@ static int run_role(void *arg)
 	if (self->serve->fs &&
 	    (code == -ENOSPC || (code == -EROFS && atomic_load(&self->cloud.fenced))))
 		code = report_unwritten(code);
-	self->number_last = engine_number_last(self->store.engine);
-	r = store_shut(&self->store, code < 0 ? NULL : &err);
+	r = close_engine(self, code < 0 ? NULL : &err);
 	if (code < 0)
 		r = code;
 	if (r < 0) {

@@ -5,11 +5,9 @@
 #include "daemon/standalone.h"
 
 #include <errno.h>
-#include <string.h>
-#include <sys/statvfs.h>
 
 #include "daemon/notify.h"
-#include "daemon/retry.h"
+#include "daemon/space_watch.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/cloud.h"
@@ -18,18 +16,10 @@
 #include "store/replica.h"
 #include "store/store.h"
 
-enum {
-	SPACE_POLL_MS = 1000,
-	SPACE_POLLS_MAX = 300, /* then reopen anyway: statvfs does not show a raised quota */
-	SPACE_GAIN_MIN = 1 << 20,
-};
-
 struct standalone {
 	struct serve *serve;
 	struct store store;
 	struct reterr *err;
-	uint64_t free_least; /* in bytes, since the engine was opened on a full disk */
-	unsigned polls;
 };
 
 static int open_replica(const struct serve *serve, struct store *store, struct reterr *err)
@@ -86,26 +76,6 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 	return r;
 }
 
-static uint64_t free_space(const char *path)
-{
-	struct statvfs disk;
-
-	return statvfs(path, &disk) == 0 ? (uint64_t)disk.f_bfree * disk.f_frsize : 0;
-}
-
-static bool poll_free_space(void *arg)
-{
-	struct standalone *self = arg;
-	const uint64_t now = free_space(self->serve->store);
-
-	if (now < self->free_least)
-		self->free_least = now;
-	if (now < self->free_least + SPACE_GAIN_MIN && ++self->polls < SPACE_POLLS_MAX)
-		return false;
-	notify_reopen(NULL);
-	return true;
-}
-
 /* The store stays locked. If this fails, it has no engine. */
 static int reopen_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
@@ -131,10 +101,7 @@ static int run_role(void *arg)
 {
 	struct standalone *self = arg;
 	struct serve *serve = self->serve;
-	struct retry poll = {.attempt = poll_free_space,
-			     .arg = self,
-			     .pause_ms = SPACE_POLL_MS,
-			     .pause_max_ms = SPACE_POLL_MS};
+	struct space_watch watch = {0};
 
 	int r = serve->fs ? reopen_engine(serve, &self->store, self->err) : 0;
 	if (r < 0)
@@ -142,17 +109,10 @@ static int run_role(void *arg)
 	serve->role = serve->options->follow                  ? FS_ROLE_REPLICA
 		      : engine_needs_room(self->store.engine) ? FS_ROLE_DISK_FULL
 							      : FS_ROLE_STANDALONE;
-	if (serve->role == FS_ROLE_DISK_FULL) {
-		self->free_least = free_space(serve->store);
-		self->polls = 0;
-		r = retry_start(&poll);
-	}
-	if (r < 0)
-		log_warning(
-			"cannot watch the disk of '%s' (%s): free some space, and mount it again",
-			serve->store, strerror(-r));
+	if (serve->role == FS_ROLE_DISK_FULL)
+		space_watch_start(&watch, serve->store);
 	int code = serve_engine(serve, &self->store, self->err);
-	retry_stop(&poll);
+	space_watch_stop(&watch);
 	return code;
 }
 

@@ -67,6 +67,29 @@ def a_leader_whose_disk_is_full_gives_way_and_follows():
         wait_same(cluster.members)
 
 
+@test
+def a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
+    """Another program has taken the space of the store's reserve, too."""
+    need_root("a small tmpfs")
+    with temporary_dir() as disk, contextlib.ExitStack() as stack:
+        run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", disk])
+        stack.callback(run, ["umount", "--lazy", disk])
+        cluster = stack.enter_context(Cluster(first_at=f"{disk}/store"))
+        full, others = cluster.elect(cluster.members[0]), cluster.followers()
+        with Work(cluster) as work:
+            work.wait(20)
+            os.truncate(f"{disk}/store/reserve", 0)
+            check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(96 * MIB))
+            wait_for(lambda: any(member.role() == "writer" for member in others), "another member leads")
+            work.wait(5)
+        wait_for(lambda: not full.mount.daemon.alive() or full.role() == "follower", "the full member follows")
+        check(full.mount.daemon.alive(), "the full member has exited")
+        os.unlink(f"{disk}/filler")
+        cluster.wait_level()
+        wait_same(cluster.members)
+        work.check(full)
+
+
 def restore(snapshot, store, like_a_disk):
     """A snapshot of a disk also restores the birth times of files. Overwriting in place has that effect."""
     for where, _, names in os.walk(store):
