@@ -190,14 +190,55 @@ static int wait_for_room(struct engine_segment *segment)
 	return r;
 }
 
+/* Most appends pass no ERR, so the limit is also reported, once per episode. */
+static int refuse_at_disk_max(struct engine *e, uint64_t used, struct reterr *err)
+{
+	struct reterr why;
+
+	int r = reterr_set(
+		&why, -ENOSPC,
+		"disk_max is reached, and nothing more is written: segments take %" PRIu64
+		" bytes of disk, and may take %" PRIu64
+		" beside the cache. Data that is not uploaded yet, or is still being written, cannot be evicted",
+		used, e->options.disk_max);
+	if (!atomic_exchange(&e->disk_max_reported, true))
+		engine_report(e, &why);
+	return reterr_set(err, r, "%s", why.text);
+}
+
+static uint64_t slack(const struct engine *e)
+{
+	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
+	const uint64_t share = e->options.disk_max / SHARE;
+
+	return share < SLACK_MIN ? SLACK_MIN : share > SLACK_MAX ? SLACK_MAX : share;
+}
+
+uint64_t engine_room(struct engine *e)
+{
+	const uint64_t charged = engine_disk_charged(e);
+
+	return charged > e->options.disk_max ? 0 : e->options.disk_max - charged + slack(e) / 2;
+}
+
+int engine_await_room(struct engine *e)
+{
+	const struct engine_options *options = &e->options;
+
+	if (engine_room(e) > 0 ||
+	    (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
+	    reclaim_pinned(e))
+		return 0;
+	return refuse_at_disk_max(e, engine_disk_used(e), NULL);
+}
+
 /*
  * Owns APPENDING, no lock held: enforces disk_max. Returns 1 if it waited, so the caller must
- * recheck the segment. Most appends pass no ERR, so the limit is also reported, once per episode.
+ * recheck the segment.
  */
 static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine *e = segment->engine;
-	struct reterr why = {0};
 
 	segment_lock(segment);
 	/* An import is evictable only when complete, so it would wait for itself. */
@@ -220,6 +261,8 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 			(void)!wait_for_room(segment);
 		return segment->slowed;
 	}
+	if (waits && engine_class_is_tree(segment->class) && used - e->options.disk_max <= slack(e))
+		return 0;
 	/* Excess metadata costs one wait, which fails while the remote takes no uploads. */
 	if (atomic_exchange(&segment->slowed, false) && charged <= e->options.disk_max)
 		waits = false;
@@ -228,15 +271,7 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 		atomic_store(&e->disk_max_reported, false);
 		return waits;
 	}
-	int r = reterr_set(
-		&why, -ENOSPC,
-		"disk_max is reached, and nothing more is written: segments take %" PRIu64
-		" bytes of disk, and may take %" PRIu64
-		" beside the cache. Data that is not uploaded yet, or is still being written, cannot be evicted",
-		used, e->options.disk_max);
-	if (!atomic_exchange(&e->disk_max_reported, true))
-		engine_report(e, &why);
-	return reterr_set(err, r, "%s", why.text);
+	return refuse_at_disk_max(e, used, err);
 }
 
 /* Segment locked, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */

@@ -16,6 +16,14 @@ void engine_set_resident(struct engine_segment *segment, bool resident);
  */
 uint64_t engine_disk_charged(struct engine *e);
 
+/*
+ * The tree appends under its locks, so its segments may exceed disk_max by a slack before an append
+ * waits. Returns how much file data it may accept now, which includes half of the slack; 0 above disk_max.
+ */
+uint64_t engine_room(struct engine *e);
+/* Waits for eviction if there is no room. 0: check again; -ENOSPC. */
+MUST_CHECK int engine_await_room(struct engine *e);
+
 /* engine_options.disk_max; 0: no limit. */
 uint64_t engine_disk_max(const struct engine *e);
 

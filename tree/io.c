@@ -132,22 +132,15 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 	       atomic_load(&tree->gc->credit) < (int64_t)size;
 }
 
-int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
-	       unsigned flags)
+MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
+				     size_t size, uint64_t offset, unsigned flags)
 {
 	struct fetches fetches;
 	struct range range = {.offset = offset, .size = size};
 	struct inode inode;
 	struct file *file;
 
-	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);
-	if (r == 0)
-		r = limit_dirty_memory(tree);
-	if (r == 0)
-		r = free_space_take_write(tree->gc, number, &range);
-	flusher_note_use(tree->flusher);
-	if (r == 0)
-		r = file_get(tree->files, number, &file);
+	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
 	fetches_begin(&fetches);
@@ -164,6 +157,27 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	if (r == 0)
 		r = drop_privileges(tree, file, flags & TREE_KEEP_SETID ? 0 : inode.mode);
 	file_put(tree->files, file);
+	return r;
+}
+
+int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
+	       unsigned flags)
+{
+	const uint64_t cost = size_max(size, PAGE_SIZE_);
+
+	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);
+	if (r == 0)
+		r = limit_dirty_memory(tree);
+	if (r == 0)
+		r = free_space_take_write(tree->gc, number,
+					  &(struct range){.offset = offset, .size = size});
+	flusher_note_use(tree->flusher);
+	if (r == 0)
+		r = room_take(tree->gc, cost);
+	if (r < 0)
+		return r;
+	r = write_admitted(tree, number, data, size, offset, flags);
+	room_release(tree->gc, cost);
 	return r;
 }
 

@@ -65,7 +65,9 @@ struct collector {
 	atomic_ullong claimed;  /* bytes that the current step has yet to copy */
 	atomic_ullong reclaimable; /* garbage that the last collection did not need to free */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
-	atomic_bool writer_collects; /* the holder of LOCK is a writer that lacks space */
+	atomic_llong room_credit;     /* the same for room_take() */
+	_Atomic(uint64_t) room_taken; /* by writes in progress */
+	atomic_bool writer_collects;  /* the holder of LOCK is a writer that lacks space */
 
 	atomic_bool running; /* see struct tree_progress */
 	atomic_ullong copied, to_copy, collections, freed;
@@ -194,5 +196,10 @@ struct budget {
 struct budget free_space_budget(struct collector *gc);
 /* Has the engine allocate enough for a compaction and one victim. */
 void free_space_size_reserve(struct collector *gc);
+
+/* room.c. No lock held: waits until disk_max admits a write of SIZE bytes. -ENOSPC, -EINTR. */
+MUST_CHECK int room_take(struct collector *gc, uint64_t size);
+/* That write has ended. */
+void room_release(struct collector *gc, uint64_t size);
 
 #endif

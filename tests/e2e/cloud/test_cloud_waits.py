@@ -251,12 +251,22 @@ def hundreds_of_fsyncs_that_wait_for_the_upload_delay_no_other_request():
         outage.end()
 
 
+def change_names(mnt):
+    """Makes the log grow, and looks at the files that are being written."""
+    for n in range(300):
+        os.symlink("x" * 1000, mnt / "new")
+        os.rename(mnt / "new", mnt / f"link{n}")
+    write(mnt / "empty", b"", sync=True)
+    for name in filter(str.isdigit, os.listdir(mnt)):
+        os.stat(mnt / name)
+
+
 def segments_size(store):
     return int(run(["du", "-sb", store / "segments"], ok=(0, 1)).out.split()[0])  # files come and go
 
 
 @test
-def writers_that_wait_at_disk_max_can_be_killed_and_delay_no_reader():
+def writers_that_wait_at_disk_max_can_be_killed_and_delay_no_other_request():
     port, data = free_port(), random_bytes(MIB)
     with faulty() as (server, store), store.mount("receivers=1", "disk_max=16M", f"http=127.0.0.1:{port}") as mnt, \
             Outage(server, mnt, "PUT") as outage:
@@ -270,12 +280,15 @@ def writers_that_wait_at_disk_max_can_be_killed_and_delay_no_reader():
             check_eq(outage.answers(read_direct, fd, MIB), data, "a local file")
             os.close(fd)
             outage.answers(report_on, mnt, port)
+            wait_for(lambda: (now := stats(mnt))["disk_used_bytes"] > now["disk_max_bytes"], "the writers to wait")
+            outage.answers(change_names, mnt)
         finally:
             for writer in writers:
                 writer.terminate()
         for writer in writers:
             writer.wait(PROMPT)
-        mnt.kill9()  # an unmount would report that the dirty pages do not fit
+        check(stats(mnt)["disk_used_bytes"] < 20 * MIB, "the store has exceeded its slack")
+        mnt.terminate()  # all accepted writes fit
 
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
