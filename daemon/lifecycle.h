@@ -18,7 +18,7 @@
  *             segments are not disturbed.
  *   SERVING   Requests are served.
  *   DRAINING  The engine's role is out of date. Requests in progress finish; the mount stays.
- *   STOPPING  Final. The daemon unmounts and closes the store.
+ *   STOPPING  Final. The daemon unmounts, uploads (final_upload.h) and closes the store.
  *
  * An event without an arrow is ignored. OPEN precedes the reading of the role, so ignoring
  * REOPEN in CLOSED loses no role change.

@@ -178,7 +178,8 @@ Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *n
 
 ## protofs umount TARGET
 
-Unmounts, waits until the store is closed, and reports what the cloud lacks. Fails if data could not be made durable locally.
+Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
+cloud lacks. Fails if data could not be made durable locally.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
@@ -188,7 +189,7 @@ Unmounts, waits until the store is closed, and reports what the cloud lacks. Fai
 	_/sbin/umount.fuse.protofs_.
 
 *-w*, *--wait* _TIME_
-	How long to wait for the daemon (default 60s; 0 does not wait).
+	How long to wait for the daemon (default: its upload, and 60s; 0 does not wait).
 
 *--flush*
 	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
@@ -531,7 +532,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
 	are throttled; while the cloud is unreachable they fail with ENOSPC. At least 320 MiB with the default block
 	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is
-	never evicted, and counts for at most half of the budget.
+	never evicted, and counts for at most half of the budget. Accepted writes may exceed it by 3 %, between 4 and 128 MiB.
 
 *cache_max*=_SIZE_
 	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB).

@@ -142,7 +142,7 @@ def only_the_first_mount_needs_the_bucket():
             refused("mount", "s3://mistyped/data", b.mnt, env=b.env, says=["NoSuchBucket"])
         b.refuses()
         check_eq(b.stores(), [], "stores after failed first mounts")
-        with a.mounted():
+        with a.mounted("--stop-timeout=0"):
             a.sees("one", b"1")
             write(f"{a.mnt}/two", b"2", sync=True)
 

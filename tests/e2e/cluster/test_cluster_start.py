@@ -17,7 +17,8 @@ class Peer:
         command = [PROTOFS, "cluster", "start", self.store, self.mnt, "--address", self.address,
                    "--secret-file", secret or self.peers.secret, *(finds or self.peers.finds), *flags]
         with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent)
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent,
+                                            env=os.environ | KEEP_BACKLOG)
 
     def said(self):
         check(self.process.poll() is None, f"it has ended with {self.process.returncode}: {read_text(self.log)}")
