@@ -189,6 +189,7 @@ struct engine {
 	pthread_mutex_t root_lock;
 	pthread_cond_t root_changed;
 	bool publishing;
+	int unlinks;              /* removals under way in engine_segment_remove_unneeded() */
 	atomic_bool has_dangling; /* also read without the lock, by every append */
 	struct engine_root dangling;
 	uint64_t dangling_base;             /* seq that was current when it was held */

@@ -38,6 +38,26 @@ void roots_await_publisher(struct engine *e)
 	release_publishing(e);
 }
 
+static void count_unlink(struct engine *e, int change)
+{
+	(void)pthread_mutex_lock(&e->root_lock);
+	e->unlinks += change;
+	(void)pthread_cond_broadcast(&e->root_changed);
+	(void)pthread_mutex_unlock(&e->root_lock);
+}
+
+/*
+ * Waits for the removals that were admitted before the newest root. Its publisher can then rely on
+ * every segment that it still finds.
+ */
+static void await_unlinks(struct engine *e)
+{
+	(void)pthread_mutex_lock(&e->root_lock);
+	while (e->unlinks > 0)
+		(void)pthread_cond_wait(&e->root_changed, &e->root_lock);
+	(void)pthread_mutex_unlock(&e->root_lock);
+}
+
 /* The segment of POINTER, unless it is being removed. */
 static struct engine_segment *find_target(struct engine *e, const struct engine_pointer *pointer)
 {
@@ -347,8 +367,10 @@ int engine_root_publish_for(struct engine *e, uint64_t expected,
 	r = publish_in_order(e, expected, keeper, caller, &root, err);
 	/* Even on failure: the dangling root may have been published. */
 	engine_changed(e);
-	if (r == 0)
+	if (r == 0) {
 		background_write(e); /* to pre-zero the root log */
+		await_unlinks(e);
+	}
 	if (r == 1)
 		background_flush(e); /* its atom may have been completed meanwhile */
 	if (r == 0 && keeper)
@@ -413,11 +435,8 @@ static int skip_to(struct engine *e, const struct engine_root *root, struct rete
 	if (root->seq == last + 1)
 		return write_root(e, root, err);
 	r = root_log_put_after_gap(e->root_log, &record);
-	if (r == -EINVAL) { /* the gap is too wide for placeholders */
-		r = root_log_cut_above(e->root_log, 0);
-		if (r == 0)
-			return begin_log(e, root, err);
-	}
+	if (r == -EINVAL) /* the gap is too wide for placeholders */
+		return begin_log(e, root, err);
 	return r < 0 ? reterr_set(err, r, "root %" PRIu64 " cannot be written: %s", root->seq,
 				  strerror(-r))
 		     : 0;
@@ -508,13 +527,16 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 	take_publishing(e);
 	engine_segment_info(e, segment, &info);
 	bool needed = newest(e).root.seq > info.born_root || engine_root_dangling(e, &held) == 0;
-	if (!needed)
+	if (!needed) {
 		(void)atomic_fetch_add(&segment->removers, 1);
+		count_unlink(e, 1);
+	}
 	release_publishing(e);
 	if (needed)
 		return -EPERM;
 	int r = engine_segment_remove(e, segment);
 	(void)atomic_fetch_sub(&segment->removers, 1);
+	count_unlink(e, -1);
 	if (r < 0)
 		background_flush(e); /* the segment stays, which may unblock a dangling root */
 	return r;

@@ -48,6 +48,22 @@ static int prepare_slot(struct root_log *log, uint64_t seq)
 	return 0;
 }
 
+/* PREVIOUS is the hash of the record before RECORD. */
+static int prepare(struct root_log *log, const struct root_record *record,
+		   const struct hash *previous, struct disk_job *job)
+{
+	const uint64_t seq = record->root.seq;
+
+	int r = prepare_slot(log, seq);
+	if (r < 0)
+		return r;
+	log->pending = (struct root_log_entry){.record = *record, .previous = *previous};
+	log->pending.self = root_log_encode(record, previous, slot_of(log, seq - log->first));
+	log->prepared = true;
+	root_log_block_job(log, seq, job);
+	return 0;
+}
+
 int root_log_prepare(struct root_log *log, const struct root_record *record, struct disk_job *job)
 {
 	if (log->read_only)
@@ -55,16 +71,7 @@ int root_log_prepare(struct root_log *log, const struct root_record *record, str
 	uint64_t seq = record->root.seq;
 	invariant(!log->prepared && seq == log->last.record.root.seq + 1);
 	invariant(seq <= ROOT_LOG_SEQ_MAX);
-	int r = prepare_slot(log, seq);
-	if (r < 0)
-		return r;
-
-	uint64_t index = seq - log->first;
-	log->pending = (struct root_log_entry){.record = *record, .previous = log->last.self};
-	log->pending.self = root_log_encode(record, &log->last.self, slot_of(log, index));
-	log->prepared = true;
-	root_log_block_job(log, seq, job);
-	return 0;
+	return prepare(log, record, &log->last.self, job);
 }
 
 void root_log_done(struct root_log *log, int result)
@@ -95,6 +102,9 @@ int root_log_leave_failed(struct root_log *log)
 
 /* ---- A record after lost ones ---- */
 
+/* The hash that the successor of a placeholder in a gap expects. */
+static const struct hash gap_hash = {{0}};
+
 static int write_block_unflushed(struct root_log *log, uint64_t seq)
 {
 	struct disk_job job;
@@ -109,7 +119,6 @@ static int write_block_unflushed(struct root_log *log, uint64_t seq)
  */
 static int write_lost(struct root_log *log, uint64_t to)
 {
-	const struct hash stands_for = {{0}};
 	const uint64_t time_ns = log->last.record.root.time_ns;
 	struct hash previous = log->last.self;
 	int r = 0;
@@ -118,9 +127,9 @@ static int write_lost(struct root_log *log, uint64_t to)
 		r = prepare_slot(log, seq);
 		if (r < 0)
 			return r;
-		root_log_encode_lost(seq, time_ns, &previous, &stands_for,
+		root_log_encode_lost(seq, time_ns, &previous, &gap_hash,
 				     slot_of(log, seq - log->first));
-		previous = stands_for;
+		previous = gap_hash;
 		bool full = (seq - log->first + 1) % ROOT_LOG_BLOCK_RECORDS == 0;
 		if (full || seq + 1 == to)
 			r = write_block_unflushed(log, seq);
@@ -134,12 +143,8 @@ static int put_after_gap(struct root_log *log, const struct root_record *record)
 	struct disk_job job;
 
 	int r = write_lost(log, seq);
-	if (r < 0)
-		return r;
-	pthread_mutex_lock(&log->lock);
-	log->last = (struct root_log_entry){.record.root = {.seq = seq - 1}, .lost = true};
-	pthread_mutex_unlock(&log->lock);
-	r = root_log_prepare(log, record, &job);
+	if (r == 0)
+		r = prepare(log, record, &gap_hash, &job);
 	if (r < 0)
 		return r;
 	r = disk_commit(log->disk, &job, 1);
@@ -149,8 +154,7 @@ static int put_after_gap(struct root_log *log, const struct root_record *record)
 
 int root_log_put_after_gap(struct root_log *log, const struct root_record *record)
 {
-	const struct root_log_entry last = log->last;
-	const uint64_t first = last.record.root.seq + 1, seq = record->root.seq;
+	const uint64_t first = log->last.record.root.seq + 1, seq = record->root.seq;
 
 	if (log->read_only)
 		return -EROFS;
@@ -164,10 +168,7 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 		r = put_after_gap(log, record);
 	if (r == 0)
 		return 0;
-	pthread_mutex_lock(&log->lock);
-	log->last = last;
-	log->poisoned = true;
-	pthread_mutex_unlock(&log->lock);
+	root_log_distrust_file(log);
 	/* Lost records may follow the last one now. */
 	log->read_only = true;
 	return r;
@@ -176,18 +177,19 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 /* ---- A first record with a late seq ---- */
 
 /*
- * Owns "kept". Writes the root's file while "kept" voids all records (truncate.c), then makes this
- * root the first.
+ * Owns "kept". Writes the root's file while "kept" voids all records after the last (truncate.c),
+ * then makes this root the first. Readers see the new first and last record in one step.
  */
 static int begin(struct root_log *log, const struct root_record *record)
 {
 	const uint64_t seq = record->root.seq;
-	const struct root_log_kept none = {.first = 1, .cut = true};
+	const struct root_log_kept old = {
+		.first = log->kept.first, .acknowledged = log->last.record.root.seq, .cut = true};
 	const struct root_log_kept next = {.first = seq, .acknowledged = seq};
 	struct root_log_entry first = {.record = *record};
 
 	log->unsettled = true;
-	int r = root_log_keep(log, &none);
+	int r = root_log_keep(log, &old);
 	if (r == 0)
 		r = root_log_roll(log, seq);
 	if (r == 0) {
@@ -195,11 +197,12 @@ static int begin(struct root_log *log, const struct root_record *record)
 		r = root_log_write_block(log, seq);
 	}
 	if (r == 0)
-		r = root_log_keep(log, &next);
+		r = root_log_write_kept(log->disk, &next);
 	if (r < 0)
 		return r;
 	log->unsettled = false;
 	pthread_mutex_lock(&log->lock);
+	log->kept = next;
 	log->last = first;
 	pthread_mutex_unlock(&log->lock);
 	return 0;
@@ -207,12 +210,12 @@ static int begin(struct root_log *log, const struct root_record *record)
 
 int root_log_begin(struct root_log *log, const struct root_record *record)
 {
-	const uint64_t seq = record->root.seq;
+	const uint64_t seq = record->root.seq, last = log->last.record.root.seq;
 
 	if (log->read_only)
 		return -EROFS;
 	invariant(!log->prepared);
-	if (log->last.record.root.seq || log->kept.first > 1 || seq == 0 || seq > ROOT_LOG_SEQ_MAX)
+	if (seq <= last || (last == 0 && log->kept.first > 1) || seq > ROOT_LOG_SEQ_MAX)
 		return -EINVAL;
 	int r = root_log_settle_cut(log);
 	if (r < 0)
@@ -220,7 +223,7 @@ int root_log_begin(struct root_log *log, const struct root_record *record)
 	root_log_claim_kept(log);
 	r = begin(log, record);
 	root_log_release_kept(log);
-	/* Remove the empty file before it; a failure is harmless. */
+	/* Remove the files before it; a failure is harmless. */
 	if (r == 0)
 		(void)!root_log_prune(log, seq, NULL);
 	return r;

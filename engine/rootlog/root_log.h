@@ -74,8 +74,8 @@ MUST_CHECK bool root_log_last_is_acknowledged(const struct root_log *log);
 MUST_CHECK int root_log_cut_last(struct root_log *log, struct reterr *err);
 
 /*
- * Starts an empty log with RECORD, at any seq, atomically and durably. Needs the publish lock, with
- * nothing prepared. -EINVAL not empty, or an invalid seq; -EROFS; the disk's errors.
+ * Replaces all records, if any, by RECORD, atomically and durably. Needs the publish lock, with
+ * nothing prepared. -EINVAL its seq is invalid or not above the last; -EROFS; the disk's errors.
  */
 MUST_CHECK int root_log_begin(struct root_log *log, const struct root_record *record);
 

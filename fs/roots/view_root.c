@@ -38,7 +38,9 @@ uint64_t root_values_id(uint64_t seq)
 MUST_CHECK static int root_of(struct fs_request *request, struct engine_root *ret)
 {
 	uint64_t seq = node_root_seq(request->id) & ~(SEQ_CURRENT | SEQ_VALUES);
-	return visible_root_get(request, seq, ret);
+	int r = visible_root_get(request, seq, ret);
+	/* If `current` or `current.d` was pruned since its lookup, the kernel repeats that. */
+	return r == -ENOENT && seq != node_root_seq(request->id) ? -ESTALE : r;
 }
 
 /* Where the link ID leads. */

@@ -51,8 +51,23 @@ static void *remove_segment(void *segment)
 	return (void *)(intptr_t)engine_segment_remove_unneeded(e, segment);
 }
 
+/* If set, a reader must find a root in this segment during each write. */
+static struct engine_segment *_Atomic watched;
+
+static void check_watched(void)
+{
+	const struct engine_segment *segment = atomic_load(&watched);
+	struct engine_root root;
+
+	if (!segment || !pthread_equal(pthread_self(), test_thread))
+		return;
+	ck_assert_int_eq(engine_root_current(e, &root), 0);
+	ck_assert(uuid_equal(&root.pointer.segment, engine_segment_uuid(segment)));
+}
+
 static int test_commit(struct disk *d, struct disk_job *jobs, size_t count)
 {
+	check_watched();
 	struct engine_segment *segment = has_root(jobs, count) ? atomic_exchange(&removed, NULL)
 							       : NULL;
 	if (segment) {
@@ -261,6 +276,44 @@ START_TEST(a_segment_stays_that_a_root_on_its_way_needs)
 }
 END_TEST
 
+START_TEST(a_publication_outlasts_an_earlier_removal)
+{
+	struct engine_segment *kept = create(), *segment = create();
+	const struct uuid uuid = *engine_segment_uuid(segment);
+
+	append_frame(kept);
+	append_frame(segment);
+	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	atomic_store(&flusher_is_slow, true);
+	ck_assert_int_eq(pthread_create(&remover, NULL, remove_segment, segment), 0);
+	while (atomic_load(&segment->removers) == 0 && engine_segment_find(e, &uuid))
+		(void)usleep(100);
+	ck_assert_int_eq(publish(kept, 0), 0);
+	ck_assert_ptr_null(engine_segment_find(e, &uuid));
+	ck_assert_int_eq(pthread_join(remover, NULL), 0);
+}
+END_TEST
+
+/* The second gap is too wide for placeholders. */
+START_TEST(readers_have_a_root_while_roots_are_skipped)
+{
+	struct engine_segment *segment = create();
+	const struct engine_root root = {.seq = _i ? 1000000 : 10,
+					 .pointer = {*engine_segment_uuid(segment), FRAME}};
+
+	append_frame(segment);
+	append_frame(segment);
+	ck_assert_int_eq(publish(segment, 0), 0);
+	atomic_store(&watched, segment);
+	ck_assert_int_eq(roots_skip_to(e, &root, NULL), 0);
+	atomic_store(&watched, NULL);
+	check_current(root.seq, FRAME);
+	engine_abandon(e);
+	open_engine();
+	check_current(root.seq, FRAME);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("engine: roots");
@@ -274,6 +327,8 @@ int main(void)
 	tcase_add_test(tcase, a_held_root_whose_bytes_have_come_is_published_by_a_close);
 	tcase_add_loop_test(tcase, a_late_write_of_a_killed_process_hits_no_root, 0, 3);
 	tcase_add_test(tcase, a_segment_stays_that_a_root_on_its_way_needs);
+	tcase_add_test(tcase, a_publication_outlasts_an_earlier_removal);
+	tcase_add_loop_test(tcase, readers_have_a_root_while_roots_are_skipped, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

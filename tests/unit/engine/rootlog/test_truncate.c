@@ -161,6 +161,28 @@ START_TEST(power_cuts_around_a_late_begin)
 }
 END_TEST
 
+START_TEST(power_cuts_around_a_new_beginning)
+{
+	const struct root_record first = record_of(LATE, 1);
+	bool off = true;
+
+	for (uint64_t n = 0; off; n++)
+		for (uint64_t seed = 0; seed < SEEDS; seed++) {
+			begin(seed + 1);
+			sim_disk_cut_after(disk, n);
+			bool done = root_log_begin(root_log, &first) == 0;
+			off = sim_disk_is_off(disk);
+			ck_assert(done || off);
+			lose_power(seed, seed % 4 * 3);
+			open_log();
+			uint64_t last = last_seq();
+			ck_assert(last == LATE || (last == LAST && !done));
+			check_goes_on(last == LATE ? LATE : 1, last, seed);
+			end();
+		}
+}
+END_TEST
+
 /*
  * The NTH call of KIND fails during a truncation or a late begin, and the same process continues.
  * Returns whether there was such a call.
@@ -227,6 +249,7 @@ int main(void)
 	tcase_add_loop_test(tests, power_cuts_around_a_cut, 0, LAST);
 	tcase_add_test(tests, power_cuts_around_a_late_begin);
 	tcase_add_loop_test(tests, a_call_that_fails_costs_no_later_root, 0, 3);
+	tcase_add_test(tests, power_cuts_around_a_new_beginning);
 	tcase_add_test(tests, half_a_cut_can_be_read);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
