@@ -187,11 +187,14 @@ if(TARGET protofs)
 	protofs_program(s3_probe e2e/lib/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	add_library(pause_commit MODULE e2e/lib/pause_commit.c)	# preloaded: stops a daemon in mid-commit
-	target_link_libraries(pause_commit PRIVATE protofs_warnings)
-	target_compile_definitions(pause_commit PRIVATE _GNU_SOURCE)
-	set_target_properties(pause_commit PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
-		LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
+	foreach(library pause_commit pause_killed)	# preloaded: they stop a daemon at a chosen point
+		add_library(${library} MODULE e2e/lib/${library}.c)
+		target_link_libraries(${library} PRIVATE protofs_warnings)
+		target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
+		set_target_properties(${library} PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
+			LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
+	endforeach()
+	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
 	protofs_scripts(e2e e2e)
 	protofs_scripts(crash crash)
 endif()
@@ -232,7 +235,7 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
-	add_dependencies(e2e_programs protofs failfs s3_probe pause_commit failcalls)
+	add_dependencies(e2e_programs protofs failfs s3_probe pause_commit pause_killed failcalls)
 	file(GLOB scripts CONFIGURE_DEPENDS torture/part_*.py)
 	foreach(script IN LISTS scripts)
 		cmake_path(GET script STEM stem)

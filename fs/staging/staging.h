@@ -22,10 +22,14 @@
 struct staging;
 struct staging_name;
 
+/* The copy that fills a file of wal/in; fs/wal/in.c has the transitions. */
+enum staging_copy { STAGING_COPY_INTACT, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED };
+
 struct staging_file {
 	struct node node; /* first */
 	struct staging *dir;
 	atomic_uint_least64_t size; /* of the content; readable without content_lock */
+	_Atomic enum staging_copy copy;
 
 	/* Protects the fields up to ENTERED. */
 	pthread_mutex_t content_lock;
@@ -33,7 +37,6 @@ struct staging_file {
 	uint64_t changes; /* how often the content was changed */
 	uint64_t settled; /* the value of CHANGES when the view last processed the content */
 	bool failed; /* a write has failed since the file was last emptied, so the content has a gap */
-	bool resumed; /* wal/in: it had FAILED and was opened again; the next write may close the gap */
 	uint64_t inherited; /* atoms/in: the value of CHANGES when a process that had not opened the file closed it */
 	/* atoms/in: the atom that the content became, if HAS_POINTER */
 	bool has_pointer;

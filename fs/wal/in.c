@@ -12,6 +12,14 @@
  * that completes a pair imports it and returns any error. Descriptors that outlive the opener
  * complete the file at the last release, whose errors reach only .ctl/errors.
  *
+ *   INTACT --a writer is killed, or a write fails--> ABORTED --open for writing--> REOPENED
+ *      ^                                                                              |
+ *      +--------- a write: the .sum decides whether the copy was resumed well --------+
+ *
+ * Emptying the file counts as reopening it. Only an INTACT copy can become complete. Once the
+ * request of a killed process blocks, it may be answered early and overtaken by the next one. So
+ * a request changes the state before it blocks.
+ *
  * Lock order: import_lock, the segment file's content_lock, that of its .sum, the directory's lock.
  */
 #include "fs/wal/in.h"
@@ -198,8 +206,7 @@ struct pair {
 /* Whether FILE is ready for import. The caller holds its content_lock. */
 static bool is_complete(const struct staging_file *file)
 {
-	return file->settled == file->changes && file->content.size > 0 && !file->failed &&
-	       !file->entered;
+	return file->settled == file->changes && file->content.size > 0 && !file->entered;
 }
 
 /*
@@ -424,55 +431,71 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 	return r < 0 ? r : 0;
 }
 
+static void move_copy(struct staging_file *file, enum staging_copy from, enum staging_copy to)
+{
+	(void)atomic_compare_exchange_strong(&file->copy, &from, to);
+}
+
+/* Makes a changed, intact copy complete, and returns whether it did. Needs content_lock. */
+static bool settle(struct staging_file *file)
+{
+	if (file->settled == file->changes || file->content.size == 0 || file->entered ||
+	    atomic_load(&file->copy) != STAGING_COPY_INTACT)
+		return false;
+	file->settled = file->changes;
+	return true;
+}
+
 static int file_flush(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
-	/* The copy of a killed process is incomplete. */
-	bool killed = process_was_killed(request->pid);
-	bool inherited = staging_file_is_inherited(request, handle);
 
+	if (handle == STAGING_READER)
+		return 0;
+	if (process_was_killed(request->pid)) {
+		atomic_store(&file->copy, STAGING_COPY_ABORTED);
+		return 0;
+	}
+	if (staging_file_is_inherited(request, handle))
+		return 0;
 	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->content_lock);
-	bool changed = file->settled != file->changes && file->content.size > 0;
-	if (killed && changed)
-		file->failed = true;
-	bool complete = changed && !inherited && !file->failed;
-	if (complete)
-		file->settled = file->changes;
+	bool complete = settle(file);
 	pthread_mutex_unlock(&file->content_lock);
 	return complete ? named(request, file) : 0;
 }
 
-/*
- * The first write after an aborted copy resumes it, and the .sum decides whether it is intact. An
- * open without a write leaves it aborted.
- */
 static int file_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	struct staging_file *file = staging_file_of(request->node);
-	bool writes = (flags & O_ACCMODE) != O_RDONLY;
-	if (writes && staging_file_writers(file) == 0) {
-		request_block(request);
-		pthread_mutex_lock(&file->content_lock);
-		file->resumed = file->failed;
-		pthread_mutex_unlock(&file->content_lock);
-	}
+	if ((flags & O_ACCMODE) != O_RDONLY)
+		move_copy(staging_file_of(request->node), STAGING_COPY_ABORTED,
+			  STAGING_COPY_REOPENED);
 	return staging_file_open(request, flags, ret);
+}
+
+static int file_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
+{
+	if ((setting->valid & SET_SIZE) && setting->attr.st_size == 0)
+		move_copy(staging_file_of(request->node), STAGING_COPY_ABORTED,
+			  STAGING_COPY_REOPENED);
+	return staging_file_setattr(request, handle, setting, ret);
 }
 
 static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		      size_t size, uint64_t offset)
 {
 	struct staging_file *file = staging_file_of(request->node);
+
+	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
 	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->content_lock);
 	bool entered = file->entered;
-	if (file->resumed)
-		file->failed = file->resumed = false;
 	pthread_mutex_unlock(&file->content_lock);
-	if (entered)
-		return -EROFS;
-	return staging_file_write(request, handle, flags, data, size, offset);
+	int r = entered ? -EROFS : staging_file_write(request, handle, flags, data, size, offset);
+	if (r < 0)
+		atomic_store(&file->copy, STAGING_COPY_ABORTED);
+	return r;
 }
 
 /*
@@ -509,10 +532,7 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	request_block(request);
 	pthread_mutex_lock(&file->content_lock);
 	/* The caller's close has long returned, so the changes may be those of a new writer. */
-	bool complete = staging_file_writers(file) == 0 && file->settled != file->changes &&
-			file->content.size > 0 && !file->failed && !file->entered;
-	if (complete)
-		file->settled = file->changes;
+	bool complete = staging_file_writers(file) == 0 && settle(file);
 	pthread_mutex_unlock(&file->content_lock);
 	/* RELEASE cannot return an error. */
 	if (complete && named(request, file) < 0 && request->err.code < 0)
@@ -522,7 +542,7 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 static const struct view view_file = {
 	.name = "segment to be restored",
 	.getattr = staging_file_getattr,
-	.setattr = staging_file_setattr,
+	.setattr = file_setattr,
 	.open = file_open,
 	.read = staging_file_read,
 	.write = file_write,

@@ -260,6 +260,30 @@ def an_interrupted_copy():
 
 
 @test
+def a_killed_copy_stays_staged_though_its_close_is_overtaken():
+    script = "import os, sys\nos.write(int(sys.argv[1]), bytes(5000))\nprint(flush=True)\ninput()"
+    library = os.path.join(os.environ["PROTOFS_BUILD"], "tests/e2e/pause_killed.so")
+    segment, data = new_uuid(), bytes(10_000)
+    with Store() as store, temporary_dir() as paused:
+        env = os.environ | {"LD_PRELOAD": library, "PAUSE_KILLED": paused,
+                            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        with store.mount(env=env) as mnt:
+            check(os.path.exists(library), f"{library} is missing")
+            write(mnt / f"wal/in/{segment}.sum", sums_of(data))
+            with open(mnt / f"wal/in/{segment}", "wb") as file, subprocess.Popen(
+                    [sys.executable, "-c", script, str(file.fileno())], pass_fds=[file.fileno()],
+                    stdin=subprocess.PIPE, stdout=subprocess.PIPE) as copy:
+                copy.stdout.readline()
+                write(f"{paused}/{copy.pid}", b"")
+                copy.terminate()
+                copy.wait()
+            os.unlink(f"{paused}/{copy.pid}")
+            check(not is_there(mnt, segment), "half a copy was imported")
+            write(mnt / f"wal/in/{segment}", data)
+            check_eq(read(mnt / f"wal/{segment}"), data, "the second copy")
+
+
+@test
 def signals_do_not_refuse_what_enters():
     """A handled signal does not interrupt the rename or close that imports a segment."""
     with Store() as store, store.mount() as mnt:
