@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Read replicas follow a bucket, and take it over."""
+import sqlite3
 import threading
 
 import s3_fault_server
@@ -94,6 +95,48 @@ def everything_follows_on_rgw():
     need_full_run("a real S3 server")
     with S3Store(rgw()) as store:
         everything_follows(store)
+
+
+def sqlite_is_consistent(owner, replica, mode):
+    take, query = re.findall(r"```sh\n(sqlite3 .*)\n", read_text(f"{CHECKOUT}/docs/guide/replicas.md"))
+    name = f"{mode}.db"
+
+    def as_in_the_guide(command, mnt):
+        command = command.replace("report", mode).replace("app.db", name).replace("system protofs", f"system {PROTOFS}")
+        return shell(command.replace("/srv/data", str(mnt))).out
+
+    def connect(path, flags=""):
+        return contextlib.closing(sqlite3.connect(f"file:{path}{flags}", uri=True, isolation_level=None))
+
+    total = "SELECT sum(balance) FROM accounts"
+    with connect(owner / name) as db:
+        db.executescript(f"""PRAGMA journal_mode={mode}; PRAGMA cache_size=5; CREATE TABLE accounts (balance, pad);
+            WITH n(i) AS (VALUES (1) UNION SELECT i + 1 FROM n LIMIT 300)
+            INSERT INTO accounts SELECT 1, zeroblob(1000) FROM n""")
+        as_in_the_guide(take, owner)
+        catch_up(replica, owner)
+        check_eq(as_in_the_guide(query, replica), "300\n", f"the guide's query in mode {mode}")
+        with connect(replica / f"snap/{mode}/{name}", "?mode=ro") as reader:
+            reader.executescript("BEGIN; SELECT balance FROM accounts LIMIT 1")
+            db.executescript("UPDATE accounts SET balance = 2; PRAGMA wal_checkpoint; BEGIN; UPDATE accounts SET balance = 3")
+            os.mkdir(owner / f"snap/{mode}-midway")
+            catch_up(replica, owner)
+            check_eq(reader.execute(total).fetchall(), [(300,)], "a query while the owner commits")
+    with temporary_dir() as local:
+        shell(f"cp {replica}/snap/{mode}-midway/{name}* {local} && chmod u+w {local}/*")
+        with connect(f"{local}/{name}") as copy:
+            check_eq(copy.execute(total).fetchall(), [(600,)], "a copy from a snapshot within a transaction")
+
+
+@test
+def sqlite_queries_of_the_guide_see_whole_transactions():
+    need("sqlite3")
+    with faulty() as (_, store), store.mount() as owner:
+        write(owner / "file", b"")
+        flush(owner)
+        with replica_of(store) as replica:
+            for mode in ("delete", "wal"):
+                sqlite_is_consistent(owner, replica, mode)
 
 
 @test
