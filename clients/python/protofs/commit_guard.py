@@ -13,9 +13,11 @@ so it refuses the thread's next commit in either case:
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import threading
 import uuid
+from collections.abc import Iterator
 
 from .errors import ProtofsError
 
@@ -25,6 +27,7 @@ class CommitGuard(threading.local):
 
     _failure: Exception | None = None
     _refused = False
+    _first_attempt: OSError | None = None  # why publishing has failed under the current root lock
     pushed: tuple[uuid.UUID, int] | None = None  # segment and offset of the thread's last bytes
 
     def taint(self, failure: Exception) -> None:
@@ -39,12 +42,25 @@ class CommitGuard(threading.local):
                                f"the transaction may be incomplete after an earlier error ({self._failure}); "
                                "nothing was committed, so repeat it in a new transaction") from self._failure
 
+    @contextlib.contextmanager
+    def attempt(self) -> Iterator[None]:
+        """Surrounds an attempt to publish. ProtoBase retries, but only the first error has the cause."""
+        try:
+            yield
+        except OSError as error:
+            self._first_attempt = self._first_attempt or error
+            raise
+        self._first_attempt = None
+
     def explain(self, error: object) -> None:
         """Raises the pending failure in place of ERROR: ProtoBase reports the effect of a swallowed one as corruption."""
+        if self._first_attempt and isinstance(error, Exception):
+            raise self._first_attempt
         if isinstance(self._failure, OSError) and isinstance(error, Exception) and not isinstance(error, OSError):
             raise self._failure
 
     def end_commit(self, failed: bool) -> None:
         """Called when the thread releases the root lock."""
+        self._first_attempt = None
         if failed or self._refused:
             self._failure, self._refused, self.pushed = None, False, None

@@ -1,4 +1,4 @@
-"""The bytes that were pushed, but could not be written because the cluster's leader changed.
+"""The bytes that were pushed, but lost before a root followed them: the leader changed, or their segment was removed.
 
 Their pointers have been handed out, and ProtoBase keeps a pointer in its object. So a root must not be published by a
 thread that has pushed such bytes, and no later atom or root may point at them.
@@ -12,25 +12,27 @@ from typing import Any
 
 from .errors import ProtofsError
 
+FAILOVER = "it was not yet written when the leader changed"
+REMOVED = "space/{} was removed before the commit"
+
 
 class Losses:
-    """One entry for each failover that interrupted a commit. Thread-safe."""
+    """One entry for each segment that has lost bytes. Thread-safe."""
 
     def __init__(self, mountpoint: str) -> None:
         self._mountpoint = mountpoint
-        self._starts: dict[str, int] = {}  # by segment: the offset from which its bytes are lost
+        self._starts: dict[str, tuple[int, str]] = {}  # by segment: the offset from which its bytes are lost, and why
 
-    def add(self, segment: uuid.UUID, start: int) -> None:
+    def add(self, segment: uuid.UUID, start: int, cause: str) -> None:
         """Calls must be serialized. Readers need no lock, because the dictionary is replaced."""
-        self._starts = {**self._starts, str(segment): start}
+        self._starts = {**self._starts, str(segment): (start, cause)}
 
     def check(self, segment: uuid.UUID | str, offset: int) -> None:
         """Raises if the bytes at OFFSET are lost."""
-        start = self._starts.get(str(segment))
+        start, cause = self._starts.get(str(segment), (None, ""))
         if start is not None and offset >= start:
             raise ProtofsError(errno.ESTALE, f"cannot use atom {segment}/{offset}", self._mountpoint,
-                               "it was not yet written when the leader changed; repeat the work in a new transaction, "
-                               "with new objects")
+                               f"{cause}; repeat the work in a new transaction, with new objects")
 
     def check_atom(self, atom: Any, payload: bytes) -> None:
         """Raises if ATOM, which is encoded as PAYLOAD, points at lost bytes."""

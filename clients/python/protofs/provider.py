@@ -15,11 +15,12 @@ from proto_db.common import AtomPointer  # type: ignore[import]
 from proto_db.common import BlockProvider as AbstractBlockProvider
 
 from .errors import ProtofsError
-from .losses import Losses
+from .losses import FAILOVER, Losses
 from .mount import Mount
 from .pages import PageCache
 from .root_lock import RootLock
 from .segment import Segment
+from .unpublished import Unpublished
 
 CACHE_SIZE = 64 << 20
 LOCK_TIMEOUT_S = 60.0
@@ -74,6 +75,9 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._lock = threading.Lock()  # serializes segment rotation
         self._segment = Segment(self.mount)
         self._written = 0  # bytes in earlier segments
+        self._unpublished = Unpublished(self._losses)
+        self._unpublished.add(self._segment)
+        self._publication_failed = False  # and the segments were not verified since
 
     # What protofs.Storage uses
 
@@ -90,7 +94,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
             return pushed
 
     def sync(self) -> None:
-        """Makes everything durable that was appended before. Raises if a failover has lost bytes of this thread."""
+        """Makes everything durable that was appended before. Raises if bytes of this thread were lost."""
         with self._lock:
             self._leave_stuck_segment()
             segment = self._segment
@@ -109,9 +113,46 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
             return self._pages.read(segment, offset, size)
 
     def _leave_stuck_segment(self) -> None:
+        """Looks for the cause of a failure, so that it does not fail the next commit too."""
         if self._segment.abandon_if_stuck():
-            self._losses.add(self._segment.id, self._segment.durable)
+            self._losses.add(self._segment.id, self._segment.durable, FAILOVER)
             self._begin_segment()
+        elif self._segment.failed or self._publication_failed:
+            self._publication_failed = False
+            with contextlib.suppress(ProtofsError):  # the commit verifies them again
+                self._leave_removed_segments()
+
+    def _leave_removed_segments(self) -> None:
+        if self._unpublished.drop_removed():
+            self._begin_segment()
+
+    def _verify(self, root: Any) -> None:
+        """Raises if ROOT, or an atom that this thread has pushed, may need a removed segment."""
+        with self._lock:
+            self._leave_removed_segments()
+            self._check_pushed()
+            self._losses.check(root.transaction_id, root.offset)
+
+    def _publish(self, space: int, root: Any) -> None:
+        """Under the root lock. Publishes ROOT if all segments that it may need are there; see unpublished.py."""
+        with self._lock:
+            self._check_pushed()
+            self._losses.check(root.transaction_id, root.offset)
+            lengths = self._unpublished.lengths()
+            others = [segment for segment in lengths if segment.id != root.transaction_id]
+            removable = {segment for segment in lengths if not self._unpublished.is_protected(segment)}
+        # Protect them first, or they could be removed between the verification and the root.
+        exposed = not removable.isdisjoint(others) and not _repeat_root(space)
+        if others or removable:
+            self._verify(root)
+        if others and not exposed:
+            with self._lock:  # now, since a publication that raises may have happened
+                self._unpublished.published({segment: lengths[segment] for segment in others})
+        _replace_root(space, json.dumps({"transaction_id": str(root.transaction_id), "offset": root.offset}).encode())
+        if exposed:
+            self._verify(root)
+        with self._lock:
+            self._unpublished.published(lengths)
 
     def _check_pushed(self) -> None:
         """A loss is raised once, and fails the thread's next commit even if ProtoBase swallows the exception."""
@@ -128,6 +169,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._segment.close()
         self._written += self._segment.end
         self._segment = Segment(self.mount)
+        self._unpublished.add(self._segment)
 
     # ProtoBase's interface
 
@@ -188,15 +230,17 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def update_root_object(self, new_root: Any) -> None:
         """Publishes an AtomPointer. When this returns, it is durable with everything that it points at."""
         segment = self._segment
-        self._losses.check(new_root.transaction_id, new_root.offset)
         if new_root.transaction_id == segment.id and new_root.offset >= segment.durable:
             raise ProtofsError(errno.ENODATA, "cannot publish a root", self.mount.path,
                                "its bytes are still in the memory of this process, and would be lost with it; "
                                "use protofs.Storage, which writes them first")
-        text = json.dumps({"transaction_id": str(new_root.transaction_id), "offset": new_root.offset})
         with self._root_lock as lock, self.mount.explaining("cannot publish a root"):
             lock.guard.check(self.mount.path)
-            _replace_root(lock.space, text.encode())
+            try:
+                self._publish(lock.space, new_root)
+            except OSError:
+                self._publication_failed = True
+                raise
 
     def close_wal(self, transaction_id: uuid.UUID) -> None:
         """Makes the segment durable and closes its file."""
@@ -218,6 +262,16 @@ def _read_root(path: str, dir_fd: int | None = None) -> bytes:
         return os.read(file, 4096)  # 80 bytes of JSON
     finally:
         os.close(file)
+
+
+def _repeat_root(space: int) -> bool:
+    """Publishes the current root again, which protects all segments from removal. Returns False if there is none."""
+    try:
+        text = _read_root("space_root", dir_fd=space)
+    except FileNotFoundError:
+        return False
+    _replace_root(space, text)
+    return True
 
 
 def _replace_root(space: int, text: bytes) -> None:

@@ -76,8 +76,9 @@ class RootLock:
     def _take(self, deadline: float) -> None:
         with contextlib.ExitStack() as held:
             space = held.enter_context(self._mount.opened_space())
-            # O_RDONLY suffices for flock, and also works on a read-only clone.
-            file = os.open("space_root.lock", os.O_RDONLY, dir_fd=space)
+            # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
+            # lock when it is created again.
+            file = os.open("space_root.lock", os.O_RDONLY | os.O_CREAT, 0o666, dir_fd=space)
             held.callback(os.close, file)
             while True:
                 try:

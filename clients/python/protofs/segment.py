@@ -7,8 +7,8 @@ these bytes in this order, whatever fails on the way:
     [durable, durable + pending)       in memory, and perhaps in the file: an fsync of it has not returned yet
 
 After a failure the file is reopened. The pending bytes that it already has are verified, and the rest is appended. So
-neither a full disk nor a restart of the daemon loses data. Only after a failover does the file accept no more bytes:
-the provider then abandons the pending ones, and refuses the commits that depend on them.
+neither a full disk nor a restart of the daemon loses data. Only after a failover or its removal does the file accept no
+more bytes: the provider then abandons the pending ones, and refuses the commits that depend on them.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Segment:
         self._memory = threading.Lock()  # of _tail; never held during I/O
         self._writing = threading.Lock()  # taken first
         self._synced_at = 0.0
-        self._failed = False  # the last sync()
+        self.failed = False  # the last sync()
         self.abandoned = False
 
     @property
@@ -74,16 +74,33 @@ class Segment:
 
     def abandon_if_stuck(self) -> bool:
         """Gives up the pending bytes if writing them has failed, and the file accepts no appends any more."""
-        if not self._failed:
+        if not self.failed:
             return False
         check_process(self._pid, self._mount)
         with self._writing:
-            if self._failed and not self.abandoned:
+            if self.failed and not self.abandoned:
                 try:
                     os.close(self._open())
                 except OSError as error:
-                    self.abandoned = error.errno == errno.EROFS  # sync() explains any other trouble
+                    # EEXIST: it was removed before its first sync. sync() explains any other trouble.
+                    self.abandoned = error.errno in (errno.EROFS, errno.EEXIST)
             return self.abandoned
+
+    def is_removed(self) -> bool:
+        """Whether the mount has lost the durable bytes. Raises if that cannot be told."""
+        durable = self.durable
+        if durable == 0:
+            return False
+        with self._mount.explaining(f"cannot verify segment {self.id}"), self._mount.opened_space() as space:
+            try:
+                file = os.open(str(self.id), os.O_RDONLY, dir_fd=space)
+            except FileNotFoundError:
+                return True
+            try:
+                os.fsync(file)  # a follower asks the leader, and fails if only its own copy is left
+                return os.fstat(file).st_size < durable
+            finally:
+                os.close(file)
 
     def append(self, data: bytes) -> int:
         """Buffers DATA and returns its offset. It is durable after the next sync()."""
@@ -119,9 +136,9 @@ class Segment:
                         durable, pending = self._tail
                         self._tail = (durable + len(data), pending[len(data):])
                     self._synced_at = time.monotonic()
-                    self._failed = False
+                    self.failed = False
                 except BaseException:
-                    self._failed = True
+                    self.failed = True
                     self._close_file()
                     raise
 

@@ -17,6 +17,7 @@ from proto_db.common import AtomPointer, SharedStorage  # type: ignore[import]
 from .errors import ProtofsError
 from .provider import BlockProvider
 from .root_lock import RootLock
+from .transactions import raise_errors_of
 
 FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK = 0, 1, 2
 BLOB_MAX = 2 << 30
@@ -88,7 +89,8 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def set_current_root(self, new_root_pointer: AtomPointer) -> None:
         """Makes everything durable, then publishes the root. This is what ends a commit."""
         self._check_open()
-        with self.root_context_manager():  # so that a failure ends this commit, and does not fail the next
+        # Under the lock, a failure ends this commit, and does not fail the next.
+        with self.root_context_manager() as lock, lock.guard.attempt():
             self.block_provider.sync()
             self.block_provider.update_root_object(new_root_pointer)
 
@@ -148,3 +150,6 @@ class Storage(SharedStorage):  # type: ignore[misc]
                 self.root_context_manager().guard.taint(error)
             future.set_exception(error)
         return future
+
+
+raise_errors_of(Storage)

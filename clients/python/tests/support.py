@@ -1,11 +1,11 @@
-"""What the tests share: the package's folder, the stand-in for proto_db, and a directory that passes for a mount."""
+"""What the tests share: the package's folder, proto_db or its stand-in, and a directory that passes for a mount."""
 
 import os
 import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.dirname(HERE), os.path.join(HERE, "double")]
+sys.path[:0] = [os.path.dirname(HERE), os.environ.get("PROTO_DB") or os.path.join(HERE, "double")]
 
 from protofs.mount import Mount  # noqa: E402  (found by the line before)
 

@@ -61,6 +61,12 @@ def no_acknowledged_commit_is_lost():
 
 
 @test
+def a_commit_is_whole_or_fails_whatever_is_removed():
+    with Store() as store, store.mount() as mnt:
+        check_commits_while_removing(mnt, mnt)
+
+
+@test
 def a_read_only_clone_opens():
     with Store() as store:
         bucket = f"file://{store.base}/bucket"

@@ -190,6 +190,12 @@ def protobase_commits_on_all_members_while_they_are_killed():
 
 
 @test
+def a_commit_on_a_follower_is_whole_or_fails_whatever_the_leader_removes():
+    with Cluster(2) as cluster:
+        protobase.check_commits_while_removing(cluster.followers()[0], cluster.writer())
+
+
+@test
 def a_failover_fails_only_the_commit_that_it_interrupts():
     script = """
 import subprocess, sys

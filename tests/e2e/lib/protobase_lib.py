@@ -18,6 +18,12 @@ def names(*args, **kwargs):
     return run(["/usr/bin/python3", "-m", "protofs", *args], env=ALONE, **kwargs)
 
 
+def check_commits_while_removing(mnt, leader):
+    done = run(["/usr/bin/python3", f"{PACKAGE}/tests/commit_while_removing.py", str(mnt), str(leader)], env=ENVIRONMENT)
+    check_in("was removed before the commit", done.out, "why a commit fails")
+    check_eq(done.out.splitlines()[-1], "committed", "a commit that has verified its segments")
+
+
 class Clients:
     """Clients that commit to one database, and what was acknowledged to them: two at MNT, or one on each of MEMBERS."""
 

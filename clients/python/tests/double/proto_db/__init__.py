@@ -2,6 +2,7 @@
 
 It has as much of it as a small program needs, makes atoms of the same shapes, and calls its storage in the same order:
 atoms are pushed, futures are awaited, the root is read, extended and published under the lock, and read again there.
+Like ProtoBase, it retries after some errors of the storage, and replaces others by exceptions of its own.
 """
 
 from .common import AtomPointer, ProtoLockingException, ProtoValidationException

@@ -9,6 +9,14 @@ class ProtoValidationException(Exception):
         self.message = message
 
 
+class ProtoCorruptionException(Exception):
+    """A nested object could not be saved. The error of the storage is swallowed."""
+
+
+class ProtoUnexpectedException(Exception):
+    """A root object could not be read."""
+
+
 class ProtoLockingException(Exception):
     """Somebody else has changed what this transaction has read: try again."""
 

@@ -1,9 +1,11 @@
 """Object spaces, databases and transactions, as far as the tests use them."""
 
+import contextlib
 import datetime
 import uuid
 
-from .common import AtomPointer, ProtoLockingException, ProtoValidationException
+from .common import (AtomPointer, ProtoCorruptionException, ProtoLockingException, ProtoUnexpectedException,
+                     ProtoValidationException)
 
 
 class Dictionary:
@@ -50,12 +52,18 @@ class _Atoms:
         if isinstance(value, str):
             return self.push("Literal", string=value)
         if isinstance(value, list):
-            return self._save_tree([self.save(member) for member in value])
+            return self._save_tree([self._save_nested(member) for member in value])
         if isinstance(value, Dictionary):
-            items = [self.push("DictionaryItem", key=self.save(key), value=self.save(member))
+            items = [self.push("DictionaryItem", key=self.save(key), value=self._save_nested(member))
                      for key, member in value.as_iterable()]
             return self.push("Dictionary", content=self._save_tree(items), count=value.count)
         return value
+
+    def _save_nested(self, value):
+        for _ in range(2):
+            with contextlib.suppress(Exception):
+                return self.save(value)
+        raise ProtoCorruptionException
 
     def _save_tree(self, values):
         if not values:
@@ -108,9 +116,9 @@ class ObjectSpace:
             raise ProtoValidationException(message=f"Database {name} does not exist!")
         return Database(self, name)
 
-    def read(self):
-        """The dictionary of all databases."""
-        root = self.storage.read_current_root()
+    def read(self, root=None):
+        """The dictionary of all databases, as of ROOT or now."""
+        root = root or self.storage.read_current_root()
         if root is None:
             return Dictionary()
         newest = next(self.atoms.walk({"transaction_id": str(root.transaction_id), "offset": root.offset}))
@@ -142,8 +150,10 @@ class Database:
 
 class ObjectTransaction:
     def __init__(self, database):
+        self.storage = database.space.storage
         self._database = database
-        self._roots = database.space.read().get_at(database.name)
+        self._root = self.storage.read_current_root()
+        self._roots = None  # read on demand
         self._changes = {}
         self._read = {}
 
@@ -151,6 +161,10 @@ class ObjectTransaction:
         return Dictionary()
 
     def get_root_object(self, name):
+        try:
+            self._roots = self._roots or self._database.space.read(self._root).get_at(self._database.name)
+        except Exception as error:
+            raise ProtoUnexpectedException from error
         if self._roots.has(name):
             self._read[name] = self._roots.get_at(name)
         return self._changes.get(name, self._roots.get_at(name))
@@ -168,4 +182,8 @@ class ObjectTransaction:
                 raise ProtoLockingException
             for name, value in self._changes.items():
                 roots = roots.set_at(name, value)
-            space.publish(databases.set_at(self._database.name, roots))
+            databases = databases.set_at(self._database.name, roots)
+            try:
+                space.publish(databases)
+            except Exception:
+                space.publish(databases)
