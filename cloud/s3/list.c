@@ -1,18 +1,25 @@
 /*
  * Lists S3 objects with ListObjectsV2. Each page is buffered, so no connection is held while the
- * callback runs. Foreign keys are skipped. Callers rely on byte order, so a server that breaks it,
- * or repeats a continuation token, is an error.
+ * callback runs. Foreign keys are skipped.
+ *
+ * Callers get byte order. The server may list a block and its deltas in any order: with versioning,
+ * SeaweedFS lists KEY after KEY+FROM-TO. Any other disorder is an error, because neither start-after
+ * nor a listing that ends early could be trusted on such a server.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/buf.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"
 
-enum { PAGES_MAX = 1 << 20 }; /* a billion names */
+enum {
+	PAGES_MAX = 1 << 20, /* a billion names */
+	HELD_MAX = 1 << 16,  /* deltas that wait for their block on a later page */
+};
 
 struct entry {
 	char key[BLOCK_KEY_MAX + 1];
@@ -28,11 +35,75 @@ struct listing {
 	/* The page that is being read */
 	struct s3_xml_list *xml;
 	struct s3_xml_page page;
-	size_t count;
 	bool unordered;
-	char last[BLOCK_KEY_MAX + 1]; /* the last key that was taken, of this page or before */
-	struct entry entries[S3_PAGE_MAX];
+	struct buf entries; /* struct entry, sorted: received, and not yet delivered */
+	char delivered[BLOCK_KEY_MAX + 1]; /* the last key that the caller has; at first AFTER */
 };
+
+static struct entry *entries_of(const struct listing *listing)
+{
+	return (void *)listing->entries.data;
+}
+
+static size_t count_of(const struct listing *listing)
+{
+	return listing->entries.size / sizeof(struct entry);
+}
+
+/* Whether two valid keys are equal apart from the range of a delta. */
+static bool same_block(const char *a, const char *b)
+{
+	const size_t length = strcspn(a, "+");
+	return length == strcspn(b, "+") && memcmp(a, b, length) == 0;
+}
+
+static int insert(struct listing *listing, const char *key, uint64_t size)
+{
+	size_t at = count_of(listing);
+	int r = buf_append_zeros(&listing->entries, sizeof(struct entry));
+	if (r < 0)
+		return r;
+	struct entry *entries = entries_of(listing);
+	for (;
+	     at > 0 && strcmp(key, entries[at - 1].key) < 0 && same_block(key, entries[at - 1].key);
+	     at--)
+		entries[at] = entries[at - 1];
+	(void)snprintf(entries[at].key, sizeof(entries[at].key), "%s", key);
+	entries[at].size = size;
+	listing->unordered |= strcmp(key, at > 0 ? entries[at - 1].key : listing->delivered) <= 0;
+	return listing->unordered ? -EIO : 0;
+}
+
+/* Counts the entries that can be delivered: all but the final deltas, if their block may follow. */
+static size_t count_settled(const struct listing *listing)
+{
+	const struct entry *entries = entries_of(listing);
+	const size_t count = count_of(listing);
+	if (count == 0 || count > HELD_MAX || !listing->page.truncated)
+		return count;
+	size_t first = count - 1;
+	while (first > 0 && same_block(entries[first - 1].key, entries[first].key))
+		first--;
+	const char *key = entries[first].key;
+	return strchr(key, '+') && !same_block(key, listing->delivered) ? first : count;
+}
+
+static int deliver(struct listing *listing, block_store_list_fn *fn, void *arg)
+{
+	struct entry *entries = entries_of(listing);
+	const size_t count = count_settled(listing);
+	if (count == 0)
+		return 0;
+	for (size_t i = 0; i < count; i++) {
+		int r = fn(arg, entries[i].key, entries[i].size);
+		if (r < 0)
+			return r;
+	}
+	memcpy(listing->delivered, entries[count - 1].key, sizeof(listing->delivered));
+	listing->entries.size -= count * sizeof(*entries);
+	memmove(entries, entries + count, listing->entries.size);
+	return 0;
+}
 
 /* Returns TEXT after PREFIX, or NULL. Servers may encode a space in the prefix as a plus. */
 static const char *behind_prefix(const char *text, const char *prefix)
@@ -52,15 +123,7 @@ static int on_entry(void *arg, const char *name, uint64_t size)
 	    strncmp(key, listing->prefix, strlen(listing->prefix)) != 0 ||
 	    strcmp(key, listing->after) <= 0)
 		return 0;
-	if (strcmp(key, listing->last) <= 0) {
-		listing->unordered = true;
-		return -EIO;
-	}
-	struct entry *entry = &listing->entries[listing->count++];
-	(void)snprintf(entry->key, sizeof(entry->key), "%s", key);
-	(void)snprintf(listing->last, sizeof(listing->last), "%s", key);
-	entry->size = size;
-	return 0;
+	return insert(listing, key, size);
 }
 
 static int take_page(void *arg, const struct s3_headers *headers, const void *data, size_t size)
@@ -110,7 +173,6 @@ static int refuse(const struct listing *listing, int r, const char *why, struct 
 /* One page into the entries. */
 static int read_page(struct listing *listing, struct reterr *err)
 {
-	listing->count = 0;
 	int r = s3_xml_list_new(on_entry, listing, &listing->xml);
 	if (r < 0)
 		return refuse(listing, r, strerror(-r), err);
@@ -120,7 +182,10 @@ static int read_page(struct listing *listing, struct reterr *err)
 	s3_xml_list_free(listing->xml);
 	listing->xml = NULL;
 	if (listing->unordered)
-		return refuse(listing, -EIO, "the names do not come in order", err);
+		return refuse(
+			listing, -EIO,
+			"the names do not come in order: protofs needs a bucket with sorted listings",
+			err);
 	if (r == -EBADMSG)
 		return refuse(listing, -EIO, "this is no listing of S3: check the endpoint", err);
 	return r;
@@ -142,8 +207,8 @@ static int list_page(struct listing *listing, block_store_list_fn *fn, void *arg
 		     struct reterr *err)
 {
 	int r = read_page(listing, err);
-	for (size_t i = 0; i < listing->count && r >= 0; i++)
-		r = fn(arg, listing->entries[i].key, listing->entries[i].size);
+	if (r == 0)
+		r = deliver(listing, fn, arg);
 	if (r < 0)
 		return r;
 	return listing->page.truncated ? next_page(listing, err) : 0;
@@ -164,6 +229,8 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 	listing->store = store;
 	listing->prefix = prefix;
 	listing->after = after;
+	listing->entries.max = (HELD_MAX + S3_PAGE_MAX) * sizeof(struct entry);
+	(void)snprintf(listing->delivered, sizeof(listing->delivered), "%s", after);
 	(void)snprintf(listing->object_prefix, sizeof(listing->object_prefix), "%s%s", ours,
 		       prefix);
 	(void)snprintf(listing->what, sizeof(listing->what), "%s/%s", store->client.settings.bucket,
@@ -175,6 +242,7 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 	for (unsigned pages = 0; r == 1; pages++)
 		r = pages < PAGES_MAX ? list_page(listing, fn, arg, err)
 				      : refuse(listing, -E2BIG, "more names than can be", err);
+	buf_done(&listing->entries);
 	free(listing);
 	return r;
 }

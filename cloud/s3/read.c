@@ -15,6 +15,47 @@
 /* How long a bucket is assumed to exist after it was last seen. */
 enum { BUCKET_TRUSTED_MS = 60000 };
 
+/* ---- Denied or missing ---- */
+
+static int compare_first(void *arg, const char *key, uint64_t size)
+{
+	const struct s3_request *request = arg;
+	(void)size;
+	return strcmp(key, request->call.what) == 0 ? -EEXIST : -ENOENT;
+}
+
+/* The reply to a HEAD has no error code. */
+static bool is_denied(const struct s3_error *error)
+{
+	return error->status == 403 && !error->foreign &&
+	       (!error->code[0] || s3_error_is(error, "AccessDenied"));
+}
+
+/*
+ * Sends a GET or HEAD. If s3:ListBucket is granted only for the prefix, Ceph answers 403 for a
+ * missing key. A listing tells that from a real denial.
+ */
+static int request_object(struct s3_request *request, struct s3_store *store, struct reterr *err)
+{
+	struct reterr why = {0};
+	const int r = s3_request_do(request, store, err);
+	if (r != -EACCES || !is_denied(&request->error))
+		return r;
+
+	const int listed =
+		s3_store_list(&store->base, request->call.what, "", compare_first, request, &why);
+	if (listed == -EACCES)
+		return r;
+	s3_forget(err);
+	if (listed == 0 || listed == -ENOENT)
+		return s3_request_refuse(request, -ENOENT, "there is no such object", err);
+	if (listed == -EEXIST) /* it may have been created between the two requests */
+		return s3_request_do(request, store, err);
+	if (err)
+		*err = why;
+	return listed;
+}
+
 /* ---- get ---- */
 
 /* Where the bytes of a reply go. */
@@ -91,7 +132,7 @@ int s3_store_get(struct block_store *base, const char *key, void *data, size_t s
 	request.call.take = take_whole;
 	request.call.begin = begin_body;
 	request.call.arg = &body;
-	r = s3_request_do(&request, store, err);
+	r = request_object(&request, store, err);
 	if (body.refused)
 		return s3_request_refuse(&request, r, body.refused, err);
 	if (r == 0)
@@ -183,7 +224,7 @@ int s3_store_get_chunks(struct block_store *base, const char *key, void *data, s
 	request.call.take = take_part;
 	request.call.begin = begin_body;
 	request.call.arg = &body;
-	r = s3_request_do(&request, store, err);
+	r = request_object(&request, store, err);
 	if (body.refused)
 		return s3_request_refuse(&request, r, body.refused, err);
 	/* The range starts past the end. A missing object would be 404. */
@@ -260,7 +301,7 @@ static int read_hash(struct s3_store *store, const char *key, struct block_head 
 		request.call.take = take_hash;
 		request.call.begin = begin_hash;
 		request.call.arg = stream;
-		r = s3_request_do(&request, store, err);
+		r = request_object(&request, store, err);
 	}
 	if (r == 0)
 		head->hash = hash_stream_sum(stream);
@@ -277,7 +318,7 @@ int s3_store_head(struct block_store *base, const char *key, struct block_head *
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_HEAD, "HEAD", key, err);
 	if (r < 0)
 		return r;
-	r = s3_request_do(&request, store, err);
+	r = request_object(&request, store, err);
 	if (r == -ENOENT)
 		return confirm_absence(store, key, err);
 	if (r == 0)

@@ -230,6 +230,28 @@ def no_permission_to_list_or_put():
 
 
 @test
+def rgw_with_permissions_on_the_prefix_only():
+    server = rgw()
+    server.add_user("guest", "guestaccess", "guestsecret")
+    bucket = new_bucket(server)
+    allow = {"Effect": "Allow", "Principal": {"AWS": ["arn:aws:iam:::user/guest"]}}
+    policy = {"Version": "2012-10-17", "Statement": [
+        allow | {"Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}", "Condition": {"StringLike": {"s3:prefix": "p/*"}}},
+        allow | {"Action": ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"], "Resource": f"arn:aws:s3:::{bucket}/p/*"}]}
+    with contextlib.closing(server.client()) as client:
+        client.must("PUT", f"/{bucket}", "policy=", body=json.dumps(policy).encode(), want=(200, 204))
+    env = server.environment(AWS_ACCESS_KEY_ID="guestaccess", AWS_SECRET_ACCESS_KEY="guestsecret")
+    with Probe(f"s3://{bucket}/p", *QUICK, env=env) as probe:
+        must(probe.get(block(0)), NOENT)
+        must(probe.head(block(0)), NOENT)
+        must(probe.delete(block(0)))
+        must(probe.put(block(0), b"1"))
+        check_get(probe, block(0), b"1")
+    with Probe(f"s3://{bucket}/other", *QUICK, env=env) as probe:
+        must(probe.get(block(0)), ACCESS, "s3:ListBucket")
+
+
+@test
 def no_credentials_or_open_to_others():
     with FaultServer() as server:
         server.make_bucket("bucket")

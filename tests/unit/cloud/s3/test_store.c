@@ -362,7 +362,9 @@ START_TEST(an_error_page_is_never_data)
 	OPEN({.head = "HTTP/1.1 503 Slow Down\nRetry-After: 7\n",
 	      .body = ERROR_XML("SlowDown", "<Message>Please \x1b[31mreduce</Message>")},
 	     {.head = "HTTP/1.1 403 Forbidden\n",
-	      .body = ERROR_XML("AccessDenied", "<Message>Access Denied</Message>")});
+	      .body = ERROR_XML("AccessDenied", "<Message>Access Denied</Message>")},
+	     /* The listing that would show a missing key. */
+	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")});
 	char data[8] = "....";
 	struct block_head head;
 	ck_assert_int_eq(block_store_get(store, KEY, data, 8, &head, &err), -EAGAIN);
@@ -842,7 +844,9 @@ START_TEST(a_wrong_key)
 	      .body = ERROR_XML("SignatureDoesNotMatch",
 				"<Message>it is very+secret</Message><StringToSign>very+secret"
 				"</StringToSign>")},
-	     {.head = "HTTP/1.1 403 Forbidden\n"});
+	     {.head = "HTTP/1.1 403 Forbidden\n"},
+	     /* The listing that would show a missing key. */
+	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("InvalidAccessKeyId", "")});
 	struct block_head head;
 	ck_assert_int_eq(put(KEY, "hello"), -EACCES);
 	ck_text("403 InvalidAccessKeyId (request id R1); check the access key");
