@@ -47,8 +47,9 @@ struct s3_options {
 	const char *bucket;
 	const char *prefix;   /* without slashes at its ends; NULL or "": none */
 	const char *endpoint; /* https://host[:port]; NULL: AWS_ENDPOINT_URL, the profile's, AWS */
-	const char *region;   /* NULL: AWS_REGION, the profile's, us-east-1 */
-	const char *profile;  /* NULL: AWS_PROFILE, "default" */
+	const char *sts_endpoint; /* may have a path; NULL: AWS_ENDPOINT_URL_STS, then as above */
+	const char *region;       /* NULL: AWS_REGION, the profile's, us-east-1 */
+	const char *profile;      /* NULL: AWS_PROFILE, "default" */
 	const char *credentials_file; /* NULL: the environment, then ~/.aws; must be 0600 */
 	const char *ca_bundle;        /* NULL: AWS_CA_BUNDLE, the system's */
 	const char *sse;           /* AES256, aws:kms or aws:kms:dsse; NULL: the bucket's default */
@@ -73,6 +74,15 @@ struct s3_options {
 MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				   struct block_store **ret);
 
+enum { S3_STS_URL_SIZE = 560 };
+
+/*
+ * The STS at which OPTIONS assume a role, if a process with another environment might choose another
+ * one. False without a role, for AWS's default, and if the settings are invalid. Sends no request.
+ */
+bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_STS_URL_SIZE]);
+/* BUCKET ends at a slash or NUL. -EINVAL it is a directory bucket of S3 Express. */
+MUST_CHECK int s3_check_bucket_kind(const char *bucket, struct reterr *err);
 /* The spelling that S3 wants for the sse KIND; NULL if there is none. */
 const char *s3_sse_find(const char *kind);
 /* Checks only sse, sse_kms_key and storage_class. -EINVAL. */

@@ -127,7 +127,7 @@ static int run(struct init *init)
 		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT);
+	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT, false);
 	if (init->keys.encrypt)
 		key_args_advise(init->store);
 	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);

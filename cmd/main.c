@@ -137,6 +137,8 @@ int main(int argc, char **argv)
 		return EXIT_CODE_FAILED;
 	}
 	inherited_signals();
+	/* mount(8) removes PATH, and libc's default lacks /usr/local, where credential helpers live. */
+	(void)setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 0);
 	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0)
 		return run("version", subcommand_version, 1, argv);
 	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || (help && argc == 2)) {

@@ -278,7 +278,8 @@ static void probe(const struct mount *mount)
 
 	if (!options->follow) /* a replica uploads nothing */
 		store_attach_warn(mount->store, &options->settings,
-				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT);
+				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT,
+				  options->read_only);
 }
 
 static int run_remount(struct mount *mount)

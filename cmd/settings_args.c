@@ -1,15 +1,19 @@
 /* Parses a cloud setting that is given as a flag, and warns of settings that mislead. */
 #include "cmd/settings_args.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cmd/args.h"
 #include "process/log.h"
+#include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 
-static void warn_of_minutes(const char *name)
+static void warn_of_minutes(const struct settings *settings, enum property_id id)
 {
-	log_warning("%s is taken as minutes, not months; write min, or d for days", name);
+	if (settings->unit_ambiguous & (1U << id))
+		log_warning("%s is taken as minutes, not months; write min, or d for days",
+			    property_name(id));
 }
 
 error_t settings_flag(struct argp_state *state, int key, const char *value,
@@ -25,8 +29,7 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 	if (settings->unit_missing == option->name)
 		log_warning("%s has no unit and is taken as milliseconds: %sms", option->name,
 			    value);
-	if (settings->unit_ambiguous && strcmp(settings->unit_ambiguous, option->name) == 0)
-		warn_of_minutes(option->name);
+	warn_of_minutes(settings, property_find(option->name));
 	return 0;
 }
 
@@ -47,11 +50,16 @@ void settings_warn(const struct settings *settings, bool is_member)
 {
 	const struct property_set *values = &settings->saved.values;
 	const char *wanted = effective_value(settings, values, PROPERTY_DURABILITY);
+	const char *sts = getenv("AWS_ENDPOINT_URL_STS");
 	const char *level =
 		option_durability_name(effective_durability(settings, values, is_member));
 
-	if (settings->unit_ambiguous)
-		warn_of_minutes(settings->unit_ambiguous);
+	if (sts && *sts && settings->sts_endpoint &&
+	    !cloud_url_same_endpoint(sts, settings->sts_endpoint))
+		log_warning("AWS_ENDPOINT_URL_STS is ignored, because sts_endpoint is %s",
+			    settings->sts_endpoint);
+	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
+		warn_of_minutes(settings, id);
 	if (settings->options.of[PROPERTY_SNAPSHOT_KEEP].stamp &&
 	    !*effective_value(settings, values, PROPERTY_SNAPSHOT_INTERVAL))
 		log_warning("snapshot_keep has no effect without snapshot_interval");

@@ -4,7 +4,7 @@
 # Options of a subcommand; those that take a value end with '='.
 _protofs_options() {
 	local common='--help --usage --verbose --quiet'
-	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --instance-role --sse= --sse-kms-key= --storage-class= --ca-bundle= --key-path= --server-id='
+	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --sts-endpoint= --region= --virtual-host --profile= --credentials= --instance-role --sse= --sse-kms-key= --storage-class= --ca-bundle= --key-path= --server-id='
 	local secret='--key-file= --ask-passphrase'
 	local keys="$secret --encrypt --compression="
 	case $1 in

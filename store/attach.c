@@ -17,9 +17,12 @@
 
 enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500 };
 
-/* Fails only if the settings are unusable. The first mount creates a missing directory. */
+/*
+ * Fails only if the settings are unusable. The first mount creates a missing directory. Unless
+ * RET_DENIAL is NULL, it is set if a readable bucket refuses writes.
+ */
 static int survey(const struct settings *settings, const struct attach_store *store,
-		  struct attach_bucket *ret)
+		  struct attach_bucket *ret, struct reterr *ret_denial)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote;
@@ -35,6 +38,12 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	if (r < 0)
 		return ret->detail.code = r;
 	attach_survey(remote, store, ret);
+	if (ret_denial && ret->content != ATTACH_UNREADABLE) {
+		struct reterr why = {0};
+		r = block_store_check_write(remote, &why);
+		if (r == -EACCES || r == -ENOSPC)
+			*ret_denial = why;
+	}
 	block_store_free(remote);
 	return 0;
 }
@@ -45,7 +54,7 @@ void store_attach_survey(const struct settings *settings, const struct attach_st
 	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
 				      .detail = settings->format.unusable};
 	if (!ret->detail.code)
-		(void)survey(settings, store, ret);
+		(void)survey(settings, store, ret, NULL);
 }
 
 int store_attach_new(const struct settings *settings, enum attach_intent intent, bool encrypts,
@@ -54,7 +63,7 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = encrypts};
 	struct attach_bucket bucket;
 
-	(void)survey(settings, &none, &bucket);
+	(void)survey(settings, &none, &bucket, NULL);
 	const struct attach_decision decision = attach_decide(&none, &bucket, intent);
 	const int r = attach_explain(&none, &bucket, decision, err);
 	return r < 0 ? r : (int)decision.verdict;
@@ -113,23 +122,35 @@ struct probe {
 	const char *path;
 	const struct settings *settings;
 	enum store_attach_purpose purpose;
+	bool read_only;
 };
 
 /* Returns as attach_explain(). -ECANCELED there is no decision, and the mount will say why. */
 static int run_probe(const struct probe *probe, struct attach_store *store,
-		     struct attach_decision *ret, struct reterr *err)
+		     struct attach_decision *ret, struct reterr *ret_denial, struct reterr *err)
 {
 	struct attach_bucket bucket;
 
-	if (describe(probe->path, store) < 0 ||
-	    (survey(probe->settings, store, &bucket) < 0 && probe->purpose != STORE_ATTACH_INIT))
+	if (describe(probe->path, store) < 0)
+		return -ECANCELED;
+	const bool uploads = !probe->read_only &&
+			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
+	if (survey(probe->settings, store, &bucket, uploads ? ret_denial : NULL) < 0 &&
+	    probe->purpose != STORE_ATTACH_INIT)
 		return -ECANCELED;
 	*ret = attach_decide(store, &bucket, ATTACH_WRITE);
 	/* Until its uploader has begun, a store that took over has only the clone's position. */
 	if (ret->found == CASE_FOREIGN && position_load(probe->path, &store->position, NULL) == 0 &&
-	    store->position.n > 0 && survey(probe->settings, store, &bucket) == 0)
+	    store->position.n > 0 && survey(probe->settings, store, &bucket, NULL) == 0)
 		*ret = attach_decide(store, &bucket, ATTACH_WRITE);
 	return attach_explain(store, &bucket, *ret, err);
+}
+
+static void warn_of_bucket(const struct settings *settings, const char *verb, const char *why)
+{
+	log_warning("cannot %s the bucket '%s': %s. Nothing is uploaded%s until that is fixed",
+		    verb, settings->cloud, why,
+		    settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
 }
 
 static int warn(void *arg, struct reterr *err)
@@ -138,16 +159,15 @@ static int warn(void *arg, struct reterr *err)
 	const char *url = probe->settings->cloud;
 	struct attach_decision decision = {0};
 	struct attach_store store;
+	struct reterr denial = {0};
 
-	const int r = run_probe(probe, &store, &decision, err);
+	const int r = run_probe(probe, &store, &decision, &denial, err);
+	if (denial.code)
+		warn_of_bucket(probe->settings, "write to", denial.text);
 	if (r == 0 || r == -ECANCELED)
 		return 0;
 	if (decision.found == CASE_UNREADABLE)
-		log_warning(
-			"cannot access the bucket '%s': %s. Nothing is uploaded%s until that is fixed",
-			url, store_why(err, r),
-			probe->settings->durability == DURABILITY_CLOUD ? ", and fsync blocks,"
-									: "");
+		warn_of_bucket(probe->settings, "access", store_why(err, r));
 	else if (probe->purpose == STORE_ATTACH_SHARED)
 		return 0;
 	else if (store.role == ATTACH_NEW_STORE)
@@ -161,9 +181,10 @@ static int warn(void *arg, struct reterr *err)
 }
 
 void store_attach_warn(const char *path, const struct settings *settings,
-		       enum store_attach_purpose purpose)
+		       enum store_attach_purpose purpose, bool read_only)
 {
-	struct probe probe = {.path = path, .settings = settings, .purpose = purpose};
+	struct probe probe = {
+		.path = path, .settings = settings, .purpose = purpose, .read_only = read_only};
 	struct reterr err = {0};
 
 	if (!settings->cloud || settings->format.unusable.code)
@@ -181,7 +202,8 @@ static int is_deposed(void *arg, struct reterr *err)
 	struct attach_decision decision = {0};
 	struct attach_store store;
 
-	return run_probe(arg, &store, &decision, err) < 0 && decision.verdict == VERDICT_DEPOSED;
+	return run_probe(arg, &store, &decision, NULL, err) < 0 &&
+	       decision.verdict == VERDICT_DEPOSED;
 }
 
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient)

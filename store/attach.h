@@ -26,10 +26,11 @@ enum store_attach_purpose {
 
 /*
  * Logs a warning, while the user still sees stderr, if the unopened store at PATH cannot upload. Writes
- * nothing, and gives up after three seconds. The process must be single-threaded.
+ * nothing, and gives up after three seconds. The process must be single-threaded. A READ_ONLY mount
+ * needs no permission to write.
  */
 void store_attach_warn(const char *path, const struct settings *settings,
-		       enum store_attach_purpose purpose);
+		       enum store_attach_purpose purpose, bool read_only);
 
 /*
  * Whether the verdict for that store is DEPOSED. Unless PATIENT, it is bounded in the same way. False

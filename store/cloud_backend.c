@@ -28,6 +28,7 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 		.s3 =
 			{
 				.endpoint = settings->endpoint,
+				.sts_endpoint = settings->sts_endpoint,
 				.region = settings->region,
 				.profile = settings->profile,
 				.credentials_file = settings->credentials,

@@ -139,6 +139,11 @@ static int wrapper_delete_all(struct block_store *base, const char *const *keys,
 	return around(base, &call, err);
 }
 
+static int wrapper_check_write(struct block_store *base, struct reterr *err)
+{
+	return block_store_check_write(wrapper_of(base)->below, err);
+}
+
 static void wrapper_status(struct block_store *base, struct block_store_status *ret)
 {
 	struct block_wrapper *wrapper = wrapper_of(base);
@@ -176,6 +181,7 @@ static const struct block_store_ops wrapper_ops = {
 	.list = wrapper_list,
 	.delete = wrapper_delete,
 	.delete_all = wrapper_delete_all,
+	.check_write = wrapper_check_write,
 	.status = wrapper_status,
 	.stop = wrapper_stop,
 	.free = wrapper_free,

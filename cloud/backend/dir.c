@@ -435,6 +435,15 @@ static int dir_delete(struct block_store *base, const char *key, struct reterr *
 
 /* ---- Open ---- */
 
+static int dir_check_write(struct block_store *base, struct reterr *err)
+{
+	struct dir_store *store = block_dir_of(base);
+	int r = block_dir_admit(store, NULL, err);
+	if (r == 0 && faccessat(store->dir_fd, ".", W_OK, AT_EACCESS) < 0)
+		r = fail(store, err, -errno, "write to", store->path);
+	return r;
+}
+
 static void dir_status(struct block_store *base, struct block_store_status *ret)
 {
 	(void)base;
@@ -465,6 +474,7 @@ static const struct block_store_ops dir_ops = {
 	.head = dir_head,
 	.list = block_dir_list,
 	.delete = dir_delete,
+	.check_write = dir_check_write,
 	.status = dir_status,
 	.stop = dir_stop,
 	.free = dir_free,

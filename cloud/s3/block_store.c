@@ -212,6 +212,47 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
 				  err);
 }
 
+/*
+ * Sends a PUT with a wrong checksum. A server checks the permission before the body, and stores
+ * nothing, so no version is left behind. Bucket policies may demand the other headers.
+ */
+static int s3_check_write(struct block_store *base, struct reterr *err)
+{
+	static const char name[] = "write-probe";
+	struct s3_store *store = s3_store_of(base);
+	struct sigv4_pair headers[5] = {{"Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA=="}};
+	const size_t count =
+		1 + storage_headers(&store->client.settings.storage, name, headers + 1);
+	struct s3_request request = {.call = {.kind = BLOCK_REQUEST_PUT,
+					      .method = "PUT",
+					      .what = name,
+					      .headers = headers,
+					      .header_count = count + 1,
+					      .body = name,
+					      .body_size = strlen(name)}};
+
+	headers[count] = (struct sigv4_pair){"If-None-Match", "*"};
+	(void)snprintf(request.object, sizeof(request.object), "%s%s",
+		       store->client.settings.prefix, name);
+	request.call.object = request.object;
+	int r = s3_request_do(&request, store, err);
+	if (request.error.status == 501) { /* no conditional writes */
+		request.call.header_count = count;
+		r = s3_request_do(&request, store, err);
+	}
+	if (r == 0 || r == -EEXIST) { /* the server ignores Content-MD5 */
+		request.call = (struct s3_call){.kind = BLOCK_REQUEST_DELETE,
+						.method = "DELETE",
+						.object = request.object,
+						.what = name};
+		/* If this fails, the object stays, and listings skip it. */
+		r = s3_request_do(&request, store, err);
+		return r == -ECANCELED ? r : 0;
+	}
+	/* Servers name the mismatch BadDigest, InvalidDigest or otherwise. */
+	return request.error.status == 400 && r != -ENOSPC ? 0 : r;
+}
+
 /* ---- Status and lifecycle ---- */
 
 static void s3_status(struct block_store *base, struct block_store_status *ret)
@@ -259,6 +300,7 @@ static const struct block_store_ops s3_ops = {
 	.list = s3_store_list,
 	.delete = s3_store_delete,
 	.delete_all = s3_store_delete_all,
+	.check_write = s3_check_write,
 	.status = s3_status,
 	.stop = s3_stop,
 	.free = s3_free,

@@ -69,6 +69,7 @@ static const struct {
 	{"ec2_metadata_service_endpoint", FIELD(metadata_endpoint)},
 	{"ec2_metadata_service_endpoint_mode", FIELD(metadata_mode)},
 	{NULL, FIELD(command)},
+	{NULL, FIELD(addressing_style)},
 	{NULL, FIELD(s3_endpoint)},
 	{NULL, FIELD(sts_endpoint)},
 	{NULL, FIELD(sign_on)},
@@ -82,13 +83,14 @@ void s3_profile_merge(struct s3_profile *sum, const struct s3_profile *profile)
 			memcpy(to, (const char *)profile + fields[i].offset, fields[i].size);
 	}
 	sum->found |= profile->found;
-	sum->virtual_host |= profile->virtual_host;
 	sum->services_found |= profile->services_found;
 	sum->mfa |= profile->mfa;
 	sum->sign_on_role |= profile->sign_on_role;
 }
 
 struct parse {
+	struct s3_ini ini;
+	bool has_security_token; /* the older name of the session token, which has priority */
 	struct s3_credentials *credentials;
 	struct s3_profile *profile;
 };
@@ -121,11 +123,12 @@ static int copy_value(struct slice value, char *to, size_t size)
 static int take_nested(struct s3_profile *profile, const struct s3_ini_property *property)
 {
 	if (s3_ini_is(property->name, "addressing_style"))
-		profile->virtual_host = s3_ini_is(property->value, "virtual");
-	else if (s3_ini_is(property->name, "use_dualstack_endpoint"))
+		return copy_value(property->value, profile->addressing_style,
+				  sizeof(profile->addressing_style));
+	if (s3_ini_is(property->name, "use_dualstack_endpoint"))
 		return copy_value(property->value, profile->dual_stack,
 				  sizeof(profile->dual_stack));
-	else if (s3_ini_is(property->name, "endpoint_url"))
+	if (s3_ini_is(property->name, "endpoint_url"))
 		return copy_value(property->value, profile->s3_endpoint,
 				  sizeof(profile->s3_endpoint));
 	return 0;
@@ -150,6 +153,20 @@ static void take_sign_on(struct s3_profile *profile, struct slice name)
 	}
 }
 
+/* The command is the one value that may span lines. */
+static int take_command(struct parse *parse, struct slice line)
+{
+	char *command = parse->profile->command;
+	int r = copy_value(line, command, S3_COMMAND_SIZE);
+	while (r == 0 && s3_ini_continue(&parse->ini, &line)) {
+		const size_t length = strlen(command);
+		r = copy_value(line, command + length + 1, S3_COMMAND_SIZE - length - 1);
+		if (r == 0)
+			command[length] = '\n';
+	}
+	return r;
+}
+
 static int take_value(struct parse *parse, const struct s3_ini_property *property)
 {
 	struct s3_credentials *credentials = parse->credentials;
@@ -161,7 +178,6 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 	} values[] = {
 		{"aws_access_key_id", credentials->key_id, sizeof(credentials->key_id)},
 		{"aws_secret_access_key", credentials->secret, sizeof(credentials->secret)},
-		{"aws_session_token", credentials->token, sizeof(credentials->token)},
 	};
 	if (property->parent.size > 0)
 		return s3_ini_is(property->parent, "s3") ? take_nested(profile, property) : 0;
@@ -170,7 +186,14 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 		profile->mfa |= s3_ini_is(property->name, "mfa_serial");
 	}
 	if (s3_ini_is(property->name, "credential_process"))
-		return copy_value(property->raw, profile->command, sizeof(profile->command));
+		return take_command(parse, property->raw);
+	const bool older = s3_ini_is(property->name, "aws_security_token") &&
+			   property->value.size > 0;
+	if (older ||
+	    (s3_ini_is(property->name, "aws_session_token") && !parse->has_security_token)) {
+		parse->has_security_token = older;
+		return copy_value(property->value, credentials->token, sizeof(credentials->token));
+	}
 	for (size_t i = 0; i < ARRAY_SIZE(fields); i++) {
 		if (fields[i].name && s3_ini_is(property->name, fields[i].name))
 			return copy_value(property->value, (char *)profile + fields[i].offset,
@@ -198,7 +221,7 @@ static int take_services(struct slice text, struct s3_profile *profile, unsigned
 	struct s3_ini_property property;
 	int r;
 	while ((r = s3_ini_next(&ini, &property)) != 0) {
-		if (!s3_ini_in(&ini, "services", profile->services))
+		if (r == S3_INI_SECTION || !s3_ini_in(&ini, "services", profile->services))
 			continue;
 		profile->services_found = true;
 		if (r > 0 && take_service(profile, &property) < 0) {
@@ -209,29 +232,71 @@ static int take_services(struct slice text, struct s3_profile *profile, unsigned
 	return 0;
 }
 
+/* The profile's last header. Of [default] and [profile default], the later replaces the earlier. */
+static struct slice find_header(struct slice text, enum s3_ini_kind kind, const char *name)
+{
+	struct s3_ini ini = {.rest = text};
+	struct s3_ini_property property;
+	struct slice header = {.size = 0};
+	while (s3_ini_next(&ini, &property) != 0) {
+		if (is_ours(&ini, kind, name))
+			header = ini.section;
+	}
+	return header;
+}
+
+/* Skips malformed lines: a shared file may contain syntax that only other tools understand. */
+static int take_shared(struct parse *parse, struct slice text, struct slice header)
+{
+	struct s3_ini *ini = &parse->ini;
+	struct s3_ini_property property;
+	int r;
+	*ini = (struct s3_ini){.rest = text};
+	while ((r = s3_ini_next(ini, &property)) != 0) {
+		if (r == S3_INI_PROPERTY && ini->section.size == header.size &&
+		    memcmp(ini->section.data, header.data, header.size) == 0 &&
+		    take_value(parse, &property) < 0)
+			return -EINVAL;
+	}
+	return 0;
+}
+
+static int take_private(struct parse *parse, struct slice text, const char *name)
+{
+	struct s3_ini *ini = &parse->ini;
+	struct s3_ini_property property;
+	int r;
+	*ini = (struct s3_ini){.rest = text};
+	while ((r = s3_ini_next(ini, &property)) > 0) {
+		if (r != S3_INI_PROPERTY)
+			continue;
+		if (is_ours(ini, S3_INI_PRIVATE, name) && take_value(parse, &property) < 0)
+			return -EINVAL;
+		/* The further lines of another profile's command are not malformed. */
+		while (s3_ini_is(property.name, "credential_process") &&
+		       s3_ini_continue(ini, &property.raw))
+			continue;
+	}
+	return r;
+}
+
 int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 		 struct s3_credentials *credentials, struct s3_profile *ret, unsigned *ret_line)
 {
+	/* Every section of the file inherits from this one. */
+	const struct slice defaults = {.data = (const uint8_t *)"DEFAULT",
+				       .size = strlen("DEFAULT")};
+	const struct slice header = find_header(text, kind, name);
 	struct parse parse = {.credentials = credentials, .profile = ret};
-	struct s3_ini ini = {.rest = text};
-	struct s3_ini_property property;
-	unsigned bad_line = 0;
-	int r;
-	while ((r = s3_ini_next(&ini, &property)) != 0) {
-		/* Files shared with other tools may contain syntax that only those understand. */
-		if (r < 0 && kind != S3_INI_PRIVATE)
-			continue;
-		if (r > 0 && is_ours(&ini, kind, name)) {
-			ret->found = true;
-			r = take_value(&parse, &property);
-		}
-		if (r < 0 && bad_line == 0)
-			bad_line = ini.line;
-	}
-	*ret_line = bad_line;
-	if (bad_line > 0)
-		return -EINVAL;
-	return ret->services[0] ? take_services(text, ret, ret_line) : 0;
+
+	ret->found |= header.size > 0;
+	int r = header.size > 0 ? take_shared(&parse, text, defaults) : 0;
+	if (r == 0 && kind == S3_INI_PRIVATE)
+		r = take_private(&parse, text, name);
+	else if (r == 0 && header.size > 0)
+		r = take_shared(&parse, text, header);
+	*ret_line = r < 0 ? parse.ini.line : 0;
+	return r == 0 && ret->services[0] ? take_services(text, ret, ret_line) : r;
 }
 
 /* ---- Reading ---- */
@@ -275,25 +340,44 @@ static int read_all(int fd, const char *path, uint8_t *to, size_t size_max, size
 	return reterr_set(err, -EINVAL, "%s has more than %zu bytes", path, size_max);
 }
 
+/* As for AWS's tools, a directory is no file, nor is a path through another user's home. */
+static bool is_absent(const char *path)
+{
+	struct stat st;
+	if (stat(path, &st) == 0)
+		return S_ISDIR(st.st_mode);
+	return errno == ENOENT || errno == ENOTDIR || errno == EACCES;
+}
+
+/* Secret memory is locked, so the buffer fits the file. The margin is for a pipe, or growth. */
+static size_t size_max_of(int fd)
+{
+	enum { MARGIN = 256 << 10 };
+	struct stat st;
+	if (fstat(fd, &st) < 0 || st.st_size > S3_INI_SIZE_MAX - MARGIN)
+		return S3_INI_SIZE_MAX;
+	return (size_t)st.st_size + MARGIN;
+}
+
 int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 		struct s3_credentials *credentials, struct s3_profile *ret, struct reterr *err)
 {
-	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-	if (fd < 0 && kind != S3_INI_PRIVATE && (errno == ENOENT || errno == ENOTDIR))
+	if (kind != S3_INI_PRIVATE && is_absent(path))
 		return 0;
+	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	if (fd < 0)
 		return reterr_set(err, -EACCES, "cannot open %s: %s", path, strerror(errno));
 	int r = kind == S3_INI_PRIVATE ? check_private(fd, path, err) : 0;
 	if (r < 0)
 		return r;
 
-	const size_t room = S3_INI_SIZE_MAX + 1;
+	const size_t room = size_max_of(fd) + 1;
 	uint8_t *text = s3_secret_alloc(room);
 	size_t size = 0;
 	unsigned line = 0;
 	if (!text)
 		return reterr_set(err, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
-	r = read_all(fd, path, text, S3_INI_SIZE_MAX, &size, err);
+	r = read_all(fd, path, text, room - 1, &size, err);
 	/* Probably UTF-16, which Windows calls "Unicode". */
 	if (r == 0 && size > 0 && memchr(text, '\0', size))
 		r = reterr_set(err, -EINVAL, "%s is no plain text: save it as UTF-8", path);

@@ -23,7 +23,7 @@ enum {
 	S3_ENDPOINT_SIZE = 256,
 	S3_PATH_SIZE = 1024,
 	S3_COMMAND_SIZE = 4096,
-	S3_INI_SIZE_MAX = 256 << 10,
+	S3_INI_SIZE_MAX = 16 << 20,
 };
 
 /* Immutable once shared, and reference-counted. The last unref wipes it. */
@@ -52,7 +52,7 @@ struct s3_role {
 /* A profile's settings other than its keys; "" if unset. */
 struct s3_profile {
 	bool found;
-	bool virtual_host; /* s3 = addressing_style = virtual */
+	char addressing_style[32]; /* nested under "s3 =" */
 	char region[S3_REGION_SIZE];
 	char endpoint[S3_ENDPOINT_SIZE];
 	char s3_endpoint[S3_ENDPOINT_SIZE]; /* specific to S3; has priority */

@@ -191,7 +191,31 @@ void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret)
 {
 	/* In GovCloud the ordinary endpoints are the FIPS ones. */
 	const bool suffix = fips && strncmp(region, "us-gov-", 7) != 0;
-	*ret = (struct s3_endpoint){.tls = true};
+	*ret = (struct s3_endpoint){.aws = true, .tls = true, .path = "/"};
 	(void)snprintf(ret->host, sizeof(ret->host), "sts%s.%s.%s", suffix ? "-fips" : "", region,
 		       suffix_of(region));
+}
+
+int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
+			  struct s3_endpoint *ret)
+{
+	char server[S3_STS_URL_SIZE];
+	const char *scheme_end = strstr(url, "://");
+	const char *path = strchrnul(scheme_end ? scheme_end + strlen("://") : url, '/');
+
+	/* Such a path is the same in the URL and in the signature. */
+	if (path[strspn(path, LOWER UPPER "/-._~")] || strlen(path) >= sizeof(ret->path))
+		return bad(err, url,
+			   "its path may have 255 letters, digits and characters of \"/-._~\"");
+	(void)snprintf(server, sizeof(server), "%.*s", (int)(path - url), url);
+	int r = s3_endpoint_parse(server, "", false, allow_http, err, ret);
+	if (r == 0)
+		(void)snprintf(ret->path, sizeof(ret->path), "/%s", path + strspn(path, "/"));
+	return r;
+}
+
+void s3_endpoint_sts_url(const struct s3_endpoint *sts, char ret[static S3_STS_URL_SIZE])
+{
+	(void)snprintf(ret, S3_STS_URL_SIZE, "%s://%s%s", sts->tls ? "https" : "http", sts->host,
+		       sts->path);
 }

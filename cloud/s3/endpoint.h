@@ -7,6 +7,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
+#include "cloud/cloud.h"
 
 enum { S3_HOST_SIZE = 280, S3_BUCKET_SIZE = 64 };
 
@@ -16,7 +17,8 @@ struct s3_endpoint {
 	bool loopback;
 	bool fips, dual_stack;   /* AWS endpoint variants */
 	bool virtual_host;       /* bucket.host/key, not host/bucket/key */
-	char host[S3_HOST_SIZE]; /* host[:port], as the header Host has it; of AWS "" */
+	char host[S3_HOST_SIZE]; /* host[:port], as the header Host has it; of AWS's S3 "" */
+	char path[256];          /* only of an STS; at least "/" */
 };
 
 /* 3 to 63 letters, digits, dots, dashes and underscores; the first one a letter or a digit. */
@@ -35,5 +37,9 @@ MUST_CHECK int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *
 
 /* AWS's Security Token Service in REGION. */
 void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret);
+/* Another STS: as s3_endpoint_parse(), but URL may have a path. */
+MUST_CHECK int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
+				     struct s3_endpoint *ret);
+void s3_endpoint_sts_url(const struct s3_endpoint *sts, char ret[static S3_STS_URL_SIZE]);
 
 #endif

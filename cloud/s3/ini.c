@@ -90,18 +90,40 @@ static struct slice next_line(struct s3_ini *ini)
 	static const char mark[] = "\xef\xbb\xbf";
 	if (ini->line++ == 0 && ini->rest.size >= 3 && memcmp(ini->rest.data, mark, 3) == 0)
 		ini->rest = part(ini->rest, 3, ini->rest.size);
-	const size_t end = find(ini->rest, "\n");
+	size_t end = find(ini->rest, "\r\n");
 	const struct slice line = part(ini->rest, 0, end);
+	if (end + 1 < ini->rest.size && memcmp(ini->rest.data + end, "\r\n", 2) == 0)
+		end++;
 	ini->rest = part(ini->rest, end < ini->rest.size ? end + 1 : end, ini->rest.size);
 	return line;
 }
 
+/* Finds the next line that is neither empty nor a comment. */
+static bool next_text(struct s3_ini *ini, struct slice *ret, size_t *ret_indent)
+{
+	while (ini->rest.size > 0) {
+		const struct slice line = next_line(ini), text = trim(line);
+		if (text.size == 0 || text.data[0] == '#' || text.data[0] == ';')
+			continue;
+		*ret = text;
+		*ret_indent = (size_t)(text.data - line.data);
+		return true;
+	}
+	return false;
+}
+
 static int take_section(struct s3_ini *ini, struct slice text)
 {
-	const size_t end = find(text, "]");
+	/* A name may contain brackets, so the last one before any comment closes it. */
+	size_t end = find(text, "]");
+	for (size_t at = end; at < text.size && text.data[at] != '#' && text.data[at] != ';';
+	     at++) {
+		if (text.data[at] == ']')
+			end = at;
+	}
 	ini->section = trim(part(text, 1, end));
 	ini->parent.size = 0;
-	return ini->section.size > 0 && end < text.size ? 0 : -EINVAL;
+	return ini->section.size > 0 && end < text.size ? S3_INI_SECTION : -EINVAL;
 }
 
 static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
@@ -121,24 +143,29 @@ static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
 		.name = name, .value = value, .raw = trim(part(text, at + 1, text.size))};
 	if (nested) {
 		ret->parent = ini->parent;
-		return 1;
+		return S3_INI_PROPERTY;
 	}
 	ini->parent = value.size == 0 ? name : (struct slice){.size = 0};
 	ini->parent_indent = indent;
-	return 1;
+	return S3_INI_PROPERTY;
 }
 
 int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret)
 {
-	while (ini->rest.size > 0) {
-		const struct slice line = next_line(ini), text = trim(line);
-		if (text.size == 0 || text.data[0] == '#' || text.data[0] == ';')
-			continue;
-		if (text.data[0] != '[')
-			return take_property(ini, text, (size_t)(text.data - line.data), ret);
-		int r = take_section(ini, text);
-		if (r < 0)
-			return r;
-	}
-	return 0;
+	struct slice text;
+	size_t indent;
+	if (!next_text(ini, &text, &indent))
+		return 0;
+	return text.data[0] == '[' ? take_section(ini, text)
+				   : take_property(ini, text, indent, ret);
+}
+
+bool s3_ini_continue(struct s3_ini *ini, struct slice *ret)
+{
+	struct s3_ini ahead = *ini;
+	size_t indent;
+	if (!next_text(&ahead, ret, &indent) || indent <= ini->parent_indent)
+		return false;
+	*ini = ahead;
+	return true;
 }

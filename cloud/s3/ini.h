@@ -26,7 +26,7 @@ struct s3_ini {
 	unsigned line;        /* number of the last one that was read */
 	struct slice section; /* between its brackets; empty: none yet */
 	struct slice parent;  /* the property without a value that lines may belong to */
-	size_t parent_indent;
+	size_t parent_indent; /* of the section's last own property */
 };
 
 struct s3_ini_property {
@@ -35,8 +35,16 @@ struct s3_ini_property {
 	struct slice raw; /* the value with its quotes and comment */
 };
 
-/* Returns 1 with the next property, or 0 at the end. -EINVAL a malformed line, which is skipped. */
+enum { S3_INI_PROPERTY = 1, S3_INI_SECTION };
+
+/*
+ * Returns S3_INI_PROPERTY with RET, S3_INI_SECTION after a header, or 0 at the end. -EINVAL a
+ * malformed line, which is skipped.
+ */
 MUST_CHECK int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret);
+
+/* Takes the next line if it is indented below the last property, and so continues its value. */
+bool s3_ini_continue(struct s3_ini *ini, struct slice *ret);
 
 /* Whether the section is [KIND NAME], or [NAME] where KIND is "". */
 bool s3_ini_in(const struct s3_ini *ini, const char *kind, const char *name);

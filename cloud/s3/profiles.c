@@ -43,30 +43,72 @@ bool s3_is_printable(const char *text)
 
 int s3_keys_check_pair(const struct s3_credentials *keys, const char *place, struct reterr *err)
 {
-	if (!keys->key_id[0] == !keys->secret[0])
+	if (keys->secret[0])
 		return 0;
-	return reterr_set(err, -EACCES, "%s has an access key and no secret, or a secret alone",
-			  place);
+	return reterr_set(err, -EACCES, "%s has an access key and no secret", place);
 }
 
-/* ~/.aws/NAME, unless VARIABLE says where. */
-static int find_file(const char *variable, const char *name, char ret[static S3_PATH_SIZE],
+/* Replaces $NAME and ${NAME} where NAME is set. False if the result is too long. */
+static bool expand_variables(const char *from, char ret[static S3_PATH_SIZE])
+{
+	static const char word[] =
+		"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
+	size_t used = 0;
+
+	while (*from) {
+		const char *value = NULL;
+		size_t taken = 1;
+		if (*from == '$') {
+			char name[S3_PATH_SIZE];
+			const size_t brace = from[1] == '{',
+				     length = strspn(from + 1 + brace, word);
+			(void)snprintf(name, sizeof(name), "%.*s", (int)length, from + 1 + brace);
+			if (!brace || from[2 + length] == '}')
+				value = secure_getenv(name);
+			taken += value ? length + 2 * brace : 0;
+		}
+		const size_t size = value ? strlen(value) : 1;
+		if (size >= S3_PATH_SIZE - used)
+			return false;
+		memcpy(ret + used, value ? value : from, size);
+		used += size;
+		from += taken;
+	}
+	ret[used] = '\0';
+	return true;
+}
+
+/* PATH begins with "~" or "~USER". RET stays empty if there is no such home. */
+static int expand_home(const char *path, char ret[static S3_PATH_SIZE], struct reterr *err)
+{
+	char user[S3_PATH_SIZE], room[1024], whole[S3_PATH_SIZE];
+	struct passwd entry, *found = NULL;
+	const char *rest = strchrnul(path, '/');
+
+	(void)snprintf(user, sizeof(user), "%.*s", (int)(rest - path - 1), path + 1);
+	const char *home = user[0] ? NULL : s3_variable("HOME");
+	if (user[0])
+		(void)getpwnam_r(user, &entry, room, sizeof(room), &found);
+	else if (!home)
+		(void)getpwuid_r(geteuid(), &entry, room, sizeof(room), &found);
+	if (found)
+		home = found->pw_dir;
+	const int length = home ? snprintf(whole, sizeof(whole), "%s%s", home, rest) : 0;
+	return length <= 0 || length >= S3_PATH_SIZE ? 0 : s3_absolute_path(whole, ret, err);
+}
+
+/* Expands VARIABLE as AWS's tools do, since a systemd unit has no shell. If empty, it names no file. */
+static int find_file(const char *variable, const char *fallback, char ret[static S3_PATH_SIZE],
 		     struct reterr *err)
 {
-	const char *from = s3_variable(variable);
-	/* Expand "~/" here, since no shell does so in a systemd unit. */
-	const bool at_home = from && strncmp(from, "~/", 2) == 0;
-	if (from && !at_home)
-		return s3_absolute_path(from, ret, err);
-	const char *home = s3_variable("HOME");
-	char room[1024], path[S3_PATH_SIZE];
-	struct passwd entry, *found = NULL;
-	if (!home && getpwuid_r(geteuid(), &entry, room, sizeof(room), &found) == 0 && found)
-		home = found->pw_dir;
-	int length = home ? snprintf(path, sizeof(path), "%s/%s%s", home,
-				     at_home ? from + 2 : ".aws/", at_home ? "" : name)
-			  : 0;
-	return length <= 0 || length >= S3_PATH_SIZE ? 0 : s3_absolute_path(path, ret, err);
+	const char *from = secure_getenv(variable);
+	char path[S3_PATH_SIZE];
+
+	if (!expand_variables(from ? from : fallback, path))
+		return reterr_set(err, -EINVAL, "%s: the path is too long", variable);
+	if (path[0] == '~')
+		return expand_home(path, ret, err);
+	return path[0] ? s3_absolute_path(path, ret, err) : 0;
 }
 
 int s3_files_find(const char *private_file, struct s3_files *ret, struct reterr *err)
@@ -74,8 +116,8 @@ int s3_files_find(const char *private_file, struct s3_files *ret, struct reterr 
 	*ret = (struct s3_files){.private = private_file && private_file[0]};
 	if (ret->private)
 		return s3_absolute_path(private_file, ret->paths[0], err);
-	int r = find_file("AWS_SHARED_CREDENTIALS_FILE", "credentials", ret->paths[0], err);
-	return r < 0 ? r : find_file("AWS_CONFIG_FILE", "config", ret->paths[1], err);
+	int r = find_file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", ret->paths[0], err);
+	return r < 0 ? r : find_file("AWS_CONFIG_FILE", "~/.aws/config", ret->paths[1], err);
 }
 
 static int add_file(const char *path, enum s3_ini_kind kind, const char *name, bool have_keys,
@@ -87,9 +129,9 @@ static int add_file(const char *path, enum s3_ini_kind kind, const char *name, b
 	int r = s3_credentials_new(&keys);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
+	/* The credentials file may name a [services] section of the config file. */
+	memcpy(profile.services, loaded->profile.services, sizeof(profile.services));
 	r = s3_ini_read(path, kind, name, keys, &profile, err);
-	if (r == 0 && !have_keys)
-		r = s3_keys_check_pair(keys, path, err);
 	if (r == 0 && !have_keys && keys->key_id[0]) {
 		loaded->keys = s3_credentials_ref(keys);
 		loaded->source = (struct s3_source){.again = true, .kind = kind};

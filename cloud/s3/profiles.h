@@ -19,7 +19,7 @@ struct s3_files {
 
 struct s3_loaded_profile {
 	struct s3_profile profile;   /* the first file's value wins */
-	struct s3_credentials *keys; /* of the first file that has any, or NULL; owned */
+	struct s3_credentials *keys; /* of the first file with a key id, or NULL; owned */
 	struct s3_source source;     /* of KEYS */
 };
 
@@ -37,7 +37,7 @@ MUST_CHECK int s3_profile_load(const struct s3_files *files, const char *name, b
 MUST_CHECK int s3_source_read(const struct s3_source *source, struct reterr *err,
 			      struct s3_credentials **ret);
 
-/* -EACCES: PLACE has a key id without its secret, or the reverse. */
+/* -EACCES: PLACE has a key id without its secret. */
 MUST_CHECK int s3_keys_check_pair(const struct s3_credentials *keys, const char *place,
 				  struct reterr *err);
 

@@ -41,6 +41,23 @@ static bool prefix_valid(const char *prefix)
 	}
 }
 
+int s3_check_bucket_kind(const char *bucket, struct reterr *err)
+{
+	/* AWS reserves these for directory buckets and their access points. */
+	static const char *const suffixes[] = {"--x-s3", "--xa-s3"};
+	const size_t length = strcspn(bucket, "/");
+
+	for (size_t i = 0; i < ARRAY_SIZE(suffixes); i++) {
+		const size_t size = strlen(suffixes[i]);
+		if (length > size && strncasecmp(bucket + length - size, suffixes[i], size) == 0)
+			return reterr_set(
+				err, -EINVAL,
+				"\"%.*s\" is an S3 Express directory bucket, whose listings are not sorted: use a general purpose bucket",
+				(int)length, bucket);
+	}
+	return 0;
+}
+
 static int take_place(struct loading *loading)
 {
 	const struct s3_options *options = loading->options;
@@ -52,6 +69,8 @@ static int take_place(struct loading *loading)
 				  "\"%.80s\" is no name of a bucket: 3 to 63 letters, digits, dots "
 				  "and dashes",
 				  options->bucket ? options->bucket : "");
+	if (s3_check_bucket_kind(options->bucket, loading->err) < 0)
+		return -EINVAL;
 	(void)snprintf(settings->bucket, sizeof(settings->bucket), "%s", options->bucket);
 	if (!prefix)
 		return 0;
@@ -190,22 +209,24 @@ static int take_sts(struct loading *loading)
 {
 	struct s3_settings *settings = loading->settings;
 	struct s3_chain *chain = &settings->chain;
-	const char *url = NULL;
+	const char *url = given(loading->options->sts_endpoint);
 	if (chain->role_count == 0)
 		return 0;
 	memcpy(chain->region, settings->region, sizeof(chain->region));
 	s3_endpoint_sts(settings->region, settings->endpoint.fips, &chain->sts);
-	int r = find_endpoint(loading, "AWS_ENDPOINT_URL_STS", loading->profile.sts_endpoint, &url);
+	int r = url ? 0
+		    : find_endpoint(loading, "AWS_ENDPOINT_URL_STS", loading->profile.sts_endpoint,
+				    &url);
 	if (r < 0 || !url)
 		return r;
-	return s3_endpoint_parse(url, "", false, allows_http(loading), loading->err, &chain->sts);
+	return s3_endpoint_parse_sts(url, allows_http(loading), loading->err, &chain->sts);
 }
 
 static int take_endpoint(struct loading *loading)
 {
 	const struct s3_options *options = loading->options;
 	struct s3_endpoint *endpoint = &loading->settings->endpoint;
-	const char *url = given(options->endpoint);
+	const char *url = given(options->endpoint), *style = loading->profile.addressing_style;
 	bool fips = false, dual_stack = false;
 
 	int r = url ? 0
@@ -227,10 +248,12 @@ static int take_endpoint(struct loading *loading)
 		r = reterr_set(loading->err, -EINVAL, "AWS has no FIPS endpoints in China");
 	if (r == 0)
 		r = s3_endpoint_parse(url, loading->settings->bucket,
-				      options->virtual_host || loading->profile.virtual_host,
+				      options->virtual_host || strcasecmp(style, "virtual") == 0,
 				      allows_http(loading), loading->err, endpoint);
 	if (r < 0)
 		return r;
+	if (!options->virtual_host && strcasecmp(style, "path") == 0)
+		endpoint->virtual_host = false;
 	endpoint->fips = fips;
 	endpoint->dual_stack = dual_stack;
 	return 0;
@@ -250,18 +273,40 @@ static int take_ca_bundle(struct loading *loading)
 	return r;
 }
 
-static int load(struct loading *loading)
+static int take_identity(struct loading *loading)
 {
 	const char *name = first_of(loading->options->profile, s3_variable("AWS_PROFILE"),
 				    s3_variable("AWS_DEFAULT_PROFILE"), "default");
+	return s3_chain_resolve(loading->options, name, loading->err, &loading->profile,
+				&loading->settings->chain);
+}
+
+bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_STS_URL_SIZE])
+{
+	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	struct loading loading = {.options = options, .settings = &settings};
+	const struct s3_endpoint *sts = &settings.chain.sts;
+
+	/* Without these, one profile names both the identity and its STS, and may be edited. */
+	if (!s3_variable("AWS_ENDPOINT_URL_STS") && !s3_variable("AWS_ENDPOINT_URL") &&
+	    !s3_variable("AWS_WEB_IDENTITY_TOKEN_FILE"))
+		return false;
+	if (take_identity(&loading) < 0 || settings.chain.role_count == 0 ||
+	    take_sts(&loading) < 0 || sts->aws)
+		return false;
+	s3_endpoint_sts_url(sts, ret);
+	return true;
+}
+
+static int load(struct loading *loading)
+{
 	int r = take_place(loading);
 	if (r == 0)
 		r = take_encryption(loading);
 	if (r == 0)
 		r = take_storage_class(loading);
 	if (r == 0)
-		r = s3_chain_resolve(loading->options, name, loading->err, &loading->profile,
-				     &loading->settings->chain);
+		r = take_identity(loading);
 	if (r == 0)
 		r = take_region(loading);
 	if (r == 0)

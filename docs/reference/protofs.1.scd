@@ -64,7 +64,7 @@ in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, upl
 *--foreground*, to standard error.
 
 With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
-_~/.local/state/protofs_. The first mount creates it, and saves the options of *THE CLOUD* in it, with the endpoint, region,
+_~/.local/state/protofs_. The first mount creates it, and saves the options of *THE CLOUD* in it, with the endpoints, region,
 profile and CA bundle of the environment. An empty prefix becomes a new filesystem. One that another machine owns is mounted as a
 read replica, unless *take_over* is given. A store in that directory whose bucket was taken over is renamed to
 _NAME.deposed-TIME_, and replaced by a replica.
@@ -540,6 +540,10 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the
 	environment and _~/.aws/config_.
+
+*sts_endpoint*=_URL_
+	The Security Token Service at which roles are assumed, as https://HOST[:PORT][/PATH]. The default is
+	*AWS_ENDPOINT_URL_STS*, *AWS_ENDPOINT_URL*, the profile's endpoint, or else AWS.
 
 *profile*=_NAME_, *credentials*=_FILE_
 	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. A profile

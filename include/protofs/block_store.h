@@ -172,6 +172,9 @@ struct block_store_ops {
 	int (*delete_all)(struct block_store *store, const char *const *keys, size_t count,
 			  struct reterr *err);
 
+	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
+	int (*check_write)(struct block_store *store, struct reterr *err);
+
 	/* Non-blocking. */
 	void (*status)(struct block_store *store, struct block_store_status *ret);
 
@@ -254,6 +257,11 @@ MUST_CHECK static inline int block_store_delete_all(struct block_store *store,
 	for (size_t i = 0; i < count && r == 0; i++)
 		r = block_store_delete(store, keys[i], err);
 	return r;
+}
+
+MUST_CHECK static inline int block_store_check_write(struct block_store *store, struct reterr *err)
+{
+	return store->ops->check_write ? store->ops->check_write(store, err) : 0;
 }
 
 static inline void block_store_status(struct block_store *store, struct block_store_status *ret)

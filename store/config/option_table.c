@@ -107,6 +107,8 @@ const struct option_row option_table[] = {
 	 "Size of the on-disk block cache (default 500M, or a tenth of disk_max)"},
 	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
 	 "The S3 server (default: AWS_ENDPOINT_URL, the profile's, AWS)"},
+	{"sts_endpoint", OPTION_ENDPOINT, 0, CLOUD(sts_endpoint), 0, 0, "URL",
+	 "Where roles are assumed (default: AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, the profile's, AWS)"},
 	{"region", OPTION_TEXT, 0, CLOUD(region), 0, 0, "NAME",
 	 "The bucket's region (default: AWS_REGION, the profile's, us-east-1)"},
 	{"virtual_host", OPTION_ANSWER, 0, CLOUD(virtual_host), 0, 0, NULL,
@@ -206,9 +208,9 @@ static int check_url(const struct option_row *option, const char *url, struct re
 	if (option->kind == OPTION_ENDPOINT && strncmp(url, "https://", 8) != 0 &&
 	    strncmp(url, "http://", 7) != 0)
 		return reterr_set(err, -EINVAL,
-				  "option endpoint: https://HOST[:PORT] or http://HOST[:PORT], not "
+				  "option %s: https://HOST[:PORT] or http://HOST[:PORT], not "
 				  "'%s'",
-				  url);
+				  option->name, url);
 	return 0;
 }
 

@@ -39,7 +39,7 @@ int settings_note_option(struct settings *settings, const char *name, const char
 		return r;
 	settings->options.of[id].stamp = clock_wall_ns() / 1000000;
 	if (property_may_mean_months(id, value))
-		settings->unit_ambiguous = property_name(id);
+		settings->unit_ambiguous |= 1U << id;
 	return 0;
 }
 
@@ -65,8 +65,7 @@ int settings_override(struct settings *settings, const struct settings *over)
 			return -ENOMEM;
 	if (over->upload_interval_ms)
 		settings->unit_missing = over->unit_missing;
-	if (over->unit_ambiguous)
-		settings->unit_ambiguous = over->unit_ambiguous;
+	settings->unit_ambiguous |= over->unit_ambiguous;
 	settings->given |= over->given;
 	property_set_merge(&settings->options, &over->options);
 	return 0;
@@ -111,6 +110,19 @@ const char *settings_endpoint(const struct settings *settings)
 	return variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
 }
 
+/* Saved only if a role is assumed, since earlier versions refuse a cloud.conf with this line. */
+static int take_sts(struct settings *settings, struct reterr *err)
+{
+	const struct s3_options s3 = {.profile = settings->profile,
+				      .credentials_file = settings->credentials,
+				      .instance_role = settings->instance_role == OPTION_YES};
+	char url[S3_STS_URL_SIZE];
+
+	if (!is_s3(settings) || settings->sts_endpoint || !s3_find_sts_to_save(&s3, url))
+		return 0;
+	return settings_set(settings, "sts_endpoint", url, err);
+}
+
 int settings_take_environment(struct settings *settings, struct reterr *err)
 {
 	/* As an option, the profile would take precedence over credentials in the environment. */
@@ -129,7 +141,7 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	for (size_t i = 0; r == 0 && is_s3(settings) && i < ARRAY_SIZE(rows); i++)
 		if (!rows[i].given && rows[i].value)
 			r = settings_set(settings, rows[i].name, rows[i].value, err);
-	return r;
+	return r < 0 ? r : take_sts(settings, err);
 }
 
 bool settings_any(const struct settings *settings)
@@ -144,6 +156,8 @@ int settings_check(const struct settings *settings, struct reterr *err)
 {
 	const struct s3_options s3 = {.sse = settings->sse, .sse_kms_key = settings->sse_kms_key};
 
+	if (is_s3(settings) && s3_check_bucket_kind(settings->cloud + strlen("s3://"), err) < 0)
+		return -EINVAL;
 	if (settings->cloud)
 		return is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;
 	if (settings->durability == DURABILITY_CLOUD)

@@ -27,7 +27,7 @@ struct cloud_policy;
 /* 0 and NULL mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
-	char *endpoint;
+	char *endpoint, *sts_endpoint;
 	char *region;
 	char *profile;
 	char *credentials; /* path of a file, absolute */
@@ -48,7 +48,7 @@ struct settings {
 	struct bucket_format format;
 	/* The name of a duration that was given without a unit, for a warning; else NULL. */
 	const char *unit_missing;
-	const char *unit_ambiguous; /* likewise, a retention such as "6m" */
+	unsigned unit_ambiguous; /* likewise, a bit for each property with a retention such as "6m" */
 
 	uint64_t given;              /* see settings_is_given() */
 	struct property_set options; /* the properties among the options, stamped when given */
@@ -79,13 +79,13 @@ MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_po
 
 /* The S3 endpoint that the option or else the environment names; NULL if neither does. */
 const char *settings_endpoint(const struct settings *settings);
-/* Fills endpoint, region, profile and CA bundle from the environment, so that they can be saved. */
+/* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
 MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
 
 /* Whether anything is set. */
 bool settings_any(const struct settings *settings);
 
-/* -EINVAL a setting needs a cloud, and there is none. */
+/* -EINVAL a setting needs a cloud, and there is none; or the bucket is of an unusable kind. */
 MUST_CHECK int settings_check(const struct settings *settings, struct reterr *err);
 
 /* -EINVAL a setting conflicts with whether the store IS a cluster member. */

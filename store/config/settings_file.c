@@ -340,6 +340,7 @@ int settings_remember(const char *store, const struct settings *settings, struct
 	const struct settings remote = {
 		.cloud = settings->cloud,
 		.endpoint = settings->endpoint,
+		.sts_endpoint = settings->sts_endpoint,
 		.region = settings->region,
 		.profile = settings->profile,
 		.credentials = settings->credentials,

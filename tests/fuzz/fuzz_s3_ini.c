@@ -12,7 +12,8 @@ static unsigned lines_of(struct slice text)
 {
 	unsigned lines = 1;
 	for (size_t i = 0; i < text.size; i++)
-		lines += text.data[i] == '\n';
+		lines += text.data[i] == '\n' ||
+			 (text.data[i] == '\r' && (i + 1 == text.size || text.data[i + 1] != '\n'));
 	return lines;
 }
 

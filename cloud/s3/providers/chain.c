@@ -33,7 +33,7 @@ static int refuse(const struct walk *walk, const char *why)
 /* Returns 1 if the environment has keys, and 0 if not. */
 static int take_environment(struct walk *walk)
 {
-	if (!s3_variable("AWS_ACCESS_KEY_ID") && !s3_variable("AWS_SECRET_ACCESS_KEY"))
+	if (!s3_variable("AWS_ACCESS_KEY_ID"))
 		return 0;
 	int r = s3_credentials_new(&walk->chain->keys);
 	if (r < 0)
@@ -47,6 +47,7 @@ static int take_environment(struct walk *walk)
 		{"AWS_ACCESS_KEY_ID", keys->key_id, sizeof(keys->key_id)},
 		{"AWS_SECRET_ACCESS_KEY", keys->secret, sizeof(keys->secret)},
 		{"AWS_SESSION_TOKEN", keys->token, sizeof(keys->token)},
+		{"AWS_SECURITY_TOKEN", keys->token, sizeof(keys->token)}, /* has priority */
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(values) && r == 0; i++) {
 		const char *value = s3_variable(values[i].name);
@@ -209,7 +210,7 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 	if (loaded->keys && !(profile->command[0] && loaded->source.kind == S3_INI_CONFIG)) {
 		chain->keys = s3_credentials_ref(loaded->keys);
 		chain->source = loaded->source;
-		return 0;
+		return s3_keys_check_pair(chain->keys, chain->source.path, walk->err);
 	}
 	if (!profile->command[0])
 		return take_machine(walk, profile);

@@ -16,13 +16,15 @@
 #include "cloud/s3/providers/provider.h"
 #include "cloud/s3/secret.h"
 
+#define BLANKS " \t\n"
+
 enum { POLL_MS = 20 };
 
 /* Unquotes the word at *TEXT in place, and advances past it. False if a quote is not closed. */
 static bool take_word(char **text)
 {
 	char *from = *text, *to = *text, quote = 0;
-	for (; *from && (quote || (*from != ' ' && *from != '\t')); from++) {
+	for (; *from && (quote || !strchr(BLANKS, *from)); from++) {
 		if (*from == '\\' && from[1] &&
 		    (!quote || (quote == '"' && strchr("\"\\", from[1]))))
 			*to++ = *++from;
@@ -41,7 +43,7 @@ static bool take_word(char **text)
 int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1])
 {
 	size_t count = 0;
-	for (command += strspn(command, " \t"); *command; command += strspn(command, " \t")) {
+	for (command += strspn(command, BLANKS); *command; command += strspn(command, BLANKS)) {
 		if (count == S3_WORDS_MAX)
 			return -EINVAL;
 		ret[count++] = command;

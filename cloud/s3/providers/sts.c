@@ -71,7 +71,7 @@ static int sign(const struct assumption *assumption, uint64_t time_s, struct buf
 	};
 	const struct sigv4_request what = {
 		.method = "POST",
-		.path = "/",
+		.path = chain->sts.path,
 		.query = "",
 		.headers = headers,
 		.header_count = ARRAY_SIZE(headers) - !caller->token[0],
@@ -105,8 +105,8 @@ static int post(struct assumption *assumption, uint64_t time_s, struct reterr *e
 {
 	const struct s3_endpoint *sts = &assumption->fetch->chain->sts;
 	CLEANUP(s3_secret_buf_done) struct buf lines = {0};
-	char url[S3_HOST_SIZE + 16];
-	(void)snprintf(url, sizeof(url), "%s://%s/", sts->tls ? "https" : "http", sts->host);
+	char url[S3_STS_URL_SIZE];
+	s3_endpoint_sts_url(sts, url);
 	struct http_request request = {
 		.method = "POST",
 		.url = url,
@@ -161,7 +161,7 @@ static int take_reply(const struct assumption *assumption, struct reterr *err,
 	    s3_time_parse(session.expiration, &ret->expires_s) < 0)
 		return reterr_set(err, r == -ENOMEM ? r : -EACCES,
 				  "%s: the reply has no usable credentials; check "
-				  "AWS_ENDPOINT_URL_STS",
+				  "sts_endpoint or AWS_ENDPOINT_URL_STS",
 				  assumption->who);
 	return 0;
 }

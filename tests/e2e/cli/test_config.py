@@ -53,6 +53,14 @@ def check_headers(server, since, sse, storage_class):
 
 
 @test
+def each_retention_in_minutes_is_warned_of():
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
+        with store.mount("snapshot_keep=6m", "bucket_keep=6m") as mnt:
+            for name in "snapshot_keep", "bucket_keep":
+                check_in(f"{name} is taken as minutes", read_text(mnt.logs[-1]), "the log")
+
+
+@test
 def get_shows_values_and_sources():
     with with_bucket("--bucket-keep", "48h", "--transfers", "3") as store, store.mount(QUICK, "bandwidth=9M") as mnt:
         want = {"durability": ("local", "default"), "upload_interval": ("50ms", "option"), "bucket_keep": ("2d", "filesystem"),

@@ -124,6 +124,50 @@ def a_relative_process_still_runs_after_the_daemon_has_detached():
 
 
 @test
+def a_process_gets_a_path_where_mount_has_removed_it():
+    with world() as w:
+        w.file("config", f"[default]\ncredential_process = sh -c 'printenv PATH >{w.home}/path'\n")
+        env = {name: value for name, value in clean_environment(**w.env).items() if name != "PATH"}
+        refused("clone", "s3://bucket/p", f"{w.home}/clone", env=env, says=["credential_process"])
+        check_in("/usr/local/bin", read_text(f"{w.home}/path"), "its PATH")
+
+
+@test
+def an_sts_may_have_a_path():
+    with world() as w:
+        w.file("config", f"[default]\n{ROLE}source_profile = default\n{w.keys}")
+        for w.mock.sts_path in "/sts/tenant-1", "/sts/":
+            check_eq(len(w.lists(AWS_ENDPOINT_URL_STS=w.mock.url + w.mock.sts_path)), 1, "sessions")
+
+
+@test
+def a_remount_uses_the_sts_of_the_first_mount():
+    with world() as w, CredentialsServer(w.s3) as other:
+        def mount(name, **env):
+            said = protofs("mount", f"s3://bucket/{name}", mnt, "--store", f"{w.home}/{name}", env=base | env).err
+            protofs("umount", "--flush", mnt)
+            return said
+
+        mnt = f"{w.home}/mnt"
+        os.mkdir(mnt)
+        base = clean_environment(
+            AWS_CONFIG_FILE=w.file("config", f"[default]\nendpoint_url = {other.url}\n"),  # stands for AWS's STS
+            AWS_ENDPOINT_URL_S3=w.s3.endpoint, AWS_EC2_METADATA_DISABLED="true",
+            AWS_WEB_IDENTITY_TOKEN_FILE=w.file("token", w.mock.token), AWS_ROLE_ARN=ARN + "r")
+        for variable, value in (("AWS_ENDPOINT_URL", w.mock.url), ("AWS_ENDPOINT_URL_STS", w.mock.url),
+                                ("AWS_CONFIG_FILE", w.file("first", f"[default]\nendpoint_url = {w.mock.url}\n"))):
+            check("ignored" not in mount(variable, **{variable: value}), "the first mount is warned")
+            mount(variable)
+            check_eq(other.arrived, 0, f"requests to the other STS without {variable}")
+        check_in("is ignored", mount(variable, AWS_ENDPOINT_URL_STS=other.url), "the warning")
+        w.file(f"{variable}/cloud.conf", read_text(f"{w.home}/{variable}/cloud.conf").replace(f"{w.mock.url}/", other.url))
+        mount(variable)
+        check(other.arrived, "an edit of cloud.conf has no effect")
+        mount("keys", **w.s3.environment())
+        check("sts_endpoint" not in read_text(f"{w.home}/keys/cloud.conf"), "an STS is saved without a role")
+
+
+@test
 def a_container_sends_its_token():
     with world() as w:
         check_eq(column(w.lists(), "kind"), ["container"], "sessions")

@@ -25,6 +25,7 @@ class CredentialsServer:
         self.token = "HUSH-token+/="  # the web identity, and the container's authorization
         self.reply = None             # (status, body) in place of any answer
         self.clock_offset_s = 0
+        self.sts_path = "/"
         self.arrived = 0
         self.issued = []              # {"kind", "key", "caller" and the form's fields} of each session
         mock = self
@@ -71,7 +72,7 @@ class CredentialsServer:
                 "Expiration": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self.now() + self.life_s))}
 
     def route(self, method, path, headers, body):
-        if method == "POST":
+        if (method, path) == ("POST", self.sts_path):
             return self.sts({name.lower(): value for name, value in headers.items()}, body)
         if path == "/container?id=HUSH-path":
             return (200, json.dumps(self.issue("container"))) if headers["Authorization"] == self.token else (401, "")
@@ -89,7 +90,7 @@ class CredentialsServer:
             r"Credential=([^/]+)/(\S+)/aws4_request, *SignedHeaders=(\S+), *Signature=(\w+)", headers["authorization"]).groups()
         secret, token = self.s3.tokens.get(key, ("", None))
         date = headers["x-amz-date"]
-        want = s3_wire.signature(secret, scope.split("/"), date, "POST", "/", "", headers, signed.split(";"),
+        want = s3_wire.signature(secret, scope.split("/"), date, "POST", self.sts_path, "", headers, signed.split(";"),
                                  hashlib.sha256(body).hexdigest())
         fresh = date > time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self.now() - 900))
         good = want == signature and scope.endswith("/sts") and headers.get("x-amz-security-token") == token

@@ -132,6 +132,7 @@ class FaultServer:
         self.locked = False       # as with Object Lock: a PUT needs a checksum of its body
         self.clock_offset_s = 0   # of this server's clock
         self.page_max = 1000      # entries of a listing
+        self.sort_suffix = ""     # listings sort keys as if they ended so; a versioned SeaweedFS has ".versions"
         self.shared = {} if share else None  # payload hash -> Object: equal bodies take memory once
         self.seen = []
         self.complaints = []
@@ -558,8 +559,6 @@ class Connection:
         if payload_hash != hashlib.sha256(request.body).hexdigest():
             self.server.complain(f"payload hash {payload_hash}")
             raise Refused(400, "XAmzContentSHA256Mismatch", "the body has another hash")
-        if request.headers.get("content-md5", s3_wire.md5_base64(request.body)) != s3_wire.md5_base64(request.body):
-            raise Refused(400, "BadDigest", "the body has another MD5")
 
     def check_clock(self, text):
         date = datetime.datetime.strptime(text, "%Y%m%dT%H%M%SZ").replace(tzinfo=datetime.timezone.utc)
@@ -604,7 +603,8 @@ def put_object(server, request, objects):
         raise Refused(400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object "
                       "requests with Object Lock parameters")
     if md5 and md5 != base64.b64encode(hashlib.md5(request.body).digest()).decode():
-        server.complain(f"Content-MD5 of {request.key}")
+        if not request.key.endswith("write-probe"):  # which is wrong on purpose
+            server.complain(f"Content-MD5 of {request.key}")
         raise Refused(400, "BadDigest", "the Content-MD5 does not match")
     condition = request.headers.get("if-none-match")
     if condition is not None:
@@ -660,12 +660,12 @@ def list_objects(server, request, objects):
     if params.get("list-type") != "2":
         raise Refused(501, "NotImplemented", "only version 2 of listings")
     prefix, after = params.get("prefix", ""), params.get("continuation-token", params.get("start-after", ""))
-    names = sorted((k for k in objects if k.startswith(prefix) and k > after),
-                   key=lambda k: k.encode("utf-8", "surrogateescape"))
+    names = sorted((k for k in objects if k.startswith(prefix) and k + server.sort_suffix > after),
+                   key=lambda k: (k + server.sort_suffix).encode("utf-8", "surrogateescape"))
     most = min(server.page_max, int(params.get("max-keys", 1000)))
     page, more = names[:most], len(names) > most
     return Answer(200, listing([(n, len(objects[n].data), objects[n].etag) for n in page], prefix,
-                               page[-1] if more and page else None, params.get("encoding-type") == "url").encode())
+                               page[-1] + server.sort_suffix if more and page else None, params.get("encoding-type") == "url").encode())
 
 
 def listing(entries, prefix="", next_token=None, encoded=True, truncated=None):

@@ -221,6 +221,22 @@ START_TEST(an_endpoint_is_never_passed_over)
 }
 END_TEST
 
+START_TEST(the_credentials_file_overrides_and_refers_to_the_config)
+{
+	write_file(".aws/config",
+		   "[default]\ns3 =\n addressing_style = virtual\n"
+		   "[services own]\ns3 =\n endpoint_url = https://e.example\n",
+		   0600);
+	write_file(".aws/credentials", "[default]\ns3 =\n addressing_style = path\n" KEYS("D"),
+		   0600);
+	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert(settings.endpoint.aws && !settings.endpoint.virtual_host);
+	write_file(".aws/credentials", "[default]\nservices = own\n" KEYS("D"), 0600);
+	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_str_eq(settings.endpoint.host, "e.example");
+}
+END_TEST
+
 START_TEST(what_may_hide_an_endpoint_is_refused)
 {
 	set("AWS_ACCESS_KEY_ID", "K");
@@ -641,6 +657,7 @@ int main(void)
 	tcase_add_test(tcase, the_files_of_awss_tools);
 	tcase_add_loop_test(tcase, an_endpoint_is_never_passed_over, 0,
 			    (int)ARRAY_SIZE(endpoint_forms));
+	tcase_add_test(tcase, the_credentials_file_overrides_and_refers_to_the_config);
 	tcase_add_test(tcase, what_may_hide_an_endpoint_is_refused);
 	tcase_add_test(tcase, configured_endpoints_can_be_ignored);
 	tcase_add_test(tcase, other_hosts_of_aws);
