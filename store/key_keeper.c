@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "base/cond.h"
-#include "cloud/backend/block_key.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/keys/key_audit.h"
 #include "store/config/key_files.h"
@@ -21,6 +21,7 @@ enum {
 	PAUSE_MS = 5000,
 	PAUSE_S3_MS = 300000, /* requests cost money there */
 	PAUSE_S3_PROBLEM_MS = 30000,
+	SAMPLE_MAX = 4, /* manifests; one alone may be corrupt */
 };
 
 struct keeper {
@@ -123,6 +124,35 @@ static int start(struct keeper *keeper)
 
 /* ---- The wrapper ------------------------------------------------------------------------------ */
 
+struct sample {
+	struct block_store *remote;
+	unsigned tried, foreign;
+};
+
+static int try_manifest(void *arg, const struct block_object *manifest)
+{
+	struct sample *sample = arg;
+	uint8_t byte;
+	size_t got;
+
+	const int r =
+		block_store_get_range(sample->remote, manifest->text, &byte, 1, 0, &got, NULL);
+	sample->foreign = r == 0 ? 0 : sample->foreign + (r == -EKEYREJECTED);
+	return r == 0 || ++sample->tried == SAMPLE_MAX ? -ERANGE : 0;
+}
+
+/* Returns 1 if the bucket was replaced by one with another key, or with none. */
+static int is_foreign(struct block_store *remote, struct reterr *err)
+{
+	struct sample sample = {.remote = remote};
+	struct reterr cause = {0};
+
+	const int r = block_list_manifests(remote, "", try_manifest, &sample, &cause);
+	if (r < 0 && r != -ERANGE)
+		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
+	return sample.foreign > 0;
+}
+
 /* If the passphrase opens the bucket, a failed repair does not stop the upload. */
 static int repair(struct keeper *keeper, struct reterr *err)
 {
@@ -132,8 +162,10 @@ static int repair(struct keeper *keeper, struct reterr *err)
 
 	(void)recall(keeper, &known);
 	int r = key_audit_read(keeper->wrapper.below, &keeper->id, &known, &audit, err);
-	if (r < 0)
-		return r;
+	if (r == 0 && key_audit_can_repair(&audit))
+		r = is_foreign(keeper->wrapper.below, err);
+	if (r != 0) /* the uploader reports a foreign bucket */
+		return r < 0 ? r : 0;
 	r = key_audit_repair(keeper->wrapper.below, &audit, &cause);
 	if (r < 0 && !key_ring_has(&audit.ring, &audit.record.object))
 		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
