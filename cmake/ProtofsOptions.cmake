@@ -56,5 +56,7 @@ if(PROTOFS_FUZZ)
 	if(NOT CMAKE_C_COMPILER_ID MATCHES "Clang")
 		message(FATAL_ERROR "PROTOFS_FUZZ needs clang: cmake --preset asan")
 	endif()
-	target_compile_options(protofs_options INTERFACE -fsanitize=fuzzer-no-link)
+	# Coverage of the tests' own code guides no fuzzer, and slows them down.
+	target_compile_options(protofs_options INTERFACE
+		$<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,OBJECT_LIBRARY>:-fsanitize=fuzzer-no-link>)
 endif()

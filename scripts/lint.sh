@@ -29,17 +29,15 @@ lint_cppcheck() {
 
 # gcc's own analyzer. Leaks and null pointers are left to clang's and to the
 # sanitizers: gcc 12 loses track of a pointer that is stored in an array, or is set when another is; so
-# are double frees and uninitialized values, where it forgets loop counters and what 0 means. A test may
-# crash when an allocation fails.
+# are double frees and uninitialized values, where it forgets loop counters and what 0 means. The tests are
+# left to cppcheck and clang-tidy: they would take most of the time here.
 lint_analyzer() {
-	jq -r --arg tests "$root/tests/" 'unique_by(.file)[]
+	jq -r --arg tests "$root/tests/" 'unique_by(.file)[] | select(.file | startswith($tests) | not)
 		| "cd " + (.directory | @sh) + " && "
 			+ (.command | sub(" -o [^ ]+"; " -o /dev/null")) + " -fanalyzer -fanalyzer-verbosity=1 -O1"
 			+ " -Wno-analyzer-malloc-leak -Wno-analyzer-file-leak"
 			+ " -Wno-analyzer-null-dereference -Wno-analyzer-null-argument"
-			+ " -Wno-analyzer-double-free -Wno-analyzer-use-of-uninitialized-value"
-			+ (if .file | startswith($tests) then " -Wno-analyzer-possible-null-dereference"
-				+ " -Wno-analyzer-possible-null-argument" else "" end)' \
+			+ " -Wno-analyzer-double-free -Wno-analyzer-use-of-uninitialized-value"' \
 		build/lint/compile_commands.json |
 		xargs -r -d '\n' -n 1 -P "$jobs" sh -c
 }

@@ -1,18 +1,19 @@
 # shellcheck shell=bash
-# ./dev test: runs the tests and prints one summary. docs/internals/testing.md describes the three forms.
+# ./dev test: runs the tests and prints one summary. docs/internals/testing.md describes its forms.
 #
-# tests/CMakeLists.txt labels the suites: "full" ones are left out of the short run, and "smoke" ones also run under
-# the sanitizers.
+# tests/CMakeLists.txt labels the suites: "full" ones are left out of the short run, "root" ones check more as root, and
+# "sanitized" ones also run under the sanitizers.
 
 jobs=$(nproc)
 
 source scripts/lib/fuzz.sh
 
-outcomes=() # arguments for tests/report.py
+outcomes=()                      # arguments for tests/report.py
+deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
 
 # run_ctest PRESET ARGUMENT...: the outcome is in its report, not in the exit code
 run_ctest() {
-	local preset=$1 reports=$root/build/$1/reports wrapper=()
+	local preset=$1 reports=$root/build/$1/reports${PROTOFS_TEST_SHORT:+-short} wrapper=()
 	shift
 	rm -rf "$reports"
 	mkdir -p "$reports"
@@ -60,7 +61,7 @@ run_suites() {
 		obstacle="fusermount3 cannot unmount without /etc/mtab: sudo ln -s ../proc/self/mounts /etc/mtab"
 	fi
 	if [[ -n $obstacle ]]; then
-		for name in $(suites "$@" -R "$mounting"); do
+		for name in $(suites "$@" | grep -E "$mounting"); do
 			outcomes+=("skipped:$1/$name:$obstacle")
 		done
 		set -- "$@" -E "$mounting"
@@ -90,30 +91,42 @@ test_fuzz() {
 }
 
 test_short() {
-	say "This takes less than ten minutes on two idle processors"
 	need build test
+	rm -rf "$deferred"
+	mkdir -p "$deferred"
 	try_build dev || return 0
-	PROTOFS_TEST_SHORT=1 run_suites dev -LE '^full$'
-	echo "Left to ./dev test --full: the release build, the sanitizers, fuzzing, the cases below that say so," \
-		"and these suites: $(suites dev -L '^full$' | xargs)" | fold -s -w 120
+	PROTOFS_TEST_SHORT=1 PROTOFS_TEST_DEFERRED=$deferred run_suites dev -LE '^full$'
+	touch "$deferred/.complete"
 }
 
-# The end-to-end suites of the short run use the release build here, so that the two runs cover both builds.
-test_full() {
-	say "This takes about 40 minutes on two idle processors"
+# Uses the processor time that waiting tests leave. try_build repeats a failed build, and shows its errors.
+build_ahead() {
+	renice -n 19 -p "$BASHPID"
+	build asan sanitized_programs fuzz_targets
+	build tsan sanitized_programs
+}
+
+# Runs what the short run has left, so that no case runs twice. Its end-to-end cases use the release build.
+test_rest() {
+	local builder left
+	[[ -e $deferred/.complete ]] || die "test: the short run has not finished. Run ./dev test first, or ./dev test --full"
 	need build full
+	build_ahead &>/dev/null &
+	builder=$!
 	if try_build dev; then
-		run_suites dev -LE '^release$'
+		run_suites dev -L '^(full|root)$' -LE '^e2e$'
 	fi
 	if try_build release e2e_programs; then
-		run_suites release -L '^release$'
+		left=$({ ls "$deferred" && suites release -L '^full$' -L '^e2e$'; } | paste -sd '|')
+		PROTOFS_TEST_DEFERRED=$deferred run_suites release -R "^($left)$"
 	fi
-	if try_build asan; then
-		run_suites asan -L '^(unit|smoke)$'
-		test_fuzz
+	timed "wait for the sanitizer builds" wait "$builder" || true
+	if try_build asan sanitized_programs fuzz_targets; then
+		run_suites asan -L '^sanitized$'
+		timed fuzz test_fuzz
 	fi
-	if try_build tsan; then
-		run_suites tsan -L '^(unit|smoke)$'
+	if try_build tsan sanitized_programs; then
+		run_suites tsan -L '^sanitized$'
 	fi
 }
 
@@ -137,8 +150,19 @@ test_one() {
 
 main() {
 	case ${1-} in
-	'' | --quick) test_short ;;
-	--full) test_full ;;
+	'' | --quick)
+		say "This takes 10 to 15 minutes on two idle processors"
+		test_short
+		echo "Left to ./dev test --rest: the release build, the sanitizers, fuzzing, the cases below that say so," \
+			"and these suites: $(suites dev -L '^full$' | xargs)" | fold -s -w 120
+		;;
+	--rest) test_rest ;;
+	--full)
+		say "This takes about 40 minutes on two idle processors"
+		test_short
+		outcomes=("${outcomes[@]/#dev=/short=}")
+		test_rest
+		;;
 	-*) die "test: unknown option \"$1\"; see ./dev help" ;;
 	*) test_one "$@" ;;
 	esac

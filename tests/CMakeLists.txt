@@ -28,14 +28,16 @@ set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_k
 	e2e.cluster_etcd e2e.cluster_pair e2e.cluster_quorum unit.cluster.coordinator.coordinator
 	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
 list(JOIN full_only "|" full_only)
+# Unit suites that check more as root
+set(more_as_root unit.cloud.s3.settings unit.engine.disk.disk unit.engine.disk.posix unit.fs.session)
 
 # protofs_test(<name> LABELS l... COMMAND c...)
 function(protofs_test name)
 	cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LABELS;COMMAND")
 	if(name MATCHES "^(${full_only})$")
 		list(APPEND arg_LABELS full)
-	elseif(e2e IN_LIST arg_LABELS)
-		list(APPEND arg_LABELS release)	# the full run uses the release build for it
+	elseif(name IN_LIST more_as_root)
+		list(APPEND arg_LABELS root)
 	endif()
 	add_test(NAME ${name} COMMAND ${arg_COMMAND} COMMAND_EXPAND_LISTS)
 	set_tests_properties(${name} PROPERTIES
@@ -53,6 +55,8 @@ if(sources)
 	target_link_libraries(protofs_testlib
 		PUBLIC protofs_base PkgConfig::CHECK
 		PRIVATE protofs_options protofs_engine)
+	# The simulations spend much of their time in here.
+	target_compile_options(protofs_testlib PRIVATE -O2)
 	# lib/fault_alloc.h makes the Nth of these fail. -u takes it out of the archive before any
 	# library asks for it.
 	target_link_options(protofs_testlib INTERFACE
@@ -68,10 +72,13 @@ else()
 endif()
 
 # --- tests/unit ---
-# Calls that fail in turn, thousands of times, in one thread: ThreadSanitizer takes minutes for each and has nothing to
-# find. It leaves them out; all other builds run them. Whatever starts a thread does not belong here.
-set(one_thread cluster.consensus.faults cluster.coordinator.coordinator cloud.upload.uploader_crash cloud.upload.uploader_members cloud.upload.uploader_plan cloud.upload.uploader_remove cloud.upload.uploader_two engine.meta.catalogue_faults
-	engine.rootlog.faults codec.format_check tree.model)
+# Patterns of suites with a single caller. ThreadSanitizer would take minutes for them, and leaves them out.
+set(one_thread codec.* status.* cloud.attach.* cloud.codec.* cloud.keys.* cloud.manifest.* cluster.consensus.*
+	cluster.coordinator.coordinator cloud.s3.parse cloud.s3.store
+	"cloud.upload.uploader_(claims|crash|members|plan|points|remove|two)"
+	engine.meta.catalogue_faults engine.rootlog.faults engine.rootlog.truncate fs.core.node tree.model tree.space)
+list(JOIN one_thread "|" one_thread)
+add_custom_target(sanitized_programs)
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
 		unit/${module}/test_*.c)
@@ -86,9 +93,12 @@ foreach(module IN LISTS modules)
 		target_link_libraries(${target} PRIVATE protofs_testlib protofs_${module})
 		string(REGEX REPLACE "^unit/(.*)test_" "\\1" name ${folder}/${stem})
 		string(REPLACE "/" "." name ${name})
-		if(NOT (PROTOFS_SANITIZE STREQUAL "thread" AND name IN_LIST one_thread))
-			protofs_test(unit.${name} LABELS unit COMMAND ${target})
+		set(labels unit)
+		if(NOT (PROTOFS_SANITIZE STREQUAL "thread" AND name MATCHES "^(${one_thread})$"))
+			list(APPEND labels sanitized)
+			add_dependencies(sanitized_programs ${target})
 		endif()
+		protofs_test(unit.${name} LABELS ${labels} COMMAND ${target})
 	endforeach()
 endforeach()
 target_compile_definitions(unit_cloud_codec_test_vectors PRIVATE
@@ -119,6 +129,7 @@ foreach(source IN LISTS sources)
 	set(corpus "${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${name}")
 	if(PROTOFS_FUZZ)
 		protofs_program(${target} ${source})
+		target_compile_options(${target} PRIVATE -fsanitize=fuzzer)
 		target_link_options(${target} PRIVATE -fsanitize=fuzzer)
 		# -runs=0: the corpus and nothing else
 		set(command ${target} -runs=0)
@@ -141,10 +152,11 @@ endforeach()
 # --- tests/e2e, and scripts in tests/crash ---
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
-# Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
-set(servers bare_restore bench cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_etcd cluster_faults cluster_hand_over cluster_pair cluster_partitions cluster_points cluster_quorum cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers cluster_tier cold credentials dev_run encryption replicas s3_client storm upload_kill9)
+# Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
+set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
-set(long atoms_in client_kill9 cloud_file cluster_pause containers kill9_rounds model mutation power sim)
+set(long atoms_in backup_restore cli client_kill9 cloud_file cluster_faults cluster_pause containers damage
+	earlier_versions encryption kill9_rounds model mutation power sim system tools tree)
 
 # protofs_script(<label> <name> <labels> <command>...)
 function(protofs_script label name labels)
@@ -169,7 +181,7 @@ function(protofs_scripts directory label)
 		string(REGEX REPLACE "^test_" "" name ${stem})
 		set(labels ${label})
 		if(name IN_LIST smoke)
-			list(APPEND labels smoke)
+			list(APPEND labels sanitized)
 		endif()
 		if(extension STREQUAL ".py")
 			set(command ${Python3_EXECUTABLE} -B "${script}")
@@ -236,11 +248,13 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
 	add_dependencies(e2e_programs protofs failfs s3_probe pause_commit pause_killed failcalls)
+	add_dependencies(sanitized_programs e2e_programs)
 	file(GLOB scripts CONFIGURE_DEPENDS torture/part_*.py)
+	list(FILTER scripts EXCLUDE REGEX "/part_repeat\\.py$")	# it has no short form
 	foreach(script IN LISTS scripts)
 		cmake_path(GET script STEM stem)
 		string(REGEX REPLACE "^part_" "" name ${stem})
-		protofs_script(torture ${name} "e2e;torture" ${Python3_EXECUTABLE} -B "${script}")
+		protofs_script(torture ${name} torture ${Python3_EXECUTABLE} -B "${script}")
 	endforeach()
 endif()
 

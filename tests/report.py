@@ -4,7 +4,8 @@
 usage: report.py RESULT...
 
 A RESULT is PREFIX=FILE, FILE being what `ctest --output-junit` wrote, or
-passed:NAME, failed:NAME:WHY, skipped:NAME:WHY, one outcome found elsewhere.
+passed:NAME, failed:NAME:WHY, skipped:NAME:WHY, one outcome found elsewhere. The PREFIX "short"
+marks the first half of a full run: the second half runs or reports the end-to-end cases that it skipped.
 
 A test that cannot run prints "SKIP: <reason>" and exits 77; one that can run but for some of its cases
 prints such a line for each. A skip without a reason is an error under CI=true, else a warning.
@@ -67,7 +68,8 @@ class Report:
         else:
             last = output.strip().splitlines()[-1:] or ["no output"]
             self.failed.append((name, last[0]))
-        self.skipped += [(name, reason) for reason in reasons]
+        if not name.startswith("short/e2e."):
+            self.skipped += [(name, reason) for reason in reasons]
 
     def print(self):
         for name, why in self.skipped:

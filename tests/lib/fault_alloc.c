@@ -2,6 +2,7 @@
 #include "tests/lib/fault_alloc.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,13 @@ char *__wrap_strndup(const char *text, size_t size_max);
 static _Atomic uint64_t countdown; /* 0: off */
 static atomic_bool failed;
 static _Thread_local unsigned paused;
+
+/* Simulations free and allocate whole disks thousands of times. Returning that memory to the kernel doubles their run time. */
+__attribute__((constructor)) static void keep_freed_memory(void)
+{
+	(void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
+	(void)mallopt(M_TRIM_THRESHOLD, 256 << 20);
+}
 
 void fault_alloc_fail(uint64_t n)
 {

@@ -100,7 +100,8 @@ class Mutation:
                 return first_failure([sys.executable, "-B", str(TOP / "tests" / self.test), self.case], scratch, {
                     "PROTOFS": program, "FAILFS": str(build / "tests/e2e/failfs"), "PYTHONPATH": str(TOP / "tests/e2e/lib"),
                     "PROTOFS_BUILD": str(build)})
-            env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch}
+            env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch,
+                   "PROTOFS_TEST_LONG": "1"}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))
 
 

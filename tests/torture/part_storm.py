@@ -401,11 +401,11 @@ def more_worlds(report, first):
     """tests/unit/cloud/upload/test_uploader_two with seeds that it does not have."""
     program = part.build_dir() / "tests/unit/cloud/upload/test_uploader_two"
     count = 40
-    done = subprocess.run([program], env={**os.environ, "UPLOADER_SEED": str(first), "UPLOADER_SEEDS": str(count)},
+    done = subprocess.run([program], env={**os.environ, "SIM_SEED": str(first), "SIM_SEEDS": str(count)},
                           capture_output=True, text=True, check=False)
     report.tried("simulated pairs of owners", 5 * count)
     if done.returncode != 0:
-        report.fail(f"UPLOADER_SEED={first} UPLOADER_SEEDS={count} {program}:\n{done.stdout[-3000:]}{done.stderr[-1000:]}")
+        report.fail(f"SIM_SEED={first} SIM_SEEDS={count} {program}:\n{done.stdout[-3000:]}{done.stderr[-1000:]}")
 
 
 # ---- The part ------------------------------------------------------------------------------------

@@ -22,7 +22,7 @@ TOP = HERE.parent.parent
 SKIPPED = 77
 # Shares of the time; one that is not here has a share of 1.
 SHARES = {"power": 3, "sim": 2, "model": 2, "soak": 3, "hostile": 3, "disks": 2, "storm": 2, "cluster": 2, "work": 2,
-          "system": 3, "mutation": 1, "tools": 1}
+          "system": 3, "repeat": 3, "mutation": 1, "tools": 1}
 # Beyond its time a part may finish what it has begun; then it has hung.
 GRACE_S = 600
 POLL_S = 0.5

@@ -519,7 +519,7 @@ def the_directory():
         write(mnt / "atoms/in/f", b"x")
         check_errno((errno.EXDEV, errno.EROFS), "rename into a segment", os.rename, mnt / "atoms/in/f", mnt / "atoms/f")
         nobody = 65534
-        if os.getuid() == 0:
+        if is_root():
             os.chmod(store.base, 0o755)
             script = (f"cd {mnt}/atoms/in && echo mine > n && cat n && mv n m && rm m && echo two > o; "
                       f"ls . 2>/dev/null && echo listed; rm f 2>/dev/null && echo removed; true")

@@ -104,6 +104,7 @@ def settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
     with with_bucket("--bucket-keep", "2d") as store, temporary_dir() as top:
         with store.mount() as mnt:
             protofs("snapshot", "create", mnt, "before")
+            protofs("flush", mnt)
             protofs("clone", store.url, f"{top}/early")
             change(mnt, **ALL)
             mnt.kill9()

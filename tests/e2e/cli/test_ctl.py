@@ -184,7 +184,7 @@ def what_is_refused_has_a_reason():
                 (errno.EACCES, ".ctl/status can only be read", lambda: os.open(mnt / ".ctl/status", os.O_WRONLY)),
                 (errno.ENOTSUP, "extended attributes", lambda: os.setxattr(mnt / "atoms/in", "user.mine", b"x"))):
             known = len(errors_text(mnt))
-            if check_errno(want, where, change) == errno.EACCES and os.geteuid() != 0:
+            if check_errno(want, where, change) == errno.EACCES and not is_root():
                 continue  # the kernel refused it, without asking the daemon
             check_in(where, errors_text(mnt)[known:], "why")
             check(want != errno.EROFS or "top directory" in errors_text(mnt) or "roots/" in where,

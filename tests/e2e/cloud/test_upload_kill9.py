@@ -8,7 +8,7 @@ from collections import Counter
 import bare_restore
 from cloud_lib import *
 
-ROUNDS = int(os.environ.get("ROUNDS") or 200)
+ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 40))
 COMPARE_EVERY = 25
 INTERVAL = "upload_interval=10ms"
 
@@ -124,7 +124,7 @@ def what_is_acknowledged_at_cloud_survives_the_machine():
 
 @test
 def nothing_is_uploaded_twice_but_what_was_on_its_way():
-    rounds, transfers = max(10, ROUNDS // 8), 8  # transfers at once are 8 by default
+    rounds, transfers = max(16, ROUNDS // 8), 8  # transfers at once are 8 by default
     with FaultServer() as server:
         server.make_bucket("bucket")
         die_and_live(server, "bucket", rounds)
@@ -149,7 +149,7 @@ def a_server_that_misbehaves_and_an_uploader_that_dies():
             for fault in raging:
                 fault.times = 0
 
-        size = die_and_live(server, "bucket", max(10, ROUNDS // 4), heal)
+        size = die_and_live(server, "bucket", max(16, ROUNDS // 4), heal)
         check_eq(server.complaints, [], "what a good client does not do")
         stored = sum(len(thing.data) for thing in server.buckets["bucket"].values())
         check(stored < 2 * size + 4 * MIB, f"{stored} bytes are stored for {size} of segments")

@@ -44,6 +44,7 @@ import traceback
 import uuid
 from collections import namedtuple
 
+import deferred
 from mount_namespace import own_mounts
 
 try:
@@ -72,6 +73,7 @@ CHECKOUT = os.path.normpath(os.path.join(HERE, "../../.."))
 PROTOFS = os.path.abspath(os.environ["PROTOFS"]) if "PROTOFS" in os.environ else None
 SEED = int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
 rng = random.Random(SEED)
+LONG = bool(os.environ.get("PROTOFS_TEST_LONG"))
 
 # How long a test waits for what must come: so long that only a hang ends it, however busy the machine is. A test that must
 # end in failure, as of a program that is broken on purpose, may have less.
@@ -145,7 +147,7 @@ def check_in(needle, haystack, what):
 def check_errno(want, what, function, *args, **kwargs):
     """FUNCTION must fail with errno WANT, or one of them where WANT is a tuple."""
     wants = want if isinstance(want, tuple) else (want,)
-    if os.geteuid() != 0 and {errno.EROFS, errno.EPERM} & set(wants):
+    if {errno.EROFS, errno.EPERM} & set(wants) and not is_root():
         wants += (errno.EACCES,)  # the kernel checks the mode first; only root is sure to get the daemon's own refusal
     names = " or ".join(errno.errorcode[w] for w in wants)
     try:
@@ -225,6 +227,13 @@ def need(*programs):
     missing = [p for p in programs if not have(p)]
     if missing:
         skip(f"not installed: {', '.join(missing)}")
+
+
+def is_root():
+    """For a case that checks more as root. After an ordinary user's run, `./dev test --rest` repeats it."""
+    if os.geteuid() != 0:
+        deferred.add(_running)
+    return os.geteuid() == 0
 
 
 def need_root(purpose):
@@ -838,6 +847,7 @@ def is_read_only(mnt):
 # ---- The runner ----------------------------------------------------------------------------------
 
 _tests = []
+_running = None  # the name of the current case
 
 
 def test(function):
@@ -885,10 +895,11 @@ def guard(seconds):
 
 def main(timeout=None):
     """Runs the tests of this script and exits. TIMEOUT is in seconds, for all of them."""
+    global _running
     if PROTOFS is None or not os.access(PROTOFS, os.X_OK):
         print("PROTOFS is not set or not a program: run with PROTOFS=<binary>")
         sys.exit(2)
-    wanted = sys.argv[1:]
+    wanted = sys.argv[1:] or deferred.cases()
     if wanted == ["-l"]:
         print("\n".join(t.__name__ for t in _tests))
         sys.exit(0)
@@ -910,11 +921,13 @@ def main(timeout=None):
         # Each test has its own random numbers, so that one alone repeats what it did among all.
         rng.seed(f"{SEED} {function.__name__}")
         start = time.monotonic()
+        _running = function.__name__
         name = function.__name__.replace("_", " ")
         try:
             function()
         except Skip as reason:
             skipped += 1
+            deferred.add(_running)
             print(f"SKIP: {name}: {reason}")
         except Exception as error:
             failed += 1

@@ -181,7 +181,7 @@ def access_times():
         mnt.remount("noatime")
         for name, look in kinds.items():
             check_look("noatime", mnt / name, look, expected=False)
-        if os.geteuid() == 0:
+        if is_root():
             protofs("mount", store, mnt, "-o", "remount,rw,atime")
             check_look("a remount with atime", mnt / "file", read)
 

@@ -2,7 +2,7 @@
 """
 Rounds of kill -9 at random instants: every acknowledged byte is there after each of them.
 
-ROUNDS=N sets how many (500), half of them with small parts. The writers of a round, each a thread or a process of its own:
+ROUNDS=N sets how many, half of them with small parts. The writers of a round, each a thread or a process of its own:
 
     foreign  appends frames to a segment of space/, fsync after each
     batch    appends frames to another one, no fsync, then publishes a root: the barrier covers both
@@ -14,7 +14,7 @@ what was acknowledged and hold nothing that was not sent; links' atoms and roots
 """
 from lib import *
 
-ROUNDS = int(os.environ.get("ROUNDS") or 500)
+ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 100))
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EIO, errno.EINTR)
 
 

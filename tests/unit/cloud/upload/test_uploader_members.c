@@ -5,6 +5,7 @@
  * majority has, the terms of its manifests never decrease, and in the end it holds all that the
  * last leader has.
  */
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -312,14 +313,10 @@ static void run_world(uint64_t seed)
 
 START_TEST(test_members)
 {
-	const char *first = getenv("UPLOADER_SEED"), *count = getenv("UPLOADER_SEEDS");
-	uint64_t seed = first ? strtoull(first, NULL, 10) : 1;
+	const struct seeds seeds = seeds_to_run(1, THOROUGH ? 100 : 30);
 
-	for (uint64_t left = count      ? strtoull(count, NULL, 10)
-			     : THOROUGH ? 500
-					: 100;
-	     left > 0; left--)
-		run_world(seed++);
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)
+		run_world(seed);
 }
 END_TEST
 

@@ -3,6 +3,7 @@
  * their objects are deleted. A clone of any manifest younger than KEEP_MS finds all its objects and a complete log
  * header, never an older one than before. In the end only live objects remain.
  */
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -256,14 +257,12 @@ static void run_world(uint64_t seed, enum kind kind)
 	source_model_done(&world.source);
 }
 
-enum { SEEDS = THOROUGH ? 20 : 5 };
+enum { SEEDS = THOROUGH ? 4 : 1 };
 
 START_TEST(test_removals)
 {
-	const char *text = getenv("UPLOADER_SEED"), *count = getenv("UPLOADER_SEEDS");
-	const uint64_t first = text ? strtoull(text, NULL, 10) : 1;
-	const uint64_t seeds = count ? strtoull(count, NULL, 10) : SEEDS;
-	for (uint64_t seed = first; seed < first + seeds; seed++)
+	const struct seeds seeds = seeds_to_run(1, SEEDS);
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)
 		run_world(seed, (enum kind)_i);
 }
 END_TEST

@@ -3,6 +3,7 @@
  * Requests fail, lose their reply or take effect late, and uploaders restart. Nothing is overwritten, the manifests
  * form one chain, every restore point is complete, and one uploader ends up fenced.
  */
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -373,25 +374,13 @@ static void run_world(uint64_t seed, enum kind kind)
 	block_store_free(&world.remote->base);
 }
 
-enum { SEEDS = THOROUGH ? 250 : 50 };
-
-static uint64_t seeds(void)
-{
-	const char *text = getenv("UPLOADER_SEEDS");
-	return text ? strtoull(text, NULL, 10) : SEEDS;
-}
-
-static uint64_t first_seed(void)
-{
-	const char *text = getenv("UPLOADER_SEED");
-	return text ? strtoull(text, NULL, 10) : 1;
-}
+enum { SEEDS = THOROUGH ? 50 : 10 };
 
 START_TEST(test_two)
 {
 	synchronous = _i >= KINDS;
-	for (uint64_t seed = first_seed(); seed < first_seed() + seeds() / (synchronous ? 2 : 1);
-	     seed++)
+	const struct seeds seeds = seeds_to_run(1, synchronous ? SEEDS / 2 : SEEDS);
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)
 		run_world(seed, (enum kind)(_i % KINDS));
 }
 END_TEST

@@ -6,11 +6,12 @@
  */
 #include <check.h>
 
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/consensus/program.h"
 
 enum {
-	SEEDS = THOROUGH ? 10000 : 300,
+	SEEDS = THOROUGH ? 2000 : 200,
 	ROUNDS = 800,
 };
 
@@ -45,11 +46,10 @@ static void run_seed(struct program *p, uint64_t seed, unsigned members)
 START_TEST(nothing_acknowledged_is_lost)
 {
 	static struct program program;
-	const char *only = getenv("SIM_SEED"), *count = getenv("SIM_SEEDS");
-	const uint64_t seeds = count ? strtoull(count, NULL, 10) : only ? 1 : SEEDS;
-	uint64_t first = only ? strtoull(only, NULL, 10) : 0, kept = 0, writers = 0, changes = 0;
+	const struct seeds seeds = seeds_to_run(0, SEEDS);
+	uint64_t kept = 0, writers = 0, changes = 0;
 
-	for (uint64_t seed = first; seed < first + seeds; seed++) {
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++) {
 		run_seed(&program, seed, 1 + 2 * (unsigned)(seed % 3));
 		kept += program.kept;
 		writers += program.writers;
@@ -59,8 +59,8 @@ START_TEST(nothing_acknowledged_is_lost)
 		(void)fprintf(stderr, "%llu promises kept, %llu writers, %llu changes\n",
 			      (unsigned long long)kept, (unsigned long long)writers,
 			      (unsigned long long)changes);
-	if (!only)
-		ck_assert_uint_gt(kept, seeds);
+	if (!seeds.selected)
+		ck_assert_uint_gt(kept, seeds.count);
 }
 END_TEST
 

@@ -6,11 +6,12 @@
  */
 #include <check.h>
 
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/consensus/program.h"
 
 enum {
-	SEEDS = THOROUGH ? 300 : 30,
+	SEEDS = THOROUGH ? 60 : 20,
 	ROUNDS = 300,
 	FAILOVER_MS = 10000, /* after a fault in a healthy cluster */
 	RECOVERY_MS = 30000, /* after many faults, which leave timers and delayed frames behind */
@@ -154,11 +155,9 @@ static void heal_and_end(void)
 
 static void sweep(void (*run)(uint64_t seed))
 {
-	const char *only = getenv("SIM_SEED"), *count = getenv("SIM_SEEDS");
-	const uint64_t seeds = count ? strtoull(count, NULL, 10) : only ? 1 : SEEDS;
-	const uint64_t first = only ? strtoull(only, NULL, 10) : 0;
+	const struct seeds seeds = seeds_to_run(0, SEEDS);
 
-	for (uint64_t seed = first; seed < first + seeds; seed++)
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)
 		run(seed);
 }
 

@@ -6,11 +6,12 @@
  */
 #include <check.h>
 
+#include "tests/lib/seeds.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/coordinator/world.h"
 
 enum {
-	SEEDS = THOROUGH ? 120 : 12,
+	SEEDS = THOROUGH ? 24 : 12,
 	EPISODES = 16,
 	PAIR_LEASE_MS = 5000,
 	FAILOVER_MS = 10000,
@@ -163,11 +164,10 @@ static void run_episode(void)
 START_TEST(nothing_acknowledged_is_lost)
 {
 	static const unsigned shapes[][2] = {{2, 2}, {3, 2}, {2, 2}, {3, 3}, {2, 1}, {5, 5}};
-	const char *only = getenv("SIM_SEED"), *count = getenv("SIM_SEEDS");
-	const uint64_t seeds = count ? strtoull(count, NULL, 10) : only ? 1 : SEEDS;
-	uint64_t first = only ? strtoull(only, NULL, 10) : 0, kept = 0, alone = 0, changes = 0;
+	const struct seeds seeds = seeds_to_run(0, SEEDS);
+	uint64_t kept = 0, alone = 0, changes = 0;
 
-	for (uint64_t seed = first; seed < first + seeds; seed++) {
+	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++) {
 		const unsigned *shape = shapes[seed % ARRAY_SIZE(shapes)];
 		world_init(&world, seed, shape[0], shape[1]);
 		for (unsigned i = 0; i < EPISODES; i++)
@@ -181,7 +181,7 @@ START_TEST(nothing_acknowledged_is_lost)
 		(void)fprintf(stderr, "%llu promises kept, %llu changes, %llu times alone\n",
 			      (unsigned long long)kept, (unsigned long long)changes,
 			      (unsigned long long)alone);
-	ck_assert(only || (kept > seeds && changes > 0 && alone > 0));
+	ck_assert(seeds.selected || (kept > seeds.count && changes > 0 && alone > 0));
 }
 END_TEST
 

@@ -1,0 +1,21 @@
+/* Selects the seeds of a simulation; see seeds.h. */
+#include "tests/lib/seeds.h"
+
+#include <stdlib.h>
+
+enum { LONG_FACTOR = 5 };
+
+struct seeds seeds_to_run(uint64_t first, uint64_t count)
+{
+	const char *seed = getenv("SIM_SEED"), *number = getenv("SIM_SEEDS");
+	struct seeds seeds = {.first = first, .count = count};
+
+	if (getenv("PROTOFS_TEST_LONG"))
+		seeds.count *= LONG_FACTOR;
+	if (seed)
+		seeds = (struct seeds){
+			.first = strtoull(seed, NULL, 10), .count = 1, .selected = true};
+	if (number)
+		seeds.count = strtoull(number, NULL, 10);
+	return seeds;
+}
