@@ -59,7 +59,7 @@ def anonymous() -> dict[str, str]:
 
 
 def environment(server):
-    return anonymous() | server.environment()
+    return anonymous() | server.environment() | {"PROTOFS_STOP_TIMEOUT": "0"}  # a row flushes what it needs
 
 
 class Segment:

@@ -32,6 +32,7 @@ int gc_new(struct file_table *files, struct collector **ret)
 							: GARBAGE_MIN;
 	(void)pthread_mutex_init(&gc->lock, NULL);
 	(void)pthread_mutex_init(&gc->usage_lock, NULL);
+	(void)pthread_mutex_init(&gc->room_lock, NULL);
 	return 0;
 }
 
@@ -42,6 +43,7 @@ void gc_free(struct collector *gc)
 	free(gc->read_points);
 	(void)pthread_mutex_destroy(&gc->lock);
 	(void)pthread_mutex_destroy(&gc->usage_lock);
+	(void)pthread_mutex_destroy(&gc->room_lock);
 	free(gc);
 }
 

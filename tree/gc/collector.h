@@ -65,7 +65,8 @@ struct collector {
 	atomic_ullong claimed;  /* bytes that the current step has yet to copy */
 	atomic_ullong reclaimable; /* garbage that the last collection did not need to free */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
-	atomic_llong room_credit;     /* the same for room_take() */
+	pthread_mutex_t room_lock;
+	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
 	_Atomic(uint64_t) room_taken; /* by writes in progress */
 	atomic_bool writer_collects;  /* the holder of LOCK is a writer that lacks space */
 

@@ -12,37 +12,42 @@
 enum {
 	CREDIT_MAX = 16 << 20, /* the most that is granted between two checks */
 	POLL_MS = 2,
-	TRIES_MAX = 500, /* then a write that smaller ones keep overtaking goes ahead */
 };
 
-/* Counts the write first, and reads the room last, so that bytes on their way are never missed. */
-static bool try_take(struct collector *gc, uint64_t size, bool insists)
+/* Reads the counters in the order in which bytes pass through them, so that none is missed. */
+static bool try_take(struct collector *gc, uint64_t size)
 {
-	uint64_t others = atomic_fetch_add(&gc->room_taken, size);
-
-	if (atomic_fetch_sub(&gc->room_credit, (int64_t)size) >= (int64_t)size)
-		return true;
-	others += files_size(gc->files);
-	const uint64_t room = engine_room(gc->engine);
-	atomic_store(&gc->room_credit,
-		     (int64_t)size_min(size_minus(room, others + size) / 2, CREDIT_MAX));
-	if (room > 0 && (others + size <= room || others == 0 || insists))
-		return true;
-	room_release(gc, size);
-	return false;
+	(void)pthread_mutex_lock(&gc->room_lock);
+	if (gc->room_credit < size) {
+		uint64_t pending = atomic_load(&gc->room_taken);
+		pending += files_size(gc->files);
+		const uint64_t room = engine_room(gc->engine);
+		const bool fits = pending + size <= room || (room > 0 && pending == 0);
+		gc->room_credit =
+			fits ? size + size_min(size_minus(room, pending + size) / 2, CREDIT_MAX)
+			     : 0;
+	}
+	const bool granted = gc->room_credit >= size;
+	if (granted) {
+		gc->room_credit -= size;
+		(void)atomic_fetch_add(&gc->room_taken, size);
+	}
+	(void)pthread_mutex_unlock(&gc->room_lock);
+	return granted;
 }
 
 int room_take(struct collector *gc, uint64_t size)
 {
 	if (engine_disk_max(gc->engine) == 0)
 		return 0;
-	for (unsigned tries = 0; !try_take(gc, size, tries >= TRIES_MAX); tries++) {
+	for (bool again = false; !try_take(gc, size); again = true) {
 		waiting_begin();
-		(void)!writeback_all(gc->files, false); /* the flusher reports failures */
-		const int r = engine_await_room(gc->engine);
+		int r = engine_await_room(gc->engine);
+		if (r == 0) /* dirty pages take room, but cannot be evicted */
+			r = writeback_all(gc->files, false);
 		if (r < 0 || waiting_is_abandoned())
 			return r < 0 ? r : -EINTR;
-		if (tries > 0)
+		if (again)
 			clock_sleep_ms(POLL_MS);
 	}
 	return 0;
