@@ -54,8 +54,10 @@ static const struct {
 				       "a member is unreachable"},
 	[HEALTH_MEMBER_BEHIND] = {"member_behind", HEALTH_DEGRADED,
 				  "a voter is catching up, and does not count for fsync"},
+	[HEALTH_SINGLE_COPY] = {"single_copy", HEALTH_DEGRADED,
+				"no other member votes, so this one holds the only current copy"},
 	[HEALTH_NO_FAILOVER] = {"no_failover", HEALTH_DEGRADED,
-				"etcd could not make this member take over"},
+				"automatic failover by etcd is unavailable"},
 	[HEALTH_CLUSTER_MISMATCH] = {"cluster_mismatch", HEALTH_DEGRADED,
 				     "the cluster differs from the options of `cluster start`"},
 	[HEALTH_RUN_FAILING] = {"run_failing", HEALTH_DEGRADED,
@@ -138,6 +140,16 @@ static void check_cloud(const struct status_report *report, struct health *healt
 		add(health, HEALTH_CLOUD_INCOMPLETE, "");
 }
 
+/* The leader of a pair commits alone while its partner is a learner. */
+static bool goes_on_alone(const struct members_status *cluster)
+{
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < cluster->count; i++)
+		voters += cluster->members[i].votes;
+	return cluster->etcd && cluster->count > 1 && voters == 1;
+}
+
 static void check_cluster(const struct status_report *report, struct health *health)
 {
 	const struct members_status *cluster = &report->members;
@@ -160,6 +172,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		return; /* only the leader is connected to every member */
 	if (!cluster->majority)
 		add(health, HEALTH_NO_QUORUM, "");
+	if (goes_on_alone(cluster))
+		add(health, HEALTH_SINGLE_COPY, "");
 	for (unsigned i = 0; i < cluster->count; i++) {
 		const struct member_status *member = &cluster->members[i];
 		if (member->node == cluster->node)

@@ -95,6 +95,9 @@ START_TEST(the_cluster)
 	expect(HEALTH_DEGRADED, HEALTH_MEMBER_UNREACHABLE);
 	report.members.members[1].in_sync = false;
 	expect(HEALTH_DEGRADED, HEALTH_MEMBER_BEHIND);
+	report.members.etcd = true;
+	report.members.members[1].votes = false;
+	expect(HEALTH_DEGRADED, HEALTH_SINGLE_COPY);
 	report.role = STATUS_FOLLOWER;
 	report.members.is_leader = false;
 	report.members.leader = 2;
