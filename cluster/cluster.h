@@ -51,10 +51,11 @@ struct cluster_options {
 	/* Logs that a member, the quorum or the leader is lost or back. Same rules; may be NULL. */
 	void (*log)(void *arg, const struct reterr *event);
 	/*
-	 * Approves cluster_force(), after which this member leads in TERM. ELECTED: it does already.
+	 * Approves cluster_force(), after which this member leads in *TERM. ELECTED: it does already.
+	 * If not, *TERM is raised to CLUSTER_FORCE_SKIPS_TERMS above that of the bucket.
 	 * The store is attached and no lock is held. May block; may be NULL.
 	 */
-	int (*approve_force)(void *arg, uint64_t term, bool elected, struct reterr *err);
+	int (*approve_force)(void *arg, uint64_t *term, bool elected, struct reterr *err);
 	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be NULL. */
 	void (*departure)(void *arg, struct departure_answer *ret);
 	void *arg;
@@ -189,6 +190,11 @@ MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct ret
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Begins a leadership transfer to any member that has all data. Returns that member, or 0. */
 uint32_t cluster_yield(struct cluster *cluster);
+/*
+ * If a voter that cluster_force() has removed had gone on alone and returns, it elects itself, one
+ * term per start. It must never reach the term in the bucket, or it would replace that state.
+ */
+enum { CLUSTER_FORCE_SKIPS_TERMS = 1000000 };
 /*
  * Makes NODE, which is this member and one of two voters, the leader, and removes the other voter.
  * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers;

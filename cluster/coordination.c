@@ -8,7 +8,7 @@
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/running.h"
 
-enum { APPOINT_MS = 30000, FORCE_SKIPS_TERMS = 1000000 };
+enum { APPOINT_MS = 30000, REOPEN_MS = 30000, POLL_MS = 10 };
 
 /* ---- The thread. All functions run under LOCK, and release it while they talk to etcd -------- */
 
@@ -27,6 +27,11 @@ static bool is_current(const struct cluster *cluster, const struct etcd_settings
 	return !cluster->closing && etcd_settings_equal(settings, &cluster->core.state.config.etcd);
 }
 
+static bool etcd_works(const struct coordination *c)
+{
+	return c->machine.lease.state == LEASE_HELD && c->machine.outage.state == OUTAGE_NONE;
+}
+
 /* Reports an outage once, when it has lasted as long as a lease. */
 static void note_outcome(struct cluster *cluster, int r, const struct reterr *cause)
 {
@@ -36,11 +41,11 @@ static void note_outcome(struct cluster *cluster, int r, const struct reterr *ca
 
 	if (r < 0 && c->request.call != ETCD_REVOKE) /* the lease has usually expired */
 		c->error = *cause;
-	if (r == 0 && c->machine.lease.state == LEASE_HELD) {
+	if (etcd_works(c)) {
 		c->report_ms = 0;
 		c->error = (struct reterr){0};
 	} else if (c->report_ms == 0) {
-		c->report_ms = now_ms + 1000 * lease_ttl_s(&cluster->core);
+		c->report_ms = now_ms + 1000 * lease_ttl_s(&c->machine.lease, &cluster->core);
 	} else if (r < 0 && c->error.code != 0 && now_ms >= c->report_ms) {
 		c->report_ms = UINT64_MAX;
 		(void)reterr_set(&err, r,
@@ -175,12 +180,14 @@ void coordination_bypass(struct cluster *cluster)
 
 	core_set_time(core, clock_now_ms());
 	if (!core_uses_etcd(core) || !core_can_be_appointed(core) ||
-	    cluster->coordination.machine.lease.state == LEASE_HELD)
+	    etcd_works(&cluster->coordination))
 		return;
 	core_appoint(core, core_next_term(core));
 	cluster_wake_threads(cluster);
+	const uint64_t lost_ms = core->election_due_ms; /* one of two voters then tries again */
 	while (core->phase != CORE_FOLLOWER && core->phase != CORE_LEADER && !cluster->closing &&
-	       clock_now_ms() < until_ms)
+	       clock_now_ms() < until_ms &&
+	       (core->phase != CORE_PRE_CANDIDATE || clock_now_ms() < lost_ms))
 		wait_until(&cluster->progress, &cluster->lock, until_ms);
 }
 
@@ -208,48 +215,77 @@ static int check_force(struct cluster *cluster, uint32_t node, struct reterr *er
 	return 0;
 }
 
-static int approve_force(struct cluster *cluster, uint64_t term, bool elected, struct reterr *err)
+/* Under LOCK, which is released meanwhile. */
+static int approve_force(struct cluster *cluster, uint64_t *term, bool elected, struct reterr *err)
 {
 	const struct cluster_options *options = &cluster->options;
 	struct store_pin pin;
 
 	if (!options->approve_force)
 		return 0;
+	(void)pthread_mutex_unlock(&cluster->lock);
 	cluster_pin_store(cluster, &pin);
 	const int r =
 		pin.source && elected == !pin.sink
 			? options->approve_force(options->arg, term, elected, err)
 			: reterr_set(err, -EAGAIN, "this member is changing its role. Try again");
 	cluster_unpin_store(cluster, &pin);
+	(void)pthread_mutex_lock(&cluster->lock);
 	return r;
 }
 
 /*
- * Under LOCK. If the other voter had gone on alone and returns, it elects itself, one term per start.
- * It must never reach the term in the bucket, or it would replace that state with its own.
+ * Under LOCK. A partner that holds a pairing may have gone on alone, in a later term than this
+ * leader's. Only a new term keeps it out of the bucket, and only a follower can begin one.
  */
+static bool needs_new_term(const struct cluster *cluster)
+{
+	const struct core *core = &cluster->core;
+
+	return core->phase == CORE_LEADER && cluster->options.cloud &&
+	       (core_is_paired(core) || !core->pair_agreed);
+}
+
+/* Under LOCK, which is released meanwhile. A leader that the bucket refuses keeps its role. */
+static int step_down_for_force(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	uint64_t term = cluster->core.state.term;
+
+	int r = approve_force(cluster, &term, true, err);
+	if (r == 0)
+		r = check_force(cluster, node, err);
+	if (r < 0)
+		return r;
+	core_step_down(&cluster->core);
+	cluster_wake_threads(cluster);
+	const uint64_t until_ms = clock_now_ms() + REOPEN_MS;
+	while (!cluster->sink && !cluster->closing && clock_now_ms() < until_ms)
+		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
+	return check_force(cluster, node, err);
+}
+
 static uint64_t forced_term(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
 	if (core->phase == CORE_LEADER)
 		return core->state.term;
-	return core_next_term(core) + (cluster->options.cloud ? FORCE_SKIPS_TERMS : 0);
+	return core_next_term(core) + (cluster->options.cloud ? CLUSTER_FORCE_SKIPS_TERMS : 0);
 }
 
 /* Under LOCK, which is released during the approval. */
 static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
-	const bool elected = core->phase == CORE_LEADER;
-	const uint64_t term = forced_term(cluster);
 
 	int r = check_force(cluster, node, err);
+	if (r == 0 && needs_new_term(cluster))
+		r = step_down_for_force(cluster, node, err);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_unlock(&cluster->lock);
-	r = approve_force(cluster, term, elected, err);
-	(void)pthread_mutex_lock(&cluster->lock);
+	const bool elected = core->phase == CORE_LEADER;
+	uint64_t term = forced_term(cluster);
+	r = approve_force(cluster, &term, elected, err);
 	/* The bucket may have the term now, so a later election must exceed it. */
 	if (r != -EROFS && core->term_seen < term)
 		core->term_seen = term;
@@ -257,7 +293,8 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 		r = check_force(cluster, node, err);
 	if (r < 0)
 		return r;
-	if (elected != (core->phase == CORE_LEADER) || (!elected && core->state.term >= term))
+	if (elected != (core->phase == CORE_LEADER) || needs_new_term(cluster) ||
+	    (!elected && core->state.term >= term))
 		return reterr_set(err, -EAGAIN, "there was an election meanwhile. Try again");
 	r = core_go_alone(core, term, true);
 	if (r < 0)

@@ -339,8 +339,17 @@ void cluster_set_address(struct cluster *cluster, uint32_t node, const char *add
 
 /* ---- The coordinator ------------------------------------------------------------------------- */
 
-/* Under LOCK. An older member could not read a configuration that names etcd. */
-static int check_members_know_etcd(struct core *core, struct reterr *err)
+/* The first protocol version that can read a configuration with ETCD. */
+static uint64_t version_for(const struct etcd_settings *etcd)
+{
+	if (etcd->user[0])
+		return CORE_VERSION_ETCD_USER;
+	return etcd->urls[0] ? CORE_VERSION_ETCD : MESSAGE_VERSION_OLDEST;
+}
+
+/* Under LOCK. */
+static int check_members_know(struct core *core, const struct etcd_settings *etcd,
+			      struct reterr *err)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
@@ -348,11 +357,11 @@ static int check_members_know_etcd(struct core *core, struct reterr *err)
 			return reterr_set(err, -EAGAIN,
 					  "the leader does not reach member %u. Mount or remove it",
 					  peer->node);
-		if (peer->node != 0 && peer->version < CORE_VERSION_ETCD)
+		if (peer->node != 0 && peer->version < version_for(etcd))
 			return reterr_set(
 				err, -EAGAIN,
-				"member %u runs a version of protofs without etcd. Upgrade it",
-				peer->node);
+				"member %u runs a version of protofs without etcd%s. Upgrade it",
+				peer->node, etcd->user[0] ? "'s users" : "");
 	}
 	return 0;
 }
@@ -370,8 +379,8 @@ static int set_coordinator(struct cluster *cluster, const struct etcd_settings *
 	core_set_time(core, clock_now_ms());
 	if (!core_has_majority(core))
 		return reterr_set(err, -EAGAIN, "a majority of the members is unreachable");
-	if (!core_uses_etcd(core))
-		r = check_members_know_etcd(core, err);
+	if (version_for(etcd) > version_for(&core->state.config.etcd))
+		r = check_members_know(core, etcd, err);
 	return r < 0 ? r : finish_change(cluster, core_set_coordinator(core, etcd), err);
 }
 

@@ -169,7 +169,7 @@ struct coordination {
 	/* Under LOCK of the cluster: */
 	pthread_cond_t wake;
 	struct coordinator machine;
-	struct reterr error; /* of the last request, until etcd answers again */
+	struct reterr error; /* of the last failed request, until etcd takes a write */
 	uint64_t report_ms;  /* when to report the outage; 0: there is none */
 };
 

@@ -158,15 +158,27 @@ static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *er
 	}
 }
 
-/* As cluster_check_leader(), with advice for one of two voters that etcd cannot appoint alone. */
-static int check_leader(const struct cluster *cluster, struct reterr *err)
+/* As cluster_check_leader(), but says why etcd does not replace a leader that has fallen silent. */
+static int check_leader(struct cluster *cluster, struct reterr *err)
 {
-	const struct core *core = &cluster->core;
+	struct core *core = &cluster->core;
+	const struct reterr *cause = &cluster->coordination.error;
 
-	int r = cluster_check_leader(cluster, err);
-	if (r != -EAGAIN || !core_uses_etcd(core) || core_partner(core) == 0)
-		return r;
-	return reterr_set(err, r,
+	core_set_time(core, clock_now_ms());
+	if (!core_uses_etcd(core) || core_hears_leader(core))
+		return cluster_check_leader(cluster, err);
+	if (core_partner(core) == 0 && cause->code != 0)
+		return reterr_set(
+			err, -EAGAIN,
+			"the cluster has no leader now, and etcd cannot appoint one (%.280s). "
+			"Mount a majority of the members, and run this command on the one "
+			"that is to lead",
+			cause->text);
+	if (core_partner(core) == 0)
+		return reterr_set(err, -EAGAIN,
+				  "the cluster has no leader now. Try again when "
+				  "`protofs cluster status` shows one");
+	return reterr_set(err, -EAGAIN,
 			  "the cluster has no leader now, and an election needs member %u. Mount "
 			  "it, and try again. If it is permanently lost, use `protofs cluster "
 			  "promote --force`: it may hold newer commits, which are then lost",

@@ -48,7 +48,7 @@ static int ask(const struct coordinator_args *args, struct buf *answer, struct r
 
 int cluster_coordinator(int argc, char **argv)
 {
-	static const struct argp_option options[] = {ETCD_TLS_OPTIONS, {0}};
+	static const struct argp_option options[] = {ETCD_CLIENT_OPTIONS, {0}};
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse,

@@ -213,17 +213,18 @@ static void advise_blank(uint32_t node)
 		node);
 }
 
-/* If the cluster needs etcd for an election and etcd does not answer, says so and returns true. */
+/* If the cluster needs etcd for an election and etcd takes no write, says so and returns true. */
 static bool advise_etcd_down(const struct status_args *subcommand)
 {
 	struct reterr err = {0};
 
 	if (!subcommand->etcd.urls[0] || etcd_probe(&subcommand->etcd, &err) == 0)
 		return false;
-	(void)printf("\nNo writer answers, and none is elected while etcd is unreachable (%s). "
-		     "Bring etcd back, or run `protofs cluster promote %s`, which needs a majority "
-		     "but no etcd.\n",
-		     err.text, subcommand->where);
+	(void)printf(
+		"\nNo writer answers, and none is elected while etcd is unreachable or refuses writes (%s). "
+		"Repair etcd, or run `protofs cluster promote %s`, which needs a majority "
+		"but no etcd.\n",
+		err.text, subcommand->where);
 	return true;
 }
 

@@ -29,12 +29,23 @@ static void take_urls(struct argp_state *state, const char *urls, char ret[stati
 		argp_error(state, "the URLs of etcd need from 1 to %d bytes", ETCD_URLS_SIZE - 1);
 }
 
+/* etcdctl takes NAME:PASSWORD, so no message repeats the argument. */
+static void take_user(struct argp_state *state, const char *user, char ret[static ETCD_USER_SIZE])
+{
+	if (strchr(user, ':'))
+		argp_error(state, "--etcd-user takes no password: use --etcd-password-file");
+	if (user[0] == '\0' || snprintf(ret, ETCD_USER_SIZE, "%s", user) >= ETCD_USER_SIZE)
+		argp_error(state, "--etcd-user needs from 1 to %d bytes", ETCD_USER_SIZE - 1);
+}
+
 static void check_all(struct argp_state *state, const struct etcd_settings *settings)
 {
 	struct reterr err = {0};
 
 	if (!settings->urls[0] && (settings->cacert[0] || settings->cert[0] || settings->key[0]))
 		argp_error(state, "certificates for etcd need its URLs too");
+	if (!settings->urls[0] && (settings->user[0] || settings->password_file[0]))
+		argp_error(state, "a user and a password for etcd need its URLs too");
 	if (settings->urls[0] && etcd_settings_check(settings, &err) < 0)
 		argp_error(state, "%s", err.text);
 }
@@ -54,6 +65,12 @@ bool etcd_args_parse(int key, const char *arg, struct argp_state *state,
 		return true;
 	case ETCD_OPTION_KEY:
 		take_path(state, arg, settings->key);
+		return true;
+	case ETCD_OPTION_USER:
+		take_user(state, arg, settings->user);
+		return true;
+	case ETCD_OPTION_PASSWORD_FILE:
+		take_path(state, arg, settings->password_file);
 		return true;
 	case ARGP_KEY_END:
 		check_all(state, settings);
@@ -80,7 +97,10 @@ int etcd_args_check(const struct etcd_settings *settings, struct reterr *err)
 		return 0;
 	if (etcd_probe(settings, err) < 0)
 		return -EAGAIN;
-	if (is_exposed(settings->urls))
+	if (is_exposed(settings->urls) && settings->user[0])
+		log_warning(
+			"with http://, the password of etcd crosses the network in clear text; use https://");
+	else if (is_exposed(settings->urls))
 		log_warning("with http://, any host that reaches etcd can stop failover; use "
 			    "https:// and client certificates");
 	return 0;

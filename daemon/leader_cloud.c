@@ -85,7 +85,8 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 /* ---- Forced promotion ------------------------------------------------------------------------ */
 
 /* All that an elected member needs. It also keeps an outage from blocking the comparison. */
-static int check_term(const struct leader_cloud *leader, uint64_t term, struct reterr *err)
+static int check_term(const struct leader_cloud *leader, uint64_t term, uint64_t *ret_found,
+		      struct reterr *err)
 {
 	struct attach_bucket bucket;
 	struct engine_stats stats;
@@ -99,20 +100,27 @@ static int check_term(const struct leader_cloud *leader, uint64_t term, struct r
 	store_attach_survey(leader->settings, &self, &bucket);
 	if (bucket.content == ATTACH_NOTHING)
 		return 0;
-	return attach_explain(&self, &bucket, attach_decide(&self, &bucket, ATTACH_WRITE), err);
+	int r = attach_explain(&self, &bucket, attach_decide(&self, &bucket, ATTACH_WRITE), err);
+	if (r == 0 && uuid_equal(&bucket.newest.cluster, leader->id))
+		*ret_found = bucket.newest.term;
+	return r;
 }
 
-int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t term, bool elected,
+int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term, bool elected,
 			       struct reterr *err)
 {
-	const struct store_attach_candidate candidate = {
-		.intent = ATTACH_WRITE, .cluster = *leader->id, .term = term, .claim = true};
+	uint64_t found = 0;
 	char id[UUID_TEXT_LENGTH + 1];
 	struct reterr why = {0};
 
 	if (!leader->store->cloud)
 		return 0;
-	int r = check_term(leader, term, &why);
+	int r = check_term(leader, *term, &found, &why);
+	if (!elected &&
+	    *term < found + CLUSTER_FORCE_SKIPS_TERMS) /* the other voter was forced, too */
+		*term = found + CLUSTER_FORCE_SKIPS_TERMS;
+	const struct store_attach_candidate candidate = {
+		.intent = ATTACH_WRITE, .cluster = *leader->id, .term = *term, .claim = true};
 	if (r == 0 && !elected)
 		r = store_attach_check(leader->store, &candidate, &why);
 	if (r == -EROFS)

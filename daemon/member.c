@@ -535,7 +535,7 @@ static int create_remote(const struct self *self, struct reterr *err)
 	return r;
 }
 
-static int approve_force(void *arg, uint64_t term, bool elected, struct reterr *err)
+static int approve_force(void *arg, uint64_t *term, bool elected, struct reterr *err)
 {
 	return leader_cloud_approve_force(&((struct self *)arg)->cloud, term, elected, err);
 }

@@ -31,7 +31,7 @@ _protofs_options() {
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common $keys --no-encrypt --at= --layout= --allow-data-loss --json" ;;
-	cluster) echo "$common $keys --peers= --members= --recover= --secret-file= --listen= --address= --layout= --leave --etcd= --etcd-cacert= --etcd-cert= --etcd-key= --force --mount= --timeout= --for= --ca-cert= --ca-key= --generate --json" ;;
+	cluster) echo "$common $keys --peers= --members= --recover= --secret-file= --listen= --address= --layout= --leave --etcd= --etcd-cacert= --etcd-cert= --etcd-key= --etcd-user= --etcd-password-file= --force --mount= --timeout= --for= --ca-cert= --ca-key= --generate --json" ;;
 	run) echo "$common --name= --stop-signal= --stop-timeout= --user=" ;;
 	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;

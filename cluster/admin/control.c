@@ -80,6 +80,8 @@ static int serve_coordinator(struct service *service, struct reterr *err)
 		{"etcd-cacert", config.etcd.cacert},
 		{"etcd-cert", config.etcd.cert},
 		{"etcd-key", config.etcd.key},
+		{"etcd-user", config.etcd.user},
+		{"etcd-password-file", config.etcd.password_file},
 		{"no failover", status.no_failover},
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(lines); i++)

@@ -5,7 +5,8 @@
  *   u32 node, 16 bytes store, u8 votes (0 or 1), u8 size of the address, the address
  *
  * With etcd, the count has bit 31 set, so that older versions refuse it. The members are followed
- * by the URLs and the three paths, each with a u16 size, and by a u64 lease for each member.
+ * by the URLs and the three paths, each with a u16 size, and by a u64 lease for each member. If the
+ * size of the URLs has bit 15 set, the user and the path of its password follow the three paths.
  *
  * It is valid if and only if the ids ascend within [1, node_last], no store occurs twice, and each
  * address is printable and not empty.
@@ -18,6 +19,7 @@
 #include "base/invariant.h"
 
 #define COUNT_HAS_ETCD ((uint32_t)1 << 31)
+#define SIZE_HAS_USER ((size_t)1 << 15)
 
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node)
 {
@@ -43,7 +45,8 @@ unsigned cluster_config_majority(const struct cluster_config *config)
 bool etcd_settings_equal(const struct etcd_settings *a, const struct etcd_settings *b)
 {
 	return strcmp(a->urls, b->urls) == 0 && strcmp(a->cacert, b->cacert) == 0 &&
-	       strcmp(a->cert, b->cert) == 0 && strcmp(a->key, b->key) == 0;
+	       strcmp(a->cert, b->cert) == 0 && strcmp(a->key, b->key) == 0 &&
+	       strcmp(a->user, b->user) == 0 && strcmp(a->password_file, b->password_file) == 0;
 }
 
 int cluster_config_compare(const struct cluster_config *a, const struct cluster_config *b)
@@ -74,12 +77,14 @@ static int write_member(const struct member *member, struct buf *out)
 int etcd_settings_write(const struct etcd_settings *settings, struct buf *out)
 {
 	const char *const texts[] = {settings->urls, settings->cacert, settings->cert,
-				     settings->key};
+				     settings->key,  settings->user,   settings->password_file};
+	const size_t count = ARRAY_SIZE(texts) - (settings->user[0] ? 0 : 2);
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(texts); i++) {
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		const size_t flags = i == 0 && settings->user[0] ? SIZE_HAS_USER : 0;
 		uint8_t size[2];
-		store_le16(size, (uint16_t)strlen(texts[i]));
+		store_le16(size, (uint16_t)(strlen(texts[i]) | flags));
 		r = buf_append(out, size, sizeof(size));
 		if (r == 0)
 			r = buf_append_text(out, texts[i]);
@@ -159,13 +164,14 @@ static bool is_in_order(const struct cluster_config *config, const struct member
 	return true;
 }
 
-/* SIZE is that of RET. */
-static int take_text(struct slice *in, char *ret, size_t size)
+/* SIZE is that of RET. FLAGS are bits of the encoded size that do not count. */
+static int take_text(struct slice *in, size_t flags, char *ret, size_t size)
 {
 	struct slice head, text;
 
-	if (slice_take(in, 2, &head) < 0 || slice_take(in, load_le16(head.data), &text) < 0 ||
-	    text.size >= size || memchr(text.data, '\0', text.size))
+	if (slice_take(in, 2, &head) < 0 ||
+	    slice_take(in, load_le16(head.data) & ~flags, &text) < 0 || text.size >= size ||
+	    memchr(text.data, '\0', text.size))
 		return -EBADMSG;
 	memcpy(ret, text.data, text.size);
 	ret[text.size] = '\0';
@@ -174,11 +180,19 @@ static int take_text(struct slice *in, char *ret, size_t size)
 
 int etcd_settings_take(struct slice *in, struct etcd_settings *ret)
 {
-	if (take_text(in, ret->urls, sizeof(ret->urls)) < 0 ||
-	    take_text(in, ret->cacert, sizeof(ret->cacert)) < 0 ||
-	    take_text(in, ret->cert, sizeof(ret->cert)) < 0)
+	const size_t has_user = in->size >= 2 ? load_le16(in->data) & SIZE_HAS_USER : 0;
+
+	if (take_text(in, has_user, ret->urls, sizeof(ret->urls)) < 0 ||
+	    take_text(in, 0, ret->cacert, sizeof(ret->cacert)) < 0 ||
+	    take_text(in, 0, ret->cert, sizeof(ret->cert)) < 0 ||
+	    take_text(in, 0, ret->key, sizeof(ret->key)) < 0)
 		return -EBADMSG;
-	return take_text(in, ret->key, sizeof(ret->key));
+	ret->user[0] = ret->password_file[0] = '\0';
+	if (!has_user)
+		return 0;
+	if (take_text(in, 0, ret->user, sizeof(ret->user)) < 0 || !ret->user[0])
+		return -EBADMSG;
+	return take_text(in, 0, ret->password_file, sizeof(ret->password_file));
 }
 
 static int take_etcd(struct slice *in, struct cluster_config *config)

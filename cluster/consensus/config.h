@@ -15,12 +15,13 @@
 
 enum { MEMBERS_MAX = 7, MEMBER_ADDRESS_MAX = 255 };
 
-enum { ETCD_URLS_SIZE = 1024, ETCD_PATH_SIZE = 256 };
+enum { ETCD_URLS_SIZE = 1024, ETCD_PATH_SIZE = 256, ETCD_USER_SIZE = 128 };
 
 /* How the members reach etcd. Each one has files of its own at these paths. */
 struct etcd_settings {
 	char urls[ETCD_URLS_SIZE]; /* separated by commas; empty: the embedded election */
 	char cacert[ETCD_PATH_SIZE], cert[ETCD_PATH_SIZE], key[ETCD_PATH_SIZE]; /* or empty */
+	char user[ETCD_USER_SIZE], password_file[ETCD_PATH_SIZE];               /* or both empty */
 };
 
 struct member {

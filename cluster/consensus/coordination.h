@@ -18,6 +18,7 @@
 enum {
 	CORE_PROPOSAL_MS = 10000, /* then a proposal that is not approved is withdrawn */
 	CORE_VERSION_ETCD = 3, /* the first protocol version whose configurations can name etcd */
+	CORE_VERSION_ETCD_USER = 4, /* and a user of etcd */
 };
 
 /* ---- Leader and term ------------------------------------------------------------------------- */

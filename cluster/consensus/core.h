@@ -212,7 +212,8 @@ struct core {
 
 	/* With etcd. */
 	struct proposal proposal;
-	bool pair_agreed; /* the partner holds no other pairing than that of state.config */
+	bool pair_agreed;      /* the partner holds no other pairing than that of state.config */
+	bool coordinator_down; /* it can appoint nobody now */
 
 	/* As a follower. */
 	uint32_t leader; /* 0: there is none */

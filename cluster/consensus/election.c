@@ -147,10 +147,14 @@ bool core_can_be_appointed(const struct core *core)
 	return core->phase == CORE_FOLLOWER && core_may_run(core) && !core_hears_leader(core);
 }
 
-/* A sole voter has no rival, so it needs no coordinator. */
+/*
+ * A sole voter has no rival, so it needs no coordinator. Two voters lose their leader whenever one of
+ * them restarts while the coordinator is down, so they then elect without it.
+ */
 static bool appoints_itself(const struct core *core)
 {
-	return !core_uses_etcd(core) || cluster_config_majority(&core->state.config) == 1;
+	return !core_uses_etcd(core) || cluster_config_majority(&core->state.config) == 1 ||
+	       (core->coordinator_down && core_partner(core) != 0);
 }
 
 static uint64_t candidacy_ms(const struct core *core)

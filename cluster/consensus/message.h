@@ -17,7 +17,7 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 3, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 4, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
 enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has the types from MESSAGE_PART on */

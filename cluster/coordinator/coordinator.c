@@ -31,7 +31,8 @@ static void lose_election(struct coordinator *coordinator, const struct core *co
 		back_off(coordinator, core);
 	} else if (coordinator->state == COORDINATOR_APPOINTED) {
 		coordinator->state = COORDINATOR_EVICTING;
-		coordinator->evict_until_ms = core->now_ms + 1000 * lease_ttl_s(core);
+		coordinator->evict_until_ms =
+			core->now_ms + 1000 * lease_ttl_s(&coordinator->lease, core);
 	}
 	if (coordinator->state == COORDINATOR_EVICTING &&
 	    core->now_ms >= coordinator->evict_until_ms)
@@ -43,6 +44,7 @@ static void watch_core(struct coordinator *coordinator, struct core *core, uint6
 	core_set_time(core, now_ms);
 	lease_check(&coordinator->lease, core);
 	pair_watch(&coordinator->pair, core, &coordinator->lease);
+	core->coordinator_down = coordinator->outage.state == OUTAGE_CONFIRMED;
 	/* A member that has just voted waits for the winner. */
 	if (coordinator->known_term != 0 && coordinator->known_term != core->state.term)
 		delay_campaign(coordinator, core->now_ms + core->election_ms);
@@ -134,17 +136,28 @@ static bool may_campaign(const struct coordinator *coordinator, const struct cor
 	return core_can_be_appointed(core) && core->now_ms >= coordinator->campaign_after_ms;
 }
 
-static bool campaign(struct coordinator *coordinator, const struct core *core,
-		     struct etcd_request *ret)
+/*
+ * One or two voters take part in every election, and need not learn its term from etcd. A member
+ * that `promote --force` has removed must not: with that term, it could go on alone and take the bucket.
+ */
+static uint64_t campaign_term(const struct coordinator *coordinator, const struct core *core)
 {
 	const uint64_t last = record_read_term(&coordinator->snapshot);
 
+	if (cluster_config_voters(&core->state.config) <= 2 || last < core_next_term(core))
+		return core_next_term(core);
+	return last + 1;
+}
+
+static bool campaign(struct coordinator *coordinator, const struct core *core,
+		     struct etcd_request *ret)
+{
 	if (!may_campaign(coordinator, core) ||
 	    core->now_ms < coordinator->vacant_ms + core_deferral_ms(core) ||
 	    (lags(coordinator, core) && core->now_ms < coordinator->vacant_ms + core->election_ms))
 		return false;
 	coordinator->state = COORDINATOR_CAMPAIGNING;
-	coordinator->term = last < core_next_term(core) ? core_next_term(core) : last + 1;
+	coordinator->term = campaign_term(coordinator, core);
 	claim(coordinator, core, coordinator->term, false, ret);
 	record_expect(&coordinator->snapshot, "term", ret);
 	return true;
@@ -183,6 +196,10 @@ static bool next_request(struct coordinator *coordinator, const struct core *cor
 	    next_write(coordinator, core, ret))
 		return true;
 	ret->compare_count = ret->write_count = 0;
+	if (core->now_ms >= coordinator->outage.probe_ms) {
+		outage_make_probe(ret);
+		return true;
+	}
 	return core->now_ms >= coordinator->read_ms + (idle ? READ_IDLE_MS : COORDINATOR_POLL_MS);
 }
 
@@ -193,6 +210,7 @@ bool coordinator_next(struct coordinator *coordinator, struct core *core, uint64
 	if (core->now_ms < coordinator->retry_ms || !next_request(coordinator, core, ret))
 		return false;
 	coordinator->call = ret->call;
+	coordinator->puts = ret->write_count > 0 && ret->writes[0].exists;
 	coordinator->sent_ms = core->now_ms;
 	coordinator->partner_lease = core_lease_of(core, core_partner(core));
 	return true;
@@ -277,6 +295,8 @@ void coordinator_handle_reply(struct coordinator *coordinator, struct core *core
 
 	if (campaigned)
 		coordinator->state = appointed ? COORDINATOR_APPOINTED : COORDINATOR_WATCHING;
+	if (coordinator->call != ETCD_REVOKE) /* the lease has usually expired */
+		outage_note(&coordinator->outage, coordinator->puts, !reply, core->now_ms);
 	if (!reply) {
 		coordinator->has_snapshot = false;
 		coordinator->retry_ms = core->now_ms + COORDINATOR_POLL_MS;
@@ -303,8 +323,8 @@ enum coordinator_readiness coordinator_readiness(const struct coordinator *coord
 	const uint32_t partner = core_partner(core);
 	const uint64_t named = core_lease_of(core, partner);
 
-	if (coordinator->lease.state != LEASE_HELD)
-		return COORDINATOR_NO_LEASE;
+	if (coordinator->lease.state != LEASE_HELD || coordinator->outage.state == OUTAGE_CONFIRMED)
+		return COORDINATOR_NO_ETCD;
 	if (partner != 0 && (!pair_is_armed(core, &coordinator->lease) || named == 0 ||
 			     record_read_alive(&coordinator->snapshot, partner).lease != named))
 		return COORDINATOR_UNPAIRED;

@@ -23,6 +23,7 @@
 #include "cluster/consensus/core.h"
 #include "cluster/coordinator/etcd.h"
 #include "cluster/coordinator/lease.h"
+#include "cluster/coordinator/outage.h"
 #include "cluster/coordinator/pair.h"
 
 enum { COORDINATOR_POLL_MS = 100 }; /* the longest pause between calls of coordinator_next() */
@@ -40,6 +41,7 @@ struct coordinator {
 	enum coordinator_state state;
 	struct lease lease;
 	struct pair pair;
+	struct outage outage;
 	uint64_t term;              /* of the campaign */
 	uint64_t evict_until_ms;    /* EVICTING ends */
 	uint64_t campaign_after_ms; /* other members go first */
@@ -49,6 +51,7 @@ struct coordinator {
 
 	/* The last request. */
 	enum etcd_call call;
+	bool puts; /* it stores a key. A full etcd still deletes them */
 	uint64_t sent_ms, retry_ms;
 	uint64_t partner_lease; /* as the configuration named it then */
 
@@ -66,7 +69,7 @@ void coordinator_handle_reply(struct coordinator *coordinator, struct core *core
 
 enum coordinator_readiness {
 	COORDINATOR_READY,
-	COORDINATOR_NO_LEASE, /* etcd does not answer, so this member cannot be appointed */
+	COORDINATOR_NO_ETCD,  /* etcd takes no writes, so this member cannot be appointed */
 	COORDINATOR_UNPAIRED, /* one of two voters could not go on without the other */
 };
 enum coordinator_readiness coordinator_readiness(const struct coordinator *coordinator,

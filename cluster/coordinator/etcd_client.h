@@ -12,18 +12,19 @@ struct etcd_client;
 
 /* -EINVAL, and ERR says what is wrong with SETTINGS. Reads no file. */
 MUST_CHECK int etcd_settings_check(const struct etcd_settings *settings, struct reterr *err);
-/* Fails unless this machine can read the files of SETTINGS, and an endpoint answers a read. */
+/* Fails unless this machine can read the files of SETTINGS, and an endpoint takes a write. */
 MUST_CHECK int etcd_probe(const struct etcd_settings *settings, struct reterr *err);
 
-/* For the keys of CLUSTER. A call takes at most TIMEOUT_MS. -EINVAL, -ENOMEM. */
+/* For the keys of CLUSTER. A call takes at most TIMEOUT_MS, unless it must log in. -EINVAL, -ENOMEM. */
 MUST_CHECK int etcd_client_open(const struct etcd_settings *settings, const struct uuid *cluster,
 				uint64_t timeout_ms, struct reterr *err, struct etcd_client **ret);
 /* Accepts NULL. */
 void etcd_client_close(struct etcd_client *client);
 
 /*
- * Makes one attempt. After an error the request may still take effect, and the next call goes to
- * the next endpoint. Fails as http_transport and etcd_json_read(); ERR names the endpoint.
+ * Makes one attempt, and a second after a login if etcd asks for that. After an error the request may
+ * still take effect. The next call then goes to the next endpoint, unless all would refuse it too.
+ * Fails as http_transport and etcd_json_read(); ERR names the endpoint.
  */
 MUST_CHECK int etcd_client_call(struct etcd_client *client, const struct etcd_request *request,
 				struct etcd_reply *ret, struct reterr *err);

@@ -18,8 +18,11 @@
 enum {
 	FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE,
 	TTL_MAX_S = 1 << 30,
-	CONTAINERS_MAX = 1024
+	CONTAINERS_MAX = 1024,
+	QUOTED_MAX = 120,
 };
+
+#define NOT_ETCD "the reply is not that of etcd 3.4 or later with its JSON gateway"
 
 const char *etcd_json_path(enum etcd_call call)
 {
@@ -137,6 +140,17 @@ int etcd_json_write(const struct etcd_request *request, const char *prefix, stru
 	return json_close(&w, JSON_MAP);
 }
 
+int etcd_json_write_login(const char *user, struct slice password, struct buf *out)
+{
+	struct json_writer w = {.out = out, .style = JSON_COMPACT};
+
+	(void)json_open(&w, JSON_MAP);
+	(void)json_name_string(&w, "name", user);
+	(void)json_key(&w, "password");
+	(void)json_string(&w, password, false);
+	return json_close(&w, JSON_MAP);
+}
+
 /* ---- Replies --------------------------------------------------------------------------------- */
 
 /* NULL if MAP is NULL, or has no such field of TYPE. */
@@ -222,22 +236,16 @@ static yajl_val range_of(yajl_val top)
 static int take_reply(enum etcd_call call, const char *prefix, yajl_val top, struct etcd_reply *ret,
 		      struct reterr *err)
 {
-	/* KEEPALIVE is a stream, which wraps its result and its error. */
+	/* KEEPALIVE is a stream, which wraps its result. */
 	yajl_val result = call == ETCD_KEEPALIVE ? field(top, "result", yajl_t_object) : top;
-	yajl_val wrapped = field(top, "error", yajl_t_object);
-	const char *error = text_field(wrapped ? wrapped : top, "message");
 	yajl_val range = range_of(top);
 
-	if (error)
-		return reterr_set(err, -EIO, "%.200s", error);
 	ret->succeeded = field(top, "succeeded", yajl_t_true) != NULL;
 	if (!field(result, "header", yajl_t_object) || (call == ETCD_TXN && !range) ||
 	    take_number(result, "ID", &ret->lease) < 0 ||
 	    take_number(result, "TTL", &ret->ttl_s) < 0 || ret->ttl_s > TTL_MAX_S ||
 	    (call == ETCD_GRANT && (ret->lease == 0 || ret->ttl_s == 0)))
-		return reterr_set(
-			err, -EBADMSG,
-			"the reply is not that of etcd 3.4 or later with its JSON gateway");
+		return reterr_set(err, -EBADMSG, NOT_ETCD);
 	if (take_keys(range, prefix, &ret->snapshot) < 0)
 		return reterr_set(err, -EBADMSG,
 				  "it has keys below %s that protofs did not write. Delete them",
@@ -255,12 +263,96 @@ static bool is_small(const char *text)
 	return containers <= CONTAINERS_MAX;
 }
 
+/* By the message, as etcd's own client does: unrelated errors share their gRPC codes. */
+static int code_of(const char *message)
+{
+	static const struct {
+		const char *text;
+		int code;
+	} known[] = {
+		{"user name is empty", -ENOKEY},
+		{"invalid auth token", -ENOKEY},
+		{"revision of auth store is old", -ENOKEY},
+		{"revision in header is old", -ENOKEY},
+		{"authentication failed", -EPERM},
+		{"permission denied", -EPERM},
+		{"database space exceeded", -ENOSPC},
+	};
+
+	for (size_t i = 0; i < ARRAY_SIZE(known); i++)
+		if (strstr(message, known[i].text))
+			return known[i].code;
+	return -EIO;
+}
+
+/* The length of the printable ASCII with which TEXT begins, up to MAX. */
+static int printable_length(const char *text, int max)
+{
+	int length = 0;
+
+	while (length < max && text[length] >= ' ' && text[length] <= '~')
+		length++;
+	return length;
+}
+
+/* etcd's HTTP server, and proxies, refuse in plain text. Broken JSON may hold a token. */
+static int explain_plain(const char *text, struct reterr *err)
+{
+	const int length = strchr(text, '{') ? 0 : printable_length(text, QUOTED_MAX);
+
+	if (length == 0)
+		return reterr_set(err, -EBADMSG, NOT_ETCD);
+	if (strstr(text, "CommonName"))
+		return reterr_set(
+			err, -EPERM,
+			"%.*s. With authentication enabled, use --etcd-user, and a client "
+			"certificate without a CommonName",
+			length, text);
+	return reterr_set(err, -EBADMSG, NOT_ETCD ": %.*s", length, text);
+}
+
+/* Fails if TEXT reports an error. Otherwise the caller frees *RET. */
+static int parse(const char *text, yajl_val *ret, struct reterr *err)
+{
+	yajl_val top = is_small(text) ? yajl_tree_parse(text, NULL, 0) : NULL;
+	yajl_val wrapped = field(top, "error", yajl_t_object); /* by a stream */
+	const char *error = text_field(wrapped ? wrapped : top, "message");
+
+	if (!top)
+		return explain_plain(text, err);
+	if (!error) {
+		*ret = top;
+		return 0;
+	}
+	int r = reterr_set(err, code_of(error), "%.200s", error);
+	yajl_tree_free(top);
+	return r;
+}
+
 int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
 		   struct etcd_reply *ret, struct reterr *err)
 {
-	yajl_val top = is_small(text) ? yajl_tree_parse(text, NULL, 0) : NULL;
+	yajl_val top = NULL;
 
-	int r = take_reply(call, prefix, top, ret, err);
+	int r = parse(text, &top, err);
+	if (r == 0)
+		r = take_reply(call, prefix, top, ret, err);
+	yajl_tree_free(top);
+	return r;
+}
+
+int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE], struct reterr *err)
+{
+	yajl_val top = NULL;
+
+	int r = parse(text, &top, err);
+	if (r < 0)
+		return r;
+	const char *token = text_field(top, "token");
+	if (token && token[0] && token[printable_length(token, ETCD_TOKEN_SIZE - 1)] == '\0')
+		(void)snprintf(ret, ETCD_TOKEN_SIZE, "%s", token);
+	else
+		r = reterr_set(err, -EBADMSG, "the reply has no token that fits into a header");
 	yajl_tree_free(top);
 	return r;
 }

@@ -7,15 +7,26 @@
 #include "base/reterr.h"
 #include "cluster/coordinator/etcd.h"
 
-enum { ETCD_PREFIX_SIZE = 64, ETCD_BODY_MAX = 256 << 10 };
+enum { ETCD_PREFIX_SIZE = 64, ETCD_BODY_MAX = 256 << 10, ETCD_TOKEN_SIZE = 4096 };
+
+#define ETCD_LOGIN_PATH "/v3/auth/authenticate"
 
 /* The path to which CALL is posted. */
 const char *etcd_json_path(enum etcd_call call);
 /* PREFIX ends with a slash. -ENOMEM, -EFBIG. */
 MUST_CHECK int etcd_json_write(const struct etcd_request *request, const char *prefix,
 			       struct buf *out);
-/* -EIO: TEXT reports an error; -EBADMSG: it is no reply to CALL, or has keys of another program. */
+/*
+ * If TEXT reports an error, ERR has etcd's message: -ENOKEY the request needs a new token; -EPERM the
+ * user or its password is refused; -ENOSPC etcd is over its quota; -EIO any other.
+ * -EBADMSG: TEXT is no reply to CALL, or has keys of another program.
+ */
 MUST_CHECK int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
 			      struct etcd_reply *ret, struct reterr *err);
+
+/* The same for a login, which returns a token. */
+MUST_CHECK int etcd_json_write_login(const char *user, struct slice password, struct buf *out);
+MUST_CHECK int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE],
+				    struct reterr *err);
 
 #endif

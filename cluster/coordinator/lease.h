@@ -25,10 +25,11 @@ struct lease {
 	uint64_t until_ms; /* it cannot expire before this time */
 	uint64_t renew_ms; /* when the next keepalive is due */
 	uint64_t spent;    /* an ended lease that is still to be revoked, or 0 */
+	uint64_t floor_s;  /* the shortest time to live that etcd grants; 0: not known yet */
 };
 
-/* The time to live that the configuration of CORE calls for. */
-uint64_t lease_ttl_s(const struct core *core);
+/* The time to live that the configuration of CORE and etcd's own timeouts call for. */
+uint64_t lease_ttl_s(const struct lease *lease, const struct core *core);
 void lease_end(struct lease *lease);
 /* Ends LEASE if it may have expired, or has the wrong time to live. Call it before all others. */
 void lease_check(struct lease *lease, const struct core *core);

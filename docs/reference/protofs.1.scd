@@ -415,12 +415,16 @@ Makes a new or unmounted store the first member. On a member, *--listen* changes
 	Abandon a cluster whose other members are lost, and continue with this member's data.
 
 *--etcd* _URLS_
-	Let etcd decide the leader, the term and the membership. _URLS_ are its endpoints, separated by commas; one must answer.
+	Let etcd decide the leader, the term and the membership. _URLS_ are its endpoints, separated by commas; one must take a write.
 	Members that join inherit this. One of exactly two voters then goes on alone if the other fails.
 
 *--etcd-cacert* _FILE_, *--etcd-cert* _FILE_, *--etcd-key* _FILE_
 	The CA to trust in place of the system's, and a client certificate with its unencrypted key, in PEM. Each member reads
 	its own files at these paths.
+
+*--etcd-user* _NAME_, *--etcd-password-file* _FILE_
+	Log in to etcd as _NAME_, which must be allowed to read and write below _/protofs/_. Each member reads the password from the one
+	line of its own _FILE_, whenever it needs a new token.
 
 ## protofs cluster invite TARGET [-f|--for TIME]
 
@@ -443,7 +447,7 @@ Shows the leader, each member's lag and version, and what to do about problems.
 ## protofs cluster promote TARGET [MEMBER] [--force]
 
 Transfers leadership, including unsynced data, to _TARGET_ or member number _MEMBER_, which must be reachable and in sync. First stop the
-programs that write on the old leader, unless *protofs run* has started them. If etcd and the leader are both down, _TARGET_ stands
+programs that write on the old leader, unless *protofs run* has started them. If the leader is down and etcd takes no writes, _TARGET_ stands
 for election without etcd.
 
 *--force*
@@ -453,7 +457,7 @@ for election without etcd.
 ## protofs cluster coordinator TARGET [embedded|URLS]
 
 Shows the coordinator, and what prevents a failover. With an argument, switches the running cluster to the members' own election,
-or to the etcd at _URLS_, with *--etcd-cacert*, *--etcd-cert* and *--etcd-key* as for *create*. The first switch to etcd needs all
+or to the etcd at _URLS_, with certificates and a user as for *create*. The first switch to etcd, or to a user, needs all
 members. Any other needs a majority, and no answer from the previous etcd.
 
 ## protofs cluster remove TARGET MEMBER

@@ -11,10 +11,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct etcd_reply reply;
+	char token[ETCD_TOKEN_SIZE];
 	CLEANUP(buf_done) struct buf text = {.max = ETCD_BODY_MAX};
 
 	if (buf_append(&text, data, size) < 0 || buf_append_zeros(&text, 1) < 0)
 		return 0;
+	if (etcd_json_read_login((const char *)text.data, token, NULL) == 0)
+		invariant(!strpbrk(token, "\r\n"));
 	for (enum etcd_call call = ETCD_GRANT; call <= ETCD_TXN; call++) {
 		if (etcd_json_read(call, "/p/", (const char *)text.data, &reply, NULL) < 0)
 			continue;

@@ -35,6 +35,14 @@ def wait_coordinator(cluster, name):
     wait_for(lambda: all((member.state() or {}).get("coordinator") == name for member in cluster.alive()), f"all members use {name}")
 
 
+def wait_degraded(member, cause):
+    def shown():
+        with contextlib.suppress(OSError):
+            return any(one["reason"] == "no_failover" and cause in one["cause"] for one in stats(member)["health"]["reasons"])
+        return False
+    wait_for(shown, f"the health of {member.name} says {cause!r}")
+
+
 @test
 def etcd_gives_out_the_term_and_records_the_members():
     """Over mutual TLS. The first endpoint is dead."""
@@ -91,6 +99,58 @@ def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
         successor.start()
         wait_recorded(cluster, etcd)
         check_all(cluster, work)
+
+
+@test
+def an_etcd_over_its_quota_degrades_health_and_promote_does_without_it():
+    with Cluster(etcd=True) as cluster:
+        wait_recorded(cluster, cluster.etcd)
+        cluster.etcd.set_full(True)
+        for member in cluster.members:
+            wait_degraded(member, "database space exceeded")
+        refused("cluster", "create", f"{cluster.base}/new", *cluster.etcd.options, says=["database space exceeded"])
+        cluster.elect(cluster.members[0]).kill9()
+        asked, successor = cluster.alive()
+        wait_for(lambda: re.search("no leader now.*database space exceeded", protofs("cluster", "promote", asked, 3, ok=1).err),
+                 "promote names the cause")
+        wait_for(lambda: protofs("cluster", "promote", successor, ok=None).code == 0, "a promotion without etcd")
+        write(successor / "file", b"x", sync=True)
+        cluster.etcd.set_full(False)
+        cluster.wait_failover_ready()
+
+
+@test
+def members_log_in_and_renew_their_tokens():
+    """Authentication is enabled while the cluster runs. A new password ends the user's tokens, as their expiry does."""
+    password = 'sesame "\\ \u00e9 '
+    with Etcd(tls=True, flags=["--bcrypt-cost", "4"]) as etcd, Cluster(1, etcd=etcd) as cluster:
+        first, file = cluster.writer(), f"{cluster.base}/password"
+        login = ["--etcd-user", "app", "--etcd-password-file", file]
+        switch = ["cluster", "coordinator", first, etcd.urls, *etcd.tls_options]
+        etcd.enable_auth("app", password)
+        refused(*switch, says=["user name is empty", "--etcd-user"])
+        write(file, b"not sesame")
+        said = refused(*switch, *login, says=["invalid user ID or password"]).err
+        write(file, f"\ufeff{password}\r\n".encode())
+        make_certificate(f"{etcd.base}/named", f"{etcd.base}/ca", field="CN")
+        refused(*switch, *login, "--etcd-cert", f"{etcd.base}/named.pem", "--etcd-key", f"{etcd.base}/named.key",
+                says=["without a CommonName"])
+        etcd.permit("app", "READ")
+        refused(*switch, *login, says=["permission denied"])
+        etcd.permit("app", "READWRITE")
+        protofs(*switch, *login)
+        cluster.add()
+        cluster.wait_level()
+
+        etcd.auth("user/changepw", name="app", password="new sesame")
+        for member in cluster.members:
+            wait_degraded(member, "invalid user ID or password")
+        write(file, b"new sesame\n")
+        cluster.wait_failover_ready()
+        for member in cluster.members:
+            said += member.mount.output() + protofs("cluster", "coordinator", member).out
+            run(["grep", "-r", "-D", "skip", "sesame", f"{member.store}/cluster", f"/proc/{member.mount.pid}/cmdline"], ok=1)
+        check("sesame" not in said, f"the password shows: {said}")
 
 
 @test
@@ -161,6 +221,10 @@ def wrong_settings_are_refused_before_anything_is_made():
             (2, "need each other", ["--etcd", etcd.urls, *cert]),
             (2, "need https://", ["--etcd", etcd.urls.replace("https", "http"), *ca]),
             (2, "need its URLs", ca),
+            (2, "takes no password", [*etcd.options, "--etcd-user", "root:secret"]),
+            (2, "need each other", [*etcd.options, "--etcd-user", "root"]),
+            (1, "No such file", [*etcd.options, "--etcd-user", "root", "--etcd-password", "secret"]),
+            (1, "one line", [*etcd.options, "--etcd-user", "root", "--etcd-password-file", f"{top}/ca.key"]),
             (1, "etcd at http://127.0.0.1:", ["--etcd", f"http://127.0.0.1:{free_port()}"]),
             (1, "No such file", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/none"]),
             (1, "check the CA bundle", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/ca.pem", *cert, *key]),

@@ -34,6 +34,7 @@ def the_follower_takes_over_although_the_leader_of_etcd_dies_too():
         leader.kill9()
         wait_alone(follower, work)
         check_in("holds the only copy", errors_text(follower), "what the survivor says")
+        check_in('{reason="single_copy"} 1', read_text(follower / ".ctl/metrics"), "its health")
         leader.start()
         wait_paired(cluster)
 
@@ -114,6 +115,54 @@ def a_member_that_restarts_alone_waits_for_force():
         write(follower / "after", b"alone", sync=True)
         check_eq(len(follower.state()["members"]), 1, "the number of members")
         refused("cluster", "promote", follower, "--force", code=2, says=["exactly two voters"])
+
+
+@test
+def a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
+    """The partner takes over while the leader is frozen, but does not reach the bucket."""
+    with temporary_dir() as top, Cluster(2, "election_timeout=3s", f"cloud=file://{top}/bucket", patient=True, etcd=True) as cluster:
+        leader, partner = cluster.members
+        write(leader / "of both", b"x", sync=True)
+        protofs("flush", leader)
+        wait_paired(cluster)
+        pause(leader.mount.pid)
+        os.rename(f"{top}/bucket", f"{top}/away")
+        cluster.etcd.revoke("alive/1")
+        wait_for(lambda: partner.role() == "writer", "the partner goes on alone")
+        partner.kill9()
+        os.rename(f"{top}/away", f"{top}/bucket")
+        os.kill(leader.mount.pid, signal.SIGCONT)
+        wait_for(lambda: protofs("cluster", "promote", leader, "--force", ok=None).code == 0, "the forced promotion")
+        write(leader / "acknowledged", b"x", sync=True)
+        protofs("flush", leader)
+        leader.mount.umount()
+
+        partner.start()
+        flushed = protofs("flush", cluster.writer(), ok=None)
+        protofs("clone", f"file://{top}/bucket", f"{top}/clone")
+        with Store(init=False, at=f"{top}/clone") as clone, clone.mount() as mnt:
+            check_eq(file_names(mnt), ["acknowledged", "of both"], "the files in the bucket")
+        check(flushed.code != 0, "the removed member has uploaded")
+        wait_for(lambda: "FENCED" in read_text(partner / ".ctl/upload"), "the removed member is fenced")
+        partner.kill9()
+
+
+@test
+def of_two_forced_followers_the_later_one_keeps_the_bucket():
+    with temporary_dir() as top, Cluster(2, f"cloud=file://{top}/bucket", patient=True, etcd=False) as cluster:
+        later, earlier = cluster.members
+        protofs("flush", later)
+        later.kill9()
+        wait_for(lambda: protofs("cluster", "promote", earlier, "--force", ok=None).code == 0, "the first forced promotion")
+        protofs("flush", earlier)
+        earlier.kill9()
+        later.start()
+        wait_for(lambda: protofs("cluster", "promote", later, "--force", ok=None).code == 0, "the second forced promotion")
+        earlier.start()
+        wait_for(lambda: earlier.state() and "FENCED" in read_text(earlier / ".ctl/upload"), "the earlier one is fenced")
+        earlier.kill9()
+        write(later / "file", b"x", sync=True)
+        protofs("flush", later)
 
 
 main()

@@ -29,20 +29,21 @@ def _free_port(host):
     return found.getsockname()[1]
 
 
-def make_certificate(path, ca=None, host="127.0.0.1"):
+def make_certificate(path, ca=None, host="127.0.0.1", field="O"):
     """Writes PATH.pem and PATH.key: a certificate for servers and clients that CA has signed, or else a CA."""
     signed = ["-CA", f"{ca}.pem", "-CAkey", f"{ca}.key", "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=IP:{host}",
               "-addext", "extendedKeyUsage=serverAuth,clientAuth"] if ca else []
     run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-         "-subj", f"/O={os.path.basename(path)}", "-keyout", f"{path}.key", "-out", f"{path}.pem", *signed])
+         "-subj", f"/{field}={os.path.basename(path)}", "-keyout", f"{path}.key", "-out", f"{path}.pem", *signed])
 
 
 class Etcd:
     """An etcd cluster of COUNT servers at HOST. Use it as a context manager. With TLS, it requires client certificates."""
 
-    def __init__(self, count=1, tls=False, host="127.0.0.1"):
+    def __init__(self, count=1, tls=False, host="127.0.0.1", flags=()):
         need_etcd()
-        self.tls, self.host = tls, host
+        self.tls, self.host, self.flags = tls, host, flags
+        self.root = None  # its name and password, while authentication is enabled
         self.ports = [_free_port(host) for _ in range(count)]
         self.peers = [f"http://{host}:{_free_port(host)}" for _ in range(count)]
         self.endpoints = [f"{'https' if tls else 'http'}://{host}:{port}" for port in self.ports]
@@ -91,7 +92,7 @@ class Etcd:
                 [program(), "--name", f"e{number}", "--data-dir", f"{self.base}/data/{number}",
                  "--listen-client-urls", self.endpoints[number], "--advertise-client-urls", self.endpoints[number],
                  "--listen-peer-urls", self.peers[number], "--initial-advertise-peer-urls", self.peers[number],
-                 "--initial-cluster", ",".join(f"e{n}={url}" for n, url in enumerate(self.peers)), *timers, *tls],
+                 "--initial-cluster", ",".join(f"e{n}={url}" for n, url in enumerate(self.peers)), *timers, *tls, *self.flags],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent,
                 env={"PATH": os.environ.get("PATH", os.defpath)})
 
@@ -116,6 +117,10 @@ class Etcd:
 
     def call(self, path, number=None, **fields):
         """Posts FIELDS to the JSON gateway of server NUMBER, or of any."""
+        token = self.root and self._post("auth/authenticate", number, self.root, {}).get("token")
+        return self._post(path, number, fields, {"Authorization": token} if token else {})
+
+    def _post(self, path, number, fields, headers):
         port = self.ports[min(self.servers) if number is None else number]
         if self.tls:
             context = ssl.create_default_context(cafile=f"{self.base}/ca.pem")
@@ -125,8 +130,29 @@ class Etcd:
         else:
             connection = http.client.HTTPConnection(self.host, port, timeout=PATIENCE)
         with contextlib.closing(connection):
-            connection.request("POST", f"/v3/{path}", json.dumps(fields, default=lambda data: base64.b64encode(data).decode()))
+            connection.request("POST", f"/v3/{path}", json.dumps(fields, default=lambda data: base64.b64encode(data).decode()), headers)
             return json.load(connection.getresponse())
+
+    def auth(self, path, **fields):
+        check_in("header", self.call(f"auth/{path}", **fields), f"the reply to auth/{path}")
+
+    def permit(self, user, access):
+        self.auth("role/grant", name=user, perm={"permType": access, "key": b"/protofs/", "range_end": b"/protofs0"})
+
+    def enable_auth(self, user, password):
+        """USER may use only the keys of protofs."""
+        for name in "root", user:
+            self.auth("user/add", name=name, password=password)
+            self.auth("role/add", name=name)
+            self.auth("user/grant", user=name, role=name)
+        self.permit(user, "READWRITE")
+        self.auth("enable")
+        self.root = {"name": "root", "password": password}
+
+    def set_full(self, full):
+        """Raises or clears the alarm of an etcd that is over its quota."""
+        self.call("maintenance/alarm", action="ACTIVATE" if full else "DEACTIVATE", alarm="NOSPACE",
+                  memberID=self.call("maintenance/status")["header"]["member_id"])
 
     def _entries(self):
         found = self.call("kv/range", key=b"/protofs/", range_end=b"/protofs0").get("kvs", [])

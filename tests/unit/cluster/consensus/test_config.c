@@ -66,6 +66,10 @@ START_TEST(etcd_and_the_leases_come_back_and_no_prefix_of_them)
 
 	config.etcd = (struct etcd_settings){.urls = "https://e", .cert = "/c", .key = "/k"};
 	(void)memset(config.etcd.cacert, 'x', ETCD_PATH_SIZE - 1);
+	if (_i == 1) {
+		(void)memset(config.etcd.user, 'u', ETCD_USER_SIZE - 1);
+		config.etcd.password_file[0] = 'p';
+	}
 	config.members[1].lease = UINT64_MAX;
 	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), 0);
@@ -168,7 +172,7 @@ int main(void)
 {
 	TCase *tcase = tcase_create("list");
 	tcase_add_test(tcase, comes_back_as_it_was);
-	tcase_add_test(tcase, etcd_and_the_leases_come_back_and_no_prefix_of_them);
+	tcase_add_loop_test(tcase, etcd_and_the_leases_come_back_and_no_prefix_of_them, 0, 2);
 	tcase_add_test(tcase, no_prefix_is_a_list);
 	tcase_add_test(tcase, what_cannot_be_is_refused);
 	tcase_add_test(tcase, majorities_count_voters);

@@ -15,6 +15,8 @@ struct model_lease {
 
 struct etcd_model {
 	struct etcd_snapshot keys;
+	bool full;        /* over its quota */
+	uint64_t floor_s; /* the shortest lease */
 	unsigned lease_count;
 	struct model_lease leases[MODEL_LEASES_MAX];
 };
@@ -83,6 +85,9 @@ static void model_write(struct etcd_model *etcd, const struct etcd_entry *write)
 static bool model_txn(struct etcd_model *etcd, const struct etcd_request *request,
 		      struct etcd_reply *ret)
 {
+	for (unsigned i = 0; i < request->write_count; i++)
+		if (etcd->full && request->writes[i].exists)
+			return false;
 	ret->succeeded = true;
 	for (unsigned i = 0; i < request->compare_count; i++)
 		ret->succeeded &= model_holds(etcd, &request->compares[i]);
@@ -105,10 +110,11 @@ static bool model_call(struct etcd_model *etcd, const struct etcd_request *reque
 {
 	if (request->call == ETCD_TXN)
 		return model_txn(etcd, request, ret);
-	if (request->call == ETCD_GRANT && etcd->lease_count == MODEL_LEASES_MAX)
+	if (request->call == ETCD_GRANT && (etcd->full || etcd->lease_count == MODEL_LEASES_MAX))
 		return false;
 	if (request->call == ETCD_GRANT)
-		etcd->leases[etcd->lease_count++] = (struct model_lease){fresh, request->ttl_s, 0};
+		etcd->leases[etcd->lease_count++] = (struct model_lease){
+			fresh, request->ttl_s > etcd->floor_s ? request->ttl_s : etcd->floor_s, 0};
 	ret->lease = request->call == ETCD_GRANT ? fresh : request->lease;
 	struct model_lease *lease = model_lease(etcd, ret->lease);
 	ret->ttl_s = lease ? lease->ttl_s : 0;

@@ -61,6 +61,7 @@ static void heal(void)
 		m->store.space = m->paused_until_ms = m->apart_until_ms = m->opens_ms = 0;
 		world.agents[i].cut_until_ms = world.agents[i].hold_ms = 0;
 	}
+	world.etcd.full = false;
 	if (world.down_until_ms > sim->now_ms)
 		world_stop_etcd(&world, 0);
 }
@@ -333,6 +334,72 @@ START_TEST(without_etcd_there_is_no_election_and_no_membership_change)
 }
 END_TEST
 
+START_TEST(an_idle_cluster_notices_that_etcd_takes_no_writes)
+{
+	struct sim_member *leader = begin(1, 3);
+
+	world.etcd.full = true;
+	run_for(FAILOVER_MS / 2);
+	for (unsigned i = 0; i < 100; i++) {
+		ck_assert_int_eq(coordinator_readiness(&world.agents[i % 3].coordinator,
+						       &sim->members[i % 3].core),
+				 COORDINATOR_NO_ETCD);
+		run_for(50);
+	}
+	ck_assert_ptr_eq(commit_within(200), leader);
+	finish();
+	ck_assert_ptr_null(model_key(&world.etcd, "probe"));
+}
+END_TEST
+
+/* The leader reboots, or the follower, or both, while etcd is down or full. */
+START_TEST(a_pair_survives_a_reboot_without_etcd)
+{
+	struct sim_member *leader = begin((uint64_t)_i, 2);
+
+	if (_i < 3)
+		world_stop_etcd(&world, FOREVER_MS);
+	else
+		world.etcd.full = true;
+	if (_i % 3 != 0)
+		power_off(leader, 2 * FAILOVER_MS);
+	if (_i % 3 != 1)
+		power_off(next_of(leader), 2 * FAILOVER_MS);
+	run_for(2 * FAILOVER_MS);
+	ck_assert_ptr_nonnull(commit_within(FAILOVER_MS));
+	finish();
+}
+END_TEST
+
+/* etcd has an election timeout of _I seconds, and loses its leader together with one voter. */
+START_TEST(a_pair_outlasts_a_slow_election_in_etcd)
+{
+	const uint64_t timeout_s = (uint64_t)_i;
+
+	world_init(&world, 1, 2, 2);
+	world.program.keeps_members = true;
+	world.etcd.floor_s = (3 * timeout_s + 1) / 2;
+	struct sim_member *leader = world_settle(&world);
+	inflict(leader, DIES);
+	world_stop_etcd(&world, 2500 * timeout_s);
+	ck_assert_ptr_eq(commit_within(timeout_s * FAILOVER_MS), next_of(leader));
+	finish();
+}
+END_TEST
+
+/* The term in etcd is that of a partner which was forced, and which has claimed the bucket with it. */
+START_TEST(a_member_that_goes_on_alone_takes_no_term_from_etcd)
+{
+	struct sim_member *leader = begin(1, 2), *follower = next_of(leader);
+
+	inflict(leader, DIES);
+	record_write_term(1000000, model_key(&world.etcd, "term"));
+	ck_assert_ptr_eq(commit_within(FAILOVER_MS), follower);
+	ck_assert_uint_lt(follower->disk.term, 1000000);
+	finish();
+}
+END_TEST
+
 /* P1. The follower is dropped while it is frozen, and wakes to an etcd that has its lease again. */
 START_TEST(a_dropped_member_does_not_believe_a_restored_etcd)
 {
@@ -433,6 +500,10 @@ int main(void)
 	tcase_add_test(directed, of_two_separated_followers_one_goes_on);
 	tcase_add_loop_test(directed, a_leader_with_its_quorum_outlasts_every_fault_of_etcd, 2, 4);
 	tcase_add_test(directed, without_etcd_there_is_no_election_and_no_membership_change);
+	tcase_add_test(directed, an_idle_cluster_notices_that_etcd_takes_no_writes);
+	tcase_add_loop_test(directed, a_pair_survives_a_reboot_without_etcd, 0, 6);
+	tcase_add_loop_test(directed, a_pair_outlasts_a_slow_election_in_etcd, 2, 6);
+	tcase_add_test(directed, a_member_that_goes_on_alone_takes_no_term_from_etcd);
 	tcase_add_test(directed, a_dropped_member_does_not_believe_a_restored_etcd);
 	tcase_add_test(directed, neither_of_two_separated_members_believes_an_emptied_etcd);
 	tcase_add_test(directed, a_pairing_counts_only_once_the_partner_has_it);

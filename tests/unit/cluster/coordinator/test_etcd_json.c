@@ -2,6 +2,7 @@
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "cluster/coordinator/etcd_json.h"
 
@@ -104,12 +105,32 @@ START_TEST(an_error_is_never_an_empty_answer)
 }
 END_TEST
 
+START_TEST(a_token_fits_into_a_header_and_never_into_a_message)
+{
+	static const char *const unusable[] = {
+		"{}", "{\"token\":\"\"}", "{\"token\":\"secret\\r\\n\"}", "{\"token\":\"secret"};
+	char token[ETCD_TOKEN_SIZE];
+	struct reterr err;
+
+	ck_assert_int_eq(etcd_json_read_login("{\"token\":\"abc.7\"}", token, &err), 0);
+	ck_assert_str_eq(token, "abc.7");
+	for (size_t i = 0; i < ARRAY_SIZE(unusable); i++) {
+		ck_assert_int_eq(etcd_json_read_login(unusable[i], token, &err), -EBADMSG);
+		ck_assert_ptr_null(strstr(err.text, "secret"));
+	}
+	ck_assert_int_eq(parse(ETCD_KEEPALIVE,
+			       "{\"error\":{\"message\":\"etcdserver: invalid auth token\"}}"),
+			 -ENOKEY);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("etcd_json");
 	tcase_add_test(tcase, requests);
 	tcase_add_test(tcase, replies_omit_false_and_zero);
 	tcase_add_test(tcase, an_error_is_never_an_empty_answer);
+	tcase_add_test(tcase, a_token_fits_into_a_header_and_never_into_a_message);
 	Suite *suite = suite_create("cluster/etcd_json");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
