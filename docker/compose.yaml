@@ -1,6 +1,7 @@
 # Three members of a cluster, etcd, an S3 server, and PostgreSQL on the member that leads:
 #
 #   docker compose -f docker/compose.yaml up --build --detach
+#   docker compose -f docker/compose.yaml exec app-b sh -c 'until pg_isready -q; do sleep 1; done'
 #   docker compose -f docker/compose.yaml exec app-b psql -c 'select 1'
 #   docker compose -f docker/compose.yaml exec b protofs cluster status /srv/data
 #   docker compose -f docker/compose.yaml kill a       # b or c takes over, with PostgreSQL
@@ -34,7 +35,7 @@ x-member: &member
     - --endpoint=http://s3:7480
     - --credentials=/run/s3/credentials
     - -o
-    - allow_other,private_views,http=*:9100,http_public
+    - allow_other,private_views,http=*:9100,http_public,stop_timeout=4min
   environment:
     PROTOFS_S3_ALLOW_HTTP: "1"  # only within the network of this file
   depends_on:
@@ -46,7 +47,7 @@ x-member: &member
   security_opt: ["apparmor=unconfined"]
   read_only: true
   restart: unless-stopped
-  stop_grace_period: 5m
+  stop_grace_period: 5m  # stop_timeout for the upload, and a minute to stop the application and hand over
   healthcheck:
     test: [CMD, healthy.sh]
     interval: 5s

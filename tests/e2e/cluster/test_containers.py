@@ -53,6 +53,7 @@ def survive_faults(compose):
     database = Database(compose)
     compose.up()
     leader, _ = wait_whole(compose)
+    until(lambda: compose.exec("app-b", "pg_isready", "-q", ok=None).code == 0, "the wait of the guide ends")
     database.commit("at first")
     database.wait_only_on(MEMBERS)
 
@@ -137,4 +138,4 @@ def the_file_with_etcd_and_s3_keeps_every_commit():
         compose.exec(leader, "protofs", "flush", MNT)
 
 
-main()
+main(private_mounts=not COMPOSE)  # a real engine's mounts would not reach a private namespace

@@ -163,7 +163,9 @@ class Container:
                 skip(f"{group} is not unpacked (./dev deps {group})")
             self.layers.insert(1, os.path.realpath(unpacked.SERVERS / group / "usr"))
             for psql in unpacked.directories(group, "lib/postgresql/*/bin/psql"):
-                os.symlink(psql[psql.rindex("/usr/lib/"):], f"{self.dir}/usr/local/bin/psql")
+                programs = os.path.dirname(psql[psql.rindex("/usr/lib/"):])
+                for client in "psql", "pg_isready":
+                    os.symlink(f"{programs}/{client}", f"{self.dir}/usr/local/bin/{client}")
         entrypoint = []
         for name, arguments in instructions(self.service["build"]["dockerfile"], stage):
             words = arguments.split()

@@ -893,7 +893,7 @@ def guard(seconds):
     _watchdog(seconds)
 
 
-def main(timeout=None):
+def main(timeout=None, private_mounts=True):
     """Runs the tests of this script and exits. TIMEOUT is in seconds, for all of them."""
     global _running
     if PROTOFS is None or not os.access(PROTOFS, os.X_OK):
@@ -912,7 +912,8 @@ def main(timeout=None):
         print(f"SKIP: {helper} lacks the setuid bit, so only root can mount")
         sys.exit(77)
     print(f"seed {SEED} (SEED={SEED} repeats it)")
-    own_mounts()
+    if private_mounts:
+        own_mounts()
     guard(max(TIMEOUT, timeout or 0))
 
     failed = skipped = 0
