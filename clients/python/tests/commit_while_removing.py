@@ -14,7 +14,7 @@ import time
 import uuid
 from unittest import mock
 
-from proto_db import AtomPointer
+from proto_db.common import AtomPointer
 
 from protofs import ProtofsError, Storage, provider
 

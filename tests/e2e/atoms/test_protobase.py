@@ -159,7 +159,7 @@ def errors_carry_the_reason_of_the_daemon():
     with Store() as store, store.mount() as mnt:
         done = python("""
 import sys, uuid
-from proto_db import AtomPointer
+from proto_db.common import AtomPointer
 from protofs import BlockProvider, ProtofsError
 try:
     BlockProvider(sys.argv[1]).update_root_object(AtomPointer(uuid.uuid4(), 0))

@@ -5,8 +5,8 @@ atoms are pushed, futures are awaited, the root is read, extended and published 
 Like ProtoBase, it retries after some errors of the storage, and replaces others by exceptions of its own.
 """
 
-from .common import AtomPointer, ProtoLockingException, ProtoValidationException
+from .common import ProtoCorruptionException, ProtoValidationException
 from .objects import Database, Dictionary, ObjectSpace, ObjectTransaction
 
-__all__ = ["AtomPointer", "Database", "Dictionary", "ObjectSpace", "ObjectTransaction", "ProtoLockingException",
+__all__ = ["Database", "Dictionary", "ObjectSpace", "ObjectTransaction", "ProtoCorruptionException",
            "ProtoValidationException"]
