@@ -75,12 +75,15 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(FILES packaging/protofs@.service packaging/protofs-run@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
+	install(PROGRAMS packaging/protofs-generator
+		DESTINATION lib/systemd/system-generators COMPONENT protofs)
 	install(FILES LICENSE CHANGELOG.md README.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
 	install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
-	# The unit's stores. An installation below a private prefix must not touch /var.
+	# The units' stores and settings. An installation below a private prefix must not touch /var or /etc.
 	install(CODE [[
 		if(CMAKE_INSTALL_PREFIX MATCHES "^(.*/_CPack_Packages/.*)?/usr(/local)?/?$")
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/var/lib/protofs" TYPE DIRECTORY FILES "")
+			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/run" TYPE DIRECTORY FILES "")
 		endif()]] COMPONENT protofs)
 	if(EXISTS "${CMAKE_SOURCE_DIR}/packaging/protofs.bash")
 		install(FILES packaging/protofs.bash RENAME protofs
@@ -166,6 +169,8 @@ set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_NAME protofs)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_SECTION admin)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_DEPENDS fuse3)
+set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA
+	"${CMAKE_SOURCE_DIR}/packaging/deb/postinst;${CMAKE_SOURCE_DIR}/packaging/deb/prerm;${CMAKE_SOURCE_DIR}/packaging/deb/postrm")
 set(CPACK_DEBIAN_PROTOFS_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_PROTOFS_DESCRIPTION
 	"It writes locally at the speed of the disk, publishes one root pointer by compare-and-swap,

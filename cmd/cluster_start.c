@@ -23,6 +23,8 @@
 #include "cmd/layout_args.h"
 #include "cmd/mount.h"
 #include "daemon/cover.h"
+#include "daemon/hidden.h"
+#include "daemon/mountpoint.h"
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
@@ -405,12 +407,15 @@ static int prepare_mountpoint(struct mount *mount, struct reterr *err)
 	int r = mount_find_mountpoint(mount, err);
 	if (r == 0)
 		r = check_store_path(mount, err);
+	if (r == 0) /* the cover of the last start is beneath a dead mount */
+		r = mountpoint_clear(mount->mountpoint, err);
 	if (r < 0)
 		return r;
-	if (mount->hidden[0] != '\0')
+	char hidden[HIDDEN_TEXT_LENGTH];
+	if (*hidden_describe(AT_FDCWD, mount->mountpoint, hidden))
 		return reterr_set(err, -ENOTEMPTY,
-				  "the mount would hide %s in '%.150s': move them away",
-				  mount->hidden, mount->mountpoint);
+				  "the mount would hide %s in '%.150s': move them away", hidden,
+				  mount->mountpoint);
 	return 0;
 }
 

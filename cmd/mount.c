@@ -8,16 +8,20 @@
 
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
+#include "cmd/mount_boot.h"
 #include "cmd/mount_url.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "daemon/daemon.h"
-#include "daemon/hidden.h"
 #include "daemon/member.h"
+#include "daemon/mountpoint.h"
+#include "daemon/rehost.h"
 #include "daemon/remount.h"
 #include "daemon/standalone.h"
+#include "daemon/watcher.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/store_link.h"
 #include "store/attach.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
@@ -128,6 +132,7 @@ static void warn(const struct mount *mount)
 			log_warning("%s has no unit and is taken as milliseconds; write it as in "
 				    "500ms or 30s",
 				    names[i]);
+	mount_boot_warn(mount);
 	settings_warn(settings, identity_exists(mount->store));
 	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
 	    store_is_in_cloud(mount->store))
@@ -135,36 +140,6 @@ static void warn(const struct mount *mount)
 			    "uploaded any more; `cloud = URL` in its " SETTINGS_FILE
 			    ", or --cloud URL, names it again",
 			    mount->store);
-}
-
-/* Removes the stale mount of a dead daemon. -EBUSY a live daemon serves the mountpoint. */
-static int clear_mountpoint(const struct mount *mount, struct reterr *err)
-{
-	struct mountinfo there;
-	int r = mountinfo_at(mount->mountpoint, &there);
-
-	if (r == -ENOENT)
-		return 0;
-	if (r < 0)
-		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
-	if (!mountinfo_is_dead(&there)) {
-		r = reterr_set(err, -EBUSY,
-			       "'%.150s' is mounted at '%.150s' already; unmount it first",
-			       there.source, there.mountpoint);
-	} else {
-		r = mountinfo_unmount(there.mountpoint, true);
-		if (r == 0)
-			log_info("removed the mount that a dead daemon has left at '%s'",
-				 there.mountpoint);
-		else
-			(void)reterr_set(
-				err, r,
-				"'%.200s' is the mount of a dead daemon and cannot be removed: "
-				"%s",
-				there.mountpoint, strerror(-r));
-	}
-	mountinfo_done(&there);
-	return r;
 }
 
 int mount_find_mountpoint(struct mount *mount, struct reterr *err)
@@ -179,9 +154,9 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 				  given);
 	if (r < 0)
 		return reterr_set(err, r, "the mountpoint '%.300s': %s", given, strerror(-r));
-	r = clear_mountpoint(mount, err);
-	if (r < 0)
-		return r;
+	r = mountpoint_state(mount->mountpoint, err);
+	if (r != MOUNTPOINT_VACANT)
+		return r < 0 ? r : 0;
 	if (stat(mount->mountpoint, &st) < 0)
 		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", given,
 				  strerror(errno));
@@ -194,7 +169,6 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 				  "the mountpoint '%.300s' is a store. Are the arguments swapped? "
 				  "STORE comes before MNT",
 				  given);
-	(void)hidden_describe(mount->mountpoint, mount->hidden);
 	return 0;
 }
 
@@ -217,7 +191,7 @@ int mount_check_apart(const struct mount *mount, const char *store, struct reter
 
 /* ---- The subcommand -------------------------------------------------------------------------- */
 
-/* The mount table shows the store and not the URL, so `mount -a` cannot tell that it is mounted. */
+/* Where the mount table shows another source than fstab, `mount -a` mounts a URL again. */
 static bool is_repeated(const struct mount *mount)
 {
 	struct mountinfo there;
@@ -246,7 +220,9 @@ static int prepare_url(struct mount *mount, struct reterr *err)
 /* -EALREADY there is nothing to do. */
 static int check(struct mount *mount, struct reterr *err)
 {
-	int r = resolve_store(mount, err);
+	int r = mount_boot_prepare(mount, err);
+	if (r == 0)
+		r = resolve_store(mount, err);
 	if (r == 0 && mount->options.take_over && mount->options.read_only)
 		r = reterr_set(err, -EINVAL, "options ro and take_over exclude each other");
 	if (r == 0 && mount->options.take_back && mount->options.read_only)
@@ -312,10 +288,13 @@ int mount_run(struct mount *mount)
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 
+	rehost_store(mount->store, &mount->options);
+	const bool shows_url = mount->is_helper && locate_is_url(mount->slots[0]) &&
+			       store_link_prepare();
 	struct serve serve = {
 		.store = mount->store,
 		.mountpoint = mount->mountpoint,
-		.hidden = mount->hidden,
+		.url = shows_url ? mount->slots[0] : NULL,
 		.options = &mount->options,
 		.secret = mount->secret,
 		.registry = mount->registry,
@@ -325,6 +304,8 @@ int mount_run(struct mount *mount)
 	if (serve.daemon) {
 		probe(mount);
 		r = daemon_fork(serve.daemon);
+		if (watcher_is_restart())
+			log_to_background(mount->options.log_path);
 		if (r < 0) {
 			log_error("cannot mount '%s': cannot fork: %s", mount->store, strerror(-r));
 			return EXIT_CODE_FAILED;

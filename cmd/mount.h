@@ -7,7 +7,6 @@
 
 #include "cluster/admin/expected.h"
 #include "cmd/key_args.h"
-#include "daemon/hidden.h"
 #include "store/config/options.h"
 
 struct etcd_settings;
@@ -17,7 +16,6 @@ struct mount {
 	const char *slots[2]; /* STORE and MNT as they were given */
 	char *store;          /* absolute, without symlinks; "mem:" */
 	char *mountpoint;
-	char hidden[HIDDEN_TEXT_LENGTH]; /* describes the entries that the mount will cover */
 	bool foreground;
 	bool is_helper; /* called by mount(8) */
 	struct options options;
@@ -29,7 +27,7 @@ struct mount {
 
 /* For a parser's default case: -f, -o, the flags of option_table, KEY_OPTIONS, STORE and MNT. */
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state);
-/* Sets `mountpoint` and `hidden`, and removes a dead mount. -EBUSY: a live one is there. */
+/* Sets `mountpoint`. -EBUSY: a live mount is there. */
 MUST_CHECK int mount_find_mountpoint(struct mount *mount, struct reterr *err);
 /* -EINVAL: one of the canonical paths STORE and `mountpoint` contains the other. */
 MUST_CHECK int mount_check_apart(const struct mount *mount, const char *store, struct reterr *err);

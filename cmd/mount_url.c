@@ -26,6 +26,7 @@
 #include "cmd/mount.h"
 #include "engine/engine.h"
 #include "process/child.h"
+#include "process/fstab.h"
 #include "process/io.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -133,7 +134,10 @@ static int create(void *arg, struct reterr *err)
 	struct settings *settings = &mount->options.settings;
 	struct destination to = {0};
 
-	int r = destination_check(mount->store, &to, err);
+	/* At boot, the real store may be on a disk that is late. */
+	int r = mount->options.guard != OPTION_UNSET ? fstab_check_mounted(mount->store, err) : 0;
+	if (r == 0)
+		r = destination_check(mount->store, &to, err);
 	if (r == -EEXIST && !mount->options.store) { /* the lock shows that its creator is gone */
 		io_remove_tree(to.partial);
 		r = destination_check(mount->store, &to, err);
@@ -181,7 +185,7 @@ static bool is_replaceable(const struct mount *mount)
 	if ((mount->options.store && !mount->options.take_back) || store_is_clone(mount->store) ||
 	    identity_exists(mount->store))
 		return false;
-	if (mountinfo_of(mount->store, &there) < 0)
+	if (mountinfo_serving(mount->store, &there) < 0)
 		return true;
 	mountinfo_done(&there);
 	return false;

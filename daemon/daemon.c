@@ -37,6 +37,7 @@ NORETURN static void wait_for_child(int fd, pid_t child)
 int daemon_fork(struct daemon *ret)
 {
 	int fds[2];
+	log_reset();
 	inherited_files();
 	if (pipe2(fds, O_CLOEXEC) < 0)
 		return -errno;
@@ -52,7 +53,6 @@ int daemon_fork(struct daemon *ret)
 		wait_for_child(fds[0], child);
 	}
 	(void)close(fds[0]);
-	(void)setsid();
 	ret->pipe_fd = fds[1];
 	return 0;
 }
@@ -71,6 +71,8 @@ static bool send_code(struct daemon *daemon, int code)
 
 void daemon_ready(struct daemon *daemon)
 {
+	/* Not earlier: autofs blocks all process groups but that of the automounter. */
+	(void)setsid();
 	int null = open("/dev/null", O_RDWR | O_CLOEXEC);
 	if (null >= 0) {
 		for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)

@@ -9,7 +9,8 @@ struct daemon {
 };
 
 /*
- * Forks. In the child: 0, in a session of its own, stderr still the user's. The parent exits with
+ * Closes all files, the log included, and forks.
+ * In the child: 0, still with the user's session and stderr. The parent exits with
  * the code that daemon_ready() or daemon_fail() sends, or with 1 and a message if the child dies.
  * -errno if it cannot fork.
  */

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/io.h"
+
 enum {
 	NAMES = 3,
 	NAME_LENGTH = 50,   /* of each, as it is shown */
@@ -43,11 +45,11 @@ static void add(struct found *found, const char *name)
 	memcpy(found->names[at], shown, sizeof(shown));
 }
 
-char *hidden_describe(const char *directory, char text[static HIDDEN_TEXT_LENGTH])
+char *hidden_describe(int at, const char *directory, char text[static HIDDEN_TEXT_LENGTH])
 {
 	struct found found = {0};
 	const struct dirent *entry;
-	DIR *dir = opendir(directory);
+	DIR *dir = io_open_dir(at, directory);
 
 	text[0] = '\0';
 	if (!dir)

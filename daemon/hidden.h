@@ -4,7 +4,7 @@
 
 enum { HIDDEN_TEXT_LENGTH = 256 };
 
-/* "3 files ('a', 'b', 'c')", the first names in order; "" if DIRECTORY is empty or cannot be read. Returns TEXT. */
-char *hidden_describe(const char *directory, char text[static HIDDEN_TEXT_LENGTH]);
+/* "3 files ('a', 'b', 'c')", the first names in order; "" if DIRECTORY, below AT, is empty or cannot be read. Returns TEXT. */
+char *hidden_describe(int at, const char *directory, char text[static HIDDEN_TEXT_LENGTH]);
 
 #endif

@@ -22,6 +22,7 @@
 #include "daemon/notify.h"
 #include "daemon/placement.h"
 #include "daemon/space_watch.h"
+#include "engine/identity.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "status/members.h"
@@ -484,6 +485,9 @@ static int check_not_copied(const struct store *store, struct reterr *err)
 {
 	if (!engine_was_moved(store->disk))
 		return 0;
+	if (identity_is_rehosted(store->disk))
+		return reterr_set(err, -ESTALE,
+				  "it may be a copy, and a copy cannot act as a cluster member");
 	return reterr_set(err, -ESTALE,
 			  "it was copied or moved here, and a copy cannot act as a cluster "
 			  "member: remove it with `protofs cluster remove`, and let an empty "

@@ -12,11 +12,12 @@
 #include "daemon/daemon.h"
 #include "daemon/http.h"
 #include "daemon/lifecycle.h"
+#include "daemon/mountpoint.h"
 #include "daemon/notify.h"
 #include "daemon/placement.h"
 #include "daemon/retry.h"
 #include "daemon/timeline.h"
-#include "daemon/unmount_watcher.h"
+#include "daemon/watcher.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -60,7 +61,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 		int r = open(serve, ret, err);
 		if (r != -EBUSY)
 			return r;
-		if (mountinfo_of(serve->store, &mount) == 0) {
+		if (mountinfo_serving(serve->store, &mount) == 0) {
 			const struct reterr cause = *err;
 			(void)reterr_set(err, r, "it is mounted at '%.200s' already: %.200s",
 					 mount.mountpoint, cause.text);
@@ -126,21 +127,31 @@ static void log_hidden(const struct serve *serve)
 			serve->mountpoint, serve->hidden);
 }
 
-/* Switches from the terminal to the log, and lets the mount command return. */
-static int leave_terminal(struct serve *serve, struct engine *engine, struct reterr *err)
+/* Switches from the terminal to the log. */
+static int open_log(const struct serve *serve, struct engine *engine, struct reterr *err)
 {
 	const char *path = serve->options->log_path;
 	int r = path ? log_open_file(path) : 0;
 	if (r < 0)
 		return reterr_set(err, r, "cannot write the log '%.300s': %s", path, strerror(-r));
 	greet(serve, engine);
-	log_hidden(serve);
+	if (path || (serve->daemon && !log_stderr_is_journal()))
+		log_hidden(serve);
 	if (path)
 		log_to_file();
 	else if (serve->daemon)
 		log_to_syslog();
-	if (path || serve->daemon)
-		log_hidden(serve);
+	return 0;
+}
+
+/* Lets the mount command return. A restarted daemon has used the log from the beginning. */
+static int leave_terminal(struct serve *serve, struct engine *engine, struct reterr *err)
+{
+	const int r = watcher_is_restart() ? 0 : open_log(serve, engine, err);
+	if (r < 0)
+		return r;
+	log_hidden(serve);
+	watcher_arm();
 	if (serve->daemon)
 		daemon_ready(serve->daemon);
 	return 0;
@@ -180,7 +191,7 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 	if (r == 0 && serve->options->http)
 		r = start_http(serve, first, &err);
 	if (r == 0 && first)
-		r = fs_mount(fs, &err);
+		r = mountpoint_mount(serve, &err);
 	if (r == 0) {
 		log_state(serve, engine);
 		r = first ? leave_terminal(serve, engine, &err) : 0;
@@ -204,6 +215,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 	return (struct fs_options){
 		.mountpoint = serve->mountpoint,
 		.store = serve->store,
+		.source = serve->url,
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
 		.noprotect = options->noprotect,
@@ -330,10 +342,15 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 
 int serve_begin(const struct serve *serve)
 {
+	const struct options *options = serve->options;
+	int r = 0;
+
 	(void)signal(SIGPIPE, SIG_IGN);
-	int r = serve->options->auto_unmount ? unmount_watcher_start(serve->mountpoint) : 0;
+	if (options->auto_unmount || options->restart == OPTION_YES)
+		r = watcher_start(options->auto_unmount ? WATCHER_UNMOUNT : WATCHER_RESTART,
+				  serve->mountpoint, options->log_path);
 	if (r < 0) {
-		log_error("cannot mount '%s': cannot start the unmount watcher: %s", serve->store,
+		log_error("cannot mount '%s': cannot start its watcher: %s", serve->store,
 			  strerror(-r));
 		return EXIT_CODE_FAILED;
 	}

@@ -10,6 +10,7 @@
 #include "cluster/admin/expected.h"
 #include "codec/text.h"
 #include "daemon/final_upload.h"
+#include "daemon/hidden.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 
@@ -23,9 +24,10 @@ struct store;
 struct timeline;
 
 struct serve {
-	const char *store;      /* absolute, or "mem:" */
-	const char *mountpoint; /* absolute */
-	const char *hidden;     /* files that the mount hides; see hidden.h */
+	const char *store;               /* absolute, or "mem:" */
+	const char *mountpoint;          /* absolute */
+	const char *url;                 /* the source in the mount table; NULL: the store */
+	char hidden[HIDDEN_TEXT_LENGTH]; /* files that the mount hides */
 	const struct options *options;
 	const struct secret *secret;          /* with which blank peers can join, or NULL */
 	const struct etcd_settings *registry; /* where they find this member, or NULL */

@@ -19,11 +19,14 @@
  * A clone is read-only until it is taken over. That is an ro_compat bit, so older versions obey it.
  * Opened as a follower, it accepts later states of its remote (follow.h).
  */
+#include "engine/identity.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "engine/core.h"
+#include "engine/disk/posix.h"
 
 static bool inode_differs(const struct disk_identity *a, const struct disk_identity *b)
 {
@@ -219,6 +222,32 @@ bool engine_was_moved(struct disk *disk)
 
 	return superblock_read(disk, &sb, NULL) == 0 && disk->ops->identity(disk, &here) == 0 &&
 	       differs(&sb.identity, &here);
+}
+
+bool identity_is_rehosted(struct disk *disk)
+{
+	struct disk_identity here = {0};
+	struct superblock sb;
+	const struct disk_identity *home = &sb.identity;
+
+	if (superblock_read(disk, &sb, NULL) < 0 || sb.read_only ||
+	    posix_identity(disk, &here) < 0 || !differs(home, &here))
+		return false;
+	if (inode_differs(home, &here) || !is_known(here.machine) ||
+	    memcmp(home->machine, here.machine, ID_SIZE) != 0)
+		return false;
+	return !id_differs(home->volume, here.volume) ||
+	       posix_volume_replaces(posix_disk_of(disk)->dir_fd, home->volume);
+}
+
+int identity_rehost(struct disk *disk, struct reterr *err)
+{
+	struct superblock sb;
+
+	int r = superblock_read(disk, &sb, err);
+	if (r == 0)
+		r = posix_identity(disk, &sb.identity);
+	return r < 0 ? r : superblock_write(disk, &sb, err);
 }
 
 int identity_settle(struct engine *e, struct reterr *err)

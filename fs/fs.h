@@ -119,7 +119,8 @@ enum fs_role {
 struct fs_options {
 	/* All strings are borrowed until fs_free. */
 	const char *mountpoint; /* an existing directory */
-	const char *store;      /* what `mount` shows as the source */
+	const char *store;      /* its directory */
+	const char *source;     /* what `mount` shows; NULL: the store */
 	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or NULL. */
 	const char *fuse_options;
 

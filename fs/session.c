@@ -77,9 +77,10 @@ static int option_append(struct buf *out, const char *key, const char *value)
 static int mount_options(const struct fs *fs, struct buf *out)
 {
 	const struct fs_options *options = &fs->options;
+	const char *source = options->source ? options->source : options->store;
 	int r = buf_append_text(out, "default_permissions,nosuid,nodev,subtype=protofs");
 	if (r == 0)
-		r = option_append(out, "fsname=", options->store ? options->store : "protofs");
+		r = option_append(out, "fsname=", source ? source : "protofs");
 	/*
 	 * A follower is not mounted "ro": the kernel would reject writes without a recorded cause.
 	 */

@@ -7,6 +7,7 @@
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <syslog.h>
@@ -65,6 +66,37 @@ int log_open_file(const char *path)
 void log_to_file(void)
 {
 	output.to = TO_FILE;
+}
+
+void log_to_background(const char *path)
+{
+	if (path && log_open_file(path) == 0)
+		log_to_file();
+	else
+		log_to_syslog();
+}
+
+void log_reset(void)
+{
+	closelog();
+	if (output.path)
+		(void)close(output.fd);
+	free(output.path);
+	output.path = NULL;
+	output.to = TO_STDERR;
+}
+
+bool log_stderr_is_journal(void)
+{
+	const char *journal = getenv("JOURNAL_STREAM");
+	char stream[48];
+	struct stat st;
+
+	if (!journal || fstat(STDERR_FILENO, &st) < 0)
+		return false;
+	(void)snprintf(stream, sizeof(stream), "%llu:%llu", (unsigned long long)st.st_dev,
+		       (unsigned long long)st.st_ino);
+	return strcmp(stream, journal) == 0;
 }
 
 /* Under LOCK. Reopens PATH after log rotation. On failure, the old file stays in use. */

@@ -25,6 +25,12 @@ void log_to_syslog(void);
  */
 MUST_CHECK int log_open_file(const char *path);
 void log_to_file(void);
+/* For a process without a terminal: logs to PATH or, if that is NULL or unusable, to syslog. */
+void log_to_background(const char *path);
+/* Closes the file and the connection to syslog, and logs to stderr again. */
+void log_reset(void);
+/* Whether systemd has connected stderr to the journal, which also receives syslog. */
+bool log_stderr_is_journal(void);
 
 void log_error(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "process/spawn.h"
+#include "process/store_link.h"
 
 void mountinfo_done(struct mountinfo *mount)
 {
@@ -36,6 +37,17 @@ static uid_t user_of(struct libmnt_fs *entry)
 	return (uid_t)strtoul(value, NULL, 10);
 }
 
+/* The entry's source or, where root has mounted a URL, its store. */
+static const char *source_of(struct libmnt_fs *entry, char store[static PATH_MAX])
+{
+	const char *source = mnt_fs_get_source(entry);
+	const bool is_url = source && source[0] != '/' && strstr(source, ":/");
+
+	return is_url && user_of(entry) == 0 && store_link_read(mnt_fs_get_devno(entry), store)
+		       ? store
+		       : source;
+}
+
 static bool is_trusted(uid_t user, const char *source)
 {
 	struct stat st;
@@ -52,13 +64,14 @@ bool mountinfo_is_below(const char *path, const char *directory)
 static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query)
 {
 	const char *target = mnt_fs_get_target(entry), *type = mnt_fs_get_fstype(entry);
-	const char *source = mnt_fs_get_source(entry);
+	char store[PATH_MAX];
+	const char *source = source_of(entry, store);
 
 	if (!target || !type || !source || (query->source && strcmp(source, query->source) != 0))
 		return false;
 	if (query->device)
 		return mnt_fs_get_devno(entry) == query->device;
-	return strcmp(type, MOUNTINFO_TYPE) == 0 &&
+	return strcmp(type, query->type ? query->type : MOUNTINFO_TYPE) == 0 &&
 	       (!query->mountpoint || strcmp(target, query->mountpoint) == 0) &&
 	       (!query->holding || mountinfo_is_below(query->holding, target)) &&
 	       (!query->accepts || query->accepts(query->arg, source, user_of(entry))) &&
@@ -67,8 +80,10 @@ static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query
 
 static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 {
+	char store[PATH_MAX];
+	const char *source = source_of(entry, store);
 	struct mountinfo mount = {.mountpoint = strdup(mnt_fs_get_target(entry)),
-				  .source = strdup(mnt_fs_get_source(entry)),
+				  .source = source ? strdup(source) : NULL,
 				  .user = user_of(entry),
 				  .device = mnt_fs_get_devno(entry)};
 
@@ -153,6 +168,16 @@ bool mountinfo_is_dead(const struct mountinfo *mount)
 	/* Not stat(2): the kernel may answer it from its cache, daemon or not. */
 	struct statfs st;
 	return statfs(mount->mountpoint, &st) < 0 && (errno == ENOTCONN || errno == ECONNABORTED);
+}
+
+int mountinfo_serving(const char *source, struct mountinfo *ret)
+{
+	const int r = mountinfo_of(source, ret);
+
+	if (r < 0 || !mountinfo_is_dead(ret))
+		return r;
+	mountinfo_done(ret);
+	return -ENOENT;
 }
 
 int mountinfo_resolve(const char *path, char **ret)

@@ -32,6 +32,7 @@ void mountinfo_done(struct mountinfo *mount);
 struct mountinfo_query {
 	const char *mountpoint, *source;
 	const char *holding; /* a path at or below the mountpoint */
+	const char *type;    /* instead of MOUNTINFO_TYPE */
 	bool (*accepts)(const void *arg, const char *source, uid_t user);
 	const void *arg;
 	dev_t device; /* instead selects the device's first mount, of any type and user */
@@ -56,6 +57,8 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 
 /* Whether the mount's daemon has exited. This does access the mount, with statfs(2). */
 bool mountinfo_is_dead(const struct mountinfo *mount);
+/* As mountinfo_of(), but -ENOENT if that mount is dead. */
+MUST_CHECK int mountinfo_serving(const char *source, struct mountinfo *ret);
 
 /* Whether PATH is DIRECTORY or lies in it. Both are absolute and resolved. */
 bool mountinfo_is_below(const char *path, const char *directory);

@@ -49,7 +49,7 @@ lint_shell() {
 		printf 'source %s\n' dev "$script" | shellcheck --shell bash --external-sources --check-sourced - || return
 	done
 	find packaging tests bench docker \( -name '*.sh' -o -name '*.bash' \) \
-		-exec shellcheck .ci/run packaging/{mount,umount}.protofs {} +
+		-exec shellcheck .ci/run packaging/{mount,umount}.protofs packaging/protofs-generator packaging/deb/* {} +
 }
 
 # Tests need no annotations. The test modules that the benchmarks import are checked only at their call sites.

@@ -126,6 +126,18 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *auto_unmount*
 	Unmount at once if the daemon dies.
 
+*restart*[=no]
+	Mount again if the daemon dies. This and *guard* are the default for root at a mountpoint of _/etc/fstab_, unless its line
+	has *user* or *users*.
+
+*guard*[=no]
+	Make the empty directory beneath the mount immutable, so that writes fail while nothing is mounted. It stays so until
+	*chattr -i*. Needs root.
+
+*same_machine*
+	Accept new hardware, such as that of a resized virtual machine, where neither the bucket nor the other members can prove
+	that the machine is no clone. Never put this in fstab.
+
 *log*=_FILE_
 	Log to _FILE_, which is reopened after *logrotate* renames or removes it.
 
@@ -174,7 +186,7 @@ Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *n
 
 *mount*(8) runs *protofs* _STORE_ _MNT_, so _/etc/fstab_ can hold the line below; with _/sbin/mount.protofs_, also as type *protofs*.
 
-	/srv/store  /srv/data  fuse.protofs  noauto,user  0  0
+	/srv/store  /srv/data  fuse.protofs  _netdev,nofail  0  0
 
 ## protofs umount TARGET
 

@@ -127,6 +127,8 @@ long posix_original_user(struct disk *disk);
 
 /* An id of the volume that holds DIR_FD. RET stays as it is where nothing is known. */
 void posix_volume(int dir_fd, uint8_t ret[static HASH_SIZE]);
+/* Whether that volume may be FORMER under a new id: it is a plain disk, and FORMER is not attached. */
+bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE]);
 
 /* ---- uring.c ---- */
 

@@ -96,15 +96,26 @@ static bool describe(int device, unsigned depth, char text[static PATH_MAX])
 	return false;
 }
 
+/* The sysfs directory of the block device that holds DIR_FD; negative if there is none. */
+static int open_device(int dir_fd)
+{
+	struct stat st;
+	char path[64];
+
+	if (fstat(dir_fd, &st) < 0)
+		return -errno;
+	(void)snprintf(path, sizeof(path), "/sys/dev/block/%u:%u", major(st.st_dev),
+		       minor(st.st_dev));
+	return open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
 /* "" where nothing is known. */
 static void describe_volume(int dir_fd, char text[static PATH_MAX])
 {
 	struct statfs fs;
-	struct stat st;
-	char path[64];
 
 	text[0] = '\0';
-	if (fstatfs(dir_fd, &fs) < 0 || fstat(dir_fd, &st) < 0)
+	if (fstatfs(dir_fd, &fs) < 0)
 		return;
 	if (fs.f_type == BTRFS_SUPER_MAGIC || fs.f_type == ZFS_SUPER_MAGIC) {
 		unsigned id[2];
@@ -112,11 +123,43 @@ static void describe_volume(int dir_fd, char text[static PATH_MAX])
 		(void)snprintf(text, PATH_MAX, "%08x%08x", id[0], id[1]);
 		return;
 	}
-	(void)snprintf(path, sizeof(path), "/sys/dev/block/%u:%u", major(st.st_dev),
-		       minor(st.st_dev));
-	CLEANUP(fd_close) int device = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(fd_close) int device = open_device(dir_fd);
 	if (device < 0 || !describe(device, 0, text))
 		text[0] = '\0';
+}
+
+/* Unlike the names of mappings and loop devices, the serial id of a disk depends on its driver. */
+static bool is_on_disk(int device, unsigned depth)
+{
+	char uuid[PATH_MAX] = "";
+
+	if (faccessat(device, "dm", F_OK, 0) < 0)
+		return faccessat(device, "loop", F_OK, 0) < 0 &&
+		       faccessat(device, "../loop", F_OK, 0) < 0;
+	CLEANUP(fd_close) int slave = open_slave(device);
+	return add_line(device, "dm/uuid", uuid) && has_prefix(uuid, "CRYPT-") && slave >= 0 &&
+	       depth < DEPTH_MAX && is_on_disk(slave, depth + 1);
+}
+
+bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE])
+{
+	CLEANUP(fd_close) int own = open_device(dir_fd);
+	CLEANUP(io_close_dir) DIR *all = io_open_dir(AT_FDCWD, "/sys/class/block");
+	const struct dirent *entry;
+
+	if (own < 0 || !all || !is_on_disk(own, 0))
+		return false;
+	while ((entry = readdir(all))) {
+		CLEANUP(fd_close)
+		int device = openat(dirfd(all), entry->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		char text[PATH_MAX] = "";
+		if (device < 0 || !describe(device, 0, text))
+			continue;
+		const struct hash id = hash_of(text, strlen(text));
+		if (memcmp(id.bytes, former, HASH_SIZE) == 0)
+			return false;
+	}
+	return true;
 }
 
 void posix_volume(int dir_fd, uint8_t ret[static HASH_SIZE])

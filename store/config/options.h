@@ -25,6 +25,8 @@ struct options {
 	bool allow_other;
 	bool private_views; /* only the owner may enter the views */
 	bool auto_unmount;
+	enum option_answer guard, restart; /* unset: yes for a mountpoint of fstab */
+	bool same_machine;
 	bool debug;
 	bool remount; /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;

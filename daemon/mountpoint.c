@@ -1,0 +1,96 @@
+/* Replaces a dead mount without exposing the directory beneath it; see mountpoint.h. */
+#include "daemon/mountpoint.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include "base/fd.h"
+#include "daemon/guard.h"
+#include "daemon/serve.h"
+#include "daemon/watcher.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/store_link.h"
+
+int mountpoint_state(const char *mountpoint, struct reterr *err)
+{
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	const int r = mountinfo_at(mountpoint, &there);
+
+	if (r == -ENOENT)
+		return MOUNTPOINT_VACANT;
+	if (r < 0)
+		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
+	if (mountinfo_is_dead(&there))
+		return MOUNTPOINT_DEAD;
+	return reterr_set(err, -EBUSY, "'%.150s' is mounted at '%.150s' already; unmount it first",
+			  there.source, there.mountpoint);
+}
+
+int mountpoint_clear(const char *mountpoint, struct reterr *err)
+{
+	int r = mountpoint_state(mountpoint, err);
+
+	if (r != MOUNTPOINT_DEAD)
+		return r;
+	r = mountinfo_unmount(mountpoint, true);
+	if (r < 0)
+		return reterr_set(
+			err, r, "'%.200s' is the mount of a dead daemon and cannot be removed: %s",
+			mountpoint, strerror(-r));
+	log_info("removed the mount that a dead daemon has left at '%s'", mountpoint);
+	return 0;
+}
+
+static int link_store(const struct serve *serve, struct reterr *err)
+{
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+
+	int r = mountinfo_at(serve->mountpoint, &mount);
+	if (r == 0)
+		r = store_link_write(mount.device, serve->store);
+	return r < 0 ? reterr_set(err, r, "cannot record its store in /run/protofs: %s",
+				  strerror(-r))
+		     : 0;
+}
+
+/* The directory is listed after the mount, when no file can be added by its path any more. */
+static int mount_vacant(struct serve *serve, struct reterr *err)
+{
+	CLEANUP(fd_close) int beneath = open(serve->mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
+
+	int r = fs_mount(serve->fs, err);
+	if (r == 0 && serve->url)
+		r = link_store(serve, err);
+	(void)hidden_describe(beneath, ".", serve->hidden);
+	return r;
+}
+
+/* Without the privileges for a guard, the directory is exposed for a moment. */
+static int replace_dead(struct serve *serve, struct reterr *err)
+{
+	CLEANUP(fd_close) int beneath = guard_open(serve->mountpoint);
+	const bool guarded = beneath >= 0 && guard_set(beneath) > 0;
+
+	int r = mountpoint_clear(serve->mountpoint, err);
+	if (r == 0)
+		r = mount_vacant(serve, err);
+	if (guarded && guard_clear(beneath) < 0)
+		log_warning("the directory beneath '%s' stays immutable: see chattr(1)",
+			    serve->mountpoint);
+	return r;
+}
+
+int mountpoint_mount(struct serve *serve, struct reterr *err)
+{
+	const int state = mountpoint_state(serve->mountpoint, err);
+
+	if (state < 0)
+		return state;
+	if (state == MOUNTPOINT_DEAD)
+		return replace_dead(serve, err);
+	if (watcher_is_restart())
+		return reterr_set(err, -ECANCELED, "it was unmounted during the restart");
+	return mount_vacant(serve, err);
+}

@@ -1,0 +1,24 @@
+/*
+ * Puts a mount in its place. A dead mount refuses all writes, so it stays until its successor has
+ * recovered the store. Linux cannot swap two mounts, so the directory is guarded in between.
+ */
+#ifndef PROTOFS_DAEMON_MOUNTPOINT_H
+#define PROTOFS_DAEMON_MOUNTPOINT_H
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct serve;
+
+enum mountpoint_state { MOUNTPOINT_VACANT, MOUNTPOINT_DEAD };
+
+/* Returns the state of the canonical MOUNTPOINT. -EBUSY: a live daemon serves it. */
+MUST_CHECK int mountpoint_state(const char *mountpoint, struct reterr *err);
+
+/* Removes a dead mount, if there is one. Errors as mountpoint_state(). */
+MUST_CHECK int mountpoint_clear(const char *mountpoint, struct reterr *err);
+
+/* Mounts serve->fs, in place of any dead mount, and sets serve->hidden. */
+MUST_CHECK int mountpoint_mount(struct serve *serve, struct reterr *err);
+
+#endif

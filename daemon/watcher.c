@@ -1,0 +1,191 @@
+/*
+ * The watcher detects the daemon's exit by EOF on a pipe. A restart runs the program anew, so it reads
+ * the current settings and gets a watcher of its own. That one restarts nothing until it is armed, so
+ * failed attempts do not multiply.
+ */
+#include "daemon/watcher.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/io.h"
+#include "daemon/mountpoint.h"
+#include "process/exit_code.h"
+#include "process/inherited.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/spawn.h"
+
+#define RESTART_VARIABLE "PROTOFS_RESTARTED"
+
+enum { PAUSE_MS = 500, PAUSE_MAX_MS = 32000, ARGUMENTS_MAX = 256, COMMAND_SIZE_MAX = 1 << 20 };
+
+static int pipe_fd = -1; /* the daemon's end, which stays open until it exits */
+
+struct command {
+	char program[PATH_MAX], directory[PATH_MAX];
+	struct buf text;
+	const char *argv[ARGUMENTS_MAX + 1];
+};
+
+/* The program is named by its path, so that a restart after an upgrade runs the new version. */
+static int command_read(struct command *ret)
+{
+	if (readlink("/proc/self/exe", ret->program, sizeof(ret->program) - 1) < 0)
+		return -errno;
+	if (!getcwd(ret->directory, sizeof(ret->directory)))
+		ret->directory[0] = '\0';
+	const int r = io_read_file(AT_FDCWD, "/proc/self/cmdline", &ret->text);
+	for (size_t at = 0, count = 0; r == 0 && at < ret->text.size; count++) {
+		if (count == ARGUMENTS_MAX)
+			return -E2BIG;
+		ret->argv[count] = (const char *)ret->text.data + at;
+		at += strlen(ret->argv[count]) + 1;
+	}
+	ret->argv[0] = ret->program;
+	return r;
+}
+
+/* Returns when the daemon is gone: true if it had armed the watcher. */
+static bool await_end(int fd)
+{
+	bool armed = false;
+	char byte;
+	ssize_t n;
+
+	while ((n = read(fd, &byte, 1)) > 0 || (n < 0 && errno == EINTR))
+		armed = armed || n > 0;
+	return armed;
+}
+
+static bool is_dead(const char *mountpoint)
+{
+	return mountpoint_state(mountpoint, NULL) == MOUNTPOINT_DEAD;
+}
+
+/* Only the automounter can mount on autofs, and does so at the next access. */
+static int mount_again(const char *mountpoint, const struct command *command)
+{
+	const struct mountinfo_query autofs = {.mountpoint = mountpoint, .type = "autofs"};
+	struct statfs st;
+
+	if (mountinfo_find(0, &autofs, NULL) == 0) {
+		const int r = mountpoint_clear(mountpoint, NULL);
+		return r == 0 && statfs(mountpoint, &st) < 0 ? -errno : r;
+	}
+	(void)!chdir(command->directory); /* only relative paths need it */
+	return setenv(RESTART_VARIABLE, "1", 1) < 0 ? -errno : spawn_and_wait(command->argv);
+}
+
+static void restart(const char *mountpoint, const struct command *command)
+{
+	if (!is_dead(mountpoint))
+		return;
+	log_error("the daemon of '%s' has died: restarting it", mountpoint);
+	for (unsigned pause_ms = PAUSE_MS;; pause_ms *= pause_ms < PAUSE_MAX_MS ? 2 : 1) {
+		clock_sleep_ms(pause_ms);
+		if (!is_dead(mountpoint))
+			return;
+		const int r = mount_again(mountpoint, command);
+		if (r == 0) {
+			log_warning("'%s' is mounted again; programs must reopen their files",
+				    mountpoint);
+			return;
+		}
+		if (r != -EIO) /* else the command has logged its cause */
+			log_error("cannot restart the daemon of '%s': %s", mountpoint,
+				  strerror(-r));
+	}
+}
+
+static void handle_stop_signals(sighandler_t handler)
+{
+	(void)signal(SIGTERM, handler);
+	(void)signal(SIGINT, handler);
+	(void)signal(SIGHUP, handler);
+}
+
+/* Leaves only FD open, as standard input. */
+static void detach(int fd)
+{
+	/* These can reach both processes, and the watcher must outlast the final commit. */
+	handle_stop_signals(SIG_IGN);
+	(void)setsid();
+	(void)prctl(PR_SET_NAME, "protofs-watcher");
+	int null = open("/dev/null", O_RDWR);
+	for (int to = STDIN_FILENO; null >= 0 && to <= STDERR_FILENO; to++)
+		(void)dup2(null, to);
+	(void)dup2(fd, STDIN_FILENO);
+	log_reset();
+	inherited_files();
+	(void)!chdir("/");
+}
+
+/* Without a COMMAND, the job is to unmount. */
+NORETURN static void watch(int fd, const char *mountpoint, const char *log_path,
+			   const struct command *command)
+{
+	detach(fd);
+	const bool armed = await_end(STDIN_FILENO);
+	if (!command)
+		_exit(mountpoint_clear(mountpoint, NULL) < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE);
+	if (armed) {
+		handle_stop_signals(SIG_DFL);
+		log_to_background(log_path);
+		restart(mountpoint, command);
+	}
+	_exit(EXIT_CODE_DONE);
+}
+
+static int fork_watcher(const char *mountpoint, const char *log_path, const struct command *command)
+{
+	int fds[2];
+
+	if (pipe2(fds, O_CLOEXEC) < 0)
+		return -errno;
+	const pid_t child = fork();
+	const int r = child < 0 ? -errno : 0;
+	if (child == 0) {
+		(void)close(fds[1]);
+		watch(fds[0], mountpoint, log_path, command);
+	}
+	(void)close(fds[0]);
+	if (r < 0)
+		(void)close(fds[1]);
+	else
+		pipe_fd = fds[1];
+	return r;
+}
+
+int watcher_start(enum watcher_job job, const char *mountpoint, const char *log_path)
+{
+	struct command command = {.text.max = COMMAND_SIZE_MAX};
+
+	if (job == WATCHER_UNMOUNT)
+		return fork_watcher(mountpoint, log_path, NULL);
+	int r = command_read(&command);
+	if (r == 0)
+		r = fork_watcher(mountpoint, log_path, &command);
+	buf_done(&command.text);
+	return r;
+}
+
+void watcher_arm(void)
+{
+	if (pipe_fd >= 0)
+		(void)!write(pipe_fd, "", 1); /* fails only if the watcher was killed */
+}
+
+bool watcher_is_restart(void)
+{
+	return getenv(RESTART_VARIABLE) != NULL;
+}

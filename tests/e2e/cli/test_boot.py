@@ -1,0 +1,176 @@
+#!/usr/bin/python3
+"""Mounts of fstab: the guard, restarts, automounts and the generator. tests/torture/boot.py has a live systemd."""
+from pathlib import Path
+
+from lib import *
+
+GENERATOR = Path(__file__).resolve().parents[3] / "packaging/protofs-generator"
+
+
+class Machine:
+    """A store, and a mountpoint that a private fstab lists."""
+
+    def __init__(self, store):
+        self.store, self.base, self.mnt, self.log = store, store.base, f"{store.base}/mnt", f"{store.base}/log"
+        self.env = os.environ | {"LIBMOUNT_FSTAB": f"{self.base}/fstab", "LIBMOUNT_UTAB": f"{self.base}/utab"}
+        os.mkdir(self.mnt)
+        self.set_fstab(f"{store} {self.mnt}/ fuse.protofs nofail 0 0")
+
+    def set_fstab(self, *lines):
+        write(f"{self.base}/fstab", "\n".join([*lines, ""]).encode())
+
+    def mount(self, *options, source=None, ok=0):
+        """As mount(8) does."""
+        return protofs(source or self.store, self.mnt, "-o", ",".join([f"log={self.log}", *options]), env=self.env, ok=ok)
+
+    def kill(self):
+        pid = int(read(self.store / "lock").split()[0])
+        os.kill(pid, signal.SIGKILL)
+        wait_for(lambda: exe_of(pid) is None, "the daemon to end")
+
+    def await_log(self, text, count):
+        wait_for(lambda: read_text(self.log).count(text) >= count, f"{count} times in the log: {text}")
+
+    def need_guard(self):
+        need("chattr")
+        if run(["chattr", "+i", self.mnt], ok=None).code:
+            skip("needs root, and a filesystem with the immutable flag")
+        run(["chattr", "-i", self.mnt])
+
+
+@contextlib.contextmanager
+def machine():
+    with Store() as store:
+        one = Machine(store)
+        try:
+            yield one
+        finally:
+            protofs("umount", "--lazy", one.mnt, ok=None)
+            if have("chattr"):
+                run(["chattr", "-i", one.mnt], ok=None)
+            wait_for(lambda: not daemon_pid(one.mnt), "the daemon and its watcher to end")
+
+
+@test
+def no_write_lands_beneath_while_a_dead_mount_is_replaced():
+    with machine() as one:
+        one.need_guard()
+        protofs("mount", one.store, one.mnt)
+        with subprocess.Popen(["bash", "-c", 'while :; do echo >>"$0"; done', f"{one.mnt}/file"], stderr=subprocess.DEVNULL) as writer:
+            try:
+                for _ in range(3):
+                    one.kill()
+                    protofs("mount", one.store, one.mnt)
+            finally:
+                writer.kill()
+        protofs("umount", "--lazy", one.mnt)
+        check_eq(os.listdir(one.mnt), [], "the files beneath")
+        os.rmdir(one.mnt)  # a mount by hand leaves no guard
+
+
+@test
+def a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
+    with machine() as one:
+        one.need_guard()
+        one.mount("guard=no")
+        protofs("umount", one.mnt)
+        write(f"{one.mnt}/stray", b"")
+        check_in("cannot make", one.mount().err, "the warning")
+        protofs("umount", one.mnt)
+        os.unlink(f"{one.mnt}/stray")
+        one.mount(source=f"{one.base}/missing", ok=1)
+        check_errno(errno.EPERM, "a write after a failed mount", write, f"{one.mnt}/file", b"")
+        one.mount()
+        write(f"{one.mnt}/file", b"")
+        protofs("umount", one.mnt)
+        check_errno(errno.EPERM, "a write after the unmount", write, f"{one.mnt}/file", b"")
+
+
+@test
+def a_killed_daemon_is_restarted():
+    with machine() as one:
+        one.mount(*(["restart"] if os.geteuid() else []))
+        for turn in (1, 2):
+            write(f"{one.mnt}/file", b"%d" % turn, sync=True)
+            one.kill()
+            one.await_log("is mounted again", turn)
+            check_eq(read(f"{one.mnt}/file"), b"%d" % turn, "the file")
+            check_eq(mounted_below(one.mnt), [one.mnt], "the mounts")
+
+
+@test
+def a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
+    with machine() as one:
+        one.mount("restart")
+        os.rename(one.store / "superblock", f"{one.base}/superblock")
+        one.kill()
+        one.await_log("cannot mount", 2)
+        check_errno((errno.ENOTCONN, errno.ECONNABORTED), "a write", write, f"{one.mnt}/file", b"")
+        os.rename(f"{one.base}/superblock", one.store / "superblock")
+        one.await_log("is mounted again", 1)
+        check_eq(read_text(one.log).count("has died"), 1, "watchers that restarted it")
+        os.unlink(one.store / "superblock")
+        one.kill()
+        one.await_log("has died", 2)  # the unmount at the end stops these attempts
+
+
+@test
+def a_restart_that_cannot_work_is_refused():
+    with machine() as one:
+        for args in (["mem:"], [one.store, "-f"], [one.store, "--auto-unmount"]):
+            refused("mount", *args, one.mnt, "--restart", code=2, says=["restart excludes"])
+
+
+@test
+def the_daemon_mounts_in_the_process_group_of_its_caller():
+    """autofs blocks all other groups until the mount is there."""
+    with machine() as one, open(one.store / "lock") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # the daemon waits for it
+        with subprocess.Popen([PROTOFS, "mount", one.store, one.mnt, "--auto-unmount"]) as command:
+            (daemon,) = wait_for(lambda: children_of(command.pid), "the daemon")
+            wait_for(lambda: children_of(daemon), "the daemon to start its watcher")
+            group = os.getpgid(daemon)
+            lock.close()
+        check_eq((group, os.getsid(daemon)), (os.getpgrp(), daemon), "its group before the mount, and its session afterwards")
+
+
+@test
+def a_url_keeps_the_options_of_its_line():
+    need_root("to write to /run")
+    with machine() as one:
+        url, store = f"file://{one.base}/bucket", f"{one.base}/local"
+        one.mount(f"store={store}", source=url)
+        write(f"{one.base}/utab", f"SRC={url} TARGET={one.mnt} ROOT=/ OPTS=_netdev\n".encode())
+        check_in("_netdev", run(["findmnt", "-mno", "OPTIONS", "-M", one.mnt], env=one.env).out, "the options")
+        for name in (url, store):
+            protofs("flush", name)
+        protofs("umount", store)
+        check_in("closed", read_text(f"{store}/lock"), "the lock file after the unmount")
+
+
+@test
+def no_store_is_made_in_place_of_a_late_disk():
+    with machine() as one:
+        disk = f"{one.base}/disk"
+        os.mkdir(disk)
+        one.set_fstab(f"LABEL=late {disk} ext4 nofail 0 0")
+        said = one.mount("guard", f"store={disk}/store", source=f"file://{one.base}/bucket", ok=1).err
+        check_in("is not mounted", said, "the error")
+        check_eq(os.listdir(disk), [], "the files in place of the disk")
+
+
+@test
+def the_generator_adds_disks_network_and_time():
+    need("systemd-escape")
+    with machine() as one:
+        one.set_fstab(r"s3://b/p /srv/a\040b protofs _netdev,store=/my\040disk/5%,stop_timeout=1h 0 0",
+                      "/store /early fuse.protofs cloud=s3://b/p,x-systemd.mount-timeout=9 0 0", "/dev/x /other ext4 defaults 0 0")
+        run([GENERATOR, one.base], env=one.env)
+        found = {path.parent.name: path.read_text().splitlines()[2:] for path in Path(one.base).glob("*.mount.d/*")}
+        check_eq(found, {"early.mount.d": ['RequiresMountsFor="/store"'],
+                         r"srv-a\x20b.mount.d": ['RequiresMountsFor="/my disk/5%%"', "Wants=network-online.target",
+                                                 "After=network.target network-online.target", "[Mount]", "TimeoutSec=1h 3min"]},
+                 "the drop-ins")
+
+
+main()
