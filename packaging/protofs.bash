@@ -15,7 +15,7 @@ _protofs_options() {
 	mount)
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --no-create --take-over --take-back --fence-programs --fence-root --flush-interval= --follow --gid= --http= --http-public --log=" \
-			"--max-read= --noprotect --read-ahead= --receivers= --guard --restart --same-machine --ro --segment-size= --size= --spin=" \
+			"--max-read= --noprotect --read-ahead= --receivers= --run-handover= --guard --restart --same-machine --ro --segment-size= --size= --spin=" \
 			"--snapshot-interval= --snapshot-keep= --stop-timeout= --strict-root --uid= --store= $keys"
 		;;
 	umount) echo "$common --flush --lazy --shared --wait=" ;;
