@@ -15,13 +15,23 @@ static struct slice part(struct slice text, size_t from, size_t to)
 	return (struct slice){.data = text.data + from, .size = to - from};
 }
 
+/* Also strips no-break spaces, which come with text that was copied from a web page. */
 static struct slice trim(struct slice text)
 {
+	static const char no_break[] = "\xc2\xa0";
 	size_t from = 0, to = text.size;
-	while (from < to && is_blank(text.data[from]))
-		from++;
-	while (to > from && is_blank(text.data[to - 1]))
-		to--;
+	while (from < to) {
+		if (is_blank(text.data[from]))
+			from++;
+		else if (is_blank(text.data[to - 1]))
+			to--;
+		else if (to - from >= 2 && memcmp(text.data + from, no_break, 2) == 0)
+			from += 2;
+		else if (to - from >= 2 && memcmp(text.data + to - 2, no_break, 2) == 0)
+			to -= 2;
+		else
+			break;
+	}
 	return part(text, from, to);
 }
 

@@ -132,6 +132,7 @@ static int add_file(const char *path, enum s3_ini_kind kind, const char *name, b
 	/* The credentials file may name a [services] section of the config file. */
 	memcpy(profile.services, loaded->profile.services, sizeof(profile.services));
 	r = s3_ini_read(path, kind, name, keys, &profile, err);
+	loaded->names_keys |= keys->key_id[0] || keys->secret[0];
 	if (r == 0 && !have_keys && keys->key_id[0]) {
 		loaded->keys = s3_credentials_ref(keys);
 		loaded->source = (struct s3_source){.again = true, .kind = kind};

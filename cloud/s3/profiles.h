@@ -21,6 +21,7 @@ struct s3_loaded_profile {
 	struct s3_profile profile;   /* the first file's value wins */
 	struct s3_credentials *keys; /* of the first file with a key id, or NULL; owned */
 	struct s3_source source;     /* of KEYS */
+	bool names_keys;             /* a file has a key id or a secret */
 };
 
 /* PRIVATE_FILE may be NULL or empty. -EINVAL. */

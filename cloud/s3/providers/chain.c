@@ -139,7 +139,7 @@ static int take_role(struct walk *walk, const struct s3_loaded_profile *loaded)
 	/* A profile may be its own source if it has keys. */
 	for (unsigned i = 0; i <= at; i++) {
 		if (strcmp(walk->names[i], profile->source_profile) == 0 &&
-		    !(i == at && loaded->keys))
+		    !(i == at && loaded->names_keys))
 			return reterr_set(walk->err, -EACCES,
 					  "profile \"%s\" has source_profile = %s, which is a loop",
 					  walk->names[at], profile->source_profile);
@@ -196,7 +196,7 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 	const bool first = chain->role_count == 0, environment = first && walk->environment;
 
 	/* The keys of a source profile come before its own role. */
-	if (profile->role.arn[0] && !profile->token_file[0] && (first || !loaded->keys))
+	if (profile->role.arn[0] && !profile->token_file[0] && (first || !loaded->names_keys))
 		return take_role(walk, loaded);
 	const char *file = environment ? s3_variable("AWS_WEB_IDENTITY_TOKEN_FILE") : NULL;
 	if (loaded->keys && !profile->role.arn[0] && !s3_variable("AWS_ROLE_ARN"))

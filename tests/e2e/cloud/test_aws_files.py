@@ -68,7 +68,7 @@ class Home:
     def section(self, header):
         choice = self.rng.choice
         indent = choice(["", "", "  ", "\t"])
-        lines = [indent + choice([name, name.upper(), name.title()]) + choice([" = ", "=", ": "]) + value +
+        lines = [indent + choice([name, name.upper(), name.title()]) + choice([" = ", "=", ": ", "\xa0=\xa0"]) + value +
                  choice(["\n", " \n", "\n\n", "\n# region = none\n", "\n  ; [default]\n"]) for name, value in self.settings().items()]
         self.rng.shuffle(lines)
         return f"[{header}]{choice(['', ' ', ' # mine'])}\n" + "".join(lines)
@@ -130,7 +130,7 @@ def generated_files_mean_what_they_mean_to_botocore():
     with servers() as (s3, mock, top):
         homes = [Home(f"{top}/{n}", random.Random(n), f"{top}/token") for n in range(CASES)]
         cases = json.dumps([{"env": home.env, "profile": home.profile} for home in homes])
-        answers = json.loads(subprocess.check_output([DEBIANS_PYTHON, "-B", ORACLE], input=cases.encode()))
+        answers = json.loads(subprocess.check_output([DEBIANS_PYTHON, "-B", "-Xutf8", ORACLE], input=cases.encode()))
         check(sum("error" in answer for answer in answers) < CASES / 2, "most cases have no identity")
         for home, want in zip(homes, answers, strict=True):
             compare(s3, mock, home, want)

@@ -80,6 +80,8 @@ static const struct {
 	{"[default]\n" KEYS, NULL, S3_ORIGIN_KEYS, 0},
 	{"[default]\ncredential_process = x\n" KEYS, NULL, S3_ORIGIN_PROCESS, 0},
 	{"[default]\n" FROM("default") KEYS, NULL, S3_ORIGIN_KEYS, 1},
+	{LINK("default", "default") "aws_secret_access_key = HUSH\ncredential_process = x\n", NULL,
+	 S3_ORIGIN_PROCESS, 1},
 	{LINK("default", "a") LINK("a", "gone") KEYS, NULL, S3_ORIGIN_KEYS, 1},
 	{LINK("default", "a") "[profile a]\ncredential_process = x\n", NULL, S3_ORIGIN_PROCESS, 1},
 	{LINK("default", "a") "[profile a]\nrole_arn = w\nweb_identity_token_file = t\n", NULL,

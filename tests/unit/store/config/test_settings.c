@@ -104,10 +104,9 @@ static const char *some_value(const char *name, const char *argument)
 	static const struct {
 		const char *of, *value;
 	} values[] = {
-		{"cloud", "file:///x"},  {"endpoint", "http://x"},
-		{"durability", "local"}, {"SIZE", "1G"},
-		{"TIME", "3s"},          {"N", "5"},
-		{"AGE", "3d"},           {"ID", "a"},
+		{"cloud", "file:///x"}, {"URL", "http://x"}, {"durability", "local"},
+		{"SIZE", "1G"},         {"TIME", "3s"},      {"N", "5"},
+		{"AGE", "3d"},          {"ID", "a"},
 	};
 	if (!argument)
 		return NULL;
