@@ -231,7 +231,7 @@ bool identity_is_rehosted(struct disk *disk)
 	const struct disk_identity *home = &sb.identity;
 
 	if (superblock_read(disk, &sb, NULL) < 0 || sb.read_only ||
-	    posix_identity(disk, &here) < 0 || !differs(home, &here))
+	    disk->ops->identity(disk, &here) < 0 || !differs(home, &here))
 		return false;
 	if (inode_differs(home, &here) || !is_known(here.machine) ||
 	    memcmp(home->machine, here.machine, ID_SIZE) != 0)
@@ -246,7 +246,7 @@ int identity_rehost(struct disk *disk, struct reterr *err)
 
 	int r = superblock_read(disk, &sb, err);
 	if (r == 0)
-		r = posix_identity(disk, &sb.identity);
+		r = disk->ops->identity(disk, &sb.identity);
 	return r < 0 ? r : superblock_write(disk, &sb, err);
 }
 

@@ -186,7 +186,7 @@ Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *n
 
 *mount*(8) runs *protofs* _STORE_ _MNT_, so _/etc/fstab_ can hold the line below; with _/sbin/mount.protofs_, also as type *protofs*.
 
-	/srv/store  /srv/data  fuse.protofs  _netdev,nofail  0  0
+	/srv/store  /srv/data  fuse.protofs  \_netdev,nofail  0  0
 
 ## protofs umount TARGET
 
