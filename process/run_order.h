@@ -57,7 +57,7 @@ static inline bool run_name_is_plain(const char *name)
 
 	while (name[length] > ' ' && name[length] <= '~')
 		length++;
-	return name[length] == '\0' && length < RUN_NAME_SIZE;
+	return length < RUN_NAME_SIZE && name[length] == '\0';
 }
 
 #endif
