@@ -136,6 +136,28 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	return 0;
 }
 
+/* Lost bytes may return, but a conflict is final. So it prevails, in whatever order the segments come. */
+static int compare_segments(struct upload_io *io, const struct upload_plan *plan,
+			    enum upload_title title, struct upload_result *ret)
+{
+	const struct manifest_chain *chain = &plan->chain_read;
+	int r = 0;
+
+	for (size_t i = 0; i < chain->count && (r == 0 || r == -EBADMSG); i++) {
+		const struct upload_segment *known =
+			upload_table_find(&plan->table, &chain->segments[i].segment.uuid);
+		struct upload_result one = {.r = 0};
+		if (!known || !known->lost)
+			one.r = compare_segment(io, plan, i, title, &one);
+		if (one.r == -EROFS || (one.r < 0 && r == 0)) {
+			r = one.r;
+			ret->err = one.err;
+			ret->local = one.local;
+		}
+	}
+	return r;
+}
+
 /* Refuses a clone that inherited segments which the owner has since removed. */
 static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 		       struct upload_result *ret)
@@ -170,11 +192,5 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 				  ": it is an older copy. Clone the remote",
 				  chain->newest.root.seq, root.seq);
 	r = title == TITLE_SUCCESSOR ? refuse_gone(io, chain, ret) : 0;
-	for (size_t i = 0; i < chain->count && r == 0; i++) {
-		const struct upload_segment *known =
-			upload_table_find(&plan->table, &chain->segments[i].segment.uuid);
-		if (!known || !known->lost)
-			r = compare_segment(io, plan, i, title, ret);
-	}
-	return r;
+	return r < 0 ? r : compare_segments(io, plan, title, ret);
 }

@@ -14,7 +14,7 @@ from ownership.sequence import STEPS, Sequence
 SEQUENCES = int(os.environ.get("SEQUENCES") or bool(os.environ.get("SEED")))
 JOBS = int(os.environ.get("JOBS") or 3)
 # A change to sequence.py changes what each seed does. Check then that tests/mutations/ownership.toml is still detected.
-QUICK_SEEDS = [5799, 4396, 3078, 815, 310, 2959, 181]
+QUICK_SEEDS = [5799, 4396, 3078, 815, 310, 2959, 181, 396]
 SLOW_SEEDS = [3486, 641, 2987, 1935]
 
 

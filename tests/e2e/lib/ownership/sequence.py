@@ -207,6 +207,11 @@ class Sequence:
         if not any(map(self.owns, self.machines)):
             self.do.watch_bucket()
 
+    def may_have_noticed(self, machine):
+        """An idle store, too, can find out that it was deposed: by a checkpoint, or by the upload at its stop."""
+        if machine.mode is WRITING and decide(machine.store, self.bucket, WRITE) in (FENCE, DEPOSED):
+            machine.store.was_fenced = True
+
     def stop_former_owners(self):
         for machine in self.machines:
             if machine.mode is WRITING and not self.owns(machine):
@@ -363,11 +368,13 @@ class Sequence:
 
     @step(2, lambda self, m: m.mode in (FOLLOWING, WRITING))
     def unmount(self, machine):
+        self.may_have_noticed(machine)
         self.do.unmount(machine.name)
         machine.mode = DOWN
 
     @step(1, lambda self, m: m.mode is not DOWN)
     def crash(self, machine):
+        self.may_have_noticed(machine)
         self.do.crash(machine.name)
         machine.mode, machine.committing = DOWN, None
 
