@@ -51,6 +51,8 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 {
 	const struct settings *settings = &self->options->settings;
 
+	if (!settings->cloud && store_is_in_cloud(self->path))
+		return reterr_set(err, -ESTALE, "this mount does not name the store's bucket");
 	if (!settings->cloud) /* a copy could disturb no other store */
 		return 0;
 	if (!self->closed)

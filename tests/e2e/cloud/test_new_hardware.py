@@ -61,6 +61,17 @@ def a_clone_of_a_running_machine_stays_read_only():
 
 
 @test
+def a_mount_without_the_bucket_proves_nothing():
+    with owner() as (store, mnt):
+        mnt.kill9()
+        set_hardware(2)
+        os.rename(store / "cloud.conf", f"{store.base}/cloud.conf")
+        mnt.remount().umount()
+        os.rename(f"{store.base}/cloud.conf", store / "cloud.conf")
+        check(is_read_only(mnt.start()), "the clone is writable")
+
+
+@test
 def a_clone_yields_to_an_original_that_was_mounted_since():
     with owner() as (store, mnt):
         mnt.umount()
