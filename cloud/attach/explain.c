@@ -5,7 +5,7 @@
 #include "cloud/attach/attach.h"
 
 #define CLONE_ADVICE                                                                               \
-	"This clone keeps what it has. To accept the bucket as it is, delete the clone's store (`findmnt MNT` names it), and clone or mount the URL again"
+	"This clone keeps what it has. To accept the bucket as it is, delete the clone's store (`protofs fsck MNT` names it), and clone or mount the URL again"
 
 /*
  * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
