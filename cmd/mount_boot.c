@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 #include "cluster/transport/identity.h"
@@ -50,6 +51,16 @@ static void guard(const char *mountpoint)
 			    r == -ENOTTY ? "its filesystem has no such flag" : strerror(-r));
 }
 
+/* After `remount,ro`, only the kernel refuses writes, so that `remount,rw` works. */
+static int keep_read_only(struct options *options, const char *mountpoint)
+{
+	CLEANUP(mountinfo_done) struct mountinfo dead = {0};
+
+	if (mountinfo_at(mountpoint, &dead) < 0 || !(dead.flags & MS_RDONLY))
+		return 0;
+	return options_add_fuse(options, "ro", NULL);
+}
+
 int mount_boot_prepare(struct mount *mount, struct reterr *err)
 {
 	struct options *options = &mount->options;
@@ -69,8 +80,9 @@ int mount_boot_prepare(struct mount *mount, struct reterr *err)
 	take_defaults(mount, mountpoint);
 	if (options->guard == OPTION_YES)
 		guard(mountpoint);
+	const int r = watcher_is_restart() ? keep_read_only(options, mountpoint) : 0;
 	free(mountpoint);
-	return 0;
+	return r;
 }
 
 void mount_boot_warn(const struct mount *mount)

@@ -185,7 +185,7 @@ static bool is_replaceable(const struct mount *mount)
 	if ((mount->options.store && !mount->options.take_back) || store_is_clone(mount->store) ||
 	    identity_exists(mount->store))
 		return false;
-	if (mountinfo_serving(mount->store, &there) < 0)
+	if (mountinfo_serving(mount->store, mount->mountpoint, &there) < 0)
 		return true;
 	mountinfo_done(&there);
 	return false;

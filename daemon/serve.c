@@ -61,7 +61,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 		int r = open(serve, ret, err);
 		if (r != -EBUSY)
 			return r;
-		if (mountinfo_serving(serve->store, &mount) == 0) {
+		if (mountinfo_serving(serve->store, serve->mountpoint, &mount) == 0) {
 			const struct reterr cause = *err;
 			(void)reterr_set(err, r, "it is mounted at '%.200s' already: %.200s",
 					 mount.mountpoint, cause.text);

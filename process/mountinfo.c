@@ -170,11 +170,11 @@ bool mountinfo_is_dead(const struct mountinfo *mount)
 	return statfs(mount->mountpoint, &st) < 0 && (errno == ENOTCONN || errno == ECONNABORTED);
 }
 
-int mountinfo_serving(const char *source, struct mountinfo *ret)
+int mountinfo_serving(const char *source, const char *replaced, struct mountinfo *ret)
 {
 	const int r = mountinfo_of(source, ret);
 
-	if (r < 0 || !mountinfo_is_dead(ret))
+	if (r < 0 || strcmp(ret->mountpoint, replaced) != 0 || !mountinfo_is_dead(ret))
 		return r;
 	mountinfo_done(ret);
 	return -ENOENT;

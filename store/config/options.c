@@ -92,6 +92,16 @@ static bool is_ignored(const char *name)
 	return false;
 }
 
+int options_add_fuse(struct options *options, const char *name, const char *value)
+{
+	struct buf *fuse = &options->fuse;
+
+	if (fuse->size > 0)
+		fuse->data[fuse->size - 1] = ','; /* replaces the NUL */
+	const int r = buf_printf(fuse, "%s%s%s", name, value ? "=" : "", value ? value : "");
+	return r < 0 ? r : buf_append(fuse, "", 1);
+}
+
 /* Returns 1 if the option is FUSE's and was appended to its list. */
 static int pass_on(struct options *options, const char *name, const char *value, struct reterr *err)
 {
@@ -103,14 +113,9 @@ static int pass_on(struct options *options, const char *name, const char *value,
 				  strcmp(passed_on[i] + length, value ? "=" : "") == 0);
 	if (!found)
 		return 0;
-	struct buf *fuse = &options->fuse;
-	size_t begin = fuse->size;
-	if (begin > 0)
-		fuse->data[begin - 1] = ','; /* replaces the NUL */
-	int r = buf_printf(fuse, "%s%s%s", name, value ? "=" : "", value ? value : "");
-	if (r == 0)
-		r = buf_append(fuse, "", 1);
-	if (r == 0 && !fs_takes_option((const char *)fuse->data + begin))
+	const size_t begin = options->fuse.size;
+	const int r = options_add_fuse(options, name, value);
+	if (r == 0 && !fs_takes_option((const char *)options->fuse.data + begin))
 		return reterr_set(err, -EINVAL,
 				  "option %s: the libfuse that is installed (%s) does "
 				  "not take it",

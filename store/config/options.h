@@ -67,4 +67,7 @@ MUST_CHECK int options_set(struct options *options, const char *name, const char
 /* Parses a list such as "ro,flush_interval=500ms". A backslash escapes a comma. */
 MUST_CHECK int options_parse(struct options *options, const char *list, struct reterr *err);
 
+/* Appends an option to those of FUSE, unchecked. VALUE may be NULL. -ENOMEM, -EFBIG. */
+MUST_CHECK int options_add_fuse(struct options *options, const char *name, const char *value);
+
 #endif

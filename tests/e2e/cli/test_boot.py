@@ -115,6 +115,30 @@ def a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
 
 
 @test
+def a_restart_keeps_a_remount_read_only():
+    need_root("to remount")
+    with machine() as one:
+        one.mount("noexec")
+        one.mount("remount,ro")
+        one.kill()
+        one.await_log("is mounted again", 1)
+        check_errno(errno.EROFS, "a write", write, f"{one.mnt}/file", b"")
+        one.mount("remount,rw")
+        write(f"{one.mnt}/file", b"")
+
+
+@test
+def a_second_mount_does_not_wait_for_a_frozen_daemon():
+    with Store() as store, store.mount() as mnt:
+        os.mkdir(f"{store.base}/second")
+        pause(mnt.pid)
+        try:
+            refused("mount", "-f", store, f"{store.base}/second", says=["is mounted at"], timeout=30)
+        finally:
+            os.kill(mnt.pid, signal.SIGCONT)
+
+
+@test
 def a_restart_that_cannot_work_is_refused():
     with machine() as one:
         for args in (["mem:"], [one.store, "-f"], [one.store, "--auto-unmount"]):
