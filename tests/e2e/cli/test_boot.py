@@ -89,7 +89,7 @@ def a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
 @test
 def a_killed_daemon_is_restarted():
     with machine() as one:
-        one.mount(*(["restart"] if os.geteuid() else []))
+        one.mount(*([] if is_root() else ["restart"]))
         for turn in (1, 2):
             write(f"{one.mnt}/file", b"%d" % turn, sync=True)
             one.kill()

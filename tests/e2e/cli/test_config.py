@@ -184,8 +184,12 @@ def durability_changes_at_once():
         with store.clone() as clone, clone.mount() as there:
             check_eq(read(there / "f"), b"synced", "the bucket after an fsync")
         server.fault("status", method="PUT", times=None, status=503)
-        refused("config", "set", mnt, "durability=local", "--wait", "2", says=["not confirmed"])
-        wait_for(lambda: cloud_of(mnt)["durability"] == "local", "the change")
+
+        def applies_unconfirmed():
+            """On a busy machine, the wait can end before the request is sent."""
+            refused("config", "set", mnt, "durability=local", "--wait", "2", says=["not confirmed"])
+            return cloud_of(mnt)["durability"] == "local"
+        wait_for(applies_unconfirmed, "the change")
         write(mnt / "g", b"during the outage", sync=True)
         server.clear()
 
@@ -219,7 +223,7 @@ def settings_survive_a_failover():
         refused("config", "set", follower, "sse=", says=["leader"])
         refused("config", "set", leader, "durability=local", code=2, says=["quorum"])
         change(leader, **ALL)
-        wait_for(lambda: cloud_of(follower)["durability"] == "cloud", "the follower to apply it")
+        wait_for(lambda: all(cloud_of(member)["durability"] == "cloud" for member in cluster.members), "the followers to apply it")
         leader.kill9()
         since = server.mark()
         leader = cluster.writer()

@@ -22,7 +22,7 @@ class Machine:
 EITHER_WAY = ("status URL", "ls URL", "ls URL cloud", "root URL log", "snapshot list URL", "scrub URL", "gc URL",
               "backup URL backup", "prune URL --keep-roots 1", "key export URL")
 MOUNTED = ("flush URL", "stats URL 100ms 1", "umount URL --flush")
-UNMOUNTED = ("fsck URL", "snapshot rollback URL first", "cluster create URL --listen 127.0.0.1:7420")
+UNMOUNTED = ("fsck URL", "snapshot rollback URL first", "cluster create URL --listen 127.0.0.1:0")
 
 
 @test

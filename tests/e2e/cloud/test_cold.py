@@ -13,6 +13,7 @@ PLACES = [7 * MIB + 8192, MIB + 8192, 12 * MIB + 8192]
 def uploaded(server, *init_args):
     with S3Store(server, "--block-size", str(BIG_BLOCK), *init_args) as store:
         with store.mount("upload_interval=1h") as mnt:
+            flush(mnt)  # the first round ignores the interval, and could upload a part of the last block
             write(mnt / "file", DATA, sync=True)
             flush_and_stop(mnt)
         yield store

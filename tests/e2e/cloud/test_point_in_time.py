@@ -131,10 +131,11 @@ def the_claims_that_pruning_leaves_are_not_history():
                 times.append(upload(mnt, b"expired", collect=False))
         with store.mount("bucket_keep=1s") as mnt:
             upload(mnt, b"expired")
+            upload(mnt, b"kept", collect=False)
             last = max(os.listdir(f"{bucket}/roots"))
 
             def pruned():
-                write(mnt / "file", b"kept", sync=True)
+                write(mnt / "file", b"kept", os.O_WRONLY, sync=True)  # no state has a truncated file
                 write(mnt / ".ctl/flush", b"1", os.O_WRONLY)
                 return not os.path.exists(f"{bucket}/roots/{last}")
             wait_for(pruned, "the pruning", interval=0)

@@ -371,7 +371,7 @@ def only_the_last_survivor_recovers_a_cluster():
 def a_member_is_degraded_while_its_cluster_differs_from_its_options():
     with Peers(2) as peers:
         a, b = peers.all
-        protofs("cluster", "create", a.store)
+        protofs("cluster", "create", a.store, "--listen", f"127.0.0.1:{free_port()}")
         a.start()
         a.wait_said("cannot find this one")
         a.stop()

@@ -5,11 +5,11 @@ from cluster_lib import *
 
 
 @contextlib.contextmanager
-def behind():
+def behind(*options):
     """Yields the server, the leader, the followers, and a function that writes the file which the bucket must get."""
     data = random_bytes(20 * BLOCK)
     with faulty() as (server, store):
-        with Cluster(3, "upload_interval=1h", "stop_timeout=4min", first_at=store.dir, env=store.env) as cluster:
+        with Cluster(3, "upload_interval=1h", "stop_timeout=4min", *options, first_at=store.dir, env=store.env) as cluster:
             leader = cluster.writer()
             write(leader / "file", b"old", sync=True)
             flush(leader)
@@ -35,7 +35,7 @@ def all_members_stop_together():
 
 @test
 def the_followers_stop_before_the_leader():
-    with behind() as (server, leader, followers, save):
+    with behind("election_timeout=1m") as (server, leader, followers, save):
         server.fault("hang", seconds=0.3, answer=True, method="PUT", times=None)
         save(sync=True)
         for member in followers:
