@@ -174,6 +174,7 @@ def a_url_keeps_the_options_of_its_line():
 
 @test
 def no_store_is_made_in_place_of_a_late_disk():
+    need_root("for libmount to accept LIBMOUNT_FSTAB")
     with machine() as one:
         disk = f"{one.base}/disk"
         os.mkdir(disk)
@@ -185,6 +186,7 @@ def no_store_is_made_in_place_of_a_late_disk():
 
 @test
 def the_generator_adds_disks_network_and_time():
+    need_root("for libmount to accept LIBMOUNT_FSTAB")
     need("systemd-escape")
     with machine() as one:
         one.set_fstab(r"s3://b/p /srv/a\040b protofs _netdev,store=/my\040disk/5%,stop_timeout=1h 0 0",
