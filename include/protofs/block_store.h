@@ -172,9 +172,6 @@ struct block_store_ops {
 	int (*delete_all)(struct block_store *store, const char *const *keys, size_t count,
 			  struct reterr *err);
 
-	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
-	int (*check_write)(struct block_store *store, struct reterr *err);
-
 	/* Non-blocking. */
 	void (*status)(struct block_store *store, struct block_store_status *ret);
 
@@ -182,6 +179,11 @@ struct block_store_ops {
 	void (*stop)(struct block_store *store);
 
 	void (*free)(struct block_store *store);
+
+	/* This header is installed: new methods go last, and may be NULL. */
+
+	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
+	int (*check_write)(struct block_store *store, struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */
