@@ -114,6 +114,7 @@ def sqlite_is_consistent(owner, replica, mode):
             WITH n(i) AS (VALUES (1) UNION SELECT i + 1 FROM n LIMIT 300)
             INSERT INTO accounts SELECT 1, zeroblob(1000) FROM n""")
         as_in_the_guide(take, owner)
+        check_eq(as_in_the_guide(f"{take} || echo failed", owner), "failed\n", "the recipe with a name that exists")
         catch_up(replica, owner)
         check_eq(as_in_the_guide(query, replica), "300\n", f"the guide's query in mode {mode}")
         with connect(replica / f"snap/{mode}/{name}", "?mode=ro") as reader:
