@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/admin/control_client.h"
+#include "cluster/consensus/state.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
@@ -26,17 +27,36 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, args->slots, key == ARGP_KEY_END ? 1 : 2);
 }
 
+/* Other URLs get the password only on request. */
+static int keep_user(const struct identity *identity, struct etcd_settings *etcd,
+		     struct reterr *err)
+{
+	struct member_state state;
+	const struct etcd_settings *saved = &state.config.etcd;
+
+	if (!etcd->urls[0] || etcd->user[0])
+		return 0;
+	const int r = state_read(identity->directory, &state, err);
+	if (r == 0 && strcmp(saved->urls, etcd->urls) == 0) {
+		memcpy(etcd->user, saved->user, sizeof(etcd->user));
+		memcpy(etcd->password_file, saved->password_file, sizeof(etcd->password_file));
+	}
+	return r;
+}
+
 static int ask(const struct coordinator_args *args, struct buf *answer, struct reterr *err)
 {
-	const struct control_request request = {.type = args->slots[1] ? CONTROL_SET_COORDINATOR
-								       : CONTROL_COORDINATOR,
-						.etcd = args->etcd};
+	struct control_request request = {.type = args->slots[1] ? CONTROL_SET_COORDINATOR
+								 : CONTROL_COORDINATOR,
+					  .etcd = args->etcd};
 	struct identity identity;
 	uint32_t asked;
 
 	int r = cluster_member_of(args->slots[0], &identity, err);
 	if (r == 0)
-		r = etcd_args_check(&args->etcd, err);
+		r = keep_user(&identity, &request.etcd, err);
+	if (r == 0)
+		r = etcd_args_check(&request.etcd, err);
 	if (r == 0)
 		r = control_call_any(&identity, &request, &asked, answer, err);
 	if (r != -EPIPE)

@@ -440,6 +440,7 @@ static void warn_of_etcd(const struct joining *joining)
 	const struct etcd_settings *etcd = &joining->membership.state.config.etcd;
 	struct reterr err = {0};
 
+	cluster_warn_of_mode(etcd->password_file, "etcd");
 	if (etcd->urls[0] && etcd_probe(etcd, &err) < 0)
 		log_warning("%s. This member cannot take over until it reaches etcd", err.text);
 }

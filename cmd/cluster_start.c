@@ -428,17 +428,6 @@ static void cover(const struct mount *mount)
 			    mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
 }
 
-/* Container engines often make secrets world-readable, so this is no error. */
-static void warn_of_mode(const char *secret_file)
-{
-	struct stat st;
-
-	if (stat(secret_file, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IROTH))
-		log_warning("the secret file '%s' is world-readable, and grants access to all "
-			    "data: `chmod o-r` it",
-			    secret_file);
-}
-
 /* A member has the address that its store names. */
 static void warn_of_address(const struct start *start, const struct identity *identity)
 {
@@ -494,7 +483,7 @@ static int prepare(struct start *start, struct reterr *err)
 		r = key_args_create(&start->mount.keys, &start->founder, err);
 	if (r < 0)
 		return r;
-	warn_of_mode(start->secret_file);
+	cluster_warn_of_mode(start->secret_file, "all data");
 	cover(&start->mount);
 	if (blank || survivor)
 		return make_store(start, err);

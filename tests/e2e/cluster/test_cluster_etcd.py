@@ -138,7 +138,11 @@ def members_log_in_and_renew_their_tokens():
         etcd.permit("app", "READ")
         refused(*switch, *login, says=["permission denied"])
         etcd.permit("app", "READWRITE")
-        protofs(*switch, *login)
+        for mode in 0o644, 0o600:
+            os.chmod(file, mode)
+            check_eq("world-readable" in protofs(*switch, *login).err, mode == 0o644, f"a warning of mode {mode:o}")
+        protofs(*switch)
+        check_in(file, protofs("cluster", "coordinator", first).out, "the saved password file")
         cluster.add()
         cluster.wait_level()
 
