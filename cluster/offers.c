@@ -31,15 +31,47 @@ void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
+/* Under LOCK. NULL if there is none. */
+static const char *current_offer(struct cluster *cluster, uint32_t node)
+{
+	const struct offer *offer = slot_of(cluster, node);
+
+	if (offer && offer->node == node && offer->term == cluster->core.state.term &&
+	    clock_now_ms() < offer->until_ms)
+		return offer->text;
+	return NULL;
+}
+
 void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE])
 {
 	ret[0] = '\0';
 	(void)pthread_mutex_lock(&cluster->lock);
-	const struct offer *offer = slot_of(cluster, node);
-	if (offer && offer->node == node && offer->term == cluster->core.state.term &&
-	    clock_now_ms() < offer->until_ms)
-		memcpy(ret, offer->text, sizeof(offer->text));
+	const char *text = current_offer(cluster, node);
+	if (text)
+		memcpy(ret, text, CLUSTER_OFFER_SIZE);
 	(void)pthread_mutex_unlock(&cluster->lock);
+}
+
+static bool has_line(const char *text, const char *line)
+{
+	for (const char *end; (end = strchr(text, '\n')); text = end + 1)
+		if (strncmp(text, line, (size_t)(end - text) + 1) == 0)
+			return true;
+	return false;
+}
+
+bool cluster_offers_more_than(struct cluster *cluster, uint32_t node)
+{
+	bool more = false;
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const char *own = current_offer(cluster, cluster->core.node);
+	const char *other = current_offer(cluster, node);
+	if (cluster->core.phase == CORE_LEADER && own && other)
+		for (const char *end; (end = strchr(own, '\n')); own = end + 1)
+			more |= !has_line(other, own);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return more;
 }
 
 uint64_t cluster_election_ms(struct cluster *cluster)

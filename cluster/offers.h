@@ -14,6 +14,9 @@ void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text
 /* RET is empty unless NODE has made an offer lately, and in this term. */
 void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE]);
 
+/* Whether this member leads, and its own offer has a line that the current one of NODE lacks. */
+bool cluster_offers_more_than(struct cluster *cluster, uint32_t node);
+
 uint64_t cluster_election_ms(struct cluster *cluster);
 /* Whether this leader was elected by a leadership transfer, so that its predecessor has stopped. */
 bool cluster_was_handed_over(struct cluster *cluster);

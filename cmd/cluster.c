@@ -131,7 +131,10 @@ static int ask_about(struct member_args *subcommand, enum control_type type, str
 	if (subcommand->node == 0)
 		subcommand->node = identity.node;
 	const struct control_request request = {.type = type, .node = subcommand->node};
-	return control_call_any(&identity, &request, &asked, &answer, err);
+	r = control_call_any(&identity, &request, &asked, &answer, err);
+	if (r == 0 && answer.size > 0)
+		log_warning("%.*s", (int)answer.size, (const char *)answer.data);
+	return r;
 }
 
 static int cluster_remove_member(int argc, char **argv)

@@ -641,7 +641,8 @@ int member_run(struct serve *serve)
 	self.stop.cluster = self.cluster;
 	self.placement = (struct placement){.cluster = self.cluster,
 					    .node = self.identity.node,
-					    .mountpoint = serve->mountpoint};
+					    .mountpoint = serve->mountpoint,
+					    .renewing = PTHREAD_MUTEX_INITIALIZER};
 	warn_of_options(&self);
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);

@@ -17,13 +17,15 @@ struct placement {
 	struct cluster *cluster;
 	uint32_t node;
 	const char *mountpoint;
+	pthread_mutex_t renewing; /* a leaf; serializes the renewals of LEASE */
 	/* Private, initially zero: */
 	struct fs *fs;
 	struct properties *properties;
 	bool leads;
-	struct run_lease lease;  /* while it LEADS */
-	uint64_t yield_after_ms; /* outlasts a transfer that fails */
-	struct retry thread;
+	struct run_lease lease;                /* while it LEADS */
+	uint64_t yield_after_ms;               /* outlasts a transfer that fails */
+	uint64_t election_ms, bridge_until_ms; /* under RENEWING */
+	struct retry thread, bridge;
 };
 
 /* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as retry_start(). */

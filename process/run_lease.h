@@ -22,7 +22,7 @@ enum { RUN_LEASE_RENEW_MS = 250, RUN_LEASE_SLACK_MS = 500, RUN_LEASE_WAIT_MS = 1
 
 #define RUN_LEASE_FOREVER UINT64_MAX
 
-/* One thread renews it, and any may call run_lease_allows_start(). */
+/* One thread at a time renews it, and any may call run_lease_allows_start(). */
 struct run_lease {
 	const char *mountpoint;
 	int directory;                       /* holds the lock; negative if that cannot be taken */

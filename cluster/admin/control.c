@@ -11,6 +11,7 @@
 #include "cluster/admin/control_message.h"
 #include "cluster/admin/discovery.h"
 #include "cluster/cluster.h"
+#include "cluster/offers.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/ca.h"
 
@@ -60,7 +61,17 @@ static int serve_remove(struct service *service, struct reterr *err)
 
 static int serve_promote(struct service *service, struct reterr *err)
 {
-	return cluster_promote(service->cluster, service->request->node, err);
+	const uint32_t node = service->request->node;
+
+	if (cluster_offers_more_than(service->cluster, node) &&
+	    buf_printf(
+		    service->answer,
+		    "member %" PRIu32
+		    " has no `protofs run` ready for a command of the last leader, "
+		    "so it may hand over again in a few seconds. Start one there, or set run_handover=no",
+		    node) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	return cluster_promote(service->cluster, node, err);
 }
 
 static int serve_force(struct service *service, struct reterr *err)
@@ -359,6 +370,8 @@ void control_reply(struct cluster *cluster, struct link *link, int r, const stru
 	if (r < 0) {
 		if (r == -EREMCHG && cluster)
 			name_leader(cluster, &failure);
+		if (r == -EREMCHG && payload->size > 0 && payload->size < sizeof(failure.warning))
+			memcpy(failure.warning, payload->data, payload->size);
 		(void)snprintf(failure.text, sizeof(failure.text), "%s",
 			       err->code ? err->text : strerror(-r));
 		buf_clear(payload);

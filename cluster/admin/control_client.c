@@ -66,6 +66,8 @@ static int call_on(const struct identity *identity, struct link *link,
 	for (int hops = 1;; hops++) {
 		int r = exchange(link, request, ANSWER_MS, ret, &failure, err);
 		link->ops->free(link);
+		if (r == 0 && request->type == CONTROL_PROMOTE && failure.warning[0])
+			return buf_append_text(ret, failure.warning);
 		if (r != -EREMCHG || failure.leader == 0 || hops == HOPS_MAX)
 			return r;
 		r = dial(identity, failure.address, failure.leader, &link, err);

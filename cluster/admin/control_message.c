@@ -111,7 +111,9 @@ int control_write_failure(const struct control_failure *failure, struct buf *out
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
 		r = add_text(out, failure->address);
-	return r < 0 ? r : add_text(out, failure->text);
+	if (r == 0)
+		r = add_text(out, failure->text);
+	return r < 0 || !failure->warning[0] ? r : add_text(out, failure->warning);
 }
 
 int control_read_failure(struct slice payload, struct control_failure *ret)
@@ -129,6 +131,8 @@ int control_read_failure(struct slice payload, struct control_failure *ret)
 		return -EBADMSG;
 	failure.code = -(int)code;
 	failure.leader = load_le32(fixed.data + 4);
+	if (take_text(&payload, failure.warning, sizeof(failure.warning)) < 0)
+		failure.warning[0] = '\0';
 	*ret = failure;
 	return 0;
 }

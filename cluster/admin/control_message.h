@@ -28,8 +28,8 @@ enum control_type {
 	CONTROL_DONE,   /* carries the request's result */
 	CONTROL_FAILED, /* carries control_failure */
 	/* Requests again. */
-	CONTROL_RENEW, /* anonymous, from an existing member; returns control_joined */
-	CONTROL_PROMOTE,
+	CONTROL_RENEW,   /* anonymous, from an existing member; returns control_joined */
+	CONTROL_PROMOTE, /* returns the warning of its last redirect */
 	/* The steps of rotation.h, from protocol version 3. */
 	CONTROL_TRUST = 73, /* returns a signing request */
 	CONTROL_ISSUE,
@@ -64,6 +64,7 @@ struct control_failure {
 	uint32_t leader; /* with -EREMCHG: the redirect target */
 	char address[MEMBER_ADDRESS_MAX + 1];
 	char text[RETERR_TEXT_SIZE];
+	char warning[RETERR_TEXT_SIZE]; /* of a leader that has handed over; optional on the wire */
 };
 
 MUST_CHECK int control_write_failure(const struct control_failure *failure, struct buf *out);

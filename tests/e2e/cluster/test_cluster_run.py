@@ -254,14 +254,32 @@ def a_deposed_member_changes_nothing_until_its_command_has_ended():
         wait_only_leader(cluster, old)
 
 
+def stall_saving_the_state(leader, seconds):
+    """The removal of a segment saves the election state, which ends by opening the spare file."""
+    state, segment = f"{leader.store}/cluster/state", leader / f"space/{uuid.uuid4()}"
+    write(segment, b"data", sync=True)
+    before, spare = read(state), f"{leader.store}/cluster/spare"
+    os.mkfifo(f"{spare}.fifo")
+    os.replace(f"{spare}.fifo", spare)
+    with subprocess.Popen(["rm", segment]):
+        try:
+            wait_for(lambda: read(state) != before, "the leader saves its state")
+            time.sleep(seconds)
+        finally:
+            with open(spare, "r+b", buffering=0):
+                os.unlink(spare)
+
+
 @test
 def the_command_of_a_frozen_daemon_ends():
     # The shell cannot exit while it closes its file, so the keeper never becomes the parent of its child.
     server = 'setsid sleep 1000 & exec 3>"$0/open"; echo "child $!."; wait'
-    with Cluster(2) as cluster:
+    with Cluster(2, "election_timeout=3s", etcd=False) as cluster:
         leader = cluster.writer()
         with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
             supervisor.wait_says("child")
+            stall_saving_the_state(leader, 3.8)  # longer than the lease
+            check("killing" not in supervisor.output() and "lease" not in supervisor.output(), supervisor.output())
             pause(leader.mount.pid)
             try:
                 supervisor.wait_says("its lease has ended")
@@ -301,6 +319,13 @@ def leadership_moves_to_a_supervisor_unless_that_is_paused():
             wait_started(supervisor, supervised, [])
             check_in("has a supervisor on member", errors_text(bare), "the reason for the handover")
             check("run_missing" not in reasons(bare) + reasons(supervised), "the reason remains")
+
+            def warns():  # once the member has reported to the new leader
+                cluster.elect(supervised)
+                time.sleep(2)
+                return "run_handover=no" in protofs("cluster", "promote", bare).err
+            wait_for(warns, "promote warns of the missing supervisor")
+            wait_for(lambda: bare.mount.output().count("hands over to member") > 1, "the log has each handover")
 
 
 main()
