@@ -1,6 +1,8 @@
 /* protofs status: prints the status report of a store, once or periodically. */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,6 +12,7 @@
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/lock_owner.h"
 #include "store/store.h"
 
 enum { TEXT_MAX = 1 << 20, INTERVAL_MS = 1000 };
@@ -46,18 +49,46 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 	}
 }
 
+static bool is_uploading(const char *where, struct stop_progress *ret)
+{
+	char *store;
+
+	if (target_store(where, &store, NULL) < 0)
+		return false; /* opening the target reports it */
+	const bool uploads = lock_owner_is_uploading(store, ret);
+	free(store);
+	return uploads;
+}
+
+static int describe_upload(const struct stop_progress *left, bool json, struct buf *out)
+{
+	char text[STOP_PROGRESS_TEXT_SIZE];
+
+	if (json)
+		return buf_printf(out, "{\"stopping\":{\"bytes_behind\":%" PRIu64 "}}",
+				  left->bytes);
+	return buf_printf(out, "state      STOPPING: its daemon has yet to upload %s",
+			  lock_owner_progress_text(left, text));
+}
+
 /* Reopens the target each time, since the store may have been mounted meanwhile. */
 static int print_snapshot(const struct status *status)
 {
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
 	struct reterr err = {0};
 	struct target *target;
+	struct stop_progress left;
+	int r;
 
-	int code = target_open_for(status->target, TARGET_READ, &target);
-	if (code != EXIT_CODE_DONE)
-		return code;
-	int r = target->ops->status(target, status->json, &text, &err);
-	target_close(target);
+	if (is_uploading(status->target, &left)) {
+		r = describe_upload(&left, status->json, &text);
+	} else {
+		const int code = target_open_for(status->target, TARGET_READ, &target);
+		if (code != EXIT_CODE_DONE)
+			return code;
+		r = target->ops->status(target, status->json, &text, &err);
+		target_close(target);
+	}
 	if (r < 0) {
 		log_error("cannot print the state of '%s': %s", status->target, store_why(&err, r));
 		return EXIT_CODE_FAILED;

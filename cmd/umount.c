@@ -117,6 +117,15 @@ static void warn_waiting(const struct mountinfo *mount, pid_t pid)
 static int report_closed(const struct umount *umount, const char *store,
 			 const struct lock_owner *daemon)
 {
+	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
+
+	if (!daemon->closed && daemon->progress.durable) {
+		log_error(
+			"'%s' is unmounted, but its daemon was killed or has failed during the final upload. "
+			"All data is durable in the store, and the next mount uploads the rest",
+			store);
+		return EXIT_CODE_FAILED;
+	}
 	if (!daemon->closed) {
 		log_error("'%s' is unmounted, but its daemon could not make everything durable: "
 			  "unsynced data may be lost; its log says why",
@@ -131,15 +140,15 @@ static int report_closed(const struct umount *umount, const char *store,
 	}
 	if (*daemon->backlog.size && umount->flush) {
 		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
-			  "during the upload; mount it, and unmount it with --flush again",
-			  store, daemon->backlog.size);
+			  "during the upload; mount it, and unmount it with --flush again%s%s",
+			  store, daemon->backlog.size, label, cause);
 		return EXIT_CODE_FAILED;
 	}
 	if (*daemon->backlog.size)
 		log_warning(
 			"'%s' is unmounted, but %s of it is not in its cloud yet. The next mount "
-			"uploads it; `protofs umount --flush` waits for the upload",
-			store, daemon->backlog.size);
+			"uploads it; `protofs umount --flush` waits for the upload%s%s",
+			store, daemon->backlog.size, label, cause);
 	return EXIT_CODE_DONE;
 }
 

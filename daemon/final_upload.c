@@ -56,20 +56,27 @@ static void abandon(struct final_upload *upload, const char *why)
 
 static void show_progress(struct final_upload *upload, uint64_t bytes, uint64_t now_ms)
 {
-	char size[TEXT_SIZE_LENGTH];
+	const struct stop_progress progress = {.bytes = bytes,
+					       .bandwidth = upload->bandwidth,
+					       .durable = upload->local == LOCAL_DURABLE};
+	const bool signalled = notify_signalled();
+	char text[STOP_PROGRESS_TEXT_SIZE];
 
 	if (now_ms < upload->shown_ms + SHOW_MS)
 		return;
 	upload->shown_ms = now_ms;
 	if (!store_is_memory(upload->path))
-		lock_owner_stopping(upload->path, bytes);
+		lock_owner_stopping(upload->path, &progress);
 	if (bytes == 0 || now_ms < upload->began_ms + LOG_FIRST_MS ||
-	    now_ms < upload->logged_ms + LOG_MS)
+	    (now_ms < upload->logged_ms + LOG_MS && signalled == upload->signalled))
 		return;
 	upload->logged_ms = now_ms;
-	log_warning("'%s' is stopping, and waits for the upload of %s; a second SIGTERM or SIGINT "
-		    "leaves that to the next mount",
-		    upload->path, text_size(bytes, size));
+	upload->signalled = signalled;
+	log_warning(
+		"'%s' is stopping, and waits for the upload of %s; to leave that to the next mount, send SIGTERM or SIGINT %s",
+		upload->path, lock_owner_progress_text(&progress, text),
+		signalled ? "once more"
+			  : "twice, a second apart (systemd sends one after an unmount)");
 }
 
 bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes)
@@ -147,9 +154,10 @@ void final_upload_arm(struct final_upload *upload, const char *path, struct stor
 		store_cloud_on_stop(store->cloud, start_watchdog, upload);
 }
 
-void final_upload_disarm(struct final_upload *upload)
+void final_upload_disarm(struct final_upload *upload, bool written_back)
 {
 	retry_stop(&upload->watchdog);
+	upload->local = written_back ? LOCAL_WRITTEN_BACK : LOCAL_DIRTY;
 	if (upload->store->cloud)
 		store_cloud_on_stop(upload->store->cloud, NULL, NULL);
 }
@@ -161,7 +169,12 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 
 	if (!uploader || !final_upload_goes_on(upload, 0))
 		return;
-	(void)!engine_sync_here(store->engine, NULL); /* closing the store reports errors */
+	/* Closing the store reports errors. */
+	if (engine_sync_here(store->engine, NULL) == 0 && upload->local == LOCAL_WRITTEN_BACK)
+		upload->local = LOCAL_DURABLE;
+	upload->bandwidth = uploader_bandwidth(uploader);
+	upload->shown_ms = 0;
+	uploader_waive_pause(uploader);
 	const uint64_t ticket = uploader_hurry(uploader, false), began_ms = clock_now_ms();
 	const bool has_data = final_upload_backlog(store) > 0;
 
@@ -197,6 +210,7 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
 	else
 		return;
 	ret->fenced = status.state == CLOUD_FENCED;
+	(void)snprintf(ret->cause, sizeof(ret->cause), "%s", upload->why.text);
 	if (ret->fenced)
 		log_warning("'%s' is stopping, and %s of it stays only in this store: another "
 			    "store owns its cloud",

@@ -26,6 +26,9 @@ struct final_upload {
 	struct store *store;
 	uint64_t timeout_ms; /* 0: nothing is uploaded */
 	uint64_t began_ms, shown_ms, logged_ms;
+	uint64_t bandwidth;
+	enum { LOCAL_DIRTY, LOCAL_WRITTEN_BACK, LOCAL_DURABLE } local; /* the mount's data */
+	bool signalled;                                                /* at the last message */
 	struct stall stall;
 	struct retry watchdog;
 	struct reterr why; /* it has given up */
@@ -34,7 +37,7 @@ struct final_upload {
 /* Brackets the serving of STORE's current engine. PATH and STORE are borrowed until the daemon ends. */
 void final_upload_arm(struct final_upload *upload, const char *path, struct store *store,
 		      uint64_t timeout_ms);
-void final_upload_disarm(struct final_upload *upload);
+void final_upload_disarm(struct final_upload *upload, bool written_back);
 
 /* Shows that BYTES are left, here or on the leader. False: the stop may not wait any longer. */
 bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes);

@@ -154,6 +154,11 @@ bool notify_sleep(uint64_t wait_ms)
 	return lifecycle_state() != LIFECYCLE_STOPPING;
 }
 
+bool notify_signalled(void)
+{
+	return atomic_load(&first_signal_ms) != 0;
+}
+
 bool notify_signalled_again(void)
 {
 	await_signal(0);

@@ -29,6 +29,8 @@ void notify_block_signals(void);
 void notify_handle_signals(bool foreground);
 /* Sleeps while signals are blocked. False: the daemon is stopping. */
 MUST_CHECK bool notify_sleep(uint64_t wait_ms);
+/* Whether a SIGTERM or SIGINT has been taken. */
+bool notify_signalled(void);
 /* Whether a second SIGTERM or SIGINT has arrived. For any thread that blocks the signals. */
 bool notify_signalled_again(void);
 

@@ -319,7 +319,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		fs_free(serve->fs);
 		serve->fs = NULL;
 	}
-	final_upload_disarm(&serve->upload);
+	final_upload_disarm(&serve->upload, r >= 0);
 	return r < 0 ? r : code;
 }
 

@@ -19,20 +19,61 @@
 #include "process/progress.h"
 
 enum {
-	LOCK_SIZE = 128,
+	LOCK_SIZE = 128 + RETERR_TEXT_SIZE,
 	POLL_MS = 10,
 	SILENT_MS = 2000, /* after this long, a message explains the wait */
 	FROZEN_S = 60,    /* without an update of the progress */
 };
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
-		  stopping_word[] = "stopping ";
+		  stopping_word[] = "stopping ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
 	CLEANUP(fd_close) int top = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	int fd = top < 0 ? -1 : openat(top, "lock", flags | O_CLOEXEC | O_NOFOLLOW);
 	return fd < 0 ? -errno : fd;
+}
+
+/* Returns what follows START at the beginning of a line, or NULL. */
+static const char *after(const char *text, const char *start)
+{
+	for (const char *at = strstr(text, start); at; at = strstr(at + 1, start))
+		if (at == text || at[-1] == '\n')
+			return at + strlen(start);
+	return NULL;
+}
+
+static void copy_line(const char *line, char *ret, size_t size)
+{
+	if (line)
+		(void)snprintf(ret, size, "%.*s", (int)strcspn(line, "\n"), line);
+}
+
+static bool parse_progress(const char *text, struct stop_progress *ret)
+{
+	const char *line = after(text, stopping_word);
+	char *rest;
+
+	*ret = (struct stop_progress){0};
+	if (!line)
+		return false;
+	ret->bytes = strtoull(line, &rest, 10);
+	ret->bandwidth = strtoull(rest, &rest, 10);
+	ret->durable = strtoull(rest, NULL, 10) == 1;
+	return true;
+}
+
+const char *lock_owner_progress_text(const struct stop_progress *progress,
+				     char ret[static STOP_PROGRESS_TEXT_SIZE])
+{
+	char size[TEXT_SIZE_LENGTH], rate[TEXT_SIZE_LENGTH];
+
+	if (progress->bandwidth == 0)
+		return text_size(progress->bytes, ret);
+	(void)snprintf(ret, STOP_PROGRESS_TEXT_SIZE, "%s (the option bandwidth allows %s/s)",
+		       text_size(progress->bytes, size), text_size(progress->bandwidth, rate));
+	return ret;
 }
 
 int lock_owner_find(const char *path, struct lock_owner *ret)
@@ -50,23 +91,21 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	int r = fd_read_at(fd, text, sizeof(text) - 1, 0, &n);
 	if (r < 0)
 		return r;
-	const char *closed = strstr(text, closed_line);
+	const char *closed = after(text, closed_line);
 	*ret = (struct lock_owner){
 		.pid = (pid_t)strtol(text, NULL, 10),
 		.held = held,
 		.closed = closed != NULL,
 	};
-	if (closed) {
-		const char *behind = closed + strlen(closed_line);
-		(void)snprintf(ret->backlog.size, sizeof(ret->backlog.size), "%.*s",
-			       (int)strcspn(behind, "\n"), behind);
-		ret->backlog.fenced = strstr(behind, fenced_line) != NULL;
-	}
+	copy_line(closed, ret->backlog.size, sizeof(ret->backlog.size));
+	copy_line(after(text, cause_word), ret->backlog.cause, sizeof(ret->backlog.cause));
+	ret->backlog.fenced = after(text, fenced_line) != NULL;
+	(void)parse_progress(text, &ret->progress);
 	return 0;
 }
 
 /* Whether a live daemon is between its unmount and the release of its lock. WAS: at the last call. */
-static bool is_stopping(const char *path, bool was, uint64_t *ret_bytes)
+static bool is_stopping(const char *path, bool was, struct stop_progress *ret)
 {
 	char text[LOCK_SIZE] = "";
 	struct stat st;
@@ -75,12 +114,15 @@ static bool is_stopping(const char *path, bool was, uint64_t *ret_bytes)
 	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY | O_NONBLOCK);
 	if (fd < 0 || fstat(fd, &st) < 0 || fd_read_at(fd, text, sizeof(text) - 1, 0, &n) < 0)
 		return false;
-	const char *line = strstr(text, stopping_word);
-	*ret_bytes = line ? strtoull(line + strlen(stopping_word), NULL, 10) : 0;
 	/* The test of the lock comes last, because it can make another process fail to take it. */
-	return (line || (was && strstr(text, closed_line))) &&
+	return (parse_progress(text, ret) || (was && after(text, closed_line))) &&
 	       llabs((long long)(time(NULL) - st.st_mtime)) < FROZEN_S &&
 	       flock(fd, LOCK_SH | LOCK_NB) < 0;
+}
+
+bool lock_owner_is_uploading(const char *path, struct stop_progress *ret)
+{
+	return is_stopping(path, false, ret);
 }
 
 static bool is_signalled(void)
@@ -93,20 +135,21 @@ static bool is_signalled(void)
 bool lock_owner_await_upload(const char *path, uint64_t wait_ms)
 {
 	const uint64_t began_ms = clock_now_ms();
-	char size[TEXT_SIZE_LENGTH];
-	uint64_t bytes = 0, total = 0;
+	char text[STOP_PROGRESS_TEXT_SIZE];
+	struct stop_progress left;
+	uint64_t total = 0;
 	bool waited = false;
 
-	while (is_stopping(path, waited, &bytes) && clock_now_ms() - began_ms < wait_ms &&
+	while (is_stopping(path, waited, &left) && clock_now_ms() - began_ms < wait_ms &&
 	       !is_signalled()) {
-		if (total == 0 && bytes > 0 && clock_now_ms() >= began_ms + SILENT_MS) {
+		if (total == 0 && left.bytes > 0 && clock_now_ms() >= began_ms + SILENT_MS) {
 			log_warning("'%s' is unmounted; waiting until its daemon has uploaded %s",
-				    path, text_size(bytes, size));
-			total = bytes;
+				    path, lock_owner_progress_text(&left, text));
+			total = left.bytes;
 			progress_begin("uploading", total);
 		}
-		if (bytes < total)
-			progress_at(total - bytes);
+		if (left.bytes < total)
+			progress_at(total - left.bytes);
 		waited = true;
 		clock_sleep_ms(POLL_MS);
 	}
@@ -124,17 +167,19 @@ static void write_state(const char *path, const char *lines)
 	CLEANUP(fd_close) int fd = open_lock(path, O_RDWR);
 	if (fd < 0 || fd_read_at(fd, text, sizeof(text) - 1, 0, &n) < 0)
 		return;
-	const char *old = strstr(text, stopping_word);
-	const size_t at = old ? (size_t)(old - text) : n, end = at + strlen(lines);
+	const char *old = after(text, stopping_word);
+	const size_t at = old ? (size_t)(old - text) - strlen(stopping_word) : n,
+		     end = at + strlen(lines);
 	if (pwrite(fd, lines, end - at, (off_t)at) > 0 && end < n)
 		(void)!ftruncate(fd, (off_t)end);
 }
 
-void lock_owner_stopping(const char *path, uint64_t bytes)
+void lock_owner_stopping(const char *path, const struct stop_progress *progress)
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%" PRIu64 "\n", stopping_word, bytes);
+	(void)snprintf(text, sizeof(text), "%s%" PRIu64 " %" PRIu64 " %d\n", stopping_word,
+		       progress->bytes, progress->bandwidth, progress->durable);
 	write_state(path, text);
 }
 
@@ -144,5 +189,9 @@ void lock_owner_closed(const char *path, const struct backlog *backlog)
 
 	(void)snprintf(text, sizeof(text), "%s%s%s%s", closed_line, backlog->size,
 		       *backlog->size ? "\n" : "", backlog->fenced ? fenced_line : "");
+	const size_t used = strlen(text);
+	if (*backlog->cause)
+		(void)snprintf(text + used, sizeof(text) - used, "%s%.*s\n", cause_word,
+			       (int)strcspn(backlog->cause, "\n"), backlog->cause);
 	write_state(path, text);
 }

@@ -1,7 +1,8 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
- * of the last owner. A clean close appends the line "closed", and a line with any upload backlog.
- * During the upload before that, the last line is "stopping" and the bytes left.
+ * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
+ * then "fenced" or "cause TEXT". During the upload before that, the last line is
+ * "stopping BYTES BANDWIDTH DURABLE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
 #define PROTOFS_STORE_LOCK_OWNER_H
@@ -11,19 +12,31 @@
 #include <sys/types.h>
 
 #include "base/attr.h"
+#include "base/reterr.h"
 #include "codec/text.h"
 
 /* What a closed store has not uploaded. */
 struct backlog {
-	char size[TEXT_SIZE_LENGTH]; /* as text; empty if there is none */
-	bool fenced;                 /* it never will: another store owns the remote */
+	char size[TEXT_SIZE_LENGTH];  /* as text; empty if there is none */
+	bool fenced;                  /* it never will: another store owns the remote */
+	char cause[RETERR_TEXT_SIZE]; /* or empty */
 };
 
+/* The upload at a stop. */
+struct stop_progress {
+	uint64_t bytes;     /* that are left */
+	uint64_t bandwidth; /* the limit, or 0 */
+	bool durable;       /* all data is on the local disk */
+};
+
+enum { STOP_PROGRESS_TEXT_SIZE = 2 * TEXT_SIZE_LENGTH + 64 };
+
 struct lock_owner {
-	pid_t pid;              /* 0: unknown */
-	bool held;              /* a process holds the lock now */
-	bool closed;            /* PID has closed the store, and all of it is durable */
-	struct backlog backlog; /* if CLOSED */
+	pid_t pid;                     /* 0: unknown */
+	bool held;                     /* a process holds the lock now */
+	bool closed;                   /* PID has closed the store, and all of it is durable */
+	struct backlog backlog;        /* if CLOSED */
+	struct stop_progress progress; /* otherwise; zero if no upload has begun */
 };
 
 /* Reads the lock file of the store in PATH. */
@@ -35,8 +48,14 @@ MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
  */
 bool lock_owner_await_upload(const char *path, uint64_t wait_ms);
 
+/* Whether lock_owner_await_upload() would wait. */
+bool lock_owner_is_uploading(const char *path, struct stop_progress *ret);
+/* Names the bytes that are left, and any limit. Returns RET. */
+const char *lock_owner_progress_text(const struct stop_progress *progress,
+				     char ret[static STOP_PROGRESS_TEXT_SIZE]);
+
 /* Records the progress of the upload at a stop. The caller holds the lock. */
-void lock_owner_stopping(const char *path, uint64_t bytes);
+void lock_owner_stopping(const char *path, const struct stop_progress *progress);
 /* Records a clean close. The caller holds the lock. */
 void lock_owner_closed(const char *path, const struct backlog *backlog);
 

@@ -12,4 +12,9 @@ uint64_t uploader_hurry(struct uploader *uploader, bool retry);
 /* Whether that round has ended. It may lack segments that are unreadable. */
 bool uploader_round_ended(struct uploader *uploader, uint64_t ticket);
 
+/* Under a bandwidth limit, a pause follows each transfer. This ends the current one. */
+void uploader_waive_pause(struct uploader *uploader);
+/* The limit in bytes a second, or 0. */
+uint64_t uploader_bandwidth(const struct uploader *uploader);
+
 #endif

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/cond.h"
+#include "cloud/upload/hurry.h"
 
 enum {
 	TRANSFERS_DEFAULT = 8,
@@ -188,10 +189,15 @@ static void *planner(void *arg)
 	return NULL;
 }
 
+static uint64_t bandwidth_now_ms(struct uploader *u)
+{
+	return uploader_now_ms(u) + u->waived_ms;
+}
+
 /* Reserves bandwidth for SIZE bytes, and returns when they may be sent. */
 static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 {
-	uint64_t now_us = 1000 * uploader_now_ms(u);
+	uint64_t now_us = 1000 * bandwidth_now_ms(u);
 	uint64_t at_us = u->free_us > now_us ? u->free_us : now_us;
 	if (u->bandwidth > 0)
 		u->free_us = at_us + (uint64_t)((double)size * 1e6 / (double)u->bandwidth);
@@ -201,9 +207,26 @@ static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 /* Sleeps until the reserved time. Temporarily releases the lock. */
 static void wait_bandwidth(struct uploader *u, uint64_t size)
 {
-	const uint64_t at_us = take_bandwidth(u, size);
-	while (!u->stopping && uploader_now_ms(u) < at_us / 1000)
-		uploader_wait(u, &u->throttle, at_us / 1000);
+	const uint64_t at_ms = take_bandwidth(u, size) / 1000, end_ms = u->free_us / 1000;
+	while (!u->stopping && bandwidth_now_ms(u) < at_ms)
+		uploader_wait(u, &u->throttle, at_ms - u->waived_ms);
+	if (end_ms > u->owed_until_ms)
+		u->owed_until_ms = end_ms;
+}
+
+void uploader_waive_pause(struct uploader *uploader)
+{
+	pthread_mutex_lock(&uploader->lock);
+	const uint64_t now_ms = bandwidth_now_ms(uploader);
+	if (uploader->owed_until_ms > now_ms)
+		uploader->waived_ms += uploader->owed_until_ms - now_ms;
+	(void)pthread_cond_broadcast(&uploader->throttle);
+	pthread_mutex_unlock(&uploader->lock);
+}
+
+uint64_t uploader_bandwidth(const struct uploader *uploader)
+{
+	return uploader->bandwidth;
 }
 
 static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)

@@ -42,9 +42,11 @@ struct uploader {
 	bool held;                  /* as in struct uploader_options */
 	struct cloud_policy policy; /* the planner passes it to the plan */
 	bool fence_reported;
-	unsigned waiting;   /* callers waiting on DONE */
-	uint64_t gather_ms; /* the planner pauses until then */
-	uint64_t free_us;   /* when the rate limit allows the next transfer */
+	unsigned waiting;       /* callers waiting on DONE */
+	uint64_t gather_ms;     /* the planner pauses until then */
+	uint64_t free_us;       /* when the rate limit allows the next transfer */
+	uint64_t owed_until_ms; /* as FREE_US, for the transfers that have begun */
+	uint64_t waived_ms;     /* by which the clock of these two is ahead */
 	struct upload_plan plan;
 };
 

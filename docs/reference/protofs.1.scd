@@ -162,7 +162,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *stop_timeout*=_TIME_
 	How long the daemon may upload its backlog after an unmount or a signal (default 4min; 0: not at all). It gives up
 	earlier if the bucket refuses or makes no progress for 8 s, and at a second SIGTERM or SIGINT. Commands that need the
-	store wait meanwhile.
+	store wait meanwhile, and *status* shows only what is left.
 
 *election_timeout*=_TIME_
 	A follower starts an election after one to two times this without a heartbeat: 1s to 1min (default 1500ms). A leader
@@ -470,7 +470,7 @@ for election without etcd.
 
 Shows the coordinator, and what prevents a failover. With an argument, switches the running cluster to the members' own election,
 or to the etcd at _URLS_, with certificates and a user as for *create*. The first switch to etcd, or to a user, needs all
-members. Any other needs a majority, and no answer from the previous etcd.
+members. Any other needs a majority, and no answer from the previous etcd. With unchanged _URLS_, the user defaults to the saved one.
 
 ## protofs cluster remove TARGET MEMBER
 

@@ -44,7 +44,7 @@ def a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
     with behind() as (server, store, mnt):
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         with prompt("the unmount"):
-            check_in("not in its cloud yet", by_command(mnt), "the warning")
+            check_in("AccessDenied", by_command(mnt).partition("not in its cloud yet")[2], "the warning")
         check_in("AccessDenied", mnt.output().partition("The cause")[2], "the log")
         mnt.start()
         wait_for(state_is(mnt, "paused"), "the backoff of a minute")
@@ -88,12 +88,42 @@ def a_command_that_needs_the_store_waits_for_the_upload():
             with subprocess.Popen([PROTOFS, command, store, *args], env=store.env, stdout=subprocess.DEVNULL,
                                   stderr=subprocess.PIPE, text=True) as waiting:
                 said = waiting.stderr.readline()
+                check_in("STOPPING", protofs("status", store).out, "the status")
+                check_in("bytes_behind", json.loads(protofs("status", "--json", store).out)["stopping"], "the status")
+                wait_for(lambda: "SIGINT twice" in mnt.output(), "the log says how to end the upload")
+                mnt.daemon.process.terminate()
+                wait_for(lambda: "SIGINT once more" in mnt.output(), "the log answers the first signal")
                 wait_for(lambda: mnt.daemon.process.terminate() or not mnt.daemon.alive(), "the daemon to end", interval=0.1)
                 check_in("waiting until its daemon has uploaded", said, f"the message of {command}")
                 check_eq(waiting.wait(PATIENCE), 0, f"the exit code of {command}")
             if args:
                 check_eq(read(mnt / "file"), DATA, "the file")
                 protofs("umount", mnt)
+
+
+@test
+def a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
+    with faulty() as (_, store), \
+            store.mount("upload_interval=1h", "bandwidth=1K", "stop_timeout=30s") as mnt:
+        segment = mnt / f"space/{uuid.uuid4()}"
+        write(segment, random_bytes(BLOCK), sync=True)
+        flush(mnt)
+        append(segment, b"new")
+        check("not in its cloud" not in by_command(mnt), mnt.tail())
+
+
+@test
+def a_kill_during_the_upload_loses_nothing():
+    with behind("bandwidth=1K") as (_, store, mnt):
+        with subprocess.Popen([PROTOFS, "umount", mnt], stderr=subprocess.PIPE, text=True) as umount:
+            try:
+                wait_for(lambda: re.search(r"stopping \d+ 1024 1", read_text(store / "lock")), "the local commit")
+                check_in("bandwidth allows 1", protofs("status", store).out, "the status")
+            finally:
+                mnt.kill9()
+            check_in("All data is durable", umount.communicate(timeout=PATIENCE)[1], "the message")
+        with store.mount("stop_timeout=0") as again:
+            check_eq(read(again / "file"), DATA, "the file")
 
 
 main()
