@@ -175,6 +175,27 @@ def an_outage_and_an_emptied_bucket_are_reported_and_end():
 
 
 @test
+def a_mount_during_an_outage_needs_its_metadata_cached():
+    with faulty() as (server, store):
+        with store.mount() as owner:
+            write(owner / "file", b"data")
+            flush(owner)
+        with replica_of(store) as replica:
+            check_eq(read(replica / "file"), b"data", "the file")
+            for method in "LIST", "GET", "HEAD":
+                server.fault(method=method, times=None, kind="status", status=403, code="AccessDenied")
+            replica.remount()
+            check_eq(file_names(replica), ["file"], "the cached names")
+            replica.umount()
+            remove_tree(f"{replica.store.dir}/cloud_page_cache")
+            replica.start()
+            check_errno(errno.EIO, "a listing without metadata", os.listdir, replica)
+            check_in("metadata_unavailable", health(replica)[1], "the health")
+            server.heal()
+            wait_for(lambda: os.path.exists(replica / "file"), "the metadata to arrive")
+
+
+@test
 def a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
     with faulty("--bucket-keep", "1s") as (server, store), store.mount() as owner:
         kept = random_bytes(2 * BLOCK)

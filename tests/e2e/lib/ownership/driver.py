@@ -153,7 +153,12 @@ class Driver:
         machine = self.on(name)
 
         def reports_it():
-            self.check_files(machine, state, set())
+            try:
+                self.check_files(machine, state, set())
+            except OSError as error:
+                # A replica applies a manifest before it fetches the metadata, and can stop or lose its bucket in between.
+                check_eq(error.errno, errno.EIO, f"the error of a listing on {name}")
+                until(lambda: "which are not on this disk" in machine.said(), f"{name} names the metadata that it lacks")
             return not machine.is_healthy()
         until(reports_it, f"the health of {name} shows that it cannot follow")
 
