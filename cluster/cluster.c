@@ -266,6 +266,15 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	cluster_wake_clock(cluster);
 }
 
+void cluster_set_needs_room(struct cluster *cluster, bool needs_room)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	core_set_time(&cluster->core, clock_now_ms());
+	core_set_needs_room(&cluster->core, needs_room);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	cluster_wake_clock(cluster);
+}
+
 void cluster_serve(struct cluster *cluster, struct request_server *server)
 {
 	(void)pthread_mutex_lock(&cluster->lock);

@@ -190,6 +190,8 @@ MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct ret
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Begins a leadership transfer to any member that has all data. Returns that member, or 0. */
 uint32_t cluster_yield(struct cluster *cluster);
+/* While the recovery of its store lacks disk space, a member resigns and stands for no election. */
+void cluster_set_needs_room(struct cluster *cluster, bool needs_room);
 /*
  * If a voter that cluster_force() has removed had gone on alone and returns, it elects itself, one
  * term per start. It must never reach the term in the bucket, or it would replace that state.

@@ -89,18 +89,41 @@ void cluster_get_config(struct cluster *cluster, struct cluster_config *ret)
 
 /* ---- Changes --------------------------------------------------------------------------------- */
 
-int cluster_check_leader(const struct cluster *cluster, struct reterr *err)
+static int explain_no_leader(const struct cluster *cluster, struct reterr *err)
 {
 	const struct core *core = &cluster->core;
+	const struct reterr *cause = &cluster->coordination.error;
+
+	if (core_uses_etcd(core) && core_partner(core) != 0)
+		return reterr_set(
+			err, -EAGAIN,
+			"the cluster has no leader now, and an election needs member %u. Mount "
+			"it, and try again. If it is permanently lost, use `protofs cluster "
+			"promote --force`: it may hold newer commits, which are then lost",
+			core_partner(core));
+	if (core_uses_etcd(core) && cause->code != 0)
+		return reterr_set(
+			err, -EAGAIN,
+			"the cluster has no leader now, and etcd cannot appoint one (%.280s). "
+			"Mount a majority of the members, and run `protofs cluster promote` on "
+			"the one that is to lead",
+			cause->text);
+	return reterr_set(err, -EAGAIN,
+			  "the cluster has no leader now, and only the leader can do that. Try "
+			  "again when `protofs cluster status` shows one");
+}
+
+int cluster_check_leader(struct cluster *cluster, struct reterr *err)
+{
+	struct core *core = &cluster->core;
 	const struct member *leader = cluster_config_find(&core->state.config, core->leader);
 
 	if (core->phase == CORE_LEADER)
 		return 0;
-	if (!leader)
-		return reterr_set(
-			err, -EAGAIN,
-			"the cluster has no leader now, and only the leader can do that. Try "
-			"again when `protofs cluster status` shows one");
+	core_set_time(core, clock_now_ms());
+	/* While etcd takes no writes, no election replaces a leader that has fallen silent. */
+	if (!leader || (core_uses_etcd(core) && !core_hears_leader(core)))
+		return explain_no_leader(cluster, err);
 	return reterr_set(err, -EREMCHG, "only the leader can do that. It is member %u, %s",
 			  leader->node, leader->address);
 }

@@ -30,6 +30,7 @@ static void check_resigned(struct cluster *cluster)
 				 "their disks and the network",
 		[CORE_CANNOT_STORE] =
 			"it cannot store the data of the other members. Check its disk",
+		[CORE_NEEDS_ROOM] = "its disk is too full to recover its store. Free space here",
 	};
 	const enum core_resignation why = cluster->core.resigned;
 	struct reterr err;

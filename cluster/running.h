@@ -264,7 +264,7 @@ void cluster_unpin_store(struct cluster *cluster, struct store_pin *use);
 
 /* members.c */
 /* Under LOCK. 0 on the leader; -EREMCHG, and ERR names the leader; -EAGAIN: there is none. */
-MUST_CHECK int cluster_check_leader(const struct cluster *cluster, struct reterr *err);
+MUST_CHECK int cluster_check_leader(struct cluster *cluster, struct reterr *err);
 
 /* roster.c */
 /* Whether MESSAGE comes from a removed member. The caller then closes LINK. */

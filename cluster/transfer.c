@@ -158,42 +158,20 @@ static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *er
 	}
 }
 
-/* As cluster_check_leader(), but says why etcd does not replace a leader that has fallen silent. */
-static int check_leader(struct cluster *cluster, struct reterr *err)
-{
-	struct core *core = &cluster->core;
-	const struct reterr *cause = &cluster->coordination.error;
-
-	core_set_time(core, clock_now_ms());
-	if (!core_uses_etcd(core) || core_hears_leader(core))
-		return cluster_check_leader(cluster, err);
-	if (core_partner(core) == 0 && cause->code != 0)
-		return reterr_set(
-			err, -EAGAIN,
-			"the cluster has no leader now, and etcd cannot appoint one (%.280s). "
-			"Mount a majority of the members, and run this command on the one "
-			"that is to lead",
-			cause->text);
-	if (core_partner(core) == 0)
-		return reterr_set(err, -EAGAIN,
-				  "the cluster has no leader now. Try again when "
-				  "`protofs cluster status` shows one");
-	return reterr_set(err, -EAGAIN,
-			  "the cluster has no leader now, and an election needs member %u. Mount "
-			  "it, and try again. If it is permanently lost, use `protofs cluster "
-			  "promote --force`: it may hold newer commits, which are then lost",
-			  core_partner(core));
-}
-
 static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = clock_now_ms() + PROMOTE_MS;
 
+	if (node == core->node && core->needs_room)
+		return reterr_set(err, -EAGAIN,
+				  "member %u cannot be the leader now: its disk is too full to "
+				  "recover its store. Free space there",
+				  node);
 	if (node == core->node)
 		coordination_bypass(cluster);
 	int r = core->phase >= CORE_CATCH_UP ? await_leader(cluster, until_ms, err)
-					     : check_leader(cluster, err);
+					     : cluster_check_leader(cluster, err);
 	if (r < 0 || node == core->node)
 		return r;
 	r = await_ready(cluster, node, err);

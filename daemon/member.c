@@ -358,14 +358,21 @@ static int serve_follower(struct self *self, struct reterr *err)
 	return code;
 }
 
-/* As serve_role(), but a leader that cannot write exits, which causes a failover. */
+/*
+ * As serve_role(), but a leader that cannot write causes a failover. If its recovery only lacks
+ * space, it resigns, and its next role is follower. Otherwise it exits.
+ */
 static int serve_writable(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct reterr why = {0};
+	const bool needs_room = engine_needs_room(self->store.engine);
 	int code = EXIT_CODE_DONE;
 
+	cluster_set_needs_room(self->cluster, needs_room);
 	if (role == CLUSTER_FOLLOWER)
 		return serve_follower(self, err);
+	if (needs_room)
+		return EXIT_CODE_DONE;
 	int r = engine_check_writable(self->store.engine, &why);
 	if (r == 0) {
 		atomic_store(&self->disk_failed, false);

@@ -95,7 +95,7 @@ static void log_state(const struct serve *serve, struct engine *engine)
 		log_warning("'%s' was copied or moved and is read-only: `protofs mount -o "
 			    "take_over` makes it writable, if no other copy is in use",
 			    serve->store);
-	else if (serve->role == FS_ROLE_DISK_FULL)
+	else if (engine_needs_room(engine))
 		log_warning("'%s' is mounted read-only until its disk has free space: %s",
 			    serve->store, stats.read_only_reason);
 	else if (stats.read_only && !serve->options->read_only && serve->role != FS_ROLE_FOLLOWER)

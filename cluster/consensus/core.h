@@ -77,6 +77,7 @@ enum core_resignation {
 	CORE_NO_QUORUM,    /* no majority follows it */
 	CORE_STALLED,      /* catch-up makes no progress */
 	CORE_CANNOT_STORE, /* the data of catch-up could not be written */
+	CORE_NEEDS_ROOM,   /* see core.needs_room */
 };
 
 /* An entry in a peer's ordered queue of things to send or to request. */
@@ -209,6 +210,7 @@ struct core {
 	uint32_t gone_back;          /* likewise: a peer that has less than it acknowledged, or 0 */
 	struct commit_record commit; /* the caller loads and saves it */
 	uint64_t space;              /* free bytes on its disk, as the caller measures them */
+	bool needs_room;             /* its store is read-only until recovery gets disk space */
 
 	/* With etcd. */
 	struct proposal proposal;
@@ -285,6 +287,8 @@ void core_update_commit(struct core *core);
 /* RECORD, a copy of core.commit, is durable. */
 void core_commit_flushed(struct core *core, const struct commit_record *record);
 bool core_is_full(const struct core *core);
+/* If NEEDS_ROOM, ends this member's candidacy or leadership, and prevents the next. */
+void core_set_needs_room(struct core *core, bool needs_room);
 
 /* ---- Outgoing connections -------------------------------------------------------------------- */
 

@@ -139,7 +139,7 @@ static void start_pre_vote(struct core *core)
 bool core_may_run(const struct core *core)
 {
 	return core_is_voter(core, core->node) && !(core->source && core->writable) &&
-	       !core->commit.diverged;
+	       !core->commit.diverged && !core->needs_room;
 }
 
 bool core_can_be_appointed(const struct core *core)

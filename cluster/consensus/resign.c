@@ -37,6 +37,15 @@ bool core_is_full(const struct core *core)
 	return core->full || core->space < CORE_SPACE_FULL;
 }
 
+void core_set_needs_room(struct core *core, bool needs_room)
+{
+	core->needs_room = needs_room;
+	if (needs_room && core->phase >= CORE_CATCH_UP)
+		core_resign(core, CORE_NEEDS_ROOM);
+	else if (needs_room && core->phase != CORE_FOLLOWER)
+		core_step_down(core);
+}
+
 bool core_peer_is_stuck(const struct peer *peer)
 {
 	return peer->full || peer->phase == PEER_DIVERGED;

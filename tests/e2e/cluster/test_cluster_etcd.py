@@ -113,6 +113,9 @@ def an_etcd_over_its_quota_degrades_health_and_promote_does_without_it():
         asked, successor = cluster.alive()
         wait_for(lambda: re.search("no leader now.*database space exceeded", protofs("cluster", "promote", asked, 3, ok=1).err),
                  "promote names the cause")
+        token = protofs("cluster", "invite", "-q", asked).out.strip()  # this needs no leader
+        for command in ("join", f"{cluster.base}/new", token, "--listen", f"127.0.0.1:{free_port()}"), ("remove", asked, 1):
+            refused("cluster", *command, says=["no leader now", "database space exceeded", "cluster promote"])
         wait_for(lambda: protofs("cluster", "promote", successor, ok=None).code == 0, "a promotion without etcd")
         write(successor / "file", b"x", sync=True)
         cluster.etcd.set_full(False)

@@ -44,6 +44,15 @@ def a_removal_that_would_leave_no_majority_is_refused():
         write(cluster.writer() / "after", b"after", sync=True)
 
 
+def check_can_lead(cluster, member):
+    def commits():
+        with contextlib.suppress(OSError):  # a busy machine may depose it
+            write(cluster.elect(member) / "led", b"led", sync=True)
+            return True
+    wait_for(commits, f"{member.name} leads and commits")
+    wait_same(cluster.members)
+
+
 @test
 def a_leader_whose_disk_is_full_gives_way_and_follows():
     need_root("a small tmpfs")
@@ -65,6 +74,7 @@ def a_leader_whose_disk_is_full_gives_way_and_follows():
         os.unlink(f"{disk}/filler")
         cluster.wait_level()
         wait_same(cluster.members)
+        check_can_lead(cluster, full)
 
 
 @test
@@ -88,6 +98,53 @@ def a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
         cluster.wait_level()
         wait_same(cluster.members)
         work.check(full)
+        check_can_lead(cluster, full)
+
+
+def crash_with_a_torn_root(member, disk):
+    """MEMBER keeps the last root but not its atom, and has no space to record that."""
+    segment, payload = new_uuid(), random_bytes(64)
+    torn, fd = Pointer(segment, 0), os.open(member / f"space/{segment}", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    write(member / "space/space_root.tmp", torn.json(), sync=True)
+    os.write(fd, frame(payload))  # only the root's own commit flushes it
+    os.rename(member / "space/space_root.tmp", member / "space/space_root")
+    member.kill9()
+    close_dead(fd)
+    part, = member.store.parts(segment)
+    with open(part, "r+b") as file:
+        os.pwrite(file.fileno(), bytes(len(payload)), file.read(16 * MIB).index(payload))
+    os.truncate(f"{disk}/store/reserve", 0)
+    check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(96 * MIB))
+
+
+@test
+def a_member_whose_recovery_lacks_space_follows_until_it_has_some():
+    """A sole voter is always elected before it opens its store."""
+    need_root("a small tmpfs")
+    for count in 1, 3:
+        with temporary_dir() as disk, contextlib.ExitStack() as stack:
+            run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", disk])
+            stack.callback(run, ["umount", "--lazy", disk])
+            cluster = stack.enter_context(Cluster(count, "durability=local", "flush_interval=1h", patient=count > 1,
+                                                  first_at=f"{disk}/store"))
+            full = cluster.elect(cluster.members[0])
+            write(full / "before", b"before", sync=True)
+            first = put(full, b"first")
+            publish(full, first)
+            wait_for(lambda: all(os.path.exists(member / "roots/1") for member in cluster.members), "all have the root")
+            wait_same(cluster.members)
+            for member in cluster.followers():
+                member.mount.umount()
+            crash_with_a_torn_root(full, disk)
+            for member in reversed(cluster.members):
+                member.start()
+            check_in("too full", stats(full)["read_only_reason"], "why it is read-only")
+            refused("cluster", "promote", full, says=["full"])
+            check_eq(full.role(), "follower", "its role")
+            check_eq(read(full / "before"), b"before", "what was acknowledged")
+            os.unlink(f"{disk}/filler")
+            check_can_lead(cluster, full)
+            check_eq(shown_roots(full)[0], first, "the root")
 
 
 def restore(snapshot, store, like_a_disk):
