@@ -60,7 +60,7 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 		return 0;
 	const struct uploader_member member = {.cluster = *leader->id,
 					       .term = status.term,
-					       .alone = status.count == 1,
+					       .alone = leader->alone,
 					       .majority = cluster_barrier(leader->cluster),
 					       .fence = fence,
 					       .fence_arg = leader};

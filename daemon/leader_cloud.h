@@ -14,6 +14,7 @@ struct leader_cloud {
 	struct store *store;
 	const struct settings *settings;
 	bool take_over;
+	bool alone;         /* no other member had a vote when the current role began */
 	atomic_bool fenced; /* the bucket, not the disk, has made the current engine read-only */
 };
 

@@ -271,6 +271,19 @@ static void end_leading(struct self *self)
 	member_stop_set_leading(&self->stop, NULL);
 }
 
+/* A peer can join as soon as the cluster is open, but cannot have led or uploaded before it votes. */
+static bool is_sole_voter(const struct self *self)
+{
+	struct cluster_status status;
+
+	cluster_status(self->cluster, &status);
+	for (unsigned i = 0; i < status.count; i++)
+		if (status.members[i].member.votes &&
+		    status.members[i].member.node != self->identity.node)
+			return false;
+	return true;
+}
+
 /* Makes fsync wait for a quorum, and starts the uploader. */
 static int begin_leading(struct self *self, struct reterr *err)
 {
@@ -317,6 +330,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	store_requests_init(&requests, self->store.engine,
 			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
 	store_tier_init(&tier, self->store.engine, self->store.cloud);
+	self->cloud.alone = is_sole_voter(self); /* before replication can promote a learner */
 	cluster_attach(self->cluster, role, &tier.segments.source,
 		       role == CLUSTER_FOLLOWER ? &tier.segments.sink : NULL);
 	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;
@@ -530,13 +544,11 @@ static int create_remote(const struct self *self, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
 	struct settings stored = {0};
-	struct cluster_status status;
 	struct block_store *remote;
 
 	int r = settings_load(serve->store, &stored, err);
-	cluster_status(self->cluster, &status);
 	const bool is_new = !stored.cloud ||
-			    (status.count == 1 && !store_is_in_cloud(serve->store));
+			    (is_sole_voter(self) && !store_is_in_cloud(serve->store));
 	settings_done(&stored);
 	if (r < 0 || !serve->options->settings.cloud || !is_new)
 		return r;

@@ -27,6 +27,18 @@ def check_files(mnt, files):
 
 
 @test
+def a_founder_uploads_although_a_learner_has_joined_first():
+    with temporary_dir() as bucket, Cluster(1) as cluster:
+        founder = cluster.writer()
+        token = protofs("cluster", "invite", "-q", founder).out.strip()
+        protofs("cluster", "join", f"{cluster.base}/learner", token, "--listen", f"127.0.0.1:{free_port()}")
+        founder.mount.remount(f"cloud=file://{bucket}")
+        write(founder / "file", b"data", sync=True)
+        flush(founder)
+        check(os.listdir(f"{bucket}/roots"), "the bucket has no manifest")
+
+
+@test
 def the_bucket_outlives_all_members_and_founds_the_next_cluster():
     files = {}
     with S3Store(rgw()) as store:
