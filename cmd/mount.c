@@ -235,6 +235,8 @@ static int check(struct mount *mount, struct reterr *err)
 	if (r == 0)
 		r = resolve_settings(mount, err);
 	if (r == 0)
+		r = mount_boot_resume(mount);
+	if (r == 0)
 		r = key_args_check_store(&mount->keys, mount->store, err);
 	if (r == 0 && !mount->mountpoint)
 		r = mount_find_mountpoint(mount, err);

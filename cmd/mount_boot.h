@@ -13,6 +13,12 @@ struct mount;
  */
 MUST_CHECK int mount_boot_prepare(struct mount *mount, struct reterr *err);
 
+/*
+ * Makes a restart continue the first mount: a property that was set since then outranks its option.
+ * Every mount calls it once its settings are resolved. -ENOMEM.
+ */
+MUST_CHECK int mount_boot_resume(struct mount *mount);
+
 /* Warns if the mount needs the network, and its line in fstab does not say so. */
 void mount_boot_warn(const struct mount *mount);
 

@@ -15,6 +15,7 @@
 
 #include "base/fd.h"
 #include "daemon/hidden.h"
+#include "process/log.h"
 
 int guard_open(const char *mountpoint)
 {
@@ -66,7 +67,20 @@ int guard_mountpoint(const char *mountpoint)
 	if (*hidden_describe(directory, ".", hidden))
 		return -ENOTEMPTY;
 	const int r = guard_set(directory);
-	if (r > 0)
-		return fsync(directory) < 0 ? -errno : 0;
-	return r == -EROFS ? 0 : r;
+	if (r <= 0)
+		return r == -EROFS ? 0 : r;
+	log_warning("the directory '%s' now refuses writes while nothing is mounted there. "
+		    "`chattr -i` on it, or a mount with guard=no, undoes that",
+		    mountpoint);
+	return fsync(directory) < 0 ? -errno : 0;
+}
+
+int guard_release(const char *mountpoint)
+{
+	CLEANUP(fd_close) int directory = guard_open(mountpoint);
+	int flags = 0;
+
+	if (directory < 0 || ioctl(directory, FS_IOC_GETFLAGS, &flags) < 0)
+		return 0; /* such a mount could not have set the flag either */
+	return guard_clear(directory);
 }

@@ -15,7 +15,9 @@ MUST_CHECK int guard_open(const char *mountpoint);
 MUST_CHECK int guard_set(int directory);
 MUST_CHECK int guard_clear(int directory);
 
-/* Guards MOUNTPOINT for good, unless files in it have yet to be moved away (-ENOTEMPTY). */
+/* Guards MOUNTPOINT for good and logs that, unless files in it have yet to be moved away (-ENOTEMPTY). */
 MUST_CHECK int guard_mountpoint(const char *mountpoint);
+/* Undoes that. Fails only if the directory is known to stay immutable. */
+MUST_CHECK int guard_release(const char *mountpoint);
 
 #endif

@@ -12,6 +12,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/store_link.h"
+#include "store/config/options.h"
 
 int mountpoint_state(const char *mountpoint, struct reterr *err)
 {
@@ -77,9 +78,25 @@ static int replace_dead(struct serve *serve, struct reterr *err)
 	if (r == 0)
 		r = mount_vacant(serve, err);
 	if (guarded && guard_clear(beneath) < 0)
-		log_warning("the directory beneath '%s' stays immutable: see chattr(1)",
-			    serve->mountpoint);
+		log_warning(
+			"the directory beneath '%s' stays immutable: unmount it, and run `chattr -i` on it",
+			serve->mountpoint);
 	return r;
+}
+
+static void apply_guard(const char *mountpoint, enum option_answer guard)
+{
+	int r = guard == OPTION_YES ? guard_mountpoint(mountpoint) : 0;
+	if (r < 0)
+		log_warning("cannot make '%s' immutable (%s): while nothing is mounted there, "
+			    "programs can write beneath it. The option guard=no accepts that",
+			    mountpoint,
+			    r == -ENOTTY ? "its filesystem has no such flag" : strerror(-r));
+	r = guard == OPTION_NO ? guard_release(mountpoint) : 0;
+	if (r < 0)
+		log_warning(
+			"the directory beneath '%s' stays immutable (%s): unmount it, and run `chattr -i` on it",
+			mountpoint, strerror(-r));
 }
 
 int mountpoint_mount(struct serve *serve, struct reterr *err)
@@ -88,9 +105,11 @@ int mountpoint_mount(struct serve *serve, struct reterr *err)
 
 	if (state < 0)
 		return state;
-	if (state == MOUNTPOINT_DEAD)
-		return replace_dead(serve, err);
-	if (watcher_is_restart())
+	if (state == MOUNTPOINT_VACANT && watcher_is_restart())
 		return reterr_set(err, -ECANCELED, "it was unmounted during the restart");
-	return mount_vacant(serve, err);
+	const int r = state == MOUNTPOINT_DEAD ? replace_dead(serve, err)
+					       : mount_vacant(serve, err);
+	if (r == 0)
+		apply_guard(serve->mountpoint, serve->options->guard);
+	return r;
 }

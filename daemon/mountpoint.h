@@ -18,7 +18,7 @@ MUST_CHECK int mountpoint_state(const char *mountpoint, struct reterr *err);
 /* Removes a dead mount, if there is one. Errors as mountpoint_state(). */
 MUST_CHECK int mountpoint_clear(const char *mountpoint, struct reterr *err);
 
-/* Mounts serve->fs, in place of any dead mount, and sets serve->hidden. */
+/* Mounts serve->fs, in place of any dead mount, sets serve->hidden, and applies the option guard. */
 MUST_CHECK int mountpoint_mount(struct serve *serve, struct reterr *err);
 
 #endif

@@ -93,6 +93,8 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	}
 	(void)mnt_optstr_get_flags(mnt_fs_get_vfs_options(entry), &mount.flags,
 				   mnt_get_builtin_optmap(MNT_LINUX_MAP));
+	if (mnt_fs_get_option(entry, "sync", NULL, NULL) == 0) /* an option of the superblock */
+		mount.flags |= MS_SYNCHRONOUS;
 	*ret = mount;
 	return 0;
 }

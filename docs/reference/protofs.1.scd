@@ -132,7 +132,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *guard*[=no]
 	Make the empty directory beneath the mount immutable, so that writes fail while nothing is mounted. It stays so until
-	*chattr -i*. Needs root.
+	*chattr -i*, or a mount with *guard=no*. Needs root.
 
 *same_machine*
 	Accept new hardware, such as that of a resized virtual machine, where neither the bucket nor the other members can prove

@@ -78,12 +78,43 @@ def a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
         check_in("cannot make", one.mount().err, "the warning")
         protofs("umount", one.mnt)
         os.unlink(f"{one.mnt}/stray")
-        one.mount(source=f"{one.base}/missing", ok=1)
+        check_in("chattr -i", one.mount(source=f"{one.base}/missing", ok=1).err, "the warning")
         check_errno(errno.EPERM, "a write after a failed mount", write, f"{one.mnt}/file", b"")
         one.mount()
         write(f"{one.mnt}/file", b"")
         protofs("umount", one.mnt)
         check_errno(errno.EPERM, "a write after the unmount", write, f"{one.mnt}/file", b"")
+
+
+@test
+def a_guard_by_hand_needs_a_mount_and_can_be_undone():
+    with machine() as one:
+        one.need_guard()
+        one.set_fstab()
+        os.mkdir(f"{one.base}/empty")
+        for source in ("missing", "empty"):
+            one.mount("guard", source=f"{one.base}/{source}", ok=1)
+            check(os.access(one.mnt, os.W_OK), "a failed mount has left a guard")
+        check_in("chattr -i", one.mount("guard").err, "the warning")
+        protofs("umount", one.mnt)
+        for options, writable in (([], False), (["guard=no"], True)):
+            one.mount(*options)
+            protofs("umount", one.mnt)
+            check_eq(os.access(one.mnt, os.W_OK), writable, f"whether it is writable after a mount with {options}")
+
+
+@test
+def a_restart_keeps_what_was_set_since_the_mount():
+    with machine() as one:
+        def values():
+            return protofs("config", "get", one.mnt, "durability", "upload_interval", "snapshot_interval").out.split()[4::3]
+        protofs("config", "set", one.store, "snapshot_interval=2h")
+        one.mount("restart", f"cloud=file://{one.base}/bucket", "durability=local", "upload_interval=7s", "snapshot_interval=3h")
+        for turn, (change, interval) in enumerate((("durability=cloud", "7s"), ("upload_interval=", "5s")), 1):
+            protofs("config", "set", one.mnt, change)
+            one.kill()
+            one.await_log("is mounted again", turn)
+            check_eq(values(), ["cloud", interval, "3h"], "the settings")
 
 
 @test
@@ -115,13 +146,15 @@ def a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
 
 
 @test
-def a_restart_keeps_a_remount_read_only():
+def a_restart_keeps_the_flags_of_a_remount():
     need_root("to remount")
     with machine() as one:
         one.mount("noexec")
-        one.mount("remount,ro")
+        one.mount("remount,ro,sync,noatime")
+        flags = os.statvfs(one.mnt).f_flag
         one.kill()
         one.await_log("is mounted again", 1)
+        check_eq(os.statvfs(one.mnt).f_flag, flags, "the flags")
         check_errno(errno.EROFS, "a write", write, f"{one.mnt}/file", b"")
         one.mount("remount,rw")
         write(f"{one.mnt}/file", b"")
