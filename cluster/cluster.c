@@ -435,6 +435,8 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	if (r == 0)
 		r = fence_load(cluster, err);
 	if (r == 0)
+		r = machine_table_load(&cluster->identity, &cluster->machines, err);
+	if (r == 0)
 		r = start(cluster, err);
 	if (r < 0) {
 		cluster_close(cluster);

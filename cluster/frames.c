@@ -128,8 +128,8 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 	return r;
 }
 
-int frame_handshake(struct cluster *cluster, struct link *link, const struct message *first,
-		    struct reterr *err)
+int frame_hello(struct cluster *cluster, struct link *link, const struct message *first,
+		struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct message hello;
@@ -142,4 +142,12 @@ int frame_handshake(struct cluster *cluster, struct link *link, const struct mes
 	if (r == 0)
 		r = frame_receive(link, LINK_SILENCE_MS, &bytes, &hello, err);
 	return r < 0 ? r : check_hello(cluster, link, &hello, err);
+}
+
+int frame_handshake(struct cluster *cluster, struct link *link, const struct message *first,
+		    struct reterr *err)
+{
+	const int r = frame_hello(cluster, link, first, err);
+
+	return r < 0 ? r : machines_exchange(cluster, link, err);
 }

@@ -47,9 +47,10 @@ struct link_ops {
 /* Implementations put this first in their own struct. */
 struct link {
 	const struct link_ops *ops;
-	uint32_t peer;    /* member id in the peer's certificate; 0: anonymous */
-	uint64_t version; /* protocol version, negotiated by HELLO */
-	bool adopts;      /* from HELLO too; see struct handler */
+	uint32_t peer;     /* member id in the peer's certificate; 0: anonymous */
+	uint64_t version;  /* protocol version, negotiated by HELLO */
+	bool adopts;       /* from HELLO too; see struct handler */
+	bool has_machines; /* its handshake has used the machine table; under the cluster's lock */
 	/* When a part of a long frame last passed, in either direction; 0: never. */
 	_Atomic(uint64_t) progress_ms;
 };

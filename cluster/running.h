@@ -26,6 +26,7 @@
 #include "cluster/consensus/handlers.h"
 #include "cluster/coordinator/coordinator.h"
 #include "cluster/link.h"
+#include "cluster/machine_table.h"
 #include "cluster/offers.h"
 #include "cluster/peer_cache.h"
 
@@ -210,6 +211,7 @@ struct cluster {
 	unsigned server_count;
 	uint64_t connections;
 	struct roster roster;
+	struct machine_table machines;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */
 	atomic_uint forwarders;
@@ -329,6 +331,12 @@ MUST_CHECK int fence_load(struct cluster *cluster,
 /* As cluster_set_fenced(), but under LOCK. */
 void fence_set(struct cluster *cluster, const char *reason);
 
+/* machines.c; both fail with -EPROTO if a clone has replaced either end of LINK */
+MUST_CHECK int machines_exchange(struct cluster *cluster, struct link *link, struct reterr *err);
+/* Merges the peer's encoded TABLE, durably. */
+MUST_CHECK int machines_record(struct cluster *cluster, const struct link *link, struct slice table,
+			       struct reterr *err);
+
 /* notices.c */
 /* Under LOCK: reports what the core has noticed. */
 void notices_report(struct cluster *cluster);
@@ -351,6 +359,9 @@ MUST_CHECK int frame_send(struct link *link, const struct message *message, stru
 MUST_CHECK int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
 			     struct message *ret, struct reterr *err);
 /* Exchanges HELLO. FIRST is the peer's, or NULL on the side that sends first. -EPROTO. */
+MUST_CHECK int frame_hello(struct cluster *cluster, struct link *link, const struct message *first,
+			   struct reterr *err);
+/* Opens a connection: frame_hello(), then machines_exchange(). */
 MUST_CHECK int frame_handshake(struct cluster *cluster, struct link *link,
 			       const struct message *first, struct reterr *err);
 

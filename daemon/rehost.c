@@ -5,7 +5,8 @@
  *                   was mounted since, because each mount claims the bucket.
  *   by the peers    This machine has the member's address, and the others have no connection to that
  *                   member. The other voters hold all data, so nothing relies on what an original may
- *                   have acknowledged or voted for.
+ *                   have acknowledged or voted for. They record the new hardware, and refuse the
+ *                   original from then on.
  */
 #include "daemon/rehost.h"
 
@@ -17,12 +18,15 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/hash.h"
 #include "base/io.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/peer_list.h"
 #include "cluster/cluster.h"
 #include "cluster/consensus/state.h"
+#include "cluster/machine_table.h"
 #include "cluster/transport/identity.h"
+#include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/identity.h"
 #include "process/child.h"
@@ -36,7 +40,7 @@
 #define NOTE_FILE "rehost"
 static const char closed_note[] = "closed\n", open_note[] = "open\n";
 
-enum { TIMEOUT_S = 60, PEERS_WAIT_MS = 10000, PEERS_POLL_MS = 250 };
+enum { TIMEOUT_S = 60, PEERS_WAIT_MS = 10000, PEERS_POLL_MS = 250, ANSWER_MS = 5000 };
 
 struct rehost {
 	const char *path;
@@ -92,55 +96,141 @@ static bool find_witness(const struct identity *identity, const struct member_st
 	return false;
 }
 
-static int check_peers(const struct identity *identity, const struct member_state *state,
-		       struct reterr *err)
+/* Whether the voters that are CHOSEN, by their index in STATUS, are a majority or all but SELF. */
+static bool are_enough(const struct cluster_status *status, uint32_t self, const bool *chosen)
 {
-	struct cluster_status status;
-	unsigned voters = 0, others = 0, current = 0;
+	unsigned voters = 0, others = 0, count = 0;
 
-	if (!find_witness(identity, state, &status))
-		return reterr_set(err, -EAGAIN, "the other members have no leader");
-	for (unsigned i = 0; i < status.count; i++) {
-		const struct cluster_member_status *one = &status.members[i];
-		const bool is_self = one->member.node == identity->node;
-		if (is_self && one->connected)
-			return reterr_set(err, -EAGAIN, "this member is running elsewhere");
-		voters += one->member.votes;
-		if (is_self || !one->member.votes)
-			continue;
-		others++;
-		current += status.count == 2 || one->member.node == status.leader ||
-			   (one->connected && one->in_sync && one->behind == 0);
+	for (unsigned i = 0; i < status->count; i++) {
+		const struct member *member = &status->members[i].member;
+		const bool is_other = member->votes && member->node != self;
+		voters += member->votes;
+		others += is_other;
+		count += is_other && chosen[i];
 	}
-	if (current < others && current <= voters / 2)
+	return count == others || count > voters / 2;
+}
+
+static int check_peers(const struct identity *identity, const struct member_state *state,
+		       struct cluster_status *status, struct reterr *err)
+{
+	bool current[MEMBERS_MAX] = {0};
+
+	if (!find_witness(identity, state, status))
+		return reterr_set(err, -EAGAIN, "the other members have no leader");
+	for (unsigned i = 0; i < status->count; i++) {
+		const struct cluster_member_status *one = &status->members[i];
+		if (one->member.node == identity->node && one->connected)
+			return reterr_set(err, -EAGAIN, "this member is running elsewhere");
+		current[i] = status->count == 2 || one->member.node == status->leader ||
+			     (one->connected && one->in_sync && one->behind == 0);
+	}
+	if (!are_enough(status, identity->node, current))
 		return reterr_set(err, -EAGAIN, "too few of the other members have all data");
 	return 0;
 }
 
-static int prove_by_peers(const struct identity *identity, const struct member_state *state,
-			  struct reterr *err)
+static int await_peers(const struct identity *identity, const struct member_state *state,
+		       struct cluster_status *status, struct reterr *err)
 {
 	const uint64_t until_ms = clock_now_ms() + PEERS_WAIT_MS;
+
+	while (clock_now_ms() < until_ms) {
+		if (check_peers(identity, state, status, NULL) == 0)
+			return 0;
+		clock_sleep_ms(PEERS_POLL_MS);
+	}
+	return check_peers(identity, state, status, err);
+}
+
+static int send_table(const struct identity *identity, const struct member *peer,
+		      const struct machine_table *table, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf encoded = {.max = MACHINE_TABLE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct link *link;
+
+	if (machine_table_write(table, &encoded) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	int r = link_dial(identity, peer->address, peer->node, ANSWER_MS, &link, err);
+	if (r < 0)
+		return r;
+	const struct control_request request = {.type = CONTROL_REHOST,
+						.certificate = buf_slice(&encoded)};
+	r = control_ask(link, &request, ANSWER_MS, &answer, err);
+	link->ops->free(link);
+	return r;
+}
+
+/* Afterwards every majority has a member that refuses the original. */
+static int fence_original(const struct identity *identity, const struct cluster_status *status,
+			  const struct machine_table *table, struct reterr *err)
+{
+	bool recorded[MEMBERS_MAX] = {0};
+	struct reterr why = {0};
+
+	for (unsigned i = 0; i < status->count; i++) {
+		const struct member *peer = &status->members[i].member;
+		if (peer->node == identity->node)
+			continue;
+		const int r = send_table(identity, peer, table, &why);
+		if (r == -EPROTO) /* asking the others could fence the clone that came first */
+			return reterr_set(err, r, "%s", why.text);
+		recorded[i] = r == 0;
+	}
+	if (are_enough(status, identity->node, recorded))
+		return 0;
+	return reterr_set(
+		err, -EAGAIN,
+		"too few of the other members have recorded the new hardware, which older "
+		"versions cannot: %.300s",
+		why.text);
+}
+
+static int prove_by_peers(const struct identity *identity, const struct member_state *state,
+			  const struct machine_table *table, struct reterr *err)
+{
+	struct cluster_status status = {0};
 	struct peer_list own = {0};
-	int r;
 
 	if (peer_list_add(&own, identity->address, NULL) < 0 ||
 	    peer_list_find_local(&own, NULL) < 0)
 		return reterr_set(err, -EADDRNOTAVAIL, "%s is not an address of this machine",
 				  identity->address);
-	while ((r = check_peers(identity, state, err)) < 0 && clock_now_ms() < until_ms)
-		clock_sleep_ms(PEERS_POLL_MS);
-	return r;
+	int r = await_peers(identity, state, &status, err);
+	if (r == 0)
+		r = fence_original(identity, &status, table, err);
+	/* The original may have acknowledged data between those two steps. */
+	return r < 0 ? r : await_peers(identity, state, &status, err);
+}
+
+/* The table is saved last, so an attempt that is repeated makes the same claim. */
+static int move_member(const struct rehost *self, const struct identity *identity,
+		       const struct member_state *state, struct reterr *err)
+{
+	struct disk *disk = self->store.disk;
+	struct disk_identity here = {0};
+	struct machine_table table;
+
+	int r = machine_table_load(identity, &table, err);
+	if (r == 0)
+		r = disk->ops->identity(disk, &here);
+	if (r == 0)
+		r = machine_table_advance(&table, identity->node, hash64_of(&here, sizeof(here)));
+	if (r == 0 && !self->options->same_machine)
+		r = prove_by_peers(identity, state, &table, err);
+	return r < 0 ? r : machine_table_save(identity, &table, err);
 }
 
 static int prove(struct rehost *self, struct reterr *err)
 {
-	struct store_attach_candidate candidate = {.intent = ATTACH_WRITE};
+	struct store_attach_candidate candidate = {.intent = ATTACH_WRITE, .needs_history = true};
+	const struct options *options = self->options;
 	struct member_state state;
 	struct identity identity;
 
 	if (!identity_exists(self->path))
-		return self->options->take_over || self->options->take_back
+		return options->same_machine || options->take_over || options->take_back
 			       ? 0
 			       : prove_by_bucket(self, &candidate, err);
 	int r = identity_read(self->path, &identity, err);
@@ -149,10 +239,10 @@ static int prove(struct rehost *self, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (state.config.count > 1)
-		return prove_by_peers(&identity, &state, err);
+		return move_member(self, &identity, &state, err);
 	candidate.cluster = identity.cluster;
 	candidate.term = state.term;
-	return prove_by_bucket(self, &candidate, err);
+	return options->same_machine ? 0 : prove_by_bucket(self, &candidate, err);
 }
 
 /* Sets self->closed by the note, which the first attempt takes from the LAST owner of the lock. */
@@ -187,7 +277,7 @@ static int decide(struct rehost *self, struct reterr *err)
 	int r = recall(self, &last);
 	if (self->options->read_only)
 		return 0;
-	if (r == 0 && !self->options->same_machine)
+	if (r == 0)
 		r = prove(self, err);
 	if (r == 0)
 		r = identity_rehost(self->store.disk, err);

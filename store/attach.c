@@ -240,6 +240,7 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 		.block_size = stats.block_size,
 		.intent = candidate->intent,
 		.claim = candidate->claim,
+		.needs_history = candidate->needs_history,
 	};
 	return upload_check_candidate(&segments.source, remote, &whole, err);
 }

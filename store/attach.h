@@ -43,6 +43,7 @@ struct store_attach_candidate {
 	struct uuid cluster; /* zero: none */
 	uint64_t term;       /* in which it would lead */
 	bool claim;          /* if it may write, fence the present writer now */
+	bool needs_history;  /* an empty bucket does not qualify it */
 };
 
 /*

@@ -13,7 +13,8 @@ struct upload_candidate {
 	struct timeline_writer writer; /* a member's term is the one in which it would lead */
 	uint64_t block_size;
 	enum attach_intent intent;
-	bool claim; /* if it may write, fence the present writer now */
+	bool claim;         /* if it may write, fence the present writer now */
+	bool needs_history; /* an empty bucket does not qualify it */
 };
 
 /*

@@ -191,6 +191,10 @@ int upload_check_candidate(struct segment_source *source, struct block_store *re
 		r = upload_replay_journal(source, &plan, &result.err);
 	if (r == 0) /* an empty remote has nothing to lose */
 		r = judge_contents(&io, &plan, true, &result);
+	if (r == 0 && result.empty && candidate->needs_history)
+		return reterr_set(
+			err, -ENOENT,
+			"the bucket is empty, so it cannot show whether another copy is in use");
 	if (r == 0 && candidate->claim && !result.empty)
 		r = claim_after(remote, &plan.chain_read, writer, &result.err);
 	if (r == 0)

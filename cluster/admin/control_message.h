@@ -42,6 +42,7 @@ enum control_type {
 	CONTROL_ENROLL,          /* JOIN with a proof of the secret in place of a token */
 	CONTROL_REPLACE,         /* ADD, after removing the member that had the address */
 	CONTROL_DEPARTURE = 100, /* returns departure_answer */
+	CONTROL_REHOST,          /* carries a machine table in place of a certificate */
 };
 
 struct control_request {

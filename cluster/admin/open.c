@@ -26,6 +26,18 @@ static int net_accept(void *arg, struct link **ret, struct reterr *err)
 	return listener_accept(((struct tls_net *)arg)->listener, ret, err);
 }
 
+static void serve_rehost(struct cluster *cluster, struct link *link, struct slice payload)
+{
+	CLEANUP(buf_done) struct buf reply = {.max = CONTROL_SIZE_MAX};
+	struct control_request request;
+	struct reterr err = {0};
+
+	int r = control_authorize(cluster, link, CONTROL_REHOST, payload, &request, &err);
+	if (r == 0)
+		r = machines_record(cluster, link, request.certificate, &err);
+	control_reply(cluster, link, r, &err, &reply);
+}
+
 static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uint8_t type,
 		      struct slice payload)
 {
@@ -35,6 +47,10 @@ static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uin
 		return true;
 	if (type == CONTROL_DEPARTURE) {
 		departure_serve(cluster, link, payload);
+		return true;
+	}
+	if (type == CONTROL_REHOST) {
+		serve_rehost(cluster, link, payload);
 		return true;
 	}
 	const bool served = control_serve(cluster, &net->identity, link, type, payload);

@@ -55,6 +55,7 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_GET_PART] = RANGE | UUID,
 	[MESSAGE_READ] = NUMBER | SEGMENT,
 	[MESSAGE_READ_BYTES] = TAIL,
+	[MESSAGE_MACHINES] = TAIL,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -20,7 +20,8 @@
 enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 4, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
-enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has the types from MESSAGE_PART on */
+enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ */
+enum { MESSAGE_VERSION_MACHINES = 4 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -48,6 +49,7 @@ enum message_type {
 	MESSAGE_GET_PART,
 	MESSAGE_READ,
 	MESSAGE_READ_BYTES,
+	MESSAGE_MACHINES,
 	MESSAGE_TYPES
 };
 

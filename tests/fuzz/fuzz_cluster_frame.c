@@ -6,6 +6,7 @@
 #include "base/invariant.h"
 #include "cluster/consensus/commit_record.h"
 #include "cluster/consensus/message.h"
+#include "cluster/machine_table.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -50,6 +51,14 @@ static void take_commit(const struct message *message)
 	invariant(memcmp(same.data, message->tail.data, same.size) == 0);
 }
 
+static void take_machines(const struct message *message)
+{
+	struct machine_table table;
+
+	if (machine_table_read(message->tail, &table) == 0)
+		invariant(machine_table_merge(&table, &table) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t head[MESSAGE_HEAD_MAX];
@@ -72,5 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		take_roots(&message);
 	if (message.type == MESSAGE_COMMIT)
 		take_commit(&message);
+	if (message.type == MESSAGE_MACHINES)
+		take_machines(&message);
 	return 0;
 }

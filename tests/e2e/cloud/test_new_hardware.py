@@ -34,6 +34,14 @@ def owner():
         yield store, mnt
 
 
+@contextlib.contextmanager
+def hardware(number):
+    """For one member's mount. The others share /sys with it, and accept the unknown UUID 0 when they change their role."""
+    set_hardware(number)
+    yield
+    set_hardware(0)
+
+
 def save(mnt):
     write(mnt / "file", os.urandom(100), sync=True)
     flush(mnt)
@@ -72,6 +80,22 @@ def a_mount_without_the_bucket_proves_nothing():
 
 
 @test
+def an_empty_bucket_proves_nothing():
+    with owner() as (store, mnt):
+        mnt.umount()
+        bucket = re.search("file://(.*)", read_text(store / "cloud.conf"))[1]
+        os.rename(bucket, f"{bucket}.away")
+        os.makedirs(f"{bucket}/roots")
+        set_hardware(2)
+        check(is_read_only(mnt.start()), "the clone is writable")
+        check_in("the bucket is empty", mnt.output(), "the warning")
+        mnt.umount()
+        remove_tree(bucket)
+        os.rename(f"{bucket}.away", bucket)
+        save(mnt.start())
+
+
+@test
 def a_clone_yields_to_an_original_that_was_mounted_since():
     with owner() as (store, mnt):
         mnt.umount()
@@ -91,11 +115,44 @@ def members_are_resized_one_at_a_time():
             member = cluster.writer()
             write(member / "before", b"1", sync=True)
             member.mount.umount()
-            set_hardware(2)
-            member.start()
+            if count == 3:
+                cluster.writer()
+            with hardware(2):
+                member.start()
             cluster.wait_level()
             write(cluster.writer() / "after", b"2", sync=True)
             wait_for(lambda: os.path.exists(member / "after"), "the write on the resized member")
+
+
+def put_back(image, store):
+    """As a disk image does, this keeps the birth times of the files."""
+    run(["rsync", "-aI", "--inplace", "--delete", f"{image}/", store])
+
+
+@test
+def an_original_cannot_vote_once_its_clone_was_accepted():
+    with virtual_machine() as base, Cluster(3) as cluster:
+        leader, (twin, lagging) = cluster.writer(), cluster.followers()
+        twin.mount.umount()
+        run(["cp", "-a", twin.store, f"{base}/image"])
+        with hardware(2):
+            twin.start()
+        cluster.wait_level()
+        lagging.kill9()
+        write(cluster.writer() / "file", b"acknowledged", sync=True)
+        leader.kill9()
+        twin.kill9()
+        put_back(f"{base}/image", twin.store)
+        set_hardware(1)
+        lagging.start()
+        twin.start()
+        wait_for(lambda: "has replaced it" in read_text(twin / ".ctl/errors"), "the original to be refused")
+        check_eq((twin.role(), lagging.role()), ("follower", "follower"), "the members that lack the file")
+        twin.mount.umount()
+        leader.start()
+        check_eq(read(cluster.writer() / "file"), b"acknowledged", "the file")
+        with hardware(3):
+            refused("mount", twin.store, twin, says=["another copy of it is refused"])
 
 
 @test

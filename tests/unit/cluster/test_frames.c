@@ -30,7 +30,7 @@ static int greet(struct uuid uuid, uint64_t from, uint64_t to, struct reterr *er
 	struct link link = {.ops = &ops, .peer = 2};
 
 	sent = 0;
-	int r = frame_handshake(&cluster, &link, &hello, err);
+	int r = frame_hello(&cluster, &link, &hello, err);
 	ck_assert_uint_eq(sent, r == 0);
 	return r;
 }

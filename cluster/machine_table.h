@@ -1,0 +1,41 @@
+/*
+ * Which machine acts as each member that has changed its hardware. A clone has its original's
+ * certificate, so only this table tells the two apart. A member without an entry is at generation 0.
+ */
+#ifndef PROTOFS_CLUSTER_MACHINE_TABLE_H
+#define PROTOFS_CLUSTER_MACHINE_TABLE_H
+
+#include "cluster/transport/identity.h"
+
+enum { MACHINES_MAX = 256, MACHINE_TABLE_SIZE_MAX = 8192 };
+
+struct machine {
+	uint32_t node;
+	uint32_t generation; /* how often the member has changed its hardware */
+	uint64_t hardware;   /* a hash, which tells two clones of one original apart */
+};
+
+struct machine_table {
+	unsigned count;
+	struct machine machines[MACHINES_MAX];
+};
+
+/* Moves NODE to HARDWARE, in its next generation. -E2BIG. */
+MUST_CHECK int machine_table_advance(struct machine_table *table, uint32_t node, uint64_t hardware);
+/* Whether KNOWN shows that another machine has replaced the one that CLAIMED names for NODE. */
+bool machine_table_refutes(const struct machine_table *known, const struct machine_table *claimed,
+			   uint32_t node);
+/* Takes the later generations of FROM. Returns 1 if there were any. -E2BIG. */
+MUST_CHECK int machine_table_merge(struct machine_table *table, const struct machine_table *from);
+
+MUST_CHECK int machine_table_write(const struct machine_table *table, struct buf *out);
+MUST_CHECK int machine_table_read(struct slice in, struct machine_table *ret); /* -EBADMSG */
+
+/* A missing file is an empty table. -EBADMSG. */
+MUST_CHECK int machine_table_load(const struct identity *identity, struct machine_table *ret,
+				  struct reterr *err);
+/* Durable on return. */
+MUST_CHECK int machine_table_save(const struct identity *identity,
+				  const struct machine_table *table, struct reterr *err);
+
+#endif

@@ -1,0 +1,82 @@
+/*
+ * Refuses a machine whose clone has replaced it. Both ends of a consensus connection have each other's
+ * machine table: they exchange it first, and a member whose table changes makes its peers reconnect.
+ */
+#include <errno.h>
+
+#include "cluster/running.h"
+
+static void shut_if_outdated(struct link *link, const struct link *informant)
+{
+	if (link && link != informant && link->has_machines)
+		link->ops->shut(link);
+}
+
+/* Under LOCK. Returns 1 if the table has changed. */
+static int learn(struct cluster *cluster, const struct link *link, struct slice encoded,
+		 struct reterr *err)
+{
+	struct machine_table theirs;
+
+	if (machine_table_read(encoded, &theirs) < 0)
+		return reterr_set(err, -EPROTO, "member %u has sent a malformed message",
+				  link->peer);
+	if (machine_table_refutes(&theirs, &cluster->machines, cluster->identity.node))
+		return reterr_set(
+			err, -EPROTO,
+			"a clone of this machine has replaced it as member %u, so it gets "
+			"no new data. Delete this store, and let an empty one join",
+			cluster->identity.node);
+	if (machine_table_refutes(&cluster->machines, &theirs, link->peer))
+		return reterr_set(err, -EPROTO,
+				  "member %u has moved to new hardware, so another copy of it is "
+				  "refused, as is an older version of protofs. Stop that copy",
+				  link->peer);
+	const int r = machine_table_merge(&cluster->machines, &theirs);
+	if (r == 0)
+		return 0;
+	for (struct peer_server *server = cluster->servers; server; server = server->next)
+		shut_if_outdated(server->link, link);
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		shut_if_outdated(cluster->clients[i].link, link);
+	return r < 0 ? reterr_set(err, -EPROTO, "too many members have changed their hardware") : r;
+}
+
+int machines_record(struct cluster *cluster, const struct link *link, struct slice table,
+		    struct reterr *err)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	int r = learn(cluster, link, table, err);
+	if (r >= 0) /* an earlier save may have failed */
+		r = machine_table_save(&cluster->identity, &cluster->machines, err);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return r;
+}
+
+int machines_exchange(struct cluster *cluster, struct link *link, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
+	struct message message = {.type = MESSAGE_MACHINES};
+	struct reterr unsaved = {0};
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	int r = machine_table_write(&cluster->machines, &bytes);
+	link->has_machines = true;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (r == 0 && link->version >= MESSAGE_VERSION_MACHINES) {
+		r = frame_send(link, &message, buf_slice(&bytes), err);
+		if (r == 0)
+			r = frame_receive(link, LINK_SILENCE_MS, &bytes, &message, err);
+	}
+	if (r < 0)
+		return r;
+	if (message.type != MESSAGE_MACHINES)
+		return reterr_set(err, -EPROTO, "member %u has not named its machine", link->peer);
+	(void)pthread_mutex_lock(&cluster->lock);
+	r = learn(cluster, link, message.tail, err);
+	/* Safety rests on machines_record(), so a member with a full disk may still connect. */
+	if (r > 0 && machine_table_save(&cluster->identity, &cluster->machines, &unsaved) < 0)
+		cluster_report(cluster, &unsaved);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return r < 0 ? r : 0;
+}
