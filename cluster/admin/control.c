@@ -67,7 +67,7 @@ static int serve_promote(struct service *service, struct reterr *err)
 	    buf_printf(
 		    service->answer,
 		    "member %" PRIu32
-		    " has no `protofs run` ready for a command of the last leader, "
+		    " has not yet reported a `protofs run` for a command of the last leader, "
 		    "so it may hand over again in a few seconds. Start one there, or set run_handover=no",
 		    node) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
