@@ -1,7 +1,16 @@
 # shellcheck shell=bash
 # ./dev torture [MINUTES] [OPTION...]: the long form of the fault-injection tests; see tests/torture/README.md.
 
+# ./dev torture boot: the package in a virtual machine.
+torture_boot() {
+	need build guest
+	need_fuse
+	"$root/dev" package
+	PROTOFS=$root/build/release/bin/protofs exec python3 -B tests/torture/boot.py "$@" build/release/packages/protofs_*.deb
+}
+
 main() {
+	[[ ${1-} != boot ]] || torture_boot "${@:2}"
 	need build torture
 	need_fuse
 	build dev

@@ -23,6 +23,7 @@ declare -A installed_groups=(
 	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
 	[package]="file dpkg-dev"
+	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot, so not in "all"
 	[ceph]="openssl"
 	[swift]=""
 	[haproxy]=""
