@@ -23,18 +23,18 @@ static unsigned index_of(const struct machine_table *table, uint32_t node)
 	return i;
 }
 
-static struct machine get(const struct machine_table *table, uint32_t node)
+static struct machine_entry get(const struct machine_table *table, uint32_t node)
 {
 	const unsigned i = index_of(table, node);
 
-	return i < table->count ? table->machines[i] : (struct machine){.node = node};
+	return i < table->count ? table->machines[i] : (struct machine_entry){.node = node};
 }
 
-static int put(struct machine_table *table, struct machine machine)
+static int put(struct machine_table *table, struct machine_entry machine)
 {
 	const unsigned i = index_of(table, machine.node);
 
-	if (i >= MACHINES_MAX)
+	if (i >= MACHINE_TABLE_MAX)
 		return -E2BIG;
 	table->machines[i] = machine;
 	table->count += i == table->count;
@@ -43,13 +43,13 @@ static int put(struct machine_table *table, struct machine machine)
 
 int machine_table_advance(struct machine_table *table, uint32_t node, uint64_t hardware)
 {
-	return put(table, (struct machine){node, get(table, node).generation + 1, hardware});
+	return put(table, (struct machine_entry){node, get(table, node).generation + 1, hardware});
 }
 
 bool machine_table_refutes(const struct machine_table *known, const struct machine_table *claimed,
 			   uint32_t node)
 {
-	const struct machine fact = get(known, node), claim = get(claimed, node);
+	const struct machine_entry fact = get(known, node), claim = get(claimed, node);
 
 	return fact.generation > claim.generation ||
 	       (fact.generation == claim.generation && fact.hardware != claim.hardware);
@@ -60,7 +60,7 @@ int machine_table_merge(struct machine_table *table, const struct machine_table 
 	int changed = 0;
 
 	for (unsigned i = 0; i < from->count; i++) {
-		const struct machine machine = from->machines[i];
+		const struct machine_entry machine = from->machines[i];
 		if (machine.generation <= get(table, machine.node).generation)
 			continue;
 		if (put(table, machine) < 0)
@@ -91,8 +91,9 @@ int machine_table_read(struct slice in, struct machine_table *ret)
 
 	while (in.size > 0)
 		if (slice_take(&in, ENTRY_SIZE, &entry) < 0 ||
-		    put(&table, (struct machine){load_le32(entry.data), load_le32(entry.data + 4),
-						 load_le64(entry.data + 8)}) < 0)
+		    put(&table,
+			(struct machine_entry){load_le32(entry.data), load_le32(entry.data + 4),
+					       load_le64(entry.data + 8)}) < 0)
 			return -EBADMSG;
 	*ret = table;
 	return 0;

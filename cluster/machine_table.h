@@ -7,9 +7,9 @@
 
 #include "cluster/transport/identity.h"
 
-enum { MACHINES_MAX = 256, MACHINE_TABLE_SIZE_MAX = 8192 };
+enum { MACHINE_TABLE_MAX = 256, MACHINE_TABLE_SIZE_MAX = 8192 };
 
-struct machine {
+struct machine_entry {
 	uint32_t node;
 	uint32_t generation; /* how often the member has changed its hardware */
 	uint64_t hardware;   /* a hash, which tells two clones of one original apart */
@@ -17,7 +17,7 @@ struct machine {
 
 struct machine_table {
 	unsigned count;
-	struct machine machines[MACHINES_MAX];
+	struct machine_entry machines[MACHINE_TABLE_MAX];
 };
 
 /* Moves NODE to HARDWARE, in its next generation. -E2BIG. */

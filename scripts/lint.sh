@@ -48,8 +48,8 @@ lint_shell() {
 	for script in scripts/*.sh; do
 		printf 'source %s\n' dev "$script" | shellcheck --shell bash --external-sources --check-sourced - || return
 	done
-	find packaging tests bench docker \( -name '*.sh' -o -name '*.bash' \) \
-		-exec shellcheck .ci/run packaging/{mount,umount}.protofs packaging/protofs-generator packaging/deb/* {} +
+	shellcheck .ci/run packaging/{mount,umount}.protofs packaging/protofs-generator packaging/deb/* || return
+	find packaging tests bench docker \( -name '*.sh' -o -name '*.bash' \) -exec shellcheck {} +
 }
 
 # Tests need no annotations. The test modules that the benchmarks import are checked only at their call sites.

@@ -29,9 +29,9 @@ START_TEST(only_whole_entries_are_read)
 	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
 	struct machine_table table = {0}, copy = {0};
 
-	for (uint32_t node = 1; node <= MACHINES_MAX; node++)
+	for (uint32_t node = 1; node <= MACHINE_TABLE_MAX; node++)
 		ck_assert_int_eq(machine_table_advance(&table, node, UINT64_MAX - node), 0);
-	ck_assert_int_eq(machine_table_advance(&table, MACHINES_MAX + 1, 1), -E2BIG);
+	ck_assert_int_eq(machine_table_advance(&table, MACHINE_TABLE_MAX + 1, 1), -E2BIG);
 	ck_assert_int_eq(machine_table_write(&table, &bytes), 0);
 	for (struct slice part = {.data = bytes.data}; part.size < 50; part.size++)
 		ck_assert_int_eq(machine_table_read(part, &copy), part.size & 15 ? -EBADMSG : 0);
