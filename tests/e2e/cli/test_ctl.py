@@ -20,7 +20,8 @@ def the_directory():
     with Store() as store, store.mount() as mnt:
         st = os.stat(mnt / ".ctl")
         check_eq(oct(stat.S_IMODE(st.st_mode)), oct(0o700), "mode of .ctl")
-        check_eq(sorted(os.listdir(mnt / ".ctl")), sorted(TEXTS + COMMANDS + ["run", "supervisors", "config"]), "names: no upload, no peers")
+        check_eq(sorted(os.listdir(mnt / ".ctl")), sorted(TEXTS + COMMANDS + ["run", "supervisors", "config"]),
+                 "names: no upload, no peers")
         for name in TEXTS + COMMANDS:
             st = os.stat(mnt / f".ctl/{name}")
             check_eq(st.st_size, 0, f"size of {name}")
