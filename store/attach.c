@@ -146,11 +146,10 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 	return attach_explain(store, &bucket, *ret, err);
 }
 
-static void warn_of_bucket(const struct settings *settings, const char *verb, const char *why)
+static void warn_of_bucket(const struct settings *settings, const char *what, const char *why)
 {
-	log_warning("cannot %s the bucket '%s': %s. Nothing is uploaded%s until that is fixed",
-		    verb, settings->cloud, why,
-		    settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+	log_warning("%s '%s': %s. Nothing is uploaded%s until that is fixed", what, settings->cloud,
+		    why, settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
 }
 
 static int warn(void *arg, struct reterr *err)
@@ -163,11 +162,11 @@ static int warn(void *arg, struct reterr *err)
 
 	const int r = run_probe(probe, &store, &decision, &denial, err);
 	if (denial.code)
-		warn_of_bucket(probe->settings, "write to", denial.text);
+		warn_of_bucket(probe->settings, "cannot write to the bucket", denial.text);
 	if (r == 0 || r == -ECANCELED)
 		return 0;
 	if (decision.found == CASE_UNREADABLE)
-		warn_of_bucket(probe->settings, "access", store_why(err, r));
+		warn_of_bucket(probe->settings, "cannot access the bucket", store_why(err, r));
 	else if (probe->purpose == STORE_ATTACH_SHARED)
 		return 0;
 	else if (store.role == ATTACH_NEW_STORE)
