@@ -1,5 +1,6 @@
 /* The cluster's surroundings: links with delays and partitions, and each member's election state. */
 #include "cluster/commit_file.h"
+#include "cluster/machine_table.h"
 #include "tests/system/world.h"
 #include "tests/system/wrap.h"
 #include "tests/unit/cluster/memory_net.h"
@@ -45,6 +46,16 @@ WRAP(commit_file_write, const struct identity *identity, const struct commit_rec
 	(void)err;
 	if (flush)
 		records[identity->node - 1] = *record;
+	return 0;
+}
+
+/* No member changes its hardware. */
+WRAP(machine_table_load, const struct identity *identity, struct machine_table *ret,
+     struct reterr *err)
+{
+	(void)identity;
+	(void)err;
+	*ret = (struct machine_table){0};
 	return 0;
 }
 
