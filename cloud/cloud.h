@@ -354,6 +354,8 @@ struct uploader_member {
 	bool forced; /* it leads without an election, so it may lack what its cluster has uploaded */
 	/* Limits uploads to what a majority has, so every later leader has it too. Borrowed. */
 	struct remote_keeper *majority;
+	/* Optional: for how long a successor may have led without this store's knowledge. */
+	uint64_t (*isolated_ms)(struct remote_keeper *majority);
 	/*
 	 * Optional; replaces the source's FENCE. SUPERSEDED: the remote's owner is a later leader of
 	 * this cluster. No lock is held.

@@ -263,6 +263,19 @@ static void stop(struct remote_keeper *keeper)
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
+uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier)
+{
+	struct cluster *cluster = cluster_of(barrier);
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const uint64_t now_ms = clock_now_ms();
+	const uint64_t silent_ms = now_ms - core_majority_followed_ms(&cluster->core, now_ms);
+	const bool isolated = cluster->core.phase != CORE_LEADER ||
+			      silent_ms >= cluster->core.election_ms;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return isolated ? silent_ms : 0;
+}
+
 void barrier_init(struct cluster *cluster)
 {
 	static const struct remote_keeper_ops ops = {

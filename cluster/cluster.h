@@ -88,6 +88,8 @@ void cluster_detach(struct cluster *cluster);
 
 /* The durability barrier "quorum", for the leader's fsync. Lives as long as CLUSTER. */
 struct remote_keeper *cluster_barrier(struct cluster *cluster);
+/* For how long no majority has followed, if there may be a successor by now; else 0. */
+uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);

@@ -61,6 +61,7 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 	const struct uploader_member member = {.cluster = *leader->id,
 					       .term = status.term,
 					       .alone = leader->alone,
+					       .isolated_ms = cluster_barrier_isolated_ms,
 					       .majority = cluster_barrier(leader->cluster),
 					       .fence = fence,
 					       .fence_arg = leader};

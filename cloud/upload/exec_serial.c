@@ -105,6 +105,9 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 	switch ((int)step->kind) {
 	case UPLOAD_SCAN:
 		ret->r = upload_run_scan(io, &plan->source.scan, plan->member.majority);
+		if (plan->member.isolated_ms)
+			plan->source.scan.isolated_ms =
+				plan->member.isolated_ms(plan->member.majority);
 		ret->local = ret->r < 0;
 		break;
 	case UPLOAD_UNPIN:

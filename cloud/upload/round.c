@@ -328,13 +328,24 @@ void upload_aim_again(struct upload_plan *plan, uint64_t now_ms)
 		aim(plan);
 }
 
+/* An isolated leader lacks what a successor has acknowledged, so its state is as old as its isolation. */
+static uint64_t date_point(const struct upload_plan *plan)
+{
+	const uint64_t taken_ns = plan->source.scan.point_ns, last_ns = plan->chain.point_ns;
+	const uint64_t isolated_ns = plan->source.scan.isolated_ms * NS_PER_MS;
+
+	if (taken_ns < last_ns) /* the clock was set back */
+		return taken_ns;
+	return taken_ns - last_ns > isolated_ns ? taken_ns - isolated_ns : last_ns;
+}
+
 static void open_round(struct upload_plan *plan, uint64_t now_ms)
 {
 	aim(plan);
 	plan->round.open = true;
 	plan->round.scan = plan->source.scans;
 	plan->round.began_ms = plan->source.scan.began_ms;
-	plan->round.point_ns = plan->source.scan.point_ns;
+	plan->round.point_ns = date_point(plan);
 	plan->round.later_ms = 0;
 	plan->round.root = plan->source.root;
 	plan->round.tick_ms = now_ms;

@@ -108,6 +108,7 @@ struct peer {
 	bool in_sync;      /* has the current point, so it counts for an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
 	uint64_t sent_ms;
+	uint64_t followed_ms;      /* its last reply as a follower, in any term */
 	uint64_t follows_until_ms; /* its last reply as a follower, plus the election timeout */
 	bool inventoried;          /* its inventory has arrived at least once in this term */
 	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
@@ -380,6 +381,8 @@ bool core_peer_is_stuck(const struct peer *peer);
 uint32_t core_take_successor(struct core *core);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
+/* When a majority last followed this member: NOW_MS for a sole voter, 0 if never. */
+uint64_t core_majority_followed_ms(const struct core *core, uint64_t now_ms);
 /* Whether the reachable peers form a majority without this member. */
 bool core_others_can_elect(const struct core *core);
 

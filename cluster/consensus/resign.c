@@ -127,9 +127,31 @@ static void check_quorum(struct core *core)
 		core_resign(core, CORE_NO_QUORUM);
 }
 
+static bool majority_followed_since(const struct core *core, uint64_t since_ms)
+{
+	unsigned count = core_is_voter(core, core->node);
+
+	for (const struct peer *peer = core->peers; peer < core->peers + MEMBERS_MAX; peer++)
+		count += peer->followed_ms >= since_ms && core_is_voter(core, peer->node);
+	return count >= cluster_config_majority(&core->state.config);
+}
+
+uint64_t core_majority_followed_ms(const struct core *core, uint64_t now_ms)
+{
+	uint64_t latest_ms = majority_followed_since(core, now_ms) ? now_ms : 0;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		const uint64_t followed_ms = core->peers[i].followed_ms;
+		if (followed_ms > latest_ms && followed_ms < now_ms &&
+		    majority_followed_since(core, followed_ms))
+			latest_ms = followed_ms;
+	}
+	return latest_ms;
+}
+
 void core_peer_follows(struct core *core, struct peer *peer)
 {
-	peer->heard_ms = core->now_ms;
+	peer->heard_ms = peer->followed_ms = core->now_ms;
 	peer->follows_until_ms = core->now_ms + core->election_ms;
 }
 

@@ -56,6 +56,7 @@ static void start_upload(struct machine *m, struct segment_source *source, uint6
 						 .term = term,
 						 .alone = true, /* so it may fill an empty bucket */
 
+						 .isolated_ms = cluster_barrier_isolated_ms,
 						 .majority = cluster_barrier(d->cluster)};
 		engine_set_keeper(d->engine, options.member.majority);
 	}
