@@ -61,7 +61,8 @@ class Machine:
                                            preexec_fn=die_with_parent)
 
     def start(self, *flags):
-        self.spawn("mount", "-f", self.target, self.mnt, *self.flags, *flags)
+        """Access times are changes that the model does not track: unsent ones can prevent a take-back."""
+        self.spawn("mount", "-f", self.target, self.mnt, "-o", "noatime", *self.flags, *flags)
 
     def comes_up(self):
         until(lambda: self.daemon.poll() is not None or os.path.exists(f"{self.mnt}/.ctl"), f"{self.name} mounts or refuses")
