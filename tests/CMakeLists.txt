@@ -76,7 +76,8 @@ endif()
 set(one_thread codec.* status.* cloud.attach.* cloud.codec.* cloud.keys.* cloud.manifest.* cluster.consensus.*
 	cluster.coordinator.coordinator cloud.s3.parse cloud.s3.store
 	"cloud.upload.uploader_(claims|crash|members|plan|points|remove|two)"
-	engine.meta.catalogue_faults engine.rootlog.faults engine.rootlog.truncate fs.core.node tree.model tree.space)
+	engine.meta.catalogue_faults engine.rootlog.faults engine.rootlog.truncate engine.bad_sector engine.fsck.*
+	fs.core.node tree.damage tree.model tree.space)
 list(JOIN one_thread "|" one_thread)
 add_custom_target(sanitized_programs)
 foreach(module IN LISTS modules)
@@ -155,7 +156,7 @@ set(smoke backup_restore client cloud_back cluster concurrent)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
-set(long atoms_in backup_restore cli client_kill9 cloud_file cluster_faults cluster_pause containers damage
+set(long atoms_in backup_restore cli client_kill9 cloud_file cluster cluster_faults cluster_pause containers damage
 	earlier_versions encryption kill9_rounds model mutation power sim system tools tree)
 
 # protofs_script(<label> <name> <labels> <command>...)
