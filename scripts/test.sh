@@ -106,7 +106,7 @@ build_ahead() {
 	build tsan sanitized_programs
 }
 
-# Runs what the short run has left, so that no case runs twice. Its end-to-end cases use the release build.
+# Runs what the short run has skipped, or could not check without root. Its end-to-end cases use the release build.
 test_rest() {
 	local builder left
 	[[ -e $deferred/.complete ]] || die "test: the short run has not finished. Run ./dev test first, or ./dev test --full"
