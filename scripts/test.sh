@@ -161,7 +161,7 @@ main() {
 		say "This takes about 40 minutes on two idle processors"
 		test_short
 		outcomes=("${outcomes[@]/#dev=/short=}")
-		test_rest
+		[[ ! -e $deferred/.complete ]] || test_rest # the summary reports a failed build
 		;;
 	-*) die "test: unknown option \"$1\"; see ./dev help" ;;
 	*) test_one "$@" ;;
