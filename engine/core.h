@@ -117,7 +117,7 @@ struct engine_segment {
 	uint64_t sealed;
 	uint64_t created_ns, modified_ns;
 	uint64_t born_root;
-	/* witness.c: required length, and by which root (0: catalogue) */
+	/* recover_roots.c: required length, and by which root (0: catalogue) */
 	uint64_t needed, needed_by;
 	uint64_t writers_gone_ms; /* when the last writer left, or the last append came */
 	struct frame_scan frames; /* of all accepted bytes; valid in LOADED_FRAMES */
@@ -417,7 +417,7 @@ void segment_set_emptied(struct engine_segment *segment);
 MUST_CHECK int restore_tail_probe(struct engine_segment *segment, uint64_t length,
 				  struct reterr *err);
 
-/* ---- witness.c ------------------------------------------------------------------------------- */
+/* ---- recover_roots.c ------------------------------------------------------------------------- */
 
 /* Checks roots against recovered segments, and records missing bytes. 1: the last root is torn. */
 MUST_CHECK int witness_check(struct engine *e);

@@ -3,7 +3,7 @@
  *
  *  1. For each segment that the catalogue lists as open, the parts without a valid table are
  *     scanned in order (part/scan.c). Nothing is written yet.
- *  2. The roots are checked (witness.c): the last may be a torn publication, and the others prove
+ *  2. The roots are checked (recover_roots.c): the last may be a torn publication, and the others prove
  *     that certain bytes were durable.
  *  3. Corruption, or missing durable bytes, leaves the store unchanged and read-only.
  *  4. Otherwise a torn root is dropped and the scanned parts are sealed. Later bytes go to new
