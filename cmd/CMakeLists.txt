@@ -2,7 +2,7 @@
 protofs_module(cmd MODULES admin daemon)
 
 # liburing has no function that tells.
-set_source_files_properties(version.c PROPERTIES
+set_source_files_properties(maintenance/version.c PROPERTIES
 	COMPILE_DEFINITIONS PROTOFS_URING_VERSION="${URING_VERSION}")
 
 protofs_sources(main others)

@@ -25,7 +25,7 @@ LAYERS = """
     store/config store
     daemon
     admin/target admin/backup admin/check
-    cmd
+    cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
 """.split()
 MODULES = {layer.split("/")[0] for layer in LAYERS}
 

@@ -136,7 +136,7 @@ struct remote_reader *bucket_reader(void)
 	return &reader;
 }
 
-/* ---- Cloning, as cmd/clone.c does it ---- */
+/* ---- Cloning, as cmd/backup/clone.c does it ---- */
 
 static void inherit(struct engine *engine, const struct restore_segment *segment, uint64_t epoch)
 {

@@ -1,0 +1,73 @@
+/* protofs cat: prints an atom. */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "admin/target/target.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "store/store.h"
+
+struct cat {
+	const char *slots[2]; /* WHERE POINTER */
+	enum target_form form;
+};
+
+static const struct argp_option cat_options[] = {
+	{"json", 'j', NULL, 0, "As JSON: JSON and MessagePack pretty, other bytes as base64", 0},
+	{"frame", 'F', NULL, 0, "With the frame's header, byte for byte as it is stored", 0},
+	{0},
+};
+
+static void set_form(struct argp_state *state, enum target_form form)
+{
+	struct cat *cat = state->input;
+	if (cat->form != TARGET_PAYLOAD && cat->form != form)
+		argp_error(state, "either --json or --frame");
+	cat->form = form;
+}
+
+static error_t parse_cat(int key, char *arg, struct argp_state *state)
+{
+	struct cat *cat = state->input;
+	switch (key) {
+	case 'j':
+		set_form(state, TARGET_JSON);
+		return 0;
+	case 'F':
+		set_form(state, TARGET_FRAME);
+		return 0;
+	default:
+		return args_positional(state, key, arg, cat->slots, ARRAY_SIZE(cat->slots));
+	}
+}
+
+int subcommand_cat(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = cat_options,
+		.parser = parse_cat,
+		.args_doc = "WHERE POINTER",
+		.doc = "Print the atom that POINTER, <uuid>/<offset>, points to.",
+	};
+	struct engine_pointer pointer;
+	struct reterr err = {0};
+	struct cat cat = {0};
+	struct target *target;
+
+	args_parse(&argp, argc, argv, &cat);
+	if (text_parse_pointer(cat.slots[1], &pointer) < 0) {
+		log_error("'%s' is not a pointer: <uuid>/<offset>", cat.slots[1]);
+		return EXIT_CODE_USAGE;
+	}
+	int code = target_open_for(cat.slots[0], TARGET_READ, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	int r = target->ops->cat(target, &pointer, cat.form, STDOUT_FILENO, &err);
+	if (r < 0)
+		log_error("cannot print atom %s of '%s': %s", cat.slots[1], target->path,
+			  store_why(&err, r));
+	target_close(target);
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

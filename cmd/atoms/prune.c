@@ -1,0 +1,193 @@
+/* protofs prune: drops old roots. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "admin/target/target.h"
+#include "base/clock.h"
+#include "base/digits.h"
+#include "base/json_writer.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
+
+struct prune {
+	const char *target;
+	const char *keep;    /* as given */
+	uint64_t keep_count; /* 0: by age */
+	uint64_t keep_age_ms;
+	bool yes;
+	bool json;
+};
+
+static const struct argp_option prune_options[] = {
+	{"keep-roots", 'k', "N|AGE", 0,
+	 "Keep the newest N roots, or those of the last AGE: 30d, 12h, 2w", 0},
+	{"yes", 'y', NULL, 0, "Do it; without it, only say what would be dropped", 0},
+	{"json", 'j', NULL, 0, "Print JSON", 0},
+	{0},
+};
+
+/* "m" means months to other tools. */
+static void warn_about_minutes(const char *age)
+{
+	size_t digits = strspn(age, "0123456789. ");
+	if (strcmp(age + digits, "m") == 0)
+		(void)fprintf(
+			stderr,
+			"protofs: --keep-roots %s means minutes; for months, write days: 180d\n",
+			age);
+}
+
+static error_t parse_prune(int key, char *arg, struct argp_state *state)
+{
+	struct prune *prune = state->input;
+	switch (key) {
+	case 'k':
+		prune->keep = arg;
+		if (digits_parse(arg, &prune->keep_count) == 0) {
+			if (prune->keep_count == 0)
+				argp_error(state,
+					   "the newest root is always kept: N is 1 at least");
+		} else {
+			prune->keep_age_ms =
+				args_value(state, "--keep-roots", VALUE_AGE, arg, 0, UINT64_MAX);
+			warn_about_minutes(arg);
+		}
+		return 0;
+	case 'y':
+		prune->yes = true;
+		return 0;
+	case 'j':
+		prune->json = true;
+		return 0;
+	case ARGP_KEY_END:
+		if (!prune->keep)
+			argp_error(state, "--keep-roots=N|AGE is missing");
+		return args_positional(state, key, arg, &prune->target, 1);
+	default:
+		return args_positional(state, key, arg, &prune->target, 1);
+	}
+}
+
+/* Finds the first root in [SEQ, END), skipping those that a repair discarded. -ENOENT if none. */
+static int next_kept(struct target *target, uint64_t seq, uint64_t end, struct engine_root *ret,
+		     struct reterr *err)
+{
+	int r = -ENOENT;
+	for (; r == -ENOENT && seq < end; seq++)
+		r = target->ops->root(target, seq, ret, err);
+	return r;
+}
+
+/* Bisects for the oldest root at or after TIME_NS, or else the newest. Root times are monotonic. */
+static int first_since(struct target *target, uint64_t time_ns, uint64_t first, uint64_t last,
+		       uint64_t *ret, struct reterr *err)
+{
+	while (first < last) {
+		uint64_t middle = first + (last - first) / 2;
+		struct engine_root root;
+		int r = next_kept(target, middle, last, &root, err);
+		if (r < 0 && r != -ENOENT)
+			return r;
+		if (r == 0 && root.time_ns < time_ns)
+			first = root.seq + 1;
+		else
+			last = middle;
+	}
+	*ret = first;
+	return 0;
+}
+
+struct kept {
+	uint64_t from;  /* the oldest one's seq */
+	uint64_t count; /* by age, includes discarded roots: reading each is too slow */
+};
+
+/*
+ * Selects the newest COUNT roots. Gaps in the numbering do not count: hundreds of numbers may be
+ * missing before a root that was restored from the cloud.
+ */
+static int keep_newest(struct target *target, uint64_t count, uint64_t first, uint64_t last,
+		       struct kept *ret, struct reterr *err)
+{
+	struct kept kept = {.from = last + 1};
+	struct engine_root root;
+
+	while (kept.count < count && kept.from > first) {
+		int r = target->ops->root(target, --kept.from, &root, err);
+		if (r < 0 && r != -ENOENT)
+			return r;
+		kept.count += r == 0;
+	}
+	*ret = kept;
+	return 0;
+}
+
+static int keep_since(struct target *target, uint64_t age_ms, uint64_t first, uint64_t last,
+		      struct kept *ret, struct reterr *err)
+{
+	uint64_t now_ns = clock_wall_ns();
+	uint64_t age_ns = age_ms < now_ns / 1000000 ? age_ms * 1000000 : now_ns;
+
+	int r = first_since(target, now_ns - age_ns, first, last, &ret->from, err);
+	if (r == 0)
+		ret->count = last - ret->from + 1;
+	return r;
+}
+
+static int drop(struct target *target, const struct prune *prune, struct reterr *err)
+{
+	uint64_t first, last, dropped = 0;
+	struct kept kept = {0};
+
+	int r = target->ops->roots(target, &first, &last, err);
+	if (r == 0 && last != 0)
+		r = prune->keep_count
+			    ? keep_newest(target, prune->keep_count, first, last, &kept, err)
+			    : keep_since(target, prune->keep_age_ms, first, last, &kept, err);
+	if (r == 0)
+		r = target->ops->prune(target, kept.from, !prune->yes, &dropped, err);
+	if (r < 0)
+		return r;
+	if (prune->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "dropped", dropped);
+		json_name_uint(&w, "kept", kept.count);
+		json_name_bool(&w, "done", prune->yes);
+		json_line_end(&w);
+	} else {
+		(void)printf("%" PRIu64 " roots %s, %" PRIu64 " kept\n", dropped,
+			     prune->yes ? "dropped" : "would be dropped", kept.count);
+	}
+	if (!prune->yes && dropped)
+		log_info("--yes drops them");
+	return 0;
+}
+
+int subcommand_prune(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = prune_options,
+		.parser = parse_prune,
+		.args_doc = "WHERE --keep-roots=N|AGE",
+		.doc = "Drop old roots, so that the store can no longer be read as it was at them. The "
+		       "newest root is always kept.\v"
+		       "Without --yes nothing is changed.",
+	};
+	struct prune prune = {0};
+	struct reterr err = {0};
+	struct target *target;
+
+	args_parse(&argp, argc, argv, &prune);
+	int code = target_open_for(prune.target, prune.yes ? TARGET_WRITE : TARGET_READ, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	int r = drop(target, &prune, &err);
+	if (r < 0)
+		log_error("cannot prune '%s': %s", target->path, store_why(&err, r));
+	target_close(target);
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

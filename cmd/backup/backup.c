@@ -1,0 +1,120 @@
+/* protofs backup: the arguments and the summary of an incremental online backup. */
+#include "admin/backup/backup.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "admin/backup/backup_note.h"
+#include "base/json_writer.h"
+#include "base/utc.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/locate.h"
+#include "store/store.h"
+
+struct backup {
+	const char *slots[2]; /* WHERE DIR */
+	struct backup_options options;
+	bool json;
+};
+
+static const struct argp_option backup_options[] = {
+	{"verify", 'V', NULL, 0, "Verify the whole copy, not only new data, and repair it", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{0},
+};
+
+static error_t parse_backup(int key, char *arg, struct argp_state *state)
+{
+	struct backup *backup = state->input;
+	switch (key) {
+	case 'V':
+		backup->options.verify = true;
+		return 0;
+	case 'j':
+		backup->json = true;
+		return 0;
+	default:
+		return args_positional(state, key, arg, backup->slots, ARRAY_SIZE(backup->slots));
+	}
+}
+
+static void print_summary(const struct backup *backup, const struct backup_result *result)
+{
+	char bytes[TEXT_SIZE_LENGTH], copied[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
+
+	if (backup->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "root", result->root.seq);
+		json_name_uint(&w, "segments", result->segments);
+		json_name_uint(&w, "bytes", result->bytes);
+		json_name_uint(&w, "copied", result->copied);
+		json_name_string(&w, "time", utc_format(result->time_ns, time));
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("%" PRIu64 " segments, %s, of which %s were copied; ", result->segments,
+		     text_size(result->bytes, bytes), text_size(result->copied, copied));
+	if (result->root.seq)
+		(void)printf("root %" PRIu64 "\n", result->root.seq);
+	else
+		(void)puts("no root yet");
+}
+
+/* Whether DIR lies in WHERE, or in the store that is mounted there. */
+static bool is_inside(const char *dir, const char *where)
+{
+	char *real_dir = realpath(dir, NULL), *real_where = NULL;
+	struct mountinfo mount;
+
+	bool inside = real_dir && locate_path(where, &real_where, NULL) == 0 &&
+		      mountinfo_is_below(real_dir, real_where);
+	if (!inside && real_dir && locate_mount(where, &mount, NULL) == 0) {
+		inside = mountinfo_is_below(real_dir, mount.source) ||
+			 mountinfo_is_below(real_dir, mount.mountpoint);
+		mountinfo_done(&mount);
+	}
+	free(real_dir);
+	free(real_where);
+	return inside;
+}
+
+int subcommand_backup(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = backup_options,
+		.parser = parse_backup,
+		.args_doc = "WHERE DIR",
+		.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
+		       " backup there is updated incrementally.\vAll data is verified, and "
+		       "new data is read back. Restore it with `protofs restore`, or by "
+		       "copying it into wal/in of a mount.",
+	};
+	struct backup backup = {0};
+	struct backup_result result;
+	struct reterr err = {0};
+	struct target *target;
+
+	args_parse(&argp, argc, argv, &backup);
+	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
+	if (r == 0)
+		r = backup_note_encryption(backup.slots[0], backup.slots[1], &err);
+	if (r < 0)
+		log_error("cannot back up '%s' to '%s': %s", backup.slots[0], backup.slots[1],
+			  store_why(&err, r));
+	else
+		print_summary(&backup, &result);
+	if (r == 0 && is_inside(backup.slots[1], backup.slots[0]))
+		log_warning(
+			"'%s' lies inside the store that it backs up, and would be lost with it",
+			backup.slots[1]);
+	target_close(target);
+	return r < 0 || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

@@ -1,0 +1,408 @@
+/*
+ * protofs clone: creates a store from a bucket's manifests. The store records the segments, their
+ * lengths and the root, and fetches data on demand.
+ */
+#include "cmd/backup/clone.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <protofs/block_store.h>
+
+#include "admin/backup/restore_from.h"
+#include "base/json_writer.h"
+#include "base/layout.h"
+#include "base/utc.h"
+#include "cloud/cloud.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "engine/engine.h"
+#include "engine/follow.h"
+#include "fs/fs.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "status/cloud.h"
+#include "store/bucket_keys.h"
+#include "store/catch_up.h"
+#include "store/clone_fetch.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/destination.h"
+#include "store/position.h"
+#include "store/replica.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+enum { OPTION_FULL = 256, OPTION_TAKE_OVER };
+
+struct clone {
+	const char *slots[2]; /* URL STORE */
+	bool full;
+	bool take_over;
+	struct restore_options options;
+	bool json;
+	struct engine_format_options format;
+	struct settings settings;
+	struct key_args keys;
+	struct destination destination;
+	struct restore_point point;
+};
+
+static error_t parse_clone(int key, char *arg, struct argp_state *state)
+{
+	struct clone *clone = state->input;
+	struct reterr err = {0};
+
+	switch (key) {
+	case OPTION_FULL:
+		clone->full = true;
+		return 0;
+	case OPTION_TAKE_OVER:
+		clone->take_over = true;
+		return 0;
+	case 'n':
+		clone->format.node =
+			(uint32_t)args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
+		return 0;
+	case 'a':
+		clone->options.accept = true;
+		return 0;
+	case AT_KEY:
+		clone->options.at_ns = at_argument(state, arg);
+		return 0;
+	case 'j':
+		clone->json = true;
+		return 0;
+	case ARGP_KEY_END:
+		if (clone->options.at_ns && clone->take_over)
+			argp_error(state,
+				   "an earlier state cannot take over its bucket: copy files "
+				   "out of the clone, or restore a backup of it");
+		if (clone->options.accept && clone->take_over)
+			argp_error(state,
+				   "a bucket that has lost something cannot be taken over: "
+				   "restore a backup of the clone, and give it an empty bucket");
+		break;
+	case ARGP_KEY_ARG:
+		if (state->arg_num == 0 && settings_set(&clone->settings, "cloud", arg, &err) < 0)
+			argp_error(state, "%s", err.text);
+		break;
+	default:
+		if (key_args_parse(key, arg, state, &clone->keys) ||
+		    settings_flag(state, key, arg, &clone->settings) == 0)
+			return 0;
+		break;
+	}
+	return args_positional(state, key, arg, clone->slots, ARRAY_SIZE(clone->slots));
+}
+
+/* ---- Building the store ---------------------------------------------------------------------- */
+
+static int inherit(const struct clone *clone, struct engine *e,
+		   const struct restore_segment *segment, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr cause = {0};
+
+	if (segment->length == 0)
+		return 0;
+	(void)uuid_format(&segment->uuid, uuid);
+	const struct manifest_segment entry = {
+		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
+	struct engine_inherited inherited;
+	int r = catch_up_describe(&entry, clone->point.root.node, clone->point.position.epoch,
+				  &inherited, err);
+	if (r < 0)
+		return r;
+	r = engine_inherit(e, &inherited, &cause);
+	if (r < 0)
+		return reterr_set(err, r, "segment %s: %.400s", uuid, store_why(&cause, r));
+	return 0;
+}
+
+static int make_clone(const struct clone *clone, struct engine *e, struct reterr *err)
+{
+	const struct source_root *from = &clone->point.root;
+	struct engine_root root;
+
+	int r = store_segments_root(from, &root, err);
+	if (r == 0 && (clone->options.at_ns || clone->options.accept))
+		r = engine_fix_clone(e, err);
+	if (r < 0)
+		return r;
+	r = engine_make_clone(e, from->seq ? &root : NULL, err);
+	return r == -EINVAL ? -EBADMSG : r; /* the root points outside the segments */
+}
+
+/* Closes STORE, or abandons it if R is an error. */
+static int finish(struct store *store, int r, struct reterr *err)
+{
+	struct reterr cause = {0};
+
+	if (r < 0) {
+		store_abandon(store);
+		return r;
+	}
+	r = store_close(store, &cause);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+}
+
+static int fill(struct clone *clone, struct reterr *err)
+{
+	struct store store;
+
+	int r = store_disk(clone->destination.partial, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open(&store, &(struct engine_options){0}, err);
+	for (size_t i = 0; r == 0 && i < clone->point.segment_count; i++)
+		r = inherit(clone, store.engine, &clone->point.segments[i], err);
+	if (r == 0)
+		r = make_clone(clone, store.engine, err);
+	return finish(&store, r, err);
+}
+
+/* The store holds no data yet, so a failure simply removes it. */
+static int build(struct clone *clone, struct reterr *err)
+{
+	clone->format.block_size = clone->point.block_size;
+	int r = layout_new_uuid(layout_of(&clone->point.owner), &clone->format.store);
+	if (r == 0)
+		r = store_make(clone->destination.partial, &clone->format, err);
+	if (r < 0)
+		return r;
+	r = fill(clone, err);
+	if (r == 0)
+		r = position_save(clone->destination.partial, &clone->point.position, err);
+	if (r == 0)
+		r = bucket_keys_install(clone->destination.partial, &clone->settings, err);
+	if (r == 0)
+		r = settings_save(clone->destination.partial, &clone->settings, err);
+	if (r == 0)
+		r = settings_save_properties(clone->destination.partial, &clone->settings, err);
+	if (r == 0)
+		r = destination_take(&clone->destination, err);
+	if (r < 0)
+		io_remove_tree(clone->destination.partial);
+	return r;
+}
+
+static int find_point(struct clone *clone, struct reterr *err)
+{
+	struct reterr cause = {0};
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(&clone->settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = restore_choose_point(remote, &clone->options, &cause, &clone->point);
+	block_store_free(remote);
+	if (r == -ENOENT)
+		return reterr_set(err, r, "no store was ever uploaded there: %.300s",
+				  store_why(&cause, r));
+	if (r < 0)
+		return reterr_set(err, r, "%s", store_why(&cause, r));
+	if (clone->point.unverifiable > 0)
+		log_warning("%" PRIu64
+			    " bytes cannot be verified: no manifest has their checksum, and "
+			    "the bucket was copied without its object metadata",
+			    clone->point.unverifiable);
+	return 0;
+}
+
+/* ---- Taking over ---------------------------------------------------------------------------- */
+
+int clone_take_over(const char *path, const struct settings *settings, uint64_t manifest,
+		    struct reterr *err)
+{
+	const struct engine_options options = {.take_over = true, .report = log_event};
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = replica_fence_owner(&store, path, settings, manifest, err);
+	if (r == 0)
+		r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_UPLOAD, &options,
+					  err);
+	if (r == 0)
+		r = store_cloud_flush_all(store.cloud, err);
+	return finish(&store, r, err);
+}
+
+/* ---- The subcommand -------------------------------------------------------------------------- */
+
+static void print_summary(const struct clone *clone)
+{
+	const struct restore_point *point = &clone->point;
+	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
+	uint64_t size = 0;
+
+	for (size_t i = 0; i < point->segment_count; i++)
+		size += point->segments[i].length;
+	(void)utc_format(point->root.time_ns, time);
+	if (clone->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", point->segment_count);
+		json_name_uint(&w, "bytes", size);
+		json_name_uint(&w, "manifest", point->manifest);
+		json_name_uint(&w, "root", point->root.seq);
+		json_name_uint(&w, "block_size", point->block_size);
+		json_name_uuid(&w, "owner", &point->owner);
+		json_name_bool(&w, "full", clone->full);
+		json_name_bool(&w, "taken_over", clone->take_over);
+		at_json(&w, "time", point->time_ns);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("%zu segments, %s, as of manifest %" PRIu64 "\n", point->segment_count,
+		     text_size(size, bytes), point->manifest);
+	if (point->root.seq)
+		(void)printf("root %" PRIu64 ", published %s\n", point->root.seq, time);
+	else
+		(void)puts("no root");
+	if (clone->options.at_ns)
+		at_print(point->time_ns);
+}
+
+static int create(struct clone *clone, struct reterr *err)
+{
+	int r = destination_check(clone->slots[1], &clone->destination, err);
+	if (r == 0 && !clone->settings.format.encrypted)
+		r = key_args_unlock(&clone->keys, &clone->settings, err);
+	if (r == 0)
+		r = find_point(clone, err);
+	if (r == 0)
+		r = settings_inherit(&clone->settings, &clone->point.policy, err);
+	if (r == 0)
+		r = build(clone, err);
+	return r;
+}
+
+int clone_store(const char *path, struct settings *settings, const struct key_args *keys,
+		struct reterr *err)
+{
+	struct clone clone = {
+		.slots = {settings->cloud, path}, .settings = *settings, .keys = *keys};
+
+	int r = create(&clone, err);
+	restore_point_done(&clone.point);
+	*settings = clone.settings;
+	return r;
+}
+
+/* Whether STORE exists, and has the same URL. */
+static bool has_same_url(const struct clone *clone)
+{
+	struct settings there = {0};
+	struct reterr err = {0};
+
+	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
+		    strcmp(there.cloud, clone->settings.cloud) == 0 &&
+		    (there.format.encrypted || !clone->keys.encrypt);
+	settings_done(&there);
+	return same;
+}
+
+/* Whether the command asks for the newest state, and STORE is an earlier clone of the URL. */
+static bool is_refreshed(const struct clone *clone)
+{
+	struct store_geometry geometry;
+
+	return !clone->options.at_ns && !clone->options.accept && has_same_url(clone) &&
+	       store_geometry_at(clone->slots[1], &geometry) == 0 && geometry.clone;
+}
+
+static int refresh(struct clone *clone, struct reterr *err)
+{
+	struct store store;
+
+	int r = settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+	if (r == 0)
+		r = store_disk(clone->slots[1], 0, err, &store);
+	if (r < 0)
+		return r;
+	r = replica_refresh(&store, clone->slots[1], &clone->settings, &clone->point, err);
+	return finish(&store, r, err);
+}
+
+static int run(struct clone *clone, struct reterr *err)
+{
+	int r = is_refreshed(clone) ? refresh(clone, err) : create(clone, err);
+	if (r < 0)
+		return r;
+	if (clone->take_over) {
+		r = clone_take_over(clone->slots[1], &clone->settings, clone->point.manifest, err);
+		if (r < 0)
+			log_warning(
+				"'%s' was created, but has not taken over; `protofs mount -o take_over` does it",
+				clone->slots[1]);
+	}
+	if (r == 0 && clone->full) {
+		r = clone_fetch(clone->slots[1], err);
+		if (r < 0)
+			log_warning(
+				"'%s' was created, but its download is incomplete; `protofs clone --full` resumes it",
+				clone->slots[1]);
+	}
+	if (r < 0)
+		return r;
+	print_summary(clone);
+	if (!clone->take_over && !clone->options.at_ns && !clone->options.accept)
+		log_info("'%s' is read-only: mount it with -o follow to keep it up to date, or "
+			 "with -o take_over to write",
+			 clone->slots[1]);
+	return 0;
+}
+
+/* Whether `--full` resumes the download of an existing clone of the same URL. */
+static bool is_resumed(const struct clone *clone)
+{
+	return clone->full && !clone->take_over && !clone->options.at_ns && has_same_url(clone);
+}
+
+int subcommand_clone(int argc, char **argv)
+{
+	static const struct argp_option own[] = {
+		AT_OPTION,
+		KEY_OPTIONS,
+		{"full", OPTION_FULL, NULL, 0,
+		 "Fetch everything now, and keep it in the cache on this disk", 0},
+		{"take-over", OPTION_TAKE_OVER, NULL, 0,
+		 "Make the clone writable, and fence the bucket's previous owner", 0},
+		{"allow-data-loss", 'a', NULL, 0,
+		 "List what the bucket has lost or cannot verify, and clone the rest", 0},
+		{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
+		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+		{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), "cloud"),
+		.parser = parse_clone,
+		.args_doc = "URL STORE",
+		.doc = "Create STORE from the newest state uploaded to URL. STORE must be absent "
+		       "or an empty directory, or an earlier clone of URL, which is then updated."
+		       "\vBytes are fetched when they are read. The clone is"
+		       " read-only until it is taken over. Cloud options are saved in "
+		       "STORE/cloud.conf; the properties (`protofs config`) default to the original's.",
+	};
+	struct clone clone = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &clone);
+	int r = is_resumed(&clone) ? clone_fetch(clone.slots[1], &err) : run(&clone, &err);
+	if (r < 0)
+		log_error("cannot clone '%s' to '%s': %s", clone.slots[0], clone.slots[1],
+			  store_why(&err, r));
+	restore_point_done(&clone.point);
+	settings_done(&clone.settings);
+	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

@@ -1,0 +1,133 @@
+/* protofs history: prints the range of times that `clone --at` and `restore --at` can restore. */
+#include "cloud/manifest/history.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/utc.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/backup_dir.h"
+#include "store/cloud.h"
+#include "store/store.h"
+
+struct history {
+	const char *source;
+	bool json;
+	struct settings settings;
+	struct key_args keys;
+	struct history_range range;
+};
+
+static error_t parse_history(int key, char *arg, struct argp_state *state)
+{
+	struct history *history = state->input;
+
+	if (key == 'j')
+		history->json = true;
+	else if (!key_args_parse(key, arg, state, &history->keys) &&
+		 settings_flag(state, key, arg, &history->settings) != 0)
+		return args_positional(state, key, arg, &history->source, 1);
+	return 0;
+}
+
+static int range_of_remote(struct history *history, const char *url, struct reterr *err)
+{
+	struct block_store *remote;
+
+	int r = settings_set(&history->settings, "cloud", url, err);
+	if (r == 0)
+		r = key_args_unlock(&history->keys, &history->settings, err);
+	if (r < 0)
+		return r;
+	r = store_cloud_open_remote(&history->settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = history_range(remote, err, &history->range);
+	block_store_free(remote);
+	return r;
+}
+
+static int range_of_backup(struct history *history, struct reterr *err)
+{
+	struct history_range *range = &history->range;
+	struct backup_dir dir;
+
+	int r = backup_dir_open(history->source, &dir, err);
+	if (r == -EINVAL)
+		return reterr_set(err, r, "it is a store: name its bucket's URL, or a backup");
+	if (r < 0)
+		return r;
+	r = backup_dir_points(&dir, UINT64_MAX, &range->oldest_ns, &range->newest_ns, err);
+	backup_dir_close(&dir);
+	return r == 0 && range->newest_ns == 0 ? reterr_set(err, -ERANGE, "it records no time") : r;
+}
+
+static int find_range(struct history *history, struct reterr *err)
+{
+	char url[sizeof("file://") + PATH_MAX] = "file://";
+	char *path = url + strlen(url);
+
+	if (strstr(history->source, "://"))
+		return range_of_remote(history, history->source, err);
+	if (!realpath(history->source, path))
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (mountinfo_at(path, NULL) == 0)
+		return reterr_set(err, -EINVAL,
+				  "it is a mount: name its bucket's URL, or a backup");
+	if (!backup_dir_is_bucket(history->source))
+		return range_of_backup(history, err);
+	return range_of_remote(history, url, err);
+}
+
+static void print_range(const struct history *history)
+{
+	char oldest[UTC_TEXT_SIZE], newest[UTC_TEXT_SIZE];
+
+	if (history->json) {
+		struct json_writer w = json_line_begin(stdout);
+		at_json(&w, "oldest", history->range.oldest_ns);
+		at_json(&w, "newest", history->range.newest_ns);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("oldest  %s\nnewest  %s\n", utc_format(history->range.oldest_ns, oldest),
+		     utc_format(history->range.newest_ns, newest));
+}
+
+int subcommand_history(int argc, char **argv)
+{
+	static const struct argp_option own[] = {
+		{"json", 'j', NULL, 0, "Print the range as JSON", 0},
+		KEY_SECRET_OPTIONS,
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), "cloud"),
+		.parser = parse_history,
+		.args_doc = "URL|DIR",
+		.doc = "Print the times of the oldest and the newest state that a bucket or a "
+		       "backup can restore.\vPass a time to `protofs clone --at` or `protofs "
+		       "restore --at`. Any time after the newest selects the newest state.",
+	};
+	struct history history = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &history);
+	int r = find_range(&history, &err);
+	if (r < 0)
+		log_error("cannot read the history of '%s': %s", history.source,
+			  store_why(&err, r));
+	else
+		print_range(&history);
+	settings_done(&history.settings);
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

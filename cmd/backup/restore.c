@@ -1,0 +1,280 @@
+/*
+ * protofs restore: creates a store from a backup, a copy of a mount, or a bucket's directory. It is
+ * built as STORE.partial and renamed when complete, so a partial store is never mounted.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/backup/backup_note.h"
+#include "admin/backup/restore.h"
+#include "base/json_writer.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/layout_args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "store/backup_dir.h"
+#include "store/bucket_keys.h"
+#include "store/destination.h"
+#include "store/properties.h"
+#include "store/store.h"
+
+enum { OPTION_NO_ENCRYPT = 256 };
+
+struct restore {
+	const char *slots[2]; /* DIR STORE */
+	struct restore_options options;
+	struct key_args keys;
+	bool no_encrypt;
+	struct settings settings; /* the format of the new store */
+	struct settings source;   /* the URL and format of a bucket */
+	bool json;
+	bool has_layout;
+	enum layout layout;
+	struct restore_from *from;
+	struct destination destination;
+	struct restore_result result;
+};
+
+static const struct argp_option restore_options[] = {
+	{"allow-data-loss", 'a', NULL, 0,
+	 "List what is missing, short or without checksums, and restore what exists", 0},
+	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
+	AT_OPTION,
+	LAYOUT_OPTION,
+	KEY_OPTIONS,
+	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
+	 "The new store uploads plaintext, although the original encrypted its bucket", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{0},
+};
+
+static error_t parse_restore(int key, char *arg, struct argp_state *state)
+{
+	struct restore *restore = state->input;
+	switch (key) {
+	case 'a':
+		restore->options.accept = true;
+		return 0;
+	case AT_KEY:
+		restore->options.at_ns = at_argument(state, arg);
+		return 0;
+	case LAYOUT_KEY:
+		restore->layout = layout_argument(state, arg);
+		restore->has_layout = true;
+		return 0;
+	case 'j':
+		restore->json = true;
+		return 0;
+	case OPTION_NO_ENCRYPT:
+		restore->no_encrypt = true;
+		return 0;
+	default:
+		if (key_args_parse(key, arg, state, &restore->keys))
+			return 0;
+		return args_positional(state, key, arg, restore->slots, ARRAY_SIZE(restore->slots));
+	}
+}
+
+/* Gives the new store its copy of the restored properties. */
+static int restore_properties(const char *path, struct engine *engine, struct reterr *err)
+{
+	const struct settings none = {0};
+	struct properties *properties;
+	struct property_file file;
+
+	if (properties_new(path, &none, &(struct engine_options){0}, &properties) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	int r = properties_learn(properties, engine, err);
+	properties_free(properties);
+	property_file_load(path, &file);
+	if (*file.values.of[PROPERTY_SNAPSHOT_INTERVAL].value)
+		log_warning(
+			"the snapshot schedule is restored too, and deletes scheduled snapshots past snapshot_keep. To keep them, run `protofs config set STORE snapshot_interval=` before you mount");
+	return r;
+}
+
+static int fill(struct restore *restore, struct reterr *err)
+{
+	const struct engine_options options = {.strict_root = true};
+	struct store store;
+
+	int r = store_disk(restore->destination.partial, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open(&store, &options, err);
+	if (r < 0) {
+		store_abandon(&store);
+		return r;
+	}
+	r = restore_run(restore->from, store.engine, &restore->result, err);
+	if (r == 0)
+		r = restore_properties(restore->destination.partial, store.engine, err);
+	struct reterr cause = {0};
+	int closed = store_close(&store, &cause);
+	if (r == 0 && closed < 0)
+		r = reterr_set(err, closed, "%s", store_why(&cause, closed));
+	return r;
+}
+
+static void print_summary(const struct restore *restore)
+{
+	const struct restore_result *result = &restore->result;
+	char bytes[TEXT_SIZE_LENGTH];
+
+	if (restore->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", result->segments);
+		json_name_uint(&w, "bytes", result->bytes);
+		json_name_uint(&w, "unverified", result->unverified);
+		json_name_bool(&w, "root", result->has_root);
+		at_json(&w, "time", restore->from->time_ns);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("%" PRIu64 " segments, %s%s\n", result->segments,
+		     text_size(result->bytes, bytes), result->has_root ? ", and their root" : "");
+	if (restore->options.at_ns)
+		at_print(restore->from->time_ns);
+	if (result->unverified)
+		(void)printf("%" PRIu64 " bytes lie beyond the sums of the copy: nobody can tell "
+			     "whether they are whole\n",
+			     result->unverified);
+}
+
+static void advise_new_key(const struct restore *restore)
+{
+	const char *store = restore->slots[1];
+
+	if (restore->settings.format.record.state == KEY_RECORD_NONE)
+		log_warning(
+			"'%s' has a new key and no passphrase, and the old recovery key does not open its bucket: run `protofs key passwd %s`",
+			store, store);
+	else if (restore->source.format.encrypted)
+		log_warning(
+			"'%s' has a new key under the same passphrase: the old recovery key does not open its bucket",
+			store);
+	key_args_advise(store);
+}
+
+static int restore_all(struct restore *restore, struct reterr *err)
+{
+	struct engine_format_options format = {0};
+
+	if (restore->has_layout)
+		restore->from->layout = restore->layout;
+	int r = destination_check(restore->slots[1], &restore->destination, err);
+	if (r == 0)
+		r = layout_new_uuid(restore->from->layout, &format.store);
+	if (r == 0)
+		r = store_make(restore->destination.partial, &format, err);
+	if (r < 0)
+		return r;
+	r = fill(restore, err);
+	if (r == 0 && !restore->no_encrypt)
+		r = bucket_keys_install(restore->destination.partial, &restore->settings, err);
+	if (r < 0) {
+		io_remove_tree(restore->destination.partial);
+		return r;
+	}
+	r = destination_take(&restore->destination, err);
+	if (r < 0)
+		return r;
+	if (restore->result.has_atoms && !restore->result.has_root)
+		log_warning(
+			"'%s' holds no root, so '%s' has none yet: `protofs root ... set` publishes "
+			"one",
+			restore->slots[0], restore->slots[1]);
+	print_summary(restore);
+	if (restore->settings.format.encrypted)
+		advise_new_key(restore);
+	return 0;
+}
+
+/* A backup holds no key, so the new store gets a new one. */
+static int open_backup(struct restore *restore, const char *dir, struct reterr *err)
+{
+	if (restore->keys.encrypt && restore->no_encrypt)
+		return reterr_set(err, -EINVAL, "--no-encrypt excludes a new passphrase");
+	if (backup_note_is_encrypted(dir) && !restore->keys.encrypt && !restore->no_encrypt)
+		return reterr_set(err, -ENOKEY,
+				  "the original encrypted its bucket. Say whether the new store "
+				  "does: --encrypt, with a new passphrase, or --no-encrypt");
+	int r = key_args_create(&restore->keys, &restore->settings, err);
+	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
+}
+
+/* The new store gets a new key, or objects of its bucket would authenticate in this one. */
+static int open_bucket(struct restore *restore, const char *dir, struct reterr *err)
+{
+	char real[PATH_MAX];
+
+	if (!realpath(dir, real))
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (asprintf(&restore->source.cloud, "file://%s", real) < 0) {
+		restore->source.cloud = NULL;
+		return reterr_set(err, -ENOMEM, "out of memory");
+	}
+	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
+				    : key_args_rekey(&restore->keys, &restore->source,
+						     &restore->settings.format, err);
+	restore->options.format = &restore->source.format;
+	return r < 0 ? r : restore_from_bucket(dir, &restore->options, err, &restore->from);
+}
+
+/* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
+static int open_from(struct restore *restore, struct reterr *err)
+{
+	const char *dir = restore->slots[0];
+
+	if (strncmp(dir, "s3://", strlen("s3://")) == 0)
+		return reterr_set(err, -EINVAL, "that is no directory: use `protofs clone` for it");
+	if (strncmp(dir, "file://", strlen("file://")) == 0)
+		dir += strlen("file://");
+	if (!backup_dir_is_bucket(dir))
+		return open_backup(restore, dir, err);
+	if (backup_dir_is_backup(dir))
+		return reterr_set(
+			err, -EEXIST,
+			"it holds two things: a backup, by roots/current and roots/store, "
+			"and the cloud of a store, by the numbered files in roots/. For the "
+			"backup restore a copy of it without those files; of the cloud "
+			"`protofs clone file://DIR STORE` makes a store");
+	return open_bucket(restore, dir, err);
+}
+
+int subcommand_restore(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = restore_options,
+		.parser = parse_restore,
+		.args_doc = "DIR STORE",
+		.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
+		       "bucket's directory, and verify all data. STORE must be absent or an "
+		       "empty directory.",
+	};
+	struct restore restore = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &restore);
+	int r = open_from(&restore, &err);
+	if (r == 0) {
+		r = restore_all(&restore, &err);
+		restore.from->ops->close(restore.from);
+	}
+	settings_done(&restore.settings);
+	settings_done(&restore.source);
+	if (r == 0)
+		return EXIT_CODE_DONE;
+	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
+		  store_why(&err, r));
+	return EXIT_CODE_FAILED;
+}

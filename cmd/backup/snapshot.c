@@ -1,0 +1,295 @@
+/* protofs snapshot: creates, lists, compares, restores and deletes snapshots. */
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "admin/target/snapshots.h"
+#include "base/clock.h"
+#include "base/text_size.h"
+#include "base/utc.h"
+#include "base/utf8.h"
+#include "cmd/common/args.h"
+#include "cmd/common/print.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
+
+enum { KEY_DISCARD = 256, GENERATED_NAME_SIZE = 64 };
+
+struct snapshot_args {
+	const struct action *action;
+	const char *where;
+	char **names;
+	int name_count;
+	bool json, discard;
+};
+
+struct action {
+	const char *name;
+	int (*run)(struct target *target, const struct snapshot_args *args, struct reterr *err);
+	enum target_access access;
+	int names_min, names_max;
+	const char *failure; /* "cannot FAILURE 'WHERE'" */
+};
+
+/* ---- Output ---------------------------------------------------------------------------------- */
+
+/* Ends a line with NAME. Control characters and backslashes become octal escapes. */
+static void print_name(const char *name)
+{
+	for (const unsigned char *c = (const unsigned char *)name; *c; c++) {
+		if (*c < ' ' || *c == 0x7f || *c == '\\')
+			(void)printf("\\%03o", *c);
+		else
+			(void)putchar(*c);
+	}
+	(void)putchar('\n');
+}
+
+/* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
+static void json_file_name(struct json_writer *w, const char *key, const char *name)
+{
+	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
+	const bool is_text = utf8_valid(bytes, NULL);
+
+	json_name_string(w, key, is_text ? name : NULL);
+	if (is_text)
+		return;
+	json_key(w, "base64");
+	json_base64(w, bytes, false);
+}
+
+static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
+{
+	char time[UTC_TEXT_SIZE], size[TEXT_SIZE_LENGTH];
+	struct print *print = arg;
+
+	(void)utc_format(snapshot->time_ns, time);
+	if (!print->json) {
+		if (!print->any)
+			(void)printf("%-20s  %10s  %-8s  NAME\n", "CREATED", "EXCLUSIVE", "BY");
+		print->any = true;
+		(void)printf("%.19sZ  %10s  %-8s  ", time, text_size(snapshot->exclusive, size),
+			     snapshot->scheduled ? "schedule" : "user");
+		print_name(snapshot->name);
+		return;
+	}
+	struct json_writer w = print_next(print);
+	json_file_name(&w, "name", snapshot->name);
+	json_name_string(&w, "time", time);
+	json_name_uint(&w, "exclusive_bytes", snapshot->exclusive);
+	json_name_bool(&w, "scheduled", snapshot->scheduled);
+	json_close(&w, JSON_MAP);
+}
+
+static void print_change(void *arg, char change, const char *path)
+{
+	struct print *print = arg;
+
+	if (!print->json) {
+		(void)printf("%c ", change);
+		print_name(path);
+		return;
+	}
+	struct json_writer w = print_next(print);
+	json_name_string(&w, "change",
+			 change == '+'   ? "added"
+			 : change == '-' ? "removed"
+					 : "modified");
+	json_file_name(&w, "path", path);
+	json_close(&w, JSON_MAP);
+}
+
+/* ---- Actions --------------------------------------------------------------------------------- */
+
+/* PREFIX and the time to the millisecond, without the colons that rsync and scp take for a host. */
+static const char *generate_name(const char *prefix, char name[static GENERATED_NAME_SIZE])
+{
+	char time[UTC_TEXT_SIZE];
+
+	(void)snprintf(name, GENERATED_NAME_SIZE, "%s%.23sZ", prefix,
+		       utc_format(clock_wall_ns(), time));
+	for (char *colon = name; (colon = strchr(colon, ':'));)
+		*colon = '-';
+	return name;
+}
+
+static int run_create(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	char generated[GENERATED_NAME_SIZE];
+	const char *name = args->name_count ? args->names[0] : generate_name("", generated);
+
+	int r = target_snapshot_create(target, name, err);
+	if (r == 0 && args->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_file_name(&w, "name", name);
+		json_line_end(&w);
+	} else if (r == 0) {
+		print_name(name);
+	}
+	return r;
+}
+
+static int run_list(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	struct print print = {.json = args->json};
+
+	print_begin(&print);
+	int r = target_snapshot_list(target, print_snapshot, &print, err);
+	print_end(&print, r);
+	return r;
+}
+
+static int run_diff(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	struct print print = {.json = args->json};
+
+	print_begin(&print);
+	int r = target_snapshot_diff(target, args->names[0],
+				     args->name_count > 1 ? args->names[1] : NULL, print_change,
+				     &print, err);
+	print_end(&print, r);
+	return r;
+}
+
+static int run_rollback(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	char generated[GENERATED_NAME_SIZE];
+	const char *saved = args->discard ? NULL : generate_name("before-rollback-", generated);
+	struct reterr cause = {0};
+
+	int r = target_snapshot_rollback(target, args->names[0], saved, err);
+	if (r < 0)
+		return r;
+	if (args->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_file_name(&w, "name", args->names[0]);
+		json_name_string(&w, "saved", saved);
+		json_line_end(&w);
+	} else {
+		(void)fputs("rolled back to ", stdout);
+		print_name(args->names[0]);
+		if (saved)
+			(void)printf("the previous state is the snapshot %s\n", saved);
+	}
+	(void)fflush(stdout); /* the upload may be long, or be interrupted */
+	r = target_direct_upload(target, &cause);
+	return r < 0 ? reterr_set(
+			       err, r,
+			       "it is durable on this disk, but the cloud lacks it until the next mount: %.350s",
+			       store_why(&cause, r))
+		     : 0;
+}
+
+static int run_delete(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	struct print print = {.json = args->json};
+	int r = 0;
+
+	print_begin(&print);
+	for (int i = 0; r == 0 && i < args->name_count; i++) {
+		r = target_snapshot_delete(target, args->names[i], err);
+		if (r < 0 || !args->json)
+			continue;
+		struct json_writer w = print_next(&print);
+		json_file_name(&w, "name", args->names[i]);
+		json_close(&w, JSON_MAP);
+	}
+	print_end(&print, 0); /* the list of what was deleted is complete even after a failure */
+	return r;
+}
+
+static const struct action actions[] = {
+	{"create", run_create, TARGET_WRITE, 0, 1, "create a snapshot of"},
+	{"list", run_list, TARGET_READ, 0, 0, "list the snapshots of"},
+	{"diff", run_diff, TARGET_READ, 1, 2, "compare snapshots of"},
+	{"rollback", run_rollback, TARGET_UPLOAD, 1, 1, "complete the rollback of"},
+	{"delete", run_delete, TARGET_WRITE, 1, INT_MAX, "delete a snapshot of"},
+};
+
+/* ---- Arguments ------------------------------------------------------------------------------- */
+
+static void take_arguments(struct argp_state *state, char **words, int count)
+{
+	struct snapshot_args *args = state->input;
+
+	for (size_t i = 0; i < ARRAY_SIZE(actions); i++)
+		if (strcmp(words[0], actions[i].name) == 0)
+			args->action = &actions[i];
+	args->name_count = count - 2;
+	if (!args->action) {
+		argp_error(state, "create, list, diff, rollback or delete, not '%s'", words[0]);
+	} else if (args->name_count < args->action->names_min) {
+		argp_error(state, "an argument is missing");
+	} else if (args->name_count > args->action->names_max) {
+		argp_error(state, "too many arguments: '%s'", words[count - 1]);
+	} else if (args->discard && args->action->run != run_rollback) {
+		argp_error(state, "--discard applies only to rollback");
+	}
+	args->where = words[1];
+	args->names = words + 2;
+	for (int i = 0; i < args->name_count; i++)
+		if (!target_snapshot_name_is_valid(args->names[i]))
+			argp_error(
+				state,
+				"'%s' cannot name a snapshot: use a file name of up to 255 bytes, without '/'",
+				args->names[i]);
+}
+
+static error_t parse_snapshot(int key, char *arg, struct argp_state *state)
+{
+	struct snapshot_args *args = state->input;
+
+	(void)arg;
+	switch (key) {
+	case 'j':
+		args->json = true;
+		return 0;
+	case KEY_DISCARD:
+		args->discard = true;
+		return 0;
+	case ARGP_KEY_ARGS:
+		take_arguments(state, state->argv + state->next, state->argc - state->next);
+		return 0;
+	case ARGP_KEY_NO_ARGS:
+		argp_error(state, "an argument is missing");
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+int subcommand_snapshot(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"json", 'j', NULL, 0, "Print JSON", 0},
+		{"discard", KEY_DISCARD, NULL, 0,
+		 "rollback: do not save the present state as a snapshot", 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_snapshot,
+		.args_doc =
+			"create WHERE [NAME]\nlist WHERE\ndiff WHERE FROM [TO]\nrollback STORE NAME\ndelete WHERE NAME...",
+		.doc = "Manage read-only snapshots of all files. A mount shows them in .protofs/snap/.\v"
+		       "create names the snapshot after the time unless NAME is given. list shows the data that "
+		       "each snapshot holds alone. diff prints the paths that were added (+), removed (-) or "
+		       "modified (M) between FROM and TO, or the present. rollback atomically returns the files "
+		       "of an unmounted store to a snapshot, and keeps all snapshots.",
+	};
+	struct snapshot_args args = {0};
+	struct reterr err = {0};
+	struct target *target;
+
+	args_parse(&argp, argc, argv, &args);
+	int code = target_open_for(args.where, args.action->access, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	int r = args.action->run(target, &args, &err);
+	if (r < 0)
+		log_error("cannot %s '%s': %s", args.action->failure, target->path,
+			  store_why(&err, r));
+	target_close(target);
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

@@ -1,0 +1,96 @@
+/* Argument handling and error reporting for the actions of `protofs cluster`. */
+#include "cmd/cluster/action.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "admin/target/target.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/locate.h"
+#include "store/store.h"
+
+#define BLANKS " \t\r\n"
+
+void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE])
+{
+	(void)snprintf(ret, CLUSTER_TOKEN_SIZE, "%s", arg);
+	if (strcmp(arg, "-") != 0)
+		memset(arg, 'x', strlen(arg));
+}
+
+int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE], struct join_token *ret,
+		       struct reterr *err)
+{
+	if (strcmp(token_text, "-") == 0) {
+		do {
+			if (!fgets(token_text, CLUSTER_TOKEN_SIZE, stdin))
+				return reterr_set(err, -EINVAL, "standard input has no join token");
+		} while (token_text[strspn(token_text, BLANKS)] == '\0');
+	}
+	token_text += strspn(token_text, BLANKS);
+	token_text[strcspn(token_text, BLANKS)] = '\0';
+	return join_token_parse(token_text, ret, err);
+}
+
+int cluster_member_of(const char *where, struct identity *ret, struct reterr *err)
+{
+	char *store;
+
+	int r = target_store(where, &store, err);
+	if (r == -EINVAL && !locate_is_url(where))
+		return reterr_set(err, r, "a mem: store cannot be a member of a cluster");
+	if (r < 0)
+		return r;
+	r = identity_read(store, ret, err);
+	if (r == -ENOENT)
+		(void)reterr_set(err, r,
+				 "it is not a member of a cluster: `protofs cluster create` founds "
+				 "one, `protofs cluster join` joins one");
+	free(store);
+	return r;
+}
+
+int cluster_lock_member(const char *where, struct identity *ret_identity, struct store *ret,
+			struct reterr *err)
+{
+	char *path;
+
+	int r = cluster_member_of(where, ret_identity, err);
+	if (r == 0)
+		r = target_store(where, &path, err);
+	if (r < 0)
+		return r;
+	r = store_disk(path, 0, err, ret);
+	free(path);
+	if (r < 0)
+		return r;
+	r = store_lock(ret, true, err);
+	if (r == -EBUSY)
+		(void)reterr_set(err, r, "it is in use: unmount it first");
+	if (r < 0)
+		store_abandon(ret);
+	return r;
+}
+
+int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err)
+{
+	if (r >= 0)
+		return EXIT_CODE_DONE;
+	log_error("cannot %s '%s': %s", what, where, store_why(err, r));
+	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+}
+
+/* Container engines often make secrets world-readable, so this is no error. */
+void cluster_warn_of_mode(const char *secret_file, const char *what)
+{
+	struct stat st;
+
+	if (stat(secret_file, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IROTH))
+		log_warning(
+			"the secret file '%s' is world-readable, and grants access to %s: `chmod o-r` it",
+			secret_file, what);
+}

@@ -1,0 +1,493 @@
+/* protofs cluster create and join: a store becomes a member. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "admin/target/target.h"
+#include "base/buf.h"
+#include "base/invariant.h"
+#include "cluster/admin/membership.h"
+#include "cluster/coordinator/etcd_client.h"
+#include "cluster/transport/address.h"
+#include "cmd/common/args.h"
+#include "cmd/cluster/cluster.h"
+#include "cmd/cluster/action.h"
+#include "cmd/cluster/etcd_args.h"
+#include "cmd/common/layout_args.h"
+#include "cmd/cluster/own_ca.h"
+#include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/spawn.h"
+#include "store/bucket_keys.h"
+#include "store/config/settings.h"
+#include "store/destination.h"
+#include "store/locate.h"
+#include "store/store.h"
+
+enum { OPTION_LEAVE = 256 };
+
+struct joining {
+	const char *slots[2]; /* STORE, TOKEN */
+	char token_text[CLUSTER_TOKEN_SIZE];
+	const char *listen, *address;
+	const char *mountpoint; /* NULL: the new member is not mounted */
+	bool made_mountpoint;
+	bool leave; /* --leave: abandon the previous cluster */
+	bool moved; /* STORE was a member already, and has a new address */
+	bool has_layout;
+	enum layout layout;
+	struct own_ca own_ca;
+	struct etcd_settings etcd; /* of a new cluster */
+	struct membership membership;
+	struct bucket_format *format; /* receives that of the cluster; NULL: none is sent */
+	const char *directory;        /* where the store is built */
+};
+
+#define ADDRESS_OPTIONS                                                                            \
+	{"listen",                                                                                 \
+	 'l',                                                                                      \
+	 "HOST:PORT",                                                                              \
+	 0,                                                                                        \
+	 "Address to listen on (default: a free port of 127.0.0.1, for members "                   \
+	 "on this machine)",                                                                       \
+	 0},                                                                                       \
+	{                                                                                          \
+		"address", 'a', "HOST:PORT", 0, "Address to advertise, if it differs", 0           \
+	}
+
+static error_t parse_option(int key, char *arg, struct joining *joining)
+{
+	if (key == 'l')
+		joining->listen = arg;
+	else if (key == 'a')
+		joining->address = arg;
+	else
+		return ARGP_ERR_UNKNOWN;
+	return 0;
+}
+
+static error_t parse_create(int key, char *arg, struct argp_state *state)
+{
+	struct joining *joining = state->input;
+
+	if (etcd_args_parse(key, arg, state, &joining->etcd))
+		return 0;
+	if (key == LAYOUT_KEY) {
+		joining->layout = layout_argument(state, arg);
+		joining->has_layout = true;
+		return 0;
+	}
+	if (key == OPTION_LEAVE) {
+		joining->leave = true;
+		return 0;
+	}
+	return parse_option(key, arg, joining) == 0
+		       ? 0
+		       : args_positional(state, key, arg, joining->slots, 1);
+}
+
+static error_t parse_join(int key, char *arg, struct argp_state *state)
+{
+	struct joining *joining = state->input;
+
+	if (own_ca_parse(key, arg, state, &joining->own_ca))
+		return 0;
+	if (key == 'm') {
+		joining->mountpoint = arg;
+		return 0;
+	}
+	if (key == ARGP_KEY_ARG && state->arg_num == 1)
+		cluster_hide_token(arg, joining->token_text);
+	return parse_option(key, arg, joining) == 0
+		       ? 0
+		       : args_positional(state, key, arg, joining->slots, 2);
+}
+
+/* Debian's /etc/hosts maps the host name to 127.0.1.1, which other machines cannot reach. */
+void cluster_warn_of_loopback(const struct identity *identity)
+{
+	const char *address = identity->address;
+
+	if (!address_is_loopback(identity->listen) ||
+	    strncmp(address, "localhost:", strlen("localhost:")) == 0 ||
+	    strspn(address, "0123456789.:[]") == strlen(address))
+		return;
+	log_warning("on this machine, %s is an address that only this machine can reach, as "
+		    "/etc/hosts may say; with --listen '*:%s' --address %s, others can",
+		    identity->listen, strrchr(identity->listen, ':') + 1, address);
+}
+
+/* A new member inherits the cloud settings and the key of the member that invited it. */
+static int write_settings(const struct joining *joining, struct reterr *err)
+{
+	struct slice text = buf_slice(&joining->membership.settings);
+	struct settings settings = {0};
+
+	if (text.size == 0)
+		return 0;
+	int r = bucket_format_take(&text, joining->format, err);
+	if (r == 0)
+		r = bucket_format_save_key(joining->directory, NULL, joining->format, err);
+	if (r == 0)
+		r = settings_parse(text, &settings, err);
+	if (r == 0)
+		r = settings_save(joining->directory, &settings, err);
+	if (r == 0)
+		r = settings_save_properties(joining->directory, &settings, err);
+	settings_done(&settings);
+	return r;
+}
+
+static int write_membership(void *arg, struct reterr *err)
+{
+	const struct joining *joining = arg;
+
+	int r = write_settings(joining, err);
+	return r < 0 ? r : membership_write(&joining->membership, joining->directory, err);
+}
+
+/* ---- create ----------------------------------------------------------------------------------- */
+
+/* -EEXIST there is a store already. */
+static int create_new(struct joining *joining, struct reterr *err)
+{
+	struct engine_format_options format = {
+		.node = 1, .prepare = write_membership, .arg = joining};
+
+	int r = layout_new_uuid(joining->layout, &format.store);
+	if (r < 0)
+		return r;
+	r = membership_found(&format.store, format.node, ENGINE_BLOCK_SIZE_DEFAULT,
+			     &joining->membership, err);
+	if (r < 0)
+		return r;
+	joining->membership.state.config.etcd = joining->etcd;
+	r = store_make(joining->directory, &format, err);
+	return r == -EEXIST ? store_format(joining->directory, &format, err) : r;
+}
+
+static int check_settings(const struct joining *joining, struct reterr *err)
+{
+	struct settings settings = {0};
+
+	int r = settings_load(joining->directory, &settings, err);
+	if (r == 0)
+		r = settings_check_member(&settings, true, err);
+	settings_done(&settings);
+	return r;
+}
+
+/* STORE is open and locked. */
+static int found(struct joining *joining, const struct store *store, struct reterr *err)
+{
+	const struct identity *addresses = &joining->membership.identity;
+	struct store_geometry geometry;
+
+	if (identity_exists(joining->directory) && !joining->leave) {
+		if (joining->etcd.urls[0])
+			return reterr_set(
+				err, -EBUSY,
+				"it is a member of a cluster already. Mount it, and switch "
+				"to etcd with `protofs cluster coordinator`");
+		/* Without --listen, a member would move to loopback. */
+		int r = membership_move(joining->directory, addresses, !joining->listen, err);
+		joining->moved = r == 0;
+		return r != -EBUSY
+			       ? r
+			       : reterr_set(
+					 err, r,
+					 "it is a member of a cluster already. `protofs cluster move` changes its "
+					 "address. If the other members are "
+					 "permanently lost, --leave lets it found a new one");
+	}
+	int r = engine_check_writable(store->engine, err);
+	if (r == 0)
+		r = check_settings(joining, err);
+	if (r == 0)
+		r = store_geometry(store, &geometry, err);
+	if (r == 0)
+		r = membership_found(&geometry.uuid, geometry.node, geometry.block_size,
+				     &joining->membership, err);
+	joining->membership.state.config.etcd = joining->etcd;
+	return r < 0 ? r : write_membership(joining, err);
+}
+
+static int check_layout(const struct joining *joining, const struct store *store,
+			struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r == 0 && joining->has_layout && layout_of(&geometry.uuid) != joining->layout)
+		r = reterr_set(
+			err, -EINVAL,
+			"it exists with the other layout, which only `protofs restore --layout` can change");
+	return r;
+}
+
+static int create_of_existing(struct joining *joining, struct reterr *err)
+{
+	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
+	bool moves = !store_is_in_cloud(joining->directory) &&
+		     (joining->leave || !identity_exists(joining->directory));
+	const struct engine_options options = {.take_over = moves, .report = log_event};
+	struct reterr cause = {0};
+	struct store store;
+
+	int r = store_disk(joining->directory, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open(&store, &options, err);
+	if (r == -EBUSY)
+		(void)reterr_set(err, r, "it is in use: unmount it first");
+	if (r == 0)
+		r = check_layout(joining, &store, err);
+	if (r == 0)
+		r = found(joining, &store, err);
+	if (r < 0) {
+		store_abandon(&store);
+		return r;
+	}
+	r = store_close(&store, &cause);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+}
+
+int cluster_create(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		ADDRESS_OPTIONS,
+		LAYOUT_OPTION,
+		ETCD_OPTIONS,
+		{"leave", OPTION_LEAVE, NULL, 0,
+		 "STORE is a member of another cluster, whose other members are "
+		 "permanently lost: continue with its data",
+		 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_create,
+		.args_doc = "STORE",
+		.doc = "Make STORE the first member of a new cluster. A store that is there keeps its "
+		       "data, and must not be mounted; otherwise an empty one is made.\v"
+		       "If STORE is a member already, --listen changes its address, as `protofs "
+		       "cluster move` does.",
+	};
+	struct joining joining = {0};
+	struct reterr err = {0};
+	char *store = NULL;
+
+	args_parse(&argp, argc, argv, &joining);
+	/* A mountpoint stands for its store, which then is in use. */
+	struct reterr why = {0};
+	int r = target_store(joining.slots[0], &store, &why);
+	if (r < 0 && locate_is_url(joining.slots[0]))
+		return cluster_exit_code("make a cluster of", joining.slots[0], r, &why);
+	joining.directory = r == 0 ? store : joining.slots[0];
+	r = store_is_memory(joining.directory)
+		    ? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
+		    : membership_set_addresses(joining.listen, joining.address,
+					       &joining.membership.identity, &err);
+	if (r == 0)
+		r = etcd_args_check(&joining.etcd, &err);
+	if (r == 0) /* with --leave, a mistyped path must not create an empty store */
+		r = joining.leave ? -EEXIST : create_new(&joining, &err);
+	if (r == -EEXIST) {
+		membership_done(&joining.membership);
+		r = create_of_existing(&joining, &err);
+	}
+	if (r == 0) {
+		(void)printf("'%s' is %s member of a cluster, and listens at %s\n",
+			     joining.slots[0], joining.moved ? "still a" : "the first",
+			     joining.membership.identity.listen);
+		if (joining.listen)
+			cluster_warn_of_loopback(&joining.membership.identity);
+	}
+	membership_done(&joining.membership);
+	free(store);
+	return cluster_exit_code("make a cluster of", joining.slots[0], r, &err);
+}
+
+/* ---- join ------------------------------------------------------------------------------------- */
+
+int cluster_make_store(const struct membership *membership, const char *directory,
+		       struct reterr *err)
+{
+	const struct identity *identity = &membership->identity;
+	/* The cluster has encoded its layout in the store's UUID. */
+	const struct member *self = cluster_config_find(&membership->state.config, identity->node);
+	CLEANUP(bucket_format_done) struct bucket_format bucket = {0};
+	struct joining joining = {
+		.membership = *membership, .format = &bucket, .directory = directory};
+
+	invariant(self);
+	const struct engine_format_options format = {.block_size = identity->block_size,
+						     .node = identity->node,
+						     .store = self->store,
+						     .prepare = write_membership,
+						     .arg = &joining};
+	int r = store_make(directory, &format, err);
+	return r < 0 ? r : bucket_keys_mark(directory, &bucket, err);
+}
+
+/* Creates the store of a member that the cluster has already added. */
+static int build(const struct joining *joining, const struct destination *destination,
+		 struct reterr *err)
+{
+	const struct identity *identity = &joining->membership.identity;
+	struct reterr cause = {0};
+
+	int r = cluster_make_store(&joining->membership, destination->partial, &cause);
+	if (r == 0)
+		r = destination_take(destination, &cause);
+	if (r == 0)
+		return 0;
+	io_remove_tree(destination->partial);
+	return reterr_set(err, r,
+			  "%.250s. Its cluster expects it as member %" PRIu32
+			  ": remove that one with `protofs cluster remove`, and invite again",
+			  store_why(&cause, r), identity->node);
+}
+
+static bool is_mounted(const char *path)
+{
+	struct mountinfo there;
+	char *real = realpath(path, NULL);
+	const bool found = real && mountinfo_at(real, &there) == 0;
+
+	if (found)
+		mountinfo_done(&there);
+	free(real);
+	return found;
+}
+
+/* Runs before the token is consumed. `mount` makes the remaining checks. */
+static int make_mountpoint(struct joining *joining, struct reterr *err)
+{
+	const char *path = joining->mountpoint;
+	struct stat st;
+
+	joining->made_mountpoint = mkdir(path, 0700) == 0;
+	if ((!joining->made_mountpoint && errno != EEXIST) || stat(path, &st) < 0)
+		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", path,
+				  strerror(errno));
+	if (is_mounted(path))
+		return reterr_set(err, -EBUSY, "a store is mounted at '%.300s' already", path);
+	return S_ISDIR(st.st_mode) ? 0
+				   : reterr_set(err, -ENOTDIR,
+						"the mountpoint '%.300s' is not a directory", path);
+}
+
+/* Spawns `protofs mount`, so that ps(1) shows the daemon under that name. */
+static int mount_member(const struct joining *joining, struct reterr *err)
+{
+	char *program = realpath("/proc/self/exe", NULL);
+	const char *const argv[] = {program, "mount", "--", joining->slots[0], joining->mountpoint,
+				    NULL};
+
+	(void)fflush(stdout);
+	int r = program ? spawn_and_wait(argv) : -errno;
+	free(program);
+	if (r == 0)
+		return 0;
+	return reterr_set(err, r,
+			  "it has joined, but is not mounted: %s. Mount it with `protofs "
+			  "mount`; `protofs cluster wait` then shows its progress",
+			  r == -EIO ? "see above" : strerror(-r));
+}
+
+static int join(struct joining *joining, struct reterr *err)
+{
+	struct destination destination;
+	struct join_token token;
+	struct uuid uuid;
+
+	int r = destination_check(joining->slots[0], &destination, err);
+	if (r == -ENOTEMPTY)
+		(void)reterr_set(
+			err, r,
+			"there is something already, and a new member begins empty: name a "
+			"new directory. A member that needs a new certificate takes `protofs cluster renew`");
+	if (r == 0)
+		r = cluster_take_token(joining->token_text, &token, err);
+	if (r == 0)
+		r = membership_set_addresses(joining->listen, joining->address,
+					     &joining->membership.identity, err);
+	if (r == 0)
+		r = own_ca_load(&joining->own_ca, &joining->membership.own_ca, err);
+	if (r == 0 && joining->mountpoint)
+		r = make_mountpoint(joining, err);
+	if (r == 0)
+		r = uuid_random(&uuid);
+	if (r == 0)
+		r = membership_join(&token, &uuid, &joining->membership, err);
+	if (r == 0)
+		r = build(joining, &destination, err);
+	if (r < 0 && joining->made_mountpoint)
+		(void)rmdir(joining->mountpoint);
+	return r;
+}
+
+/* The new member gets data without etcd, but can never be elected. */
+static void warn_of_etcd(const struct joining *joining)
+{
+	const struct etcd_settings *etcd = &joining->membership.state.config.etcd;
+	struct reterr err = {0};
+
+	cluster_warn_of_mode(etcd->password_file, "etcd");
+	if (etcd->urls[0] && etcd_probe(etcd, &err) < 0)
+		log_warning("%s. This member cannot take over until it reaches etcd", err.text);
+}
+
+int cluster_join(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		ADDRESS_OPTIONS,
+		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
+		 0},
+		OWN_CA_OPTIONS,
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_join,
+		.args_doc = "STORE TOKEN",
+		.doc = "Make an empty store STORE and add it to a cluster. TOKEN is the join "
+		       "token that `protofs cluster invite` has printed; '-' reads it from "
+		       "standard input, so that the shell does not remember it.\vOnce "
+		       "mounted, it catches up as a learner and then becomes a voter. With "
+		       "--mount, a terminal shows a progress bar, and the member keeps "
+		       "catching up if you interrupt the command.",
+	};
+	struct joining joining = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &joining);
+	int r = join(&joining, &err);
+	ca_done(&joining.own_ca.ca);
+	if (r == 0) {
+		(void)printf("'%s' is member %" PRIu32 " of the cluster, and listens at %s\n",
+			     joining.slots[0], joining.membership.identity.node,
+			     joining.membership.identity.listen);
+		if (joining.listen)
+			cluster_warn_of_loopback(&joining.membership.identity);
+		warn_of_etcd(&joining);
+	}
+	membership_done(&joining.membership);
+	if (r < 0 || !joining.mountpoint)
+		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
+	r = mount_member(&joining, &err);
+	if (r == 0 && isatty(STDERR_FILENO))
+		log_warning("it is catching up, and continues after ^C. `protofs cluster wait %s` "
+			    "shows the bar again",
+			    joining.mountpoint);
+	if (r == 0)
+		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
+	return cluster_exit_code("finish the join of", joining.slots[0], r, &err);
+}

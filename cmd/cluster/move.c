@@ -1,0 +1,99 @@
+/* protofs cluster move: tells an unmounted member its new address, or those of the others. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/admin/membership.h"
+#include "cmd/common/args.h"
+#include "cmd/cluster/cluster.h"
+#include "cmd/cluster/action.h"
+#include "store/store.h"
+
+struct move_args {
+	const char *store;
+	const char *listen, *address;
+	unsigned count;
+	struct moved_member others[MEMBERS_MAX];
+};
+
+static void parse_other(char *arg, struct argp_state *state)
+{
+	struct move_args *move = state->input;
+	char *equals = strchr(arg, '=');
+
+	if (!equals || move->count == MEMBERS_MAX) {
+		argp_error(state, "MEMBER=HOST:PORT, once for each member, not '%s'", arg);
+		return;
+	}
+	*equals = '\0';
+	move->others[move->count++] = (struct moved_member){
+		.node = (uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX),
+		.address = equals + 1};
+}
+
+static error_t parse_move(int key, char *arg, struct argp_state *state)
+{
+	struct move_args *move = state->input;
+
+	if (key == ARGP_KEY_END && move->store && !move->listen && !move->address && !move->count)
+		argp_error(state, "--listen, --address or MEMBER=HOST:PORT is missing");
+	if (key == 'l')
+		move->listen = arg;
+	else if (key == 'a')
+		move->address = arg;
+	else if (key == ARGP_KEY_ARG && state->arg_num > 0)
+		parse_other(arg, state);
+	else
+		return args_positional(state, key, arg, &move->store, 1);
+	return 0;
+}
+
+/* The store is locked. */
+static int move_member(const struct move_args *move, struct identity *identity, struct reterr *err)
+{
+	const char *address = move->address;
+	int r = 0;
+
+	/* The same list can be given on every machine. */
+	for (unsigned i = 0; !address && i < move->count; i++)
+		if (move->others[i].node == identity->node)
+			address = move->others[i].address;
+	if (move->listen || address)
+		r = membership_set_addresses(move->listen ? move->listen : identity->listen,
+					     address, identity, err);
+	return r < 0 ? r : membership_set_members(identity, move->others, move->count, err);
+}
+
+int cluster_move(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", 0},
+		{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs", 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_move,
+		.args_doc = "STORE [MEMBER=HOST:PORT...]",
+		.doc = "Change the address of the member STORE, which must not be mounted. It keeps "
+		       "its data, and tells the others once it is mounted.\vIf other members have "
+		       "moved at the same time, also list their numbers and new addresses. The "
+		       "same list can be given on every machine.",
+	};
+	struct move_args move = {0};
+	struct reterr err = {0};
+	struct identity identity;
+	struct store store;
+
+	args_parse(&argp, argc, argv, &move);
+	int r = cluster_lock_member(move.store, &identity, &store, &err);
+	if (r == 0) {
+		r = move_member(&move, &identity, &err);
+		store_abandon(&store);
+	}
+	if (r == 0)
+		(void)printf("'%s' is member %" PRIu32 ", and listens at %s. Mount it\n",
+			     move.store, identity.node, identity.listen);
+	return cluster_exit_code("move", move.store, r, &err);
+}

@@ -1,0 +1,162 @@
+/* protofs cluster renew: a member gets a new certificate, and keeps its data. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/admin/membership.h"
+#include "cmd/common/args.h"
+#include "cmd/cluster/cluster.h"
+#include "cmd/cluster/action.h"
+#include "cmd/cluster/survey.h"
+#include "cmd/cluster/own_ca.h"
+#include "store/store.h"
+
+enum { OPTION_NEW_CA = 256 };
+
+struct renewal {
+	const char *slots[2]; /* STORE, TOKEN */
+	char token_text[CLUSTER_TOKEN_SIZE];
+	bool new_ca;
+	struct own_ca own_ca;
+	struct identity identity;
+};
+
+static error_t parse_renew(int key, char *arg, struct argp_state *state)
+{
+	struct renewal *renewal = state->input;
+
+	if (own_ca_parse(key, arg, state, &renewal->own_ca))
+		return 0;
+	if (key == ARGP_KEY_END && renewal->new_ca && renewal->own_ca.key_path)
+		argp_error(state,
+			   "--ca-cert needs a TOKEN: `protofs cluster rotate` installs a CA");
+	if (key == OPTION_NEW_CA) {
+		renewal->new_ca = true;
+		return 0;
+	}
+	if (key == ARGP_KEY_END && renewal->slots[0] &&
+	    renewal->new_ca == (renewal->slots[1] != NULL))
+		argp_error(
+			state,
+			"the first member takes --new-authority, and each of the others a TOKEN");
+	if (key == ARGP_KEY_ARG && state->arg_num == 1)
+		cluster_hide_token(arg, renewal->token_text);
+	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
+}
+
+/* A CA rotation must keep the quorum, and this member must know every member that will renew. */
+static int check_others(const struct identity *identity, struct reterr *err)
+{
+	struct member_state state;
+	struct survey survey;
+
+	if (survey_make(identity, &survey, NULL) < 0)
+		return 0; /* no reachable member is running */
+	for (unsigned i = 0; i < survey.status.count; i++) {
+		const uint32_t node = survey.status.members[i].member.node;
+		if (node != identity->node && survey.reach[i] != REACH_ANSWERS)
+			return reterr_set(
+				err, -EAGAIN,
+				survey.reach[i] == REACH_FOREIGN
+					? "member %" PRIu32
+					  " has a new CA already: renew this one with a join token from there"
+					: "member %" PRIu32
+					  " is unreachable, so the others might lose their majority. Mount this "
+					  "one again, and mount or remove that one first. Or unmount all "
+					  "members",
+				node);
+	}
+	int r = state_read(identity->directory, &state, err);
+	if (r == 0 && config_number_membership(state.config.number) <
+			      config_number_membership(survey.status.config_number))
+		return reterr_set(
+			err, -EAGAIN,
+			"the membership has changed since it was last mounted: mount it until "
+			"it is in sync");
+	return r;
+}
+
+static int renew_first(const struct renewal *renewal, struct reterr *err)
+{
+	char ca[MEMBERSHIP_CA_SIZE] = "";
+
+	int r = check_others(&renewal->identity, err);
+	if (r == 0)
+		r = membership_renew(&renewal->identity, NULL, NULL, err);
+	if (r < 0)
+		return r;
+	(void)membership_ca(&renewal->identity, ca);
+	(void)printf(
+		"'%s' has the new authority %s. Mount it. Then, for each of the other members:\n\n"
+		"  here:   protofs cluster invite MOUNTPOINT\n"
+		"  there:  unmount, type `protofs cluster renew STORE -` and the word, and mount again\n",
+		renewal->slots[0], ca);
+	return 0;
+}
+
+static int renew_with_token(struct renewal *renewal, struct reterr *err)
+{
+	char before[MEMBERSHIP_CA_SIZE] = "", now[MEMBERSHIP_CA_SIZE] = "";
+	struct join_token token;
+	const struct ca *ca = NULL;
+
+	(void)membership_ca(&renewal->identity, before);
+	int r = cluster_take_token(renewal->token_text, &token, err);
+	if (r == 0)
+		r = own_ca_load(&renewal->own_ca, &ca, err);
+	if (r == 0)
+		r = membership_renew(&renewal->identity, &token, ca, err);
+	ca_done(&renewal->own_ca.ca);
+	if (r < 0)
+		return r;
+	(void)membership_ca(&renewal->identity, now);
+	(void)printf("'%s' has a new certificate, from the authority %s, %s. Mount it\n",
+		     renewal->slots[0], now,
+		     strcmp(before, now) == 0 ? "which is the one that it had before"
+					      : "which is new to it");
+	return 0;
+}
+
+static int lock_and_renew(struct renewal *renewal, struct reterr *err)
+{
+	struct store store;
+
+	int r = cluster_lock_member(renewal->slots[0], &renewal->identity, &store, err);
+	if (r < 0)
+		return r;
+	r = renewal->new_ca ? renew_first(renewal, err) : renew_with_token(renewal, err);
+	store_abandon(&store);
+	return r;
+}
+
+int cluster_renew(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"new-authority", OPTION_NEW_CA, NULL, 0,
+		 "Create a new CA, instead of asking another member. Give this to one "
+		 "member only",
+		 0},
+		OWN_CA_OPTIONS,
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_renew,
+		.args_doc = "STORE --new-authority\nSTORE TOKEN",
+		.doc = "Give the member STORE, which must not be mounted, a new key and "
+		       "certificate. It keeps its data.\v`protofs cluster rotate` replaces the CA of a running "
+		       "cluster. To do that without trusting the old CA for a moment, renew one member with --new-authority, and mount it. Then "
+		       "renew each of the others with a TOKEN that `protofs cluster invite` "
+		       "has printed there; '-' reads it from standard input. Of three "
+		       "members, renew the leader second, and of five third: the cluster "
+		       "then lacks a majority only for that moment.",
+	};
+	struct renewal renewal = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &renewal);
+	int r = lock_and_renew(&renewal, &err);
+	return cluster_exit_code("renew the certificate of", renewal.slots[0], r, &err);
+}

@@ -1,0 +1,134 @@
+/* protofs run: keeps a command running on the member that leads. */
+#include <errno.h>
+#include <libgen.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "admin/target/supervisor.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/run_order.h"
+
+enum {
+	OPTION_NAME = 256,
+	OPTION_STOP_SIGNAL,
+	OPTION_STOP_TIMEOUT,
+	OPTION_USER,
+	STOP_TIMEOUT_DEFAULT_MS = 10000,
+};
+
+static const struct argp_option run_options[] = {
+	{"name", OPTION_NAME, "NAME", 0, "Distinguish several commands on one mount", 0},
+	{"stop-signal", OPTION_STOP_SIGNAL, "SIGNAL", 0, "Stop COMMAND with this (default TERM)",
+	 0},
+	{"stop-timeout", OPTION_STOP_TIMEOUT, "TIME", 0,
+	 "Then kill it after this long (default 10s, at most 30s)", 0},
+	{"user", OPTION_USER, "USER", 0, "Run COMMAND as USER; needs root", 0},
+	{0},
+};
+
+static int parse_signal(struct argp_state *state, const char *text)
+{
+	const char *name = strncasecmp(text, "SIG", 3) == 0 ? text + 3 : text;
+
+	for (int number = 1; number < SIGRTMIN; number++) {
+		const char *known = sigabbrev_np(number);
+		if (known && strcasecmp(known, name) == 0 && number != SIGSTOP)
+			return number;
+	}
+	argp_error(state, "--stop-signal takes a name such as TERM, INT or QUIT, not '%s'", text);
+	return 0;
+}
+
+static const struct passwd *parse_user(struct argp_state *state, const char *name)
+{
+	const struct passwd *user = getpwnam(name);
+
+	if (!user)
+		argp_error(state, "--user: there is no user '%s'", name);
+	else if (geteuid() != 0 && geteuid() != user->pw_uid)
+		argp_error(state, "--user: only root can run a command as '%s'", name);
+	return user;
+}
+
+static error_t parse_run(int key, char *arg, struct argp_state *state)
+{
+	struct supervisor_options *options = state->input;
+
+	switch (key) {
+	case OPTION_NAME:
+		options->name = arg;
+		return 0;
+	case OPTION_STOP_SIGNAL:
+		options->stop_signal = parse_signal(state, arg);
+		return 0;
+	case OPTION_STOP_TIMEOUT:
+		options->stop_timeout_ms = args_value(state, "--stop-timeout", VALUE_TIMEOUT, arg,
+						      0, RUN_STOP_TIMEOUT_MAX_MS);
+		return 0;
+	case OPTION_USER:
+		options->user = parse_user(state, arg);
+		return 0;
+	case ARGP_KEY_ARG:
+	case ARGP_KEY_END:
+		if (!options->argv || !options->argv[0])
+			argp_error(state, "the command is missing: it follows MNT and --");
+		return args_positional(state, key, arg, &options->mountpoint, 1);
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+/* The mountpoint may not exist yet, if its daemon starts at the same time. The caller frees RET. */
+static int resolve(const char *path, char **ret)
+{
+	char for_parent[PATH_MAX], for_name[PATH_MAX], parent[PATH_MAX];
+
+	int r = mountinfo_resolve(path, ret);
+	if (r != -ENOENT || path[0] == '\0')
+		return r;
+	(void)snprintf(for_parent, sizeof(for_parent), "%s", path);
+	(void)snprintf(for_name, sizeof(for_name), "%s", path);
+	if (!realpath(dirname(for_parent), parent))
+		return -errno;
+	r = asprintf(ret, "%s/%s", strcmp(parent, "/") == 0 ? "" : parent, basename(for_name));
+	return r < 0 ? -ENOMEM : 0;
+}
+
+int subcommand_run(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = run_options,
+		.parser = parse_run,
+		.args_doc = "MNT -- COMMAND [ARGUMENT...]",
+		.doc = "Run COMMAND whenever the member that is mounted at MNT leads its cluster.\v"
+		       "Start this on every member. COMMAND is stopped before a leadership transfer or "
+		       "the daemon's exit, killed after a failover, and restarted if it fails. Until all "
+		       "its processes have ended, this member accepts no change as a leader again.",
+	};
+	struct supervisor_options options = {
+		.name = "", .stop_signal = SIGTERM, .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS};
+	char *mountpoint;
+	int own = 1;
+
+	while (own < argc && strcmp(argv[own], "--") != 0)
+		own++;
+	options.argv = own < argc ? argv + own + 1 : NULL;
+	args_parse(&argp, own, argv, &options);
+	int r = resolve(options.mountpoint, &mountpoint);
+	if (r < 0) {
+		log_error("cannot use '%s': %s", options.mountpoint, strerror(-r));
+		return EXIT_CODE_FAILED;
+	}
+	options.mountpoint = mountpoint;
+	int code = supervisor_run(&options);
+	free(mountpoint);
+	return code;
+}

@@ -1,0 +1,555 @@
+/* protofs cluster start: the one command of every member. It makes the store if there is none. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "cluster/admin/bootstrap.h"
+#include "cluster/admin/peer_registry.h"
+#include "cmd/common/args.h"
+#include "cmd/cluster/cluster.h"
+#include "cmd/cluster/action.h"
+#include "cmd/cluster/recover.h"
+#include "cmd/cluster/etcd_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/layout_args.h"
+#include "cmd/mount/mount.h"
+#include "daemon/cover.h"
+#include "daemon/hidden.h"
+#include "daemon/mountpoint.h"
+#include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "store/attach.h"
+#include "store/destination.h"
+#include "store/store.h"
+
+enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
+enum { MEMBERS_DEFAULT = 3 };
+enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
+
+#define SCRATCH_SUFFIX ".bootstrap"
+
+struct start {
+	struct mount mount;
+	struct peer_list peers;
+	unsigned members; /* how many peers etcd must list; 0: --peers lists them */
+	struct etcd_settings etcd;
+	const char *listen, *address, *secret_file;
+	enum layout layout;
+	struct secret secret;
+
+	/* While the store is missing, or is to be recovered. */
+	struct recovery recovery;
+	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
+	struct identity addresses;
+	struct destination destination;
+	char scratch[PATH_MAX - 16]; /* STORE.bootstrap: a temporary certificate, the new store */
+	struct reterr waits_for;     /* as last logged */
+	uint64_t logged_ms, pause_ms;
+	uint64_t listed_ms;     /* since when etcd has answered with PEERS; 0: it does not */
+	struct reterr occupied; /* why etcd's last answer allows no new cluster, or code 0 */
+};
+
+static bool recovers(const struct start *start)
+{
+	return !uuid_is_zero(&start->recovery.id);
+}
+
+static void check_arguments(struct start *start, struct argp_state *state)
+{
+	const struct options *options = &start->mount.options;
+	struct reterr err = {0};
+
+	if (start->peers.count == 0 && !start->etcd.urls[0])
+		argp_error(state, "--peers or --etcd is missing");
+	if (start->peers.count > 0 && start->members)
+		argp_error(state, "--peers and --members exclude each other");
+	if (start->peers.count == 0 && !start->members)
+		start->members = MEMBERS_DEFAULT;
+	if (!start->secret_file)
+		argp_error(state, "--secret-file is missing");
+	if (start->address && !start->members && peer_list_find(&start->peers, start->address) < 0)
+		argp_error(state, "--address %s is not one of --peers", start->address);
+	if (options->settings.key_path)
+		argp_error(
+			state,
+			"a member receives its key in the store: set key_path in cloud.conf later");
+	if ((start->mount.keys.encrypt || start->mount.keys.compress) && !options->settings.cloud)
+		argp_error(state,
+			   "only a bucket is encrypted or compressed: name one with --cloud URL");
+	if (options->read_only || options->remount)
+		argp_error(state, "ro and remount are options of `protofs mount`");
+	if (settings_check_member(&options->settings, true, &err) < 0)
+		argp_error(state, "%s", err.text);
+}
+
+static error_t parse_start(int key, char *arg, struct argp_state *state)
+{
+	struct start *start = state->input;
+	struct reterr err = {0};
+
+	if (etcd_args_parse(key, arg, state, &start->etcd))
+		return 0;
+	switch (key) {
+	case OPTION_MEMBERS:
+		start->members =
+			(unsigned)args_value(state, "--members", VALUE_COUNT, arg, 1, MEMBERS_MAX);
+		return 0;
+	case OPTION_PEERS:
+		if (peer_list_add(&start->peers, arg, &err) < 0)
+			argp_error(state, "--peers: %s", err.text);
+		return 0;
+	case OPTION_RECOVER: /* empty, as from an unset variable in a unit: none */
+		if (*arg && (uuid_parse_typed(arg, &start->recovery.id) < 0 || !recovers(start)))
+			argp_error(state, "--recover needs the ID that the log names, not '%s'",
+				   arg);
+		return 0;
+	case OPTION_SECRET_FILE:
+		start->secret_file = arg;
+		return 0;
+	case 'l':
+		start->listen = arg;
+		return 0;
+	case 'a':
+		start->address = arg;
+		return 0;
+	case LAYOUT_KEY:
+		start->layout = layout_argument(state, arg);
+		return 0;
+	case ARGP_KEY_SUCCESS:
+		check_arguments(start, state);
+		return 0;
+	default:
+		return mount_parse(&start->mount, key, arg, state);
+	}
+}
+
+/* ---- Waiting ---------------------------------------------------------------------------------- */
+
+static void exit_at_once(int number)
+{
+	(void)number;
+	_exit(EXIT_CODE_DONE);
+}
+
+/*
+ * Until the daemon takes over the signals there is nothing to save, and a name lookup cannot be
+ * cancelled. The default action would not do: the kernel ignores it for a container's first process.
+ */
+static void exit_on_signals(void)
+{
+	(void)signal(SIGTERM, exit_at_once);
+	(void)signal(SIGINT, exit_at_once);
+	(void)signal(SIGPIPE, SIG_IGN);
+}
+
+/* If R is -EAGAIN, says why, pauses and returns true. */
+static bool waits(struct start *start, int r, const struct reterr *why)
+{
+	if (r != -EAGAIN)
+		return false;
+	if (strcmp(why->text, start->waits_for.text) != 0 ||
+	    clock_now_ms() - start->logged_ms >= REMIND_MS) {
+		log_warning("'%s' waits to join or found a cluster: %s", start->mount.slots[0],
+			    why->text);
+		start->waits_for = *why;
+		start->logged_ms = clock_now_ms();
+	}
+	if (start->pause_ms < PAUSE_MAX_MS)
+		start->pause_ms += PAUSE_MIN_MS;
+	clock_sleep_ms(start->pause_ms);
+	return true;
+}
+
+/* ---- A blank peer ----------------------------------------------------------------------------- */
+
+static int choose_addresses(struct start *start, struct reterr *err)
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	const char *address = start->address;
+
+	if (!address && start->members) {
+		(void)gethostname(host, sizeof(host) - 1);
+		address = host;
+	} else if (!address) {
+		const int own = peer_list_find_local(&start->peers, err);
+		if (own < 0)
+			return own;
+		address = start->peers.addresses[own];
+	}
+	int r = membership_set_addresses(start->listen ? start->listen : address, address,
+					 &start->addresses, err);
+	return r == -ENOENT ? -EAGAIN : r; /* DNS may learn a new container's name late */
+}
+
+/*
+ * Whether the founder may begin empty or, with --recover, continue. A store in the bucket is what
+ * remains of a cluster whose members have lost their disks.
+ */
+static int check_bucket(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
+{
+	const struct settings *settings = &start->mount.options.settings;
+	struct reterr why = {0};
+
+	if (start->recovery.survivor)
+		return recovery_check(&start->recovery, err);
+	int r = settings->cloud
+			? store_attach_new(settings, ATTACH_WRITE, start->mount.keys.encrypt, &why)
+			: VERDICT_CREATE;
+	if (r < 0)
+		return reterr_set(err, r == -EINVAL ? r : -EAGAIN,
+				  "cannot see whether '%.150s' holds a store: %.300s",
+				  settings->cloud, store_why(&why, r));
+	if (r == VERDICT_CREATE && recovers(start))
+		return reterr_set(
+			err, -EAGAIN,
+			"there is nothing to recover: all peers are blank, and no bucket holds a store. Check --cloud, or leave out --recover to begin empty");
+	if (r == VERDICT_CREATE)
+		return 0;
+	if (recovery_needs_key(&start->recovery)) {
+		bootstrap_close(*bootstrap);
+		*bootstrap = NULL;
+	}
+	return recovery_check(&start->recovery, err);
+}
+
+static int found(const struct start *start, struct membership *ret, struct reterr *err)
+{
+	const struct settings *settings = &start->mount.options.settings;
+	struct uuid store;
+
+	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
+	int r = layout_new_uuid(start->layout, &store);
+	if (r == 0)
+		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
+	ret->state.config.etcd = start->etcd;
+	if (r == 0 && settings->cloud)
+		r = settings_print(settings, &ret->settings);
+	return r < 0 ? r : bucket_format_share(&start->founder.format, &ret->settings, err);
+}
+
+/* Registers this peer in etcd. A new list ends *BOOTSTRAP, which vouches for the old one. */
+static int refresh_peers(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
+{
+	const uint64_t asked_ms = clock_now_ms();
+	struct peer_registration now;
+
+	int r = peer_registry_add(&start->etcd, &start->secret, start->addresses.address, &now,
+				  err);
+	if (r < 0) {
+		start->listed_ms = 0;
+		return r;
+	}
+	if (!peer_list_equal(&now.peers, &start->peers)) {
+		bootstrap_close(*bootstrap);
+		*bootstrap = NULL;
+		start->peers = now.peers;
+		start->listed_ms = 0;
+	}
+	if (start->listed_ms == 0)
+		start->listed_ms = clock_now_ms();
+	start->occupied = recovers(start) ? (struct reterr){0} : now.occupied;
+	if (!start->occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
+		(void)reterr_set(&start->occupied, -EAGAIN,
+				 "all peers are blank. It founds a cluster unless a running member "
+				 "registers in etcd within %d s",
+				 PEER_REGISTRY_SETTLE_MS / 1000);
+	return 0;
+}
+
+/* One attempt, which opens *BOOTSTRAP if it is NULL. Returns as bootstrap_step(). */
+static int attempt(struct start *start, struct bootstrap **bootstrap, struct membership *ret,
+		   struct reterr *err)
+{
+	const struct bootstrap_options options = {
+		.secret = &start->secret,
+		.peers = &start->peers,
+		.peers_min = start->members,
+		.addresses = &start->addresses,
+		.scratch = start->scratch,
+		.encrypts = start->mount.keys.encrypt || start->recovery.settings.format.encrypted,
+		.recovers = recovers(start),
+		.survivor = start->recovery.survivor};
+
+	int r = start->members ? refresh_peers(start, bootstrap, err) : 0;
+	if (r == 0 && !*bootstrap)
+		r = bootstrap_open(&options, bootstrap, err);
+	if (r == 0)
+		r = bootstrap_step(*bootstrap, ret, err);
+	if (r != BOOTSTRAP_FOUNDER)
+		return r;
+	r = etcd_args_check(&start->recovery.etcd, err);
+	if (r == 0)
+		r = check_bucket(start, bootstrap, err);
+	if (r == 0 && start->occupied.code)
+		r = reterr_set(err, -EAGAIN, "%s", start->occupied.text);
+	if (r == 0 && !recovers(start))
+		r = found(start, ret, err);
+	return r < 0 ? r : BOOTSTRAP_FOUNDER;
+}
+
+/* Returns the outcome, and the membership in RET unless this peer is to recover the cluster. */
+static int await_membership(struct start *start, struct membership *ret, struct reterr *err)
+{
+	struct bootstrap *bootstrap = NULL;
+	int r;
+
+	do
+		r = choose_addresses(start, err);
+	while (waits(start, r, err));
+	if (r < 0)
+		return r;
+	do
+		r = attempt(start, &bootstrap, ret, err);
+	while (waits(start, r, err));
+	bootstrap_close(bootstrap);
+	return r;
+}
+
+/* Creates, locks and empties the scratch directory. Returns the descriptor that holds the lock. */
+static int take_scratch(struct start *start, struct reterr *err)
+{
+	struct destination *destination = &start->destination;
+	const char *sibling = start->recovery.clone;
+	const int length = (int)(strrchr(sibling, '.') - sibling);
+	char certificates[PATH_MAX];
+
+	if (snprintf(start->scratch, sizeof(start->scratch), "%.*s" SCRATCH_SUFFIX, length,
+		     sibling) >= (int)sizeof(start->scratch))
+		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
+	CLEANUP(fd_close)
+	int fd = mkdir(start->scratch, 0700) < 0 && errno != EEXIST
+			 ? -1
+			 : open(start->scratch, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0)
+		return reterr_set(err, -errno, "cannot make the directory '%.300s': %s",
+				  start->scratch, strerror(errno));
+	if (flock(fd, LOCK_EX | LOCK_NB) < 0)
+		return reterr_set(err, -EBUSY, "another `protofs cluster start` is making it");
+	(void)snprintf(certificates, sizeof(certificates), "%s/" CLUSTER_DIRECTORY, start->scratch);
+	(void)snprintf(destination->partial, sizeof(destination->partial), "%s/store",
+		       start->scratch);
+	io_remove_tree(certificates);
+	io_remove_tree(destination->partial);
+	return fd_take(&fd);
+}
+
+static int check_blank(struct start *start, struct reterr *err)
+{
+	int r = destination_check(start->mount.slots[0], &start->destination, err);
+	if (r == -ENOTEMPTY)
+		return reterr_set(err, r,
+				  "it is neither empty nor a member. If it is a store, `protofs "
+				  "cluster create` makes it the first member");
+	return r < 0 ? r : settings_check(&start->mount.options.settings, err);
+}
+
+static int make_store(struct start *start, struct reterr *err)
+{
+	CLEANUP(membership_done) struct membership membership = {0};
+	const char *store = start->mount.slots[0];
+
+	CLEANUP(fd_close) int lock = take_scratch(start, err);
+	if (lock < 0)
+		return lock;
+	const int outcome = await_membership(start, &membership, err);
+	if (outcome == BOOTSTRAP_FOUNDER && recovers(start)) {
+		const int recovered = recovery_run(&start->recovery, &start->addresses, err);
+		io_remove_tree(start->scratch);
+		return recovered;
+	}
+	int r = outcome < 0 ? outcome
+			    : cluster_make_store(&membership, start->destination.partial, err);
+	if (r == 0)
+		r = destination_take(&start->destination, err);
+	io_remove_tree(start->scratch);
+	if (r < 0)
+		return r;
+	log_warning("'%s' has %s cluster, as member %" PRIu32 " at %s", store,
+		    outcome == BOOTSTRAP_FOUNDER ? "founded a new" : "joined its",
+		    membership.identity.node, membership.identity.address);
+	cluster_warn_of_loopback(&membership.identity);
+	return 0;
+}
+
+/* ---- The action ------------------------------------------------------------------------------- */
+
+/* STORE need not exist yet, but its parent must. */
+static int check_store_path(const struct mount *mount, struct reterr *err)
+{
+	char parent[PATH_MAX], store[PATH_MAX], path[2 * PATH_MAX];
+	const char *given = mount->slots[0], *slash = strrchr(given, '/');
+
+	if (realpath(given, store))
+		return mount_check_apart(mount, store, err);
+	(void)snprintf(parent, sizeof(parent), "%.*s.", slash ? (int)(slash + 1 - given) : 0,
+		       given);
+	if (!realpath(parent, store))
+		return 0; /* reported when the store is made */
+	(void)snprintf(path, sizeof(path), "%s/%s", store, slash ? slash + 1 : given);
+	return mount_check_apart(mount, path, err);
+}
+
+static int prepare_mountpoint(struct mount *mount, struct reterr *err)
+{
+	if (mkdir(mount->slots[1], 0755) < 0 && errno != EEXIST)
+		return reterr_set(err, -errno, "cannot make the mountpoint '%.300s': %s",
+				  mount->slots[1], strerror(errno));
+	int r = mount_find_mountpoint(mount, err);
+	if (r == 0)
+		r = check_store_path(mount, err);
+	if (r == 0) /* the cover of the last start is beneath a dead mount */
+		r = mountpoint_clear(mount->mountpoint, err);
+	if (r < 0)
+		return r;
+	char hidden[HIDDEN_TEXT_LENGTH];
+	if (*hidden_describe(AT_FDCWD, mount->mountpoint, hidden))
+		return reterr_set(err, -ENOTEMPTY,
+				  "the mount would hide %s in '%.150s': move them away", hidden,
+				  mount->mountpoint);
+	return 0;
+}
+
+static void cover(const struct mount *mount)
+{
+	int r = cover_mountpoint(mount->mountpoint);
+	if (r < 0)
+		log_warning("cannot make '%s' read-only until it is mounted (%s): what a program "
+			    "writes there before then is not stored",
+			    mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
+}
+
+/* A member has the address that its store names. */
+static void warn_of_address(const struct start *start, const struct identity *identity)
+{
+	struct peer_list given = {0};
+
+	if (start->address && peer_list_add(&given, start->address, NULL) == 0 &&
+	    peer_list_find(&given, identity->address) < 0)
+		log_warning("--address %s is ignored, because this member is at %s. Update the "
+			    "option, or change the address with `protofs cluster move`",
+			    start->address, identity->address);
+	else if (!start->members && peer_list_find(&start->peers, identity->address) < 0)
+		log_warning("this member is at %s, which --peers does not list. Update the option "
+			    "on all members, or a blank peer will not find this one",
+			    identity->address);
+}
+
+/* etcd may have lost the list of peers, or the secret may be new. A member runs without it, too. */
+static void register_again(const struct start *start, const struct identity *identity)
+{
+	const uint64_t until_ms = clock_now_ms() + REGISTER_MS;
+	const char *store = start->mount.slots[0];
+	struct reterr err = {0};
+	struct peer_registration now;
+	int r = -EAGAIN;
+
+	/* Each of the other members can win the compare-and-swap once. */
+	for (unsigned i = 0; r == -EAGAIN && i < MEMBERS_MAX && clock_now_ms() < until_ms; i++)
+		r = peer_registry_add(&start->etcd, &start->secret, identity->address, &now, &err);
+	if (r < 0)
+		log_warning("cannot check that etcd lists '%s' as a peer: %s", store, err.text);
+}
+
+static int prepare(struct start *start, struct reterr *err)
+{
+	const bool blank = !identity_exists(start->mount.slots[0]);
+	struct identity identity;
+	const bool known = !blank && identity_read(start->mount.slots[0], &identity, NULL) == 0;
+	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
+
+	if (start->mount.options.no_create && !store_exists(start->mount.slots[0]))
+		return reterr_set(
+			err, -ENOENT,
+			"there is no store, and no_create forbids making one. Is its disk mounted?");
+	int r = secret_read(start->secret_file, &start->secret, err);
+	if (r == 0)
+		r = prepare_mountpoint(&start->mount, err);
+	if (r == 0 && blank)
+		r = check_blank(start, err);
+	if (r == 0 && (blank || survivor))
+		r = recovery_init(&start->recovery, survivor ? &identity : NULL,
+				  &start->mount.options.settings, &start->etcd, err);
+	if (r == 0 && blank && !recovers(start))
+		r = key_args_create(&start->mount.keys, &start->founder, err);
+	if (r < 0)
+		return r;
+	cluster_warn_of_mode(start->secret_file, "all data");
+	cover(&start->mount);
+	if (blank || survivor)
+		return make_store(start, err);
+	if (!known)
+		return 0; /* the mount reports it */
+	if (recovers(start))
+		log_warning("--recover has no effect, because this member is of the cluster %s",
+			    uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){0}));
+	warn_of_address(start, &identity);
+	if (start->members)
+		register_again(start, &identity);
+	return 0;
+}
+
+int cluster_start(int argc, char **argv)
+{
+	static const struct argp_option own[] = {
+		{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
+		 "The addresses of all members, including this one", 0},
+		ETCD_OPTIONS,
+		{"members", OPTION_MEMBERS, "N", 0,
+		 "Without --peers: how many must register in etcd to found a cluster (default 3)",
+		 0},
+		{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
+		 "At least 32 random characters, the same on all members", 0},
+		{"address", 'a', "HOST:PORT", 0,
+		 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
+		 0},
+		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
+		{"recover", OPTION_RECOVER, "ID", 0,
+		 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards",
+		 0},
+		LAYOUT_OPTION,
+		KEY_OPTIONS,
+		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
+		.parser = parse_start,
+		.args_doc = "STORE MNT",
+		.doc = "Run a member of a cluster in the foreground, mounted at MNT. The command is "
+		       "the same on every member and at every start.\vIf STORE is missing or "
+		       "empty, it joins the cluster of its peers, and replaces the member that had "
+		       "its address. A cluster is founded only if all peers answer that they have "
+		       "no store. Keep the secret file private: it grants access to all data.",
+	};
+	struct start start = {.mount.foreground = true};
+	struct reterr err = {0};
+
+	exit_on_signals();
+	options_init(&start.mount.options);
+	args_parse(&argp, argc, argv, &start);
+	start.mount.secret = &start.secret;
+	start.mount.registry = start.members ? &start.etcd : NULL;
+	start.mount.expected =
+		(struct expected){.peers = start.members ? NULL : &start.peers,
+				  .members = start.members ? start.members : start.peers.count,
+				  .etcd = start.etcd.urls[0] != '\0'};
+	start.recovery.store = start.mount.slots[0];
+	start.recovery.keys = &start.mount.keys;
+	int r = prepare(&start, &err);
+	recovery_done(&start.recovery);
+	settings_done(&start.founder);
+	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
+			 : mount_run(&start.mount);
+	mount_done(&start.mount);
+	return code;
+}

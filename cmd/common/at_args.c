@@ -1,0 +1,39 @@
+/* Parses --at, and reports the time that was restored. */
+#include "cmd/common/at_args.h"
+
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "base/utc.h"
+#include "codec/time_spec.h"
+
+/* The times that `history` prints come from the clock of another machine. */
+#define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)
+
+uint64_t at_argument(struct argp_state *state, const char *text)
+{
+	const uint64_t now_ns = clock_wall_ns();
+	char time[UTC_TEXT_SIZE];
+	struct reterr err = {0};
+	uint64_t at_ns = 0;
+
+	if (time_spec_parse(text, now_ns, &at_ns, &err) < 0)
+		argp_error(state, "--at '%s': %s", text, err.text);
+	else if (at_ns > now_ns + CLOCK_SKEW_MAX_NS)
+		argp_error(state, "--at '%s': %s is in the future", text, utc_format(at_ns, time));
+	return at_ns ? at_ns : 1;
+}
+
+void at_json(struct json_writer *w, const char *name, uint64_t time_ns)
+{
+	char time[UTC_TEXT_SIZE];
+
+	json_name_string(w, name, time_ns ? utc_format(time_ns, time) : NULL);
+}
+
+void at_print(uint64_t time_ns)
+{
+	char time[UTC_TEXT_SIZE];
+
+	(void)printf("the state of %s\n", utc_format(time_ns, time));
+}

@@ -1,0 +1,28 @@
+/* The option --at of `clone` and `restore`, and the output of a recovery point's time. */
+#ifndef PROTOFS_CMD_COMMON_AT_ARGS_H
+#define PROTOFS_CMD_COMMON_AT_ARGS_H
+
+#include <argp.h>
+#include <stdint.h>
+
+#include "base/json_writer.h"
+
+enum { AT_KEY = 300 };
+
+#define AT_OPTION                                                                                  \
+	{                                                                                          \
+		"at", AT_KEY, "TIME", 0,                                                           \
+			"Use the newest state that is not after TIME: \"10 minutes ago\", "        \
+			"\"yesterday 14:00\", 2026-01-31T14:00Z",                                  \
+			0                                                                          \
+	}
+
+/* Returns a positive time in ns. An invalid, ambiguous or future TEXT is a usage error. */
+uint64_t at_argument(struct argp_state *state, const char *text);
+
+/* Writes null if TIME_NS is 0. */
+void at_json(struct json_writer *w, const char *name, uint64_t time_ns);
+/* The line that --at adds to a summary. */
+void at_print(uint64_t time_ns);
+
+#endif

@@ -1,0 +1,62 @@
+/* The options of the subcommands that make an encrypted or compressed store, or open its bucket. */
+#ifndef PROTOFS_CMD_COMMON_KEY_ARGS_H
+#define PROTOFS_CMD_COMMON_KEY_ARGS_H
+
+#include <argp.h>
+
+#include "store/config/settings.h"
+
+enum { KEY_ARG_ENCRYPT = 400, KEY_ARG_FILE, KEY_ARG_ASK, KEY_ARG_COMPRESSION };
+
+/* clang-format off */
+#define KEY_SECRET_OPTIONS \
+	{"key-file", KEY_ARG_FILE, "FILE", 0, \
+	 "The bucket is encrypted: read the passphrase or recovery key from FILE (-: standard input)", 0}, \
+	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "The bucket is encrypted: ask on the terminal", 0}
+
+#define KEY_OPTIONS \
+	{"encrypt", KEY_ARG_ENCRYPT, NULL, 0, \
+	 "Encrypt the bucket; asks for a passphrase unless --key-file is given", 0}, \
+	KEY_SECRET_OPTIONS, \
+	{"compression", KEY_ARG_COMPRESSION, "zstd|none", 0, \
+	 "Compress what is uploaded (default: zstd with --encrypt, else none)", 0}
+/* clang-format on */
+
+struct key_args {
+	bool encrypt; /* also set by the next two */
+	bool ask;
+	const char *file;
+	bool has_encrypt; /* --encrypt itself was given */
+	bool has_compression, compress;
+};
+
+/* Returns whether KEY is one of KEY_OPTIONS. An invalid value is a usage error. */
+bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_args *args);
+
+/*
+ * The next two set the format in SETTINGS, and write nothing. They may prompt and fork, so they run
+ * before any thread is started.
+ *
+ * For a new store: generates a key. -EEXIST the bucket in SETTINGS holds a store.
+ */
+MUST_CHECK int key_args_create(const struct key_args *args, struct settings *settings,
+			       struct reterr *err);
+/* For the bucket in SETTINGS. -ENOKEY ARGS name no secret; -EKEYREJECTED it is wrong or unneeded. */
+MUST_CHECK int key_args_unlock(const struct key_args *args, struct settings *settings,
+			       struct reterr *err);
+
+/*
+ * As key_args_unlock(), for a restore. RET is the format of the new store, with a new key under the
+ * same passphrase. After a recovery key it has no passphrase. --encrypt accepts a plain bucket.
+ */
+MUST_CHECK int key_args_rekey(const struct key_args *args, struct settings *settings,
+			      struct bucket_format *ret, struct reterr *err);
+
+/* -EINVAL ARGS ask for what the existing STORE does not do. Reads no secret. */
+MUST_CHECK int key_args_check_store(const struct key_args *args, const char *store,
+				    struct reterr *err);
+
+/* Tells the creator of the encrypted STORE to save its recovery key. */
+void key_args_advise(const char *store);
+
+#endif

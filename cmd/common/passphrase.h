@@ -1,0 +1,23 @@
+/* Reads a passphrase or a recovery key. It never comes from the command line or the environment. */
+#ifndef PROTOFS_CMD_COMMON_PASSPHRASE_H
+#define PROTOFS_CMD_COMMON_PASSPHRASE_H
+
+#include "base/attr.h"
+#include "base/reterr.h"
+#include "base/slice.h"
+
+enum { PASSPHRASE_SIZE_MIN = 8, PASSPHRASE_SIZE_MAX = 4000 };
+
+struct passphrase {
+	uint8_t bytes[PASSPHRASE_SIZE_MAX + 1];
+	struct slice text; /* in BYTES, without a byte order mark and final line ends */
+};
+
+/* Reads FILE ("-": standard input), or asks on the terminal if it is NULL. -EINVAL unusable. */
+MUST_CHECK int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err);
+/* The same for a new passphrase: it has a minimum size, and the terminal asks twice. */
+MUST_CHECK int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err);
+/* Wipes it. */
+void passphrase_done(struct passphrase *passphrase);
+
+#endif

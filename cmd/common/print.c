@@ -1,0 +1,98 @@
+/* Prints segments, atoms and roots as text or JSON. */
+#include "cmd/common/print.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "admin/target/target.h"
+#include "base/json_writer.h"
+#include "base/utc.h"
+#include "codec/root_json.h"
+#include "codec/text.h"
+#include "engine/engine.h"
+
+void print_begin(struct print *print)
+{
+	if (print->json)
+		(void)fputs("[", stdout);
+}
+
+void print_end(struct print *print, int result)
+{
+	if (print->json && result >= 0)
+		(void)fputs(print->any ? "\n]\n" : "]\n", stdout);
+}
+
+struct json_writer print_next(struct print *print)
+{
+	(void)fputs(print->any ? ",\n" : "\n", stdout);
+	print->any = true;
+	return json_line_begin(stdout);
+}
+
+void print_segment(struct print *print, const struct target_segment *segment)
+{
+	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
+
+	(void)uuid_format(&segment->uuid, uuid);
+	(void)utc_format(segment->modified_ns, time);
+	if (!print->json) {
+		(void)printf("%s  %-8s %14" PRIu64 "  %14" PRIu64 "  %s\n", uuid, segment->state,
+			     segment->length, segment->durable, time);
+		return;
+	}
+	struct json_writer w = print_next(print);
+	json_name_string(&w, "segment", uuid);
+	json_name_string(&w, "state", segment->state);
+	json_name_uint(&w, "length", segment->length);
+	json_name_uint(&w, "durable", segment->durable);
+	json_name_string(&w, "modified", time);
+	json_close(&w, JSON_MAP);
+}
+
+void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size)
+{
+	const struct engine_pointer pointer = {.segment = *segment, .offset = offset};
+	char text[TEXT_POINTER_LENGTH];
+
+	(void)text_pointer(&pointer, text);
+	if (!print->json) {
+		(void)printf("%-50s %" PRIu64 "\n", text, size);
+		return;
+	}
+	struct json_writer w = print_next(print);
+	json_name_string(&w, "pointer", text);
+	json_name_uint(&w, "offset", offset);
+	json_name_uint(&w, "size", size);
+	json_close(&w, JSON_MAP);
+}
+
+void print_root(struct print *print, const struct engine_root *root)
+{
+	char time[UTC_TEXT_SIZE], pointer[TEXT_POINTER_LENGTH];
+
+	if (print->json) {
+		struct json_writer w = print_next(print);
+		root_json_members(&w, root);
+		json_close(&w, JSON_MAP);
+		return;
+	}
+	(void)printf("%8" PRIu64 "  %s  %-50s  node %" PRIu32 "\n", root->seq,
+		     utc_format(root->time_ns, time), text_pointer(&root->pointer, pointer),
+		     root->node);
+}
+
+void print_root_alone(const struct engine_root *root, bool json)
+{
+	char time[UTC_TEXT_SIZE], pointer[TEXT_POINTER_LENGTH];
+
+	if (json) {
+		struct json_writer w = json_line_begin(stdout);
+		root_json_members(&w, root);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("root     %" PRIu64 "\npointer  %s\ntime     %s\nnode     %" PRIu32 "\n",
+		     root->seq, text_pointer(&root->pointer, pointer),
+		     utc_format(root->time_ns, time), root->node);
+}

@@ -1,0 +1,33 @@
+/* Lists on stdout: aligned text or, with --json, an array with one object per line. */
+#ifndef PROTOFS_CMD_COMMON_PRINT_H
+#define PROTOFS_CMD_COMMON_PRINT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/json_writer.h"
+#include "base/uuid.h"
+
+struct engine_root;
+struct target_segment;
+
+struct print {
+	bool json;
+	bool any; /* an object was printed already */
+};
+
+void print_begin(struct print *print);
+/* If RESULT is an error, the array stays open, so that no parser takes it for the whole list. */
+void print_end(struct print *print, int result);
+
+/* Opens the next object of the JSON array. The caller writes its members and closes it. */
+struct json_writer print_next(struct print *print);
+
+void print_segment(struct print *print, const struct target_segment *segment);
+void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);
+void print_root(struct print *print, const struct engine_root *root);
+
+/* Prints a single root, as text or in the JSON format of roots/<seq>. */
+void print_root_alone(const struct engine_root *root, bool json);
+
+#endif

@@ -1,0 +1,343 @@
+/* protofs key: shows, exports and restores a store's key, and changes its passphrase. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/check/keys.h"
+#include "admin/target/target.h"
+#include "base/json_writer.h"
+#include "base/utc.h"
+#include "cloud/keys/key_audit.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/passphrase.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/bucket_keys.h"
+#include "store/cloud.h"
+#include "store/config/key_files.h"
+#include "store/store.h"
+
+struct key_command {
+	const char *slots[2]; /* ACTION WHERE */
+	const struct key_action *action;
+	struct key_args args;
+	bool json;
+	char *store;
+	struct settings settings;
+};
+
+struct key_action {
+	const char *name;
+	const char *purpose; /* completes "cannot ..." */
+	int (*run)(struct key_command *command, struct reterr *err);
+	bool reads_secret;
+};
+
+static int need_key(const struct key_command *command, struct reterr *err)
+{
+	const struct reterr *why = &command->settings.format.unusable;
+	return why->code ? reterr_set(err, why->code, "%s", why->text) : 0;
+}
+
+/* The key objects of the store's bucket. Before the first upload, that is the store's own. */
+static int read_ring(const struct key_command *command, struct bucket_survey *ret,
+		     struct reterr *err)
+{
+	const struct bucket_format *format = &command->settings.format;
+
+	*ret = (struct bucket_survey){.kind = BUCKET_EMPTY};
+	int r = command->settings.cloud ? bucket_keys_survey(&command->settings, true, ret, err)
+					: 0;
+	if (r < 0)
+		return r;
+	if (ret->ring_error.code)
+		return reterr_set(err, ret->ring_error.code, "%s", ret->ring_error.text);
+	if (ret->kind == BUCKET_EMPTY && format->record.state == KEY_RECORD_CURRENT)
+		ret->ring.entries[ret->ring.count++].object = format->record.object;
+	if (ret->kind != BUCKET_EMPTY &&
+	    (ret->kind != BUCKET_ENCRYPTED || !key_id_equal(&ret->id, &format->id)))
+		return reterr_set(err, -EKEYREJECTED,
+				  "'%.200s' holds another store, which does not have this key",
+				  command->settings.cloud);
+	return 0;
+}
+
+static void print_json(const struct bucket_format *format, const struct key_ring *ring)
+{
+	struct json_writer w = json_line_begin(stdout);
+	char id[KEY_ID_TEXT_SIZE];
+
+	json_name_string(&w, "key_id", key_id_format(&format->id, id));
+	json_name_bool(&w, "has_key", !format->unusable.code);
+	json_name_string(&w, "compression", format->compressed ? "zstd" : "none");
+	json_name_uint(&w, "passphrases", ring->count);
+	json_name_uint(&w, "unusable", ring->unusable);
+	at_json(&w, "changed", ring->count ? ring->entries[ring->count - 1].modified_ns : 0);
+	json_line_end(&w);
+}
+
+static void print_text(const struct settings *settings, const struct key_ring *ring)
+{
+	char id[KEY_ID_TEXT_SIZE], time[UTC_TEXT_SIZE];
+
+	(void)printf("key ID       %s\nkey file     %s\ncompression  %s\n",
+		     key_id_format(&settings->format.id, id),
+		     settings->key_path ? settings->key_path : KEY_FILE,
+		     settings->format.compressed ? "zstd" : "none");
+	for (size_t i = 0; i < ring->count; i++) {
+		const struct key_ring_entry *entry = &ring->entries[i];
+		if (entry->number)
+			(void)printf("passphrase   number %" PRIu64 ", stored %s\n", entry->number,
+				     utc_format(entry->modified_ns, time));
+		else
+			(void)puts("passphrase   not uploaded yet");
+	}
+}
+
+static int verify_ring(const struct key_command *command, struct reterr *err)
+{
+	struct keys_fsck fsck = {.store = command->store, .format = &command->settings.format};
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(&command->settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = keys_fsck(&fsck, remote, err);
+	block_store_free(remote);
+	return r == 0 && fsck.problem.code
+		       ? reterr_set(err, fsck.problem.code, "%s", fsck.problem.text)
+		       : r;
+}
+
+static int run_status(struct key_command *command, struct reterr *err)
+{
+	struct bucket_survey found;
+
+	int r = read_ring(command, &found, err);
+	if (r < 0)
+		return r;
+	if (command->json)
+		print_json(&command->settings.format, &found.ring);
+	else
+		print_text(&command->settings, &found.ring);
+	r = need_key(command, err);
+	if (r == 0 && found.ring.count == 0)
+		return reterr_set(
+			err, -ENOKEY,
+			"no passphrase opens its bucket: set one with `protofs key passwd`");
+	return r == 0 && found.kind == BUCKET_ENCRYPTED ? verify_ring(command, err) : r;
+}
+
+static int run_export(struct key_command *command, struct reterr *err)
+{
+	char text[RECOVERY_KEY_TEXT_SIZE];
+
+	int r = need_key(command, err);
+	if (r < 0)
+		return r;
+	(void)puts(recovery_key_format(&command->settings.format.key, text));
+	explicit_bzero(text, sizeof(text));
+	return 0;
+}
+
+/* Tries the store's own key object, and then those of the bucket. */
+static int unlock(const struct key_command *command, struct slice secret, struct bucket_format *ret,
+		  struct reterr *err)
+{
+	const struct bucket_format *stored = &command->settings.format;
+	struct bucket_survey found = {.id = stored->id};
+
+	if (stored->record.state != KEY_RECORD_NONE)
+		found.ring.entries[found.ring.count++].object = stored->record.object;
+	const int local = bucket_keys_unlock(&found, secret, ret, err);
+	ret->record = stored->record;
+	if (local == 0 || recovery_key_has_prefix(secret))
+		return local;
+	int r = read_ring(command, &found, err);
+	if (r < 0)
+		return r;
+	if (found.kind == BUCKET_EMPTY || found.ring.count == 0)
+		return local;
+	r = bucket_keys_unlock(&found, secret, ret, err);
+	return r < 0 ? r : bucket_keys_confirm(&command->settings, &found.ring, secret, ret, err);
+}
+
+static int run_import(struct key_command *command, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+
+	int r = passphrase_read(command->args.file, &secret, err);
+	if (r == 0)
+		r = unlock(command, secret.text, &format, err);
+	if (r == 0)
+		r = bucket_format_save_key(command->store, command->settings.key_path, &format,
+					   err);
+	if (r == 0)
+		log_info("'%s' has its key again", command->slots[1]);
+	return r;
+}
+
+static int replace(const struct key_command *command, struct block_store *remote,
+		   const struct key_object *object, struct reterr *err)
+{
+	const struct bucket_format *format = &command->settings.format;
+	struct reterr cause = {0};
+	struct key_audit audit;
+
+	int r = key_audit_read(remote, &format->id, &format->record, &audit, err);
+	if (r == 0)
+		r = key_audit_replace(remote, &audit, object, err);
+	if (r < 0)
+		return r;
+	r = key_files_save(command->store, &audit.record, &cause);
+	if (r == 0)
+		r = key_audit_repair(remote, &audit, &cause);
+	if (r == 0 && audit.problem.code) {
+		cause = audit.problem;
+		r = cause.code;
+	}
+	return r < 0 ? reterr_set(
+			       err, r,
+			       "%.380s. The change is incomplete: keep both passphrases, and run this again",
+			       store_why(&cause, r))
+		     : 0;
+}
+
+static int replace_in_store(const struct key_command *command, const struct key_object *object,
+			    struct reterr *err)
+{
+	struct key_record record = command->settings.format.record;
+
+	key_record_advance(&record, object);
+	return key_files_save(command->store, &record, err);
+}
+
+/* Also before the first upload: a running daemon would otherwise put the old key object. */
+static int replace_in_bucket(const struct key_command *command, const struct key_object *object,
+			     struct reterr *err)
+{
+	const enum store_cloud_open_mode how =
+		store_is_in_cloud(command->store) ? STORE_CLOUD_AWAIT : STORE_CLOUD_CREATE;
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(&command->settings, how, err, &remote);
+	if (r < 0)
+		return r;
+	r = replace(command, remote, object, err);
+	block_store_free(remote);
+	return r;
+}
+
+static int run_passwd(struct key_command *command, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
+	const struct bucket_format *format = &command->settings.format;
+	struct bucket_survey found;
+	struct key_object object;
+
+	if (store_is_clone(command->store))
+		return reterr_set(err, -EROFS,
+				  "a clone writes nothing to its bucket: run this on the owner, or "
+				  "take over first");
+	int r = need_key(command, err);
+	if (r == 0)
+		r = read_ring(command, &found, err);
+	if (r == 0)
+		r = passphrase_read_new(command->args.file, &passphrase, err);
+	if (r == 0)
+		r = key_object_wrap(&format->key, passphrase.text, KEY_COST_DEFAULT,
+				    format->compressed, &object);
+	if (r == 0 && command->settings.cloud)
+		r = replace_in_bucket(command, &object, err);
+	else if (r == 0)
+		r = replace_in_store(command, &object, err);
+	if (r == 0)
+		log_info("the passphrase is changed; the key and the recovery key stay the same");
+	return r;
+}
+
+static const struct key_action actions[] = {
+	{"status", "confirm the key", run_status, false},
+	{"passwd", "change the passphrase", run_passwd, true},
+	{"export", "export the key", run_export, false},
+	{"import", "import the key", run_import, true},
+};
+
+static const struct key_action *find_action(struct argp_state *state, const char *name)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(actions); i++)
+		if (strcmp(name, actions[i].name) == 0)
+			return &actions[i];
+	argp_error(state, "status, passwd, export or import, not '%s'", name);
+	return &actions[0];
+}
+
+static error_t parse_key(int key, char *arg, struct argp_state *state)
+{
+	struct key_command *command = state->input;
+
+	if (key == 'j') {
+		command->json = true;
+	} else if (key == ARGP_KEY_SUCCESS) {
+		command->action = find_action(state, command->slots[0]);
+		if (command->args.encrypt && !command->action->reads_secret)
+			argp_error(state, "%s takes no passphrase", command->action->name);
+		if (command->json && command->action->run != run_status)
+			argp_error(state, "--json is an option of status");
+	} else if (!key_args_parse(key, arg, state, &command->args)) {
+		return args_positional(state, key, arg, command->slots, ARRAY_SIZE(command->slots));
+	}
+	return 0;
+}
+
+static int run(struct key_command *command, struct reterr *err)
+{
+	int r = target_store(command->slots[1], &command->store, err);
+	if (r == 0 && !store_exists(command->store))
+		r = reterr_set(err, -ENOENT, "it is not a store");
+	if (r == 0)
+		r = settings_load(command->store, &command->settings, err);
+	if (r == 0 && !command->settings.format.encrypted)
+		return need_key(command, err) < 0
+			       ? -ENOKEY
+			       : reterr_set(err, -ENOKEY, "its bucket is not encrypted");
+	return r < 0 ? r : command->action->run(command, err);
+}
+
+int subcommand_key(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"key-file", KEY_ARG_FILE, "FILE", 0,
+		 "passwd, import: read the secret from FILE (-: standard input)", 0},
+		{"ask-passphrase", KEY_ARG_ASK, NULL, 0,
+		 "passwd, import: ask on the terminal (default)", 0},
+		{"json", 'j', NULL, 0, "status: print JSON", 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_key,
+		.args_doc = "status | passwd | export | import WHERE",
+		.doc = "Manage the key of a store whose bucket is encrypted.\v"
+		       "status  prints the key ID, and verifies the bucket's key object\n"
+		       "passwd  sets a new passphrase; the old one is not needed\n"
+		       "export  prints the recovery key, which --key-file also takes\n"
+		       "import  restores a lost key file from the passphrase or recovery key",
+	};
+	struct key_command command = {.action = &actions[0]};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &command);
+	int r = run(&command, &err);
+	if (r < 0)
+		log_error("cannot %s of '%s': %s", command.action->purpose, command.slots[1],
+			  store_why(&err, r));
+	settings_done(&command.settings);
+	free(command.store);
+	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}

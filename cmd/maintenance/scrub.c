@@ -1,0 +1,329 @@
+/* protofs scrub: verifies every durable byte against the checksum recorded when it was written. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/check/cloud.h"
+#include "admin/check/files.h"
+#include "admin/target/cloud_unreachable.h"
+#include "admin/target/segments.h"
+#include "base/hash.h"
+#include "base/json_writer.h"
+#include "base/slice.h"
+#include "cluster/transport/identity.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/store.h"
+
+enum { OPTION_QUICK = 256 };
+
+struct scrub {
+	const char *path;
+	bool json;
+	bool cloud;
+	bool quick;
+	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
+	uint64_t bytes;
+	uint64_t problems;
+	bool unreachable; /* the cloud has not answered */
+	uint64_t unread;  /* problems that an unreachable cloud could explain */
+};
+
+static const struct argp_option scrub_options[] = {
+	{"cloud", 'c', NULL, 0,
+	 "Also download and compare every object of its cloud, at one request each", 0},
+	{"quick", OPTION_QUICK, NULL, 0,
+	 "With --cloud: compare only the sizes and recorded checksums of its objects", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{0},
+};
+
+static error_t parse_scrub(int key, char *arg, struct argp_state *state)
+{
+	struct scrub *scrub = state->input;
+	if (key == 'j') {
+		scrub->json = true;
+		return 0;
+	}
+	if (key == 'c') {
+		scrub->cloud = true;
+		return 0;
+	}
+	if (key == OPTION_QUICK) {
+		scrub->quick = true;
+		return 0;
+	}
+	if (key == ARGP_KEY_END && scrub->quick && !scrub->cloud)
+		argp_error(state, "--quick requires --cloud");
+	return args_positional(state, key, arg, &scrub->path, 1);
+}
+
+static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t offset,
+		    const char *why)
+{
+	char uuid[UUID_TEXT_LENGTH + 1], prefix[96];
+
+	scrub->problems++;
+	(void)snprintf(prefix, sizeof(prefix), "segment %s, byte %" PRIu64 ": ",
+		       uuid_format(segment, uuid), offset);
+	/* A mount's message has this prefix already. */
+	log_error("'%s': %s%s", scrub->path,
+		  strncmp(why, prefix, strlen(prefix)) == 0 ? "" : prefix, why);
+}
+
+static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_t offset, int r,
+			const struct reterr *err)
+{
+	scrub->unread += r != -EBADMSG;
+	problem(scrub, segment, offset, store_why(err, r));
+}
+
+static void name_files(const struct scrub *scrub, struct target *target, const struct uuid *segment,
+		       uint64_t from, uint64_t to)
+{
+	CLEANUP(buf_done) struct buf files = {.max = 256 << 10};
+
+	int r = target->ops->files(target, segment, from, to, &files);
+	if (r < 0 && r != -ENODATA)
+		log_error("'%s': cannot list all affected files: %s", scrub->path, strerror(-r));
+	for (size_t at = 0; r >= 0 && at < files.size;) {
+		const char *file = (const char *)files.data + at;
+		log_error("'%s': damaged: %s", scrub->path, file);
+		at += strlen(file) + 1;
+	}
+}
+
+/* Narrows a failed range down to 64 KiB checksum chunks, and names only the files in those. */
+static void name_damaged(const struct scrub *scrub, struct target *target,
+			 const struct uuid *segment, const struct engine_sum *sum)
+{
+	enum { PAGE = 64 << 10 };
+	uint64_t end = sum->offset + sum->length, begin = end;
+
+	for (uint64_t at = sum->offset; at <= end; at = at / PAGE * PAGE + PAGE) {
+		uint64_t next = at / PAGE * PAGE + PAGE;
+		size_t length = (size_t)((next < end ? next : end) - at), n;
+		bool damaged = length > 0 && target->ops->read(target, segment, scrub->chunk,
+							       length, at, true, &n, NULL) < 0;
+		if (damaged && begin == end)
+			begin = at;
+		if (!damaged && begin != end) {
+			name_files(scrub, target, segment, begin, at < end ? at : end);
+			begin = end;
+		}
+	}
+	if (begin != end)
+		name_files(scrub, target, segment, begin, end);
+}
+
+/* Verifies the range of one checksum, and counts problems. False if the segment was removed. */
+static bool scrub_range(struct scrub *scrub, struct target *target, const struct uuid *segment,
+			const struct engine_sum *sum)
+{
+	struct reterr err = {0};
+	size_t length = (size_t)sum->length, n = 0;
+
+	int r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
+				  &err);
+	if (r == -ENOENT)
+		return false;
+	if (r < 0) {
+		cannot_read(scrub, segment, sum->offset, r, &err);
+		name_damaged(scrub, target, segment, sum);
+	} else if (n < length) {
+		problem(scrub, segment, sum->offset + n, "it ends there, before its checksums do");
+	} else {
+		struct hash hash = hash_of(scrub->chunk, length);
+		if (!hash_equal(&hash, &sum->hash)) {
+			problem(scrub, segment, sum->offset,
+				"these bytes do not match their checksum");
+			name_files(scrub, target, segment, sum->offset, sum->offset + length);
+		}
+		scrub->bytes += length;
+	}
+	progress_add(length);
+	return true;
+}
+
+/* Probes the cloud until it fails once, so that the timeout is not repeated. */
+static bool cloud_is_missing(struct scrub *scrub)
+{
+	struct reterr why = {0};
+
+	if (!scrub->unreachable)
+		scrub->unreachable = cloud_is_unreachable(scrub->path, &why);
+	return scrub->unreachable;
+}
+
+static void scrub_segment(struct scrub *scrub, struct target *target,
+			  const struct target_segment *found)
+{
+	const struct uuid *segment = &found->uuid;
+	struct reterr err = {0};
+	struct checksum_file sums = {0};
+	bool there = true;
+
+	int r = target->ops->sums(target, segment, &sums, &err);
+	if (r == -ENOENT)
+		return; /* removed since it was listed */
+	if (r < 0) {
+		cannot_read(scrub, segment, 0, r, &err);
+		/*
+		 * The last checksum is computed from the data. Single chunks can still be verified.
+		 */
+		if (r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub)))
+			name_damaged(scrub, target, segment,
+				     &(struct engine_sum){.length = found->length});
+		return;
+	}
+	for (size_t i = 0; there && i < sums.count; i++) {
+		if (sums.sums[i].length > ENGINE_SUM_SIZE) {
+			problem(scrub, segment, sums.sums[i].offset,
+				"its checksum covers too much");
+			break;
+		}
+		there = scrub_range(scrub, target, segment, &sums.sums[i]);
+	}
+	checksum_file_done(&sums);
+	if (there && strcmp(found->state, TARGET_DAMAGED) == 0)
+		problem(scrub, segment, found->length, "it is damaged there, and cut off");
+}
+
+/* Reports files that refer to truncated data, which no checksum reveals. */
+static void scrub_files(struct scrub *scrub, struct target *target)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
+	struct slice line;
+
+	int r = target->ops->lost(target, &lost);
+	if (r < 0 && r != -ENOENT) { /* an older daemon has no such file */
+		log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
+			  strerror(-r));
+		scrub->problems++;
+	}
+	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line); scrub->problems++)
+		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
+}
+
+static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *err)
+{
+	struct segments segments;
+	char bytes[TEXT_SIZE_LENGTH];
+
+	int r = segments_list(target, &segments, err);
+	if (r < 0)
+		return r;
+	progress_begin("scrubbing", segments.bytes);
+	for (size_t i = 0; i < segments.count; i++)
+		scrub_segment(scrub, target, &segments.items[i]);
+	progress_end();
+	if (scrub->problems == 0)
+		scrub_files(scrub, target);
+	if (scrub->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", segments.count);
+		json_name_uint(&w, "bytes", scrub->bytes);
+		json_name_uint(&w, "problems", scrub->problems);
+		json_line_end(&w);
+	} else {
+		(void)printf("%zu segments, %s read and verified, %" PRIu64 " problems\n",
+			     segments.count, text_size(scrub->bytes, bytes), scrub->problems);
+	}
+	segments_done(&segments);
+	return 0;
+}
+
+static void advise(const struct scrub *scrub, const struct target *target)
+{
+	struct reterr why = {0};
+	bool unreachable = scrub->unread && cloud_is_unreachable(scrub->path, &why);
+
+	if (unreachable)
+		log_error(
+			"the cloud of '%s' is unreachable, and what is only there cannot be read now: %s. "
+			"Scrub it again when the cloud is reachable: what cannot be read then is damaged",
+			target->path, why.text);
+	if (unreachable && scrub->unread >= scrub->problems)
+		return;
+	char *store = NULL;
+	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
+	if (member)
+		fsck_advise_member(store);
+	else
+		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
+			  "`protofs fsck`",
+			  target->path);
+	if (!member && target->ops->mounted)
+		log_warning(
+			"before you unmount it, copy what you cannot do without, and run `protofs gc` on it: "
+			"the daemon may still hold metadata that the disk has lost");
+	free(store);
+}
+
+static int scrub_cloud(const struct scrub *scrub, struct target *target)
+{
+	struct cloud_fsck fsck = {.deep = !scrub->quick, .json = scrub->json};
+	struct reterr err = {0};
+	uint64_t left = 0;
+	char *store = NULL;
+
+	int r = target_store(scrub->path, &store, &err);
+	fsck.store = store;
+	if (r == 0)
+		r = cloud_fsck_target(&fsck, target, &left, &err);
+	free(store);
+	if (r < 0) {
+		log_error("cannot scrub the cloud of '%s': %s", scrub->path, store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
+	if (left && fsck.requeued)
+		log_error(
+			"the cloud of '%s' has problems; the mount uploads again what is missing: see "
+			".ctl/upload. `protofs fsck --cloud --repair` of the unmounted store repairs more",
+			scrub->path);
+	else if (left)
+		log_error("the cloud of '%s' has problems; `protofs fsck --cloud --repair` uploads "
+			  "again what is missing",
+			  scrub->path);
+	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+int subcommand_scrub(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = scrub_options,
+		.parser = parse_scrub,
+		.args_doc = "WHERE",
+		.doc = "Read every durable byte of a store from the disk and compare it with the checksum that "
+		       "was recorded when it was written. The store may be mounted and in use.\v"
+		       "Exit code 1: something did not match.",
+	};
+	struct scrub scrub = {0};
+	struct reterr err = {0};
+	struct target *target;
+
+	args_parse(&argp, argc, argv, &scrub);
+	int code = target_open_for(scrub.path, TARGET_READ, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	scrub.chunk = io_alloc(ENGINE_SUM_SIZE);
+	int r = scrub.chunk ? 0 : -ENOMEM;
+	if (r == 0 && !scrub.quick)
+		r = scrub_all(&scrub, target, &err);
+	if (r < 0)
+		log_error("cannot scrub '%s': %s", target->path, store_why(&err, r));
+	else if (scrub.problems)
+		advise(&scrub, target);
+	free(scrub.chunk);
+	code = r < 0 || scrub.problems ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	if (scrub.cloud && code == EXIT_CODE_DONE)
+		code = scrub_cloud(&scrub, target);
+	target_close(target);
+	return code;
+}

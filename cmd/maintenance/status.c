@@ -1,0 +1,124 @@
+/* protofs status: prints the status report of a store, once or periodically. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "admin/target/target.h"
+#include "base/buf.h"
+#include "base/clock.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/lock_owner.h"
+#include "store/store.h"
+
+enum { TEXT_MAX = 1 << 20, INTERVAL_MS = 1000 };
+
+struct status {
+	const char *target;
+	bool json;
+	bool watch;
+	uint64_t count; /* snapshots under --watch */
+};
+
+static const struct argp_option status_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", 0},
+	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", 0},
+	{"count", 'n', "N", 0, "With --watch: N times", 0},
+	{0},
+};
+
+static error_t parse_status(int key, char *arg, struct argp_state *state)
+{
+	struct status *status = state->input;
+	switch (key) {
+	case 'j':
+		status->json = true;
+		return 0;
+	case 'w':
+		status->watch = true;
+		return 0;
+	case 'n':
+		status->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
+		return 0;
+	default:
+		return args_positional(state, key, arg, &status->target, 1);
+	}
+}
+
+static bool is_uploading(const char *where, struct stop_progress *ret)
+{
+	char *store;
+
+	if (target_store(where, &store, NULL) < 0)
+		return false; /* opening the target reports it */
+	const bool uploads = lock_owner_is_uploading(store, ret);
+	free(store);
+	return uploads;
+}
+
+static int describe_upload(const struct stop_progress *left, bool json, struct buf *out)
+{
+	char text[STOP_PROGRESS_TEXT_SIZE];
+
+	if (json)
+		return buf_printf(out, "{\"stopping\":{\"bytes_behind\":%" PRIu64 "}}",
+				  left->bytes);
+	return buf_printf(out, "state      STOPPING: its daemon has yet to upload %s",
+			  lock_owner_progress_text(left, text));
+}
+
+/* Reopens the target each time, since the store may have been mounted meanwhile. */
+static int print_snapshot(const struct status *status)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	struct reterr err = {0};
+	struct target *target;
+	struct stop_progress left;
+	int r;
+
+	if (is_uploading(status->target, &left)) {
+		r = describe_upload(&left, status->json, &text);
+	} else {
+		const int code = target_open_for(status->target, TARGET_READ, &target);
+		if (code != EXIT_CODE_DONE)
+			return code;
+		r = target->ops->status(target, status->json, &text, &err);
+		target_close(target);
+	}
+	if (r < 0) {
+		log_error("cannot print the state of '%s': %s", status->target, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	if (status->watch && isatty(STDOUT_FILENO))
+		(void)fputs("\033[H\033[2J", stdout);
+	(void)fwrite(text.data, 1, text.size, stdout);
+	if (text.size && text.data[text.size - 1] != '\n')
+		(void)putchar('\n');
+	(void)fflush(stdout);
+	return EXIT_CODE_DONE;
+}
+
+int subcommand_status(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = status_options,
+		.parser = parse_status,
+		.args_doc = "WHERE",
+		.doc = "Print a store's health, sizes, roots, pending writes and upload backlog.",
+	};
+	struct status status = {.count = UINT64_MAX};
+
+	args_parse(&argp, argc, argv, &status);
+	int code = print_snapshot(&status);
+	for (uint64_t i = 1; status.watch && code == EXIT_CODE_DONE && i < status.count; i++) {
+		clock_sleep_ms(INTERVAL_MS);
+		code = print_snapshot(&status);
+		if (ferror(stdout))
+			break;
+	}
+	return code;
+}

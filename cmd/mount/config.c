@@ -1,0 +1,233 @@
+/* protofs config: shows and changes the settings of a filesystem. */
+#include "admin/target/config.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/buf.h"
+#include "base/json_writer.h"
+#include "cmd/common/args.h"
+#include "cmd/common/print.h"
+#include "cmd/subcommand.h"
+#include "process/child.h"
+#include "process/log.h"
+#include "store/config/property.h"
+#include "store/store.h"
+
+enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_S = 300, WAIT_MAX_MS = 86400000 };
+
+struct config {
+	bool sets, json;
+	unsigned wait_s;
+	const char *where;
+	char **words; /* NAME, or NAME=VALUE */
+	size_t word_count;
+	struct property_set changes;
+};
+
+/* ---- get ------------------------------------------------------------------------------------- */
+
+struct table {
+	struct row {
+		const char *name, *value, *source;
+	} rows[ROWS_MAX];
+	size_t count;
+};
+
+/* RET points into TEXT. */
+static void split(char *text, struct table *ret)
+{
+	for (char *line; ret->count < ROWS_MAX && (line = strsep(&text, "\n"));) {
+		const char *name = strsep(&line, "\t"), *value = strsep(&line, "\t");
+		if (line)
+			ret->rows[ret->count++] = (struct row){name, value, line};
+	}
+}
+
+static const struct row *find(const struct table *table, const char *typed)
+{
+	const struct option_row *option = option_find(option_table, typed);
+
+	for (size_t i = 0; i < table->count; i++)
+		if (strcasecmp(table->rows[i].name, option ? option->name : typed) == 0)
+			return &table->rows[i];
+	return NULL;
+}
+
+static int choose(const struct config *config, struct table *table, struct reterr *err)
+{
+	struct table chosen = {.count = 0};
+
+	for (size_t i = 0; i < config->word_count; i++) {
+		const struct row *row = find(table, config->words[i]);
+		if (!row)
+			return reterr_set(err, -EINVAL,
+					  "there is no setting '%.100s'; omit the name to list all",
+					  config->words[i]);
+		if (!find(&chosen, row->name))
+			chosen.rows[chosen.count++] = *row;
+	}
+	if (chosen.count > 0)
+		*table = chosen;
+	return 0;
+}
+
+static void print_json(const struct table *table)
+{
+	struct json_writer w = json_line_begin(stdout);
+
+	for (size_t i = 0; i < table->count; i++) {
+		json_key(&w, table->rows[i].name);
+		json_open(&w, JSON_MAP);
+		json_name_string(&w, "value", table->rows[i].value);
+		json_name_string(&w, "source", table->rows[i].source);
+		json_close(&w, JSON_MAP);
+	}
+	json_line_end(&w);
+}
+
+static void print_columns(const struct table *table)
+{
+	size_t width = strlen("VALUE");
+
+	for (size_t i = 0; i < table->count; i++)
+		if (strlen(table->rows[i].value) > width)
+			width = strlen(table->rows[i].value);
+	(void)printf("%-17s  %-*s  SOURCE\n", "NAME", (int)width, "VALUE");
+	for (const struct row *row = table->rows; row < table->rows + table->count; row++)
+		(void)printf("%-17s  %-*s  %s\n", row->name, (int)width,
+			     *row->value ? row->value : "-", row->source);
+}
+
+/* Returns the exit code, or -errno with ERR, as does run_set(). */
+static int run_get(const struct config *config, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	struct table table = {.count = 0};
+	struct target *target;
+
+	int r = target_open_for(config->where, TARGET_READ, &target);
+	if (r != EXIT_CODE_DONE)
+		return r;
+	r = target_config_get(target, &text, err);
+	target_close(target);
+	if (r == 0)
+		r = buf_append(&text, "", 1);
+	if (r < 0)
+		return r;
+	split((char *)text.data, &table);
+	r = choose(config, &table, err);
+	if (r == 0)
+		(config->json ? print_json : print_columns)(&table);
+	return r;
+}
+
+/* ---- set ------------------------------------------------------------------------------------- */
+
+static int run_set(void *arg, struct reterr *err)
+{
+	const struct config *config = arg;
+	CLEANUP(buf_done) struct buf text = {.max = PROPERTY_TEXT_MAX};
+	struct target *target;
+	int r = 0;
+
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
+		if (config->changes.of[id].stamp)
+			r = buf_printf(&text, "%s=%s\n", property_name(id),
+				       config->changes.of[id].value);
+	if (r == 0)
+		r = buf_append(&text, "", 1);
+	if (r == 0)
+		r = target_open_for(config->where, TARGET_UPLOAD, &target);
+	if (r != 0)
+		return r;
+	r = target_config_set(target, (const char *)text.data, err);
+	target_close(target);
+	return r;
+}
+
+/* ---- Arguments ------------------------------------------------------------------------------- */
+
+static void take_arguments(struct argp_state *state, char **words, size_t count)
+{
+	struct config *config = state->input;
+	struct reterr err = {0};
+
+	config->sets = strcmp(words[0], "set") == 0;
+	if (!config->sets && strcmp(words[0], "get") != 0)
+		argp_error(state, "get or set, not '%s'", words[0]);
+	if (count < (config->sets ? 3U : 2U))
+		argp_error(state, "an argument is missing");
+	if (config->sets && config->json)
+		argp_error(state, "--json applies only to get");
+	config->where = words[1];
+	config->words = words + 2;
+	config->word_count = count - 2;
+	for (size_t i = 0; config->sets && i < config->word_count; i++)
+		if (property_set_assign(&config->changes, config->words[i], &err) < 0)
+			argp_error(state, "%s", err.text);
+}
+
+static error_t parse_config(int key, char *arg, struct argp_state *state)
+{
+	struct config *config = state->input;
+
+	switch (key) {
+	case 'j':
+		config->json = true;
+		return 0;
+	case 'w':
+		config->wait_s = (unsigned)(args_value(state, "--wait", VALUE_TIMEOUT, arg, 1000,
+						       WAIT_MAX_MS) /
+					    1000);
+		return 0;
+	case ARGP_KEY_ARGS:
+		take_arguments(state, state->argv + state->next,
+			       (size_t)(state->argc - state->next));
+		return 0;
+	case ARGP_KEY_NO_ARGS:
+		argp_error(state, "an argument is missing");
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+int subcommand_config(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"json", 'j', NULL, 0, "get: print JSON", 0},
+		{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)",
+		 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_config,
+		.args_doc = "get WHERE [NAME...]\nset WHERE NAME=VALUE...",
+		.doc = "Show or change the settings of a filesystem.\v"
+		       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
+		       "snapshot_keep, run_handover, sse, sse_kms_key and storage_class. They apply at once, and are "
+		       "stored with the filesystem. An empty VALUE restores the default.",
+	};
+	struct config config = {.wait_s = WAIT_DEFAULT_S};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &config);
+	int r = config.sets ? child_call(run_set, &config, config.wait_s, &err)
+			    : run_get(&config, &err);
+	if (r >= 0)
+		return r;
+	if (r == -ETIME)
+		log_error(
+			"the peers or the bucket of '%s' have not confirmed the change after %u s. "
+			"`protofs config get` shows whether it applies here, and `protofs status` "
+			"what it waits for",
+			config.where, config.wait_s);
+	else
+		log_error("cannot %s the settings of '%s': %s", config.sets ? "change" : "read",
+			  config.where, store_why(&err, r));
+	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+}

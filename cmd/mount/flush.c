@@ -1,0 +1,38 @@
+/* protofs flush: waits until everything written to a mount is in its cloud. */
+#include "admin/target/flush.h"
+
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/locate.h"
+#include "store/store.h"
+
+static error_t parse_flush(int key, char *arg, struct argp_state *state)
+{
+	return args_positional(state, key, arg, state->input, 1);
+}
+
+int subcommand_flush(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.parser = parse_flush,
+		.args_doc = "MNT",
+		.doc = "Wait until everything written to MNT so far is in its cloud.\v"
+		       "MNT may also be the directory or URL of a mounted store. A terminal shows a "
+		       "progress bar. Interrupting the command does not stop the upload.",
+	};
+	const char *path = NULL;
+	struct reterr err = {0};
+	struct mountinfo mount;
+
+	args_parse(&argp, argc, argv, (void *)&path);
+	int r = locate_mount(path, &mount, &err);
+	if (r < 0) {
+		log_error("cannot flush '%s': %s", path, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	int code = flush_mount(mount.mountpoint);
+	mountinfo_done(&mount);
+	return code;
+}

@@ -1,0 +1,163 @@
+/* protofs init: creates an empty store. */
+#include "cmd/mount/init.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "cmd/common/args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/layout_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "store/attach.h"
+#include "store/bucket_keys.h"
+#include "store/config/cloud_url.h"
+#include "store/config/settings.h"
+#include "store/store.h"
+
+struct init {
+	const char *store;
+	struct engine_format_options format;
+	struct settings settings;
+	struct key_args keys;
+	enum layout layout;
+};
+
+static error_t parse_init(int key, char *arg, struct argp_state *state)
+{
+	struct init *init = state->input;
+	uint64_t number;
+
+	switch (key) {
+	case 'b':
+		number = args_value(state, "--block-size", VALUE_SIZE, arg, ENGINE_BLOCK_SIZE_MIN,
+				    ENGINE_BLOCK_SIZE_MAX);
+		if (number % ENGINE_BLOCK_SIZE_MIN != 0)
+			argp_error(state, "a block size is a multiple of 64K, not '%s'", arg);
+		init->format.block_size = number;
+		return 0;
+	case LAYOUT_KEY:
+		init->layout = layout_argument(state, arg);
+		return 0;
+	case 'n':
+		number = args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
+		init->format.node = (uint32_t)number;
+		return 0;
+	default:
+		if (key_args_parse(key, arg, state, &init->keys) ||
+		    settings_flag(state, key, arg, &init->settings) == 0)
+			return 0;
+		return args_positional(state, key, arg, &init->store, 1);
+	}
+}
+
+/* Rejects conflicting settings before anything is created. */
+static int check_settings(const struct init *init, struct reterr *err)
+{
+	if (init->settings.cloud && strcmp(init->settings.cloud, "mem:") == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"data uploaded to mem: is lost at unmount; only a mem: store can have "
+			"such a cloud, at its mount");
+	if (!init->settings.cloud && (init->keys.encrypt || init->keys.compress))
+		return reterr_set(err, -EINVAL,
+				  "only a bucket is encrypted or compressed, not the local store: "
+				  "name one with --cloud URL");
+	if (init->settings.cloud)
+		cloud_url_warn_of_escapes(init->settings.cloud);
+	int r = settings_check(&init->settings, err);
+	return r < 0 ? r : settings_check_member(&init->settings, false, err);
+}
+
+/* Runs before the superblock is written, so that a crash leaves no store without its cloud.conf. */
+static int save_settings(void *arg, struct reterr *err)
+{
+	const struct init *init = arg;
+	const struct settings *settings = &init->settings;
+
+	int r = bucket_format_save_key(init->store, settings->key_path, &settings->format, err);
+	return r == 0 && settings_any(settings) ? settings_save(init->store, settings, err) : r;
+}
+
+static int make(struct init *init, struct reterr *err)
+{
+	init->format.prepare = save_settings;
+	init->format.arg = init;
+	int r = layout_new_uuid(init->layout, &init->format.store);
+	if (r == 0)
+		r = store_make(init->store, &init->format, err);
+	if (r == -EEXIST)
+		r = store_format(init->store, &init->format, err);
+	if (r == 0)
+		r = settings_save_properties(init->store, &init->settings, err);
+	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
+}
+
+static int create(struct init *init, struct reterr *err)
+{
+	int r = check_settings(init, err);
+	if (r == 0)
+		r = key_args_create(&init->keys, &init->settings, err);
+	return r < 0 ? r : make(init, err);
+}
+
+int init_store(const char *path, struct settings *settings, const struct key_args *keys,
+	       struct reterr *err)
+{
+	struct init init = {.store = path, .settings = *settings, .keys = *keys};
+
+	int r = create(&init, err);
+	*settings = init.settings;
+	return r;
+}
+
+static int run(struct init *init)
+{
+	struct reterr err = {0};
+
+	if (store_is_memory(init->store)) {
+		log_error(
+			"cannot make the store 'mem:': it begins empty at each mount, without init");
+		return EXIT_CODE_USAGE;
+	}
+	int r = create(init, &err);
+	if (r < 0) {
+		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
+	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT, false);
+	if (init->keys.encrypt)
+		key_args_advise(init->store);
+	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);
+	return EXIT_CODE_DONE;
+}
+
+int subcommand_init(int argc, char **argv)
+{
+	static const struct argp_option own[] = {
+		{"block-size", 'b', "SIZE", 0,
+		 "The unit of upload; a part of a segment has 64 of them (default 5M; a multiple of "
+		 "64K, up to 64M)",
+		 0},
+		LAYOUT_OPTION,
+		KEY_OPTIONS,
+		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), ""),
+		.parser = parse_init,
+		.args_doc = "STORE",
+		.doc = "Create a store in the directory STORE, which must be empty or absent.\vThe"
+		       " block size is fixed from then on. Cloud options are saved in "
+		       "STORE/cloud.conf, and mount options override them.",
+	};
+	struct init init = {0};
+
+	args_parse(&argp, argc, argv, &init);
+	int code = run(&init);
+	settings_done(&init.settings);
+	return code;
+}

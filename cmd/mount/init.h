@@ -1,0 +1,11 @@
+/* What `protofs init` does, for a mount by URL. */
+#ifndef PROTOFS_CMD_MOUNT_INIT_H
+#define PROTOFS_CMD_MOUNT_INIT_H
+
+#include "cmd/common/key_args.h"
+
+/* Creates a store with the default geometry in PATH. May prompt. Completes SETTINGS. */
+MUST_CHECK int init_store(const char *path, struct settings *settings, const struct key_args *keys,
+			  struct reterr *err);
+
+#endif

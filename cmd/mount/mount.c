@@ -1,0 +1,368 @@
+/* protofs mount: parses the options, validates store and mountpoint, and starts the daemon. */
+#include "cmd/mount/mount.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "cluster/transport/identity.h"
+#include "cmd/common/args.h"
+#include "cmd/mount/mount_boot.h"
+#include "cmd/mount/mount_url.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "daemon/daemon.h"
+#include "daemon/member.h"
+#include "daemon/mountpoint.h"
+#include "daemon/rehost.h"
+#include "daemon/remount.h"
+#include "daemon/standalone.h"
+#include "daemon/watcher.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/store_link.h"
+#include "store/attach.h"
+#include "store/config/cloud_url.h"
+#include "store/config/options.h"
+#include "store/locate.h"
+#include "store/store.h"
+
+enum { OPTION_STORE = 's' << 8 };
+
+/* Treats -o encrypt, key_file and compression like their flags. */
+static void take_key_options(struct mount *mount, struct argp_state *state)
+{
+	struct options *options = &mount->options;
+
+	if (options->encrypt)
+		(void)key_args_parse(KEY_ARG_ENCRYPT, NULL, state, &mount->keys);
+	if (options->key_file)
+		(void)key_args_parse(KEY_ARG_FILE, options->key_file, state, &mount->keys);
+	if (options->compression)
+		(void)key_args_parse(KEY_ARG_COMPRESSION, options->compression, state,
+				     &mount->keys);
+}
+
+static void take_environment(struct mount *mount, struct argp_state *state)
+{
+	const char *timeout = getenv("PROTOFS_STOP_TIMEOUT");
+	struct reterr err = {0};
+
+	if (timeout && *timeout && options_set(&mount->options, "stop_timeout", timeout, &err) < 0)
+		argp_error(state, "PROTOFS_STOP_TIMEOUT: %s", err.text);
+}
+
+error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
+{
+	const struct option_row *option = args_flag_of(option_table, key);
+	struct reterr err = {0};
+
+	if (key == ARGP_KEY_INIT)
+		take_environment(mount, state);
+	if (key == 'f') {
+		mount->foreground = true;
+		return 0;
+	}
+	if (key == 'o') {
+		if (options_parse(&mount->options, arg, &err) < 0)
+			argp_error(state, "%s", err.text);
+		take_key_options(mount, state);
+		return 0;
+	}
+	if (key_args_parse(key, arg, state, &mount->keys))
+		return 0;
+	if (option || key == OPTION_STORE) {
+		if (options_set(&mount->options, option ? option->name : "store", arg, &err) < 0)
+			argp_error(state, "%s", err.text);
+		return 0;
+	}
+	if (key == ARGP_KEY_ARG && *arg == '\0')
+		argp_error(state, "an argument is empty");
+	return args_positional(state, key, arg, mount->slots, 2);
+}
+
+static error_t parse_mount(int key, char *arg, struct argp_state *state)
+{
+	return mount_parse(state->input, key, arg, state);
+}
+
+/* ---- Checks --------------------------------------------------------------------------------- */
+
+static int resolve_store(struct mount *mount, struct reterr *err)
+{
+	const char *given = mount->slots[0];
+
+	if (mount->options.store && !locate_is_url(given))
+		return reterr_set(err, -EINVAL, "option store is for a mount by URL");
+	if (store_is_memory(given)) {
+		mount->store = strdup(given);
+		return mount->store ? 0 : -ENOMEM;
+	}
+	if (mount->options.memory_size)
+		return reterr_set(err, -EINVAL, "option size is for a mem: store");
+	if (locate_is_url(given))
+		return mount_url_locate(mount, err);
+	int r = mountinfo_resolve(given, &mount->store);
+	if (r == -ENOENT)
+		return reterr_set(err, r,
+				  "there is no such directory; `protofs init` makes a store");
+	return r;
+}
+
+/* A directory that is not a store is reported later, when it is opened. */
+static int resolve_settings(struct mount *mount, struct reterr *err)
+{
+	const char *store = store_is_memory(mount->store) ? NULL : mount->store;
+
+	int r = settings_resolve(store, store_is_in_cloud, &mount->options.settings, err);
+	return r < 0 ? r
+		     : settings_check_member(&mount->options.settings,
+					     store && identity_exists(store), err);
+}
+
+/* Warns of settings that are valid but probably unintended. */
+static void warn(const struct mount *mount)
+{
+	const struct settings *settings = &mount->options.settings;
+	const char *const names[] = {mount->options.unit_missing, settings->unit_missing};
+
+	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
+		if (names[i])
+			log_warning("%s has no unit and is taken as milliseconds; write it as in "
+				    "500ms or 30s",
+				    names[i]);
+	mount_boot_warn(mount);
+	settings_warn(settings, identity_exists(mount->store));
+	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
+	    store_is_in_cloud(mount->store))
+		log_warning("'%s' was uploaded to a cloud and no longer has one: nothing is "
+			    "uploaded any more; `cloud = URL` in its " SETTINGS_FILE
+			    ", or --cloud URL, names it again",
+			    mount->store);
+}
+
+int mount_find_mountpoint(struct mount *mount, struct reterr *err)
+{
+	const char *given = mount->slots[1];
+	struct stat st;
+
+	int r = mountinfo_resolve(given, &mount->mountpoint);
+	if (r == -ENOENT)
+		return reterr_set(err, r,
+				  "the mountpoint '%.300s' does not exist; make it with mkdir",
+				  given);
+	if (r < 0)
+		return reterr_set(err, r, "the mountpoint '%.300s': %s", given, strerror(-r));
+	r = mountpoint_state(mount->mountpoint, err);
+	if (r != MOUNTPOINT_VACANT)
+		return r < 0 ? r : 0;
+	if (stat(mount->mountpoint, &st) < 0)
+		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", given,
+				  strerror(errno));
+	if (!S_ISDIR(st.st_mode))
+		return reterr_set(err, -ENOTDIR, "the mountpoint '%.300s' is not a directory",
+				  given);
+	if (store_exists(mount->mountpoint) && !store_is_memory(mount->slots[0]) &&
+	    !store_exists(mount->slots[0]))
+		return reterr_set(err, -ENOTEMPTY,
+				  "the mountpoint '%.300s' is a store. Are the arguments swapped? "
+				  "STORE comes before MNT",
+				  given);
+	return 0;
+}
+
+int mount_check_apart(const struct mount *mount, const char *store, struct reterr *err)
+{
+	const char *given = mount->slots[1], *cloud = mount->options.settings.cloud;
+
+	if (cloud && strncmp(cloud, "file://", strlen("file://")) == 0 &&
+	    mountinfo_is_below(cloud + strlen("file://"), mount->mountpoint))
+		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own cloud",
+				  given);
+	if (mountinfo_is_below(store, mount->mountpoint))
+		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own store",
+				  given);
+	if (mountinfo_is_below(mount->mountpoint, store))
+		return reterr_set(err, -EINVAL, "the mountpoint '%.300s' lies inside the store",
+				  given);
+	return 0;
+}
+
+/* ---- The subcommand -------------------------------------------------------------------------- */
+
+/* Where the mount table shows another source than fstab, `mount -a` mounts a URL again. */
+static bool is_repeated(const struct mount *mount)
+{
+	struct mountinfo there;
+	char *mountpoint = NULL;
+	bool same = false;
+
+	if (!mount->is_helper || !locate_is_url(mount->slots[0]) ||
+	    mountinfo_of(mount->store, &there) < 0)
+		return false;
+	if (mountinfo_resolve(mount->slots[1], &mountpoint) == 0)
+		same = strcmp(mountpoint, there.mountpoint) == 0 && !mountinfo_is_dead(&there);
+	free(mountpoint);
+	mountinfo_done(&there);
+	return same;
+}
+
+/* Creates nothing until the mountpoint is known to be usable. */
+static int prepare_url(struct mount *mount, struct reterr *err)
+{
+	int r = is_repeated(mount) ? -EALREADY : mount_find_mountpoint(mount, err);
+	if (r == 0)
+		r = mount_check_apart(mount, mount->store, err);
+	return r < 0 ? r : mount_url_prepare(mount, err);
+}
+
+/* -EALREADY there is nothing to do. */
+static int check(struct mount *mount, struct reterr *err)
+{
+	int r = mount_boot_prepare(mount, err);
+	if (r == 0)
+		r = resolve_store(mount, err);
+	if (r == 0 && mount->options.take_over && mount->options.read_only)
+		r = reterr_set(err, -EINVAL, "options ro and take_over exclude each other");
+	if (r == 0 && mount->options.take_back && mount->options.read_only)
+		r = reterr_set(err, -EINVAL, "options ro and take_back exclude each other");
+	if (r == 0 && mount->options.follow &&
+	    (mount->options.take_over || mount->options.take_back))
+		r = reterr_set(err, -EINVAL, "option follow excludes take_over and take_back");
+	if (r == 0 && locate_is_url(mount->slots[0]))
+		r = prepare_url(mount, err);
+	if (r == 0)
+		r = resolve_settings(mount, err);
+	if (r == 0)
+		r = mount_boot_resume(mount);
+	if (r == 0)
+		r = key_args_check_store(&mount->keys, mount->store, err);
+	if (r == 0 && !mount->mountpoint)
+		r = mount_find_mountpoint(mount, err);
+	if (r == 0 && !store_is_memory(mount->store))
+		r = mount_check_apart(mount, mount->store, err);
+	if (r == 0)
+		warn(mount);
+	return r;
+}
+
+/* A daemon logs upload errors where the user does not look. In the foreground they go to stderr. */
+static void probe(const struct mount *mount)
+{
+	const struct options *options = &mount->options;
+	const bool shared = options->take_over || options->take_back ||
+			    identity_exists(mount->store);
+
+	if (!options->follow) /* a replica uploads nothing */
+		store_attach_warn(mount->store, &options->settings,
+				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT,
+				  options->read_only);
+}
+
+static int run_remount(struct mount *mount)
+{
+	struct reterr err = {0};
+	int r = mountinfo_resolve(mount->slots[1], &mount->mountpoint);
+
+	r = r < 0 ? reterr_set(&err, r, "%s", strerror(-r))
+		  : remount(mount->mountpoint, &mount->options, &err);
+	if (r == 0)
+		return EXIT_CODE_DONE;
+	log_error("cannot remount '%s': %s", mount->slots[1], store_why(&err, r));
+	return EXIT_CODE_FAILED;
+}
+
+int mount_run(struct mount *mount)
+{
+	if (mount->options.remount)
+		return run_remount(mount);
+
+	struct daemon daemon = {.pipe_fd = -1};
+	struct reterr err = {0};
+	int r = check(mount, &err);
+	if (r == -EALREADY)
+		return EXIT_CODE_DONE;
+	if (r < 0) {
+		log_error("cannot mount '%s': %s",
+			  cloud_url_has_password(mount->slots[0]) ? "URL" : mount->slots[0],
+			  store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
+
+	rehost_store(mount->store, &mount->options);
+	const bool shows_url = mount->is_helper && locate_is_url(mount->slots[0]) &&
+			       store_link_prepare();
+	struct serve serve = {
+		.store = mount->store,
+		.mountpoint = mount->mountpoint,
+		.url = shows_url ? mount->slots[0] : NULL,
+		.options = &mount->options,
+		.secret = mount->secret,
+		.registry = mount->registry,
+		.expected = mount->expected,
+		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
+	};
+	if (serve.daemon) {
+		probe(mount);
+		r = daemon_fork(serve.daemon);
+		if (watcher_is_restart())
+			log_to_background(mount->options.log_path);
+		if (r < 0) {
+			log_error("cannot mount '%s': cannot fork: %s", mount->store, strerror(-r));
+			return EXIT_CODE_FAILED;
+		}
+	}
+	/* A read-only mount of a member's store does not join the cluster. */
+	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
+			 !mount->options.follow && identity_exists(serve.store);
+	int code = is_member ? member_run(&serve) : standalone_run(&serve);
+	daemon_fail(&daemon, code);
+	return code;
+}
+
+void mount_done(struct mount *mount)
+{
+	free(mount->store);
+	free(mount->mountpoint);
+	options_done(&mount->options);
+}
+
+static int parse_and_run(int argc, char **argv, bool is_helper)
+{
+	static const struct argp_option own[] = {
+		{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},
+		{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
+		{"store", OPTION_STORE, "DIR", 0,
+		 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
+		KEY_OPTIONS,
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
+		.parser = parse_mount,
+		.args_doc = "STORE MNT\nURL MNT",
+		.doc = "Mount the store in the directory STORE at MNT. STORE may be mem:, a "
+		       "volatile store in memory. With s3://BUCKET/PREFIX or file:///DIR, the local store is "
+		       "found or created; a bucket that another machine owns is mounted as a read replica.\vOther options of -o go to FUSE (noexec, "
+		       "noatime, ...). `mount -t fuse.protofs STORE MNT -o ...` and fstab do the "
+		       "same.",
+	};
+	struct mount mount = {.is_helper = is_helper};
+
+	options_init(&mount.options);
+	args_parse(&argp, argc, argv, &mount);
+	int code = mount_run(&mount);
+	mount_done(&mount);
+	return code;
+}
+
+int subcommand_mount(int argc, char **argv)
+{
+	return parse_and_run(argc, argv, false);
+}
+
+int subcommand_mount_helper(int argc, char **argv)
+{
+	return parse_and_run(argc, argv, true);
+}

@@ -1,0 +1,135 @@
+/* Adjusts the options of a mount that fstab lists, or that a watcher restarts. */
+#include "cmd/mount/mount_boot.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include "base/decimal.h"
+#include "cluster/transport/identity.h"
+#include "cmd/mount/mount.h"
+#include "daemon/guard.h"
+#include "daemon/watcher.h"
+#include "process/fstab.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/store.h"
+
+/* What excludes a restart, or NULL. */
+static const char *restart_obstacle(const struct mount *mount)
+{
+	if (mount->foreground || mount->options.debug)
+		return "a mount in the foreground";
+	if (store_is_memory(mount->slots[0]))
+		return "a mem: store, which would come back empty";
+	return mount->options.auto_unmount ? "auto_unmount" : NULL;
+}
+
+static void prepare_for_fstab(struct mount *mount, const char *mountpoint)
+{
+	struct options *options = &mount->options;
+	struct fstab_line line;
+
+	/* fusermount3 refuses an immutable mountpoint. */
+	if (geteuid() != 0 || !fstab_find(mountpoint, &line) || line.for_users)
+		return;
+	if (options->guard == OPTION_UNSET)
+		options->guard = OPTION_YES;
+	if (options->restart == OPTION_UNSET && !restart_obstacle(mount))
+		options->restart = OPTION_YES;
+	if (options->guard ==
+	    OPTION_YES) /* mountpoint_mount() tries again, and reports a failure */
+		(void)!guard_mountpoint(mountpoint);
+}
+
+/* A remount changes only the kernel's flags. That includes `ro`, so that `remount,rw` works. */
+static int keep_flags(struct options *options, const char *mountpoint)
+{
+	CLEANUP(mountinfo_done) struct mountinfo dead = {0};
+
+	if (mountinfo_at(mountpoint, &dead) < 0)
+		return 0;
+	const char *const flags[] = {
+		dead.flags & MS_RDONLY ? "ro" : NULL,
+		dead.flags & MS_NOEXEC ? "noexec" : "exec",
+		dead.flags & MS_NOATIME ? "noatime" : "atime",
+		dead.flags & MS_SYNCHRONOUS ? "sync" : "async",
+	};
+	int r = 0;
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(flags); i++)
+		r = flags[i] ? options_add_fuse(options, flags[i], NULL) : 0;
+	return r;
+}
+
+int mount_boot_prepare(struct mount *mount, struct reterr *err)
+{
+	struct options *options = &mount->options;
+	const char *obstacle = restart_obstacle(mount);
+	char *mountpoint = NULL;
+
+	if (options->restart == OPTION_YES && obstacle)
+		return reterr_set(err, -EINVAL, "option restart excludes %s", obstacle);
+	if (watcher_is_restart()) {
+		log_to_background(options->log_path);
+		/* The operator's consent was for the first mount. */
+		options->take_back = false;
+		options->same_machine = false;
+		options->no_create = true;
+	}
+	if (mountinfo_resolve(mount->slots[1], &mountpoint) < 0)
+		return 0; /* mount_find_mountpoint() reports it */
+	prepare_for_fstab(mount, mountpoint);
+	const int r = watcher_is_restart() ? keep_flags(options, mountpoint) : 0;
+	free(mountpoint);
+	return r;
+}
+
+/* The watcher's environment has the stamp from which a change outranks the option for ID. */
+static int date_option(struct settings *settings, enum property_id id)
+{
+	struct property *option = &settings->options.of[id];
+	const uint64_t changed = settings->saved.values.of[id].stamp;
+	char name[64], text[DECIMAL_SIZE];
+
+	(void)snprintf(name, sizeof(name), "PROTOFS_GIVEN_%s", property_name(id));
+	if (!watcher_is_restart()) {
+		/* Another machine's clock may have stamped an earlier change in the future. */
+		(void)snprintf(text, sizeof(text), "%" PRIu64,
+			       changed < option->stamp ? option->stamp : changed + 1);
+		return setenv(name, text, 1) < 0 ? -errno : 0;
+	}
+	const char *given = getenv(name);
+	if (given && decimal_parse(given, &option->stamp) == 0 && changed >= option->stamp)
+		*option = (struct property){0};
+	return 0;
+}
+
+int mount_boot_resume(struct mount *mount)
+{
+	struct options *options = &mount->options;
+	int r = 0;
+
+	if (watcher_is_restart() && identity_exists(mount->store))
+		options->take_over = false; /* for a member, it means take_back */
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
+		if (options->settings.options.of[id].stamp)
+			r = date_option(&options->settings, id);
+	return r;
+}
+
+void mount_boot_warn(const struct mount *mount)
+{
+	const char *cloud = mount->options.settings.cloud;
+	const bool has_bucket = cloud && strncmp(cloud, "s3:", strlen("s3:")) == 0;
+	struct fstab_line line;
+
+	if ((has_bucket || identity_exists(mount->store)) && fstab_find(mount->mountpoint, &line) &&
+	    !line.netdev)
+		log_warning("add _netdev to the line of '%s' in fstab, or a shutdown may stop the "
+			    "network before the last data is sent",
+			    mount->mountpoint);
+}

@@ -1,0 +1,350 @@
+/*
+ * A mount by URL. The verdict of attach_decide() says what becomes of the local store:
+ *
+ *    CREATE    a new store, which claims the bucket at once
+ *    CLONE     a clone, mounted as a read replica unless it takes over
+ *    DEPOSED   such a clone replaces the store, which is kept since it may hold unsent changes
+ *    other     the store is mounted as it is, and its uploader or poller decides again
+ */
+#include "cmd/mount/mount_url.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "cluster/transport/identity.h"
+#include "cmd/backup/clone.h"
+#include "cmd/mount/init.h"
+#include "cmd/common/key_args.h"
+#include "cmd/mount/mount.h"
+#include "engine/engine.h"
+#include "process/child.h"
+#include "process/fstab.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/attach.h"
+#include "store/cloud.h"
+#include "store/config/cloud_url.h"
+#include "store/destination.h"
+#include "store/state_dir.h"
+#include "store/store.h"
+
+/* ---- Locating the store ---------------------------------------------------------------------- */
+
+/* As realpath(3), but the last component need not exist. */
+static int resolve_new(const char *path, char **ret, struct reterr *err)
+{
+	char dir[PATH_MAX], name[PATH_MAX], *parent = NULL;
+
+	int r = mountinfo_resolve(path, ret);
+	if (r == -ENOENT) {
+		(void)snprintf(dir, sizeof(dir), "%s", path);
+		(void)snprintf(name, sizeof(name), "%s", path);
+		r = mountinfo_resolve(dirname(dir), &parent);
+	}
+	if (parent && asprintf(ret, "%s/%s", parent[1] ? parent : "", basename(name)) < 0) {
+		*ret = NULL;
+		r = -ENOMEM;
+	}
+	free(parent);
+	return r < 0 ? reterr_set(err, r, "the store '%.300s': %s", path, strerror(-r)) : 0;
+}
+
+int mount_url_locate(struct mount *mount, struct reterr *err)
+{
+	struct options *options = &mount->options;
+	char *path = NULL;
+
+	if (options->settings.cloud)
+		return reterr_set(err, -EINVAL, "option cloud names a second URL");
+	int r = settings_set(&options->settings, "cloud", mount->slots[0], err);
+	if (r == 0 && !options->store)
+		r = state_dir_store(options->settings.cloud, &path, err);
+	if (r == 0)
+		r = resolve_new(path ? path : options->store, &mount->store, err);
+	free(path);
+	return r;
+}
+
+/* ---- Creating it ----------------------------------------------------------------------------- */
+
+/* Uploads the first manifest, so that the next machine finds the cloud taken. */
+static int claim(const char *path, struct reterr *err)
+{
+	struct settings settings = {0};
+	struct store store;
+
+	int r = settings_load(path, &settings, err);
+	if (r == 0)
+		r = store_disk(path, 0, err, &store);
+	if (r == 0) {
+		r = store_open_with_cloud(&store, path, &settings, STORE_CLOUD_CLAIM,
+					  &(struct engine_options){0}, err);
+		if (r == 0)
+			r = store_cloud_flush_all(store.cloud, err);
+		if (r == 0)
+			r = store_close(&store, err);
+		else
+			store_abandon(&store);
+	}
+	settings_done(&settings);
+	return r;
+}
+
+static int create_owner(struct mount *mount, const struct destination *to, struct reterr *err)
+{
+	struct options *options = &mount->options;
+
+	int r = init_store(to->partial, &options->settings, &mount->keys, err);
+	if (r == 0)
+		r = claim(to->partial, err);
+	if (r == 0)
+		r = destination_take(to, err);
+	if (r < 0) {
+		io_remove_tree(to->partial);
+		return r;
+	}
+	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
+		    options->settings.format.encrypted ? "encrypted" : "unencrypted",
+		    options->settings.cloud, mount->store);
+	if (mount->keys.encrypt)
+		key_args_advise(mount->store);
+	return 0;
+}
+
+static enum attach_intent intent_of(const struct options *options)
+{
+	if (options->take_over || options->take_back)
+		return ATTACH_TAKE_OVER;
+	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
+}
+
+/* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
+static int create(void *arg, struct reterr *err)
+{
+	struct mount *mount = arg;
+	struct settings *settings = &mount->options.settings;
+	struct destination to = {0};
+
+	/* At boot, the real store may be on a disk that is late. */
+	int r = mount->options.guard != OPTION_UNSET ? fstab_check_mounted(mount->store, err) : 0;
+	if (r == 0)
+		r = destination_check(mount->store, &to, err);
+	if (r == -EEXIST && !mount->options.store) { /* the lock shows that its creator is gone */
+		io_remove_tree(to.partial);
+		r = destination_check(mount->store, &to, err);
+	}
+	if (r == 0)
+		r = settings_take_environment(settings, err);
+	if (r == 0)
+		r = store_attach_new(settings, intent_of(&mount->options), mount->keys.encrypt,
+				     err);
+	if (r < 0)
+		return r;
+	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
+				  : create_owner(mount, &to, err);
+}
+
+/* ---- A store that exists --------------------------------------------------------------------- */
+
+/* One URL can name buckets on different servers. */
+static int check_same_cloud(const struct mount *mount, const struct settings *saved,
+			    struct reterr *err)
+{
+	const struct settings *given = &mount->options.settings;
+	const char *endpoint = settings_endpoint(given);
+
+	if (!saved->cloud || strcmp(saved->cloud, given->cloud) != 0)
+		return reterr_set(
+			err, -EINVAL,
+			"the store '%.200s' belongs to %.150s; --store DIR names another store",
+			mount->store, saved->cloud ? saved->cloud : "no cloud");
+	if (endpoint && !(saved->endpoint && cloud_url_same_endpoint(endpoint, saved->endpoint)))
+		return reterr_set(
+			err, -EINVAL,
+			"this machine knows it at %.80s, not at %.80s. For another server's bucket, "
+			"add --store DIR; if it has moved, set `endpoint` in %.150s/" SETTINGS_FILE,
+			saved->endpoint ? saved->endpoint : "its profile's endpoint or AWS",
+			endpoint, mount->store);
+	return 0;
+}
+
+/* A cluster's member and a mounted store are never renamed, the user's own directory only on request. */
+static bool is_replaceable(const struct mount *mount)
+{
+	struct mountinfo there;
+
+	if ((mount->options.store && !mount->options.take_back) || store_is_clone(mount->store) ||
+	    identity_exists(mount->store))
+		return false;
+	if (mountinfo_serving(mount->store, mount->mountpoint, &there) < 0)
+		return true;
+	mountinfo_done(&there);
+	return false;
+}
+
+/* -EROFS the bucket has something that the store at PATH lacks. */
+static int check_covers(const char *path, const struct settings *settings, struct reterr *err)
+{
+	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_LOOK,
+				  &(struct engine_options){.read_only = true}, err);
+	if (r == 0)
+		r = store_attach_check(&store, &candidate, err);
+	store_abandon(&store);
+	return r;
+}
+
+static void name_aside(const char *store, char ret[static PATH_MAX])
+{
+	time_t now = time(NULL);
+	char date[32];
+	struct tm utc;
+
+	do {
+		(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+		(void)snprintf(ret, PATH_MAX, "%s.deposed-%s", store, date);
+		now++;
+	} while (access(ret, F_OK) == 0);
+}
+
+/* Swaps two directories, atomically where the filesystem can. */
+static int exchange(const char *a, const char *b)
+{
+	char between[PATH_MAX + sizeof(".partial")];
+
+	int r = renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE);
+	if (r < 0 && errno == EINVAL) {
+		(void)snprintf(between, sizeof(between), "%s.partial", a);
+		r = rename(a, between) < 0 || rename(b, a) < 0 ? -1 : rename(between, b);
+	}
+	return r < 0 ? -errno : io_sync_parent(a);
+}
+
+struct deposed {
+	const struct mount *mount;
+	struct settings *settings; /* of its store */
+};
+
+/*
+ * Replaces a deposed owner by a clone with its settings and its key. The clone is made first, so the
+ * machine never forgets that key. Runs in a child, like create().
+ */
+static int replace(void *arg, struct reterr *err)
+{
+	const struct deposed *deposed = arg;
+	const struct mount *mount = deposed->mount;
+	char aside[PATH_MAX];
+
+	/* A store that lacks nothing is taken back as it is, with its unsent changes. */
+	int r = mount->options.take_back ? check_covers(mount->store, deposed->settings, err)
+					 : -EROFS;
+	if (r != -EROFS)
+		return r;
+	name_aside(mount->store, aside);
+	r = clone_store(aside, deposed->settings, &mount->keys, err);
+	if (r < 0)
+		return r;
+	r = exchange(aside, mount->store);
+	if (r < 0)
+		return reterr_set(err, r,
+				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
+				  mount->store, aside, strerror(-r));
+	log_warning("another machine has taken over '%s'. Changes that this one never uploaded are "
+		    "only in '%s': mount that with -o ro to copy them out, then delete it",
+		    deposed->settings->cloud, aside);
+	return 0;
+}
+
+static int handle_deposed(const struct mount *mount, struct settings *saved, struct reterr *err)
+{
+	struct deposed deposed = {.mount = mount, .settings = saved};
+
+	/* Else two machines with take_over in fstab would depose each other at every boot. */
+	if (mount->options.take_over && !mount->options.take_back)
+		return reterr_set(
+			err, -EROFS,
+			"another machine has taken it over from this one. Mount it without take_over "
+			"for a read replica, or once with --take-back to write here again");
+	return child_call(replace, &deposed, 0, err);
+}
+
+static int check_store(struct mount *mount, struct reterr *err)
+{
+	struct settings saved = {0};
+
+	int r = settings_load(mount->store, &saved, err);
+	if (r == 0)
+		r = check_same_cloud(mount, &saved, err);
+	if (r == 0)
+		r = key_args_check_store(&mount->keys, mount->store, err);
+	if (r == 0 && (mount->keys.file || mount->keys.ask))
+		log_info(
+			"the local store has the key, so the passphrase is neither read nor checked");
+	if (r == 0 && settings_override(&saved, &mount->options.settings) < 0)
+		r = reterr_set(err, -ENOMEM, "out of memory");
+	if (r == 0 && is_replaceable(mount) &&
+	    store_attach_is_deposed(mount->store, &saved, mount->options.take_back))
+		r = handle_deposed(mount, &saved, err);
+	settings_done(&saved);
+	return r;
+}
+
+/* ---- Both ------------------------------------------------------------------------------------ */
+
+/* Keeps two mounts from creating the same store. Returns the descriptor that holds the lock. */
+static int lock_store(const char *store, struct reterr *err)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s.lock", store);
+	int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		return reterr_set(err, -errno, "cannot create '%.300s': %s", path, strerror(errno));
+	if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+		return fd;
+	(void)close(fd);
+	return reterr_set(err, -EBUSY, "another `protofs mount` is setting up its store");
+}
+
+int mount_url_prepare(struct mount *mount, struct reterr *err)
+{
+	struct options *options = &mount->options;
+	CLEANUP(fd_close) int lock = -1;
+
+	if (options->no_create && !store_exists(mount->store))
+		return reterr_set(
+			err, -ENOENT,
+			"there is no store at '%.250s', and no_create forbids making one. Is its disk mounted, and the URL right? The first mount must be without no_create",
+			mount->store);
+	if (!options->store) {
+		lock = lock_store(mount->store, err);
+		if (lock < 0)
+			return lock;
+	}
+	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
+	if (r == 0 && !store_exists(mount->store))
+		r = child_call(create, mount, 0, err);
+	if (r < 0 || options->take_over || options->take_back || !store_is_clone(mount->store))
+		return r;
+	if (!options->follow && !options->read_only)
+		log_warning("'%s' belongs to another machine, so this mount is a read replica. To "
+			    "write here instead, unmount it and mount it with --take-over, which "
+			    "makes the other machine read-only",
+			    options->settings.cloud);
+	options->follow = true;
+	return 0;
+}

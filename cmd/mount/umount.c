@@ -1,0 +1,263 @@
+/* protofs umount: unmounts, waits for the daemon to close the store, and reports how it ended. */
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/target/flush.h"
+#include "base/clock.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/locate.h"
+#include "store/lock_owner.h"
+#include "store/store.h"
+
+enum {
+	OPTION_FLUSH = 256,
+	OPTION_SHARED,
+	WAIT_DEFAULT_MS = 60000,
+	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
+	POLL_MIN_MS = 1,
+	POLL_MAX_MS = 50,
+};
+
+struct umount {
+	const char *mountpoint;
+	bool flush;
+	bool lazy;
+	bool shared;
+	uint64_t wait_ms;
+	bool wait_given; /* then it includes the upload */
+};
+
+static const struct argp_option umount_options[] = {
+	{"flush", OPTION_FLUSH, NULL, 0, "Wait until everything is in the cloud, then unmount", 0},
+	{"lazy", 'l', NULL, 0,
+	 "Unmount even if files are open: they are served until they are closed", 0},
+	{"shared", OPTION_SHARED, NULL, 0,
+	 "Do not wait if a bind mount or a container still has it", 0},
+	{"wait", 'w', "TIME", 0,
+	 "How long to wait for the daemon (default: its upload, and 60s; 0: not at all)", 0},
+	{0},
+};
+
+static error_t parse_umount(int key, char *arg, struct argp_state *state)
+{
+	struct umount *umount = state->input;
+	switch (key) {
+	case OPTION_FLUSH:
+		umount->flush = true;
+		return 0;
+	case 'l':
+		umount->lazy = true;
+		return 0;
+	case OPTION_SHARED:
+		umount->shared = true;
+		return 0;
+	case 'w':
+		umount->wait_ms = args_value(state, "--wait", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
+		umount->wait_given = true;
+		return 0;
+	default:
+		return args_positional(state, key, arg, &umount->mountpoint, 1);
+	}
+}
+
+/* The pid of the store's daemon; 0 if it is unknown or has exited. */
+static pid_t daemon_of(const char *store)
+{
+	struct lock_owner lock_owner;
+	if (lock_owner_find(store, &lock_owner) < 0 || !lock_owner.held || lock_owner.pid <= 0)
+		return 0;
+	return kill(lock_owner.pid, 0) == 0 || errno == EPERM ? lock_owner.pid : 0;
+}
+
+/* Explains why the daemon PID still holds the store. True if another mount is the cause. */
+static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr *ret)
+{
+	struct mountinfo other;
+	char end[64] = "";
+
+	if (mountinfo_of(mount->source, &other) == 0) {
+		(void)reterr_set(ret, -EBUSY, "it is mounted at '%.300s', too: unmount it there",
+				 other.mountpoint);
+		mountinfo_done(&other);
+		return true;
+	}
+	if (pid > 0)
+		(void)snprintf(end, sizeof(end), ", or `kill %d`, which ends it cleanly", (int)pid);
+	pid_t user = mountinfo_elsewhere(mount);
+	if (user > 0)
+		(void)reterr_set(
+			ret, -EBUSY,
+			"another mount namespace, as containers have, still has the mount, "
+			"that of process %d: unmount it there%s",
+			(int)user, end);
+	else
+		(void)reterr_set(
+			ret, -EBUSY,
+			"wait until all data is durable and uploaded, and no process uses the mount%s",
+			end);
+	return user > 0;
+}
+
+static void warn_waiting(const struct mountinfo *mount, pid_t pid)
+{
+	struct reterr why;
+	bool held_up = explain_held(mount, pid, &why);
+
+	log_warning("unmounted; waiting until the daemon has closed '%s'%s%s", mount->source,
+		    held_up ? ": " : "", held_up ? why.text : "");
+}
+
+static int report_closed(const struct umount *umount, const char *store,
+			 const struct lock_owner *daemon)
+{
+	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
+
+	if (!daemon->closed && daemon->progress.durable) {
+		log_error(
+			"'%s' is unmounted, but its daemon was killed or has failed during the final upload. "
+			"All data is durable in the store, and the next mount uploads the rest",
+			store);
+		return EXIT_CODE_FAILED;
+	}
+	if (!daemon->closed) {
+		log_error("'%s' is unmounted, but its daemon could not make everything durable: "
+			  "unsynced data may be lost; its log says why",
+			  store);
+		return EXIT_CODE_FAILED;
+	}
+	if (daemon->backlog.fenced) {
+		log_warning("'%s' is unmounted. %s of it stays only in this store, since another "
+			    "store owns its cloud: mount it again to copy out what you need",
+			    store, daemon->backlog.size);
+		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	}
+	if (*daemon->backlog.size && umount->flush) {
+		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
+			  "during the upload; mount it, and unmount it with --flush again%s%s",
+			  store, daemon->backlog.size, label, cause);
+		return EXIT_CODE_FAILED;
+	}
+	if (*daemon->backlog.size)
+		log_warning(
+			"'%s' is unmounted, but %s of it is not in its cloud yet. The next mount "
+			"uploads it; `protofs umount --flush` waits for the upload%s%s",
+			store, daemon->backlog.size, label, cause);
+	return EXIT_CODE_DONE;
+}
+
+/* Returns the time since *START_MS. Without --wait, the upload does not count: the daemon limits it. */
+static uint64_t await_upload(const struct umount *umount, const char *store, uint64_t *start_ms)
+{
+	const uint64_t waited_ms = clock_now_ms() - *start_ms;
+
+	if (!umount->wait_given && lock_owner_await_upload(store, UINT64_MAX))
+		*start_ms = clock_now_ms();
+	if (umount->wait_given && waited_ms < umount->wait_ms)
+		(void)lock_owner_await_upload(store, umount->wait_ms - waited_ms);
+	return clock_now_ms() - *start_ms;
+}
+
+/*
+ * After the unmount, DAEMON (0: unknown) holds the store's lock until it has committed and sealed.
+ */
+static int wait_closed(const struct umount *umount, const struct mountinfo *mount, pid_t daemon)
+{
+	const char *store = mount->source;
+	uint64_t start_ms = clock_now_ms();
+	unsigned pause_ms = POLL_MIN_MS;
+	struct lock_owner lock_owner;
+	struct reterr why;
+	bool warned = false;
+
+	for (;;) {
+		const uint64_t waited_ms = await_upload(umount, store, &start_ms);
+		if (lock_owner_find(store, &lock_owner) < 0)
+			return EXIT_CODE_DONE;
+		if (!lock_owner.held || (daemon && lock_owner.pid != daemon))
+			break; /* closed, or already locked by another process */
+		if (waited_ms >= umount->wait_ms) {
+			(void)explain_held(mount, lock_owner.pid, &why);
+			log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
+				  " s: process %d has it; %s",
+				  store, waited_ms / 1000, (int)lock_owner.pid, why.text);
+			return EXIT_CODE_FAILED;
+		}
+		if (waited_ms >= WAIT_SILENT_MS && !warned) {
+			warn_waiting(mount, lock_owner.pid);
+			warned = true;
+		}
+		clock_sleep_ms(pause_ms);
+		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;
+	}
+	/* Otherwise the lock file is not known to be the daemon's. */
+	return daemon && lock_owner.pid == daemon ? report_closed(umount, store, &lock_owner)
+						  : EXIT_CODE_DONE;
+}
+
+static int unmount(const struct umount *umount, const struct mountinfo *mount)
+{
+	bool dead = mountinfo_is_dead(mount);
+	pid_t daemon = dead ? 0 : daemon_of(mount->source);
+	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
+
+	if (r == -EBUSY)
+		log_error(
+			"cannot unmount '%s': it is busy: files in it are open, or it is a working "
+			"directory; see `fuser -vm '%s'`, or use --lazy",
+			mount->mountpoint, mount->mountpoint);
+	else if (r == -EPERM)
+		log_error("cannot unmount '%s': it belongs to another user", mount->mountpoint);
+	else if (r == -EIO)
+		log_error(
+			"cannot unmount '%s': fusermount3 refuses; if it is busy, `fuser -vm '%s'` shows who has "
+			"files open",
+			mount->mountpoint, mount->mountpoint);
+	else if (r < 0)
+		log_error("cannot unmount '%s': %s", mount->mountpoint, strerror(-r));
+	if (r < 0)
+		return EXIT_CODE_FAILED;
+	if (dead) {
+		/* Any process that holds the lock now serves another mount. */
+		log_info("'%s' was left by a daemon that is gone", mount->mountpoint);
+		return EXIT_CODE_DONE;
+	}
+	if (store_is_memory(mount->source) || umount->wait_ms == 0)
+		return EXIT_CODE_DONE;
+	if (umount->shared && explain_held(mount, daemon, &(struct reterr){0}))
+		return EXIT_CODE_DONE;
+	return wait_closed(umount, mount, daemon);
+}
+
+int subcommand_umount(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = umount_options,
+		.parser = parse_umount,
+		.args_doc = "MNT",
+		.doc = "Unmount the store that is mounted at MNT, and wait until its daemon has made "
+		       "everything durable, uploaded its backlog and closed it.\v"
+		       "MNT may also be the store's own directory, or its URL.",
+	};
+	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
+	struct reterr err = {0};
+	struct mountinfo mount;
+
+	args_parse(&argp, argc, argv, &umount);
+	int r = locate_mount(umount.mountpoint, &mount, &err);
+	if (r < 0) {
+		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	int code = umount.flush ? flush_mount(mount.mountpoint) : EXIT_CODE_DONE;
+	if (code == EXIT_CODE_DONE)
+		code = unmount(&umount, &mount);
+	mountinfo_done(&mount);
+	return code;
+}
