@@ -7,7 +7,7 @@
 
 #include "base/cond.h"
 #include "cluster/consensus/state.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
 {

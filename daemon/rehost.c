@@ -24,7 +24,7 @@
 #include "cluster/admin/peer_list.h"
 #include "cluster/cluster.h"
 #include "cluster/consensus/state.h"
-#include "cluster/machine_table.h"
+#include "cluster/format/machine_table.h"
 #include "cluster/transport/identity.h"
 #include "engine/disk.h"
 #include "engine/engine.h"

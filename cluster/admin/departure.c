@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "cluster/admin/control_client.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum { ANSWER_SIZE = 10, ANSWER_MS = 3000 };
 

@@ -6,7 +6,7 @@
 #include "cluster/admin/departure.h"
 #include "cluster/admin/monitor.h"
 #include "cluster/admin/rotation.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 struct tls_net {
 	struct identity identity;

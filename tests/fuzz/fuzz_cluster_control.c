@@ -5,7 +5,7 @@
 
 #include "base/invariant.h"
 #include "cluster/admin/control_message.h"
-#include "cluster/request_message.h"
+#include "cluster/format/request_message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

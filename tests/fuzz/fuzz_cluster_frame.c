@@ -6,7 +6,7 @@
 #include "base/invariant.h"
 #include "cluster/consensus/commit_record.h"
 #include "cluster/consensus/message.h"
-#include "cluster/machine_table.h"
+#include "cluster/format/machine_table.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "cluster/machine_table.h"
+#include "cluster/format/machine_table.h"
 
 START_TEST(the_first_clone_replaces_the_original_and_its_other_clones)
 {

@@ -1,7 +1,7 @@
 /* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
 #include <errno.h>
 
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum { ASK_CALLER_MS = 1000 };
 

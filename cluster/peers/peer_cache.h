@@ -1,6 +1,6 @@
 /* Reads of evicted bytes from the disks and block caches of other members. Private to this module. */
-#ifndef PROTOFS_CLUSTER_PEER_CACHE_H
-#define PROTOFS_CLUSTER_PEER_CACHE_H
+#ifndef PROTOFS_CLUSTER_PEERS_PEER_CACHE_H
+#define PROTOFS_CLUSTER_PEERS_PEER_CACHE_H
 
 #include <protofs/remote.h>
 #include <pthread.h>

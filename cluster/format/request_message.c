@@ -1,5 +1,5 @@
 /* The codec of forwarded requests and repair reads. A position is a segment UUID and a u64. */
-#include "cluster/request_message.h"
+#include "cluster/format/request_message.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* What a member knows about the others besides its configuration, and whom it refuses. */
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 /* The monitor asks the leader more often than this. */
 enum { VIEW_VALID_MS = 10000 };

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum { KEY_ID_SIZE_MAX = 32 };
 

@@ -8,7 +8,7 @@
 #include <errno.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum {
 	DRAIN_MS = 10000,   /* for the followers to catch up */

@@ -1,6 +1,6 @@
 /* A member's commit record on its disk: STORE/cluster/committed. */
-#ifndef PROTOFS_CLUSTER_COMMIT_FILE_H
-#define PROTOFS_CLUSTER_COMMIT_FILE_H
+#ifndef PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
+#define PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
 
 #include <stdbool.h>
 

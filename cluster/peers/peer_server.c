@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "base/cond.h"
-#include "cluster/request_message.h"
-#include "cluster/running.h"
+#include "cluster/format/request_message.h"
+#include "cluster/runtime/running.h"
 
 enum { FIRST_FRAME_MS = 10000, ACCEPT_PAUSE_MS = 100 };
 

@@ -6,8 +6,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cluster/request_message.h"
-#include "cluster/running.h"
+#include "cluster/format/request_message.h"
+#include "cluster/runtime/running.h"
 
 enum {
 	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 /* The monitor repeats an offer more often than this. */
 enum { OFFER_VALID_MS = 7000 };

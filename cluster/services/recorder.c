@@ -6,8 +6,8 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
-#include "cluster/commit_file.h"
-#include "cluster/running.h"
+#include "cluster/format/commit_file.h"
+#include "cluster/runtime/running.h"
 
 enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000 };
 

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 #define FILE_NAME "fenced"
 

@@ -1,6 +1,6 @@
 /* Encoding of forwarded requests and repair reads; see docs/internals/replication.md. */
-#ifndef PROTOFS_CLUSTER_REQUEST_MESSAGE_H
-#define PROTOFS_CLUSTER_REQUEST_MESSAGE_H
+#ifndef PROTOFS_CLUSTER_FORMAT_REQUEST_MESSAGE_H
+#define PROTOFS_CLUSTER_FORMAT_REQUEST_MESSAGE_H
 
 #include <protofs/request.h>
 

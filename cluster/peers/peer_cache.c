@@ -5,13 +5,13 @@
  * Any failure is a miss, after which the caller reads from the cloud. A peer that has failed is
  * skipped for ten times as long as the failure took, so it costs a tenth of the time at most.
  */
-#include "cluster/peer_cache.h"
+#include "cluster/peers/peer_cache.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "base/cond.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum {
 	ANSWER_MS = 5000,

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum { PROBE_MS = 5000 };
 

@@ -8,8 +8,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cluster/request_message.h"
-#include "cluster/running.h"
+#include "cluster/format/request_message.h"
+#include "cluster/runtime/running.h"
 
 enum { ANSWER_MS = 5000 };
 

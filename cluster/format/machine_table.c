@@ -2,7 +2,7 @@
  * An entry is u32 member id, u32 generation, u64 hardware. The file has the cluster's UUID, the
  * entries, and the XXH3-128 of both.
  */
-#include "cluster/machine_table.h"
+#include "cluster/format/machine_table.h"
 
 #include <errno.h>
 #include <string.h>

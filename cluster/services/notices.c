@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 static void check_removed(struct cluster *cluster)
 {

@@ -4,7 +4,7 @@
  */
 #include <errno.h>
 
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 static void shut_if_outdated(struct link *link, const struct link *informant)
 {

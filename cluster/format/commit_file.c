@@ -10,7 +10,7 @@
  *
  * No tool can set a birth time, so it exposes a store that was restored from a backup of its files.
  */
-#include "cluster/commit_file.h"
+#include "cluster/format/commit_file.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -5,7 +5,7 @@
 
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum {
 	COMMIT_MS = 30000, /* for a majority to take a change */

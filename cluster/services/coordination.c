@@ -6,7 +6,7 @@
 
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 enum { APPOINT_MS = 30000, REOPEN_MS = 30000, POLL_MS = 10 };
 

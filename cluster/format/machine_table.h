@@ -2,8 +2,8 @@
  * Which machine acts as each member that has changed its hardware. A clone has its original's
  * certificate, so only this table tells the two apart. A member without an entry is at generation 0.
  */
-#ifndef PROTOFS_CLUSTER_MACHINE_TABLE_H
-#define PROTOFS_CLUSTER_MACHINE_TABLE_H
+#ifndef PROTOFS_CLUSTER_FORMAT_MACHINE_TABLE_H
+#define PROTOFS_CLUSTER_FORMAT_MACHINE_TABLE_H
 
 #include "cluster/transport/identity.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "cluster/consensus/parts.h"
-#include "cluster/running.h"
+#include "cluster/runtime/running.h"
 
 /* The arguments of the thread that receives replies. */
 struct receiver {

@@ -11,8 +11,8 @@
  * Lock order: `sink_lock` or the recorder's, `lock`, `clock_lock`. `lock` is held across no I/O but
  * saving the election state. Only `sink_lock` may be held while a reply is sent.
  */
-#ifndef PROTOFS_CLUSTER_RUNNING_H
-#define PROTOFS_CLUSTER_RUNNING_H
+#ifndef PROTOFS_CLUSTER_RUNTIME_RUNNING_H
+#define PROTOFS_CLUSTER_RUNTIME_RUNNING_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -25,10 +25,10 @@
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
 #include "cluster/coordinator/coordinator.h"
+#include "cluster/format/machine_table.h"
 #include "cluster/link.h"
-#include "cluster/machine_table.h"
 #include "cluster/offers.h"
-#include "cluster/peer_cache.h"
+#include "cluster/peers/peer_cache.h"
 
 /* The transport: TLS in production, memory in tests. */
 struct net {
