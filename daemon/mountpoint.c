@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/fd.h"
-#include "daemon/guard.h"
+#include "daemon/guard/guard.h"
 #include "daemon/serve.h"
 #include "daemon/watcher.h"
 #include "process/log.h"

@@ -13,7 +13,7 @@
 #include "process/io.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
-#include "store/views.h"
+#include "store/locate/views.h"
 
 enum { STATUS_SIZE_MAX = 64 << 10 };
 

@@ -9,8 +9,8 @@
 #include "base/reterr.h"
 #include "cluster/admin/expected.h"
 #include "codec/text.h"
-#include "daemon/final_upload.h"
-#include "daemon/hidden.h"
+#include "daemon/guard/hidden.h"
+#include "daemon/stop/final_upload.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 

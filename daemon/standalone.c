@@ -6,14 +6,14 @@
 
 #include <errno.h>
 
-#include "daemon/notify.h"
-#include "daemon/space_watch.h"
+#include "daemon/state/notify.h"
+#include "daemon/state/space_watch.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "store/cloud.h"
+#include "store/attach/replica.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
-#include "store/replica.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct standalone {

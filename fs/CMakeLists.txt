@@ -1,3 +1,3 @@
 protofs_module(fs
-	MODULES process status collect codec tree engine base
+	MODULES process status codec tree engine base
 	LIBRARIES PkgConfig::FUSE3 PkgConfig::YAJL)

@@ -10,10 +10,10 @@
 #include <time.h>
 
 #include "engine/engine.h"
-#include "fs/core/change.h"
-#include "fs/core/open_table.h"
-#include "fs/core/reply.h"
-#include "fs/core/xattr.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/files/xattr.h"
+#include "fs/core/reply/open_table.h"
+#include "fs/core/reply/reply.h"
 #include "fs/fence.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_access.h"

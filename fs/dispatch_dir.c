@@ -2,10 +2,10 @@
 #include <errno.h>
 #include <string.h>
 
-#include "fs/core/inode_number.h"
-#include "fs/core/listing.h"
-#include "fs/core/open_table.h"
-#include "fs/core/reply.h"
+#include "fs/core/node/inode_number.h"
+#include "fs/core/reply/listing.h"
+#include "fs/core/reply/open_table.h"
+#include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_snap.h"

@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/flock.h"
-#include "fs/core/open_table.h"
-#include "fs/core/reply.h"
+#include "fs/core/cluster/flock.h"
+#include "fs/core/reply/open_table.h"
+#include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
 

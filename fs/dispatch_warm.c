@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/reply.h"
+#include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/warm.h"
 #include "status/cloud.h"

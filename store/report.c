@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
+#include "store/adapters/segments.h"
 #include "store/config/effective.h"
-#include "store/segments.h"
 #include "store/store.h"
 
 static void add_backlog(struct engine *engine, const struct engine_stats *stats,

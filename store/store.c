@@ -18,11 +18,11 @@
 #include "process/inherited.h"
 #include "process/io.h"
 #include "process/log.h"
-#include "store/cloud.h"
-#include "store/cloud_witness.h"
 #include "store/config/settings.h"
 #include "store/lock_owner.h"
-#include "store/properties.h"
+#include "store/remote/cloud.h"
+#include "store/remote/local_loss.h"
+#include "store/remote/properties.h"
 
 bool store_is_memory(const char *path)
 {
@@ -358,9 +358,4 @@ void store_abandon(struct store *store)
 	properties_free(store->properties);
 	disk_free(store->disk);
 	*store = (struct store){0};
-}
-
-const char *store_why(const struct reterr *err, int code)
-{
-	return err->text[0] ? err->text : strerror(-code);
 }

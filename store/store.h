@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
@@ -96,6 +97,9 @@ MUST_CHECK int store_finish(struct store *store, struct reterr *err);
 void store_abandon(struct store *store);
 
 /* What went wrong, for a message: ERR's text, or that of CODE where ERR is empty. */
-const char *store_why(const struct reterr *err, int code);
+static inline const char *store_why(const struct reterr *err, int code)
+{
+	return err->text[0] ? err->text : strerror(-code);
+}
 
 #endif

@@ -12,7 +12,7 @@
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-set(modules base engine cloud cluster tree codec collect status fs process store daemon admin cmd)
+set(modules base engine cloud cluster tree codec status fs process store daemon admin cmd)
 set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
@@ -73,11 +73,11 @@ endif()
 
 # --- tests/unit ---
 # Patterns of suites with a single caller. ThreadSanitizer would take minutes for them, and leaves them out.
-set(one_thread codec.* status.* cloud.attach.* cloud.codec.* cloud.keys.* cloud.manifest.* cluster.consensus.*
+set(one_thread codec.* status.* cloud.attach.* cloud.encoding.* cloud.keys.* cloud.manifest.* cluster.consensus.*
 	cluster.coordinator.coordinator cloud.s3.parse cloud.s3.store
 	"cloud.upload.uploader_(claims|crash|members|plan|points|remove|two)"
 	engine.meta.catalogue_faults engine.rootlog.faults engine.rootlog.truncate engine.bad_sector engine.fsck.*
-	fs.core.node tree.damage tree.model tree.space)
+	fs.core.node.* tree.damage tree.model tree.space)
 list(JOIN one_thread "|" one_thread)
 add_custom_target(sanitized_programs)
 foreach(module IN LISTS modules)
@@ -102,7 +102,7 @@ foreach(module IN LISTS modules)
 		protofs_test(unit.${name} LABELS ${labels} COMMAND ${target})
 	endforeach()
 endforeach()
-target_compile_definitions(unit_cloud_codec_test_vectors PRIVATE
+target_compile_definitions(unit_cloud_encoding_test_vectors PRIVATE
 	BUCKET_FORMAT_PAGE="${CMAKE_SOURCE_DIR}/docs/internals/bucket-format.md")
 target_compile_definitions(unit_cloud_attach_test_decide PRIVATE
 	OWNERSHIP_PAGE="${CMAKE_SOURCE_DIR}/docs/reference/ownership.md")

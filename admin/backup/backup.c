@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/backup/backup_dir.h"
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
 #include "base/buf.h"
@@ -27,7 +28,6 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/backup_dir.h"
 #include "store/store.h"
 
 enum {

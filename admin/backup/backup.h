@@ -1,4 +1,4 @@
-/* An incremental online backup into a directory (store/backup_dir.h). */
+/* An incremental online backup into a directory (admin/backup/backup_dir.h). */
 #ifndef PROTOFS_ADMIN_BACKUP_BACKUP_H
 #define PROTOFS_ADMIN_BACKUP_BACKUP_H
 

@@ -1,10 +1,11 @@
-/* Restores from a directory that has a file and a .sum for each segment (store/backup_dir.h). */
+/* Restores from a directory that has a file and a .sum for each segment (admin/backup/backup_dir.h). */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_from.h"
 #include "base/fd.h"
 #include "base/hash.h"
@@ -15,7 +16,6 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/backup_dir.h"
 #include "store/store.h"
 
 struct backup {

@@ -24,9 +24,9 @@
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/cloud.h"
+#include "store/adapters/segments.h"
 #include "store/config/settings.h"
-#include "store/segments.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct bucket {

@@ -11,9 +11,9 @@
 
 #include <protofs/remote.h>
 
+#include "admin/backup/backup_dir.h"
 #include "base/attr.h"
 #include "base/reterr.h"
-#include "store/backup_dir.h"
 
 struct fsck_backup;
 

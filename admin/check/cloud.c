@@ -16,9 +16,9 @@
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/cloud.h"
+#include "store/adapters/segments.h"
 #include "store/config/settings.h"
-#include "store/segments.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 static void on_finding(void *arg, const struct reterr *finding, bool fixed)

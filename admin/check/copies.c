@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
-#include "store/cloud.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)

@@ -7,8 +7,8 @@
 #include <protofs/block_store.h>
 
 #include "admin/target/target.h"
-#include "store/cloud.h"
 #include "store/config/settings.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 /* Any key will do, since "not found" also proves that the remote is reachable. */

@@ -10,7 +10,7 @@
 #include "base/fd.h"
 #include "fs/fs.h"
 #include "process/io.h"
-#include "store/properties.h"
+#include "store/remote/properties.h"
 #include "store/store.h"
 #include "tree/tree.h"
 

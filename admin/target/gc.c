@@ -9,7 +9,7 @@
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
-#include "collect/report.h"
+#include "fs/collect/report.h"
 #include "process/io.h"
 #include "process/progress.h"
 

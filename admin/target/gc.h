@@ -3,7 +3,7 @@
 #define PROTOFS_ADMIN_TARGET_GC_H
 
 #include "admin/target/target.h"
-#include "collect/collect.h"
+#include "fs/collect/collect.h"
 
 /* As collect_run(). */
 MUST_CHECK int target_gc_direct(struct collection *run, struct reterr *err);

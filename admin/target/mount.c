@@ -19,8 +19,8 @@
 #include "codec/point_file.h"
 #include "codec/text.h"
 #include "process/io.h"
+#include "store/locate/views.h"
 #include "store/store.h"
-#include "store/views.h"
 
 static void free_mounted(struct mounted *mounted)
 {

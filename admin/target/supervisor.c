@@ -34,8 +34,8 @@
 #include "process/run_lease.h"
 #include "process/run_lock.h"
 #include "process/run_order.h"
+#include "store/locate/views.h"
 #include "store/store.h"
-#include "store/views.h"
 
 enum {
 	POLL_MS = 50,

@@ -8,7 +8,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 /* Refuses an absolute PATH that lies below MOUNTPOINT. */

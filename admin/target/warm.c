@@ -25,7 +25,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/progress.h"
-#include "store/views.h"
+#include "store/locate/views.h"
 
 enum {
 	THREADS = 8,

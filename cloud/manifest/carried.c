@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "cloud/backend/block_wrapper.h"
-#include "cloud/codec/object.h"
+#include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
 
 /* ---- Uploading and comparing ---- */

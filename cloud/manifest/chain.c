@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cloud/backend/block_list.h"
-#include "cloud/codec/object.h"
+#include "cloud/encoding/object.h"
 
 enum {
 	FIRST_READ_SIZE = 65536,

@@ -17,8 +17,8 @@
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "store/cloud.h"
 #include "store/config/settings.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct listing {

@@ -13,7 +13,7 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 struct backup {

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/backup/backup_dir.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -15,8 +16,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "store/backup_dir.h"
-#include "store/cloud.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct history {

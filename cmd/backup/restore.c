@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_note.h"
 #include "admin/backup/restore.h"
 #include "base/json_writer.h"
@@ -21,10 +22,10 @@
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
-#include "store/backup_dir.h"
-#include "store/bucket_keys.h"
-#include "store/destination.h"
-#include "store/properties.h"
+#include "store/attach/bucket_keys.h"
+#include "store/attach/destination.h"
+#include "store/remote/cloud.h"
+#include "store/remote/properties.h"
 #include "store/store.h"
 
 enum { OPTION_NO_ENCRYPT = 256 };
@@ -241,7 +242,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 		dir += strlen("file://");
 	if (!backup_dir_is_bucket(dir))
 		return open_backup(restore, dir, err);
-	if (backup_dir_is_backup(dir))
+	if (store_cloud_is_backup(dir))
 		return reterr_set(
 			err, -EEXIST,
 			"it holds two things: a backup, by roots/current and roots/store, "

@@ -10,7 +10,7 @@
 #include "admin/target/target.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 #define BLANKS " \t\r\n"

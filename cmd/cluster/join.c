@@ -24,10 +24,10 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/spawn.h"
-#include "store/bucket_keys.h"
+#include "store/attach/bucket_keys.h"
+#include "store/attach/destination.h"
 #include "store/config/settings.h"
-#include "store/destination.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 enum { OPTION_LEAVE = 256 };

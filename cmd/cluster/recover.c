@@ -13,7 +13,7 @@
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
-#include "store/attach.h"
+#include "store/attach/attach.h"
 #include "store/store.h"
 
 static int name_paths(struct recovery *recovery, struct reterr *err)

@@ -12,7 +12,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/progress.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 
 enum { POLL_MS = 200, SILENT_MS = 5000, MOUNT_MS = 30000 };
 

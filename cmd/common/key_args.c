@@ -10,7 +10,7 @@
 
 #include "cmd/common/passphrase.h"
 #include "process/log.h"
-#include "store/bucket_keys.h"
+#include "store/attach/bucket_keys.h"
 
 bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_args *args)
 {

@@ -20,7 +20,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/settings.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 /* What may be discarded. Each older spelling of --allow-data-loss keeps its narrower scope. */

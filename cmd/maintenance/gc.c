@@ -6,7 +6,7 @@
 #include "base/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
-#include "collect/report.h"
+#include "fs/collect/report.h"
 #include "process/log.h"
 #include "store/store.h"
 

@@ -16,9 +16,9 @@
 #include "cmd/common/passphrase.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "store/bucket_keys.h"
-#include "store/cloud.h"
+#include "store/attach/bucket_keys.h"
 #include "store/config/key_files.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct key_command {

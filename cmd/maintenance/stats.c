@@ -16,9 +16,9 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "status/activity.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
+#include "store/locate/views.h"
 #include "store/store.h"
-#include "store/views.h"
 
 enum {
 	COUNTERS_SIZE_MAX = 64 << 10,

@@ -5,7 +5,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 static error_t parse_flush(int key, char *arg, struct argp_state *state)

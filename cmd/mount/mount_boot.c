@@ -12,7 +12,7 @@
 #include "base/decimal.h"
 #include "cluster/transport/identity.h"
 #include "cmd/mount/mount.h"
-#include "daemon/guard.h"
+#include "daemon/guard/guard.h"
 #include "daemon/watcher.h"
 #include "process/fstab.h"
 #include "process/log.h"

@@ -12,7 +12,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "store/locate.h"
+#include "store/locate/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
 

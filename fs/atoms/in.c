@@ -30,7 +30,7 @@
 #include <strings.h>
 
 #include "codec/format_check.h"
-#include "fs/core/change.h"
+#include "fs/core/cluster/change.h"
 #include "fs/core/view.h"
 #include "fs/space/space.h"
 #include "fs/staging/staging.h"

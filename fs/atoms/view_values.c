@@ -15,8 +15,8 @@
 #include "engine/engine.h"
 #include "fs/atoms/atom_json.h"
 #include "fs/atoms/tree_cache.h"
-#include "fs/core/segment_file.h"
-#include "fs/core/text.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/files/text.h"
 
 enum { TARGET_SIZE = UUID_TEXT_LENGTH + DECIMAL_SIZE + 2 };
 

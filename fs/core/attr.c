@@ -1,6 +1,6 @@
 /* Fills struct stat for the nodes that views synthesize. */
 #include "fs/core/core.h"
-#include "fs/core/inode_number.h"
+#include "fs/core/node/inode_number.h"
 
 enum { ATTR_BLOCK_SIZE = 4096, ATTR_STAT_UNIT = 512 };
 

@@ -8,9 +8,9 @@
 
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
+#include "fs/core/node/revoked.h"
+#include "fs/core/node/unlinked.h"
 #include "fs/core/programs.h"
-#include "fs/core/revoked.h"
-#include "fs/core/unlinked.h"
 #include "fs/core/view.h"
 #include "fs/fs.h"
 #include "fs/fuse/protocol.h"

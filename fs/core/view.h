@@ -27,7 +27,7 @@
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
-#include "fs/core/node.h"
+#include "fs/core/node/node.h"
 #include "fs/fs.h"
 #include "fs/fuse/interrupt.h"
 

@@ -4,7 +4,7 @@
 
 #include <pthread.h>
 
-#include "collect/report.h"
+#include "fs/collect/report.h"
 #include "fs/core/view.h"
 
 struct ctl_gc {

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/decimal.h"
-#include "fs/core/text.h"
+#include "fs/core/files/text.h"
 #include "tree/tree.h"
 
 struct query {

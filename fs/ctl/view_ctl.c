@@ -24,8 +24,8 @@
 
 #include "base/clock.h"
 #include "engine/engine.h"
+#include "fs/core/files/text.h"
 #include "fs/core/programs.h"
-#include "fs/core/text.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
 #include "fs/ctl/gc.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
-#include "fs/core/node.h"
+#include "fs/core/node/node.h"
 
 enum {
 	SLOTS = NODE_SNAP_SLOT_MAX + 1,

@@ -11,8 +11,8 @@
 
 #include "base/hash.h"
 #include "fs/core/core.h"
-#include "fs/core/inode_number.h"
 #include "fs/core/mappings.h"
+#include "fs/core/node/inode_number.h"
 #include "fs/posix/snap_handles.h"
 #include "fs/posix/snap_schedule.h"
 #include "fs/posix/view_access.h"

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/segment_file.h"
+#include "fs/core/files/segment_file.h"
 #include "tree/tree.h"
 
 static const struct {

@@ -9,7 +9,7 @@
 
 #include "base/decimal.h"
 #include "engine/engine.h"
-#include "fs/core/visible_roots.h"
+#include "fs/core/cluster/visible_roots.h"
 #include "fs/roots/pending.h"
 
 /* Roots per batch. Their times are read first, to invalidate by-time/ afterwards. */

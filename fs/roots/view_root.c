@@ -10,8 +10,8 @@
 #include "base/decimal.h"
 #include "codec/root_json.h"
 #include "engine/engine.h"
-#include "fs/core/visible_roots.h"
-#include "fs/core/xattr.h"
+#include "fs/core/cluster/visible_roots.h"
+#include "fs/core/files/xattr.h"
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"
 

@@ -17,8 +17,8 @@
 
 #include "base/decimal.h"
 #include "engine/engine.h"
-#include "fs/core/change.h"
-#include "fs/core/visible_roots.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/cluster/visible_roots.h"
 #include "fs/posix/view_access.h"
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"

@@ -1,6 +1,6 @@
 /*
  * space/space_root.lock: the empty file on which clients take the root lock with flock(2). The
- * kernel manages the lock, or fs/core/flock.c in a cluster. Unlinking and recreating the name, as
+ * kernel manages the lock, or fs/core/cluster/flock.c in a cluster. Unlinking and recreating the name, as
  * tar does, yields the same inode.
  */
 #include <errno.h>

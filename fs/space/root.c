@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "codec/root_json.h"
-#include "fs/core/change.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/visible_roots.h"
 #include "fs/core/core.h"
-#include "fs/core/flock.h"
-#include "fs/core/visible_roots.h"
-#include "fs/core/xattr.h"
+#include "fs/core/files/xattr.h"
 #include "fs/fuse/process.h"
 #include "fs/space/space.h"
 

@@ -11,9 +11,9 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fs/core/change.h"
-#include "fs/core/segment_file.h"
-#include "fs/core/xattr.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/files/xattr.h"
 #include "fs/space/space.h"
 #include "status/members.h"
 

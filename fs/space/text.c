@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "fs/core/change.h"
+#include "fs/core/cluster/change.h"
 #include "fs/space/space.h"
 
 /* ---- The list of texts ----------------------------------------------------------------------- */

@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
-#include "fs/core/segment_file.h"
+#include "fs/core/files/segment_file.h"
 #include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 

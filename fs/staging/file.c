@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "fs/core/change.h"
+#include "fs/core/cluster/change.h"
 #include "fs/staging/internal.h"
 
 static bool writes(int flags)

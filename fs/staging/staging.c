@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fs/core/change.h"
+#include "fs/core/cluster/change.h"
 #include "fs/staging/internal.h"
 
 /* With the lock held. */

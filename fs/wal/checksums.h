@@ -2,7 +2,7 @@
 #ifndef PROTOFS_FS_WAL_CHECKSUMS_H
 #define PROTOFS_FS_WAL_CHECKSUMS_H
 
-#include "fs/core/segment_file.h"
+#include "fs/core/files/segment_file.h"
 
 struct wal_checksums;
 MUST_CHECK int wal_checksums_new(struct wal_checksums **ret);

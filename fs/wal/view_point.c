@@ -5,8 +5,8 @@
  */
 #include "fs/wal/view_point.h"
 
-#include "fs/core/segment_file.h"
-#include "fs/core/text.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/files/text.h"
 #include "fs/wal/pins.h"
 
 #define RECENT_NS UINT64_C(3600000000000)

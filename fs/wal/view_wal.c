@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "fs/core/segment_file.h"
-#include "fs/core/xattr.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/files/xattr.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/wal/pins.h"

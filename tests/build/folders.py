@@ -17,13 +17,14 @@ LAYERS = """
     base
     engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part engine engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/(settings|client|block_store|read|list|delete).[ch]
-    cloud/codec cloud/keys cloud/manifest cloud/attach cloud/read cloud/upload cloud
+    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/read cloud/upload cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster(/runtime|/services|/peers)? cluster/admin
     tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
-    codec collect status process
-    fs/fs.h fs/fuse fs/core fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs
-    store/config store
-    daemon
+    codec status process
+    fs/collect fs/fs.h fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
+    fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs
+    store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
+    daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target admin/backup admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
 """.split()

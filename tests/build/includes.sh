@@ -18,7 +18,7 @@ declare -A owners=(
 	['(libmount/)?libmount\.h']="process"
 	['microhttpd\.h']="daemon cmd"
 	['(fuse3/)?fuse(_.*)?\.h']="fs cmd bench e2e"
-	['yajl/.*']="cloud cluster codec collect admin cmd"
+	['yajl/.*']="cloud cluster codec fs admin cmd"
 	['check\.h']="tests"
 )
 

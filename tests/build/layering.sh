@@ -12,10 +12,9 @@ declare -A may_include=(
 	[cluster]="cluster cloud base"
 	[tree]="tree engine base"
 	[codec]="codec engine base"
-	[collect]="collect codec tree engine base"
 	[status]="status codec tree engine base"
 	[process]="process codec engine base"
-	[fs]="fs process status collect codec tree engine base"
+	[fs]="fs process status codec tree engine base"
 )
 may_include[store]="store cloud cluster ${may_include[fs]}"
 may_include[daemon]="daemon ${may_include[store]}"

@@ -21,7 +21,7 @@
 #include "cloud/upload/plan.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "store/segments.h"
+#include "store/adapters/segments.h"
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/hostile_store.h"
 #include "tests/lib/remote_model.h"

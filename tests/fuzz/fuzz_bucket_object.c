@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cloud/codec/object.h"
+#include "cloud/encoding/object.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

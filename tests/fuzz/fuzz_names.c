@@ -14,7 +14,7 @@
 #include "cloud/backend/block_key.h"
 #include "engine/part/format.h"
 #include "engine/rootlog/format.h"
-#include "fs/core/node.h"
+#include "fs/core/node/node.h"
 #include "fs/roots/pending.h"
 #include "fs/space/small_file.h"
 

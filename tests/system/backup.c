@@ -4,10 +4,10 @@
 #include <limits.h>
 #include <stdio.h>
 
+#include "admin/backup/backup_dir.h"
 #include "admin/backup/restore.h"
 #include "base/buf.h"
 #include "codec/point_file.h"
-#include "store/backup_dir.h"
 #include "tests/system/world.h"
 
 enum { BACKUP_PERIOD_MS = 2500, FOLLOWER_PERIOD_MS = 5000, SEGMENT_MS = 100 };

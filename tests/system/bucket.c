@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "cloud/backend/block_key.h"
-#include "store/segments.h"
+#include "store/adapters/segments.h"
 #include "tests/lib/faulty_store.h"
 #include "tests/system/world.h"
 

@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "cluster/cluster.h"
-#include "store/segments.h"
+#include "store/adapters/segments.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/system/world.h"
 

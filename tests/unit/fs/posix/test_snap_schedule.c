@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/node.h"
+#include "fs/core/node/node.h"
 #include "fs/posix/snap_schedule.h"
 #include "tests/lib/sim_disk.h"
 

@@ -1,0 +1,114 @@
+/*
+ * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
+ *
+ *   roots/current   the root as the mount shows it, plus "payload" (the published text, in hex),
+ *                   "segments" (the UUIDs that belong to the backup) and "point_time"
+ *   roots/store     the UUID of the store; written first
+ *   wal/<uuid>      a segment, byte for byte
+ *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
+ *
+ * `protofs backup` creates an empty .sum before a segment's first byte, and updates it once the
+ * data is durable. So if roots/store exists, bytes beyond the checksums stem from an interrupted
+ * backup and are ignored. In a manual copy they are restored.
+ *
+ * Unlisted segments stem from an interrupted backup. They are not restored, and the next backup
+ * deletes them. A manual copy has point files instead of a list (codec/point_file.h); without any,
+ * all its segments count.
+ *
+ * A reader also accepts the root as `current`, `space_root` or `space/space_root`, the segments in
+ * space/ or in the directory itself, and a copy of a mount that has its views in .protofs/.
+ */
+#ifndef PROTOFS_ADMIN_BACKUP_BACKUP_DIR_H
+#define PROTOFS_ADMIN_BACKUP_BACKUP_DIR_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/layout.h"
+#include "base/reterr.h"
+#include "base/slice.h"
+#include "base/uuid.h"
+#include "codec/checksum_file.h"
+
+struct engine_root;
+struct point_file;
+
+struct backup_dir {
+	const char *path;   /* borrowed */
+	int top;            /* locked when writing */
+	int segments;       /* the directory of the segment files */
+	bool made;          /* by `protofs backup`, not by hand */
+	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
+	enum layout layout; /* of the original store, if recorded */
+	bool unfinished;    /* no backup has completed: roots/current is missing */
+	bool adopted;       /* when writing: roots/store was missing */
+	uint64_t time_ns;   /* of the backup; 0 if not recorded */
+	bool of_follower;   /* as in struct point_file; when writing, the caller sets it */
+	bool has_list;      /* LIST is known */
+	struct buf list;    /* of struct uuid, sorted */
+};
+
+/* For reading. -ENOENT there is no such directory, -EINVAL it is a store itself. */
+MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
+/*
+ * Opens or creates PATH for a backup of STORE. -ENOTEMPTY it has unrelated files; -EEXIST it is
+ * another store's backup, or a bucket; -EBUSY another backup is writing to it.
+ */
+MUST_CHECK int backup_dir_make(const char *path, const struct uuid *store, struct backup_dir *ret,
+			       struct reterr *err);
+/* Whether PATH is the directory of a bucket, with manifests in roots/. */
+bool backup_dir_is_bucket(const char *path);
+void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to open */
+
+/* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */
+MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
+				    struct reterr *err);
+/* Commits a backup durably: ROOT, whose seq may be 0, and SEGMENTS, each a struct uuid. */
+MUST_CHECK int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root,
+				     uint64_t time_ns, struct slice segments, struct reterr *err);
+/* Whether SEGMENT belongs to the backup. Without a list, every segment does. */
+bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment);
+/* Deletes the files of the segments that the committed backup does not list. */
+MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
+
+/*
+ * The times of the oldest recovery point, and of the newest that is not after AT_NS; 0 if there is
+ * none. A backup has one point, and a manual copy has one for each point file.
+ */
+MUST_CHECK int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
+				 uint64_t *ret_oldest_ns, uint64_t *ret_newest_ns,
+				 struct reterr *err);
+/* Reads a point file of a manual copy into the zeroed RET. -EBADMSG it is malformed. */
+MUST_CHECK int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns,
+				     struct point_file *ret, struct reterr *err);
+
+/* -ENOENT the .sum is missing; -EBADMSG it is malformed. Release RET with checksum_file_done(). */
+MUST_CHECK int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *segment,
+					 struct checksum_file *ret, struct reterr *err);
+MUST_CHECK int backup_dir_write_checksums(const struct backup_dir *dir, const struct uuid *segment,
+					  const struct checksum_file *sums, struct reterr *err);
+
+/* Returns a descriptor of the segment's file. WRITE opens it read-write, and creates it. */
+MUST_CHECK int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment,
+				       bool write, struct reterr *err);
+
+/* Called for each segment's file; a negative return ends the listing with that value. */
+typedef int backup_dir_fn(void *arg, const struct uuid *segment, uint64_t size);
+MUST_CHECK int backup_dir_list(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
+			       struct reterr *err);
+/* The same for each file of a segment that does not belong to the backup. */
+MUST_CHECK int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
+				      struct reterr *err);
+/* The same for each segment whose file is missing. SIZE is from its .sum, or 0 without one. */
+MUST_CHECK int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
+				       struct reterr *err);
+
+/*
+ * Warns of each auxiliary file in a copy of space/ alone, and counts them in RET. They are not
+ * restored, since the segments that store them appear only in wal/.
+ */
+MUST_CHECK int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err);
+
+#endif

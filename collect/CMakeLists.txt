@@ -1,1 +1,0 @@
-protofs_module(collect MODULES codec tree engine base LIBRARIES PkgConfig::YAJL)

@@ -1,9 +1,0 @@
-/* Garbage collection of atoms: the marking and removal phases of collect_run(). */
-#ifndef PROTOFS_COLLECT_ATOMS_H
-#define PROTOFS_COLLECT_ATOMS_H
-
-#include "collect/collect.h"
-
-MUST_CHECK int collect_atoms(struct collection *run, struct reterr *err);
-
-#endif

@@ -1,0 +1,168 @@
+/* Connects the supervisors of a mount to its cluster; see placement.h. */
+#include "daemon/cluster/placement.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "cluster/offers.h"
+#include "fs/fs.h"
+#include "process/run_table.h"
+#include "store/remote/properties.h"
+
+enum {
+	YIELD_AGAIN_MS = 30000, /* each attempt stops all commands, and reopens the store */
+	RESUME_MS = 3000, /* for `protofs config set` to finish, which a handover would interrupt */
+	BRIDGE_MS = 20000, /* after which a disk counts as hung */
+};
+
+_Static_assert((int)RUN_OFFER_SIZE == (int)CLUSTER_OFFER_SIZE, "an offer");
+
+static void publish_offer(const struct placement *self, bool takes_part)
+{
+	char names[RUN_OFFER_SIZE] = "";
+
+	if (takes_part && !fs_is_fenced(self->fs))
+		run_table_offer(fs_supervisors(self->fs), clock_now_ms(), names);
+	cluster_set_offer(self->cluster, self->node,
+			  (struct slice){.data = (const uint8_t *)names, .size = strlen(names)});
+}
+
+static bool follow(void *arg)
+{
+	publish_offer(arg, true);
+	return false;
+}
+
+/* The message names TERM, because the log omits one that repeats. */
+static void hand_over(struct placement *self, uint32_t node, uint64_t term)
+{
+	struct reterr failing, missing, event;
+	const uint64_t now_ms = clock_now_ms();
+
+	run_table_problems(fs_supervisors(self->fs), now_ms, &failing, &missing);
+	const struct reterr *why = failing.code ? &failing : &missing;
+	if (why->code == 0 || now_ms < self->yield_after_ms ||
+	    !cluster_yield_to(self->cluster, node))
+		return;
+	self->yield_after_ms = now_ms + YIELD_AGAIN_MS;
+	(void)reterr_set(&event, why->code,
+			 "this member hands over to member %u after term %" PRIu64
+			 ", as %.200s: see the log of `protofs run`. "
+			 "The setting run_handover=no prevents that",
+			 node, term, why->text);
+	fs_report(self->fs, &event);
+}
+
+static bool is_replaceable(const struct cluster_status *status, uint32_t node)
+{
+	unsigned voters = 0, rivals = 0;
+
+	for (unsigned i = 0; i < status->count; i++) {
+		const struct cluster_member_status *one = &status->members[i];
+		voters += one->member.votes;
+		rivals += one->member.votes && one->connected && one->member.node != node;
+	}
+	return status->role != CLUSTER_LEADER ||
+	       rivals > (status->etcd && voters == 2 ? 0 : voters / 2);
+}
+
+static void renew(struct placement *self, const struct cluster_status *status)
+{
+	const uint64_t election_ms = status->count > 1 ? cluster_election_ms(self->cluster)
+						       : RUN_LEASE_FOREVER;
+
+	(void)pthread_mutex_lock(&self->renewing);
+	self->election_ms = election_ms;
+	self->bridge_until_ms = is_replaceable(status, self->node) ? 0 : clock_now_ms() + BRIDGE_MS;
+	run_lease_renew(&self->lease, election_ms);
+	(void)pthread_mutex_unlock(&self->renewing);
+}
+
+/*
+ * A slow flush of the election state holds the cluster's lock, which stops lead() and the heartbeats.
+ * If the other members can then elect a leader, the lease must expire. Otherwise this thread renews it.
+ */
+static bool bridge(void *arg)
+{
+	struct placement *self = arg;
+
+	(void)pthread_mutex_lock(&self->renewing);
+	if (clock_now_ms() < self->bridge_until_ms)
+		run_lease_renew(&self->lease, self->election_ms);
+	(void)pthread_mutex_unlock(&self->renewing);
+	return false;
+}
+
+static bool lead(void *arg)
+{
+	struct placement *self = arg;
+	struct run_offer offers[MEMBERS_MAX];
+	struct cluster_status status;
+	size_t count = 0;
+
+	cluster_status(self->cluster, &status);
+	renew(self, &status);
+	for (unsigned i = 0; i < status.count; i++) {
+		if (status.members[i].member.node == self->node)
+			continue;
+		offers[count].node = status.members[i].member.node;
+		cluster_get_offer(self->cluster, offers[count].node, offers[count].names);
+		count++;
+	}
+	const unsigned better =
+		run_table_place(fs_supervisors(self->fs), offers, count, clock_now_ms());
+	const bool hands_over = properties_run_handover(self->properties);
+	publish_offer(self, hands_over); /* for the warning of `cluster promote` */
+	if (!hands_over) {
+		self->yield_after_ms = clock_now_ms() + RESUME_MS;
+		return false;
+	}
+	for (size_t i = 0; i < count; i++)
+		if ((better & 1U << i) && fs_leads(self->fs))
+			hand_over(self, offers[i].node, status.term);
+	return false;
+}
+
+/* Whether the commands of another member may still have their lease. */
+static bool may_have_rival(struct cluster *cluster)
+{
+	struct cluster_config config;
+
+	cluster_get_config(cluster, &config);
+	return config.node_last > 1 && !cluster_was_handed_over(cluster);
+}
+
+int placement_start(struct placement *placement, struct fs *fs, struct properties *properties,
+		    bool leads)
+{
+	placement->fs = fs;
+	placement->properties = properties;
+	placement->leads = leads;
+	placement->thread = (struct retry){.attempt = leads ? lead : follow,
+					   .arg = placement,
+					   .pause_ms = RUN_LEASE_RENEW_MS,
+					   .pause_max_ms = RUN_LEASE_RENEW_MS};
+	if (leads)
+		run_lease_init(&placement->lease, placement->mountpoint,
+			       may_have_rival(placement->cluster) ? RUN_LEASE_WAIT_MS : 0);
+	else
+		placement->yield_after_ms = 0;
+	fs_set_lease(fs, leads ? &placement->lease : NULL);
+	(void)placement->thread.attempt(placement);
+	placement->bridge = placement->thread;
+	placement->bridge.attempt = bridge;
+	const int r = retry_start(&placement->thread);
+	return r == 0 && leads ? retry_start(&placement->bridge) : r;
+}
+
+void placement_stop(struct placement *placement)
+{
+	if (!placement)
+		return;
+	retry_stop(&placement->thread);
+	retry_stop(&placement->bridge);
+	if (placement->leads)
+		run_lease_done(&placement->lease);
+	placement->leads = false;
+}

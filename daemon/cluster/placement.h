@@ -1,0 +1,37 @@
+/*
+ * A member's thread for the commands of `protofs run`. On a follower it publishes which supervisors
+ * wait. On the leader it renews their lease (process/run_lease.h), and hands over to a member that
+ * would serve them better (process/run_table.h).
+ */
+#ifndef PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
+#define PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
+
+#include "daemon/state/retry.h"
+#include "process/run_lease.h"
+
+struct cluster;
+struct fs;
+struct properties;
+
+struct placement {
+	struct cluster *cluster;
+	uint32_t node;
+	const char *mountpoint;
+	pthread_mutex_t renewing; /* a leaf; serializes the renewals of LEASE */
+	/* Private, initially zero: */
+	struct fs *fs;
+	struct properties *properties;
+	bool leads;
+	struct run_lease lease;                /* while it LEADS */
+	uint64_t yield_after_ms;               /* outlasts a transfer that fails */
+	uint64_t election_ms, bridge_until_ms; /* under RENEWING */
+	struct retry thread, bridge;
+};
+
+/* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as retry_start(). */
+MUST_CHECK int placement_start(struct placement *placement, struct fs *fs,
+			       struct properties *properties, bool leads);
+/* Accepts NULL, and a PLACEMENT that has not started. */
+void placement_stop(struct placement *placement);
+
+#endif

@@ -1,0 +1,23 @@
+/*
+ * Keeps writes out of the directory beneath a mount by making it immutable, as `chattr +i` does.
+ * Unlike a cover (cover.h), that survives a reboot, can be done beneath an existing mount, and does
+ * not look like a mount to systemd. It needs CAP_SYS_ADMIN and CAP_LINUX_IMMUTABLE.
+ */
+#ifndef PROTOFS_DAEMON_GUARD_GUARD_H
+#define PROTOFS_DAEMON_GUARD_GUARD_H
+
+#include "base/attr.h"
+
+/* Opens the directory beneath all mounts at the canonical MOUNTPOINT. Returns it, or -errno. */
+MUST_CHECK int guard_open(const char *mountpoint);
+
+/* Returns 1, or 0 if DIRECTORY was immutable already. -ENOTTY, -EOPNOTSUPP: it cannot be. */
+MUST_CHECK int guard_set(int directory);
+MUST_CHECK int guard_clear(int directory);
+
+/* Guards MOUNTPOINT for good and logs that, unless files in it have yet to be moved away (-ENOTEMPTY). */
+MUST_CHECK int guard_mountpoint(const char *mountpoint);
+/* Undoes that. Fails only if the directory is known to stay immutable. */
+MUST_CHECK int guard_release(const char *mountpoint);
+
+#endif

@@ -1,0 +1,32 @@
+/*
+ * HTTP monitoring of a mount: `-o http=ADDRESS`.
+ *
+ *    /metrics   .ctl/metrics, for Prometheus
+ *    /healthz   the health in one line; 503 if it is "failed", else 200
+ *    /readyz    200 if fs_is_ready(), else 503
+ *    /leader    200 if fs_leads(), else 503
+ *    /          the status page (page.h), with its files and /page.json
+ */
+#ifndef PROTOFS_DAEMON_HTTP_HTTP_H
+#define PROTOFS_DAEMON_HTTP_HTTP_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct fs;
+struct http;
+struct timeline;
+
+/*
+ * Listens on ADDRESS (HOST:PORT) until http_stop(), which must precede fs_free(). Meanwhile it
+ * records into TIMELINE, which is NULL if IS_PUBLIC, since there is no page then. -EINVAL the
+ * address is not loopback and IS_PUBLIC is false; the errors of address_listen().
+ */
+MUST_CHECK int http_start(const char *address, bool is_public, struct fs *fs,
+			  struct timeline *timeline, struct http **ret, struct reterr *err);
+/* Accepts NULL. On return no server thread uses the filesystem. */
+void http_stop(struct http *http);
+
+#endif

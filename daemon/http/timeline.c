@@ -1,0 +1,98 @@
+/* A ring of rates, and the thread that fills it; see timeline.h. */
+#include "daemon/http/timeline.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/json_writer.h"
+#include "daemon/state/retry.h"
+#include "fs/fs.h"
+#include "status/activity.h"
+
+enum { INTERVAL_MS = 1000, SAMPLES_MAX = 300 };
+
+struct sample {
+	uint64_t time_ms;
+	struct activity_rates rates;
+};
+
+struct timeline {
+	struct retry sampler;
+	struct fs *fs;            /* only the sampler uses it while it runs */
+	struct activity previous; /* likewise */
+
+	pthread_mutex_t lock;
+	struct sample samples[SAMPLES_MAX]; /* sample n is at n % SAMPLES_MAX; under LOCK */
+	uint64_t count;                     /* taken so far; under LOCK */
+};
+
+/* Returns false, so that the thread repeats it. */
+static bool take_sample(void *arg)
+{
+	struct timeline *timeline = arg;
+	struct activity now;
+
+	fs_activity(timeline->fs, &now);
+	const struct sample sample = {.time_ms = now.time_ms,
+				      .rates = activity_rates(&timeline->previous, &now)};
+	timeline->previous = now;
+	pthread_mutex_lock(&timeline->lock);
+	timeline->samples[timeline->count++ % SAMPLES_MAX] = sample;
+	pthread_mutex_unlock(&timeline->lock);
+	return false;
+}
+
+int timeline_new(struct timeline **ret)
+{
+	struct timeline *timeline = calloc(1, sizeof(*timeline));
+	if (!timeline)
+		return -ENOMEM;
+	timeline->sampler = (struct retry){.attempt = take_sample,
+					   .arg = timeline,
+					   .pause_ms = INTERVAL_MS,
+					   .pause_max_ms = INTERVAL_MS};
+	pthread_mutex_init(&timeline->lock, NULL);
+	*ret = timeline;
+	return 0;
+}
+
+void timeline_free(struct timeline *timeline)
+{
+	if (!timeline)
+		return;
+	pthread_mutex_destroy(&timeline->lock);
+	free(timeline);
+}
+
+int timeline_start(struct timeline *timeline, struct fs *fs)
+{
+	timeline->fs = fs;
+	fs_activity(fs, &timeline->previous);
+	return retry_start(&timeline->sampler);
+}
+
+void timeline_stop(struct timeline *timeline)
+{
+	if (timeline)
+		retry_stop(&timeline->sampler);
+}
+
+void timeline_as_json(struct timeline *timeline, struct json_writer *w)
+{
+	json_key(w, "timeline");
+	json_open(w, JSON_ARRAY);
+	pthread_mutex_lock(&timeline->lock);
+	const uint64_t now_ms = clock_now_ms();
+	const uint64_t first = timeline->count > SAMPLES_MAX ? timeline->count - SAMPLES_MAX : 0;
+	for (uint64_t n = first; n < timeline->count; n++) {
+		const struct sample *sample = &timeline->samples[n % SAMPLES_MAX];
+		json_open(w, JSON_MAP);
+		json_name_uint(w, "age_ms", now_ms - sample->time_ms);
+		activity_rates_as_json(&sample->rates, w);
+		json_close(w, JSON_MAP);
+	}
+	pthread_mutex_unlock(&timeline->lock);
+	json_close(w, JSON_ARRAY);
+}

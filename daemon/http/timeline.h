@@ -1,0 +1,25 @@
+/*
+ * The rates of the last minutes, for the charts of the status page. It exists only in a daemon that
+ * serves the page, and outlives its roles. Thread-safe; its lock is a leaf.
+ */
+#ifndef PROTOFS_DAEMON_HTTP_TIMELINE_H
+#define PROTOFS_DAEMON_HTTP_TIMELINE_H
+
+#include "base/attr.h"
+
+struct fs;
+struct json_writer;
+struct timeline;
+
+MUST_CHECK int timeline_new(struct timeline **ret); /* -ENOMEM */
+void timeline_free(struct timeline *timeline);      /* accepts NULL; it must be stopped */
+
+/* Samples FS every second, on a new thread, until timeline_stop(). -EAGAIN. */
+MUST_CHECK int timeline_start(struct timeline *timeline, struct fs *fs);
+/* Accepts NULL, and a timeline that was not started. */
+void timeline_stop(struct timeline *timeline);
+
+/* Writes the member "timeline" of the open map: the samples with their ages, oldest first. */
+void timeline_as_json(struct timeline *timeline, struct json_writer *w);
+
+#endif

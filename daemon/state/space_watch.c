@@ -1,0 +1,54 @@
+/* Polls the free space of a store's disk. */
+#include "daemon/state/space_watch.h"
+
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "daemon/state/notify.h"
+#include "process/log.h"
+
+enum {
+	SPACE_POLL_MS = 1000,
+	SPACE_POLLS_MAX = 300, /* then reopen anyway: statvfs does not show a raised quota */
+	SPACE_GAIN_MIN = 1 << 20,
+};
+
+static uint64_t free_space(const char *path)
+{
+	struct statvfs disk;
+
+	return statvfs(path, &disk) == 0 ? (uint64_t)disk.f_bfree * disk.f_frsize : 0;
+}
+
+static bool poll_free_space(void *arg)
+{
+	struct space_watch *watch = arg;
+	const uint64_t now = free_space(watch->store);
+
+	if (now < watch->free_least)
+		watch->free_least = now;
+	if (now < watch->free_least + SPACE_GAIN_MIN && ++watch->polls < SPACE_POLLS_MAX)
+		return false;
+	notify_reopen(NULL);
+	return true;
+}
+
+void space_watch_start(struct space_watch *watch, const char *store)
+{
+	*watch = (struct space_watch){.store = store,
+				      .free_least = free_space(store),
+				      .retry = {.attempt = poll_free_space,
+						.arg = watch,
+						.pause_ms = SPACE_POLL_MS,
+						.pause_max_ms = SPACE_POLL_MS}};
+	const int r = retry_start(&watch->retry);
+	if (r < 0)
+		log_warning(
+			"cannot watch the disk of '%s' (%s): free some space, and mount it again",
+			store, strerror(-r));
+}
+
+void space_watch_stop(struct space_watch *watch)
+{
+	retry_stop(&watch->retry);
+}

@@ -1,0 +1,155 @@
+/*
+ * Removes the segments that no kept root reaches, while clients go on publishing. A pointer is an
+ * address, so atoms cannot be moved, and a segment is kept or removed whole. README.md has the rules.
+ */
+#include "fs/collect/atoms.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/clock.h"
+#include "fs/collect/mark.h"
+
+struct sweep {
+	struct collection *run;
+	struct marks marks;
+	struct engine_root oldest; /* zero if there is no root: then every segment is too recent */
+	bool has_writers;          /* a local client has a segment open */
+	struct engine_segment_info *victims;
+	size_t count, capacity;
+	struct reterr *err;
+};
+
+/* An imported segment has lost its class, so it may belong to the file tree. */
+static bool holds_only_atoms(const struct engine_segment_info *info)
+{
+	if (info->class == ENGINE_CLASS_RESTORED)
+		return !info->small_files && !uuid_is_ordered(&info->uuid);
+	return info->class == ENGINE_CLASS_FOREIGN || info->class == ENGINE_CLASS_LOG;
+}
+
+/* Whether the segment may hold atoms that a client has yet to publish. */
+static bool is_in_use(const struct engine_segment_info *info, const struct engine_root *oldest)
+{
+	if (info->writers > 0)
+		return true;
+	/* Copying tools set modified_ns back, but cannot change born_root. */
+	return info->born_root >= oldest->seq || info->modified_ns > oldest->time_ns;
+}
+
+static void defer(struct sweep *sweep, const struct engine_segment_info *info)
+{
+	sweep->run->result.deferred_segments++;
+	sweep->run->result.deferred_bytes += info->length;
+}
+
+static int choose_victims(struct sweep *sweep)
+{
+	struct engine *e = sweep->run->engine;
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+
+	atomic_store(&sweep->run->done, 0);
+	atomic_store(&sweep->run->phase, COLLECT_REMOVING);
+	while ((segment = engine_segment_next(e, info.number))) {
+		engine_segment_info(e, segment, &info);
+		if (!holds_only_atoms(&info))
+			continue;
+		sweep->has_writers |= info.writers > 0;
+		if (info.length == 0 || marks_reach(&sweep->marks, info.number))
+			continue;
+		if (is_in_use(&info, &sweep->oldest)) {
+			defer(sweep, &info);
+			continue;
+		}
+		int r = array_reserve((void *)&sweep->victims, &sweep->capacity, sweep->count + 1,
+				      sizeof(info));
+		if (r < 0)
+			return r;
+		sweep->victims[sweep->count++] = info;
+		atomic_fetch_add(&sweep->run->total, info.length);
+	}
+	return 0;
+}
+
+/* A transaction that began before the oldest kept root may still publish pointers to the victims. */
+static int check_grace(const struct sweep *sweep)
+{
+	const uint64_t grace_ns = (uint64_t)COLLECT_GRACE_MINUTES * 60 * 1000000000;
+	const struct collection *run = sweep->run;
+	const bool has_clients = sweep->has_writers || run->member;
+
+	if (sweep->count == 0 || run->options.dry_run || run->options.force || !has_clients ||
+	    sweep->oldest.time_ns + grace_ns <= clock_wall_ns())
+		return 0;
+	return reterr_set(
+		sweep->err, -EBUSY,
+		"clients may be running, and the oldest kept root is less than %d minutes old, so "
+		"an open transaction may need older atoms. Run it again later, or with --force if "
+		"no open transaction began before that root",
+		COLLECT_GRACE_MINUTES);
+}
+
+static int is_reached(void *arg, const struct engine_segment *segment)
+{
+	struct sweep *sweep = arg;
+
+	int r = marks_update(&sweep->marks, sweep->err);
+	return r < 0 ? r : marks_reach(&sweep->marks, engine_segment_number(segment));
+}
+
+static int remove_victim(struct sweep *sweep, const struct engine_segment_info *info)
+{
+	struct collection *run = sweep->run;
+
+	if (run->cancelled && run->cancelled(run->arg))
+		return -ECANCELED;
+	/* Catch up first, so that the segment refuses new roots only for a moment. */
+	int r = marks_update(&sweep->marks, sweep->err);
+	struct engine_segment *segment = engine_segment_at(run->engine, info->number);
+	atomic_fetch_add(&run->done, info->length);
+	if (r < 0 || !segment || marks_reach(&sweep->marks, info->number))
+		return r;
+	if (!run->options.dry_run) {
+		r = engine_segment_remove_unreached(run->engine, segment, info->length, is_reached,
+						    sweep);
+		if (r > 0)
+			defer(sweep, info);
+		if (r != 0)
+			return r < 0 ? r : 0;
+		if (run->removed)
+			run->removed(run->arg, info);
+	}
+	run->result.removed_segments++;
+	run->result.removed_bytes += info->length;
+	return 0;
+}
+
+int collect_atoms(struct collection *run, struct reterr *err)
+{
+	struct sweep sweep = {.run = run, .marks = {.run = run}, .err = err};
+	struct engine_root newest;
+	uint64_t first, last;
+
+	engine_root_range(run->engine, &first, &last);
+	sweep.marks.next_root = first ? first : 1;
+	int r = engine_root_current(run->engine, &newest); /* fails if that one is corrupt */
+	if (r == 0)
+		r = engine_root_since(run->engine, 0, &sweep.oldest);
+	if (r < 0 && r != -ENOENT)
+		return reterr_set(err, r, "cannot read the roots: %s", strerror(-r));
+	r = marks_update(&sweep.marks, err);
+	if (r == 0)
+		r = choose_victims(&sweep);
+	if (r == 0)
+		r = check_grace(&sweep);
+	for (size_t i = 0; r == 0 && i < sweep.count; i++)
+		r = remove_victim(&sweep, &sweep.victims[i]);
+	/* New atoms would keep the engine's current segment alive for every later run. */
+	if (r == 0 && !run->options.dry_run)
+		engine_roll(run->engine, ENGINE_CLASS_LOG);
+	free(sweep.victims);
+	marks_done(&sweep.marks);
+	return r;
+}

@@ -1,0 +1,62 @@
+/* Runs the phases of a collection. Atoms go first, because removing them needs no free space. */
+#include "fs/collect/collect.h"
+
+#include <string.h>
+
+#include "fs/collect/atoms.h"
+#include "tree/tree.h"
+
+static int collect_files(struct collection *run)
+{
+	/* Without a log of its own, the store may still be being restored, or have the format of 0.1.0. */
+	const bool postpones = !tree_has_own_log(run->tree);
+	const bool dry_run = run->options.dry_run || postpones;
+	struct tree_progress before, after;
+	struct tree_estimate estimate = {0};
+
+	tree_progress(run->tree, &before);
+	int r = dry_run ? 0 : tree_collect(run->tree, true);
+	tree_progress(run->tree, &after);
+	if (r == 0)
+		r = tree_estimate(run->tree, &estimate);
+	if (r < 0) /* a partial restore looks damaged */
+		return postpones && tree_is_damaged(run->tree) ? 0 : r;
+	run->result.live_bytes = estimate.live;
+	if (postpones) {
+		run->result.postponed_bytes = estimate.freed;
+		return 0;
+	}
+	run->result.freed_bytes = dry_run ? estimate.freed : after.freed - before.freed;
+	run->result.copied_bytes = dry_run ? estimate.copied : after.copied;
+	return 0;
+}
+
+int collect_run(struct collection *run, struct reterr *err)
+{
+	int r = run->options.dry_run ? 0 : engine_check_writable(run->engine, err);
+	if (r == 0 && run->options.atoms)
+		r = collect_atoms(run, err);
+	if (r < 0)
+		return err->code ? r : reterr_set(err, r, "%s", strerror(-r));
+	atomic_store(&run->phase, COLLECT_FILES);
+	r = collect_files(run);
+	if (r == -EROFS && run->member)
+		return reterr_set(err, r, "in a cluster, run this on the leader");
+	return r < 0 ? reterr_set(err, r,
+				  "%s. No file has changed; `protofs status` says what is wrong",
+				  strerror(-r))
+		     : 0;
+}
+
+struct collect_progress collect_progress(const struct collection *run)
+{
+	const uint64_t phase = run->options.atoms ? atomic_load(&run->phase) : COLLECT_FILES;
+	struct tree_progress files;
+
+	if (phase != COLLECT_FILES)
+		return (struct collect_progress){phase, atomic_load(&run->done),
+						 atomic_load(&run->total)};
+	tree_progress(run->tree, &files);
+	return files.running ? (struct collect_progress){phase, files.copied, files.total}
+			     : (struct collect_progress){.phase = phase};
+}

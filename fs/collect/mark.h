@@ -1,0 +1,28 @@
+/* The set of atoms that the kept roots reach. Not thread-safe. */
+#ifndef PROTOFS_FS_COLLECT_MARK_H
+#define PROTOFS_FS_COLLECT_MARK_H
+
+#include "base/hash_table.h"
+#include "fs/collect/collect.h"
+
+struct mark;
+
+/* The caller sets RUN and NEXT_ROOT, and zeroes the rest. */
+struct marks {
+	struct collection *run;
+	uint64_t next_root; /* the oldest root that has not been traced */
+	struct hash_table table;
+	struct mark *unread;      /* a stack of the marked atoms whose pointers are still unknown */
+	struct engine_pointer at; /* the atom being examined, for error messages */
+};
+
+/*
+ * Traces the roots published since the last call, and counts them and their atoms in RUN's result.
+ * After an error, the set is incomplete and must not be used.
+ */
+MUST_CHECK int marks_update(struct marks *marks, struct reterr *err);
+/* Whether the segment NUMBER holds a reachable atom. */
+bool marks_reach(const struct marks *marks, uint32_t number);
+void marks_done(struct marks *marks);
+
+#endif

@@ -1,0 +1,96 @@
+/* Prints and parses the texts of .ctl/gc. */
+#include "fs/collect/report.h"
+
+#include <errno.h>
+#include <yajl/yajl_tree.h>
+
+const char *collect_command(const struct collect_options *options)
+{
+	if (!options->atoms)
+		return options->dry_run ? "files dry-run" : "files";
+	return options->dry_run ? "atoms dry-run" : options->force ? "atoms force" : "atoms";
+}
+
+int collect_command_parse(const char *text, struct collect_options *ret)
+{
+	static const struct collect_options commands[] = {
+		{.atoms = false},
+		{.dry_run = true},
+		{.atoms = true},
+		{.atoms = true, .dry_run = true},
+		{.atoms = true, .force = true},
+	};
+
+	for (size_t i = 0; i < ARRAY_SIZE(commands); i++) {
+		if (strcmp(text, collect_command(&commands[i])) == 0) {
+			*ret = commands[i];
+			return 0;
+		}
+	}
+	return -EINVAL;
+}
+
+static const struct {
+	const char *name;
+	size_t offset;
+} counters[] = {
+	{"live_bytes", offsetof(struct collect_result, live_bytes)},
+	{"freed_bytes", offsetof(struct collect_result, freed_bytes)},
+	{"copied_bytes", offsetof(struct collect_result, copied_bytes)},
+	{"postponed_bytes", offsetof(struct collect_result, postponed_bytes)},
+	{"roots", offsetof(struct collect_result, roots)},
+	{"reachable_atoms", offsetof(struct collect_result, reachable_atoms)},
+	{"reachable_bytes", offsetof(struct collect_result, reachable_bytes)},
+	{"removed_segments", offsetof(struct collect_result, removed_segments)},
+	{"removed_bytes", offsetof(struct collect_result, removed_bytes)},
+	{"deferred_segments", offsetof(struct collect_result, deferred_segments)},
+	{"deferred_bytes", offsetof(struct collect_result, deferred_bytes)},
+};
+
+void collect_result_as_json(const struct collect_result *result, struct json_writer *w)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(counters); i++) {
+		uint64_t value;
+		memcpy(&value, (const char *)result + counters[i].offset, sizeof(value));
+		json_name_uint(w, counters[i].name, value);
+	}
+}
+
+int collect_report_print(const struct collect_report *report, struct buf *out)
+{
+	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
+
+	json_open(&w, JSON_MAP);
+	json_name_uint(&w, "phase", report->progress.phase);
+	json_name_uint(&w, "done", report->progress.done);
+	json_name_uint(&w, "total", report->progress.total);
+	collect_result_as_json(&report->result, &w);
+	json_name_string(&w, "error", report->error);
+	int r = json_close(&w, JSON_MAP);
+	return r < 0 ? r : buf_append_text(out, "\n");
+}
+
+static uint64_t number_at(yajl_val map, const char *name)
+{
+	yajl_val value = yajl_tree_get(map, (const char *[]){name, NULL}, yajl_t_number);
+	return YAJL_IS_INTEGER(value) ? (uint64_t)YAJL_GET_INTEGER(value) : 0;
+}
+
+int collect_report_parse(const char *text, struct collect_report *ret)
+{
+	yajl_val map = yajl_tree_parse(text, NULL, 0);
+	yajl_val error = yajl_tree_get(map, (const char *[]){"error", NULL}, yajl_t_string);
+	const bool valid = error && number_at(map, "phase") < COLLECT_PHASES;
+
+	if (valid) {
+		ret->progress = (struct collect_progress){
+			number_at(map, "phase"), number_at(map, "done"), number_at(map, "total")};
+		for (size_t i = 0; i < ARRAY_SIZE(counters); i++) {
+			const uint64_t value = number_at(map, counters[i].name);
+			memcpy((char *)&ret->result + counters[i].offset, &value, sizeof(value));
+		}
+		(void)snprintf(ret->error, sizeof(ret->error), "%s", error->u.string);
+	}
+	yajl_tree_free(map);
+	return valid ? 0 : -EBADMSG;
+}

@@ -1,0 +1,27 @@
+/* The texts of .ctl/gc: the command that starts a collection, and the JSON that describes it. */
+#ifndef PROTOFS_FS_COLLECT_REPORT_H
+#define PROTOFS_FS_COLLECT_REPORT_H
+
+#include "base/json_writer.h"
+#include "fs/collect/collect.h"
+
+#define COLLECT_COMMANDS "files or atoms, optionally followed by dry-run; or atoms force"
+
+const char *collect_command(const struct collect_options *options);
+/* -EINVAL TEXT is none of COLLECT_COMMANDS. */
+MUST_CHECK int collect_command_parse(const char *text, struct collect_options *ret);
+
+/* A running collection has only PROGRESS, and one that has ended only the rest. */
+struct collect_report {
+	struct collect_progress progress;
+	struct collect_result result;
+	char error[RETERR_TEXT_SIZE];
+};
+
+/* Writes the members of an open map. */
+void collect_result_as_json(const struct collect_result *result, struct json_writer *w);
+MUST_CHECK int collect_report_print(const struct collect_report *report, struct buf *out);
+/* -EBADMSG TEXT is not a report. */
+MUST_CHECK int collect_report_parse(const char *text, struct collect_report *ret);
+
+#endif

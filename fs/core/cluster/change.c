@@ -1,0 +1,211 @@
+/* Applies appends, commits and root publications to the engine, or forwards them to the leader. */
+#include "fs/core/cluster/change.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <protofs/request.h>
+
+#include "base/le.h"
+#include "fs/core/cluster/flock.h"
+#include "fs/core/core.h"
+
+/* At this size, a follower starts a new segment for its atoms. */
+#define ATOMS_SEGMENT_SIZE ((uint64_t)1 << 30)
+
+static bool follows(const struct fs_request *request)
+{
+	return request->fs->options.role == FS_ROLE_FOLLOWER;
+}
+
+static int forward(struct fs_request *request, const struct request *forwarded, uint64_t *ret_seq)
+{
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+	const struct remote_caller caller = request_caller(request);
+	uint64_t seq;
+
+	if (forwarded->data.size > 0)
+		atomic_store(&request->fs->has_forwarded, true);
+	return cluster->ask(cluster->arg, forwarded, &caller, ret_seq ? ret_seq : &seq,
+			    &request->err);
+}
+
+static struct remote_length end_of(const struct fs_request *request, struct engine_segment *segment)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(request->engine, segment, &info);
+	return (struct remote_length){info.uuid, info.length};
+}
+
+int change_check(struct fs_request *request)
+{
+	return follows(request) ? 0 : engine_check_writable(request->engine, &request->err);
+}
+
+/* ---- Bytes ----------------------------------------------------------------------------------- */
+
+int change_check_segment(struct fs_request *request, struct engine_segment *segment)
+{
+	const struct request forwarded = {.kind = REQUEST_APPEND, .at = end_of(request, segment)};
+
+	int r = engine_segment_check(request->engine, segment, &request->err);
+	if (r < 0 || !follows(request) || forwarded.at.length == 0)
+		return r;
+	request_block(request);
+	return forward(request, &forwarded, NULL);
+}
+
+int change_append(struct fs_request *request, struct engine_segment *segment, uint64_t offset,
+		  const void *data, size_t size)
+{
+	/* The engine only reads what an iovec, which has no const, points at. */
+	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
+
+	if (!follows(request))
+		return offset == CHANGE_AT_END
+			       ? engine_segment_append(request->engine, segment, &iov, 1, NULL)
+			       : engine_segment_append_at(request->engine, segment, offset, &iov,
+							  1);
+	struct request forwarded = {
+		.kind = REQUEST_APPEND, .at = end_of(request, segment), .data = {data, size}};
+	if (offset != CHANGE_AT_END)
+		forwarded.at.length = offset;
+	int r = forward(request, &forwarded, NULL);
+	if (r == -ESTALE)
+		return reterr_set(
+			&request->err, -EPERM,
+			"a program on another member of the cluster appends to this segment, too");
+	return r;
+}
+
+int change_commit(struct fs_request *request, struct engine_segment *segment, uint64_t length)
+{
+	const struct engine_position position = {.segment = segment, .length = length};
+	const struct remote_caller caller = request_caller(request);
+	struct request forwarded = {.kind = REQUEST_SYNC};
+
+	if (!follows(request))
+		return segment ? engine_commit_for(request->engine, &position, 1, &caller,
+						   &request->err)
+			       : engine_sync_for(request->engine, &caller, &request->err);
+	if (segment)
+		forwarded.at = end_of(request, segment);
+	if (length < forwarded.at.length)
+		forwarded.at.length = length;
+	/* With nothing to commit, succeed even if there is no leader. */
+	if (segment ? forwarded.at.length == 0 : !atomic_load(&request->fs->has_forwarded))
+		return 0;
+	return forward(request, &forwarded, NULL);
+}
+
+/* ---- Atoms on a follower, which appends them to a client segment of its own ----------------- */
+
+/*
+ * atoms_lock held. Keeps the current segment if it still accepts appends, or else starts a new one.
+ */
+static int choose_segment(struct fs_request *request, struct remote_length *end)
+{
+	const struct request forwarded = {.kind = REQUEST_APPEND, .at = *end};
+
+	if (end->length > 0 && end->length < ATOMS_SEGMENT_SIZE &&
+	    forward(request, &forwarded, NULL) == 0)
+		return 0;
+	request->err.code = 0;
+	end->length = 0;
+	return uuid_random(&end->segment);
+}
+
+static int send_atom(struct fs_request *request, struct remote_length *end, uint8_t format,
+		     uint64_t size, engine_source_fn *read, void *arg)
+{
+	const uint64_t all = ENGINE_FRAME_HEADER_SIZE + size;
+	const size_t piece_max = all < REQUEST_DATA_MAX ? (size_t)all : REQUEST_DATA_MAX;
+	uint8_t *piece = malloc(piece_max);
+	int r = 0;
+
+	if (!piece)
+		return -ENOMEM;
+	store_le64(piece, size);
+	piece[ENGINE_FRAME_HEADER_SIZE - 1] = format;
+	for (uint64_t done = 0; r == 0 && done < all; done += piece_max) {
+		const size_t count = all - done < piece_max ? (size_t)(all - done) : piece_max;
+		const size_t header = done == 0 ? ENGINE_FRAME_HEADER_SIZE : 0;
+		const struct request forwarded = {
+			.kind = REQUEST_APPEND, .at = *end, .data = {piece, count}};
+		r = read(arg, piece + header, count - header,
+			 done + header - ENGINE_FRAME_HEADER_SIZE);
+		if (r == 0)
+			r = forward(request, &forwarded, NULL);
+		end->length += count;
+	}
+	free(piece);
+	return r;
+}
+
+int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
+		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
+{
+	struct remote_length *end = &request->fs->atoms_end;
+
+	if (!follows(request))
+		return engine_append_from(request->engine, ENGINE_CLASS_LOG, format, size, read,
+					  arg, ret);
+	pthread_mutex_lock(&request->fs->atoms_lock);
+	int r = choose_segment(request, end);
+	const struct engine_pointer pointer = {end->segment, end->length};
+	if (r == 0)
+		r = send_atom(request, end, format, size, read, arg);
+	if (r == 0)
+		*ret = pointer;
+	else
+		end->length = 0; /* nothing may follow a partial atom */
+	pthread_mutex_unlock(&request->fs->atoms_lock);
+	return r;
+}
+
+/* ---- Roots ----------------------------------------------------------------------------------- */
+
+static int publish(struct fs_request *request, const struct flock_base *base,
+		   struct flock_base *root, struct slice payload)
+{
+	const struct remote_caller caller = request_caller(request);
+	struct engine_root published = {.seq = 0};
+	const struct request forwarded = {
+		.kind = REQUEST_PUBLISH,
+		.at = {root->pointer.segment, root->pointer.offset},
+		.base_seq = base->seq == ENGINE_ROOT_EXPECT_ANY ? REQUEST_BASE_ANY : base->seq,
+		.base = {base->pointer.segment, base->pointer.offset},
+		.data = payload,
+	};
+
+	if (follows(request))
+		return forward(request, &forwarded, &root->seq);
+	int r = engine_root_publish_for(request->engine, base->seq, &root->pointer, payload.data,
+					payload.size, &published, &caller, &request->err);
+	root->seq = published.seq;
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+	if (r == -ESTALE && cluster)
+		cluster->await_root(cluster->arg); /* a retry must see the root that has won */
+	return r;
+}
+
+int change_publish(struct fs_request *request, uint64_t expected,
+		   const struct engine_pointer *pointer, struct slice payload)
+{
+	struct flock_base base, root = {.pointer = *pointer};
+	const bool locked = request->fs->flocks && flock_get_base(request->fs, &base);
+	const bool by_lock = locked && expected == ENGINE_ROOT_EXPECT_ANY;
+
+	if (!by_lock)
+		base = (struct flock_base){.seq = expected};
+	int r = publish(request, &base, &root, payload);
+	if (r == 0 && locked)
+		flock_set_base(request->fs, &root);
+	if (r != -ESTALE || !by_lock)
+		return r;
+	return reterr_set(
+		&request->err, -ENOLCK,
+		"another member of the cluster has published a root since space_root.lock was "
+		"taken here: take the lock again, and build on that root");
+}

@@ -1,0 +1,52 @@
+/*
+ * flock(2) on a cluster member. An exclusive lock on space/space_root.lock is also the cluster's
+ * root lock. All other locks are local, but FUSE cannot delegate the locks of one file only.
+ *
+ * A lock belongs to an open file description, its OWNER, so dup and fork share it and the last
+ * close releases it. It survives a role change. The cluster's root lock does not, which is safe
+ * because publishing is a compare-and-swap.
+ *
+ * Thread-safe. The table's mutex is a leaf.
+ */
+#ifndef PROTOFS_FS_CORE_CLUSTER_FLOCK_H
+#define PROTOFS_FS_CORE_CLUSTER_FLOCK_H
+
+#include "engine/engine.h"
+#include "fs/core/view.h"
+
+enum {
+	FLOCKS_MAX = 65536,
+	FLOCK_WAITERS_MAX = 200, /* each occupies a worker */
+};
+
+struct flock_table;
+
+MUST_CHECK int flock_table_new(struct flock_table **ret);
+void flock_table_free(struct flock_table *table); /* accepts NULL */
+/* While it is STOPPED, all waits end with -ECANCELED. The locks stay. */
+void flock_table_stop(struct flock_table *table, bool stopped);
+
+/*
+ * Applies OP of flock(2) to the request's node. A conversion releases the old lock first. -EAGAIN
+ * with LOCK_NB; -EINTR; -ENOLCK too many locks.
+ */
+MUST_CHECK int flock_apply(struct fs_request *request, uint64_t owner, int op);
+void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
+
+/* Whether PROCESS has the root lock. */
+bool flock_has_root(struct fs *fs, pid_t process);
+
+/*
+ * The newest root when the local holder took the root lock, or the last one that it has published
+ * since.
+ */
+struct flock_base {
+	uint64_t seq;
+	struct engine_pointer pointer;
+};
+
+/* Returns false if no local process holds the root lock. */
+bool flock_get_base(struct fs *fs, struct flock_base *ret);
+void flock_set_base(struct fs *fs, const struct flock_base *base);
+
+#endif

@@ -1,0 +1,27 @@
+/*
+ * Files whose content is generated at open, and stays fixed for that reader: .ctl/, *.json, *.sum.
+ * A view calls text_open() at the end of its `open`, and uses the other functions as its
+ * operations.
+ */
+#ifndef PROTOFS_FS_CORE_FILES_TEXT_H
+#define PROTOFS_FS_CORE_FILES_TEXT_H
+
+#include "fs/core/handle_list.h"
+#include "fs/core/view.h"
+
+/* For the list of the open texts of a mount, fs_texts(). */
+void text_free(struct handle_link *link);
+
+/*
+ * Takes TEXT's bytes, leaving it empty, into RET's handle, and sets direct_io: st_size may be 0.
+ * -ENOMEM.
+ */
+MUST_CHECK int text_open(struct fs_request *request, struct buf *text, struct opened *ret);
+
+/* For struct view. */
+int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+	      uint64_t offset, struct slice *ret);
+void text_release(struct fs_request *request, uint64_t handle, int flags);
+bool text_resume(struct fs_request *request, int flags);
+
+#endif

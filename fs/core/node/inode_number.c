@@ -1,0 +1,51 @@
+/* Maps node ids to inode numbers of 53 bits; inode_number.h shows the ranges. */
+#include "fs/core/node/inode_number.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "fs/core/node/node.h"
+
+enum { ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51, SNAPSHOT_BITS = 52 };
+
+static uint64_t bit(unsigned number)
+{
+	return (uint64_t)1 << number;
+}
+
+/* The position of item INDEX of GROUP in a range of 2^BITS numbers. */
+static uint64_t spread(uint64_t group, uint64_t index, unsigned bits)
+{
+	const uint64_t golden = UINT64_C(0x9e3779b97f4a7c15); /* 2^64 / the golden ratio */
+	return ((group * golden >> (64 - bits)) + index) % bit(bits);
+}
+
+uint64_t inode_number_of(uint64_t id)
+{
+	switch (node_kind(id)) {
+	case NODE_ALLOCATED:
+		return id < NODE_FIXED_MAX ? id : bit(TREE_BITS) + id;
+	case NODE_TREE:
+		return NODE_FIXED_MAX + spread((id & NODE_INCARNATION_MASK) / NODE_INCARNATION_ONE,
+					       node_tree_inode(id), TREE_BITS);
+	case NODE_ROOT:
+		/* High bits distinguish the links to one root. */
+		return bit(TREE_BITS) + bit(ROOT_BITS) +
+		       spread(id % bit(NODE_KIND_SHIFT) >> ROOT_BITS, id, ROOT_BITS);
+	case NODE_SEGMENT:
+	case NODE_ATOM:
+	case NODE_ATOM_JSON:
+	case NODE_ATOM_FRAME:
+		return bit(SEGMENT_BITS) +
+		       spread(node_number(id), 4 * node_offset(id) + node_kind(id), SEGMENT_BITS);
+	case NODE_SNAP:
+	case NODE_KINDS:
+		break;
+	}
+	return 0;
+}
+
+uint64_t inode_number_in_snapshot(const char *name, uint64_t inode)
+{
+	return bit(SNAPSHOT_BITS) + spread(hash64_of(name, strlen(name)), inode, SNAPSHOT_BITS);
+}

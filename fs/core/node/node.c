@@ -1,0 +1,137 @@
+/* Encoding of node ids, and the reference-counted table of allocated nodes. */
+#include "fs/core/node/node.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+
+struct node_table {
+	/* Written before the mount only, then read without a lock. */
+	struct node *fixed[NODE_FIXED_MAX];
+
+	pthread_mutex_t lock;    /* a leaf */
+	struct hash_table by_id; /* lock */
+	uint64_t next_id;        /* lock */
+};
+
+uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset)
+{
+	invariant(kind < NODE_KINDS && number <= NODE_NUMBER_MAX && offset <= NODE_OFFSET_MAX);
+	return (uint64_t)kind << NODE_KIND_SHIFT | (uint64_t)number << NODE_OFFSET_BITS | offset;
+}
+
+uint64_t node_of_root(uint64_t seq, bool by_time)
+{
+	invariant(seq <= NODE_ROOT_SEQ_MAX);
+	return (uint64_t)NODE_ROOT << NODE_KIND_SHIFT | seq << 1 | (by_time ? 1 : 0);
+}
+
+uint64_t node_root_seq(uint64_t id)
+{
+	return (id & (((uint64_t)1 << NODE_KIND_SHIFT) - 1)) >> 1;
+}
+
+bool node_root_by_time(uint64_t id)
+{
+	return (id & 1) != 0;
+}
+
+int node_table_new(struct node_table **ret)
+{
+	struct node_table *table = calloc(1, sizeof(*table));
+	if (!table)
+		return -ENOMEM;
+	pthread_mutex_init(&table->lock, NULL);
+	table->next_id = NODE_FIXED_MAX;
+	*ret = table;
+	return 0;
+}
+
+void node_table_clear(struct node_table *table)
+{
+	memset(table->fixed, 0, sizeof(table->fixed));
+	for (struct hash_link *at = hash_table_next(&table->by_id, NULL), *next; at; at = next) {
+		next = hash_table_next(&table->by_id, at);
+		struct node *node = HASH_ENTRY(at, struct node, link);
+		hash_table_remove(&table->by_id, at);
+		if (node->free)
+			node->free(node);
+	}
+	hash_table_done(&table->by_id);
+}
+
+void node_table_free(struct node_table *table)
+{
+	if (!table)
+		return;
+	node_table_clear(table);
+	pthread_mutex_destroy(&table->lock);
+	free(table);
+}
+
+void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
+		    const struct view *view)
+{
+	invariant(id > 0 && id < NODE_FIXED_MAX && !table->fixed[id]);
+	node->id = id;
+	node->view = view;
+	node->free = NULL;
+	table->fixed[id] = node;
+}
+
+int node_add(struct node_table *table, struct node *node, const struct view *view,
+	     void (*free_node)(struct node *node))
+{
+	int r = -ENOSPC;
+
+	pthread_mutex_lock(&table->lock);
+	if (table->by_id.count < NODE_TABLE_MAX && table->next_id < NODE_OFFSET_MAX) {
+		node->id = table->next_id++;
+		node->view = view;
+		node->free = free_node;
+		atomic_init(&node->refs, 1);
+		hash_table_insert(&table->by_id, &node->link, &node->id, sizeof(node->id));
+		r = 0;
+	}
+	pthread_mutex_unlock(&table->lock);
+	return r;
+}
+
+struct node *node_get(struct node_table *table, uint64_t id)
+{
+	if (id < NODE_FIXED_MAX)
+		return table->fixed[id];
+
+	pthread_mutex_lock(&table->lock);
+	struct node *node =
+		HASH_ENTRY(hash_table_find(&table->by_id, &id, sizeof(id)), struct node, link);
+	if (node)
+		node_ref(node, 1);
+	pthread_mutex_unlock(&table->lock);
+	return node;
+}
+
+void node_ref(struct node *node, uint64_t count)
+{
+	if (node->id >= NODE_FIXED_MAX)
+		atomic_fetch_add(&node->refs, count);
+}
+
+void node_unref(struct node_table *table, struct node *node, uint64_t count)
+{
+	if (node->id < NODE_FIXED_MAX)
+		return;
+
+	/* Under the lock, so that node_get() cannot find a node that is being freed. */
+	pthread_mutex_lock(&table->lock);
+	uint64_t before = atomic_fetch_sub(&node->refs, count);
+	invariant(before >= count);
+	if (before == count)
+		hash_table_remove(&table->by_id, &node->link);
+	pthread_mutex_unlock(&table->lock);
+	if (before == count && node->free)
+		node->free(node);
+}

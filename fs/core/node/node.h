@@ -1,0 +1,197 @@
+/*
+ * Node ids: the 64-bit names by which the kernel refers to files. inode_number.h derives st_ino
+ * from them.
+ *
+ * Most ids are computed from the object that they name, and cost no memory. The others are
+ * allocated from a bounded table.
+ *
+ *    63      61 60                36 35                        0
+ *    |  kind   | segment number     | offset                    |
+ *
+ *    0  allocated, with segment number 0. Id 1 is the top directory.
+ *    1  files of a segment, and values in its atoms: offset is an enum node_subtype
+ *    2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
+ *    5  root: (seq << 1 | by-time) in the lower 61 bits
+ *    6  file in a snapshot: slot << 45 | inode
+ *    7  file of the tree: NODE_AUXILIARY | incarnation << 45 | inode
+ *
+ * The engine reuses no segment number within a mount, even across roles, so an id keeps its
+ * meaning.
+ */
+#ifndef PROTOFS_FS_CORE_NODE_NODE_H
+#define PROTOFS_FS_CORE_NODE_NODE_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/hash_table.h"
+
+struct view;
+
+enum node_kind {
+	NODE_ALLOCATED = 0,
+	NODE_SEGMENT = 1,
+	NODE_ATOM = 2,
+	NODE_ATOM_JSON = 3,
+	NODE_ATOM_FRAME = 4,
+	NODE_ROOT = 5,
+	NODE_SNAP = 6,
+	NODE_TREE = 7,
+	NODE_KINDS = 8,
+};
+
+/* The files that one segment appears as. */
+enum node_subtype {
+	NODE_SUBTYPE_SPACE = 0,       /* space/<uuid> */
+	NODE_SUBTYPE_WAL = 1,         /* wal/<uuid> */
+	NODE_SUBTYPE_SUM = 2,         /* wal/<uuid>.sum */
+	NODE_SUBTYPE_ATOMS = 3,       /* the directory atoms/<uuid>/ */
+	NODE_SUBTYPE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
+	NODE_SUBTYPE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
+	/*
+	 * From here up: the values in atoms/<uuid>/<offset>.d/. An atom has fewer values than its
+	 * frame has bytes, so the frame's offset plus the value's index (atom_tree.h) is unique in
+	 * the segment.
+	 */
+	NODE_SUBTYPE_VALUES = 6,
+	NODE_SUBTYPES = 7,
+};
+
+enum {
+	NODE_OFFSET_BITS = 36,
+	NODE_NUMBER_BITS = 25,
+	NODE_KIND_SHIFT = 61,
+	NODE_TABLE_MAX = 1 << 19, /* allocated nodes at once: -ENOSPC beyond */
+};
+
+#define NODE_OFFSET_MAX (((uint64_t)1 << NODE_OFFSET_BITS) - 1)
+#define NODE_NUMBER_MAX (((uint32_t)1 << NODE_NUMBER_BITS) - 1)
+#define NODE_ROOT_SEQ_MAX (((uint64_t)1 << (NODE_KIND_SHIFT - 1)) - 1)
+
+/* Nodes that always exist. The id is also the index into the table. */
+enum node_fixed {
+	NODE_TOP = 1,
+	NODE_SPACE,
+	NODE_WAL,
+	NODE_WAL_IN,
+	NODE_WAL_IN_COPIED, /* wal/in/in/ */
+	NODE_ATOMS,
+	NODE_ATOMS_IN,
+	NODE_ROOTS,
+	NODE_ROOTS_BY_TIME,
+	NODE_CTL,
+	NODE_SNAPS,
+	NODE_ROOT_LOCK,      /* space/space_root.lock */
+	NODE_ROOT_DRAFT,     /* space/space_root, while the first one is written */
+	NODE_FIXED_FREE,     /* and up: for the files of .ctl/ */
+	NODE_VIEWS = 48,     /* .protofs/ */
+	NODE_VIEW_LINKS,     /* and up: the symlinks in it */
+	NODE_FIXED_MAX = 64, /* ids below are fixed */
+};
+
+/* The caller must have checked the bounds of NUMBER and OFFSET. */
+uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset);
+
+static inline enum node_kind node_kind(uint64_t id)
+{
+	return (enum node_kind)(id >> NODE_KIND_SHIFT);
+}
+
+static inline uint32_t node_number(uint64_t id)
+{
+	return (uint32_t)(id >> NODE_OFFSET_BITS) & NODE_NUMBER_MAX;
+}
+
+static inline uint64_t node_offset(uint64_t id)
+{
+	return id & NODE_OFFSET_MAX;
+}
+
+/*
+ * Marks an auxiliary file: a file of the tree whose directory belongs to another module. It never
+ * leaves that directory.
+ */
+#define NODE_AUXILIARY ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
+
+/* The incarnation of a file counts how often its id was revoked (revoked.h). */
+#define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
+#define NODE_INCARNATION_MASK (NODE_AUXILIARY - NODE_INCARNATION_ONE)
+
+/* The first node id of INODE, which has 45 bits. */
+static inline uint64_t node_of_tree(uint64_t inode)
+{
+	return (uint64_t)NODE_TREE << NODE_KIND_SHIFT | inode;
+}
+
+static inline uint64_t node_tree_inode(uint64_t id)
+{
+	return id & (NODE_INCARNATION_ONE - 1);
+}
+
+static inline bool node_is_auxiliary(uint64_t id)
+{
+	return node_kind(id) == NODE_TREE && (id & NODE_AUXILIARY);
+}
+
+/* Ids of files in snapshots. */
+enum { NODE_SNAP_SHIFT = 45, NODE_SNAP_SLOT_MAX = (1 << (NODE_KIND_SHIFT - NODE_SNAP_SHIFT)) - 1 };
+
+static inline uint64_t node_of_snap(uint32_t slot, uint64_t inode)
+{
+	return (uint64_t)NODE_SNAP << NODE_KIND_SHIFT | (uint64_t)slot << NODE_SNAP_SHIFT | inode;
+}
+
+static inline uint32_t node_snap_slot(uint64_t id)
+{
+	return (uint32_t)(id >> NODE_SNAP_SHIFT) & NODE_SNAP_SLOT_MAX;
+}
+
+static inline uint64_t node_snap_inode(uint64_t id)
+{
+	return id & (((uint64_t)1 << NODE_SNAP_SHIFT) - 1);
+}
+
+uint64_t node_of_root(uint64_t seq, bool by_time);
+uint64_t node_root_seq(uint64_t id);
+bool node_root_by_time(uint64_t id);
+
+/* ---- The table ------------------------------------------------------------------------------ */
+
+/*
+ * An allocated node, embedded first in a view's own struct. References are held by its directory
+ * entry, by the kernel (one per lookup) and by requests in progress.
+ */
+struct node {
+	uint64_t id;
+	const struct view *view;
+	atomic_uint_least64_t refs;
+	void (*free)(struct node *node); /* after the last reference; no lock held */
+	struct hash_link link;           /* the table's lock */
+};
+
+struct node_table;
+MUST_CHECK int node_table_new(struct node_table **ret);
+/* Accepts NULL. Every node that is left is freed, whatever its references. */
+void node_table_free(struct node_table *table);
+/* Frees all nodes, while no request is being served. Their ids are not reused. */
+void node_table_clear(struct node_table *table);
+
+/*
+ * Adds NODE with one reference, the caller's, and an id that is new in this mount. -ENOSPC the
+ * table is full.
+ */
+MUST_CHECK int node_add(struct node_table *table, struct node *node, const struct view *view,
+			void (*free_node)(struct node *node));
+/* Adds a node with a fixed id, before requests are served. Such nodes are found without a lock. */
+void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
+		    const struct view *view);
+
+/* The node with a new reference, or NULL. */
+struct node *node_get(struct node_table *table, uint64_t id);
+void node_ref(struct node *node, uint64_t count);
+void node_unref(struct node_table *table, struct node *node, uint64_t count);
+
+#endif

@@ -1,0 +1,65 @@
+/* Recognizes database files by magic number, open flags, size and suffix. */
+#include "fs/core/reply/database_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "tree/tree.h"
+
+enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
+
+enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags)
+{
+	static const char magic[] = "SQLite format 3";
+	char head[sizeof(magic)];
+	struct tree_attr attr;
+	size_t size = 0;
+
+	int r = tree_attr(tree, inode, &attr);
+	if (r == -ESTALE || (r == 0 && !S_ISREG(attr.mode)))
+		return DATABASE_NONE;
+	if (r == 0)
+		r = tree_read(tree, inode, head, sizeof(head), 0, &size);
+	if (r < 0 || (size == sizeof(head) && memcmp(head, magic, size) == 0))
+		return DATABASE_SQLITE;
+	const bool in_place = (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND);
+	return in_place && attr.size >= DATABASE_SIZE_MIN ? DATABASE_OTHER : DATABASE_NONE;
+}
+
+struct search {
+	struct tree *tree;
+	database_side_file_fn *fn;
+	void *arg;
+	int result;
+};
+
+static bool is_directory(struct tree *tree, uint64_t inode)
+{
+	struct tree_attr attr;
+
+	return tree_attr(tree, inode, &attr) == 0 && S_ISDIR(attr.mode);
+}
+
+static bool visit_name(void *arg, const char *name, uint64_t inode)
+{
+	struct search *search = arg;
+	const char *end = strrchr(name, '-');
+
+	if (!end)
+		return true;
+	const bool is_index = strcmp(end, "-shm") == 0;
+	if ((is_index || strcmp(end, "-wal") == 0 || strcmp(end, "-journal") == 0) &&
+	    !is_directory(search->tree, inode))
+		search->result = search->fn(search->arg, inode, is_index);
+	return search->result == 0;
+}
+
+int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg)
+{
+	struct search search = {.tree = tree, .fn = fn, .arg = arg};
+
+	int r = tree_all_names(tree, visit_name, &search);
+	return r < 0 ? r : search.result;
+}

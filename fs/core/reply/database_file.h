@@ -1,0 +1,24 @@
+/* Heuristics that recognize database files, whose ids are revoked at a failover (revoked.h). */
+#ifndef PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
+#define PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+
+struct tree;
+
+enum database_kind { DATABASE_NONE, DATABASE_OTHER, DATABASE_SQLITE };
+
+/* Classifies INODE, which is open with FLAGS. To be safe, an unreadable file counts as SQLite's. */
+enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags);
+
+/*
+ * Calls FN for each file named *-wal, *-shm or *-journal. These can be empty, so only a scan of all
+ * names finds them. Stops at the first error of the tree or of FN, and returns it.
+ */
+typedef int database_side_file_fn(void *arg, uint64_t inode, bool is_wal_index);
+MUST_CHECK int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg);
+
+#endif

@@ -1,0 +1,75 @@
+/* Builds the replies to READDIR and READDIRPLUS. */
+#include "fs/core/reply/listing.h"
+
+#include "fs/core/node/inode_number.h"
+#include "fs/core/reply/reply.h"
+
+static bool listing_put(struct listing *listing, const char *name, const struct entry *entry,
+			uint64_t next)
+{
+	char *to = listing->data + listing->used;
+	size_t available = listing->size - listing->used;
+	size_t needed;
+
+	if (listing->plus) {
+		struct fuse_entry_param param = entry_param(listing->fs, entry);
+		needed = fuse_add_direntry_plus(listing->req, to, available, name, &param,
+						(off_t)next);
+	} else {
+		needed = fuse_add_direntry(listing->req, to, available, name, &entry->attr,
+					   (off_t)next);
+	}
+	if (needed > available)
+		return false;
+	listing->used += needed;
+	return true;
+}
+
+uint64_t listing_begin(struct listing *listing, uint64_t self, uint64_t parent, uint64_t offset)
+{
+	static const char *const dots[LISTING_DOTS] = {".", ".."};
+
+	for (; offset < LISTING_DOTS; offset++) {
+		/* Without a node id: the kernel knows these two. */
+		struct entry entry = {
+			.attr = {.st_ino = offset == 0 ? self : parent, .st_mode = S_IFDIR}};
+		if (!listing_put(listing, dots[offset], &entry, offset + 1))
+			break;
+	}
+	return offset - LISTING_DOTS;
+}
+
+bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
+		 uint64_t next)
+{
+	struct node *node = NULL;
+	if (listing->plus && node_kind(entry->id) == NODE_ALLOCATED &&
+	    entry->id >= NODE_FIXED_MAX) {
+		if (listing->node_count == LISTING_NODES_MAX)
+			return false;
+		node = node_get(listing->fs->nodes, entry->id);
+	}
+	struct entry plain = *entry;
+	if (plain.attr.st_ino == 0)
+		plain.attr.st_ino = inode_number_of(entry->id);
+	if (!listing_put(listing, name, &plain, next + LISTING_DOTS)) {
+		if (node)
+			node_unref(listing->fs->nodes, node, 1);
+		return false;
+	}
+	if (node)
+		listing->nodes[listing->node_count++] = node;
+	return true;
+}
+
+bool listing_wants_attr(const struct listing *listing)
+{
+	return listing->plus;
+}
+
+void listing_undo(struct listing *listing)
+{
+	for (size_t i = 0; i < listing->node_count; i++)
+		node_unref(listing->fs->nodes, listing->nodes[i], 1);
+	listing->node_count = 0;
+}

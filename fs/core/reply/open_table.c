@@ -1,0 +1,206 @@
+/* The open-file table, and what a role change does to its entries; see open_table.h. */
+#include "fs/core/reply/open_table.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "fs/core/reply/database_file.h"
+
+/* Changes only between roles. */
+enum open_state {
+	OPEN_VALID,
+	OPEN_READ_ONLY, /* opened under a leadership that has ended */
+	OPEN_STALE,
+};
+
+struct open_file {
+	struct handle_link link; /* first */
+	uint64_t id, handle;
+	int flags;
+	enum open_state state;
+	bool is_wal_index; /* a revoked -shm file of SQLite */
+};
+
+void open_table_free_file(struct handle_link *link)
+{
+	free(link);
+}
+
+static struct open_file *file_of(uint64_t handle)
+{
+	return (struct open_file *)(uintptr_t)handle;
+}
+
+int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
+{
+	if (!fs->opens)
+		return 0;
+	struct open_file *file = malloc(sizeof(*file));
+	if (!file)
+		return -ENOMEM;
+	*file = (struct open_file){.id = id, .handle = *handle, .flags = flags};
+	handle_list_add(fs->opens, &file->link);
+	*handle = (uintptr_t)file;
+	return 0;
+}
+
+int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
+{
+	if (!fs->opens)
+		return 0;
+	const struct open_file *file = file_of(*handle);
+	if (file->state == OPEN_STALE)
+		return reterr_set(
+			err, -ESTALE,
+			"a program uses a file that it opened before the store was reopened: "
+			"it must open the file again");
+	*handle = file->handle;
+	return 0;
+}
+
+int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
+{
+	if (fs->opens && file_of(*handle)->state == OPEN_READ_ONLY)
+		return reterr_set(
+			err, -ESTALE,
+			"a program writes or syncs a file that it opened before this member lost "
+			"leadership: its unsynced changes may be lost");
+	return open_table_use(fs, handle, err);
+}
+
+bool open_table_reads_zeros(const struct fs *fs, uint64_t handle)
+{
+	return fs->opens && file_of(handle)->is_wal_index;
+}
+
+bool open_table_remove(struct fs *fs, uint64_t *handle)
+{
+	if (!fs->opens)
+		return true;
+	struct open_file *file = file_of(*handle);
+	const bool is_known = file->state != OPEN_STALE;
+
+	*handle = file->handle;
+	handle_list_drop(fs->opens, &file->link);
+	return is_known;
+}
+
+/* Allocated nodes, except the fixed ones, were freed with the previous role. */
+static bool resumes(struct fs *fs, const struct open_file *file)
+{
+	struct fs_request request = {.fs = fs, .engine = fs->engine, .id = file->id};
+
+	if (file->id < NODE_FIXED_MAX)
+		request.node = node_get(fs->nodes, file->id);
+	atomic_init(&request.wait.state,
+		    INTERRUPT_ANSWERED); /* there is no request that could wait */
+	const struct view *view = fs_view_of(fs, file->id, request.node);
+	if (!view)
+		return false;
+	if (view->resume)
+		return view->resume(&request, file->flags);
+	return !view->release && !view->releasedir;
+}
+
+/* ---- Between roles. No request is being served, so no lock is needed. ----------------------- */
+
+static bool is_of_former_leader(const struct open_file *file)
+{
+	return file->state == OPEN_READ_ONLY && node_kind(file->id) == NODE_TREE;
+}
+
+static int revoke_side_file(void *arg, uint64_t inode, bool is_wal_index)
+{
+	struct fs *fs = arg;
+
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
+		if (!is_of_former_leader(file) || node_tree_inode(file->id) != inode)
+			continue;
+		file->is_wal_index = is_wal_index;
+		int r = revoked_add(&fs->revoked, file->id);
+		if (r < 0)
+			return r;
+	}
+	return 0;
+}
+
+/* revoked.h gives the reason. Other files keep their ids, and therefore their locks. */
+static int revoke_databases(struct fs *fs)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	bool has_sqlite = false;
+
+	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
+		const struct open_file *file = (const struct open_file *)link;
+		if (!is_of_former_leader(file))
+			continue;
+		const enum database_kind kind =
+			database_kind_of(tree, node_tree_inode(file->id), file->flags);
+		if (kind == DATABASE_NONE)
+			continue;
+		has_sqlite |= kind == DATABASE_SQLITE;
+		int r = revoked_add(&fs->revoked, file->id);
+		if (r < 0)
+			return r;
+	}
+	return has_sqlite ? database_side_files(tree, revoke_side_file, fs) : 0;
+}
+
+static void report_all_revoked(struct fs *fs, int r)
+{
+	struct reterr event;
+
+	(void)reterr_set(
+		&event, r,
+		"this member has lost leadership, and cannot identify open databases (%s). "
+		"All open files and working directories are stale: open them again",
+		strerror(-r));
+	fs_report(fs, &event);
+}
+
+void open_table_resume(struct fs *fs, bool wrote)
+{
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
+		if (wrote && file->state == OPEN_VALID)
+			file->state = OPEN_READ_ONLY;
+	}
+	int r = wrote && fs->placeholder ? -EIO : revoke_databases(fs);
+	if (r < 0)
+		report_all_revoked(fs, r);
+	if (r < 0 || (wrote && fs->options.fence_programs))
+		revoked_add_all(&fs->revoked);
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
+		if (file->state != OPEN_STALE && !resumes(fs, file))
+			file->state = OPEN_STALE;
+	}
+}
+
+/* ---- When the new role serves ---------------------------------------------------------------- */
+
+void open_table_invalidate(struct fs *fs)
+{
+	struct handle_list *table = fs->opens;
+	size_t count = 0;
+
+	pthread_mutex_lock(&table->lock);
+	uint64_t *ids = calloc(table->count + 1, sizeof(*ids));
+	if (!ids) { /* the next open of each file invalidates its pages */
+		pthread_mutex_unlock(&table->lock);
+		return;
+	}
+	for (const struct handle_link *link = table->first; link; link = link->next) {
+		const struct open_file *file = (const struct open_file *)link;
+		if (file->state != OPEN_VALID)
+			ids[count++] = file->id;
+	}
+	pthread_mutex_unlock(&table->lock);
+	for (size_t i = 0; i < count; i++)
+		fs_invalidate_data(fs, ids[i]);
+	free(ids);
+}

@@ -1,0 +1,54 @@
+/*
+ * The open-file table of a mount that outlives its engine. The engine is reopened at each role
+ * change, and when a full disk has space again. The kernel's handles point into this table, which
+ * holds the views' handles.
+ *
+ * After a role change, an open file continues if its view can resume it. Otherwise it is stale, and
+ * everything but locking and closing fails with ESTALE. A file opened on a former leader becomes
+ * read-only, because its changes may be lost. A database file becomes stale and its node id is
+ * revoked (revoked.h); with fence_programs, all files do.
+ *
+ * Thread-safe; the mutex is a leaf. Other mounts have no table, and handles pass through unchanged.
+ */
+#ifndef PROTOFS_FS_CORE_REPLY_OPEN_TABLE_H
+#define PROTOFS_FS_CORE_REPLY_OPEN_TABLE_H
+
+#include "fs/core/handle_list.h"
+#include "fs/core/view.h"
+
+/* The destructor for the table's handle_list. */
+void open_table_free_file(struct handle_link *link);
+
+/*
+ * Records that node ID was opened with FLAGS, and replaces the view's HANDLE by the kernel's.
+ * -ENOMEM.
+ */
+MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
+
+/* The next three functions replace the kernel's HANDLE by the view's. */
+
+/* -ESTALE, and ERR says why. */
+MUST_CHECK int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
+/* The same for a change or an fsync. */
+MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
+/*
+ * Removes a closed file. Returns false if it was stale, in which case its view has nothing to
+ * release.
+ */
+bool open_table_remove(struct fs *fs, uint64_t *handle);
+
+/*
+ * Whether HANDLE is a revoked WAL index of SQLite. That file is mapped, so a failed read would
+ * raise SIGBUS. Zeros make SQLite consult its other files, which return an error.
+ */
+bool open_table_reads_zeros(const struct fs *fs, uint64_t handle);
+
+/*
+ * Call after the views have started for a new role, before any request. WROTE: the previous role
+ * was leader.
+ */
+void open_table_resume(struct fs *fs, bool wrote);
+/* Invalidates the page cache of files from earlier roles. Blocks, as fs_invalidate_data() does. */
+void open_table_invalidate(struct fs *fs);
+
+#endif

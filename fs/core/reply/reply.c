@@ -1,0 +1,282 @@
+/* Converts the results of operations into FUSE replies, and records errors in .ctl/errors. */
+#include "fs/core/reply/reply.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/le.h"
+#include "engine/engine.h"
+#include "fs/core/reply/open_table.h"
+#include "fs/fuse/worker_pool.h"
+
+/* These errors are recorded even if the operation gave no cause. */
+static bool error_is_grave(int error)
+{
+	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
+}
+
+static void error_record(const struct fs_request *request, int error)
+{
+	if (request->err.code != 0) {
+		fs_report(request->fs, &request->err);
+	} else if (error_is_grave(error)) {
+		struct reterr event;
+		reterr_set(&event, -error, "a request for node %#llx failed: %s",
+			   (unsigned long long)request->id, strerror(error));
+		fs_report(request->fs, &event);
+	}
+}
+
+/* Applications see corruption as EIO. The details are in .ctl/errors. */
+static int error_shown(int error)
+{
+	return error == EBADMSG ? EIO : error;
+}
+
+static void request_done(struct fs_request *request)
+{
+	if (request->node)
+		node_unref(request->fs->nodes, request->node, 1);
+	request->node = NULL;
+}
+
+/* Claims the right to reply. Returns false if an interrupt has already answered the request. */
+static bool request_claim(struct fs_request *request)
+{
+	workers_observe_waits();
+	request->reply_lost = !interrupt_claim(&request->wait);
+	if (request->reply_lost)
+		request_done(request);
+	else
+		workers_unblock();
+	return !request->reply_lost;
+}
+
+/*
+ * Returns whether the reply, sent with result R, was delivered. ENOENT means that the kernel
+ * abandoned the request.
+ */
+static bool reply_arrived(struct fs_request *request, int r)
+{
+	if (r < 0 && r != -ENOENT) {
+		struct reterr event;
+		reterr_set(&event, r, "a reply for node %#llx did not reach the kernel: %s",
+			   (unsigned long long)request->id, strerror(-r));
+		fs_report(request->fs, &event);
+	}
+	request_done(request);
+	return r == 0;
+}
+
+/*
+ * Queues a request whose wait was cancelled by a role change, to be served again in the next role.
+ */
+static void postpone(struct fs_request *request)
+{
+	if (!request_claim(request))
+		return;
+	if (workers_postpone() < 0) {
+		(void)reply_arrived(request, fuse_reply_err(request->req, ECANCELED));
+		return;
+	}
+	fuse_reply_none(request->req);
+	request_done(request);
+}
+
+void reply_error(struct fs_request *request, int result)
+{
+	if (result == -ECANCELED && request->fs->opens && workers_can_postpone()) {
+		postpone(request);
+		return;
+	}
+	/* An interrupted caller is not worth recording. */
+	if (result < 0 && result != -EINTR)
+		error_record(request, -result);
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_err(request->req, error_shown(-result)));
+}
+
+/*
+ * The generation makes a file handle from an earlier mount stale if its node id has been reused
+ * since.
+ */
+static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
+{
+	const uint64_t id = entry->id;
+	enum node_kind kind = node_kind(id);
+	uint32_t generation = entry->generation; /* the kernel keeps 32 bits */
+
+	if (kind == NODE_ALLOCATED && id >= NODE_FIXED_MAX) {
+		generation = (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
+	} else if (kind >= NODE_SEGMENT && kind <= NODE_ATOM_FRAME) {
+		const struct engine_segment *segment =
+			engine_segment_at(fs->engine, node_number(id));
+		if (segment)
+			generation = load_le32(engine_segment_uuid(segment)->bytes);
+	}
+	return generation;
+}
+
+/*
+ * The kernel sees changes by other members only when its caches expire, and a leader can be deposed
+ * at any time.
+ */
+static double timeout_of(const struct fs *fs, double timeout)
+{
+	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
+
+	return fs->options.role != FS_ROLE_STANDALONE && timeout > most ? most : timeout;
+}
+
+struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
+{
+	/* An auxiliary file can be renamed to a name that other members replace. */
+	const bool revalidate = fs->options.cluster && node_is_auxiliary(entry->id);
+
+	return (struct fuse_entry_param){
+		.ino = entry->id,
+		.generation = generation_of(fs, entry),
+		.attr = entry->attr,
+		.attr_timeout = timeout_of(fs, entry->attr_timeout),
+		.entry_timeout = revalidate ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
+	};
+}
+
+/*
+ * Takes the kernel's reference to an allocated node. This precedes the reply, which FORGET may
+ * follow at once.
+ */
+static struct node *entry_ref(struct fs_request *request, const struct entry *entry)
+{
+	if (entry->id == 0 || node_kind(entry->id) != NODE_ALLOCATED)
+		return NULL;
+	return node_get(request->fs->nodes, entry->id);
+}
+
+static bool entry_arrived(struct fs_request *request, struct node *node, int r)
+{
+	struct fs *fs = request->fs;
+	bool arrived = reply_arrived(request, r);
+	if (!arrived && node)
+		node_unref(fs->nodes, node, 1);
+	return arrived;
+}
+
+bool reply_entry(struct fs_request *request, const struct entry *entry)
+{
+	if (!request_claim(request))
+		return false;
+	struct fuse_entry_param param = entry_param(request->fs, entry);
+	struct node *node = entry_ref(request, entry);
+	return entry_arrived(request, node, fuse_reply_entry(request->req, &param));
+}
+
+void reply_attr(struct fs_request *request, const struct entry *entry)
+{
+	const double timeout = timeout_of(request->fs, entry->attr_timeout);
+
+	if (protocol_is_statx(workers_request())) {
+		const struct protocol_statx reply =
+			protocol_statx_of(&entry->attr, entry->birth, timeout);
+		(void)reply_data(request, &reply, sizeof(reply));
+	} else if (request_claim(request)) {
+		(void)reply_arrived(request, fuse_reply_attr(request->req, &entry->attr, timeout));
+	}
+}
+
+/* Returns false if the request has ended without an open file. */
+static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
+			int flags, struct fuse_file_info *ret)
+{
+	/* The page cache may hold data that was lost with an earlier leader. */
+	const bool keeps = !fs_only_reads(request->fs) && !request->fs->had_role[FS_ROLE_LEADER];
+
+	*ret = (struct fuse_file_info){
+		.flags = flags,
+		.fh = opened->handle,
+		.direct_io = opened->direct_io,
+		.keep_cache = opened->keep_cache && keeps,
+		.cache_readdir = opened->cache_readdir && keeps,
+		.noflush = opened->flushless,
+	};
+	int r = open_table_add(request->fs, id, flags, &ret->fh);
+	if (r < 0) {
+		reply_error(request, r);
+		return false;
+	}
+	if (request_claim(request))
+		return true;
+	(void)open_table_remove(request->fs, &ret->fh);
+	return false;
+}
+
+bool reply_open(struct fs_request *request, const struct opened *opened, int flags)
+{
+	struct fuse_file_info info;
+
+	if (!open_finish(request, request->id, opened, flags, &info))
+		return false;
+	if (reply_arrived(request, fuse_reply_open(request->req, &info)))
+		return true;
+	(void)open_table_remove(request->fs, &info.fh);
+	return false;
+}
+
+bool reply_create(struct fs_request *request, const struct entry *entry,
+		  const struct opened *opened, int flags)
+{
+	struct fuse_file_info info;
+
+	if (!open_finish(request, entry->id, opened, flags, &info))
+		return false;
+	struct fuse_entry_param param = entry_param(request->fs, entry);
+	struct node *node = entry_ref(request, entry);
+	if (entry_arrived(request, node, fuse_reply_create(request->req, &param, &info)))
+		return true;
+	(void)open_table_remove(request->fs, &info.fh);
+	return false;
+}
+
+bool reply_data(struct fs_request *request, const void *data, size_t size)
+{
+	return request_claim(request) &&
+	       reply_arrived(request, fuse_reply_buf(request->req, data, size));
+}
+
+void reply_written(struct fs_request *request, size_t size)
+{
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_write(request->req, size));
+}
+
+void reply_offset(struct fs_request *request, uint64_t offset)
+{
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
+}
+
+void reply_ioctl(struct fs_request *request, const void *data, size_t size)
+{
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_ioctl(request->req, 0, data, size));
+}
+
+void reply_statfs(struct fs_request *request, const struct statvfs *statfs)
+{
+	if (request_claim(request))
+		(void)reply_arrived(request, fuse_reply_statfs(request->req, statfs));
+}
+
+void reply_xattr(struct fs_request *request, const struct buf *value, size_t size)
+{
+	if (size > 0 && value->size > size) {
+		reply_error(request, -ERANGE);
+		return;
+	}
+	if (!request_claim(request))
+		return;
+	int r = size == 0 ? fuse_reply_xattr(request->req, value->size)
+			  : fuse_reply_buf(request->req, (const char *)value->data, value->size);
+	(void)reply_arrived(request, r);
+}

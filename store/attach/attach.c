@@ -1,0 +1,245 @@
+/* Collects a store's side of the facts, and opens its bucket briefly. */
+#include "store/attach/attach.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cloud/upload/attach.h"
+#include "engine/meta/journal.h"
+#include "process/child.h"
+#include "process/log.h"
+#include "store/adapters/segments.h"
+#include "store/config/settings.h"
+#include "store/follow/position.h"
+#include "store/remote/cloud.h"
+#include "store/store.h"
+
+enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500 };
+
+/*
+ * Fails only if the settings are unusable. The first mount creates a missing directory. Unless
+ * RET_DENIAL is NULL, it is set if a readable bucket refuses writes.
+ */
+static int survey(const struct settings *settings, const struct attach_store *store,
+		  struct attach_bucket *ret, struct reterr *ret_denial)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
+	struct block_store *remote;
+
+	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE};
+	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	options.await = store->role == ATTACH_CLONE || store->role == ATTACH_WRITER;
+	int r = cloud_open(settings->cloud, &options, &ret->detail, &remote);
+	if (r == -ENOENT && strncmp(settings->cloud, "file:", strlen("file:")) == 0) {
+		ret->content = ATTACH_NOTHING;
+		return 0;
+	}
+	if (r < 0)
+		return ret->detail.code = r;
+	attach_survey(remote, store, ret);
+	if (ret_denial && ret->content != ATTACH_UNREADABLE) {
+		struct reterr why = {0};
+		r = block_store_check_write(remote, &why);
+		if (r == -EACCES || r == -ENOSPC)
+			*ret_denial = why;
+	}
+	block_store_free(remote);
+	return 0;
+}
+
+void store_attach_survey(const struct settings *settings, const struct attach_store *store,
+			 struct attach_bucket *ret)
+{
+	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
+				      .detail = settings->format.unusable};
+	if (!ret->detail.code)
+		(void)survey(settings, store, ret, NULL);
+}
+
+int store_attach_new(const struct settings *settings, enum attach_intent intent, bool encrypts,
+		     struct reterr *err)
+{
+	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = encrypts};
+	struct attach_bucket bucket;
+
+	(void)survey(settings, &none, &bucket, NULL);
+	const struct attach_decision decision = attach_decide(&none, &bucket, intent);
+	const int r = attach_explain(&none, &bucket, decision, err);
+	return r < 0 ? r : (int)decision.verdict;
+}
+
+/* ---- A store that is not open ---------------------------------------------------------------- */
+
+/* The upload journal, without the cost of opening the engine. */
+struct journal_source {
+	struct segment_source source;
+	struct journal *journal;
+};
+
+static int load_journal(struct segment_source *source, segment_source_record_fn *fn, void *arg,
+			struct reterr *err)
+{
+	return journal_load(((struct journal_source *)source)->journal, fn, arg, err);
+}
+
+static int describe_open(const struct store *store, struct attach_store *ret)
+{
+	static const struct segment_source_ops ops = {.journal_load = load_journal};
+	struct journal_source from = {.source.ops = &ops};
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, NULL);
+	if (r == 0)
+		r = journal_new(store->disk, &geometry.uuid, true, &from.journal);
+	if (r < 0)
+		return r;
+	*ret = (struct attach_store){.uuid = geometry.uuid, .block_size = geometry.block_size};
+	r = upload_load_position(&from.source, ret, NULL);
+	journal_free(from.journal);
+	if (geometry.in_cloud)
+		ret->role = geometry.clone ? ATTACH_CLONE : ATTACH_WRITER;
+	return r;
+}
+
+/* The mount reports a store that cannot be read. */
+static int describe(const char *path, struct attach_store *ret)
+{
+	struct store store;
+
+	*ret = (struct attach_store){.role = ATTACH_NEW_STORE};
+	if (store_is_memory(path))
+		return 0;
+	int r = store_disk(path, 0, NULL, &store);
+	if (r < 0)
+		return r;
+	r = describe_open(&store, ret);
+	store_abandon(&store);
+	return r;
+}
+
+struct probe {
+	const char *path;
+	const struct settings *settings;
+	enum store_attach_purpose purpose;
+	bool read_only;
+};
+
+/* Returns as attach_explain(). -ECANCELED there is no decision, and the mount will say why. */
+static int run_probe(const struct probe *probe, struct attach_store *store,
+		     struct attach_decision *ret, struct reterr *ret_denial, struct reterr *err)
+{
+	struct attach_bucket bucket;
+
+	if (describe(probe->path, store) < 0)
+		return -ECANCELED;
+	const bool uploads = !probe->read_only &&
+			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
+	if (survey(probe->settings, store, &bucket, uploads ? ret_denial : NULL) < 0 &&
+	    probe->purpose != STORE_ATTACH_INIT)
+		return -ECANCELED;
+	*ret = attach_decide(store, &bucket, ATTACH_WRITE);
+	/* Until its uploader has begun, a store that took over has only the clone's position. */
+	if (ret->found == CASE_FOREIGN && position_load(probe->path, &store->position, NULL) == 0 &&
+	    store->position.n > 0 && survey(probe->settings, store, &bucket, NULL) == 0)
+		*ret = attach_decide(store, &bucket, ATTACH_WRITE);
+	return attach_explain(store, &bucket, *ret, err);
+}
+
+static void warn_of_bucket(const struct settings *settings, const char *what, const char *why)
+{
+	log_warning("%s '%s': %s. Nothing is uploaded%s until that is fixed", what, settings->cloud,
+		    why, settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+}
+
+static int warn(void *arg, struct reterr *err)
+{
+	const struct probe *probe = arg;
+	const char *url = probe->settings->cloud;
+	struct attach_decision decision = {0};
+	struct attach_store store;
+	struct reterr denial = {0};
+
+	const int r = run_probe(probe, &store, &decision, &denial, err);
+	if (denial.code)
+		warn_of_bucket(probe->settings, "cannot write to the bucket", denial.text);
+	if (r == 0 || r == -ECANCELED)
+		return 0;
+	if (decision.found == CASE_UNREADABLE)
+		warn_of_bucket(probe->settings, "cannot access the bucket", store_why(err, r));
+	else if (probe->purpose == STORE_ATTACH_SHARED)
+		return 0;
+	else if (store.role == ATTACH_NEW_STORE)
+		log_warning(
+			"'%s' already holds another store, so this one cannot upload there. To use "
+			"that store here, run `protofs clone %s STORE`; otherwise choose an empty prefix",
+			url, url);
+	else if (decision.found != CASE_EMPTIED || strncmp(url, "s3:", strlen("s3:")) == 0)
+		log_warning("'%s': %s", url, err->text); /* an emptied directory is filled again */
+	return 0;
+}
+
+void store_attach_warn(const char *path, const struct settings *settings,
+		       enum store_attach_purpose purpose, bool read_only)
+{
+	struct probe probe = {
+		.path = path, .settings = settings, .purpose = purpose, .read_only = read_only};
+	struct reterr err = {0};
+
+	if (!settings->cloud || settings->format.unusable.code)
+		return;
+	int r = child_call(warn, &probe, TIMEOUT_S, &err);
+	if (r == -ETIME)
+		log_warning("the bucket '%s' did not answer within %d s: see `protofs status`",
+			    settings->cloud, TIMEOUT_S);
+	else if (r < 0)
+		log_warning("cannot check the bucket '%s': %s", settings->cloud, err.text);
+}
+
+static int is_deposed(void *arg, struct reterr *err)
+{
+	struct attach_decision decision = {0};
+	struct attach_store store;
+
+	return run_probe(arg, &store, &decision, NULL, err) < 0 &&
+	       decision.verdict == VERDICT_DEPOSED;
+}
+
+bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient)
+{
+	struct probe probe = {.path = path, .settings = settings, .purpose = STORE_ATTACH_MOUNT};
+	struct reterr err = {0};
+
+	return !settings->format.unusable.code &&
+	       child_call(is_deposed, &probe, patient ? 0 : TIMEOUT_S, &err) > 0;
+}
+
+/* ---- An open store --------------------------------------------------------------------------- */
+
+int store_attach_check(const struct store *store, const struct store_attach_candidate *candidate,
+		       struct reterr *err)
+{
+	char host[MANIFEST_HOST_MAX + 1] = "";
+	struct store_segments segments;
+	struct block_store *remote;
+	struct engine_stats stats;
+
+	int r = store_cloud_remote(store->cloud, err, &remote);
+	if (r < 0)
+		return r;
+	if (gethostname(host, sizeof(host) - 1) < 0)
+		host[0] = '\0';
+	engine_stats(store->engine, &stats);
+	store_segments_init(&segments, store->engine);
+	const struct upload_candidate whole = {
+		.writer = {.store = stats.store,
+			   .host = host,
+			   .cluster = candidate->cluster,
+			   .term = candidate->term},
+		.block_size = stats.block_size,
+		.intent = candidate->intent,
+		.claim = candidate->claim,
+		.needs_history = candidate->needs_history,
+	};
+	return upload_check_candidate(&segments.source, remote, &whole, err);
+}

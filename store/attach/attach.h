@@ -1,0 +1,58 @@
+/* Asks attach_decide() (cloud/attach/attach.h) before a store is created, mounted or promoted. */
+#ifndef PROTOFS_STORE_ATTACH_ATTACH_H
+#define PROTOFS_STORE_ATTACH_ATTACH_H
+
+#include "cloud/attach/attach.h"
+
+struct settings;
+struct store;
+
+/*
+ * For a machine without a store: returns VERDICT_CREATE or VERDICT_CLONE, else as attach_explain().
+ * ENCRYPTS tells whether a new filesystem would be encrypted. Writes nothing.
+ */
+MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_intent intent,
+				bool encrypts, struct reterr *err);
+
+/* attach_survey() of the bucket in SETTINGS. Gives up retrying within a second. */
+void store_attach_survey(const struct settings *settings, const struct attach_store *store,
+			 struct attach_bucket *ret);
+
+enum store_attach_purpose {
+	STORE_ATTACH_INIT,
+	STORE_ATTACH_MOUNT,  /* the mount itself reports missing credentials and invalid options */
+	STORE_ATTACH_SHARED, /* likewise, and another owner is expected: a take-over or a cluster */
+};
+
+/*
+ * Logs a warning, while the user still sees stderr, if the unopened store at PATH cannot upload. Writes
+ * nothing, and gives up after three seconds. The process must be single-threaded. A READ_ONLY mount
+ * needs no permission to write.
+ */
+void store_attach_warn(const char *path, const struct settings *settings,
+		       enum store_attach_purpose purpose, bool read_only);
+
+/*
+ * Whether the verdict for that store is DEPOSED. Unless PATIENT, it is bounded in the same way. False
+ * without an answer: the uploader then finds out, and fences the store.
+ */
+bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient);
+
+struct store_attach_candidate {
+	enum attach_intent intent;
+	struct uuid cluster; /* zero: none */
+	uint64_t term;       /* in which it would lead */
+	bool claim;          /* if it may write, fence the present writer now */
+	bool needs_history;  /* an empty bucket does not qualify it */
+};
+
+/*
+ * Whether STORE, which is open with its cloud and has no uploader, may write to the bucket without the
+ * proof of an election. -EROFS it lacks something, or the bucket is another's; as
+ * upload_check_candidate().
+ */
+MUST_CHECK int store_attach_check(const struct store *store,
+				  const struct store_attach_candidate *candidate,
+				  struct reterr *err);
+
+#endif

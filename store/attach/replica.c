@@ -1,0 +1,140 @@
+/*
+ * A take-over fences first and catches up afterwards. In the other order, a busy owner would always
+ * be ahead again by the time the clone claims the bucket.
+ */
+#include "store/attach/replica.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "process/log.h"
+#include "store/adapters/segments.h"
+#include "store/config/settings.h"
+#include "store/follow/catch_up.h"
+#include "store/remote/cloud.h"
+#include "store/remote/properties.h"
+#include "store/store.h"
+
+int replica_check(const struct store *store, const struct settings *settings, struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r < 0)
+		return r;
+	if (!settings->cloud)
+		return reterr_set(err, -EINVAL, "it has no bucket to follow");
+	if (!geometry.clone)
+		return reterr_set(
+			err, -EINVAL,
+			"only a clone can follow a bucket, and this store may hold changes "
+			"that were never uploaded. Run `protofs clone %.200s NEW` and "
+			"`protofs mount -o follow NEW MNT`",
+			settings->cloud);
+	if (geometry.fixed)
+		return reterr_set(
+			err, -EINVAL,
+			"it was cloned with --at or --allow-data-loss, and keeps that state: "
+			"it can neither follow nor take over. `protofs clone %.200s NEW` "
+			"gives the newest state",
+			settings->cloud);
+	return 0;
+}
+
+/* Opens STORE to follow. */
+static int begin(struct store *store, const char *path, const struct settings *settings,
+		 struct catch_up *clone, struct reterr *err)
+{
+	const struct engine_options options = {.member = ENGINE_FOLLOWER, .report = log_event};
+
+	int r = replica_check(store, settings, err);
+	if (r == 0)
+		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
+	if (r == 0)
+		r = store_cloud_remote(store->cloud, err, &clone->remote);
+	clone->engine = store->engine;
+	clone->path = path;
+	return r;
+}
+
+static int end(struct store *store, int r, struct reterr *err)
+{
+	const int shut = store_shut(store, r < 0 ? NULL : err);
+
+	return r < 0 ? r : shut;
+}
+
+int replica_refresh(struct store *store, const char *path, const struct settings *settings,
+		    struct restore_point *ret, struct reterr *err)
+{
+	struct catch_up clone = {.intent = ATTACH_READ};
+
+	int r = begin(store, path, settings, &clone, err);
+	if (r == 0)
+		r = restore_point_find(clone.remote, false, err, ret);
+	if (r == 0)
+		r = catch_up(&clone, err);
+	return end(store, r, err);
+}
+
+/* The fence is a PUT, and so needs the filesystem's server-side encryption. */
+static int inherit(const struct catch_up *clone, struct properties *properties, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest fetched = {0};
+	const bool has_manifest = clone->newest.n == clone->applied;
+	struct hash hash;
+
+	int r = has_manifest
+			? 0
+			: manifest_get(clone->remote, clone->applied, err, &fetched, &hash, NULL);
+	if (r < 0)
+		return r;
+	return properties_inherit(properties, clone->engine,
+				  has_manifest ? &clone->newest.policy : &fetched.policy, err);
+}
+
+/* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
+static int fence(struct catch_up *clone, struct properties *properties, struct reterr *err)
+{
+	char host[MANIFEST_HOST_MAX + 1] = "";
+	struct engine_stats stats;
+
+	engine_stats(clone->engine, &stats);
+	if (gethostname(host, sizeof(host) - 1) < 0)
+		host[0] = '\0';
+	const struct timeline_writer writer = {.store = stats.store, .host = host};
+	int r = catch_up(clone, err);
+	if (r == 0)
+		r = inherit(clone, properties, err);
+	if (r == 0)
+		r = manifest_feed_fence(clone->remote, clone->applied, &writer, err);
+	if (r == 0)
+		r = catch_up(clone, err);
+	if (r == 0 && !uuid_equal(&clone->newest.owner, &stats.store))
+		return reterr_set(err, -ESTALE, "host %s has taken over at the same time",
+				  clone->newest.host);
+	return r;
+}
+
+int replica_fence_owner(struct store *store, const char *path, const struct settings *settings,
+			uint64_t manifest, struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	struct store_geometry geometry;
+	struct catch_up clone = {.intent = ATTACH_TAKE_OVER, .applied = manifest};
+	struct reterr why = {0};
+
+	int r = store_geometry(store, &geometry, err);
+	if (r < 0 || !geometry.clone || !settings->cloud)
+		return r;
+	r = begin(store, path, settings, &clone, &why);
+	/* If the bucket has lost objects, only its owner can repair it. */
+	if (r == 0 && manifest == 0)
+		r = restore_point_find(clone.remote, false, &why, &point);
+	if (r == 0 || (r == -ENOENT && clone.remote))
+		r = fence(&clone, store->properties, &why);
+	r = end(store, r, &why);
+	if (r == 0 || r == -EINVAL)
+		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+	return reterr_set(err, r, "it cannot take over: %.450s", store_why(&why, r));
+}

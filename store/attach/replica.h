@@ -1,0 +1,37 @@
+/* How an unmounted clone catches up or takes over. */
+#ifndef PROTOFS_STORE_ATTACH_REPLICA_H
+#define PROTOFS_STORE_ATTACH_REPLICA_H
+
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct restore_point;
+struct settings;
+struct store;
+
+/* After store_disk(): -EINVAL, with advice, unless STORE is a clone that may move. */
+MUST_CHECK int replica_check(const struct store *store, const struct settings *settings,
+			     struct reterr *err);
+
+/*
+ * After store_disk(): brings the clone at PATH to the newest state of its bucket. STORE keeps its
+ * lock, and has no engine afterwards. RET is the state that was checked first; the
+ * caller releases it, even after an error. Errors as replica_check() and restore_point_find().
+ */
+MUST_CHECK int replica_refresh(struct store *store, const char *path,
+			       const struct settings *settings, struct restore_point *ret,
+			       struct reterr *err);
+
+/*
+ * The same, but fences the owner before the last step, so that the clone has all that the owner
+ * ever confirmed. The caller then opens STORE with take_over. Does nothing unless STORE is a clone.
+ * After an error STORE is still a clone, and may try again.
+ * MANIFEST is 0, or the one whose checked state the clone was given a moment ago.
+ */
+MUST_CHECK int replica_fence_owner(struct store *store, const char *path,
+				   const struct settings *settings, uint64_t manifest,
+				   struct reterr *err);
+
+#endif

@@ -1,0 +1,142 @@
+/*
+ * Applies manifests to a clone's catalogue; no data is fetched. The order is that of a recovery
+ * point: data, the tree's log that points into it, the root, and last the removals. Neither a
+ * reader nor a restart therefore finds a reference to bytes that the clone lacks.
+ */
+#include "store/follow/catch_up.h"
+
+#include <errno.h>
+
+#include "engine/follow.h"
+#include "store/adapters/segments.h"
+#include "store/follow/position.h"
+
+int catch_up_describe(const struct manifest_segment *entry, uint32_t node, uint64_t epoch,
+		      struct engine_inherited *ret, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	const bool fileless = entry->class == CLOUD_CLASS_FILELESS;
+
+	if (entry->class > ENGINE_CLASS_RESTORED && !fileless &&
+	    !engine_class_is_tree((enum engine_class)entry->class))
+		return reterr_set(err, -EBADMSG, "segment %s is of the unknown class %u",
+				  uuid_format(&entry->uuid, uuid), entry->class);
+	*ret = (struct engine_inherited){
+		.uuid = entry->uuid,
+		.class = fileless ? ENGINE_CLASS_RESTORED : (enum engine_class)entry->class,
+		.fileless = fileless,
+		.length = entry->length,
+		.node = node ? node : 1,
+		.epoch = epoch < UINT32_MAX ? (uint32_t)epoch : UINT32_MAX,
+	};
+	return 0;
+}
+
+/*
+ * A new clone may have bytes that no manifest lists yet. It keeps them, unless a new owner has
+ * ended the segment before them.
+ */
+static bool is_current(struct engine *engine, const struct manifest_segment *entry)
+{
+	struct engine_segment *segment = engine_segment_find(engine, &entry->uuid);
+	struct engine_segment_info info = {.length = 0};
+
+	if (segment)
+		engine_segment_info(engine, segment, &info);
+	return entry->length == 0 || info.length == entry->length ||
+	       (info.length > entry->length && !entry->ended);
+}
+
+/* Applies either the segments of the tree's log, which sort by age, or all others. */
+static int apply_segments(struct engine *engine, const struct manifest_chain *chain, bool logs,
+			  struct reterr *err)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < chain->count; i++) {
+		const struct manifest_segment *entry = &chain->segments[i].segment;
+		struct engine_inherited inherited;
+		if ((entry->class == SOURCE_CLASS_TREE_LOG) != logs || is_current(engine, entry))
+			continue;
+		r = catch_up_describe(entry, chain->newest.root.node, chain->newest.epoch,
+				      &inherited, err);
+		if (r == 0)
+			r = engine_follow_segment(engine, &inherited, err);
+	}
+	return r;
+}
+
+static int apply_root(struct engine *engine, const struct source_root *from, struct reterr *err)
+{
+	struct engine_root root;
+
+	if (from->seq == 0)
+		return 0;
+	int r = store_segments_root(from, &root, err);
+	return r < 0 ? r : engine_follow_root(engine, &root, err);
+}
+
+/* A whole state no longer mentions the segments that were removed long ago. */
+static int apply_removals(struct engine *engine, const struct manifest_chain *chain,
+			  struct reterr *err)
+{
+	struct engine_segment *segment;
+	int r = 0;
+
+	if (chain->since > 0 && chain->gone == 0)
+		return 0;
+	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(engine, number));) {
+		const struct uuid *uuid = engine_segment_uuid(segment);
+		number = engine_segment_number(segment);
+		if (chain->since > 0 ? manifest_chain_is_gone(chain, uuid)
+				     : !manifest_chain_find(chain, uuid))
+			r = engine_copy_remove(engine, uuid, err);
+	}
+	return r;
+}
+
+/* Moves the position before the state, so that the clone never shows more than it has recorded. */
+static int advance(struct catch_up *clone, const struct manifest_chain *chain, struct reterr *err)
+{
+	const struct cloud_position next = manifest_position(&chain->newest, &chain->hash);
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
+	struct engine_stats stats;
+
+	engine_stats(clone->engine, &stats);
+	struct attach_store store = {.role = ATTACH_CLONE,
+				     .uuid = stats.store,
+				     .block_size = stats.block_size,
+				     .root_seq = stats.roots_last};
+	int r = position_load(clone->path, &store.position, err);
+	if (r < 0)
+		return r;
+	if (next.n > 0)
+		attach_survey_from(clone->remote, &store, &chain->newest, &chain->hash, &bucket);
+	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
+	if (r < 0)
+		clone->applied = 0; /* another manifest may come to have its number */
+	return r < 0 || next.n == store.position.n ? r : position_save(clone->path, &next, err);
+}
+
+int catch_up(struct catch_up *clone, struct reterr *err)
+{
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+
+	int r = manifest_feed_poll(clone->remote, clone->applied, err, &chain);
+	if (r <= 0)
+		return r;
+	r = advance(clone, &chain, err);
+	if (r == 0)
+		r = apply_segments(clone->engine, &chain, false, err);
+	if (r == 0)
+		r = apply_segments(clone->engine, &chain, true, err);
+	if (r == 0)
+		r = apply_root(clone->engine, &chain.newest.root, err);
+	if (r == 0)
+		r = apply_removals(clone->engine, &chain, err);
+	if (r < 0)
+		return r;
+	clone->applied = chain.newest.n;
+	clone->newest = chain.newest;
+	return 0;
+}

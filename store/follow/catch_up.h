@@ -1,0 +1,29 @@
+/* Brings a clone to the newest state of its remote, once. See engine/follow.h for the engine. */
+#ifndef PROTOFS_STORE_FOLLOW_CATCH_UP_H
+#define PROTOFS_STORE_FOLLOW_CATCH_UP_H
+
+#include "cloud/attach/attach.h"
+#include "cloud/manifest/feed.h"
+#include "engine/engine.h"
+
+/* The pointers are borrowed. One caller at a time. */
+struct catch_up {
+	struct engine *engine;
+	struct block_store *remote;
+	const char *path; /* of the clone */
+	enum attach_intent intent;
+	uint64_t applied;       /* the manifest whose state the clone is known to have; 0: none */
+	struct manifest newest; /* the last one that was applied here, without its list */
+};
+
+/*
+ * After a failure the clone may have a part of the changes, and the next call repeats them. Errors as
+ * manifest_feed_poll(), and as attach_explain() if the remote does not continue the clone's position.
+ */
+MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
+
+/* Describes a manifest's entry for the engine. NODE may be 0. -EBADMSG the class is unknown. */
+MUST_CHECK int catch_up_describe(const struct manifest_segment *entry, uint32_t node,
+				 uint64_t epoch, struct engine_inherited *ret, struct reterr *err);
+
+#endif

@@ -1,0 +1,188 @@
+/*
+ * Polls twice per upload interval of the owner. A change reaches the remote within one interval, so
+ * half an interval remains for the transfers before the replica is two intervals behind.
+ */
+#include "store/follow/poller.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/cond.h"
+#include "status/cloud.h"
+#include "store/follow/catch_up.h"
+#include "store/store.h"
+
+enum {
+	PAUSE_MIN_MS = 25,
+	PAUSE_DEFAULT_MS = 2500,
+	PAUSE_MAX_MS = 30000,      /* the owner may shorten its interval */
+	PAUSE_FAILED_MS = 1000,    /* at least, after a failure */
+	FIRST_POLL_WAIT_MS = 5000, /* then the mount begins with the state that the clone has */
+	STALE_AFTER_MS = 10000,    /* of lag beyond a pause */
+};
+
+enum poller_state {
+	POLLER_STARTING, /* no poll has ended */
+	POLLER_CURRENT,  /* the last poll succeeded */
+	POLLER_FAILING,  /* it failed with ERROR */
+};
+
+struct poller {
+	struct poller_options options;
+	struct catch_up clone; /* the thread's */
+	pthread_t thread;
+
+	pthread_mutex_t lock; /* of all below */
+	pthread_cond_t changed;
+	enum poller_state state;
+	bool ends;
+	struct reterr error;
+	uint64_t current_ms; /* start of the last successful poll; before that, of the thread */
+	uint64_t pause_ms;
+	uint64_t manifest, root_seq; /* 0 before the first successful poll */
+};
+
+static uint64_t pause_for(const struct cloud_policy *policy)
+{
+	const uint64_t half_ms = policy->interval_ms ? policy->interval_ms / 2 : PAUSE_DEFAULT_MS;
+
+	return half_ms < PAUSE_MIN_MS   ? PAUSE_MIN_MS
+	       : half_ms > PAUSE_MAX_MS ? PAUSE_MAX_MS
+					: half_ms;
+}
+
+/* Records the result R of the poll that began at START_MS. Returns the state before it. */
+static enum poller_state record(struct poller *poller, int r, const struct reterr *why,
+				uint64_t start_ms)
+{
+	(void)pthread_mutex_lock(&poller->lock);
+	const enum poller_state before = poller->state;
+	poller->state = r < 0 ? POLLER_FAILING : POLLER_CURRENT;
+	poller->error = (struct reterr){0};
+	if (r < 0) {
+		(void)reterr_set(&poller->error, r, "%s", store_why(why, r));
+	} else {
+		poller->current_ms = start_ms;
+		poller->pause_ms = pause_for(&poller->clone.newest.policy);
+		poller->manifest = poller->clone.applied;
+		poller->root_seq = poller->clone.newest.root.seq;
+	}
+	(void)pthread_cond_broadcast(&poller->changed);
+	(void)pthread_mutex_unlock(&poller->lock);
+	return before;
+}
+
+static void poll_once(struct poller *poller)
+{
+	static const struct reterr news = {.text = "this replica follows its bucket again"};
+	const struct poller_options *options = &poller->options;
+	const uint64_t start_ms = clock_now_ms();
+	struct reterr why = {0}, event;
+
+	const int r = catch_up(&poller->clone, &why);
+	if (r == -ECANCELED)
+		return;
+	const bool was_failing = record(poller, r, &why, start_ms) == POLLER_FAILING;
+	if (r == 0)
+		options->applied(options->arg);
+	if (r == 0 && was_failing)
+		options->report(options->arg, &news);
+	if (r < 0 && !was_failing) {
+		(void)reterr_set(&event, r,
+				 "this replica cannot follow its bucket, and keeps trying: %.400s",
+				 store_why(&why, r));
+		options->report(options->arg, &event);
+	}
+}
+
+/* Sleeps until the next poll. False: the thread ends. */
+static bool await_poll(struct poller *poller)
+{
+	(void)pthread_mutex_lock(&poller->lock);
+	const bool slow = poller->state != POLLER_CURRENT && poller->pause_ms < PAUSE_FAILED_MS;
+	const struct timespec until = cond_deadline(slow ? PAUSE_FAILED_MS : poller->pause_ms);
+	while (!poller->ends &&
+	       pthread_cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
+		;
+	const bool ends = poller->ends;
+	(void)pthread_mutex_unlock(&poller->lock);
+	return !ends;
+}
+
+static void *run(void *arg)
+{
+	do
+		poll_once(arg);
+	while (await_poll(arg));
+	return NULL;
+}
+
+static void await_first_poll(struct poller *poller)
+{
+	const struct timespec until = cond_deadline(FIRST_POLL_WAIT_MS);
+
+	(void)pthread_mutex_lock(&poller->lock);
+	while (poller->state == POLLER_STARTING &&
+	       pthread_cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
+		;
+	(void)pthread_mutex_unlock(&poller->lock);
+}
+
+static void destroy(struct poller *poller)
+{
+	(void)pthread_cond_destroy(&poller->changed);
+	(void)pthread_mutex_destroy(&poller->lock);
+	free(poller);
+}
+
+int poller_start(const struct poller_options *options, struct poller **ret)
+{
+	struct poller *poller = calloc(1, sizeof(*poller));
+
+	if (!poller)
+		return -ENOMEM;
+	poller->options = *options;
+	poller->clone = (struct catch_up){.engine = options->engine,
+					  .remote = options->remote,
+					  .path = options->path,
+					  .intent = ATTACH_READ};
+	poller->current_ms = clock_now_ms();
+	poller->pause_ms = PAUSE_FAILED_MS;
+	(void)pthread_mutex_init(&poller->lock, NULL);
+	cond_init_monotonic(&poller->changed);
+	int r = -pthread_create(&poller->thread, NULL, run, poller);
+	if (r < 0) {
+		destroy(poller);
+		return r;
+	}
+	await_first_poll(poller);
+	*ret = poller;
+	return 0;
+}
+
+void poller_free(struct poller *poller)
+{
+	if (!poller)
+		return;
+	(void)pthread_mutex_lock(&poller->lock);
+	poller->ends = true;
+	(void)pthread_cond_broadcast(&poller->changed);
+	(void)pthread_mutex_unlock(&poller->lock);
+	(void)pthread_join(poller->thread, NULL);
+	destroy(poller);
+}
+
+void poller_status(struct poller *poller, struct cloud_status *ret)
+{
+	(void)pthread_mutex_lock(&poller->lock);
+	ret->state = CLOUD_FOLLOWING;
+	ret->ms_behind = clock_now_ms() - poller->current_ms;
+	ret->stale = poller->state != POLLER_CURRENT ||
+		     ret->ms_behind > poller->pause_ms + STALE_AFTER_MS;
+	ret->manifest = poller->manifest;
+	ret->root_seq = poller->root_seq;
+	ret->error = poller->error;
+	(void)pthread_mutex_unlock(&poller->lock);
+}

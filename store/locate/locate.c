@@ -1,0 +1,109 @@
+/* Resolves the name of a store. A URL is looked up in the state directory, then in the mount table. */
+#include "store/locate/locate.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "process/mountinfo.h"
+#include "store/config/cloud_url.h"
+#include "store/config/settings.h"
+#include "store/locate/state_dir.h"
+#include "store/store.h"
+
+bool locate_is_url(const char *name)
+{
+	return (strstr(name, "://") || strncasecmp(name, "file:/", strlen("file:/")) == 0) &&
+	       !store_exists(name);
+}
+
+static int resolve(const char *path, char **ret, struct reterr *err)
+{
+	int r = mountinfo_resolve(path, ret);
+	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
+}
+
+struct wanted {
+	const char *url;
+	const char *except; /* a store that was found already */
+};
+
+/* Another user's store can claim any URL, and a clone made with --at shows an older state. */
+static bool is_wanted(const void *arg, const char *store, uid_t user)
+{
+	const struct wanted *wanted = arg;
+	struct store_geometry geometry = {0};
+
+	if (user != geteuid() || store_is_memory(store) || strcmp(store, wanted->except) == 0)
+		return false;
+	return settings_name_url(store, wanted->url) && store_geometry_at(store, &geometry) == 0 &&
+	       !geometry.fixed;
+}
+
+static int find_mounted(const char *url, char **ret, struct reterr *err)
+{
+	CLEANUP(mountinfo_done) struct mountinfo first = {0};
+	CLEANUP(mountinfo_done) struct mountinfo second = {0};
+	struct wanted wanted = {.url = url, .except = ""};
+	const struct mountinfo_query query = {.accepts = is_wanted, .arg = &wanted};
+
+	int r = mountinfo_find(0, &query, &first);
+	if (r == -ENOENT)
+		return reterr_set(
+			err, r,
+			"you have no store for this URL on this machine: `protofs mount URL MNT` "
+			"makes one. If another user mounted it, or its store was made by --store, "
+			"`init` or `clone`, name the store's directory");
+	if (r < 0)
+		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
+	wanted.except = first.source;
+	if (mountinfo_find(0, &query, &second) == 0)
+		return reterr_set(err, -ENOTUNIQ,
+				  "the stores '%.200s' and '%.200s' both have this URL: name one",
+				  first.source, second.source);
+	return resolve(first.source, ret, err);
+}
+
+int locate_path(const char *name, char **ret, struct reterr *err)
+{
+	char *url = NULL, *store = NULL;
+
+	if (!locate_is_url(name) || access(name, F_OK) == 0)
+		return resolve(name, ret, err);
+	int r = cloud_url_read(name, &url, err);
+	if (r == -EINVAL)
+		return reterr_set(err, r, "a URL is s3://BUCKET/PREFIX or file:///DIR");
+	if (r < 0)
+		return r;
+	r = state_dir_path(url, &store, err);
+	if (r == 0)
+		r = resolve(store, ret, err);
+	if (r == -ENOENT)
+		r = find_mounted(url, ret, err);
+	if (r == 0 && err)
+		*err = (struct reterr){0};
+	free(store);
+	free(url);
+	return r;
+}
+
+int locate_mount(const char *name, struct mountinfo *ret, struct reterr *err)
+{
+	char *real = NULL;
+
+	if (store_is_memory(name))
+		return mountinfo_of(name, ret);
+	int r = locate_path(name, &real, err);
+	if (r < 0)
+		return r;
+	r = mountinfo_at(real, ret);
+	if (r == -ENOENT)
+		r = mountinfo_of(real, ret);
+	free(real);
+	if (r != -ENOENT)
+		return r;
+	return reterr_set(err, r, "%s",
+			  locate_is_url(name) ? "it is not mounted" : "no store is mounted there");
+}

@@ -1,0 +1,135 @@
+/* Finds the state directory, and names a store in it after its URL. */
+#include "store/locate/state_dir.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "process/io.h"
+#include "store/config/settings.h"
+
+#define ELSEWHERE "; --store DIR keeps the store elsewhere"
+
+enum { LABEL_SIZE = 65, HASH_DIGITS = 16 };
+
+/* Under `sudo -E` the variables name another user's directories, and at boot they are unset. */
+static const char *own_directory(const char *variable)
+{
+	const char *path = getenv(variable);
+	struct stat st;
+
+	if (!path || *path != '/')
+		return NULL;
+	return geteuid() != 0 || stat(path, &st) < 0 || st.st_uid == 0 ? path : NULL;
+}
+
+static const char *home_directory(void)
+{
+	const char *home = own_directory("HOME");
+	const struct passwd *user = home ? NULL : getpwuid(geteuid());
+
+	return user && user->pw_dir[0] == '/' ? user->pw_dir : home;
+}
+
+/* The readable part of the name: the end of URL. The hash that follows makes the name unique. */
+static void label_of(const char *url, char label[static LABEL_SIZE])
+{
+	const char *at = strstr(url, "://") + strlen("://");
+	size_t length = 0;
+
+	if (strlen(at) >= LABEL_SIZE)
+		at += strlen(at) - (LABEL_SIZE - 1);
+	for (; *at; at++)
+		if (isalnum((unsigned char)*at))
+			label[length++] = *at;
+		else if (length > 0 && label[length - 1] != '-')
+			label[length++] = '-';
+	label[length] = '\0';
+}
+
+/* Each new directory is synced, or a power cut could take the store with it. */
+static int make_parents(char *path, struct reterr *err)
+{
+	int r = 0;
+
+	for (char *at = strchr(path + 1, '/'); r == 0 && at; at = strchr(at + 1, '/')) {
+		*at = '\0';
+		if (access(path, F_OK) < 0)
+			r = mkdir(path, 0700) < 0 && errno != EEXIST ? -errno
+								     : io_sync_parent(path);
+		if (r < 0)
+			(void)reterr_set(err, r, "cannot create '%.300s': %s" ELSEWHERE, path,
+					 strerror(-r));
+		*at = '/';
+	}
+	return r;
+}
+
+/* Deposed and partial stores have another suffix after the hash. */
+static bool is_current_name(const char *name)
+{
+	const char *dot = strchr(name, '.');
+
+	return dot && strlen(dot + 1) == HASH_DIGITS;
+}
+
+/* A store keeps its name when an edit of cloud.conf moves it to URL. Replaces *PATH by that store. */
+static int find_moved(const char *url, char **path)
+{
+	char other[PATH_MAX];
+	const int length = (int)(strrchr(*path, '/') - *path);
+	const struct dirent *entry;
+
+	(void)snprintf(other, sizeof(other), "%.*s", length, *path);
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(AT_FDCWD, other);
+	while (dir && (entry = readdir(dir))) {
+		(void)snprintf(other, sizeof(other), "%.*s/%s", length, *path, entry->d_name);
+		if (!is_current_name(entry->d_name) || !settings_name_url(other, url))
+			continue;
+		free(*path);
+		*path = strdup(other);
+		return *path ? 0 : -ENOMEM;
+	}
+	return 0;
+}
+
+int state_dir_path(const char *url, char **ret, struct reterr *err)
+{
+	const char *state = own_directory("XDG_STATE_HOME");
+	const char *base = state ? state : home_directory();
+	char label[LABEL_SIZE], *path;
+
+	if (!base)
+		return reterr_set(err, -ENOENT, "you have no home directory" ELSEWHERE);
+	label_of(url, label);
+	if (asprintf(&path, "%s%s/protofs/%s.%016" PRIx64, base, state ? "" : "/.local/state",
+		     *label ? label : "store", hash64_of(url, strlen(url))) < 0 ||
+	    (access(path, F_OK) < 0 && find_moved(url, &path) < 0))
+		return reterr_set(err, -ENOMEM, "out of memory");
+	*ret = path;
+	return 0;
+}
+
+int state_dir_store(const char *url, char **ret, struct reterr *err)
+{
+	char *path = NULL;
+
+	int r = state_dir_path(url, &path, err);
+	if (path)
+		r = make_parents(path, err);
+	if (r < 0) {
+		free(path);
+		return r;
+	}
+	*ret = path;
+	return 0;
+}

@@ -1,0 +1,16 @@
+/* Where `protofs mount URL MNT` keeps the local store of a cloud: the XDG state directory. */
+#ifndef PROTOFS_STORE_LOCATE_STATE_DIR_H
+#define PROTOFS_STORE_LOCATE_STATE_DIR_H
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+/*
+ * The path of the store for the normalized URL: $XDG_STATE_HOME/protofs/NAME, by default in
+ * ~/.local/state. The caller frees *RET.
+ */
+MUST_CHECK int state_dir_path(const char *url, char **ret, struct reterr *err);
+/* The same, and creates the directories above the store with mode 0700. */
+MUST_CHECK int state_dir_store(const char *url, char **ret, struct reterr *err);
+
+#endif

@@ -1,0 +1,34 @@
+/* Chooses between MOUNTPOINT and MOUNTPOINT/.protofs by the UUID that the mount reports. */
+#include "store/locate/views.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/xattr.h>
+
+#include "base/layout.h"
+
+static int open_path(const char *mountpoint, const char *suffix, char path[static PATH_MAX])
+{
+	if (snprintf(path, PATH_MAX, "%s%s", mountpoint, suffix) >= PATH_MAX)
+		return -ENAMETOOLONG;
+	int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+int views_open(const char *mountpoint, char ret_path[PATH_MAX])
+{
+	char text[UUID_TEXT_LENGTH + 1] = "", own_path[PATH_MAX];
+	char *path = ret_path ? ret_path : own_path;
+	struct uuid store;
+
+	/* A caller that may only search the top directory tries .protofs/, which both layouts have. */
+	if (getxattr(mountpoint, "user.protofs.store", text, UUID_TEXT_LENGTH) < 0 &&
+	    errno != EACCES)
+		return -errno;
+	if (uuid_parse(text, &store) == 0 && layout_of(&store) == LAYOUT_STANDARD)
+		return open_path(mountpoint, "", path);
+	int fd = open_path(mountpoint, "/" LAYOUT_DIRECTORY, path);
+	/* Daemons before version 0.3.0 show every store in the standard layout. */
+	return fd == -ENOENT ? open_path(mountpoint, "", path) : fd;
+}

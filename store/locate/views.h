@@ -1,0 +1,16 @@
+/* Locates the views of a mounted store, in either layout and with a daemon of any version. */
+#ifndef PROTOFS_STORE_LOCATE_VIEWS_H
+#define PROTOFS_STORE_LOCATE_VIEWS_H
+
+#include <limits.h>
+
+#include "base/attr.h"
+
+/*
+ * Opens the directory that holds .ctl/, wal/ and the other views of the mount at MOUNTPOINT.
+ * Returns an O_PATH descriptor or -errno. RET_PATH, if not NULL, receives the directory's path.
+ * Sends requests to the daemon.
+ */
+MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
+
+#endif

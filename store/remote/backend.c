@@ -1,0 +1,94 @@
+/* Opens the backend that a store's settings name. */
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "store/config/effective.h"
+#include "store/remote/private.h"
+#include "store/remote/properties.h"
+
+bool store_cloud_is_backup(const char *path)
+{
+	int top = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	bool found = top >= 0 && (faccessat(top, "roots/store", F_OK, 0) == 0 ||
+				  faccessat(top, "roots/current", F_OK, 0) == 0);
+	fd_close(&top);
+	return found;
+}
+
+/* A directory must not be both a backup and a cloud, or `restore` could not identify it. */
+static int refuse_backup(const char *url, struct reterr *err)
+{
+	static const char scheme[] = "file://";
+	const size_t length = strlen(scheme);
+
+	if (strncmp(url, scheme, length) != 0 || !store_cloud_is_backup(url + length))
+		return 0;
+	return reterr_set(err, -EEXIST,
+			  "the cloud '%s': it is the backup of a store; name another directory, as "
+			  "`cloud =` in the cloud.conf of this one",
+			  url);
+}
+
+struct cloud_options store_cloud_backend_options(const struct settings *settings)
+{
+	const struct property_set *values = &settings->saved.values;
+	struct cloud_options options = {
+		.s3 =
+			{
+				.endpoint = settings->endpoint,
+				.sts_endpoint = settings->sts_endpoint,
+				.region = settings->region,
+				.profile = settings->profile,
+				.credentials_file = settings->credentials,
+				.ca_bundle = settings->ca_bundle,
+				.sse = effective_value(settings, values, PROPERTY_SSE),
+				.sse_kms_key = effective_kms_key(settings, values),
+				.storage_class =
+					effective_value(settings, values, PROPERTY_STORAGE_CLASS),
+				.instance_role = settings->instance_role == OPTION_YES,
+				.virtual_host = settings->virtual_host == OPTION_YES,
+			},
+		.codec = {.encrypt = settings->format.encrypted,
+			  .compress = settings->format.compressed},
+	};
+
+	memcpy(options.codec.key, settings->format.key.bytes, sizeof(options.codec.key));
+	return options;
+}
+
+static void storage_now(void *properties, struct cloud_storage *ret)
+{
+	*ret = properties_policy(properties).storage;
+}
+
+int store_cloud_open_live(const struct settings *settings, struct properties *properties,
+			  enum store_cloud_open_mode how, struct reterr *err,
+			  struct block_store **ret)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
+	const struct bucket_format *format = &settings->format;
+	struct reterr cause = {0};
+
+	if (format->unusable.code)
+		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);
+	options.s3.storage = properties ? storage_now : NULL;
+	options.s3.storage_arg = properties;
+	options.make = how == STORE_CLOUD_CREATE;
+	options.await = how == STORE_CLOUD_AWAIT;
+	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
+	if (r < 0)
+		return r;
+	r = cloud_open(settings->cloud, &options, &cause, ret);
+	return r < 0 ? reterr_set(err, r, "the cloud '%s': %.280s", settings->cloud,
+				  cause.text[0] ? cause.text : strerror(-r))
+		     : 0;
+}
+
+int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
+			    struct reterr *err, struct block_store **ret)
+{
+	return store_cloud_open_live(settings, NULL, how, err, ret);
+}

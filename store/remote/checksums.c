@@ -1,0 +1,68 @@
+/* Loads the manifest chain once, and looks up segment checksums in it. */
+#include "store/remote/checksums.h"
+
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "cloud/manifest/chain.h"
+
+enum { RETRY_MS = 60000 };
+
+void cloud_checksums_init(struct cloud_checksums *checksums)
+{
+	*checksums = (struct cloud_checksums){0};
+	(void)pthread_mutex_init(&checksums->lock, NULL);
+}
+
+static void free_chain(struct manifest_chain *chain)
+{
+	if (chain)
+		manifest_chain_done(chain);
+	free(chain);
+}
+
+void cloud_checksums_done(struct cloud_checksums *checksums)
+{
+	free_chain(checksums->chain);
+	(void)pthread_mutex_destroy(&checksums->lock);
+}
+
+/* Whether the chain is not loaded and no backoff is in effect. */
+static bool is_due(struct cloud_checksums *checksums, uint64_t now_ms)
+{
+	(void)pthread_mutex_lock(&checksums->lock);
+	bool due = !checksums->chain && now_ms >= checksums->retry_ms;
+	(void)pthread_mutex_unlock(&checksums->lock);
+	return due;
+}
+
+/* Concurrent callers each read the chain, without the lock. The first result is kept. */
+static void load(struct cloud_checksums *checksums, struct block_store *remote)
+{
+	if (!is_due(checksums, clock_now_ms()))
+		return;
+	struct manifest_chain *chain = calloc(1, sizeof(*chain));
+	bool read = chain && manifest_chain_read(remote, NULL, chain) == 0;
+	(void)pthread_mutex_lock(&checksums->lock);
+	if (read && !checksums->chain) {
+		checksums->chain = chain;
+		chain = NULL;
+	}
+	checksums->retry_ms = clock_now_ms() + RETRY_MS;
+	(void)pthread_mutex_unlock(&checksums->lock);
+	free_chain(chain);
+}
+
+bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
+			  const struct uuid *segment, uint64_t length, struct hash *ret)
+{
+	load(checksums, remote);
+	(void)pthread_mutex_lock(&checksums->lock);
+	const struct chain_segment *found =
+		checksums->chain ? manifest_chain_find(checksums->chain, segment) : NULL;
+	bool known = found && found->segment.summed && found->segment.length == length;
+	if (known)
+		*ret = found->segment.sum;
+	(void)pthread_mutex_unlock(&checksums->lock);
+	return known;
+}

@@ -1,0 +1,34 @@
+/*
+ * Segment checksums from the manifests, loaded on first use. An inherited segment is immutable, so
+ * a backup of it can be verified without downloading it.
+ */
+#ifndef PROTOFS_STORE_REMOTE_CHECKSUMS_H
+#define PROTOFS_STORE_REMOTE_CHECKSUMS_H
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/hash.h"
+#include "base/uuid.h"
+
+struct block_store;
+struct manifest_chain;
+
+struct cloud_checksums {
+	pthread_mutex_t lock;         /* a leaf lock; guards the rest */
+	struct manifest_chain *chain; /* NULL: not loaded yet */
+	uint64_t retry_ms;            /* earliest next attempt after a failed load */
+};
+
+void cloud_checksums_init(struct cloud_checksums *checksums);
+void cloud_checksums_done(struct cloud_checksums *checksums);
+
+/*
+ * The hash of the per-MiB checksums of SEGMENT at LENGTH bytes. False if it is unknown. The first
+ * call waits for REMOTE. Any thread.
+ */
+bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
+			  const struct uuid *segment, uint64_t length, struct hash *ret);
+
+#endif

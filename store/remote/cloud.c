@@ -1,0 +1,419 @@
+/* Assembles backend, block cache, reader and uploader, and starts and stops them. */
+#include "store/remote/cloud.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <protofs/remote.h>
+
+#include "base/clock.h"
+#include "base/waiting.h"
+#include "cloud/cloud.h"
+#include "cloud/evictor.h"
+#include "engine/engine.h"
+#include "engine/resident.h"
+#include "store/config/settings.h"
+#include "store/follow/poller.h"
+#include "store/remote/key_keeper.h"
+#include "store/remote/private.h"
+#include "store/remote/properties.h"
+
+#define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
+#define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
+
+enum {
+	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
+	DISK_PARTS_MIN = 4, /* small parts that must fit into disk_max */
+	PART_BLOCKS = 64,
+	SPACE_WAIT_MS = 30000,
+	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
+	SPACE_POLL_MS = 10,
+	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
+	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
+	HOST_SIZE = 65,
+	REMOTE_NAME_SIZE = 1024,
+};
+
+/* ---- Backend, cache and reader --------------------------------------------------------------- */
+
+static bool cache_is_temporary(const struct store_cloud *cloud)
+{
+	return cloud->options.read_only || !cloud->options.store;
+}
+
+static uint64_t cache_max(const struct store_cloud *cloud)
+{
+	const struct settings *settings = cloud->options.settings;
+	if (settings->cache_max)
+		return settings->cache_max;
+	return settings->disk_max ? settings->disk_max / CACHE_PART : CACHE_MAX_DEFAULT;
+}
+
+/* Decrypted blocks never reach a disk outside the store. */
+static const char *cache_directory(const struct store_cloud *cloud)
+{
+	const char *tmpdir = getenv("TMPDIR");
+
+	if (!cache_is_temporary(cloud) || cloud->options.settings->format.encrypted)
+		return cloud->options.store;
+	return tmpdir && *tmpdir ? tmpdir : "/tmp";
+}
+
+static int open_cache(struct store_cloud *cloud, struct reterr *err)
+{
+	const struct settings *settings = cloud->options.settings;
+	const bool temporary = cache_is_temporary(cloud);
+	char number[DECIMAL_SIZE];
+	const struct block_cache_options options = {
+		.dir = cache_directory(cloud),
+		.lent = temporary ? cloud->options.store : NULL,
+		.temporary = temporary,
+		.server = settings_server_id(settings, cloud->options.node, number),
+		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
+				      : cache_max(cloud),
+		.block_size = cloud->options.block_size,
+		.keep_all = cloud->options.keep_all,
+	};
+	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
+}
+
+/* The result of block_cache_close. */
+static int disconnect(struct store_cloud *cloud)
+{
+	cloud_reader_free(cloud->blocks);
+	int r = block_cache_close(cloud->cache);
+	block_store_free(cloud->remote);
+	cloud->blocks = NULL;
+	cloud->cache = NULL;
+	cloud->remote = NULL;
+	return r;
+}
+
+static uint64_t segment_length(void *arg, const struct uuid *uuid)
+{
+	struct store_cloud *cloud = arg;
+	struct engine *engine = atomic_load(&cloud->engine);
+	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
+	struct engine_segment_info info;
+
+	if (!segment)
+		return UINT64_MAX;
+	engine_segment_info(engine, segment, &info);
+	return info.durable;
+}
+
+/* The engine has checksums of the segments that were written here, but not of inherited ones. */
+static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length)
+{
+	struct store_cloud *cloud = arg;
+	struct engine *engine = atomic_load(&cloud->engine);
+	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
+	struct engine_segment_info info;
+
+	if (!segment)
+		return cloud->store !=
+		       NULL; /* a restore has no store yet, and verifies as it copies */
+	engine_segment_info(engine, segment, &info);
+	*ret_length = info.durable;
+	return info.inherited;
+}
+
+void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
+{
+	atomic_store(&cloud->engine, engine);
+}
+
+static int connect_parts(struct store_cloud *cloud, struct reterr *err)
+{
+	const struct cloud_reader_options options = {
+		.block_size = cloud->options.block_size,
+		.chunks = !cloud->options.keep_all,
+		.length = segment_length,
+		.length_arg = cloud,
+	};
+
+	enum store_cloud_open_mode how = STORE_CLOUD_CREATE;
+	if (cloud->options.in_cloud || cloud->options.member)
+		how = STORE_CLOUD_AWAIT;
+	else if (cloud->options.read_only)
+		how = STORE_CLOUD_EXISTING;
+	int r = store_cloud_open_live(cloud->options.settings, cloud->options.properties, how, err,
+				      &cloud->remote);
+	if (r == 0 && cloud->store && cloud->options.settings->format.encrypted)
+		r = key_keeper_new(cloud->remote, cloud->store, cloud->options.read_only,
+				   &cloud->options.settings->format, &cloud->remote);
+	if (r == 0)
+		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
+	if (r < 0) {
+		cloud->remote = NULL;
+		return r;
+	}
+	r = open_cache(cloud, err);
+	if (r < 0)
+		cloud->cache = NULL;
+	if (r == 0)
+		r = cloud_reader_new(cloud->cache, cloud->remote, &options, &cloud->blocks);
+	if (r < 0) {
+		cloud->blocks = NULL;
+		(void)disconnect(cloud);
+		return err && err->code ? r : reterr_set(err, r, "the cloud: %s", strerror(-r));
+	}
+	return 0;
+}
+
+int store_cloud_connect(struct store_cloud *cloud, struct reterr *err)
+{
+	int r = 0;
+
+	if (atomic_load(&cloud->connected))
+		return 0;
+	(void)pthread_mutex_lock(&cloud->connecting);
+	if (!atomic_load(&cloud->connected)) {
+		r = atomic_load(&cloud->stopping)
+			    ? reterr_set(err, -ECANCELED, "it is being closed")
+			    : connect_parts(cloud, err);
+		atomic_store(&cloud->connected, r == 0);
+	}
+	(void)pthread_mutex_unlock(&cloud->connecting);
+	return r;
+}
+
+int store_cloud_remote(struct store_cloud *cloud, struct reterr *err, struct block_store **ret)
+{
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		*ret = cloud->remote;
+	return r;
+}
+
+/* ---- Lifecycle ------------------------------------------------------------------------------- */
+
+int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
+			    struct reterr *err)
+{
+	/* Large open parts are sealed early, so one full part is enough of them. */
+	const uint64_t part = PART_BLOCKS * block_size;
+	const uint64_t parts_min = DISK_PARTS_MIN * part <= DISK_MIN_ENOUGH ? DISK_PARTS_MIN * part
+				   : part > DISK_MIN_ENOUGH                 ? part
+									    : DISK_MIN_ENOUGH;
+	const uint64_t disk_max = settings->disk_max;
+
+	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
+		return 0;
+	return reterr_set(err, -EINVAL,
+			  "disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
+			  ", but with blocks of %" PRIu64 " at least %" PRIu64
+			  " must be left: open parts cannot be evicted",
+			  disk_max, settings->cache_max, block_size, parts_min);
+}
+
+int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
+		    struct store_cloud **ret)
+{
+	int r = store_cloud_check_sizes(options->settings, options->block_size, err);
+	if (r < 0)
+		return r;
+
+	struct store_cloud *cloud = calloc(1, sizeof(*cloud));
+	char *store = options->store ? strdup(options->store) : NULL;
+	if (!cloud || (options->store && !store)) {
+		free(store);
+		free(cloud);
+		return reterr_set(err, -ENOMEM, "out of memory");
+	}
+	cloud->options = *options;
+	cloud->options.store = cloud->store = store;
+	cloud->reader.ops = &store_cloud_reader_ops;
+	store_cloud_init_fs(cloud);
+	(void)pthread_mutex_init(&cloud->connecting, NULL);
+	corruption_init(&cloud->corruption);
+	cloud_checksums_init(&cloud->checksums);
+	*ret = cloud;
+	return 0;
+}
+
+/* The share of disk_max that the cache leaves for segments. 0: no limit. */
+static uint64_t parts_max(const struct store_cloud *cloud)
+{
+	uint64_t disk_max = cloud->options.settings->disk_max;
+	return disk_max ? disk_max - cache_max(cloud) : 0;
+}
+
+/* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if the cloud fails. */
+static int wait_for_space(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	struct engine *engine = atomic_load(&cloud->engine);
+	const unsigned wait_ms = atomic_load(&cloud->uploader) ? SPACE_WAIT_MS : FOLLOWER_WAIT_MS;
+	uint64_t uploaded = 0;
+
+	waiting_begin();
+	for (unsigned waited_ms = 0; waited_ms < wait_ms; waited_ms += SPACE_POLL_MS) {
+		struct uploader_status status = {0};
+		struct uploader *uploader = atomic_load(&cloud->uploader);
+		struct evictor *evictor = atomic_load(&cloud->evictor);
+		if (!engine || (!uploader && !evictor) || atomic_load(&cloud->stopping))
+			return -ENOSPC;
+		if (uploader)
+			uploader_status(uploader, &status);
+		if (status.held_up || (evictor && !evictor_wake(evictor)))
+			return -ENOSPC;
+		/* A whole part must be uploaded before it can go. The limit bounds that backlog. */
+		if (status.bytes_uploaded != uploaded && evictor)
+			waited_ms = 0;
+		uploaded = status.bytes_uploaded;
+		clock_sleep_ms(SPACE_POLL_MS);
+		if (engine_disk_charged(engine) <= parts_max(cloud))
+			return 0;
+	}
+	return -ENOSPC;
+}
+
+void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret)
+{
+	ret->reader = &cloud->reader;
+	ret->disk_max = parts_max(cloud);
+	ret->wait_for_room = wait_for_space;
+	ret->room_arg = cloud;
+}
+
+int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
+		      bool take_back, struct reterr *err)
+{
+	const struct settings *settings = cloud->options.settings;
+	struct engine_stats stats;
+	char host[HOST_SIZE] = "", remote[REMOTE_NAME_SIZE];
+
+	engine_stats(engine, &stats);
+	if (stats.read_only)
+		return 0;
+	/* If this fails, the uploader stays held until the mount has its metadata. */
+	(void)!properties_learn(cloud->options.properties, engine, NULL);
+	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
+		       settings->endpoint ? settings->endpoint : "");
+	if (gethostname(host, sizeof(host) - 1) < 0)
+		host[0] = '\0';
+	/* A member has an evictor instead. */
+	const uint64_t disk_max = cloud->options.member ? 0 : parts_max(cloud);
+	const struct uploader_options options = {
+		.block_size = stats.block_size,
+		.transfers = (unsigned)settings->transfers,
+		.bandwidth = settings->bandwidth,
+		/* Start early, so that concurrent writes still find space. */
+		.disk_max = disk_max - disk_max / EVICT_EARLY_PART,
+		.store = stats.store,
+		.host = host,
+		.remote_name = remote,
+		.take_over = take_over,
+		.take_back = take_back,
+		.claim = cloud->options.claim,
+		.member = cloud->member,
+		.held = true,
+		.report = cloud->options.report,
+		.report_arg = cloud->options.report_arg,
+	};
+	store_segments_init(&cloud->source, engine);
+	struct uploader *uploader = NULL;
+	int r = uploader_start(&cloud->source.source, cloud->remote, &options, err, &uploader);
+	if (r < 0)
+		return r;
+	atomic_store(&cloud->uploader, uploader);
+	properties_attach_uploader(cloud->options.properties, engine, uploader);
+	return 0;
+}
+
+int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
+			     const struct uploader_member *member, bool take_over,
+			     void (*report)(void *arg, const struct reterr *event),
+			     struct reterr *err)
+{
+	cloud->member = *member;
+	cloud->options.report = report;
+	cloud->options.report_arg = NULL;
+	return store_cloud_start(cloud, engine, take_over, false, err);
+}
+
+int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
+			      struct reterr *err)
+{
+	const struct poller_options options = {.engine = cloud->engine,
+					       .remote = cloud->remote,
+					       .path = cloud->store,
+					       .applied = applied,
+					       .report = cloud->options.report,
+					       .arg = cloud->options.report_arg};
+
+	const int r = poller_start(&options, &cloud->poller);
+	return r < 0 ? reterr_set(err, r, "cannot start to follow: %s", strerror(-r)) : 0;
+}
+
+int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
+			   struct reterr *err)
+{
+	const struct evictor_options options = {.block_size = cloud->options.block_size,
+						.disk_max = parts_max(cloud),
+						.uploader = cloud->uploader,
+						.report = cloud->options.report,
+						.report_arg = cloud->options.report_arg};
+	struct evictor *evictor = NULL;
+
+	block_cache_set_peers(cloud->cache, peers);
+	if (options.disk_max == 0)
+		return 0;
+	if (!options.uploader)
+		store_segments_init(&cloud->source, cloud->engine);
+	const int r = evictor_start(&cloud->source.source, cloud->remote, &options, &evictor);
+	atomic_store(&cloud->evictor, evictor);
+	return r < 0 ? reterr_set(err, r, "cannot start to evict: %s", strerror(-r)) : 0;
+}
+
+int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment, void *data,
+			    size_t size, uint64_t offset, size_t *ret)
+{
+	return cloud_reader_read_cached(cloud->blocks, segment, data, size, offset, ret);
+}
+
+uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segment *segment)
+{
+	struct uploader *uploader = atomic_load(&cloud->uploader);
+	return uploader ? uploader_holds(uploader, segment) : 0;
+}
+
+void store_cloud_end_upload(struct store_cloud *cloud)
+{
+	evictor_free(atomic_exchange(&cloud->evictor, NULL));
+	if (!cloud->uploader)
+		return;
+	properties_attach_uploader(cloud->options.properties, cloud->engine, NULL);
+	uploader_free(cloud->uploader);
+	cloud->uploader = NULL;
+}
+
+void store_cloud_stop(struct store_cloud *cloud)
+{
+	if (!cloud)
+		return;
+	cloud->fs.stop(cloud);
+	poller_free(cloud->poller);
+	cloud->poller = NULL;
+	store_cloud_end_upload(cloud);
+}
+
+int store_cloud_free(struct store_cloud *cloud)
+{
+	if (!cloud)
+		return 0;
+	int r = disconnect(cloud);
+	cloud_checksums_done(&cloud->checksums);
+	(void)pthread_mutex_destroy(&cloud->connecting);
+	corruption_done(&cloud->corruption);
+	free(cloud->store);
+	free(cloud);
+	return r;
+}

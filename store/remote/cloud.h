@@ -1,0 +1,145 @@
+/*
+ * The cloud of an open store: backend, block cache, the engine's remote reader, and the uploader.
+ *
+ * Order: store_cloud_new(), open the engine, store_cloud_start(), serve, store_cloud_stop(), close
+ * the engine, store_cloud_free(). Stopping does not wait: the next start uploads the backlog.
+ */
+#ifndef PROTOFS_STORE_REMOTE_CLOUD_H
+#define PROTOFS_STORE_REMOTE_CLOUD_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct block_store;
+struct cloud_options;
+struct engine;
+struct engine_options;
+struct fs_cloud;
+struct hash;
+struct properties;
+struct remote_reader;
+struct segment_source;
+struct settings;
+struct source_segment;
+struct store_cloud;
+struct uploader_member;
+struct uuid;
+
+struct store_cloud_options {
+	const struct settings *settings; /* borrowed; cloud is set */
+	struct properties *properties; /* borrowed; NULL if the cloud is only read, without a mount */
+	const char *store;             /* the directory. NULL: a mem: store */
+	uint64_t block_size;           /* of the store */
+	uint32_t node;
+	bool in_cloud; /* the store has uploaded data, or may have */
+	/* Never write to the store's directory: read its cache, and fetch into a temporary one. */
+	bool read_only;
+	bool member;   /* of a cluster */
+	bool claim;    /* upload the first manifest even if the store is empty */
+	bool keep_all; /* cache every block read, even if the disk is slower than the cloud */
+	/* Receives background events; any thread, no lock held. */
+	void (*report)(void *arg, const struct reterr *event);
+	void *report_arg;
+};
+
+/* -EINVAL disk_max is too small for the cache and the open parts. */
+MUST_CHECK int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
+				       struct reterr *err);
+
+/* Does no I/O. -EINVAL as store_cloud_check_sizes(). */
+MUST_CHECK int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
+			       struct store_cloud **ret);
+
+/*
+ * Opens backend and cache now, not at the first read. -EINVAL URL or option; -EACCES credentials.
+ */
+MUST_CHECK int store_cloud_connect(struct store_cloud *cloud, struct reterr *err);
+
+/* Sets the engine's remote reader and disk limit. */
+void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret);
+
+/* Lives as long as CLOUD. */
+struct remote_reader *store_cloud_reader(struct store_cloud *cloud);
+/* Call once the engine is open. The reader takes segment lengths from it. */
+void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine);
+
+/* Connects, and lends the backend to a subcommand that accesses it directly. */
+MUST_CHECK int store_cloud_remote(struct store_cloud *cloud, struct reterr *err,
+				  struct block_store **ret);
+
+/* As cloud_checksums_find(). Also false while the remote is unreachable. */
+bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
+			  struct hash *ret);
+
+/*
+ * Starts the uploader unless ENGINE is read-only. With durability=cloud it becomes the engine's
+ * durability barrier. -EBADMSG as uploader_start().
+ */
+MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
+				 bool take_back, struct reterr *err);
+
+/* The same for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
+MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
+					const struct uploader_member *member, bool take_over,
+					void (*report)(void *arg, const struct reterr *event),
+					struct reterr *err);
+
+/*
+ * For a clone that was opened as ENGINE_FOLLOWER, instead of an uploader: follows the remote until
+ * store_cloud_stop(). APPLIED gets the options' report_arg, which needs a report callback.
+ */
+MUST_CHECK int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
+					 struct reterr *err);
+
+/*
+ * For a member in either role, once a leader's uploader runs: reads from PEERS (borrowed) before the
+ * remote, and starts to evict if there is a disk_max.
+ */
+MUST_CHECK int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
+				      struct reterr *err);
+/* As cloud_reader_read_cached(). */
+MUST_CHECK int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment,
+				       void *data, size_t size, uint64_t offset, size_t *ret);
+/* As uploader_holds(); 0 without an uploader. */
+uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segment *segment);
+
+/* Stops the uploader and eviction. Backend and cache stay open. */
+void store_cloud_end_upload(struct store_cloud *cloud);
+
+/*
+ * Waits until all durable data is uploaded. Outlasts an outage, but fails if the remote refuses
+ * uploads. -EROFS the store is read-only, fenced or corrupt; -ECANCELED stopped.
+ */
+MUST_CHECK int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err);
+
+/* For the mount. Lives as long as CLOUD. */
+const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
+
+/* Cancels every wait for the remote, and stops the uploader. Accepts NULL; idempotent. */
+void store_cloud_stop(struct store_cloud *cloud);
+/* Accepts NULL. With keep_all, returns the error that kept a block out of the cache. */
+int store_cloud_free(struct store_cloud *cloud);
+
+/* The options of cloud_open() that SETTINGS imply. The strings are borrowed. */
+struct cloud_options store_cloud_backend_options(const struct settings *settings);
+
+/* How a missing file:// directory is treated. */
+enum store_cloud_open_mode {
+	STORE_CLOUD_EXISTING, /* opening fails */
+	STORE_CLOUD_CREATE,
+	STORE_CLOUD_AWAIT, /* requests fail until it appears */
+};
+
+/* Opens only the backend that SETTINGS name. */
+MUST_CHECK int store_cloud_open_remote(const struct settings *settings,
+				       enum store_cloud_open_mode how, struct reterr *err,
+				       struct block_store **ret);
+
+/* Whether the directory PATH holds what `protofs backup` writes, whatever else is there. */
+bool store_cloud_is_backup(const char *path);
+
+#endif

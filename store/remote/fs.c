@@ -1,0 +1,244 @@
+/* The cloud as the mount sees it (struct fs_cloud): status, flush and repair. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/waiting.h"
+#include "engine/engine.h"
+#include "status/cloud.h"
+#include "store/follow/poller.h"
+#include "store/remote/private.h"
+#include "store/remote/properties.h"
+#include "store/remote/stop.h"
+
+enum { FLUSH_SLICE_MS = 200 };
+
+static enum cloud_state state_of(enum uploader_state state)
+{
+	switch (state) {
+	case UPLOADER_IDLE:
+		return CLOUD_IDLE;
+	case UPLOADER_BUSY:
+		return CLOUD_BUSY;
+	case UPLOADER_WAITING:
+		return CLOUD_WAITING;
+	case UPLOADER_PAUSED:
+		return CLOUD_PAUSED;
+	case UPLOADER_FENCED:
+		return CLOUD_FENCED;
+	case UPLOADER_FAILED:
+		break;
+	}
+	return CLOUD_FAILED;
+}
+
+static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret)
+{
+	struct uploader_status status = {0};
+
+	uploader_status(cloud->uploader, &status);
+	ret->state = state_of(status.state);
+	ret->bytes_behind = status.bytes_behind;
+	ret->ms_behind = status.ms_behind;
+	ret->bytes_uploaded = status.bytes_uploaded;
+	ret->blocks_uploaded = status.blocks_uploaded;
+	ret->deltas_uploaded = status.deltas_uploaded;
+	ret->manifests = status.manifests;
+	ret->manifest = status.manifest;
+	ret->root_seq = status.root_seq;
+	ret->in_flight = status.in_flight;
+	ret->segments_removed = status.removed;
+	ret->bytes_removed = status.bytes_removed;
+	ret->retry_ms = status.retry_ms;
+	ret->conditional = status.conditional;
+	ret->error = status.error;
+}
+
+static void fs_status(void *arg, struct cloud_status *ret)
+{
+	struct store_cloud *cloud = arg;
+	const struct settings *settings = cloud->options.settings;
+	struct block_cache_status cache = {0};
+
+	*ret = (struct cloud_status){
+		.durability =
+			option_durability_name(properties_durability(cloud->options.properties)),
+		.state = CLOUD_READING,
+		.encrypted = settings->format.encrypted,
+		.compressed = settings->format.compressed,
+	};
+	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
+	block_store_status(cloud->remote, &ret->remote);
+	corruption_get(&cloud->corruption, &ret->corrupt);
+	ret->conditional = ret->remote.conditional;
+	if (cloud->uploader)
+		add_upload(cloud, ret);
+	if (cloud->poller)
+		poller_status(cloud->poller, ret);
+	cloud_status_detect_outage(ret, clock_now_ms());
+	block_cache_status(cloud->cache, &cache);
+	ret->cache_hits = cache.hits;
+	ret->cache_misses = cache.misses;
+	ret->cache_evictions = cache.evictions;
+	ret->cache_damaged = cache.damaged;
+	ret->cache_blocks = cache.blocks;
+	ret->cache_bytes = cache.bytes;
+	ret->cache_size_max = cache.size_max;
+	ret->cache_read_ahead = cache.read_ahead;
+	ret->cache_from_peers = cache.from_peers;
+}
+
+static uint64_t fs_safe_length(void *arg, const struct uuid *segment)
+{
+	struct store_cloud *cloud = arg;
+	struct engine_segment_info info;
+
+	if (cloud->uploader) {
+		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
+		return keeper->ops->safe_length(keeper, segment);
+	}
+	/* Without an uploader, only inherited segments are known to be in the remote. */
+	struct engine_segment *found = engine_segment_find(cloud->engine, segment);
+	if (!found)
+		return 0;
+	engine_segment_info(cloud->engine, found, &info);
+	return info.inherited ? info.durable : 0;
+}
+
+static uint64_t fs_safe_root(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	struct engine_stats stats;
+
+	if (cloud->uploader) {
+		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
+		return keeper->ops->safe_root(keeper);
+	}
+	engine_stats(cloud->engine, &stats);
+	return stats.clone ? stats.roots_last : 0;
+}
+
+static bool fs_knows(void *arg, const struct uuid *segment)
+{
+	struct store_cloud *cloud = arg;
+	return cloud->uploader && uploader_knows(cloud->uploader, segment);
+}
+
+bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
+			  struct hash *ret)
+{
+	return store_cloud_connect(cloud, NULL) == 0 &&
+	       cloud_checksums_find(&cloud->checksums, cloud->remote, segment, length, ret);
+}
+
+static bool fs_checksum(void *arg, const struct uuid *segment, uint64_t length, struct hash *ret)
+{
+	return store_cloud_checksum(arg, segment, length, ret);
+}
+
+static int flush(struct store_cloud *cloud, uint64_t timeout_ms, const struct remote_caller *caller,
+		 struct reterr *err)
+{
+	if (!cloud->uploader)
+		return reterr_set(err, -EROFS,
+				  "this mount is read-only and uploads nothing to '%s'",
+				  cloud->options.settings->cloud);
+	int r = properties_check_known(cloud->options.properties, err);
+	return r < 0 ? r : uploader_flush(cloud->uploader, timeout_ms, caller, err);
+}
+
+int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err)
+{
+	struct cloud_status status;
+	int r;
+
+	do {
+		r = flush(cloud, FLUSH_SLICE_MS, NULL, err);
+		fs_status(cloud, &status);
+	} while (r == -ETIMEDOUT && status.state != CLOUD_PAUSED && status.state != CLOUD_FAILED);
+	if (r != -ETIMEDOUT)
+		return r;
+	return reterr_set(err, r, "%s", status.error.text[0] ? status.error.text : strerror(-r));
+}
+
+static int fs_flush(void *arg, const struct remote_caller *caller, struct reterr *err)
+{
+	return flush(arg, UINT64_MAX, caller, err);
+}
+
+static int fs_note_gaps(void *arg, const struct uuid *segment, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	return cloud->uploader ? uploader_note_gaps(cloud->uploader, segment, err)
+			       : reterr_set(err, -EROFS, "this mount is read-only");
+}
+
+static int fs_accept_empty(void *arg, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	return cloud->uploader ? uploader_accept_empty(cloud->uploader, err)
+			       : reterr_set(err, -EROFS, "this mount is read-only");
+}
+
+static int fs_warm(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud_reader_warm(cloud->blocks, segment, position, err);
+	return store_cloud_classify_missing(cloud, segment, r, err);
+}
+
+static void fs_stop_waiting(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	if (cloud->uploader) {
+		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
+		keeper->ops->stop(keeper);
+	}
+	if (!cloud->stays_open || !cloud->stays_open(cloud->stays_open_arg))
+		store_cloud_cancel(cloud);
+}
+
+void store_cloud_on_stop(struct store_cloud *cloud, bool (*stays_open)(void *arg), void *arg)
+{
+	cloud->stays_open = stays_open;
+	cloud->stays_open_arg = arg;
+}
+
+void store_cloud_cancel(struct store_cloud *cloud)
+{
+	cloud->reader.ops->stop(&cloud->reader);
+}
+
+struct uploader *store_cloud_uploader(struct store_cloud *cloud)
+{
+	struct uploader *uploader = cloud ? atomic_load(&cloud->uploader) : NULL;
+
+	return uploader && properties_check_known(cloud->options.properties, NULL) == 0 ? uploader
+											: NULL;
+}
+
+const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud)
+{
+	return &cloud->fs;
+}
+
+void store_cloud_init_fs(struct store_cloud *cloud)
+{
+	cloud->fs = (struct fs_cloud){
+		.status = fs_status,
+		.safe_length = fs_safe_length,
+		.safe_root = fs_safe_root,
+		.knows = fs_knows,
+		.sum = fs_checksum,
+		.flush = fs_flush,
+		.note_gaps = fs_note_gaps,
+		.accept_empty = fs_accept_empty,
+		.warm = fs_warm,
+		.stop = fs_stop_waiting,
+		.arg = cloud,
+	};
+}

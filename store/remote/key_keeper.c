@@ -1,0 +1,237 @@
+/*
+ * The thread only reads the bucket. Repairs precede the PUT of a manifest, so only a store that
+ * uploads makes them: before its first manifest, before manifest 1, and after the thread has found
+ * something to repair.
+ */
+#include "store/remote/key_keeper.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <string.h>
+
+#include "base/cond.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/backend/block_wrapper.h"
+#include "cloud/keys/key_audit.h"
+#include "store/config/key_files.h"
+
+enum {
+	PAUSE_MS = 5000,
+	PAUSE_S3_MS = 300000, /* requests cost money there */
+	PAUSE_S3_PROBLEM_MS = 30000,
+	SAMPLE_MAX = 4, /* manifests; one alone may be corrupt */
+};
+
+struct keeper {
+	struct block_wrapper wrapper;
+	const char *store;
+	bool read_only;
+	struct key_id id;
+	pthread_t thread;
+	bool has_thread;
+	atomic_bool repair_due;
+
+	pthread_mutex_t lock; /* of all below; a leaf */
+	pthread_cond_t changed;
+	bool ends;
+	struct key_record record;
+	struct reterr problem;
+	uint64_t repairs; /* a check that overlaps a repair is discarded */
+};
+
+enum { AFTER_REPAIR = 0 };
+
+/* Gets the latest record, which `protofs key` may have saved. Returns a ticket for publish(). */
+static uint64_t recall(struct keeper *keeper, struct key_record *ret)
+{
+	key_files_load(keeper->store, &keeper->id, ret);
+	(void)pthread_mutex_lock(&keeper->lock);
+	if (!key_record_supersedes(ret, &keeper->record))
+		*ret = keeper->record;
+	const uint64_t ticket = keeper->repairs + 1;
+	(void)pthread_mutex_unlock(&keeper->lock);
+	return ticket;
+}
+
+/* TICKET is that of a check, or AFTER_REPAIR. */
+static void publish(struct keeper *keeper, uint64_t ticket, const struct key_audit *audit)
+{
+	struct reterr problem = audit->problem, unsaved = {0};
+
+	if (!keeper->read_only && key_files_save(keeper->store, &audit->record, &unsaved) < 0 &&
+	    problem.code == 0)
+		problem = unsaved;
+	(void)pthread_mutex_lock(&keeper->lock);
+	if (ticket == AFTER_REPAIR || ticket > keeper->repairs) {
+		keeper->record = audit->record;
+		keeper->problem = problem;
+		keeper->repairs += ticket == AFTER_REPAIR;
+		if (ticket != AFTER_REPAIR && key_audit_can_repair(audit))
+			atomic_store(&keeper->repair_due, true);
+	}
+	(void)pthread_mutex_unlock(&keeper->lock);
+}
+
+/* ---- The thread ------------------------------------------------------------------------------- */
+
+/* Returns the pause until the next check. The store below reports a failed request in its status. */
+static uint64_t check(struct keeper *keeper)
+{
+	struct block_store_status status;
+	struct key_record known;
+	struct key_audit audit;
+
+	const uint64_t ticket = recall(keeper, &known);
+	if (key_audit_check(keeper->wrapper.below, &keeper->id, &known, &audit, NULL) < 0)
+		return PAUSE_MS;
+	publish(keeper, ticket, &audit);
+	block_store_status(keeper->wrapper.below, &status);
+	if (strcmp(status.place, "s3") != 0)
+		return PAUSE_MS;
+	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
+}
+
+static void *run(void *arg)
+{
+	struct keeper *keeper = arg;
+
+	for (bool ends = false; !ends;) {
+		const struct timespec until = cond_deadline(check(keeper));
+		(void)pthread_mutex_lock(&keeper->lock);
+		while (!keeper->ends &&
+		       pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until) != ETIMEDOUT)
+			continue;
+		ends = keeper->ends;
+		(void)pthread_mutex_unlock(&keeper->lock);
+	}
+	return NULL;
+}
+
+/* Signals are left to the threads of the command. */
+static int start(struct keeper *keeper)
+{
+	sigset_t all, before;
+
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
+	const int r = -pthread_create(&keeper->thread, NULL, run, keeper);
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	keeper->has_thread = r == 0;
+	return r;
+}
+
+/* ---- The wrapper ------------------------------------------------------------------------------ */
+
+struct sample {
+	struct block_store *remote;
+	unsigned tried, foreign;
+};
+
+static int try_manifest(void *arg, const struct block_object *manifest)
+{
+	struct sample *sample = arg;
+	uint8_t byte;
+	size_t got;
+
+	const int r =
+		block_store_get_range(sample->remote, manifest->text, &byte, 1, 0, &got, NULL);
+	sample->foreign = r == 0 ? 0 : sample->foreign + (r == -EKEYREJECTED);
+	return r == 0 || ++sample->tried == SAMPLE_MAX ? -ERANGE : 0;
+}
+
+/* Returns 1 if the bucket was replaced by one with another key, or with none. */
+static int is_foreign(struct block_store *remote, struct reterr *err)
+{
+	struct sample sample = {.remote = remote};
+	struct reterr cause = {0};
+
+	const int r = block_list_manifests(remote, "", try_manifest, &sample, &cause);
+	if (r < 0 && r != -ERANGE)
+		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
+	return sample.foreign > 0;
+}
+
+/* If the passphrase opens the bucket, a failed repair does not stop the upload. */
+static int repair(struct keeper *keeper, struct reterr *err)
+{
+	struct reterr cause = {0};
+	struct key_record known;
+	struct key_audit audit;
+
+	(void)recall(keeper, &known);
+	int r = key_audit_read(keeper->wrapper.below, &keeper->id, &known, &audit, err);
+	if (r == 0 && key_audit_can_repair(&audit))
+		r = is_foreign(keeper->wrapper.below, err);
+	if (r != 0) /* the uploader reports a foreign bucket */
+		return r < 0 ? r : 0;
+	r = key_audit_repair(keeper->wrapper.below, &audit, &cause);
+	if (r < 0 && !key_ring_has(&audit.ring, &audit.record.object))
+		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
+	publish(keeper, AFTER_REPAIR, &audit);
+	atomic_store(&keeper->repair_due, false);
+	return 0;
+}
+
+static int keeper_around(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
+{
+	struct keeper *keeper = (struct keeper *)wrapper;
+	struct block_key key;
+
+	if (call->method == BLOCK_PUT && block_key_parse(call->key, &key) == 0 &&
+	    key.kind == BLOCK_KEY_ROOT && (key.position == 1 || atomic_load(&keeper->repair_due))) {
+		const int r = repair(keeper, err);
+		if (r < 0) /* the caller would take any other error for one of its manifest */
+			return r == -EACCES || r == -ECANCELED || r == -EKEYREJECTED ? r : -EIO;
+	}
+	return block_wrapper_pass(wrapper, call, err);
+}
+
+static void keeper_status(struct block_wrapper *wrapper, struct block_store_status *status)
+{
+	struct keeper *keeper = (struct keeper *)wrapper;
+
+	(void)pthread_mutex_lock(&keeper->lock);
+	status->key_error = keeper->problem;
+	(void)pthread_mutex_unlock(&keeper->lock);
+}
+
+static void keeper_done(struct block_wrapper *wrapper)
+{
+	struct keeper *keeper = (struct keeper *)wrapper;
+
+	(void)pthread_mutex_lock(&keeper->lock);
+	keeper->ends = true;
+	(void)pthread_cond_broadcast(&keeper->changed);
+	(void)pthread_mutex_unlock(&keeper->lock);
+	block_store_stop(wrapper->below);
+	if (keeper->has_thread)
+		(void)pthread_join(keeper->thread, NULL);
+	(void)pthread_cond_destroy(&keeper->changed);
+	(void)pthread_mutex_destroy(&keeper->lock);
+}
+
+int key_keeper_new(struct block_store *below, const char *store, bool read_only,
+		   const struct bucket_format *format, struct block_store **ret)
+{
+	static const struct block_wrapper_ops ops = {
+		.around = keeper_around, .status = keeper_status, .done = keeper_done};
+	struct keeper *keeper = block_wrapper_new(sizeof(*keeper), &ops, below);
+
+	if (!keeper)
+		return -ENOMEM;
+	keeper->store = store;
+	keeper->read_only = read_only;
+	keeper->id = format->id;
+	keeper->record = format->record;
+	atomic_init(&keeper->repair_due, true);
+	(void)pthread_mutex_init(&keeper->lock, NULL);
+	cond_init_monotonic(&keeper->changed);
+	const int r = start(keeper);
+	if (r < 0)
+		block_store_free(&keeper->wrapper.base);
+	else
+		*ret = &keeper->wrapper.base;
+	return r;
+}

@@ -1,0 +1,61 @@
+/* Shared by the files that implement cloud.h. */
+#ifndef PROTOFS_STORE_REMOTE_PRIVATE_H
+#define PROTOFS_STORE_REMOTE_PRIVATE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include <protofs/remote.h>
+
+#include "cloud/cloud.h"
+#include "fs/fs.h"
+#include "store/adapters/segments.h"
+#include "store/remote/checksums.h"
+#include "store/remote/cloud.h"
+#include "store/remote/corruption.h"
+
+struct store_cloud {
+	struct remote_reader reader; /* for the engine: connects lazily, then forwards to BLOCKS */
+	struct fs_cloud fs;
+	struct store_cloud_options options;
+	char *store; /* an owned copy of options.store */
+
+	pthread_mutex_t connecting; /* serializes connecting, which sends no request */
+	atomic_bool connected;
+	atomic_bool stopping;
+	/* Set once, before `connected`. */
+	struct block_store *remote;
+	struct block_cache *cache;
+	struct remote_reader *blocks;
+
+	bool (*stays_open)(void *arg); /* see cloud_stop.h */
+	void *stays_open_arg;
+
+	struct cloud_checksums checksums;
+	struct corruption corruption;
+
+	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
+	struct store_segments source;
+	struct uploader_member member;
+	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
+	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
+	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
+	struct poller *poller;               /* of a read replica */
+};
+
+/* As store_cloud_open_remote(). Unless PROPERTIES is NULL, each PUT uses their current values. */
+MUST_CHECK int store_cloud_open_live(const struct settings *settings, struct properties *properties,
+				     enum store_cloud_open_mode how, struct reterr *err,
+				     struct block_store **ret);
+
+extern const struct remote_reader_ops store_cloud_reader_ops;
+/*
+ * Maps -ENOENT to -EIO where a missing object does not prove data loss: an empty bucket may be on
+ * the wrong server. Callers would otherwise report corruption or discard the data.
+ */
+int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
+				 struct reterr *err);
+
+void store_cloud_init_fs(struct store_cloud *cloud);
+
+#endif

@@ -1,0 +1,413 @@
+/* Keeps the copies of the properties in step, and applies the values. */
+#include "store/remote/properties.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "cloud/cloud.h"
+#include "cluster/transport/identity.h"
+#include "engine/engine.h"
+#include "fs/fs.h"
+#include "process/log.h"
+#include "store/adapters/barrier_chain.h"
+#include "store/config/effective.h"
+#include "tree/tree.h"
+
+#define ATTRIBUTE "protofs.properties"
+
+struct properties {
+	struct fs_properties fs;
+	const struct settings *settings;
+	char *store; /* NULL: the file is not written */
+	bool is_member, follows;
+	atomic_bool known; /* no copy has newer values */
+	_Atomic(enum option_durability) durability;
+
+	pthread_mutex_t changing;  /* serializes changes, and guards the next five */
+	struct property_file file; /* as last saved */
+	struct engine *engine;
+	struct remote_keeper *majority;
+	struct uploader *uploader;
+	struct barrier_chain both;
+
+	pthread_mutex_t lock;       /* a leaf */
+	struct property_set values; /* written under both locks */
+};
+
+/* ---- Applying the values --------------------------------------------------------------------- */
+
+static struct property_set values_now(struct properties *p)
+{
+	pthread_mutex_lock(&p->lock);
+	const struct property_set values = p->values;
+	pthread_mutex_unlock(&p->lock);
+	return values;
+}
+
+enum option_durability properties_durability(struct properties *p)
+{
+	return atomic_load(&p->durability);
+}
+
+bool properties_run_handover(struct properties *p)
+{
+	const struct property_set values = values_now(p);
+
+	return strcmp(effective_value(p->settings, &values, PROPERTY_RUN_HANDOVER), "no") != 0;
+}
+
+struct cloud_policy properties_policy(struct properties *p)
+{
+	const struct property_set values = values_now(p);
+
+	return effective_policy(p->settings, &values);
+}
+
+static struct remote_keeper *barrier_for(struct properties *p, enum option_durability level)
+{
+	if (level == DURABILITY_CLOUD && p->uploader)
+		return p->majority ? &p->both.keeper : uploader_keeper(p->uploader);
+	return level == DURABILITY_LOCAL ? NULL : p->majority;
+}
+
+static void apply(struct properties *p)
+{
+	const enum option_durability level =
+		effective_durability(p->settings, &p->values, p->is_member);
+	const struct cloud_policy policy = effective_policy(p->settings, &p->values);
+
+	if (p->uploader && atomic_load(&p->known))
+		uploader_set_policy(p->uploader, &policy);
+	if (p->engine)
+		engine_set_keeper(p->engine, barrier_for(p, level));
+	atomic_store(&p->durability, level);
+}
+
+void properties_attach_majority(struct properties *p, struct engine *engine,
+				struct remote_keeper *majority)
+{
+	/* Forwarded requests arrive before the mount has read the tree. */
+	if (properties_durability(p) == DURABILITY_LOCAL)
+		(void)!properties_learn(p, engine, NULL); /* without a bucket, the tree is local */
+	pthread_mutex_lock(&p->changing);
+	p->engine = engine;
+	p->majority = majority;
+	apply(p);
+	pthread_mutex_unlock(&p->changing);
+}
+
+void properties_attach_uploader(struct properties *p, struct engine *engine,
+				struct uploader *uploader)
+{
+	pthread_mutex_lock(&p->changing);
+	p->engine = engine;
+	p->uploader = uploader;
+	if (uploader)
+		barrier_chain_init(&p->both, p->majority, uploader_keeper(uploader));
+	apply(p);
+	pthread_mutex_unlock(&p->changing);
+}
+
+/* ---- The copies ------------------------------------------------------------------------------ */
+
+static int save_file(struct properties *p, struct reterr *err)
+{
+	const struct property_file file = {
+		.exists = true, .values = p->values, .lines = p->settings->saved.lines};
+	const bool same = property_set_equal(&file.values, &p->file.values) &&
+			  property_set_equal(&file.lines, &p->file.lines);
+
+	/* With a bucket, even an empty file saves the next start a look at the tree. */
+	if (!p->store || (same && (p->file.exists || !p->settings->cloud)))
+		return 0;
+	int r = property_file_save(p->store, &file, err);
+	if (r == 0)
+		p->file = file;
+	return r;
+}
+
+static void take_values(struct properties *p, const struct property_set *values)
+{
+	pthread_mutex_lock(&p->lock);
+	p->values = *values;
+	pthread_mutex_unlock(&p->lock);
+	atomic_store(&p->known, true);
+	apply(p);
+}
+
+static int unreachable(struct reterr *err)
+{
+	return reterr_set(err, -EIO,
+			  "the settings are stored with the metadata, which cannot be fetched from "
+			  "the cloud; nothing is uploaded without them");
+}
+
+/* Damage, which the tree reports itself, leaves the other copies to go by. */
+static int read_tree(struct tree *tree, struct property_set *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TREE_XATTR_MAX};
+
+	*ret = (struct property_set){0};
+	int r = tree_getxattr(tree, TREE_SPACE, ATTRIBUTE, &text);
+	if (tree_log_is_unreachable(tree) ||
+	    (r < 0 && r != -ENODATA && r != -EBADMSG && tree_may_wait_for_cloud(tree)))
+		return unreachable(err);
+	struct slice rest = buf_slice(&text);
+	if (r == 0)
+		r = property_set_take(&rest, ret);
+	return r == -ENOMEM ? reterr_set(err, r, "out of memory") : 0;
+}
+
+static int write_tree(struct tree *tree, const struct property_set *values, bool deferred)
+{
+	CLEANUP(buf_done) struct buf text = {.max = PROPERTY_TEXT_MAX};
+
+	int r = property_set_print(values, &text);
+	return r < 0 ? r : tree_set_space_xattr(tree, ATTRIBUTE, buf_slice(&text), deferred);
+}
+
+/*
+ * An option lasts for its mount, unless a later mount or command without it would do harm: delete
+ * history, or store objects in another way.
+ */
+static void keep_options(const struct settings *settings, struct property_set *values)
+{
+	for (enum property_id id = 0; id < PROPERTY_COUNT; id++) {
+		const struct property *option = &settings->options.of[id];
+		struct property *stored = &values->of[id];
+
+		if (!effective_is_option(settings, values, id))
+			continue;
+		if (property_is_retention(id)
+			    ? property_ms(id, option->value) > property_ms(id, stored->value)
+			    : id >= PROPERTY_SSE && stored->stamp == PROPERTY_ABSENT)
+			property_change(stored, option->value, option->stamp);
+	}
+}
+
+/* Whether VALUES have a change that STORED lack. */
+static bool has_change(const struct property_set *values, const struct property_set *stored)
+{
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (values->of[i].stamp > PROPERTY_UNDATED &&
+		    values->of[i].stamp > stored->of[i].stamp)
+			return true;
+	return false;
+}
+
+/* A copy that cannot be written, as on a full disk, is written by a later call. */
+static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *err)
+{
+	struct properties *p = arg;
+	struct property_set stored;
+	struct reterr why = {0};
+
+	int r = read_tree(tree, &stored, err);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&p->changing);
+	struct property_set values = p->values;
+	property_set_merge(&values, &stored);
+	if (writes)
+		keep_options(p->settings, &values);
+	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
+	take_values(p, &values);
+	if ((is_news || writes) && save_file(p, &why) < 0)
+		log_info("%s", why.text);
+	/* The first transaction would end a restore through wal/in/. */
+	if (writes && !property_set_equal(&values, &stored))
+		r = write_tree(tree, &values,
+			       !tree_has_own_log(tree) || !has_change(&values, &stored));
+	pthread_mutex_unlock(&p->changing);
+	if (r < 0 && r != -EROFS)
+		log_warning("changed settings apply only on this machine until its next mount: %s",
+			    strerror(-r));
+	return 0;
+}
+
+int properties_learn(struct properties *p, struct engine *engine, struct reterr *err)
+{
+	const struct tree_options options = {.no_flusher = true,
+					     .assume_data = true,
+					     .follows = p->follows,
+					     .member = p->follows || p->is_member};
+	struct tree *tree;
+
+	if (atomic_load(&p->known))
+		return 0;
+	int r = tree_open(engine, &options, err, &tree);
+	if (r < 0)
+		return r;
+	r = reconcile(p, tree, false, err);
+	(void)!tree_close(tree, NULL); /* it was only read */
+	return r;
+}
+
+int properties_inherit(struct properties *p, struct engine *engine,
+		       const struct cloud_policy *policy, struct reterr *err)
+{
+	struct property_set inherited;
+
+	int r = property_set_of_policy(policy, &inherited, err);
+	if (r == 0)
+		r = properties_learn(p, engine, err);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&p->changing);
+	struct property_set values = p->values;
+	property_set_fill(&values, &inherited);
+	take_values(p, &values);
+	r = save_file(p, err);
+	pthread_mutex_unlock(&p->changing);
+	return r;
+}
+
+int properties_check_known(struct properties *p, struct reterr *err)
+{
+	return atomic_load(&p->known) ? 0 : unreachable(err);
+}
+
+/* ---- struct fs_properties -------------------------------------------------------------------- */
+
+static int parse_changes(const char *text, struct property_set *ret, struct reterr *err)
+{
+	char line[FS_PROPERTIES_TEXT_MAX];
+	int r = 0;
+
+	while (r == 0 && *text) {
+		const size_t length = strcspn(text, "\r\n");
+		(void)snprintf(line, sizeof(line), "%.*s", (int)length, text);
+		r = property_set_assign(ret, line, err);
+		text += length + strspn(text + length, "\r\n");
+	}
+	return r;
+}
+
+static int change_locked(struct properties *p, struct tree *tree,
+			 const struct property_set *changes, struct reterr *err)
+{
+	struct property_set values = p->values;
+
+	for (size_t i = 0; i < PROPERTY_COUNT; i++) {
+		const uint64_t now_ms = clock_wall_ns() / 1000000;
+		const uint64_t given_ms = p->settings->options.of[i].stamp;
+		if (changes->of[i].stamp)
+			property_change(&values.of[i], changes->of[i].value,
+					now_ms > given_ms ? now_ms : given_ms);
+	}
+	int r = effective_check(p->settings, &values, changes, p->is_member, err);
+	if (r < 0)
+		return r;
+	r = write_tree(tree, &values, false);
+	if (r < 0)
+		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
+	take_values(p, &values);
+	return save_file(p, err);
+}
+
+static int change(void *arg, struct tree *tree, const char *text, struct reterr *err)
+{
+	struct properties *p = arg;
+	struct property_set changes = {0};
+
+	int r = parse_changes(text, &changes, err);
+	if (r == 0)
+		r = reconcile(p, tree, false, err);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&p->changing);
+	r = change_locked(p, tree, &changes, err);
+	pthread_mutex_unlock(&p->changing);
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
+		if (changes.of[id].stamp)
+			log_info("%s is set to %s", property_name(id),
+				 *changes.of[id].value ? changes.of[id].value : "its default");
+	return r;
+}
+
+static int describe(void *arg, struct tree *tree, struct buf *out, struct reterr *err)
+{
+	struct properties *p = arg;
+
+	int r = reconcile(p, tree, false, err);
+	if (r < 0)
+		return r;
+	const struct property_set values = values_now(p);
+	return effective_describe(p->settings, &values, p->is_member, out);
+}
+
+static uint64_t duration_ms(const struct properties *p, const struct property_set *values,
+			    enum property_id id)
+{
+	return property_ms(id, effective_value(p->settings, values, id));
+}
+
+static struct fs_schedule schedule(void *arg)
+{
+	struct properties *p = arg;
+
+	if (!atomic_load(&p->known))
+		return (struct fs_schedule){0};
+	const struct property_set values = values_now(p);
+	return (struct fs_schedule){
+		.interval_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_INTERVAL),
+		.keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_KEEP),
+	};
+}
+
+const struct fs_properties *properties_fs(struct properties *p)
+{
+	return &p->fs;
+}
+
+/* ---- Lifecycle ------------------------------------------------------------------------------- */
+
+int properties_new(const char *store, const struct settings *settings,
+		   const struct engine_options *options, struct properties **ret)
+{
+	const bool saves = store && !options->read_only;
+	struct properties *p = calloc(1, sizeof(*p));
+	char *path = saves ? strdup(store) : NULL;
+
+	if (!p || (saves && !path)) {
+		free(path);
+		free(p);
+		return -ENOMEM;
+	}
+	p->fs = (struct fs_properties){.reconcile = reconcile,
+				       .describe = describe,
+				       .change = change,
+				       .schedule = schedule,
+				       .arg = p};
+	p->settings = settings;
+	p->store = path;
+	p->is_member = store && identity_exists(store);
+	p->follows = options->member == ENGINE_FOLLOWER;
+	if (store) /* an earlier role may have written it since SETTINGS were loaded */
+		property_file_load(store, &p->file);
+	p->values = settings->saved.values;
+	property_set_merge(&p->values, &p->file.values);
+	atomic_init(&p->known,
+		    p->file.exists && !p->is_member && !p->follows && !options->take_over);
+	pthread_mutex_init(&p->changing, NULL);
+	pthread_mutex_init(&p->lock, NULL);
+	apply(p);
+	*ret = p;
+	return 0;
+}
+
+void properties_free(struct properties *p)
+{
+	if (!p)
+		return;
+	pthread_mutex_destroy(&p->lock);
+	pthread_mutex_destroy(&p->changing);
+	free(p->store);
+	free(p);
+}

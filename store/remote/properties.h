@@ -1,0 +1,55 @@
+/*
+ * The properties of an open store. They have three copies:
+ *
+ *    an attribute of the tree   reaches followers, clones and backups, and survives a rollback
+ *    STORE/properties           is read before the tree opens (config/property_file.h)
+ *    each manifest              has those of the upload, for a filesystem that has no tree yet
+ *
+ * This object merges the copies, and applies the result to the uploader and to fsync. Only a
+ * standalone owner can trust its file. Every other store reads the tree before it uploads.
+ *
+ * Thread-safe, but for the functions that attach and detach.
+ */
+#ifndef PROTOFS_STORE_REMOTE_PROPERTIES_H
+#define PROTOFS_STORE_REMOTE_PROPERTIES_H
+
+#include "store/config/settings.h"
+
+struct cloud_storage;
+struct engine;
+struct engine_options;
+struct fs_properties;
+struct properties;
+struct remote_keeper;
+struct tree;
+struct uploader;
+
+/* STORE is NULL for mem:. SETTINGS is borrowed. OPTIONS are those of the engine. -ENOMEM. */
+MUST_CHECK int properties_new(const char *store, const struct settings *settings,
+			      const struct engine_options *options, struct properties **ret);
+void properties_free(struct properties *properties); /* accepts NULL */
+
+/* Unless the values are known, reads them from the tree in ENGINE. -EIO it is unreachable. */
+MUST_CHECK int properties_learn(struct properties *properties, struct engine *engine,
+				struct reterr *err);
+/* The same for a clone that is about to take over from an owner with POLICY. */
+MUST_CHECK int properties_inherit(struct properties *properties, struct engine *engine,
+				  const struct cloud_policy *policy, struct reterr *err);
+/* -EIO the values are not known, so nothing is uploaded. */
+MUST_CHECK int properties_check_known(struct properties *properties, struct reterr *err);
+
+/* From now on, fsync on ENGINE waits for what the durability demands. MAJORITY is borrowed. */
+void properties_attach_majority(struct properties *properties, struct engine *engine,
+				struct remote_keeper *majority);
+/* Likewise. UPLOADER was started held, and is released once the values are known. NULL detaches it. */
+void properties_attach_uploader(struct properties *properties, struct engine *engine,
+				struct uploader *uploader);
+
+enum option_durability properties_durability(struct properties *properties);
+bool properties_run_handover(struct properties *properties);
+struct cloud_policy properties_policy(struct properties *properties);
+
+/* For the mount, and for commands that open the tree. Lives as long as PROPERTIES. */
+const struct fs_properties *properties_fs(struct properties *properties);
+
+#endif

@@ -1,0 +1,90 @@
+/* The engine's remote reader: connects on first use, and explains missing objects. */
+#include <errno.h>
+
+#include "base/waiting.h"
+#include "store/remote/private.h"
+
+static struct store_cloud *cloud_of(struct remote_reader *reader)
+{
+	return (struct store_cloud *)reader;
+}
+
+int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
+				 struct reterr *err)
+{
+	struct reterr why = {0};
+
+	if (r != -ENOENT || !cloud->options.in_cloud)
+		return r;
+	if (cloud_check_remote(cloud->remote, &why) == -ENOMEDIUM)
+		return reterr_set(err, -EIO, "%s", why.text);
+	if (cloud_is_removed(cloud->remote, segment))
+		return reterr_set(
+			err, -EIO,
+			"the store that uploads there has removed these bytes since this "
+			"clone was made or updated: `protofs mount -o follow` keeps it up to date");
+	return r;
+}
+
+static int reader_read(struct remote_reader *reader, const struct uuid *segment, void *data,
+		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud->blocks->ops->read(cloud->blocks, segment, data, size, offset, ret, err);
+	corruption_note(&cloud->corruption, segment, offset, size, r, err);
+	return store_cloud_classify_missing(cloud, segment, r, err);
+}
+
+static int reader_read_unverified(struct remote_reader *reader, const struct uuid *segment,
+				  void *data, size_t size, uint64_t offset, size_t *ret,
+				  struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud->blocks->ops->read_unverified(cloud->blocks, segment, data, size, offset,
+							ret, err);
+	return store_cloud_classify_missing(cloud, segment, r, err);
+}
+
+static int reader_frame_before(struct remote_reader *reader, const struct uuid *segment,
+			       uint64_t offset, uint64_t *ret, struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	return r < 0 ? r
+		     : cloud->blocks->ops->frame_before(cloud->blocks, segment, offset, ret, err);
+}
+
+/* Stops the backend first, so that a hung fetch releases the readers that wait for it. */
+static void reader_stop(struct remote_reader *reader)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+
+	atomic_store(&cloud->stopping, true);
+	(void)pthread_mutex_lock(&cloud->connecting);
+	bool connected = atomic_load(&cloud->connected);
+	(void)pthread_mutex_unlock(&cloud->connecting);
+	if (!connected)
+		return;
+	block_store_stop(cloud->remote);
+	block_cache_stop(cloud->cache);
+	cloud->blocks->ops->stop(cloud->blocks);
+}
+
+const struct remote_reader_ops store_cloud_reader_ops = {
+	.read = reader_read,
+	.frame_before = reader_frame_before,
+	.stop = reader_stop,
+	.read_unverified = reader_read_unverified,
+};
+
+struct remote_reader *store_cloud_reader(struct store_cloud *cloud)
+{
+	return &cloud->reader;
+}

@@ -1,0 +1,177 @@
+/* Which segments a collection of atoms keeps, also when clients act in the middle of it. */
+#include <check.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/le.h"
+#include "engine/disk.h"
+#include "fs/collect/atoms.h"
+
+static struct disk *disk;
+static struct engine *e;
+static struct engine_segment *first, *second; /* old and unreachable */
+static struct collection run;
+
+static void append(struct engine_segment *segment, const char *json)
+{
+	char frame[256] = {[ENGINE_FRAME_HEADER_SIZE - 1] = ENGINE_FORMAT_JSON};
+	const struct iovec iov = {frame, ENGINE_FRAME_HEADER_SIZE + strlen(json)};
+
+	store_le64((uint8_t *)frame, strlen(json));
+	memcpy(frame + ENGINE_FRAME_HEADER_SIZE, json, strlen(json) + 1);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+}
+
+static struct engine_segment *segment_with(const char *json)
+{
+	struct engine_segment *segment;
+	struct uuid uuid;
+
+	ck_assert_int_eq(uuid_random(&uuid), 0);
+	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
+	append(segment, json);
+	return segment;
+}
+
+static struct engine_segment *pointing_to(const struct engine_segment *target, const char *offset)
+{
+	char json[200], uuid[UUID_TEXT_LENGTH + 1];
+
+	(void)snprintf(
+		json, sizeof(json),
+		"[NaN, {\"offset\": %s, \"x\": {\"offset\": 7}, \"transaction_id\": \"%s\"}]",
+		offset, uuid_format(engine_segment_uuid(target), uuid));
+	return segment_with(json);
+}
+
+static int publish(const struct engine_segment *segment)
+{
+	const struct engine_pointer pointer = {*engine_segment_uuid(segment), 0};
+	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, NULL);
+}
+
+static bool exists(const struct engine_segment *segment)
+{
+	return engine_segment_find(e, engine_segment_uuid(segment)) != NULL;
+}
+
+static int collect(void)
+{
+	struct reterr err = {0};
+	return collect_atoms(&run, &err);
+}
+
+static void setup(void)
+{
+	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
+	ck_assert_int_eq(
+		engine_format(disk, &(struct engine_format_options){.block_size = 64 << 10}, NULL),
+		0);
+	ck_assert_int_eq(engine_open(disk, &(struct engine_options){.strict_root = true}, NULL, &e),
+			 0);
+	first = segment_with("1");
+	second = segment_with("2");
+	ck_assert_int_eq(publish(segment_with("3")), 0);
+	run = (struct collection){.engine = e};
+}
+
+static void teardown(void)
+{
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+	disk_free(disk);
+}
+
+enum action { NOTHING, PUBLISH, APPEND, OPEN, ACTIONS };
+
+static void act(void *arg, const struct engine_segment_info *removed)
+{
+	const int *action = arg;
+
+	(void)removed;
+	if (*action == PUBLISH)
+		ck_assert_int_eq(publish(pointing_to(second, "0")), 0);
+	if (*action == APPEND)
+		append(second, "4");
+	if (*action == OPEN)
+		engine_writer_add(e, second);
+}
+
+START_TEST(a_victim_that_a_client_uses_meanwhile_stays)
+{
+	int action = _i;
+
+	run.removed = act;
+	run.arg = &action;
+	ck_assert_int_eq(collect(), 0);
+	run.arg = NULL;
+	ck_assert(!exists(first));
+	ck_assert(exists(second) == (action != NOTHING));
+	if (action == OPEN)
+		engine_writer_drop(e, second);
+}
+
+static int publish_too_late(void *arg, const struct engine_segment *segment)
+{
+	(void)arg;
+	ck_assert_int_eq(publish(segment), -ENODATA);
+	return 1;
+}
+
+START_TEST(no_root_points_into_a_segment_during_its_last_check)
+{
+	ck_assert_int_eq(
+		engine_segment_remove_unreached(e, first, UINT64_MAX, publish_too_late, NULL), 1);
+	ck_assert_int_eq(publish(first), 0);
+}
+
+START_TEST(unpublished_atoms_stay)
+{
+	struct engine_segment *copied = segment_with("4");
+
+	engine_segment_set_time(e, copied, 1);
+	append(second, "5");
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second) && exists(copied));
+	ck_assert_uint_eq(run.result.deferred_segments, 2);
+}
+
+START_TEST(running_clients_get_a_grace_period)
+{
+	engine_writer_add(e, second);
+	ck_assert_int_eq(collect(), -EBUSY);
+	ck_assert(exists(first));
+	run.options.force = true;
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
+	engine_writer_drop(e, second);
+}
+
+static const char *const bad_offsets[] = {"oops", "-1", "0.5", "1", "1000", "274877906944"};
+
+START_TEST(an_atom_with_unknown_pointers_ends_the_run)
+{
+	ck_assert_int_eq(publish(pointing_to(second, bad_offsets[_i])), 0);
+	ck_assert_int_eq(collect(), -EBADMSG);
+	ck_assert(exists(first) && exists(second));
+}
+
+int main(void)
+{
+	Suite *suite = suite_create("collect: atoms");
+	TCase *tcase = tcase_create("atoms");
+
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_loop_test(tcase, a_victim_that_a_client_uses_meanwhile_stays, 0, ACTIONS);
+	tcase_add_test(tcase, no_root_points_into_a_segment_during_its_last_check);
+	tcase_add_test(tcase, unpublished_atoms_stay);
+	tcase_add_test(tcase, running_clients_get_a_grace_period);
+	tcase_add_loop_test(tcase, an_atom_with_unknown_pointers_ends_the_run, 0,
+			    ARRAY_SIZE(bad_offsets));
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_NORMAL);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

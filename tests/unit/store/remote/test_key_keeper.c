@@ -1,0 +1,79 @@
+/* When the keeper puts a key object. */
+#include <check.h>
+#include <stdlib.h>
+
+#include "cloud/backend/block_key.h"
+#include "cloud/cloud.h"
+#include "cloud/keys/key_ring.h"
+#include "store/remote/key_keeper.h"
+
+static struct bucket_format format = {.record.state = KEY_RECORD_CURRENT};
+static struct block_store *store;
+
+static size_t key_objects_after_put(enum block_key_kind kind, uint64_t number)
+{
+	char name[BLOCK_KEY_MAX + 1];
+	struct key_ring ring;
+
+	(void)block_key_format(&(struct block_key){.kind = kind, .position = number}, name);
+	ck_assert_int_eq(block_store_put(store, name, "x", 1, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(key_ring_read(store, &format.id, &ring, NULL), 0);
+	return ring.count;
+}
+
+static void setup(void)
+{
+	const struct slice passphrase = {.data = (const uint8_t *)"x", .size = 1};
+
+	ck_assert_int_eq(key_object_wrap(&format.key, passphrase, KEY_COST_MIN, false,
+					 &format.record.object),
+			 0);
+	format.id = format.record.object.id;
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &store), 0);
+}
+
+START_TEST(no_manifest_is_put_without_a_key_object)
+{
+	ck_assert_int_eq(key_keeper_new(store, "", true, &format, &store), 0);
+	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
+	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 7), 1);
+	/* An emptied bucket begins again at manifest 1. */
+	ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 1), 1);
+	block_store_free(store);
+}
+END_TEST
+
+START_TEST(a_foreign_bucket_gets_no_key_object)
+{
+	static const char plain[] = "{\"version\":1,\"of\":\"another filesystem\"}";
+	char name[BLOCK_KEY_MAX + 1];
+	struct block_store *bucket = store;
+
+	ck_assert_int_eq(
+		block_store_codec_new(store, &(struct codec_options){.encrypt = true}, &store), 0);
+	ck_assert_int_eq(key_keeper_new(store, "", true, &format, &store), 0);
+	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
+	ck_assert_int_eq(block_store_put(bucket, block_key_of_manifest(1, name), plain,
+					 sizeof(plain) - 1, BLOCK_NO_FRAME, NULL),
+			 0);
+	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 7), 0);
+	block_store_free(store);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("key_keeper");
+	TCase *tcase = tcase_create("key_keeper");
+	tcase_set_timeout(tcase, 120);
+	tcase_add_checked_fixture(tcase, setup, NULL);
+	tcase_add_test(tcase, a_foreign_bucket_gets_no_key_object);
+	tcase_add_test(tcase, no_manifest_is_put_without_a_key_object);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_NORMAL);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
