@@ -63,6 +63,7 @@ run_suites() {
 	if [[ -n $obstacle ]]; then
 		for name in $(suites "$@" | grep -E "$mounting"); do
 			outcomes+=("skipped:$1/$name:$obstacle")
+			[[ -z ${PROTOFS_TEST_SHORT-} ]] || touch "$deferred/$name"
 		done
 		set -- "$@" -E "$mounting"
 		[[ -n $(suites "$@") ]] || return 0
@@ -141,6 +142,13 @@ test_one() {
 	if [[ $name =~ ^(unit|crash)\. ]] && (($# > 0)); then
 		export CK_RUN_CASE=$1
 		shift
+	elif [[ $name =~ ^(e2e\.|build\.interfaces) ]] && (($# > 0)); then
+		local cases=$*
+		case $1 in
+		-l) set -- --collect-only -qq ;;
+		-*) ;; # options of pytest
+		*) set -- -k "${cases// / or }" ;;
+		esac
 	fi
 	local command
 	mapfile -t command < <(ctest --test-dir "build/$preset" --show-only=json-v1 | jq -r --arg name "$name" \

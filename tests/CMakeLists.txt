@@ -159,6 +159,9 @@ set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 set(long atoms_in backup_restore cli client_kill9 cloud_file cluster cluster_faults cluster_pause containers damage
 	earlier_versions encryption kill9_rounds model mutation power sim system tools tree)
 
+# Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
+set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)
+
 # protofs_script(<label> <name> <labels> <command>...)
 function(protofs_script label name labels)
 	protofs_test(${label}.${name} LABELS ${labels}
@@ -185,7 +188,7 @@ function(protofs_scripts directory label)
 			list(APPEND labels sanitized)
 		endif()
 		if(extension STREQUAL ".py")
-			set(command ${Python3_EXECUTABLE} -B "${script}")
+			set(command ${pytest} "${script}")
 		else()
 			set(command bash "${script}")
 		endif()
@@ -290,8 +293,7 @@ if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
 	protofs_test(build.abi LABELS build
 		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"
 			${CMAKE_C_COMPILER} $<TARGET_FILE:protofs_engine_shared>)
-	protofs_script(build interfaces build
-		${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
+	protofs_script(build interfaces build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
 	protofs_test(build.install LABELS build
 		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/install.sh" ${CMAKE_COMMAND} "${CMAKE_BINARY_DIR}")
 	protofs_test(build.consumer LABELS build

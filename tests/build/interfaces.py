@@ -123,22 +123,19 @@ def output_names():
     return store_names() | failed_upload_names() | (cluster_names() if "cluster" in commands() else set())
 
 
-@test
-def released_flags_are_accepted():
+def test_released_flags_are_accepted():
     for invented in ("flag fsck --invented", "flag fsck --invented=", "flag fsck --deep=", "flag invented -q"):
         check(not is_accepted(invented), f"{invented} passes")
     check_eq([line for line in sorted(recorded("flag")) if not is_accepted(line)], [], "rejected flags")
 
 
-@test
-def released_json_keys_metrics_and_control_files_exist():
+def test_released_json_keys_metrics_and_control_files_exist():
     missing = (recorded("json") | recorded("metric") | recorded("file")) - output_names()
     check(not missing, "missing:\n" + "\n".join(sorted(missing)))
 
 
-if sys.argv[1:] == ["--record"]:
+if __name__ == "__main__":
+    check_eq(sys.argv[1:], ["--record"], "the arguments")
     guard(600)
     lines = {*read_text(RECORD).splitlines(), *documented_flags(), *output_names()}
     write(RECORD, "".join(f"{line}\n" for line in sorted(lines)).encode())
-else:
-    main()

@@ -6,7 +6,7 @@ The mutations are the tables of the *.toml files in this folder:
     [NAME]
     fault = "what goes wrong"
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
-    case = "order"                      # optional for a unit test
+    case = "order"                      # optional for a unit test; an end-to-end case without its "test_"
     [[NAME.edits]]
     file = "engine/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -36,8 +36,8 @@ HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 TIMEOUT_S = 900
 STRING_OR_COMMENT = re.compile(r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/""", re.S)
-# A failed case, in the words of check's TAP log or of the end-to-end tests. A case that timed out has detected nothing.
-FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAIL  ).*\n", re.M)
+# A failed case, in the words of check's TAP log or of pytest's summary. A case that timed out has detected nothing.
+FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAILED \S+::).*\n", re.M)
 
 
 class Undetected(Exception):
@@ -71,7 +71,7 @@ class Mutation:
     def validate(self) -> None:
         self.sources()
         test = TOP / "tests" / (self.test if self.mounts else f"{self.test}.c")
-        if not test.exists() or not re.search(rf"\b{self.case}\b", test.read_text()):
+        if not test.exists() or not re.search(rf"def test_{self.case}\(" if self.mounts else rf"\b{self.case}\b", test.read_text()):
             raise Undetected(f"there is no test {self.test} {self.case}")
 
     def build(self, build: Path, scratch: Path) -> Path:
@@ -97,9 +97,8 @@ class Mutation:
         with tempfile.TemporaryDirectory(prefix="protofs-mutant-", ignore_cleanup_errors=True) as scratch:
             program = str(self.build(build, Path(scratch)))
             if self.mounts:
-                return first_failure([sys.executable, "-B", str(TOP / "tests" / self.test), self.case], scratch, {
-                    "PROTOFS": program, "FAILFS": str(build / "tests/e2e/failfs"), "PYTHONPATH": str(TOP / "tests/e2e/lib"),
-                    "PROTOFS_BUILD": str(build)})
+                return first_failure(["/usr/bin/python3", "-B", "-m", "pytest", f"{TOP}/tests/{self.test}::test_{self.case}"], scratch,
+                                     {"PROTOFS": program, "PROTOFS_BUILD": str(build), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
             env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch,
                    "PROTOFS_TEST_LONG": "1"}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))

@@ -29,7 +29,7 @@ def in_process(report, seconds, count, first=0):
 
 def main(report):
     lib.rng.seed(report.seed)
-    lib._watchdog(3 * report.seconds_left() + lib.TIMEOUT)
+    lib.watchdog(3 * report.seconds_left() + lib.TIMEOUT)
     seconds = report.seconds_left()
     in_process(report, seconds // 8, 400)
     with lib.temporary_dir() as base:

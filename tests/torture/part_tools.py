@@ -516,7 +516,8 @@ def run_scripts(report):
     """Runs scripts of ./dev test with larger data."""
     for name in ("posix/test_tools", "recovery/test_backup_restore", "atoms/test_atoms_in"):
         env = {**os.environ, "SIZE_MB": "1000", "SEED": str(report.seed), "TEST_TIMEOUT": "1200"}
-        done = subprocess.run([sys.executable, "-B", E2E / f"{name}.py"], env=env, capture_output=True, text=True, check=False)
+        done = subprocess.run(["/usr/bin/python3", "-B", "-m", "pytest", E2E / f"{name}.py"],
+                              env=env, capture_output=True, text=True, check=False)
         if done.returncode not in (0, part.SKIPPED):
             report.fail(f"tests/e2e/{name}.py, SEED={report.seed}: ended with {done.returncode}\n{done.stdout[-3000:]}")
         report.tried("scripts of tests/e2e with more bytes")

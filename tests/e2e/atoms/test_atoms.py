@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """atoms/: every frame a file, as payload, JSON and frame; extended attributes; what may be cached and what not."""
 import base64
 
@@ -35,8 +34,7 @@ def xattr(path, name):
     return os.getxattr(path, f"user.protofs.{name}").decode()
 
 
-@test
-def frames_are_files():
+def test_frames_are_files():
     with Store() as store, store.mount() as mnt:
         payloads = [b"", b"x", random_bytes(1000), random_bytes(3 * MIB + 7), b"last"]
         frames = [frame(p) for p in payloads]
@@ -56,8 +54,7 @@ def frames_are_files():
         check_eq(read(mnt / f"atoms/{segment}/{offsets[3]}"), payloads[3], "payload after a remount")
 
 
-@test
-def names_that_are_no_atoms():
+def test_names_that_are_no_atoms():
     with Store() as store, store.mount() as mnt:
         segment, offsets = write_segment(mnt, [frame(b"abc"), frame(b"defg")])
         top = mnt / f"atoms/{segment}"
@@ -71,8 +68,7 @@ def names_that_are_no_atoms():
             check_errno(errno.ENOENT, f"atoms/{name}", os.stat, mnt / f"atoms/{name}")
 
 
-@test
-def atoms_appear_as_they_are_written():
+def test_atoms_appear_as_they_are_written():
     """No negative entry and no stale size hides what a client appends."""
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -93,8 +89,7 @@ def atoms_appear_as_they_are_written():
                 seal(mnt)
 
 
-@test
-def only_whole_frames_are_atoms():
+def test_only_whole_frames_are_atoms():
     with Store() as store, store.mount() as mnt:
         segment, _ = write_segment(mnt, [frame(b"good"), b"\xff" * 40])
         check_eq(atoms_of(mnt, segment), [0], "atoms before a bad header")
@@ -102,8 +97,7 @@ def only_whole_frames_are_atoms():
         check_eq(len(read(mnt / f"wal/{segment}")), 53, "all bytes are there nevertheless")
 
 
-@test
-def json_views():
+def test_json_views():
     with Store() as store, store.mount() as mnt:
         frames = [json_frame(v) for v in VALUES] + [msgpack_frame(v) for v in VALUES]
         segment, offsets = write_segment(mnt, frames)
@@ -119,8 +113,7 @@ def json_views():
         check_eq(len(os.listdir(mnt / f"atoms/{segment}")), len(frames), "only payloads are listed")
 
 
-@test
-def numbers_are_verbatim():
+def test_numbers_are_verbatim():
     text = b'[1.10, 1E400, -0.0, 123456789012345678901234567890, 0.1e-7, "\\u00e9\\/"]'
     with Store() as store, store.mount() as mnt:
         segment, _ = write_segment(mnt, [frame(text, JSON)])
@@ -128,8 +121,7 @@ def numbers_are_verbatim():
         check_eq(shown.split(), text.decode().replace("[", "[ ").replace("]", " ]").split(), "tokens")
 
 
-@test
-def what_json_cannot_say():
+def test_what_json_cannot_say():
     value = {"bin": b"\x00\xff", 5: "int key", True: float("inf"), "nan": float("nan"),
              "ext": msgpack.ExtType(7, b"data"), "float": 1.0}
     packed = msgpack.packb(value, strict_types=False)
@@ -144,8 +136,7 @@ def what_json_cannot_say():
                  {"format": 0x87, "data": base64.b64encode(b"x").decode()}, "a format of ours")
 
 
-@test
-def json_that_is_none():
+def test_json_that_is_none():
     cases = [(b'{"a": [1,', JSON), (b"", JSON), (b"\xc1", MSGPACK), (b"\xdd\xff\xff\xff\xff", MSGPACK),
              (b"\x93\x01", MSGPACK), (b"nul", JSON), (b'"\xff"', JSON)]
     with Store() as store, store.mount() as mnt:
@@ -156,8 +147,7 @@ def json_that_is_none():
             check_eq(read(mnt / f"atoms/{segment}/{offset}"), payload, "the payload is there all the same")
 
 
-@test
-def limits_of_the_json_view():
+def test_limits_of_the_json_view():
     deep = b"[" * 129 + b"]" * 129
     wide = b"\x91" * 60 + b"\xdd\x00\xc0\x00\x00" + b"\x00" * 0xC00000
     big = b'"' + b"a" * (16 * MIB - 2) + b'"'
@@ -170,8 +160,7 @@ def limits_of_the_json_view():
         check_eq(json.loads(read(mnt / f"atoms/{segment}/{offsets[4]}.json")), json.loads(deep[1:-1]), "depth 128")
 
 
-@test
-def writes_are_refused():
+def test_writes_are_refused():
     with Store() as store, store.mount() as mnt:
         segment, _ = write_segment(mnt, [frame(b"abc")])
         top = mnt / f"atoms/{segment}"
@@ -194,8 +183,7 @@ def writes_are_refused():
         check_eq(read(f"{top}/0"), b"abc", "the atom")
 
 
-@test
-def extended_attributes():
+def test_extended_attributes():
     payloads = [(b"raw", RAW), (b'{"a":1}', JSON), (msgpack.packb([1]), MSGPACK), (b"?", 0x42)]
     with Store() as store, store.mount() as mnt:
         segment, offsets = write_segment(mnt, [frame(p, f) for p, f in payloads])
@@ -225,8 +213,7 @@ def extended_attributes():
             check_in('user.protofs.format="raw"', run(["getfattr", "-d", path]).out, "getfattr -d")
 
 
-@test
-def durable_grows_with_the_commit():
+def test_durable_grows_with_the_commit():
     with Store() as store, store.mount("flush_interval=60000") as mnt:
         segment = new_uuid()
         append(mnt / f"space/{segment}", frame(b"one"))
@@ -236,8 +223,7 @@ def durable_grows_with_the_commit():
         check_eq(xattr(mnt / f"atoms/{segment}/12", "durable"), "local=12 quorum=0 cloud=0", "after it")
 
 
-@test
-def standard_tools():
+def test_standard_tools():
     with Store() as store, store.mount() as mnt, temporary_dir() as out:
         payloads = [words(rng.randrange(5000)) for _ in range(300)]
         segment, offsets = write_segment(mnt, [frame(p) for p in payloads])
@@ -255,8 +241,7 @@ def standard_tools():
                  str(payloads[0].count(b"\n") + (payloads[0][-1:] not in (b"", b"\n"))), "grep -c")
 
 
-@test
-def concurrent_listing_and_growth():
+def test_concurrent_listing_and_growth():
     """A listing that runs while atoms are appended shows each atom once, and omits none that existed before."""
     with Store() as store, store.mount() as mnt:
         segment, offsets = write_segment(mnt, [frame(b"x" * 20) for _ in range(20000)])
@@ -271,8 +256,7 @@ def concurrent_listing_and_growth():
         check_eq(fd_names, sorted(fd_names), "in the order of the stream")
 
 
-@test
-def a_million_atoms_cost_no_memory():
+def test_a_million_atoms_cost_no_memory():
     count = 1_000_000
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -292,8 +276,7 @@ def a_million_atoms_cost_no_memory():
             check(grown < 32 * MIB, f"the daemon grew by {grown} bytes")
 
 
-@test
-def values_can_be_walked():
+def test_values_can_be_walked():
     """From roots/current.d to a city with cd, ls and cat, across atoms; copied with the tools that people have."""
     with Store() as store, store.mount() as mnt:
         home = put(mnt, b'{"city": "Oslo", "zip": [1, 2.50]}', "json")
@@ -317,8 +300,7 @@ def values_can_be_walked():
         check_eq(read(mnt / "roots/1.d/name"), "é".encode(), "the same by the root's number")
 
 
-@test
-def values_of_other_atoms():
+def test_values_of_other_atoms():
     with Store() as store, store.mount() as mnt:
         packed = msgpack_frame({"bytes": b"\xff", "n": -5, 7: "seven"})
         raw, text, broken = frame(b"payload"), json_frame("text"), frame(b"{", format=1)
@@ -338,6 +320,3 @@ def values_of_other_atoms():
             check_eq(read(f"{top}/n"), str(i).encode(), f"value of atom {i}")
         check_eq(os.listdir(held), ["n"], "the first one again")
         os.close(held)
-
-
-main()

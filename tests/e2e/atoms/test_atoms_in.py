@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """atoms/in/: files that shells and tools write become atoms, one per close."""
+import pytest
+
 from lib import *
 
 
@@ -27,8 +28,7 @@ def format_of(path):
     return os.getxattr(path, "user.protofs.format").decode()
 
 
-@test
-def echo_makes_one_atom():
+def test_echo_makes_one_atom():
     with Store() as store, store.mount() as mnt:
         for sh in ("bash", "dash"):
             if not have(sh):
@@ -42,8 +42,7 @@ def echo_makes_one_atom():
             check_eq(read(mnt / f"atoms/{pointer}"), b"hello\n", "the atom by its address")
 
 
-@test
-def several_commands_write_one_atom():
+def test_several_commands_write_one_atom():
     """Each command closes the descriptor when it ends, but the shell opened it: the atom is of the shell's close."""
     with Store() as store, store.mount() as mnt:
         scripts = ["for i in 1 2 3; do /bin/echo $i; done > {}", "(/bin/echo 1; echo 2; /bin/echo 3) > {}",
@@ -55,8 +54,7 @@ def several_commands_write_one_atom():
             check_eq(atom_count(mnt), count, f"atoms after {sh}: {script}")
 
 
-@test
-def each_opener_makes_an_atom():
+def test_each_opener_makes_an_atom():
     """Two processes have one name open: each one's own close is an atom with what is there by then."""
     script = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND); os.write(fd, b'two'); os.close(fd)"
     with Store() as store, store.mount() as mnt:
@@ -70,8 +68,7 @@ def each_opener_makes_an_atom():
         check_eq(atom_count(mnt), 2, "atoms")
 
 
-@test
-def threads_are_their_process():
+def test_threads_are_their_process():
     """One thread opens the file, another one closes it: the name shows the atom right after that."""
     with Store() as store, store.mount() as mnt:
         fds = []
@@ -97,8 +94,7 @@ def threads_are_their_process():
             check(shown, f"{name} is no link")
 
 
-@test
-def children_append_by_fsync_only():
+def test_children_append_by_fsync_only():
     """Its fsync makes an atom, too, and is durable; its end makes none while we have the file open."""
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
@@ -115,8 +111,7 @@ def children_append_by_fsync_only():
         check_eq(atom_count(mnt), 2, "atoms")
 
 
-@test
-def o_sync_makes_it_durable_at_the_close():
+def test_o_sync_makes_it_durable_at_the_close():
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/synced", b"x" * 5000, flags=os.O_WRONLY | os.O_CREAT | os.O_SYNC)
         segment = link(mnt / "atoms/in/synced").segment
@@ -124,8 +119,7 @@ def o_sync_makes_it_durable_at_the_close():
         check_in(f"local={size}", os.getxattr(mnt / f"wal/{segment}", "user.protofs.durable").decode(), "right after the close")
 
 
-@test
-def an_open_that_is_killed_while_it_waits():
+def test_an_open_that_is_killed_while_it_waits():
     """It empties the file, and waits while the atom of what was written before is made."""
     script = "import os, sys; os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)"
     with Store() as store, store.mount() as mnt:
@@ -147,8 +141,7 @@ def an_open_that_is_killed_while_it_waits():
         put(mnt, b"the daemon lives")
 
 
-@test
-def appending_shell_redirections():
+def test_appending_shell_redirections():
     with Store() as store, store.mount() as mnt:
         shell(f"exec 5> {mnt}/atoms/in/f; echo a >&5; cat /dev/null; echo b >&5; exec 5>&-")
         check_eq(content(mnt / "atoms/in/f"), b"a\nb\n", "exec 5>")
@@ -156,8 +149,7 @@ def appending_shell_redirections():
         check_eq(content(mnt / "atoms/in/g"), b"x\n", ">> on a new name")
 
 
-@test
-def an_atom_is_not_written_again_by_its_name():
+def test_an_atom_is_not_written_again_by_its_name():
     """The name shows an immutable atom: opening it for writing is refused, removing and writing again is the way."""
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/f", b"1")
@@ -171,8 +163,7 @@ def an_atom_is_not_written_again_by_its_name():
         check_eq(read(mnt / f"atoms/{first}"), b"1", "the old atom")
 
 
-@test
-def flush_after_flush_without_changes():
+def test_flush_after_flush_without_changes():
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_RDWR | os.O_CREAT, 0o600)
         os.close(os.dup(fd))  # FLUSH of nothing
@@ -198,8 +189,7 @@ def flush_after_flush_without_changes():
         check_eq(read(mnt / f"atoms/{first}"), b"abc", "the first atom did not change")
 
 
-@test
-def a_dup_that_writes_after_the_close():
+def test_a_dup_that_writes_after_the_close():
     with Store() as store, store.mount() as mnt:
         script = """
 import os, sys
@@ -225,8 +215,7 @@ os.wait()
         check_eq(atom_count(mnt), 2, "atoms")
 
 
-@test
-def what_a_child_closed_survives_a_clean_stop():
+def test_what_a_child_closed_survives_a_clean_stop():
     """There is no further close: the daemon stops before we close the file, or before it receives the last release."""
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
@@ -240,8 +229,7 @@ def what_a_child_closed_survives_a_clean_stop():
         check_eq(atoms, [b"closed"], "atoms after it")
 
 
-@test
-def empty_files_make_no_atom():
+def test_empty_files_make_no_atom():
     with Store() as store, store.mount() as mnt:
         run(["touch", mnt / "atoms/in/empty"])
         shell(f": > {mnt}/atoms/in/colon")
@@ -261,8 +249,7 @@ def empty_files_make_no_atom():
         check_eq(atom_count(mnt), 1, "atoms after taking one back")
 
 
-@test
-def tools_that_write_files():
+def test_tools_that_write_files():
     data = random_bytes(3 * MIB + 12345)
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         source = f"{tmp}/source"
@@ -295,8 +282,7 @@ def tools_that_write_files():
         check_eq(len(os.listdir(top)), 15 if have("rsync") else 12, "names")
 
 
-@test
-def rsync_of_json():
+def test_rsync_of_json():
     """The format is that of the final name; mode and times of the source are the link's."""
     need("rsync")
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
@@ -322,8 +308,7 @@ def rsync_of_json():
         check_eq(content(mnt / "atoms/in/x"), b"one two", "the descriptor survived the renaming")
 
 
-@test
-def dd_with_seek_leaves_zeros():
+def test_dd_with_seek_leaves_zeros():
     with Store() as store, store.mount() as mnt:
         shell(f"printf tail | dd of={mnt}/atoms/in/f bs=1 seek=100000 status=none")
         check_eq(content(mnt / "atoms/in/f"), bytes(100000) + b"tail", "a gap")
@@ -335,8 +320,7 @@ def dd_with_seek_leaves_zeros():
         check_eq(content(mnt / "atoms/in/g"), b"z" * 10 + bytes(69990) + b"end", "shrunk, then a gap")
 
 
-@test
-def rename_and_unlink():
+def test_rename_and_unlink():
     with Store() as store, store.mount() as mnt:
         top = mnt / "atoms/in"
         write(f"{top}/a", b"A")
@@ -372,8 +356,7 @@ def rename_and_unlink():
         check_eq(content(f"{top}/v"), b"moved", "mv -n")
 
 
-@test
-def the_format_follows_the_name():
+def test_the_format_follows_the_name():
     document = b'{"a": [1.50, 2]}'
     cases = [("a.json", document, "json"), ("b.json", b"not json", "raw"), ("c.json", b'{"torn": ', "raw"),
              ("d.msgpack", msgpack.packb({"k": 1}), "msgpack"), ("e.msgpack", b"\xc1", "raw"), ("f.txt", document, "raw"),
@@ -393,8 +376,7 @@ def the_format_follows_the_name():
         check_in("UTF-16", errors_text(mnt), "why utf16.json is none")
 
 
-@test
-def large_documents_have_their_format_too():
+def test_large_documents_have_their_format_too():
     """More than the .json view shows, checked in little memory."""
     text = b'{"rows": [' + b",".join(b'"%0100d"' % i for i in range(200_000)) + b"]}"
     packed = msgpack.packb([b"x" * 1000] * 25_000)
@@ -408,8 +390,7 @@ def large_documents_have_their_format_too():
             check(mnt.daemon.memory()[1] < 48 * MIB, f"memory: {mnt.daemon.memory()}")
 
 
-@test
-def fsync_is_durable():
+def test_fsync_is_durable():
     with Store() as store, store.mount("flush_interval=600000") as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
         os.write(fd, b"durable")
@@ -423,8 +404,7 @@ def fsync_is_durable():
         check_eq(os.listdir(mnt / "atoms/in"), [], "names live until the unmount")
 
 
-@test
-def close_is_durable_after_a_clean_stop():
+def test_close_is_durable_after_a_clean_stop():
     with Store() as store, store.mount() as mnt:
         pointers = {}
         for i in range(200):
@@ -436,8 +416,7 @@ def close_is_durable_after_a_clean_stop():
             check_eq(read(mnt / f"atoms/{pointer}"), data, str(pointer))
 
 
-@test
-def limits():
+def test_limits():
     with Store() as store, store.mount("blob_max=1M") as mnt:
         write(mnt / "atoms/in/fits", bytes(MIB))
         fd = os.open(mnt / "atoms/in/large", os.O_WRONLY | os.O_CREAT)
@@ -450,8 +429,7 @@ def limits():
         check_eq(content(mnt / f"atoms/in/{'n' * 255}"), b"x", "a name of 255 bytes")
 
 
-@test
-def the_default_limit_is_2_gib():
+def test_the_default_limit_is_2_gib():
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
         check_errno(errno.EFBIG, "beyond 2 GiB", os.pwrite, fd, b"x", 2 << 30)
@@ -460,12 +438,11 @@ def the_default_limit_is_2_gib():
         check_in("2147483648", errors_text(mnt), ".ctl/errors")
 
 
-@test
-def the_oldest_links_make_room():
+@pytest.mark.full("a minute")
+def test_the_oldest_links_make_room():
     """A client that keeps dropping files into atoms/in and never removes a name does not run out of links."""
     if re.search("asan|tsan", PROTOFS):
-        skip("takes minutes")
-    need_full_run("a minute")
+        pytest.skip("takes minutes")
     kept, count = 100_000, 103_000
     with Store() as store, store.mount() as mnt:
         held = os.open(mnt / "atoms/in/held", os.O_WRONLY | os.O_CREAT)
@@ -508,8 +485,7 @@ def full_inboxes_block_nothing_else(mnt):
     check_eq(content(mnt / "atoms/in/again"), b"x", "after removing one")
 
 
-@test
-def the_directory():
+def test_the_directory():
     with Store() as store, store.mount("allow_other") as mnt:
         st = os.stat(mnt / "atoms/in")
         check_eq(oct(stat.S_IMODE(st.st_mode)), oct(0o1733), "mode")
@@ -529,8 +505,7 @@ def the_directory():
             check_eq(os.lstat(mnt / "atoms/in/o").st_uid, nobody, "owner of the link")
 
 
-@test
-def many_writers():
+def test_many_writers():
     """Threads that write, rename, unlink and read names at the same time; every atom is whole."""
     with Store() as store, store.mount() as mnt:
         top = mnt / "atoms/in"
@@ -566,8 +541,7 @@ def many_writers():
         check_eq(atom_count(mnt), 6 * 120, "atoms")
 
 
-@test
-def our_own_segment_grows_after_it_was_sealed():
+def test_our_own_segment_grows_after_it_was_sealed():
     """The kernel's cached view of a sealed segment must not hide later appends."""
     with Store() as store, store.mount() as mnt:
         for i in range(5):
@@ -581,8 +555,7 @@ def our_own_segment_grows_after_it_was_sealed():
             check_eq(sorted(int(n) for n in os.listdir(mnt / f"atoms/{segment}")), offsets, "atoms/")
 
 
-@test
-def nothing_stays_staged():
+def test_nothing_stays_staged():
     """Neither memory nor scratch files grow with what was written and closed."""
     with Store() as store, store.mount() as mnt:
         for i in range(100):
@@ -593,6 +566,3 @@ def nothing_stays_staged():
         check(len(os.listdir(f"/proc/{mnt.pid}/fd")) <= fds + 5, "descriptors of the daemon grow")
         if not re.search("asan|tsan", PROTOFS):
             check(mnt.daemon.memory()[1] < 64 * MIB, f"memory: {mnt.daemon.memory()}")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A client that makes ProtoDB's system calls works on space/ unchanged, and every view agrees on what it wrote."""
 from lib import *
 import protodb_client as pdb
@@ -83,23 +82,19 @@ def history_survives(mode):
         store.fsck("--deep")
 
 
-@test
-def history_of_a_client_that_flushes_and_syncs_before_the_root():
+def test_history_of_a_client_that_flushes_and_syncs_before_the_root():
     history_survives("shim")
 
 
-@test
-def history_of_a_client_that_flushes_before_the_root():
+def test_history_of_a_client_that_flushes_before_the_root():
     history_survives("flushed")
 
 
-@test
-def history_of_a_client_as_protodb_is():
+def test_history_of_a_client_as_protodb_is():
     history_survives("seed")
 
 
-@test
-def two_processes_contend_for_the_lock():
+def test_two_processes_contend_for_the_lock():
     with Store() as store, store.mount("fence_root") as mnt:
         log = f"{store.base}/ack"
         clients = [start_client(mnt / "space", "--mode", mode, "--commits", COMMITS, "--name", mode, "--ack", log)
@@ -126,8 +121,7 @@ def read_root(mnt):
     return Pointer.of_json(read(mnt / "space/space_root"))
 
 
-@test
-def a_held_root_is_dropped_when_its_last_writer_closes():
+def test_a_held_root_is_dropped_when_its_last_writer_closes():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         path = mnt / f"space/{new_uuid()}"
@@ -147,8 +141,7 @@ def a_held_root_is_dropped_when_its_last_writer_closes():
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current")
 
 
-@test
-def a_client_that_outlives_a_restart_gets_an_error():
+def test_a_client_that_outlives_a_restart_gets_an_error():
     """The restart discarded the client's segment. ProtoDB holds the lock while it publishes."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
@@ -161,8 +154,7 @@ def a_client_that_outlives_a_restart_gets_an_error():
         check_eq(read_root(mnt), first, "space_root")
 
 
-@test
-def a_root_that_is_copied_in_waits_for_its_segment():
+def test_a_root_that_is_copied_in_waits_for_its_segment():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         segment = new_uuid()
@@ -182,8 +174,7 @@ def a_root_that_is_copied_in_waits_for_its_segment():
         check_eq(shown(), copied, "space_root then")
 
 
-@test
-def a_root_before_its_bytes_goes_with_its_client():
+def test_a_root_before_its_bytes_goes_with_its_client():
     with Store() as store, store.mount() as mnt:
         log = f"{store.base}/ack"
         client(mnt / "space", "--commits", 3, "--ack", log)
@@ -207,8 +198,7 @@ def a_root_before_its_bytes_goes_with_its_client():
             print(f"      on a plain directory: {broken}")
 
 
-@test
-def a_dangling_root_is_published_when_its_bytes_come():
+def test_a_dangling_root_is_published_when_its_bytes_come():
     with Store() as store, store.mount() as mnt:
         session = pdb.Client(mnt / "space", "seed")
         root = session.commit()
@@ -221,8 +211,7 @@ def a_dangling_root_is_published_when_its_bytes_come():
         check_eq(pdb.walk(mnt / "space"), [("c", 0, root)], "the chain after kill -9")
 
 
-@test
-def a_database_is_copied_in():
+def test_a_database_is_copied_in():
     """By the tools that people have, in any order, and again when it has grown; of its root and segments none is special."""
     need("rsync", "tar")
     tools = {
@@ -263,8 +252,7 @@ def check_copied(mnt, old, name, tool):
         check_eq(again - {"./", "space_root.lock"}, set(), "what rsync copies again")
 
 
-@test
-def a_publication_makes_few_requests():
+def test_a_publication_makes_few_requests():
     """A FUSE request costs more than its operation; on a fast disk, requests cost more than the I/O."""
     roots, expected = 20, 17
     with Store() as store, store.mount("debug") as mnt:
@@ -287,8 +275,7 @@ def a_publication_makes_few_requests():
         check(made < expected + 1, f"{made} requests for each root, want {expected}")
 
 
-@test
-def sessions_that_write_nothing_cost_nothing():
+def test_sessions_that_write_nothing_cost_nothing():
     with Store() as store, store.mount() as mnt:
         for _ in range(50):
             pdb.Client(mnt / "space", "seed").close()
@@ -298,8 +285,7 @@ def sessions_that_write_nothing_cost_nothing():
         check_eq([n for n in os.listdir(mnt / "space") if len(n) == 36], [], "segments in space/")
 
 
-@test
-def a_large_commit_is_flushed_in_one_go():
+def test_a_large_commit_is_flushed_in_one_go():
     with Store() as store, store.mount() as mnt:
         space = mnt / "space"
         session = pdb.Client(space, "shim")
@@ -316,8 +302,7 @@ def a_large_commit_is_flushed_in_one_go():
         check_eq(read(f"{mnt}/atoms/{pointer[0]}/{pointer[1]}"), payload, "the same in atoms/")
 
 
-@test
-def the_client_itself_works_on_a_plain_directory():
+def test_the_client_itself_works_on_a_plain_directory():
     with temporary_dir() as base:
         for mode in ("seed", "flushed", "shim"):
             client(f"{base}/{mode}", "--mode", mode, "--commits", 10, "--ack", f"{base}/ack")
@@ -329,6 +314,3 @@ def the_client_itself_works_on_a_plain_directory():
             fail("walk() does not notice a lost tail")
         except pdb.Broken:
             pass
-
-
-main()

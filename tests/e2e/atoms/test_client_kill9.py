@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """kill -9 of the client, and of the daemon, between any two of the client's system calls."""
 from lib import *
 import protodb_client as pdb
@@ -98,34 +97,25 @@ def sweep_daemon(mode):
         print(f"      {mode}: killed at each of {step - 1} calls of about {calls}")
 
 
-@test
-def the_client_that_syncs_is_killed():
+def test_the_client_that_syncs_is_killed():
     sweep_client("shim")
 
 
-@test
-def the_client_that_flushes_is_killed():
+def test_the_client_that_flushes_is_killed():
     sweep_client("flushed")
 
 
-@test
-def the_client_as_protodb_is_killed():
+def test_the_client_as_protodb_is_killed():
     sweep_client("seed")
 
 
-@test
-def the_daemon_is_killed_under_a_client_that_syncs():
+def test_the_daemon_is_killed_under_a_client_that_syncs():
     sweep_daemon("shim")
 
 
-@test
-def the_daemon_is_killed_under_a_client_as_protodb_is():
+def test_the_daemon_is_killed_under_a_client_as_protodb_is():
     sweep_daemon("seed")
 
 
-@test
-def the_daemon_is_killed_under_a_client_that_flushes():
+def test_the_daemon_is_killed_under_a_client_that_flushes():
     sweep_daemon("flushed")
-
-
-main()

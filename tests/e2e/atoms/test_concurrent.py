@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Writers and readers in parallel: nothing torn, nothing lost, nothing read that was not written."""
 import hashlib
 import multiprocessing
@@ -51,8 +50,7 @@ def join(processes):
         check_eq(process.exitcode, 0, "exit code of a process (its trace is above)")
 
 
-@test
-def two_processes_append_to_one_file():
+def test_two_processes_append_to_one_file():
     count = 3000 * SCALE
     with Store() as store, store.mount() as mnt:
         path = mnt / "space" + f"/{new_uuid()}"
@@ -107,8 +105,7 @@ def two_processes_append_to_one_file():
         print(f"      2 x {count} records, {size >> 20} MiB, after kill -9 {counts}")
 
 
-@test
-def many_writers_each_with_fsync_and_readers():
+def test_many_writers_each_with_fsync_and_readers():
     writers, count = 6, 150 * SCALE
     with Store() as store, store.mount() as mnt:
         names = [new_uuid() for _ in range(writers)]
@@ -144,8 +141,7 @@ def many_writers_each_with_fsync_and_readers():
             check_eq([check_record(f.payload) for f in frames], [(me, n) for n in range(count)], "all records")
 
 
-@test
-def group_commit_serves_many_waiters():
+def test_group_commit_serves_many_waiters():
     with Store() as store, store.mount() as mnt:
         def writer(name):
             for _ in range(100):
@@ -159,8 +155,7 @@ def group_commit_serves_many_waiters():
         check_eq(len(frames), 800, "records in the one file")
 
 
-@test
-def atoms_in_from_many_processes():
+def test_atoms_in_from_many_processes():
     writers, count = 4, 100 * SCALE
     with Store() as store, store.mount() as mnt:
         def writer(me):
@@ -184,8 +179,7 @@ def atoms_in_from_many_processes():
         check_eq(len(targets), writers * count, "different atoms")
 
 
-@test
-def readers_follow_the_root():
+def test_readers_follow_the_root():
     count = 150 * SCALE
     with Store() as store, store.mount() as mnt:
         done = spawn.Event()
@@ -217,8 +211,7 @@ def readers_follow_the_root():
         check_eq(len([n for n in os.listdir(mnt / "roots") if n.isdigit()]), count, "roots")
 
 
-@test
-def processes_race_for_the_root():
+def test_processes_race_for_the_root():
     """Compare-and-swap through roots/current: of all that start from one root, one wins."""
     count = 60
     with Store() as store, store.mount() as mnt:
@@ -246,6 +239,3 @@ def processes_race_for_the_root():
         check_eq(wins.value + losses.value, 3 * count, "attempts")
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 1 + wins.value, "the newest root's number")
         print(f"      {wins.value} published, {losses.value} told EBUSY")
-
-
-main()

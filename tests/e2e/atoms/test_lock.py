@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """flock on space/space_root.lock: one lock for all processes, waits that end, and the fence."""
 from lib import *
 
@@ -69,8 +68,7 @@ UNLOCK = "fcntl.flock(fd, fcntl.LOCK_UN)"
 BUSY = os.strerror(errno.EAGAIN)
 
 
-@test
-def nonblocking_answers_at_once():
+def test_nonblocking_answers_at_once():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         check_eq(a.ask(TRY), "done", "the first lock")
         check_eq(b.ask(TRY), BUSY, "LOCK_NB while another process holds it")
@@ -79,8 +77,7 @@ def nonblocking_answers_at_once():
         check_eq(b.ask(TRY), "done", "LOCK_NB once it is free")
 
 
-@test
-def shared_locks_share():
+def test_shared_locks_share():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b, Other(mnt) as c:
         shared = "fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)"
         check_eq(a.ask(shared), "done", "the first shared lock")
@@ -93,8 +90,7 @@ def shared_locks_share():
         check_eq(a.ask(shared), BUSY, "a shared lock beside an exclusive one")
 
 
-@test
-def a_waiter_gets_it_when_it_is_freed():
+def test_a_waiter_gets_it_when_it_is_freed():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         def change_hands():
             check_eq(a.ask(LOCK), "done", "lock")
@@ -111,8 +107,7 @@ def a_waiter_gets_it_when_it_is_freed():
         at_best(1, "changing hands", change_hands)
 
 
-@test
-def waiters_each_get_it_once():
+def test_waiters_each_get_it_once():
     with Store() as store, store.mount() as mnt, contextlib.ExitStack() as stack:
         others = [stack.enter_context(Other(mnt)) for _ in range(6)]
         path = f"{store.base}/counter"
@@ -128,8 +123,7 @@ def waiters_each_get_it_once():
         check_eq(read(path), b"30", "the counter that the lock protects")
 
 
-@test
-def a_waiter_can_be_interrupted():
+def test_a_waiter_can_be_interrupted():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         check_eq(a.ask(LOCK), "done", "lock")
         b.tell(LOCK)
@@ -141,8 +135,7 @@ def a_waiter_can_be_interrupted():
         check_eq(a.ask(TRY), "done", "lock after the interrupted waiter")
 
 
-@test
-def a_waiter_can_be_killed():
+def test_a_waiter_can_be_killed():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b, Other(mnt) as c:
         check_eq(a.ask(LOCK), "done", "lock")
         b.tell(LOCK)
@@ -155,8 +148,7 @@ def a_waiter_can_be_killed():
         check_eq(a.ask(TRY), BUSY, "the first process now")
 
 
-@test
-def kill9_of_the_holder_frees_it():
+def test_kill9_of_the_holder_frees_it():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         check_eq(a.ask(LOCK), "done", "lock")
         b.tell(LOCK)
@@ -165,8 +157,7 @@ def kill9_of_the_holder_frees_it():
         check_eq(b.said(), "done", "the waiter after the holder's death")
 
 
-@test
-def it_belongs_to_the_open_file_and_its_duplicates():
+def test_it_belongs_to_the_open_file_and_its_duplicates():
     with Store() as store, store.mount() as mnt, Other(mnt) as other:
         fd = opened(mnt)
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -197,8 +188,7 @@ def it_belongs_to_the_open_file_and_its_duplicates():
         os.close(second)
 
 
-@test
-def fence_root_refuses_without_the_lock():
+def test_fence_root_refuses_without_the_lock():
     with Store() as store, store.mount("fence_root") as mnt, Other(mnt) as other:
         pointers = [put(mnt, b"root %d" % n) for n in range(4)]
         check_errno(errno.EPERM, "publishing without the lock", publish, mnt, pointers[0])
@@ -230,8 +220,7 @@ def attempt(function):
         return [error]
 
 
-@test
-def without_the_fence_the_lock_is_advice():
+def test_without_the_fence_the_lock_is_advice():
     with Store() as store, store.mount() as mnt, Other(mnt) as other:
         check_eq(other.ask(LOCK), "done", "lock")
         pointer = put(mnt, b"root")
@@ -239,13 +228,9 @@ def without_the_fence_the_lock_is_advice():
         check_eq(Pointer.of_json(read(mnt / "space/space_root")), pointer, "space_root")
 
 
-@test
-def the_lock_file_is_an_empty_regular_file():
+def test_the_lock_file_is_an_empty_regular_file():
     with Store() as store, store.mount() as mnt, Other(mnt) as other:
         check_eq(other.ask(LOCK), "done", "lock")
         check_eq(read(mnt / "space/space_root.lock"), b"", "the lock file's bytes")
         mnt_stat = os.stat(mnt / "space/space_root.lock")
         check(stat.S_ISREG(mnt_stat.st_mode), "the lock is a regular file")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """The Python package in clients/python on real mounts: commits survive, names are found, errors say why.
 
 ProtoBase's own package is not needed: a stand-in with the same interfaces calls the storage as that does.
@@ -23,13 +22,11 @@ space.close()
 """
 
 
-@test
-def the_package_passes_its_own_tests():
+def test_the_package_passes_its_own_tests():
     run(["/usr/bin/python3", "-m", "unittest", "discover", f"{PACKAGE}/tests"], env=ENVIRONMENT)
 
 
-@test
-def the_program_of_the_manual_runs():
+def test_the_program_of_the_manual_runs():
     with open(os.path.join(PACKAGE, "../../docs/guide/atoms.md")) as file:
         program = re.search(r"```python\n(.*?)```", file.read(), re.S)[1]
     with Store() as store, store.mount() as mnt:
@@ -39,8 +36,7 @@ def the_program_of_the_manual_runs():
         check_eq(names("cat", mnt, "shop/greeting").out, "hello\n", "what it has committed")
 
 
-@test
-def no_acknowledged_commit_is_lost():
+def test_no_acknowledged_commit_is_lost():
     with Store() as store, store.mount("fence_root", "strict_root") as mnt:
         clients = Clients(store, mnt)
         for _ in range(ROUNDS):
@@ -60,14 +56,12 @@ def no_acknowledged_commit_is_lost():
         print(f"      {clients.check()} commits in {ROUNDS} rounds")
 
 
-@test
-def a_commit_is_whole_or_fails_whatever_is_removed():
+def test_a_commit_is_whole_or_fails_whatever_is_removed():
     with Store() as store, store.mount() as mnt:
         check_commits_while_removing(mnt, mnt)
 
 
-@test
-def a_read_only_clone_opens():
+def test_a_read_only_clone_opens():
     with Store() as store:
         bucket = f"file://{store.base}/bucket"
         with store.mount(f"cloud={bucket}") as mnt:
@@ -98,8 +92,7 @@ except ProtofsError as error:
                 check_eq(names("cat", mnt, "shop/customers/ada/visits").out, "3\n", "a name on the clone")
 
 
-@test
-def objects_are_what_the_cloud_holds():
+def test_objects_are_what_the_cloud_holds():
     with Store() as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
         python(SHOP, mnt)
         write(mnt / ".ctl/flush", b"1")
@@ -120,8 +113,7 @@ print(json.dumps([dataclasses.asdict(found) for found in protofs.objects(sys.arg
         check_in("the store has no cloud", done.err, "the error without a cloud")
 
 
-@test
-def names_lead_to_objects():
+def test_names_lead_to_objects():
     with Store() as store, store.mount() as mnt:
         check_in("no program has committed there yet", names("ls", mnt, ok=1).err, "the error in a new store")
         python(SHOP, mnt)
@@ -140,8 +132,7 @@ def names_lead_to_objects():
         check_in("none of ProtoBase's", names("ls", mnt, ok=1).err, "the error for a root that is not ProtoBase's")
 
 
-@test
-def a_directory_without_a_mount_is_refused():
+def test_a_directory_without_a_mount_is_refused():
     with Store() as store, temporary_dir() as empty:
         for where, says in ((empty, f"`protofs mount STORE {empty}`"), (store, f"`protofs mount {store} MNT`")):
             done = python("import sys, protofs; protofs.Storage(sys.argv[1])", where, ok=1)
@@ -154,8 +145,7 @@ def a_directory_without_a_mount_is_refused():
             mnt.clean()
 
 
-@test
-def errors_carry_the_reason_of_the_daemon():
+def test_errors_carry_the_reason_of_the_daemon():
     with Store() as store, store.mount() as mnt:
         done = python("""
 import sys, uuid
@@ -170,8 +160,7 @@ except ProtofsError as error:
         check_in(done.out.strip(), read_text(mnt / ".ctl/errors"), ".ctl/errors")
 
 
-@test
-def the_installed_package_has_the_version_of_the_program():
+def test_the_installed_package_has_the_version_of_the_program():
     with temporary_dir() as prefix:
         run(["cmake", "--install", os.environ["PROTOFS_BUILD"], "--prefix", prefix, "--component", "python"])
         done = run(["/usr/bin/python3", "-m", "protofs", "--version"], cwd="/",
@@ -179,6 +168,3 @@ def the_installed_package_has_the_version_of_the_program():
         check_eq(done.out.strip(), protofs("version").out.split()[1], "the version")
     done = python("from protofs import Storage", env=ALONE, ok=1)
     check_in("ImportError: protofs.Storage needs ProtoBase", done.err, "the error where proto_db is not installed")
-
-
-main()

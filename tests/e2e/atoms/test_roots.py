@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """roots/: what was published, by number and by time; publishing and going back by symlink and rename."""
 import datetime
 import resource
@@ -33,8 +32,7 @@ def seqs(mnt):
     return sorted(int(n) for n in os.listdir(mnt / "roots") if n.isdigit())
 
 
-@test
-def a_store_without_a_root():
+def test_a_store_without_a_root():
     with Store() as store, store.mount() as mnt:
         check_eq(os.listdir(mnt / "roots"), ["by-time"], "roots/")
         check_eq(os.listdir(mnt / "roots/by-time"), [], "roots/by-time/")
@@ -44,8 +42,7 @@ def a_store_without_a_root():
             check_errno(errno.ENOENT, name, os.stat, mnt / f"roots/{name}")
 
 
-@test
-def what_a_root_says():
+def test_what_a_root_says():
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 5)
         before = time.time_ns()
@@ -85,8 +82,7 @@ def what_a_root_says():
         check_eq(current(mnt), 5, "current after kill -9")
 
 
-@test
-def publish_an_atom_by_link():
+def test_publish_an_atom_by_link():
     with Store() as store, store.mount() as mnt:
         a, b = put_atoms(mnt, 2)
         publish_by_link(mnt, f"../atoms/{a}")
@@ -102,8 +98,7 @@ def publish_an_atom_by_link():
         check_eq(Pointer.of_json(read(mnt / "roots/3")), a, "ln and mv -T")
 
 
-@test
-def current_is_never_stale():
+def test_current_is_never_stale():
     """roots/current is up to date after a publication through space/, regardless of earlier lookups."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 30)
@@ -114,8 +109,7 @@ def current_is_never_stale():
             check_eq(os.lstat(mnt / "roots/current").st_size, len(str(seq)), "st_size of the link")
 
 
-@test
-def the_first_root_by_a_plain_link():
+def test_the_first_root_by_a_plain_link():
     with Store() as store, store.mount() as mnt:
         a, b = put_atoms(mnt, 2)
         os.symlink(f"../atoms/{a}", mnt / "roots/current")
@@ -123,8 +117,7 @@ def the_first_root_by_a_plain_link():
         check_errno(errno.EEXIST, "there is one now", os.symlink, f"../atoms/{b}", mnt / "roots/current")
 
 
-@test
-def rollback():
+def test_rollback():
     """An old root published again is a new root with the old pointer and what its publisher said."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 3)
@@ -143,8 +136,7 @@ def rollback():
         check_eq((current(mnt), Pointer.of_json(read(mnt / "roots/current"))), (5, pointers[2]), "after a remount")
 
 
-@test
-def compare_and_swap():
+def test_compare_and_swap():
     """The base is the root when the link was made: EBUSY if it moved, and the link stays."""
     with Store() as store, store.mount() as mnt:
         a, b, c = put_atoms(mnt, 3)
@@ -160,8 +152,7 @@ def compare_and_swap():
         check_eq(Pointer.of_json(read(mnt / "roots/current")), c, "made again")
 
 
-@test
-def races_of_publishers():
+def test_races_of_publishers():
     """Of all publishers that created their link at the same root, exactly one wins."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 8)
@@ -194,8 +185,7 @@ def races_of_publishers():
                     os.unlink(mnt / f"roots/w{i}")
 
 
-@test
-def bad_targets():
+def test_bad_targets():
     with Store() as store, store.mount() as mnt:
         (a,) = put_atoms(mnt, 1)
         publish(mnt, a)
@@ -215,8 +205,7 @@ def bad_targets():
         check_eq(current(mnt), 1, "the root stands")
 
 
-@test
-def what_cannot_be_changed():
+def test_what_cannot_be_changed():
     with Store() as store, store.mount() as mnt:
         (a,) = put_atoms(mnt, 1)
         publish(mnt, a)
@@ -241,8 +230,7 @@ def what_cannot_be_changed():
         check_eq(current(mnt), 1, "current")
 
 
-@test
-def links_that_wait():
+def test_links_that_wait():
     with Store() as store, store.mount() as mnt:
         (a,) = put_atoms(mnt, 1)
         publish(mnt, a)
@@ -265,8 +253,7 @@ def links_that_wait():
         check_eq(sorted(os.listdir(top)), ["1", "by-time", "current"], "they are in memory only")
 
 
-@test
-def set_shows_the_root_that_it_has_published():
+def test_set_shows_the_root_that_it_has_published():
     """Other processes publish between the command's rename and its read of the result."""
     need("strace")
     with Store() as store, store.mount() as mnt:
@@ -291,8 +278,7 @@ def set_shows_the_root_that_it_has_published():
         check(shown["seq"] < current(mnt), "no other process has published")
 
 
-@test
-def attributes_of_a_root():
+def test_attributes_of_a_root():
     with Store() as store, store.mount() as mnt:
         (a,) = put_atoms(mnt, 1)
         publish(mnt, a)
@@ -304,8 +290,7 @@ def attributes_of_a_root():
         check_eq(len(os.listxattr(mnt / "roots/1")), 5, "listxattr")
 
 
-@test
-def a_dangling_root_says_so():
+def test_a_dangling_root_says_so():
     """It is held in space/space_root only, until its bytes come."""
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -321,8 +306,7 @@ def a_dangling_root_says_so():
         check_eq(Pointer.of_json(read(mnt / "roots/1")), Pointer(segment, 12), "roots/1")
 
 
-@test
-def a_long_history():
+def test_a_long_history():
     count = 3000
     with Store() as store, store.mount() as mnt:
         (a,) = put_atoms(mnt, 1)
@@ -336,8 +320,7 @@ def a_long_history():
         check_eq(found, count, "find")
 
 
-@test
-def many_roots_are_read_at_once():
+def test_many_roots_are_read_at_once():
     """Their log waits for the mount a few times, not for each root."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, put_atoms(mnt, 1)[0])
@@ -360,8 +343,7 @@ def many_roots_are_read_at_once():
         check_eq(len(json.loads(protofs("ls", mnt, "roots", "--json").out)), 3, "the roots that are kept")
 
 
-@test
-def backup_copies_the_root():
+def test_backup_copies_the_root():
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         (a,) = put_atoms(mnt, 1)
         publish(mnt, a)
@@ -369,6 +351,3 @@ def backup_copies_the_root():
         check_eq(Pointer.of_json(read(f"{tmp}/root")), a, "cp -L roots/current")
         publish(mnt, read(f"{tmp}/root"))
         check_eq(Pointer.of_json(read(mnt / "roots/2")), a, "the copy can be given back as it is")
-
-
-main()

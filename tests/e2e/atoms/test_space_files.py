@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """space/: auxiliary files, the rules for segments, and the root file."""
 from lib import *
 
@@ -9,8 +8,7 @@ FILES = 1100
 # ---- Auxiliary files ----
 
 
-@test
-def small_files_survive_kill9():
+def test_small_files_survive_kill9():
     with Store() as store, store.mount() as mnt:
         space = mnt / "space"
         want = {"space.config": b"[space]\nname = x\n", "empty": b"", "with space é": b"\0\xff" * 1000,
@@ -48,8 +46,7 @@ def small_files_survive_kill9():
         store.fsck("--deep")
 
 
-@test
-def small_files_edit_in_place():
+def test_small_files_edit_in_place():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/notes"
         model = bytearray()
@@ -76,8 +73,7 @@ def small_files_edit_in_place():
         check_eq(read(path), bytes(model), "the file after kill -9")
 
 
-@test
-def small_files_are_files_like_others():
+def test_small_files_are_files_like_others():
     """Auxiliary files may be large and many, grow without being rewritten, and have extended attributes."""
     with Store() as store, store.mount() as mnt:
         space, data = mnt / "space", random_bytes(20 * MIB)
@@ -104,8 +100,7 @@ def kept(mnt):
     return sum(os.stat(mnt / f"wal/{name}").st_size for name in os.listdir(mnt / "wal") if len(name) == 36)
 
 
-@test
-def a_temporary_root_is_limited_in_size():
+def test_a_temporary_root_is_limited_in_size():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/space_root.1.abc.tmp"
         write(path, bytes(MIB))
@@ -114,8 +109,7 @@ def a_temporary_root_is_limited_in_size():
         check_eq(read(path), bytes(MIB), "the full file")
 
 
-@test
-def temporary_files_and_small_files_take_each_other_s_names():
+def test_temporary_files_and_small_files_take_each_other_s_names():
     with Store() as store, store.mount() as mnt:
         temporary, kept_name = mnt / "space/space_root.old.tmp", mnt / "space/space_root.old"
         write(kept_name, b"replaced", sync=True)
@@ -131,8 +125,7 @@ def temporary_files_and_small_files_take_each_other_s_names():
         check(not os.path.exists(kept_name), "the auxiliary file is still there")
 
 
-@test
-def many_rewrites_are_compacted():
+def test_many_rewrites_are_compacted():
     with Store() as store, store.mount() as mnt:
         for n in range(300):
             write(mnt / "space/counter", b"%d " % n * 5000, sync=n % 50 == 0)
@@ -145,8 +138,7 @@ def many_rewrites_are_compacted():
         print(f"      {used >> 10} KiB on the disk after 300 rewrites of 20 KB")
 
 
-@test
-def an_unlinked_open_file_stays_usable():
+def test_an_unlinked_open_file_stays_usable():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/tmpfile"
         fd = os.open(path, os.O_RDWR | os.O_CREAT)
@@ -172,8 +164,7 @@ def an_unlinked_open_file_stays_usable():
         check_eq(small_names(mnt), ["tmpfile"], "names")
 
 
-@test
-def a_segment_has_its_uuid_in_any_spelling():
+def test_a_segment_has_its_uuid_in_any_spelling():
     """ProtoDB looks for segments by 32 hex digits; the listing has their usual names."""
     with Store() as store, store.mount("noprotect") as mnt:
         for made, removed in ((0, 1), (1, 0), (2, 2)):
@@ -189,8 +180,7 @@ def a_segment_has_its_uuid_in_any_spelling():
                 check_errno(errno.ENOENT, f"{name}, removed as {names[removed]}", os.stat, mnt / f"space/{name}")
 
 
-@test
-def names_that_are_refused():
+def test_names_that_are_refused():
     with Store() as store, store.mount() as mnt:
         space = mnt / "space"
         check_errno(errno.ENAMETOOLONG, "a name of 256 bytes", write, f"{space}/{'x' * 256}", b"x")
@@ -204,8 +194,7 @@ def names_that_are_refused():
         check_eq(small_names(mnt), ["ok"], "names in space/")
 
 
-@test
-def set_id_bits_are_dropped():
+def test_set_id_bits_are_dropped():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/prog"
         write(path, b"x", mode=0o755)
@@ -217,8 +206,7 @@ def set_id_bits_are_dropped():
 # ---- Segments ----
 
 
-@test
-def a_segment_only_grows_at_its_end():
+def test_a_segment_only_grows_at_its_end():
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
         data = frame(random_bytes(5000)) + frame(b"two")
@@ -255,8 +243,7 @@ def a_segment_only_grows_at_its_end():
         check_eq(read(path), data + b"appended", "the segment after an append from another position")
 
 
-@test
-def a_segment_cannot_be_mapped_writable():
+def test_a_segment_cannot_be_mapped_writable():
     import mmap
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
@@ -266,8 +253,7 @@ def a_segment_cannot_be_mapped_writable():
         os.close(fd)
 
 
-@test
-def o_sync_writes_are_durable():
+def test_o_sync_writes_are_durable():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_SYNC)
@@ -280,8 +266,7 @@ def o_sync_writes_are_durable():
         check_eq(read(mnt / f"space/{name}"), data, "what was written O_SYNC")
 
 
-@test
-def a_segment_that_a_root_needs_stays():
+def test_a_segment_that_a_root_needs_stays():
     with Store() as store, store.mount() as mnt:
         space = mnt / "space"
         free = new_uuid()
@@ -309,8 +294,7 @@ def a_segment_that_a_root_needs_stays():
         check(not os.path.exists(f"{space}/{needed}"), "a segment unlinked with noprotect is back")
 
 
-@test
-def restored_small_files_do_not_go_with_their_segment():
+def test_restored_small_files_do_not_go_with_their_segment():
     """A tool that mirrors a directory into space/ deletes unknown names, so the segment of auxiliary files must not be listed."""
     want = {"doc1": b"1\n", "doc2": b"2\n"}
     with Store() as store, Store(init=False) as restored:
@@ -335,8 +319,7 @@ def restored_small_files_do_not_go_with_their_segment():
                 check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want, "the auxiliary files")
 
 
-@test
-def a_segment_that_was_removed_and_made_again():
+def test_a_segment_that_was_removed_and_made_again():
     """Roots of its first life say nothing about its second one, which is shorter."""
     with Store() as store, store.mount("noprotect") as mnt:
         name = new_uuid()
@@ -362,8 +345,7 @@ def rename_over(space, name):
         os.unlink(f"{space}/victor")
 
 
-@test
-def an_unlinked_segment_stays_usable_while_open():
+def test_an_unlinked_segment_stays_usable_while_open():
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -377,8 +359,7 @@ def an_unlinked_segment_stays_usable_while_open():
         os.close(fd)
 
 
-@test
-def an_unlinked_segment_without_a_byte_is_gone_or_busy():
+def test_an_unlinked_segment_without_a_byte_is_gone_or_busy():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         path = mnt / f"space/{name}"
@@ -403,8 +384,7 @@ def unlinked(path):
     return True
 
 
-@test
-def foreign_bytes_may_be_no_frames():
+def test_foreign_bytes_may_be_no_frames():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         good = frame(b"one") + frame(b"two")
@@ -419,8 +399,7 @@ def foreign_bytes_may_be_no_frames():
         check_eq(sorted(os.listdir(mnt / f"atoms/{name}"), key=int), ["0", "12"], "atoms after kill -9")
 
 
-@test
-def our_own_segments_open_but_are_not_listed():
+def test_our_own_segments_open_but_are_not_listed():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"an atom of ours")
         path = mnt / f"space/{pointer.segment}"
@@ -431,8 +410,7 @@ def our_own_segments_open_but_are_not_listed():
                     os.O_RDWR | os.O_APPEND)
 
 
-@test
-def a_sparse_segment_of_several_parts():
+def test_a_sparse_segment_of_several_parts():
     """A segment that spans parts: with 64 KiB blocks a part holds 4 MiB."""
     with Store("--block-size", "64K") as store, store.mount() as mnt:
         name = new_uuid()
@@ -461,8 +439,7 @@ def a_sparse_segment_of_several_parts():
 # ---- The root ----
 
 
-@test
-def the_root_reads_back_as_it_was_given():
+def test_the_root_reads_back_as_it_was_given():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"root")
         text = b'{ "offset" : %d,\n\t"transaction_id": "%s", "more": [1, 2.50, "x"] }\n' % (
@@ -477,8 +454,7 @@ def the_root_reads_back_as_it_was_given():
         check_errno((errno.EPERM, errno.EBUSY), "unlinking space_root", os.unlink, mnt / "space/space_root")
 
 
-@test
-def a_root_is_written_in_place():
+def test_a_root_is_written_in_place():
     """open(..., "w"), cp and a shell's redirection publish when the file is closed; until then the old root is there."""
     with Store() as store, store.mount() as mnt:
         root, seqs = mnt / "space/space_root", lambda: sorted(n for n in os.listdir(mnt / "roots") if n.isdigit())
@@ -508,8 +484,7 @@ def a_root_is_written_in_place():
         check_eq(seqs(), ["1", "2", "3", "4", "5"], "roots after kill -9")
 
 
-@test
-def a_root_that_is_no_pointer_is_refused():
+def test_a_root_that_is_no_pointer_is_refused():
     with Store() as store, store.mount() as mnt:
         good = put(mnt, b"root")
         publish(mnt, good)
@@ -540,8 +515,7 @@ def a_root_that_is_no_pointer_is_refused():
         check(os.path.exists(mnt / "roots/2"), "a good root after all these")
 
 
-@test
-def a_kept_file_becomes_the_root():
+def test_a_kept_file_becomes_the_root():
     with Store() as store, store.mount() as mnt:
         first = put(mnt, b"first")
         write(mnt / "space/kept", first.json(), sync=True)
@@ -558,8 +532,7 @@ def a_kept_file_becomes_the_root():
         check_eq(small_names(mnt), [], "names after a remount")
 
 
-@test
-def temporary_roots_live_in_memory():
+def test_temporary_roots_live_in_memory():
     with Store() as store, store.mount() as mnt:
         write(mnt / "space/space_root.1.abc.tmp", b"{}", sync=True)
         check_eq(read(mnt / "space/space_root.1.abc.tmp"), b"{}", "a temporary root")
@@ -568,8 +541,7 @@ def temporary_roots_live_in_memory():
         check_eq(small_names(mnt), [], "names after kill -9")
 
 
-@test
-def a_dangling_root_is_held():
+def test_a_dangling_root_is_held():
     with Store() as store, store.mount() as mnt:
         first = put(mnt, b"first")
         publish(mnt, first)
@@ -597,8 +569,7 @@ def a_dangling_root_is_held():
         check_eq(Pointer.of_json(read(mnt / "space/space_root")), first, "space_root after a restart")
 
 
-@test
-def strict_root_refuses_it():
+def test_strict_root_refuses_it():
     with Store() as store, store.mount("strict_root") as mnt:
         first = put(mnt, b"first")
         publish(mnt, first)
@@ -609,8 +580,7 @@ def strict_root_refuses_it():
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current")
 
 
-@test
-def publishing_is_a_barrier_for_everything_before():
+def test_publishing_is_a_barrier_for_everything_before():
     with Store() as store, store.mount("flush_interval=60s") as mnt:
         names = [new_uuid() for _ in range(20)]  # more than a root record can name
         want = {}
@@ -626,8 +596,7 @@ def publishing_is_a_barrier_for_everything_before():
         check_eq(read(mnt / "space/note"), b"no fsync", "an auxiliary file that was written before the root")
 
 
-@test
-def a_root_makes_unclosed_auxiliary_files_durable():
+def test_a_root_makes_unclosed_auxiliary_files_durable():
     """All that was written before it: a write(2) to a file that is still open, too."""
     def by_rename(mnt, fd, pointer):
         publish(mnt, pointer)
@@ -663,8 +632,7 @@ def a_root_makes_unclosed_auxiliary_files_durable():
             check_eq(read(mnt / "space/open"), want, f"what was written before the root ({how.__name__})")
 
 
-@test
-def unsynced_bytes_are_durable_soon():
+def test_unsynced_bytes_are_durable_soon():
     with Store() as store, store.mount() as mnt:
         name, data = new_uuid(), frame(b"no fsync at all")
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -674,6 +642,3 @@ def unsynced_bytes_are_durable_soon():
         close_dead(fd)
         mnt.start()
         check_eq(read(mnt / f"space/{name}"), data, "what was durable before the kill -9")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Everything in space/ at once: auxiliary files, locks, fsyncs and publications, with signals into the waits."""
 import multiprocessing
 import threading
@@ -141,8 +140,7 @@ def run(job, space, seed):
     os._exit(0)
 
 
-@test
-def everything_at_once():
+def test_everything_at_once():
     with Store() as store, store.mount("noprotect") as mnt:
         jobs = [small_files] * 3 + [locks] * 3 + [fsyncs] * 2 + [roots] * 2
         processes = [spawn.Process(target=run, args=(job, mnt / "space", rng.getrandbits(32)))
@@ -175,8 +173,7 @@ def replace(path, data, sync=False):
     os.rename(f"{path}.new", path)
 
 
-@test
-def a_crash_loses_nothing_that_was_synced():
+def test_a_crash_loses_nothing_that_was_synced():
     """Several processes write, replace and sync files; each tracks what was acknowledged as durable."""
     with Store() as store, store.mount() as mnt:
         want = {f"quiet{n}": random_bytes(rng.randrange(50_000)) for n in range(8)}
@@ -223,6 +220,3 @@ def a_crash_loses_nothing_that_was_synced():
                 done[who] = int(head[1])
         mnt.umount()
         store.fsck("--deep")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 The daemon's memory is bounded, whatever the size of the input.
 
@@ -29,15 +28,13 @@ def pieces(seed, size):
         yield n.to_bytes(8, "little") + base[8:]
 
 
-@test
-def an_idle_mount_is_small():
+def test_an_idle_mount_is_small():
     with Store() as store, store.mount() as mnt:
         time.sleep(0.3)
         check_memory(mnt, IDLE_MAX, "idle")
 
 
-@test
-def a_segment_of_several_parts_streams_through():
+def test_a_segment_of_several_parts_streams_through():
     with Store() as store, store.mount() as mnt:
         name, seed = new_uuid(), rng.getrandbits(32)
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -69,8 +66,7 @@ def a_segment_of_several_parts_streams_through():
         check_eq(sum(os.path.getsize(p) for p in store.parts(name)), STREAM, "bytes of its parts after a clean stop")
 
 
-@test
-def one_large_atom_through_atoms_in():
+def test_one_large_atom_through_atoms_in():
     with Store() as store, store.mount() as mnt:
         size = min(STREAM, 400 * MIB)
         seed = rng.getrandbits(32)
@@ -90,8 +86,7 @@ def one_large_atom_through_atoms_in():
         check_eq(os.listdir(store / "staging"), [], "what is left in staging/ after a clean stop")
 
 
-@test
-def many_small_atoms_are_listed():
+def test_many_small_atoms_are_listed():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         one = frame(b"x" * 20)
@@ -117,8 +112,7 @@ def many_small_atoms_are_listed():
                 check_eq(read(mnt / f"atoms/{name}/{n * len(one)}"), b"x" * 20, f"atom {n} ({how})")
 
 
-@test
-def threads_and_descriptors_do_not_grow():
+def test_threads_and_descriptors_do_not_grow():
     with Store() as store, store.mount() as mnt:
         def counts():
             return len(os.listdir(f"/proc/{mnt.pid}/fd")), mnt.daemon.threads()
@@ -145,6 +139,3 @@ def put_quickly(mnt, n):
     pointer = Pointer.parse(os.readlink(name).removeprefix("../"))
     os.unlink(name)
     return pointer
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """wal/in/: segments restored by copying them in, checked against their .sum; damage stays out."""
 from lib import *
 
@@ -36,8 +35,7 @@ def accept(mnt, segment):
         os.close(fd)
 
 
-@test
-def sums_are_as_documented():
+def test_sums_are_as_documented():
     """What wal/<uuid>.sum holds is what this test computes by itself."""
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -48,8 +46,7 @@ def sums_are_as_documented():
         check_eq(read(mnt / f"wal/{segment}.sum"), sums_of(data), "the .sum of a sealed segment")
 
 
-@test
-def either_order():
+def test_either_order():
     with Store() as store, store.mount() as mnt:
         for order in (("", ".sum"), (".sum", "")):
             segment, data = new_uuid(), sample(3 * MIB)
@@ -73,8 +70,7 @@ def either_order():
             check_eq(read(mnt / f"wal/{name}"), text, "after kill -9: what close(2) answered is durable")
 
 
-@test
-def tools():
+def test_tools():
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         ways = {
             "cp": "cp {0} {1} {in_}",
@@ -102,8 +98,7 @@ def tools():
             check_eq(waiting(mnt), [], f"{way}: names that are left")
 
 
-@test
-def damage_stays_out():
+def test_damage_stays_out():
     with Store() as store, store.mount() as mnt:
         data = sample(5 * MIB)
         for where in (0, MIB + 12345, 4 * MIB, len(data) - 1):
@@ -125,8 +120,7 @@ def damage_stays_out():
             check_eq(read(mnt / f"wal/{segment}"), data, "the good copy")
 
 
-@test
-def a_bad_sum():
+def test_a_bad_sum():
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(2 * MIB)
         good = sums_of(data)
@@ -143,8 +137,7 @@ def a_bad_sum():
         check(not is_there(mnt, other), "it is in")
 
 
-@test
-def without_sum_by_accept():
+def test_without_sum_by_accept():
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(MIB)
         check_errno(errno.ENOENT, "nothing to accept", accept, mnt, segment)
@@ -160,8 +153,7 @@ def without_sum_by_accept():
         check_errno((errno.ENOENT, errno.EEXIST), "accepting it again", accept, mnt, segment)
 
 
-@test
-def a_torn_last_frame_is_kept():
+def test_a_torn_last_frame_is_kept():
     """A copy shorter than its .sum enters, its torn frame verbatim; what could not be checked is reported."""
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(3 * MIB)
@@ -177,8 +169,7 @@ def a_torn_last_frame_is_kept():
         check_eq(read(mnt / f"wal/{segment}"), torn, "after a remount")
 
 
-@test
-def a_copy_that_grew():
+def test_a_copy_that_grew():
     """A segment that grew after its .sum was copied: the lines are checked, the rest is reported."""
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(2 * MIB)
@@ -190,8 +181,7 @@ def a_copy_that_grew():
                  errors_text(mnt), ".ctl/errors")
 
 
-@test
-def eexist():
+def test_eexist():
     with Store() as store, store.mount() as mnt:
         own, data = new_uuid(), sample(MIB)
         append(mnt / f"space/{own}", data)
@@ -204,8 +194,7 @@ def eexist():
         check_eq(waiting(mnt), [temporary], "names")
 
 
-@test
-def a_copy_that_was_killed_is_taken_up_again():
+def test_a_copy_that_was_killed_is_taken_up_again():
     """As rsync --append and --inplace do: without emptying the file."""
     script = "import os, sys\nfd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)\nos.write(fd, bytes(5000))\nprint(flush=True)\ninput()"
     with Store() as store, store.mount() as mnt, Store() as other, other.mount() as target:
@@ -221,8 +210,7 @@ def a_copy_that_was_killed_is_taken_up_again():
         check_eq(read(target / f"wal/{name}"), content, "the segment")
 
 
-@test
-def restored_segments_are_read_only():
+def test_restored_segments_are_read_only():
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(MIB)
         write(mnt / f"wal/in/{segment}", data)
@@ -234,8 +222,7 @@ def restored_segments_are_read_only():
         check_eq(read(mnt / f"wal/{segment}"), data, "unchanged")
 
 
-@test
-def an_interrupted_copy():
+def test_an_interrupted_copy():
     """The close of a killed process must not import its incomplete copy."""
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(4 * MIB)
@@ -259,8 +246,7 @@ def an_interrupted_copy():
         check_eq(read(mnt / f"wal/{segment}"), data, "copied again")
 
 
-@test
-def a_killed_copy_stays_staged_though_its_close_is_overtaken():
+def test_a_killed_copy_stays_staged_though_its_close_is_overtaken():
     script = "import os, sys\nos.write(int(sys.argv[1]), bytes(5000))\nprint(flush=True)\ninput()"
     library = os.path.join(os.environ["PROTOFS_BUILD"], "tests/e2e/pause_killed.so")
     segment, data = new_uuid(), bytes(10_000)
@@ -283,8 +269,7 @@ def a_killed_copy_stays_staged_though_its_close_is_overtaken():
             check_eq(read(mnt / f"wal/{segment}"), data, "the second copy")
 
 
-@test
-def signals_do_not_refuse_what_enters():
+def test_signals_do_not_refuse_what_enters():
     """A handled signal does not interrupt the rename or close that imports a segment."""
     with Store() as store, store.mount() as mnt:
         came = []
@@ -310,8 +295,7 @@ def signals_do_not_refuse_what_enters():
             check_eq(read(mnt / f"wal/{segment}"), data, way)
 
 
-@test
-def the_directory():
+def test_the_directory():
     with Store() as store, store.mount() as mnt:
         check_eq(oct(stat.S_IMODE(os.stat(mnt / "wal/in").st_mode)), oct(0o700), "mode")
         check_in("in", os.listdir(mnt / "wal"), "listed")
@@ -332,8 +316,7 @@ def the_directory():
         check_eq(waiting(mnt), [], "removed")
 
 
-@test
-def what_only_waits_is_not_called_durable():
+def test_what_only_waits_is_not_called_durable():
     """A copy that is not imported yet is lost at unmount. Both the caller and the log get a message about that."""
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         write(f"{tmp}/report.txt", b"doc")
@@ -353,8 +336,7 @@ def what_only_waits_is_not_called_durable():
         check_eq(mnt.output().count("never became"), 1, "complaints of two unmounts")
 
 
-@test
-def rsync_with_fsync():
+def test_rsync_with_fsync():
     need("rsync")
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         segment, data = new_uuid(), sample(MIB)
@@ -364,8 +346,7 @@ def rsync_with_fsync():
         check_eq(read(mnt / f"wal/{segment}"), data, "the segment")
 
 
-@test
-def large_segments():
+def test_large_segments():
     """In pieces, in little memory."""
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         segment = new_uuid()
@@ -381,6 +362,3 @@ def large_segments():
         print(f"  memory: {mnt.daemon.memory()[1] >> 20} MiB at most")
         if not re.search("asan|tsan", PROTOFS):
             check(mnt.daemon.memory()[1] < 96 * MIB, f"memory {mnt.daemon.memory()}")
-
-
-main()

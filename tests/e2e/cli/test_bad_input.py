@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Bad input and wrong use: a clear message with the name of the thing and what to do, and nothing lost."""
+import pytest
+
 from lib import *
 
 
@@ -16,8 +17,7 @@ def refused(*args, code=1, says=()):
 # ---- Stores ----
 
 
-@test
-def what_is_not_a_store():
+def test_what_is_not_a_store():
     with temporary_dir() as base:
         os.mkdir(f"{base}/mnt")
         os.mkdir(f"{base}/empty")
@@ -34,8 +34,7 @@ def what_is_not_a_store():
         check_eq(os.listdir(f"{base}/empty"), [], "an empty directory")
 
 
-@test
-def init_spares_what_is_there():
+def test_init_spares_what_is_there():
     with temporary_dir() as base:
         os.mkdir(f"{base}/full")
         write(f"{base}/full/file", b"x")
@@ -60,8 +59,7 @@ def superblock_with(good, offset, value):
     return copies
 
 
-@test
-def a_store_of_a_newer_format():
+def test_a_store_of_a_newer_format():
     with Store() as store:
         pointer = put(store, b"x")
         good = read(store / "superblock")
@@ -96,8 +94,7 @@ def a_store_of_a_newer_format():
         check_eq(protofs("cat", store, str(pointer)).out, "x", "the atom after all that")
 
 
-@test
-def a_superblock_that_is_damaged():
+def test_a_superblock_that_is_damaged():
     with Store() as store:
         pointer = put(store, b"x")
         superblock = store / "superblock"
@@ -126,8 +123,7 @@ def a_superblock_that_is_damaged():
         store.fsck("--deep")
 
 
-@test
-def a_store_that_is_in_use():
+def test_a_store_that_is_in_use():
     with Store() as store, store.mount() as mnt:
         os.mkdir(f"{store.base}/second")
         done = refused("mount", store, f"{store.base}/second", "-f", says=[store.dir])
@@ -143,8 +139,7 @@ def a_store_that_is_in_use():
         check_eq(put(mnt, b"y").offset >= 0, True, "put through the mount")
 
 
-@test
-def a_mountpoint_that_is_none():
+def test_a_mountpoint_that_is_none():
     with Store() as store:
         write(f"{store.base}/file", b"x")
         for mountpoint in ("none", "file"):
@@ -155,8 +150,7 @@ def a_mountpoint_that_is_none():
         refused("umount", store.base, code=(1, 2), says=[store.base])
 
 
-@test
-def a_part_that_may_not_be_read():
+def test_a_part_that_may_not_be_read():
     """Permissions do not apply to root, so the part is replaced with a directory to make it unreadable."""
     with Store() as store, store.mount() as mnt:
         name, other = new_uuid(), new_uuid()
@@ -181,8 +175,7 @@ def a_part_that_may_not_be_read():
 # ---- Frames ----
 
 
-@test
-def frames_that_are_absurd():
+def test_frames_that_are_absurd():
     with Store() as store, store.mount() as mnt:
         cases = {
             "size 2^60": struct.pack("<QB", 1 << 60, 0) + b"x" * 50,
@@ -217,8 +210,7 @@ def frames_that_are_absurd():
         store.fsck("--deep", ok=(0, 1))
 
 
-@test
-def frames_of_size_0_and_unknown_formats():
+def test_frames_of_size_0_and_unknown_formats():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         kinds = [(b"", RAW), (b"", JSON), (b"", MSGPACK), (b"x", 3), (b"yy", 0x7f), (b"zzz", 0x80), (b"last", 0xff),
@@ -241,8 +233,7 @@ def frames_of_size_0_and_unknown_formats():
                             f"{one.payload} as JSON", read, mnt / f"atoms/{name}/{one.offset}.json")
 
 
-@test
-def names_in_atoms_that_are_none():
+def test_names_in_atoms_that_are_none():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b'{"a": 1}', "json")
         folder = mnt / f"atoms/{pointer.segment}"
@@ -263,8 +254,7 @@ def names_in_atoms_that_are_none():
             check_errno(errno.ENOENT, f"roots/{name}", os.stat, mnt / f"roots/{name}")
 
 
-@test
-def names_in_wal_in_that_are_no_uuid():
+def test_names_in_wal_in_that_are_no_uuid():
     """Copying tools use names of their own and rename: such names are staged, and never enter wal/."""
     with Store() as store, store.mount() as mnt:
         for name in ("x", "x.sum", uuid.uuid4().hex, f"{uuid.uuid4()}.txt", str(uuid.uuid4()).upper(), ".hidden",
@@ -279,8 +269,7 @@ def names_in_wal_in_that_are_no_uuid():
         check_eq(store.segments(), [], "segments on the disk")
 
 
-@test
-def sums_that_are_malformed():
+def test_sums_that_are_malformed():
     with Store() as store, store.mount() as mnt:
         data = b"".join(frame(random_bytes(1000)) for _ in range(5))
         cases = [b"garbage\n", b"0 10\n", b"0 5045 zz\n", b"\0" * 100, b"-1 5045 " + b"0" * 32 + b"\n",
@@ -297,8 +286,7 @@ def sums_that_are_malformed():
 # ---- What the mount refuses ----
 
 
-@test
-def errors_say_why():
+def test_errors_say_why():
     """.ctl/errors says what to do instead, in one line however often it happens."""
     with Store() as store, store.mount() as mnt:
         def overwrite():
@@ -325,8 +313,7 @@ def errors_say_why():
 # ---- Pointers and roots through the program ----
 
 
-@test
-def pointers_that_point_nowhere():
+def test_pointers_that_point_nowhere():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"0123456789")
         for where in (mnt, None):
@@ -343,8 +330,7 @@ def pointers_that_point_nowhere():
             refused("root", where, "rollback", "99", code=(1, 2), says=["99"])
 
 
-@test
-def json_and_msgpack_are_checked_by_put():
+def test_json_and_msgpack_are_checked_by_put():
     with Store() as store:
         for format, text in (("json", b"{"), ("json", b"\xff"), ("json", b"[1,]"), ("json", b"1 2"),
                              ("json", b"[" * 100_000), ("msgpack", b"\xc1"), ("msgpack", b"\xdb\xff\xff\xff\xffx"),
@@ -369,16 +355,15 @@ def json_and_msgpack_are_checked_by_put():
 # ---- The clock ----
 
 
-@test
-def the_clock_goes_backwards():
+def test_the_clock_goes_backwards():
     """A store from the future: roots' times never go back, by-time stays sorted, and nothing is refused."""
     library = next((path for path in ("/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
                                       "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1")
                     if os.path.exists(path)), None)
     if not library:
-        skip("libfaketime is not installed (apt install faketime)")
+        pytest.skip("libfaketime is not installed (apt install faketime)")
     if re.search("asan|tsan", PROTOFS):
-        skip("a sanitizer's runtime and libfaketime both want to be loaded first")
+        pytest.skip("a sanitizer's runtime and libfaketime both want to be loaded first")
     with Store() as store:
         env = {"LD_PRELOAD": library, "FAKETIME": "+400d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         with store.mount(env=env) as mnt:
@@ -397,6 +382,3 @@ def the_clock_goes_backwards():
             check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current")
             mnt.umount()
         store.fsck("--deep")
-
-
-main()

@@ -1,6 +1,7 @@
-#!/usr/bin/python3
 """The benchmark at its tiny size: rows, columns, exit codes and cleanup, and what it publishes. No case judges a timing."""
 from xml.etree import ElementTree
+
+import pytest
 
 import s3_servers
 import unpacked
@@ -39,11 +40,10 @@ def need_ceph():
     try:
         s3_servers.Rgw()
     except s3_servers.NotInstalled as error:
-        skip(str(error))
+        pytest.skip(str(error))
 
 
-@test
-def the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
+def test_the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
     need("git")
     with temporary_dir() as base, Store() as store, store.mount() as mnt:
         os.mkdir(other := mnt / "with = and space")
@@ -58,8 +58,7 @@ def the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
         check_in(words, text, "the report")
 
 
-@test
-def fio_runs_beside_another_protofs():
+def test_fio_runs_beside_another_protofs():
     need("fio")
     with temporary_dir() as base:
         _, found = bench(base, "fio", "--beside-protofs", f"old={PROTOFS}")
@@ -70,25 +69,22 @@ def fio_runs_beside_another_protofs():
                  (rates["mount"] / rates["ext4"], rates["old"] / rates["ext4"], rates["mount"] / rates["old"]), "the ratios")
 
 
-@test
-def pgbench_runs_in_a_directory_that_is_closed_to_other_users():
+def test_pgbench_runs_in_a_directory_that_is_closed_to_other_users():
     if not unpacked.postgres_bin():
-        skip("not installed: PostgreSQL")
+        pytest.skip("not installed: PostgreSQL")
     with temporary_dir() as base:
         os.chmod(base, 0o700)
         check_rows(bench(base, "pgbench")[1], ["pgbench"], ["mount", "ext4"])
 
 
-@test
-def a_missing_program_fails_its_rows():
+def test_a_missing_program_fails_its_rows():
     with temporary_dir() as base:
         text, found = bench(base, "fio", "pgbench", ok=1, env=os.environ | {"PATH": base, "POSTGRES_BIN": ""})
     check_eq([row["verdict"] for row in found["rows"]], ["FAILED"] * 2, "the verdicts")
     check_eq(text.count("is not installed (./dev deps bench)"), 2, f"the messages in {text}")
 
 
-@test
-def a_side_that_fails_is_named_and_the_others_are_measured():
+def test_a_side_that_fails_is_named_and_the_others_are_measured():
     need("fio")
     with temporary_dir() as base:
         os.mkdir(f"{base}/broken")
@@ -100,8 +96,7 @@ def a_side_that_fails_is_named_and_the_others_are_measured():
         check(re.fullmatch("other: fio .*no room", row["error"]) and row["value"] > 0 and not row["beside"], f"the row: {row}")
 
 
-@test
-def bad_arguments_are_refused_before_anything_is_measured():
+def test_bad_arguments_are_refused_before_anything_is_measured():
     with temporary_dir() as base:
         cases = [(["--beside", base], "is not NAME=PATH"), (["--beside", f"={base}"], "is no name"),
                  (["--beside", f"ext4={base}"], "choose another name"), (["--beside", f"a={base}/none"], "is not a directory"),
@@ -113,9 +108,8 @@ def bad_arguments_are_refused_before_anything_is_measured():
         check_eq(os.listdir(base), [], "what was created")
 
 
-@test
-def both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed():
-    need_root("for loop devices")
+@pytest.mark.root("for loop devices")
+def test_both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed():
     need("losetup", "mkfs.ext4", "fio")
     with temporary_dir() as base:
         run(["mkfs.ext4", "-q", "-O", "^has_journal", f"{base}/image", "4G"])
@@ -129,16 +123,14 @@ def both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed():
     check_in("e2fsck", found["sides"]["plain"]["fsync"], "the promise without a journal")
 
 
-@test
-def commits_are_measured_with_and_without_a_bucket():
+def test_commits_are_measured_with_and_without_a_bucket():
     need_ceph()
     with temporary_dir() as base:
         _, found = bench(base, "bucket")
     check_rows(found, [f"bucket-{name}" for name in COMMITS if name != "append-16"], ["bucket", "mount"])
 
 
-@test
-def a_distant_bucket_is_measured_in_bare_requests():
+def test_a_distant_bucket_is_measured_in_bare_requests():
     need_ceph()
     with temporary_dir() as base:
         _, found = bench(base, "distant")
@@ -159,8 +151,7 @@ def result(path, journal, value, commit="abc1234", error=""):
     return path
 
 
-@test
-def a_run_is_published_whole_or_not_at_all():
+def test_a_run_is_published_whole_or_not_at_all():
     with temporary_dir() as base:
         os.makedirs(f"{base}/docs/reference")
         for page in "README.md", PAGE:
@@ -181,6 +172,3 @@ def a_run_is_published_whole_or_not_at_all():
         win, loss = (svg.findall(f"{{*}}rect[@class='{series}']")[-1].attrib for series in ("s0", "s1"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")
         check(abs(float(loss["x"]) + float(loss["width"]) - float(win["x"])) < 0.2, f"the bars do not meet: {loss}, {win}")
-
-
-main()

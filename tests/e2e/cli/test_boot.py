@@ -1,6 +1,7 @@
-#!/usr/bin/python3
 """Mounts of fstab: the guard, restarts, automounts and the generator. tests/torture/boot.py has a live systemd."""
 from pathlib import Path
+
+import pytest
 
 from lib import *
 
@@ -34,7 +35,7 @@ class Machine:
     def need_guard(self):
         need("chattr")
         if run(["chattr", "+i", self.mnt], ok=None).code:
-            skip("needs root, and a filesystem with the immutable flag")
+            pytest.skip("needs root, and a filesystem with the immutable flag")
         run(["chattr", "-i", self.mnt])
 
 
@@ -51,8 +52,7 @@ def machine():
             wait_for(lambda: not daemon_pid(one.mnt), "the daemon and its watcher to end")
 
 
-@test
-def no_write_lands_beneath_while_a_dead_mount_is_replaced():
+def test_no_write_lands_beneath_while_a_dead_mount_is_replaced():
     with machine() as one:
         one.need_guard()
         protofs("mount", one.store, one.mnt)
@@ -68,8 +68,7 @@ def no_write_lands_beneath_while_a_dead_mount_is_replaced():
         os.rmdir(one.mnt)  # a mount by hand leaves no guard
 
 
-@test
-def a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
+def test_a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
     with machine() as one:
         one.need_guard()
         one.mount("guard=no")
@@ -86,8 +85,7 @@ def a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
         check_errno(errno.EPERM, "a write after the unmount", write, f"{one.mnt}/file", b"")
 
 
-@test
-def a_guard_by_hand_needs_a_mount_and_can_be_undone():
+def test_a_guard_by_hand_needs_a_mount_and_can_be_undone():
     with machine() as one:
         one.need_guard()
         one.set_fstab()
@@ -103,8 +101,7 @@ def a_guard_by_hand_needs_a_mount_and_can_be_undone():
             check_eq(os.access(one.mnt, os.W_OK), writable, f"whether it is writable after a mount with {options}")
 
 
-@test
-def a_restart_keeps_what_was_set_since_the_mount():
+def test_a_restart_keeps_what_was_set_since_the_mount():
     with machine() as one:
         def values():
             return protofs("config", "get", one.mnt, "durability", "upload_interval", "snapshot_interval").out.split()[4::3]
@@ -117,8 +114,7 @@ def a_restart_keeps_what_was_set_since_the_mount():
             check_eq(values(), ["cloud", interval, "3h"], "the settings")
 
 
-@test
-def a_killed_daemon_is_restarted():
+def test_a_killed_daemon_is_restarted():
     with machine() as one:
         one.mount(*([] if is_root() else ["restart"]))
         for turn in (1, 2):
@@ -129,8 +125,7 @@ def a_killed_daemon_is_restarted():
             check_eq(mounted_below(one.mnt), [one.mnt], "the mounts")
 
 
-@test
-def a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
+def test_a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
     with machine() as one:
         one.mount("restart")
         os.rename(one.store / "superblock", f"{one.base}/superblock")
@@ -145,9 +140,8 @@ def a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
         one.await_log("has died", 2)  # the unmount at the end stops these attempts
 
 
-@test
-def a_restart_keeps_the_flags_of_a_remount():
-    need_root("to remount")
+@pytest.mark.root("to remount")
+def test_a_restart_keeps_the_flags_of_a_remount():
     with machine() as one:
         one.mount("noexec")
         one.mount("remount,ro,sync,noatime")
@@ -160,8 +154,7 @@ def a_restart_keeps_the_flags_of_a_remount():
         write(f"{one.mnt}/file", b"")
 
 
-@test
-def a_second_mount_does_not_wait_for_a_frozen_daemon():
+def test_a_second_mount_does_not_wait_for_a_frozen_daemon():
     with Store() as store, store.mount() as mnt:
         os.mkdir(f"{store.base}/second")
         pause(mnt.pid)
@@ -171,15 +164,13 @@ def a_second_mount_does_not_wait_for_a_frozen_daemon():
             os.kill(mnt.pid, signal.SIGCONT)
 
 
-@test
-def a_restart_that_cannot_work_is_refused():
+def test_a_restart_that_cannot_work_is_refused():
     with machine() as one:
         for args in (["mem:"], [one.store, "-f"], [one.store, "--auto-unmount"]):
             refused("mount", *args, one.mnt, "--restart", code=2, says=["restart excludes"])
 
 
-@test
-def the_daemon_mounts_in_the_process_group_of_its_caller():
+def test_the_daemon_mounts_in_the_process_group_of_its_caller():
     """autofs blocks all other groups until the mount is there."""
     with machine() as one, open(one.store / "lock") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # the daemon waits for it
@@ -191,9 +182,8 @@ def the_daemon_mounts_in_the_process_group_of_its_caller():
         check_eq((group, os.getsid(daemon)), (os.getpgrp(), daemon), "its group before the mount, and its session afterwards")
 
 
-@test
-def a_url_keeps_the_options_of_its_line():
-    need_root("to write to /run")
+@pytest.mark.root("to write to /run")
+def test_a_url_keeps_the_options_of_its_line():
     with machine() as one:
         url, store = f"file://{one.base}/bucket", f"{one.base}/local"
         one.mount(f"store={store}", source=url)
@@ -205,9 +195,8 @@ def a_url_keeps_the_options_of_its_line():
         check_in("closed", read_text(f"{store}/lock"), "the lock file after the unmount")
 
 
-@test
-def no_store_is_made_in_place_of_a_late_disk():
-    need_root("for libmount to accept LIBMOUNT_FSTAB")
+@pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
+def test_no_store_is_made_in_place_of_a_late_disk():
     with machine() as one:
         disk = f"{one.base}/disk"
         os.mkdir(disk)
@@ -217,9 +206,8 @@ def no_store_is_made_in_place_of_a_late_disk():
         check_eq(os.listdir(disk), [], "the files in place of the disk")
 
 
-@test
-def the_generator_adds_disks_network_and_time():
-    need_root("for libmount to accept LIBMOUNT_FSTAB")
+@pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
+def test_the_generator_adds_disks_network_and_time():
     need("systemd-escape")
     with machine() as one:
         one.set_fstab(r"s3://b/p /srv/a\040b protofs _netdev,store=/my\040disk/5%,stop_timeout=1h 0 0",
@@ -230,6 +218,3 @@ def the_generator_adds_disks_network_and_time():
                          r"srv-a\x20b.mount.d": ['RequiresMountsFor="/my disk/5%%"', "Wants=network-online.target",
                                                  "After=network.target network-online.target", "[Mount]", "TimeoutSec=1h 3min"]},
                  "the drop-ins")
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Every subcommand, on unmounted and mounted stores: results, exit codes and messages."""
+import pytest
+
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
@@ -34,8 +35,7 @@ def background(store, mountpoint, *flags, ok=0):
 # ---- The program itself --------------------------------------------------------------------------
 
 
-@test
-def help_is_everywhere():
+def test_help_is_everywhere():
     text = protofs("--help").out
     for verb in VERBS:
         check(re.search(rf"^  {verb} ", text, re.M), f"--help does not name {verb}")
@@ -49,8 +49,7 @@ def help_is_everywhere():
     check_eq(protofs("cluster", "join", "-h").out, protofs("cluster", "join", "--help").out, "cluster join -h")
 
 
-@test
-def wrong_use_is_2():
+def test_wrong_use_is_2():
     refused(code=2, says=["a command is missing"])
     refused("frobnicate", code=2, says=["frobnicate"])
     refused("help", "frobnicate", code=2, says=["frobnicate"])
@@ -69,16 +68,14 @@ def wrong_use_is_2():
         refused(*args, code=2)
 
 
-@test
-def version_names_its_parts():
+def test_version_names_its_parts():
     text = protofs("version").out
     for pattern in (r"^protofs \d+\.\d+\.\d+$", r"^libfuse 3\.\d+", r"^liburing \d+\.\d+", r"^kernel Linux "):
         check(re.search(pattern, text, re.M), f"no {pattern} in {text!r}")
     check_eq(protofs("--version").out, text, "--version")
 
 
-@test
-def output_that_cannot_be_written_is_an_error():
+def test_output_that_cannot_be_written_is_an_error():
     with open("/dev/full", "wb") as full:
         done = subprocess.run([PROTOFS, "version"], stdout=full, stderr=subprocess.PIPE, text=True, check=False)
     check_eq(done.returncode, 1, f"exit code with a full disk behind stdout: {done.stderr}")
@@ -91,8 +88,7 @@ def output_that_cannot_be_written_is_an_error():
         check_in("No space left", done.stderr, "the message of cat")
 
 
-@test
-def standard_descriptors_may_be_closed():
+def test_standard_descriptors_may_be_closed():
     """What is opened instead of them would be a file of the store, or its lock, and /dev/null is put over it."""
 
     def closed(which, *args, ok=0):
@@ -121,8 +117,7 @@ def standard_descriptors_may_be_closed():
 # ---- init ----------------------------------------------------------------------------------------
 
 
-@test
-def init_makes_a_store_once():
+def test_init_makes_a_store_once():
     with temporary_dir() as base:
         protofs("init", f"{base}/a", "--block-size", "64K", "--node", "7", "--durability", "local")
         stats = json.loads(protofs("status", f"{base}/a", "--json").out)
@@ -145,8 +140,7 @@ def init_makes_a_store_once():
 # ---- put and cat ---------------------------------------------------------------------------------
 
 
-@test
-def put_and_cat():
+def test_put_and_cat():
     with both() as places:
         for where in places():
             with temporary_dir() as base:
@@ -162,8 +156,7 @@ def put_and_cat():
                     check_eq(framed, frame(data), f"cat --frame of {line} in {where}")
 
 
-@test
-def put_from_standard_input():
+def test_put_from_standard_input():
     data = random_bytes(3 * MIB + 1)
     with both() as places:
         for where in places():
@@ -179,8 +172,7 @@ def put_from_standard_input():
             check_eq(frame_, frame(packed, MSGPACK), "the frame of MessagePack")
 
 
-@test
-def numbers_survive():
+def test_numbers_survive():
     text = '{"big": 123456789012345678901234567890, "precise": 0.1000000000000000055511151231257827}'
     with both() as places:
         for where in places():
@@ -191,8 +183,7 @@ def numbers_survive():
             check_eq(protofs("cat", where, pointer).out, text, "the payload itself")
 
 
-@test
-def put_says_which_byte_is_wrong():
+def test_put_says_which_byte_is_wrong():
     cases = {"json": ((b'{"a": 1', "byte 7"), (b'{"a": 1}}', "byte 8"), (b"[1,]", "byte"), (b"\xff", "byte 0")),
              "msgpack": ((b"\xc1", "byte 0"), (b"\x92\x01", "byte"), (b"\x01\x02", "byte 1"))}
     with both() as places, temporary_dir() as base:
@@ -207,8 +198,7 @@ def put_says_which_byte_is_wrong():
             check_eq(ls(where, "segments"), before, f"segments of {where} after what was refused")
 
 
-@test
-def put_stops_at_the_first_failure():
+def test_put_stops_at_the_first_failure():
     with both() as places, temporary_dir() as base:
         for name in ("a", "b", "c"):
             write(f"{base}/{name}", name.encode())
@@ -224,8 +214,7 @@ def put_stops_at_the_first_failure():
                 check_eq([protofs("cat", where, line).out for line in lines], ["a", "b"], "what was put before it")
 
 
-@test
-def put_is_durable_when_it_returns():
+def test_put_is_durable_when_it_returns():
     with Store() as store, store.mount() as mnt:
         pointers = [put(mnt, b"%d" % n) for n in range(5)]
         mnt.kill9()
@@ -233,8 +222,7 @@ def put_is_durable_when_it_returns():
             check_eq(protofs("cat", store, str(pointer)).out, str(n), "an atom after kill -9")
 
 
-@test
-def json_of_more_than_can_be_shown():
+def test_json_of_more_than_can_be_shown():
     """JSON of any size is checked and taken, mounted or not; up to 16 MiB of it are shown indented."""
     data = b'{"a": "' + b"x" * (17 * MIB) + b'"}'
     with both() as places, temporary_dir() as base:
@@ -246,8 +234,7 @@ def json_of_more_than_can_be_shown():
             refused("cat", where, str(pointer), "--json", says=["too large"])
 
 
-@test
-def pointers_that_lead_nowhere():
+def test_pointers_that_lead_nowhere():
     with both() as places:
         for where in places():
             pointer = put(where, b"0123456789")
@@ -272,8 +259,7 @@ def pointers_that_lead_nowhere():
 # ---- ls and root ---------------------------------------------------------------------------------
 
 
-@test
-def ls_lists_what_there_is():
+def test_ls_lists_what_there_is():
     with both() as places:
         for where in places():
             pointers = [put(where, b"x" * size) for size in (1, 100, 10_000)]
@@ -296,8 +282,7 @@ def ls_lists_what_there_is():
             check_in(str(pointers[0]), [line.split()[0] for line in lines], "ls atoms in words")
 
 
-@test
-def a_root_that_is_lost_is_passed_over():
+def test_a_root_that_is_lost_is_passed_over():
     """fsck --repair has written it off: its number stays, and answers that there is none."""
     with Store() as store:
         with store.mount() as mnt:
@@ -324,8 +309,7 @@ def a_root_that_is_lost_is_passed_over():
             check_eq([r["seq"] for r in ls(mnt, "roots")], left[3:], "the newest five")
 
 
-@test
-def roots_are_published_and_rolled_back():
+def test_roots_are_published_and_rolled_back():
     with both() as places:
         seq = 0
         for where in places():
@@ -349,8 +333,7 @@ def roots_are_published_and_rolled_back():
                 check_in(key, log[0], "members of a root")
 
 
-@test
-def roots_as_the_mount_shows_them():
+def test_roots_as_the_mount_shows_them():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
         protofs("root", mnt, "set", str(pointer))
@@ -361,8 +344,7 @@ def roots_as_the_mount_shows_them():
         check_eq(protofs("root", store, "show", "--json").out, shown, "root show --json of the store itself")
 
 
-@test
-def expect_is_a_compare_and_swap():
+def test_expect_is_a_compare_and_swap():
     with both() as places:
         seq = 0
         for where in places():
@@ -375,8 +357,7 @@ def expect_is_a_compare_and_swap():
             check_eq(root(where)["seq"], seq, "the newest root")
 
 
-@test
-def publishers_race():
+def test_publishers_race():
     """Many at once with --expect: one of each round wins."""
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
@@ -398,8 +379,7 @@ def publishers_race():
 # ---- status --------------------------------------------------------------------------------------
 
 
-@test
-def status_in_words_and_json():
+def test_status_in_words_and_json():
     with both() as places:
         for where in places():
             put(where, b"x" * 1000)
@@ -421,8 +401,7 @@ def status_in_words_and_json():
 # ---- fsck, scrub, prune --------------------------------------------------------------------------
 
 
-@test
-def fsck_and_scrub_of_a_sound_store():
+def test_fsck_and_scrub_of_a_sound_store():
     with both() as places:
         for where in places():
             put(where, random_bytes(3 * MIB))
@@ -438,8 +417,7 @@ def fsck_and_scrub_of_a_sound_store():
                 refused("fsck", where, code=2, says=["mountpoint"])
 
 
-@test
-def damage_is_found_and_named():
+def test_damage_is_found_and_named():
     with Store() as store:
         pointer = put(store, random_bytes(3 * MIB))
         flip(store.parts(pointer.segment)[0], 2 * MIB + 5)
@@ -460,8 +438,7 @@ def damage_is_found_and_named():
         refused("backup", store, f"{store.base}/backup", says=[pointer.segment])
 
 
-@test
-def prune_drops_old_roots():
+def test_prune_drops_old_roots():
     with both() as places:
         for where in places():
             first = 1 + (root(where)["seq"] if ls(where, "roots") else 0)
@@ -482,8 +459,7 @@ def prune_drops_old_roots():
             protofs("prune", where, "-k", "1000", "--yes")
 
 
-@test
-def the_kernel_forgets_pruned_roots():
+def test_the_kernel_forgets_pruned_roots():
     with Store() as store, store.mount() as mnt:
         for n in range(5):
             protofs("root", mnt, "set", str(put(mnt, b"%d" % n)))
@@ -513,8 +489,7 @@ def same_atoms(where, pointers):
         check_eq(protofs("cat", where, str(pointer), text=False).out, data, f"atom {pointer} in {where}")
 
 
-@test
-def backup_grows_and_restore_brings_it_back():
+def test_backup_grows_and_restore_brings_it_back():
     with both() as places, temporary_dir() as base:
         atoms = {}
         for where in places():
@@ -535,8 +510,7 @@ def backup_grows_and_restore_brings_it_back():
         check_eq(sorted(os.listdir(base)), ["backup", "restored"], "what restore leaves")
 
 
-@test
-def restore_of_a_plain_copy():
+def test_restore_of_a_plain_copy():
     """`cp` of a mount, of some of its folders, and of a client's own space directory."""
     with Store() as store, store.mount() as mnt, temporary_dir() as base:
         name = new_uuid()
@@ -561,8 +535,7 @@ def restore_of_a_plain_copy():
         check_eq(Pointer.of_json(json.dumps(root(f"{base}/three"))), Pointer(name, 0), "the root of a space directory")
 
 
-@test
-def restore_of_a_space_directory_names_its_small_files():
+def test_restore_of_a_space_directory_names_its_small_files():
     """They are in segments that only wal/ shows."""
     with Store() as store, store.mount() as mnt, temporary_dir() as base:
         name = new_uuid()
@@ -575,8 +548,7 @@ def restore_of_a_space_directory_names_its_small_files():
         check_in("'config'", protofs("restore", f"{base}/space", f"{base}/new", "--accept").err, "the warning")
 
 
-@test
-def restore_refuses_what_is_not_whole():
+def test_restore_refuses_what_is_not_whole():
     with Store() as store, temporary_dir() as base:
         pointer = put(store, random_bytes(3_000_000))
         protofs("root", store, "set", str(pointer))
@@ -618,8 +590,7 @@ def restore_refuses_what_is_not_whole():
         same_atoms(f"{base}/new", {pointer: protofs("cat", store, str(pointer), text=False).out})
 
 
-@test
-def backup_spares_what_it_does_not_know():
+def test_backup_spares_what_it_does_not_know():
     with Store() as store, Store() as other, temporary_dir() as base:
         pointer = put(store, random_bytes(100_000))
         write(f"{base}/file", b"mine")
@@ -643,8 +614,7 @@ def backup_spares_what_it_does_not_know():
         refused("backup", store, f"{base}/none/deeper", says=["No such file"])
 
 
-@test
-def an_init_that_is_killed_leaves_no_store_without_its_cloud():
+def test_an_init_that_is_killed_leaves_no_store_without_its_cloud():
     need("strace")
     with temporary_dir() as base:
         for n in range(1, 20):
@@ -658,8 +628,7 @@ def an_init_that_is_killed_leaves_no_store_without_its_cloud():
         check(n > 3, "init was never killed")
 
 
-@test
-def of_two_inits_at_once_one_makes_the_store():
+def test_of_two_inits_at_once_one_makes_the_store():
     need("strace")
     with temporary_dir() as base:
         slow = subprocess.Popen(["strace", "-qq", "-o", "/dev/null", "-e", "inject=/^mkdir:delay_exit=1s:when=1", PROTOFS,
@@ -674,8 +643,7 @@ def of_two_inits_at_once_one_makes_the_store():
 # ---- mount, umount, and what lies between --------------------------------------------------------
 
 
-@test
-def a_mounted_store_is_reached_by_its_directory():
+def test_a_mounted_store_is_reached_by_its_directory():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"through the mount")
         done = protofs("cat", store, str(pointer), "-v")
@@ -693,11 +661,10 @@ def a_mounted_store_is_reached_by_its_directory():
         check_in("opening the store itself", done.err, "-v says which way it went")
 
 
-@test
-def a_held_store_that_is_not_mounted_here():
+def test_a_held_store_that_is_not_mounted_here():
     """The lock is held, but by no mount that can be found: the message names the process."""
     if run(["unshare", "-m", "true"], ok=None).code != 0:
-        skip("no mount namespace of our own can be had: not root, or in a bare chroot")
+        pytest.skip("no mount namespace of our own can be had: not root, or in a bare chroot")
     with Store() as store:
         put(store, b"x")
         holder = subprocess.Popen(
@@ -717,8 +684,7 @@ def a_held_store_that_is_not_mounted_here():
         check_eq(len(ls(store, "segments")), 1, "segments afterwards")
 
 
-@test
-def mount_and_umount_again_and_again():
+def test_mount_and_umount_again_and_again():
     with Store() as store:
         mountpoint = f"{store.base}/mnt with space"
         os.mkdir(mountpoint)
@@ -734,8 +700,7 @@ def mount_and_umount_again_and_again():
             check_eq(len(ls(store, "segments")), n + 1, "segments when umount has returned")
 
 
-@test
-def mount_waits_for_a_daemon_that_is_closing():
+def test_mount_waits_for_a_daemon_that_is_closing():
     """fusermount3 -u returns before the daemon has closed the store; the next mount must not care."""
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -748,8 +713,7 @@ def mount_waits_for_a_daemon_that_is_closing():
         protofs("umount", mountpoint)
 
 
-@test
-def mountpoints_that_cannot_be():
+def test_mountpoints_that_cannot_be():
     with Store() as store, temporary_dir() as base:
         write(f"{base}/file", b"x")
         os.mkdir(f"{store.base}/outer")
@@ -771,8 +735,7 @@ def mountpoints_that_cannot_be():
                 refused("mount", second, mnt.path, says=[mnt.path, "already"])
 
 
-@test
-def mounting_over_files_hides_them():
+def test_mounting_over_files_hides_them():
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -783,8 +746,7 @@ def mounting_over_files_hides_them():
         check_eq(os.listdir(mountpoint), ["hidden"], "the directory after umount")
 
 
-@test
-def as_mount_fuse3_calls_it():
+def test_as_mount_fuse3_calls_it():
     """protofs STORE MNT -o OPTIONS, without a subcommand."""
     need("mount.fuse3")
     with Store() as store:
@@ -803,8 +765,7 @@ def as_mount_fuse3_calls_it():
         refused(f"{store.base}/none", mountpoint, says=["protofs init"])
 
 
-@test
-def a_log_file():
+def test_a_log_file():
     with Store() as store:
         mountpoint, log = f"{store.base}/m", f"{store.base}/log"
         os.mkdir(mountpoint)
@@ -818,8 +779,7 @@ def a_log_file():
         protofs("ls", store)
 
 
-@test
-def memory_stores_have_no_directory():
+def test_memory_stores_have_no_directory():
     with temporary_dir() as base:
         os.mkdir(f"{base}/m")
         refused("ls", "mem:", code=2, says=["mountpoint"])
@@ -835,8 +795,7 @@ def memory_stores_have_no_directory():
         check_eq(protofs("cat", f"{base}/store", str(pointer)).out, "in memory", "the atom from the backup")
 
 
-@test
-def umount_that_cannot_wait():
+def test_umount_that_cannot_wait():
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -851,8 +810,7 @@ def umount_that_cannot_wait():
         wait_for(lambda: protofs("ls", store, ok=None).code == 0, "the daemon to close the store")
 
 
-@test
-def umount_says_when_the_daemon_did_not_end_well():
+def test_umount_says_when_the_daemon_did_not_end_well():
     """The daemon is killed after the unmount. Uncommitted data is lost, so the waiting umount must report it."""
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -876,8 +834,7 @@ def umount_says_when_the_daemon_did_not_end_well():
         protofs("umount", mountpoint)
 
 
-@test
-def umount_of_a_dead_mount_waits_for_no_other_daemon():
+def test_umount_of_a_dead_mount_waits_for_no_other_daemon():
     with Store() as store:
         dead, alive = f"{store.base}/dead", f"{store.base}/alive"
         for mountpoint in (dead, alive):
@@ -892,11 +849,10 @@ def umount_of_a_dead_mount_waits_for_no_other_daemon():
         protofs("umount", alive)
 
 
-@test
-def umount_names_who_else_has_the_mount():
+def test_umount_names_who_else_has_the_mount():
     """The daemon keeps serving the other mount, and does not exit by itself."""
     if run(["unshare", "-m", "true"], ok=None).code != 0:
-        skip("no mount namespace of our own can be had: not root, or in a bare chroot")
+        pytest.skip("no mount namespace of our own can be had: not root, or in a bare chroot")
     with Store() as store:
         mountpoint, second = f"{store.base}/m", f"{store.base}/second"
         for path in (mountpoint, second):
@@ -926,8 +882,7 @@ def umount_names_who_else_has_the_mount():
 # ---- The rest ------------------------------------------------------------------------------------
 
 
-@test
-def bench_measures_and_cleans_up():
+def test_bench_measures_and_cleans_up():
     with temporary_dir() as base:
         result = json.loads(protofs("bench", base, "--time", "300ms", "--json").out)
         for key in ("limit_us", "file_us", "engine_us", "engine_to_limit", "engine_to_file"):
@@ -937,8 +892,7 @@ def bench_measures_and_cleans_up():
         refused("bench", f"{base}/none", says=["No such file"])
 
 
-@test
-def every_path_to_the_disk_can_be_forced():
+def test_every_path_to_the_disk_can_be_forced():
     for path in ("io_uring", "threads", "buffered"):
         env = {**os.environ, "PROTOFS_DISK_PATH": path}
         with Store() as store:
@@ -955,8 +909,7 @@ def every_path_to_the_disk_can_be_forced():
         refused("ls", store, env={**os.environ, "PROTOFS_DISK_PATH": "pigeons"}, code=2, says=["PROTOFS_DISK_PATH"])
 
 
-@test
-def progress_is_for_terminals():
+def test_progress_is_for_terminals():
     """On a terminal a bar comes and goes; elsewhere nothing is printed."""
     with Store() as store, temporary_dir() as base:
         put(store, random_bytes(MIB))
@@ -965,7 +918,7 @@ def progress_is_for_terminals():
             large.truncate(1536 * MIB)  # a bar appears after 0.3 s: no disk is that fast
         terminal = ["script", "-qec"]
         if run([*terminal, "true", "/dev/null"], ok=None).code != 0:
-            skip("no pseudo-terminals here: is /dev/pts mounted?")
+            pytest.skip("no pseudo-terminals here: is /dev/pts mounted?")
         out = run([*terminal, f"{PROTOFS} put {store} {base}/large", "/dev/null"], text=False).out
         check_in(b"\r\x1b[K", out, "a bar on a terminal")
         check(re.search(rb"\d+ % [#.]+", out), f"a bar on a terminal: {out[:300]!r}")
@@ -975,8 +928,7 @@ def progress_is_for_terminals():
         check(b"\x1b" not in out, "a bar under -q")
 
 
-@test
-def completion_knows_every_subcommand_and_option():
+def test_completion_knows_every_subcommand_and_option():
     script = os.path.join(CHECKOUT, "packaging/protofs.bash")
     text = read_text(script)
     complete = ('source "$1"; COMP_WORDS=("${@:2}"); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); COMPREPLY=();'
@@ -998,6 +950,3 @@ def completion_knows_every_subcommand_and_option():
     with Store() as store, store.mount() as mnt:
         check_in(mnt.path, completed("umount", ""), "completion of umount")
     check("TODO" not in text, "unfinished")
-
-
-main()

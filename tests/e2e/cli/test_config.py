@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """protofs config: settings apply at once, and stay with the filesystem wherever it is opened."""
 import glob
 
@@ -52,16 +51,14 @@ def check_headers(server, since, sse, storage_class):
     check_eq({put.headers.get("x-amz-storage-class") for put in blocks}, {storage_class}, "the class of all blocks")
 
 
-@test
-def each_retention_in_minutes_is_warned_of():
+def test_each_retention_in_minutes_is_warned_of():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
         with store.mount("snapshot_keep=6m", "bucket_keep=6m") as mnt:
             for name in "snapshot_keep", "bucket_keep":
                 check_in(f"{name} is taken as minutes", read_text(mnt.logs[-1]), "the log")
 
 
-@test
-def get_shows_values_and_sources():
+def test_get_shows_values_and_sources():
     with with_bucket("--bucket-keep", "48h", "--transfers", "3") as store, store.mount(QUICK, "bandwidth=9M") as mnt:
         want = {"durability": ("local", "default"), "upload_interval": ("50ms", "option"), "bucket_keep": ("2d", "filesystem"),
                 "sse": ("", "default"), "encryption": ("off", "fixed"), "compression": ("none", "fixed"),
@@ -76,8 +73,7 @@ def get_shows_values_and_sources():
         check_in("overrides the filesystem's setting", read_text(mnt.logs[-1]), "the log")
 
 
-@test
-def a_mistake_changes_nothing():
+def test_a_mistake_changes_nothing():
     with Store() as store:
         def refuses(*words, says):
             refused("config", "set", store, "snapshot_keep=9d", *words, code=2, says=[says])
@@ -99,8 +95,7 @@ def a_mistake_changes_nothing():
         store.fsck()
 
 
-@test
-def settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
+def test_settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
     with with_bucket("--bucket-keep", "2d") as store, temporary_dir() as top:
         with store.mount() as mnt:
             protofs("snapshot", "create", mnt, "before")
@@ -128,8 +123,7 @@ def settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
             check_eq(json.load(newest)["keep_ms"], 14 * 86400000, "its uploader's retention")
 
 
-@test
-def an_edited_line_applies_and_a_stale_one_does_not():
+def test_an_edited_line_applies_and_a_stale_one_does_not():
     with with_bucket("--bucket-keep", "2d", "--upload-interval", "2s") as store, Store(init=False) as clone:
         change(store, bucket_keep="3d", upload_interval="3s")
         edit(store, "2000ms", "4s")
@@ -145,8 +139,7 @@ def an_edited_line_applies_and_a_stale_one_does_not():
         check_eq(get(store)["upload_interval"], ("5s", "default"), "without the line that applied")
 
 
-@test
-def a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
+def test_a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
     with with_bucket("--bucket-keep", "2d", "--upload-interval", "2s") as store:
         with store.mount() as mnt:
             edit(store, "2000ms", "4s")
@@ -157,8 +150,7 @@ def a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
         check_stored(store, "after the unmount", bucket_keep="90d", upload_interval="4s")
 
 
-@test
-def retention_holds_offline_and_changes_at_once():
+def test_retention_holds_offline_and_changes_at_once():
     with with_bucket() as store:
         with store.mount(QUICK, "bucket_keep=30d") as mnt:
             history = remove_a_segment(store, mnt)
@@ -176,8 +168,7 @@ def retention_holds_offline_and_changes_at_once():
             wait_for(lambda: glob.glob(mnt / "snap/auto-*"), "a scheduled snapshot")
 
 
-@test
-def durability_changes_at_once():
+def test_durability_changes_at_once():
     with faulty() as (server, store), store.mount("upload_interval=1h") as mnt:
         change(mnt, durability="cloud")
         write(mnt / "f", b"synced", sync=True)
@@ -194,8 +185,7 @@ def durability_changes_at_once():
         server.clear()
 
 
-@test
-def every_put_of_a_new_owner_has_the_storage_headers():
+def test_every_put_of_a_new_owner_has_the_storage_headers():
     with faulty("--sse", "aes256", "--storage-class", "ONEZONE_IA") as (server, store):
         with store.mount() as mnt:
             put(mnt, b"only atoms, so there is no tree")
@@ -215,8 +205,7 @@ def every_put_of_a_new_owner_has_the_storage_headers():
             check_headers(server, since, "aws:kms", "STANDARD_IA")
 
 
-@test
-def settings_survive_a_failover():
+def test_settings_survive_a_failover():
     with faulty("--bucket-keep", "2d") as (server, store), Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster:
         leader = cluster.writer()
         follower = next(member for member in cluster.members if member is not leader)
@@ -232,14 +221,10 @@ def settings_survive_a_failover():
         check_headers(server, since, "aws:kms", "STANDARD_IA")
 
 
-@test
-def the_settings_of_init_do_not_end_a_restore_through_the_mount():
+def test_the_settings_of_init_do_not_end_a_restore_through_the_mount():
     with Store() as old, old.mount() as source, with_bucket("--bucket-keep", "2d") as store, store.mount() as mnt:
         write(source / "f", b"restored")
         change(source, snapshot_keep="9d")
         shell(f"cp {source}/wal/????????-????-????-????-????????????* {mnt}/wal/in/")
         check_eq(read(mnt / "f"), b"restored", "the file")
         check_stored(mnt, "both", bucket_keep="2d", snapshot_keep="9d")
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """.ctl/: status files and control files."""
+import pytest
+
 from lib import *
 
 TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "lost", "roots"]
@@ -15,8 +16,7 @@ def command(mnt, name, data):
         os.close(fd)
 
 
-@test
-def the_directory():
+def test_the_directory():
     with Store() as store, store.mount() as mnt:
         st = os.stat(mnt / ".ctl")
         check_eq(oct(stat.S_IMODE(st.st_mode)), oct(0o700), "mode of .ctl")
@@ -36,8 +36,7 @@ def the_directory():
         check_errno(errno.EPERM, "create", os.open, mnt / ".ctl/new", os.O_CREAT | os.O_WRONLY)
 
 
-@test
-def texts():
+def test_texts():
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
         append(mnt / f"space/{segment}", frame(b"x" * 1000))
@@ -63,8 +62,7 @@ def texts():
             check_in(value["store"], read_text(f"{tmp}/status"), "cp")
 
 
-@test
-def metrics_are_prometheus():
+def test_metrics_are_prometheus():
     """Every sample has HELP and TYPE before it, and counters end with _total."""
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/x", b"x")
@@ -90,8 +88,7 @@ def metrics_are_prometheus():
         check(seen["protofs_appends_total"] >= 1 and len(seen) > 15, f"samples: {seen}")
 
 
-@test
-def a_snapshot_at_open():
+def test_a_snapshot_at_open():
     with Store() as store, store.mount() as mnt:
         with open(mnt / ".ctl/stats.json", "rb", buffering=0) as file:
             before = json.loads(file.read(1 << 16))
@@ -105,8 +102,7 @@ def a_snapshot_at_open():
         check_eq(stats(mnt)["appends"], before["appends"] + 10, "opened again")
 
 
-@test
-def sync_makes_durable():
+def test_sync_makes_durable():
     with Store() as store, store.mount("flush_interval=600000") as mnt:
         segment = new_uuid()
         data = frame(b"waits")
@@ -119,8 +115,7 @@ def sync_makes_durable():
         check_eq(read(mnt / f"wal/{segment}"), data, "after kill -9")
 
 
-@test
-def seal_ends_parts():
+def test_seal_ends_parts():
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
         append(mnt / f"space/{segment}", frame(b"one"))
@@ -134,8 +129,7 @@ def seal_ends_parts():
         check_eq(read(mnt / f"wal/{segment}"), frame(b"one") + frame(b"two"), "the segment")
 
 
-@test
-def commands_that_are_none():
+def test_commands_that_are_none():
     with Store() as store, store.mount() as mnt:
         for name in COMMANDS:
             for data in (b"0", b"11", b"yes", b"\n", b" ", b"1\0", b"1 1", b"x" * 5000, random_bytes(36)):
@@ -150,8 +144,7 @@ def commands_that_are_none():
             check_eq(command(mnt, "sync", data), len(data), f"{data!r} to sync")
 
 
-@test
-def errors_say_why():
+def test_errors_say_why():
     with Store() as store, store.mount() as mnt:
         check_errno(errno.EINVAL, "a bad root link", os.symlink, "nowhere", mnt / "roots/x")
         lines = errors_text(mnt).splitlines()
@@ -169,8 +162,7 @@ def errors_say_why():
         check_eq(stats(mnt)["errors"], 206, "the counter")
 
 
-@test
-def what_is_refused_has_a_reason():
+def test_what_is_refused_has_a_reason():
     """Ordinary changes that a store does not take, the first that people try among them."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, put(mnt, b"x"))
@@ -192,10 +184,9 @@ def what_is_refused_has_a_reason():
                   "where files can be written is not said")
 
 
-@test
-def only_the_owner():
+def test_only_the_owner():
     if os.getuid() != 0:
-        skip("not root")
+        pytest.skip("not root")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         for path in (".ctl/status", "wal/in"):
@@ -203,11 +194,7 @@ def only_the_owner():
             check(got.code != 0 and "Permission denied" in got.err, f"{path}: {got}")
 
 
-@test
-def the_program_prints_the_same():
+def test_the_program_prints_the_same():
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/x", b"x")
         check_eq(json.loads(protofs("status", mnt, "--json").out)["store"], stats(mnt)["store"], "status --json")
-
-
-main()

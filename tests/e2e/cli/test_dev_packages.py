@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """What ./dev asks apt-get for on a bare machine. apt-get, dpkg-query, sudo and cmake are stubs, so nothing is installed."""
 from lib import *
 
@@ -34,19 +33,14 @@ def installed_by(*arguments):
         return set(" ".join(calls).split())
 
 
-@test
-def no_server_is_installed():
+def test_no_server_is_installed():
     packages = installed_by("deps")
     check_in("chromium", packages, "all packages")
     check_eq(list(filter(SERVERS.search, packages)), [], "servers")
 
 
-@test
-def each_command_installs_only_what_it_uses():
+def test_each_command_installs_only_what_it_uses():
     build = installed_by("build")
     check_eq(installed_by("run"), build, "./dev run")
     check_eq(installed_by("bench", "tree") - build, {"git", "rsync", "fio", "tzdata"}, "./dev bench tree")
     check_eq(installed_by("test") & {"chromium", "clang", "user-mode-linux", "fio"}, set(), "large packages of ./dev test")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 `./dev run`, `cluster` and `install` in a checkout at ~/protofs: no mount hides files, and the printed commands work.
 
@@ -42,8 +41,7 @@ def checkout():
         yield home, clone, dev, type_all
 
 
-@test
-def what_it_prints_works_as_printed():
+def test_what_it_prints_works_as_printed():
     with checkout() as (home, clone, dev, type_all):
         said = dev("run")
         check(os.path.exists(f"{clone}/dev"), "the mount hides the checkout")
@@ -73,15 +71,13 @@ def try_cluster(home, clone, said):
     return "".join(printed)
 
 
-@test
-def a_cluster_can_be_tried_as_printed():
+def test_a_cluster_can_be_tried_as_printed():
     with checkout() as (home, clone, dev, _):
         try_cluster(home, clone, dev("cluster").out)
         check_in("made without S3", dev("cluster", "--s3", ok=1).err, "why it gets no S3 server afterwards")
 
 
-@test
-def a_cluster_with_s3_uploads_also_when_its_server_is_new():
+def test_a_cluster_with_s3_uploads_also_when_its_server_is_new():
     s3_lib.need_server("rgw")
     with checkout() as (home, clone, dev, _):
         os.symlink(f"{CHECKOUT}/tests", f"{clone}/tests")
@@ -98,8 +94,7 @@ def a_cluster_with_s3_uploads_also_when_its_server_is_new():
             dev("cluster", "--end", ok=None)
 
 
-@test
-def it_never_mounts_over_files():
+def test_it_never_mounts_over_files():
     with checkout() as (home, clone, dev, _):
         for arguments, mountpoint in ((), f"{home}/.local/share/protofs/demo.mnt"), (("store", "."), clone):
             os.makedirs(mountpoint, exist_ok=True)
@@ -109,11 +104,7 @@ def it_never_mounts_over_files():
             check_eq(mounted_below(home), [], "mounts")
 
 
-@test
-def install_suggests_a_path_that_holds_the_program():
+def test_install_suggests_a_path_that_holds_the_program():
     with checkout() as (home, _, dev, _):
         hint = re.search("export PATH=.*", dev("install", f"{home}/prefix").err)[0]
         check_eq(shell(hint + '; echo "${PATH%%:*}"').out, f"{home}/prefix/bin\n", "the first directory of PATH")
-
-
-main()

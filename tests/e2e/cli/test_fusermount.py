@@ -1,8 +1,7 @@
 """If fusermount3 cannot gain privileges, a user's `protofs mount` names the cause."""
 
-import sys
 
-from lib import PROTOFS, check_in, main, need, need_root, run, temporary_dir, test
+from lib import PROTOFS, check_in, need, need_root, run, temporary_dir
 
 # Runs in a private mount namespace, so the system's fusermount3 and /dev/fuse stay as they are.
 SCRIPT = r"""
@@ -29,18 +28,12 @@ def refusal(mode, flag, *setpriv):
         return run(["unshare", "-m", "sh", "-c", SCRIPT, "sh", top, PROTOFS, mode, flag, *setpriv], ok=1).err
 
 
-@test
-def a_missing_setuid_bit_is_named():
+def test_a_missing_setuid_bit_is_named():
     said = refusal("755", "suid")
     check_in("fusermount3 lacks the setuid bit", said, "the cause")
     check_in("chmod u+s", said, "the remedy")
 
 
-@test
-def a_setuid_bit_without_effect_is_named():
+def test_a_setuid_bit_without_effect_is_named():
     check_in("nosuid filesystem", refusal("4755", "nosuid"), "the cause")
     check_in("no_new_privs", refusal("4755", "suid", "--no-new-privs"), "the cause")
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """protofs gc, and the usage that status and df report."""
 from cloud_lib import *
 from cluster_lib import Cluster
@@ -55,8 +54,7 @@ def check_collection(where):
     check_in("would be freed", protofs("gc", where, "--dry-run", "--atoms").out, "the text")
 
 
-@test
-def files_are_collected_mounted_or_not():
+def test_files_are_collected_mounted_or_not():
     data = random_bytes(MIB)
     for layout, mounted in ((), True), (("--layout", "files"), True), ((), False):
         with Store(*layout) as store:
@@ -75,8 +73,7 @@ def files_are_collected_mounted_or_not():
                 refused("gc", mnt, says=["read-only"])
 
 
-@test
-def status_and_df_count_files():
+def test_status_and_df_count_files():
     with Store() as store, store.mount() as mnt:
         for i in range(50):
             write(mnt / f"{i}", b"")
@@ -89,8 +86,7 @@ def status_and_df_count_files():
         check_in(f"\nfiles      {files}, ", protofs("status", mnt).out, "the status")
 
 
-@test
-def only_unreachable_atoms_go():
+def test_only_unreachable_atoms_go():
     with Store() as store:
         with store.mount() as mnt:
             write(mnt / "file", b"data", sync=True)
@@ -119,8 +115,7 @@ def only_unreachable_atoms_go():
         store.fsck()
 
 
-@test
-def one_long_running_client_leaves_collectable_segments():
+def test_one_long_running_client_leaves_collectable_segments():
     with Store() as store, store.mount() as mnt:
         protobase.python("""
 import sys
@@ -134,8 +129,7 @@ with Storage(sys.argv[1]) as storage:
         check(stats(mnt)["bytes_stored"] < 2 * MIB, "the old commits have stayed")
 
 
-@test
-def the_bucket_follows_an_unmounted_collection():
+def test_the_bucket_follows_an_unmounted_collection():
     with temporary_dir() as bucket, Store("--cloud", f"file://{bucket}/b") as store:
         with store.mount(QUICK) as mnt:
             dead, live = history(mnt)
@@ -153,8 +147,7 @@ def the_bucket_follows_an_unmounted_collection():
                 check_eq(read(mnt / "file"), b"data", "the file")
 
 
-@test
-def members_follow_the_leaders_collection():
+def test_members_follow_the_leaders_collection():
     with Cluster() as cluster:
         leader, (follower, absent) = cluster.writer(), cluster.followers()
         absent.kill9()
@@ -170,6 +163,3 @@ def members_follow_the_leaders_collection():
         wait_for(lambda: segments(absent) == live and stats(absent)["roots_last"] == 3, "the returning member")
         prune(cluster.writer())
         check_eq(gc(cluster.writer(), "--atoms")["reachable_atoms"], len(live), "atoms after a failover")
-
-
-main()

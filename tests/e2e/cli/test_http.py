@@ -1,6 +1,7 @@
-#!/usr/bin/python3
 """-o http=ADDRESS: the status page, the metrics and the health check."""
 import http.client
+
+import pytest
 
 from browser import browser
 from cloud_lib import faulty
@@ -29,8 +30,7 @@ def asked(store, *options):
         yield mnt, ask
 
 
-@test
-def three_pages():
+def test_three_pages():
     with Store() as store, asked(store) as (mnt, ask):
         code, kind, text = ask("/metrics")
         check_eq((code, kind), (200, "text/plain; version=0.0.4; charset=utf-8"), "/metrics")
@@ -48,8 +48,7 @@ def three_pages():
             check_eq(ask(path, Host="evil.example")[0], 403, "another name for this machine")
 
 
-@test
-def nothing_of_a_text_is_html():
+def test_nothing_of_a_text_is_html():
     with Store() as store, asked(store) as (mnt, ask):
         check_errno(errno.EINVAL, "a command", write, mnt / ".ctl/prune", b"x")
         name = "<b>&amp;.json"
@@ -62,8 +61,7 @@ def nothing_of_a_text_is_html():
         check_in("&lt;b&gt;&amp;amp;.json", text, "the last errors")
 
 
-@test
-def what_is_wrong_is_503():
+def test_what_is_wrong_is_503():
     with Store() as store:
         pointer = put(store, random_bytes(MIB))
         os.unlink(store.parts(pointer.segment)[0])
@@ -74,8 +72,7 @@ def what_is_wrong_is_503():
             check_in("protofs fsck", ask("/")[2], "the page")
 
 
-@test
-def a_member_is_ill_without_a_writer():
+def test_a_member_is_ill_without_a_writer():
     with Store(init=False) as one, Store(init=False) as two:
         protofs("cluster", "create", one, *listening())
         with asked(one) as (first, ask_first):
@@ -103,8 +100,7 @@ def a_member_is_ill_without_a_writer():
                     wait_for(lambda ask=ask: health(ask) == (200, "ok\n"), "both are well again")
 
 
-@test
-def a_new_member_is_ill_until_it_has_everything():
+def test_a_new_member_is_ill_until_it_has_everything():
     with Cluster(1, network=True) as cluster:
         write(cluster.writer() / "file", os.urandom(32 * MIB), sync=True)
         port = free_port()
@@ -125,8 +121,7 @@ def a_new_member_is_ill_until_it_has_everything():
         wait_for(lambda: os.path.exists(new / "file") and os.path.getsize(new / "file") == 32 * MIB, "it has the file")
 
 
-@test
-def the_rates_are_recorded_before_the_page_is_opened():
+def test_the_rates_are_recorded_before_the_page_is_opened():
     with Store() as store, asked(store) as (mnt, ask):
         append(mnt / "file", random_bytes(MIB))
 
@@ -141,9 +136,8 @@ HOSTILE = ("<img src=x onerror=document.title=1>", "<script>document.title=1", '
            "bad\udcc3", "w" * 200)
 
 
-@test
-def a_browser_shows_a_cluster_and_names_as_text():
-    need_full_run("a browser")
+@pytest.mark.full("a browser")
+def test_a_browser_shows_a_cluster_and_names_as_text():
     need("chromium")
     with Store() as store, browser() as tab:
         protofs("cluster", "create", store, *listening())
@@ -178,9 +172,8 @@ def a_browser_shows_a_cluster_and_names_as_text():
             check_eq(tab.value("try { document.body.innerHTML = '<b>' } catch (error) { error.name }"), "TypeError", "the policy")
 
 
-@test
-def a_browser_never_shows_stale_data_as_healthy():
-    need_full_run("a browser")
+@pytest.mark.full("a browser")
+def test_a_browser_never_shows_stale_data_as_healthy():
     need("chromium")
     with faulty() as (server, store), asked(store) as (mnt, ask), browser() as tab:
         def wait_verdict(verdict):
@@ -211,9 +204,8 @@ def a_browser_never_shows_stale_data_as_healthy():
         check_eq(tab.complaints(), [], "errors in the browser")
 
 
-@test
-def a_browser_shows_a_read_replica_and_a_member_through_its_roles():
-    need_full_run("a browser")
+@pytest.mark.full("a browser")
+def test_a_browser_shows_a_read_replica_and_a_member_through_its_roles():
     need("chromium")
     with browser() as tab:
         def wait_text(selector, pattern):
@@ -243,8 +235,7 @@ def a_browser_shows_a_read_replica_and_a_member_through_its_roles():
         check_eq(tab.complaints(), [], "errors in the browser")
 
 
-@test
-def the_board_for_grafana_shows_metrics_that_exist():
+def test_the_board_for_grafana_shows_metrics_that_exist():
     board = json.loads(read(os.path.join(CHECKOUT, "docker/grafana.json")))
     shown = set(re.findall(r"protofs_\w+", " ".join(target["expr"] for panel in board["panels"] for target in panel["targets"])))
     with Store() as store:
@@ -254,8 +245,7 @@ def the_board_for_grafana_shows_metrics_that_exist():
             check_eq(shown - set(re.findall(r"^\w+", ask("/metrics")[2], re.MULTILINE)), set(), "metrics that there are not")
 
 
-@test
-def the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
+def test_the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
     documented = set()
     for section in read_text(f"{CHECKOUT}/docs/reference/metrics.md").split("Prefix: `")[1:]:
         cells = " ".join(re.findall(r"^\|(.*?)\|", section, re.MULTILINE))
@@ -270,8 +260,7 @@ def the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
     check_eq(set(reasons) ^ set(re.findall(r'reason="(\w+)"', text)), set(), "reasons that only one side has")
 
 
-@test
-def a_full_disk_is_503_until_space_is_freed():
+def test_a_full_disk_is_503_until_space_is_freed():
     with Store(init=False, at="mem:") as store, asked(store, "size=96M") as (mnt, ask):
         check_eq(ask("/healthz")[0], 200, "an empty store")
 
@@ -288,15 +277,13 @@ def a_full_disk_is_503_until_space_is_freed():
         wait_for(lambda: ask("/healthz")[0] == 200, "200 after the deletion")
 
 
-@test
-def other_machines_get_figures_and_no_names():
+def test_other_machines_get_figures_and_no_names():
     with Store() as store, asked(store, "http_public") as (_, ask):
         check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/", "/page.json")], [200, 200, 403, 403],
                  "the answers")
 
 
-@test
-def only_this_machine_may_ask():
+def test_only_this_machine_may_ask():
     with Store() as store:
         for address in ("*:0", "0.0.0.0:0", "nonsense"):
             mountpoint = f"{store.base}/m"
@@ -304,6 +291,3 @@ def only_this_machine_may_ask():
             done = protofs("mount", store, mountpoint, "--http", address, ok=1)
             check_in("this machine", done.err, address)
             check(not is_mounted(mountpoint), "it is mounted all the same")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """The sources contain every message that docs/operations/messages.md quotes in a heading."""
 import re
 from pathlib import Path
@@ -6,8 +5,7 @@ from pathlib import Path
 from lib import *
 
 
-@test
-def the_quoted_messages_exist():
+def test_the_quoted_messages_exist():
     top = Path(__file__).resolve().parents[3]
     page = (top / "docs/operations/messages.md").read_text(encoding="utf-8")
     fragments = re.findall(r"`(.+?)`", "\n".join(re.findall(r"^### .*", page, re.M)))
@@ -16,6 +14,3 @@ def the_quoted_messages_exist():
     program = re.sub(r'"\s+"', "", sources)  # joins adjacent string literals
     check(len(fragments) > 40, f"only {len(fragments)} messages were found")
     check_eq([text for text in fragments if text not in program], [], "messages that the program lacks")
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Every mount option works with -o and as a flag; unsupported ones are refused with a reason."""
+import pytest
+
 from lib import *
 
 
@@ -17,8 +18,7 @@ def mount_refused(store, options=(), flags=(), code=2, says=()):
     fail(f"a mount with {options or flags} was not refused")
 
 
-@test
-def durability_that_cannot_be_had():
+def test_durability_that_cannot_be_had():
     with Store() as store:
         for level, missing in (("quorum", "peer"), ("cloud", "bucket")):
             mount_refused(store, [f"durability={level}"], says=[level, missing])
@@ -29,8 +29,7 @@ def durability_that_cannot_be_had():
         protofs("init", f"{store.base}/other", "--durability", "cloud", ok=2)
 
 
-@test
-def unknown_options_are_refused():
+def test_unknown_options_are_refused():
     with Store() as store:
         for option in ("nosuchoption", "flush_interval", "flush_interval=x", "flush_interval=-1", "uid=nobody-here",
                        "noprotect=maybe", "cache_size=1z", "flush_interval=0s5"):
@@ -40,8 +39,7 @@ def unknown_options_are_refused():
         protofs("mount", store, ok=2)
 
 
-@test
-def options_and_flags_are_the_same():
+def test_options_and_flags_are_the_same():
     with Store() as store:
         for mount in (store.mount("strict_root", "flush_interval=50ms"),
                       store.mount(flags=["--strict-root", "--flush-interval", "50ms"]),
@@ -50,8 +48,7 @@ def options_and_flags_are_the_same():
                 check_errno(errno.ENODATA, "a dangling root with strict_root", publish, mnt, Pointer(new_uuid(), 0))
 
 
-@test
-def a_time_without_its_unit_keeps_its_meaning():
+def test_a_time_without_its_unit_keeps_its_meaning():
     """It means milliseconds, as in 0.1.0, and draws a warning."""
     with Store(init=False) as store, Store(init=False) as clone:
         url = f"file://{store.base}/bucket"
@@ -64,8 +61,7 @@ def a_time_without_its_unit_keeps_its_meaning():
         check_in("flush_interval has no unit and is taken as milliseconds", read_text(mnt.logs[-1]), "what mount says")
 
 
-@test
-def a_read_only_mount_writes_nothing():
+def test_a_read_only_mount_writes_nothing():
     with Store("--block-size", "64K") as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -108,8 +104,7 @@ def all_files(store):
     return [os.path.join(folder, name) for folder, _, names in os.walk(store.dir) for name in names]
 
 
-@test
-def views_that_are_read_only_answer_erofs():
+def test_views_that_are_read_only_answer_erofs():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -123,9 +118,8 @@ def views_that_are_read_only_answer_erofs():
             check_errno((errno.EROFS, errno.EPERM), f"mkdir in {folder}", os.mkdir, mnt / f"{folder}/new")
 
 
-@test
-def owner_and_group():
-    need_root("to write to the files of another user")
+@pytest.mark.root("to write to the files of another user")
+def test_owner_and_group():
     with Store() as store, store.mount("uid=12345", "gid=54321") as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -136,8 +130,7 @@ def owner_and_group():
             check_eq((info.st_uid, info.st_gid), (12345, 54321), f"owner of {path or 'the root'}")
 
 
-@test
-def modes_are_as_documented():
+def test_modes_are_as_documented():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -157,10 +150,8 @@ def modes_are_as_documented():
         check_in(FUSE_TYPE, full, "type")
 
 
-@test
-def other_users_come_in_with_allow_other_only():
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
+@pytest.mark.root("to become another user")
+def test_other_users_come_in_with_allow_other_only():
     with Store() as store:
         os.chmod(store.base, 0o755)
         for options, want in (((), errno.EACCES), (("allow_other",), None)):
@@ -173,11 +164,9 @@ def other_users_come_in_with_allow_other_only():
                 check_eq(as_user(65534, lambda: os.listdir(mnt / ".ctl")), errno.EACCES, f".ctl, {options}")
 
 
-@test
-def small_files_are_as_private_elsewhere():
+@pytest.mark.root("to become another user")
+def test_small_files_are_as_private_elsewhere():
     """Their segment shows them, too, in wal/ and atoms/, and a restored one still does."""
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
     with Store() as store, Store(init=False) as restored:
         with store.mount("allow_other") as mnt:
             write(mnt / "space/private", b"secret", mode=0o600)
@@ -220,8 +209,7 @@ def as_user(uid, function):
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) or None
 
 
-@test
-def flush_interval_bounds_what_is_lost():
+def test_flush_interval_bounds_what_is_lost():
     with Store() as store, store.mount("flush_interval=20ms") as mnt:
         name, data = new_uuid(), frame(b"x" * 1000)
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -242,16 +230,14 @@ def flush_interval_bounds_what_is_lost():
         check_eq(os.path.getsize(mnt / f"space/{name}"), written, "what was durable before the kill -9")
 
 
-@test
-def blob_max_bounds_atoms():
+def test_blob_max_bounds_atoms():
     with Store() as store, store.mount("blob_max=1M") as mnt:
         write(mnt / "atoms/in/fits", bytes(MIB))
         check_errno(errno.EFBIG, "an atom of 1 MiB and a byte", write, mnt / "atoms/in/large", bytes(MIB + 1))
         check_eq(os.stat(mnt / "atoms/in/fits").st_size, MIB, "the atom that fits")
 
 
-@test
-def segment_size_rolls_our_segments():
+def test_segment_size_rolls_our_segments():
     with Store("--block-size", "64K") as store, store.mount("segment_size=1M") as mnt:
         pointers = [put(mnt, random_bytes(300_000)) for _ in range(12)]
         check(len({p.segment for p in pointers}) >= 3, "atoms of 3.6 MB are in less than three segments of 1 MiB")
@@ -259,8 +245,7 @@ def segment_size_rolls_our_segments():
         check_eq(os.stat(mnt / f"atoms/{large}").st_size, 3 * MIB, "an atom larger than a segment")
 
 
-@test
-def a_store_in_memory():
+def test_a_store_in_memory():
     with temporary_dir() as base:
         os.mkdir(f"{base}/mnt")
         log = f"{base}/log"
@@ -289,16 +274,14 @@ def a_store_in_memory():
         check_output(read_text(log), "the daemon")
 
 
-@test
-def mount_and_helper_options_are_taken():
+def test_mount_and_helper_options_are_taken():
     """The options that mount(8) and fstab add are accepted and ignored."""
     with Store() as store, store.mount("rw", "noatime", "nodev", "nosuid", "noauto", "user", "_netdev",
                                        "x-systemd.automount", "defaults") as mnt:
         put(mnt, b"x")
 
 
-@test
-def options_of_fuse_work_or_are_refused_by_name():
+def test_options_of_fuse_work_or_are_refused_by_name():
     with Store() as store:
         data = random_bytes(3 * MIB)
         for size in ("4096", "64K", "2M"):
@@ -309,11 +292,10 @@ def options_of_fuse_work_or_are_refused_by_name():
         check_in("clone_fd", said, "libfuse's own programs have it, no session does")
 
 
-@test
-def a_mount_is_made_read_only_and_back():
+def test_a_mount_is_made_read_only_and_back():
     """As mount(8) calls us for `mount -o remount,ro`: with all that the kernel lists of the mount."""
     if os.geteuid() != 0:
-        skip("only root may remount")
+        pytest.skip("only root may remount")
     with Store() as store, store.mount("noatime", "flush_interval=10m") as mnt:
         write(mnt / "space/before", b"before")
         listed = "nosuid,nodev,noatime,remount,user_id=0,group_id=0,default_permissions"
@@ -328,15 +310,13 @@ def a_mount_is_made_read_only_and_back():
         check_in("mount it again", protofs(store, mnt, "-o", f"rw,{listed}", ok=1).err, "what to do")
 
 
-@test
-def a_dead_mount_goes_by_itself():
+def test_a_dead_mount_goes_by_itself():
     with Store() as store, store.mount("auto_unmount") as mnt:
         mnt.kill9(clean=False)
         wait_for(lambda: not is_mounted(mnt.path), "the mount to be removed", timeout=60)
 
 
-@test
-def a_shells_limits_do_not_rule_the_daemon():
+def test_a_shells_limits_do_not_rule_the_daemon():
     with Store() as store:
         mnt = f"{store.base}/mnt"
         os.mkdir(mnt)
@@ -361,8 +341,7 @@ def a_shells_limits_do_not_rule_the_daemon():
                                  ok=1).err, "the reason")
 
 
-@test
-def nohup_keeps_a_mount_in_the_foreground():
+def test_nohup_keeps_a_mount_in_the_foreground():
     with Store() as store, store.mount() as mnt:
         mnt.terminate(signal.SIGHUP)
         before = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # which the daemon inherits
@@ -375,8 +354,7 @@ def nohup_keeps_a_mount_in_the_foreground():
         mnt.terminate(signal.SIGTERM)
 
 
-@test
-def the_limit_of_open_files_is_raised():
+def test_the_limit_of_open_files_is_raised():
     """A shell's limit would be met by a few hundred segments; what is hard stays."""
     with Store() as store:
         os.mkdir(f"{store.base}/mnt")
@@ -388,8 +366,7 @@ def the_limit_of_open_files_is_raised():
             protofs("umount", f"{store.base}/mnt")
 
 
-@test
-def starts_in_time_and_small():
+def test_starts_in_time_and_small():
     """Informative with sanitizers; the benchmark judges the figures."""
     with Store() as store:
         best, memory = 1e9, 0
@@ -401,6 +378,3 @@ def starts_in_time_and_small():
                 memory = mnt.daemon.memory()[0]
         print(f"      started and mounted in {best * 1000:.0f} ms, {memory >> 10} KiB resident when idle")
         check(best < PROMPT, "it takes too long to mount an empty store")
-
-
-main()

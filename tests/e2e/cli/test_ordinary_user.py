@@ -4,9 +4,10 @@ import ctypes
 import os
 import shutil
 import stat
-import sys
 
-from lib import (PROTOFS, Store, check, check_eq, check_in, main, need, protofs, put, run, skip, temporary_dir, test)
+import pytest
+
+from lib import PROTOFS, Store, check, check_eq, check_in, need, protofs, put, run, temporary_dir
 
 USER = 65534  # nobody, in every Debian
 
@@ -47,17 +48,16 @@ def as_user(directory, program):
         return own
     # Leave the host's /dev/fuse unchanged: use a private device node in a private mount namespace.
     if run(["unshare", "-m", "true"], ok=None).code != 0:
-        skip("/dev/fuse is closed to ordinary users, and no mount namespace of our own can be had")
+        pytest.skip("/dev/fuse is closed to ordinary users, and no mount namespace of our own can be had")
     device = f"{directory}/fuse"
     os.mknod(device, stat.S_IFCHR | 0o666, os.stat("/dev/fuse").st_rdev)
     os.chmod(device, 0o666)
     return ["unshare", "-m", "sh", "-c", f'mount --bind {device} /dev/fuse && exec "$@"', "sh", *own]
 
 
-@test
-def mount_crash_and_mount_again():
+def test_mount_crash_and_mount_again():
     if os.getuid() != 0:
-        skip("the other tests run as an ordinary user already")
+        pytest.skip("the other tests run as an ordinary user already")
     need("setpriv", "unshare", "fusermount3")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -68,11 +68,10 @@ def mount_crash_and_mount_again():
         check_in("clean", done.out, "what fsck says in the end")
 
 
-@test
-def root_does_not_lock_the_owner_out():
+def test_root_does_not_lock_the_owner_out():
     """Files that `sudo protofs` creates in a store belong to the store's owner."""
     if os.getuid() != 0:
-        skip("only root can work in the store of another user")
+        pytest.skip("only root can work in the store of another user")
     need("setpriv")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -103,11 +102,10 @@ def root_does_not_lock_the_owner_out():
             check_in("clean", as_owner("fsck", store).out, "the user's fsck")
 
 
-@test
-def fsck_names_files_of_another_owner():
+def test_fsck_names_files_of_another_owner():
     """No repair can change whose a file is, nor may it take that for damage."""
     if os.getuid() != 0:
-        skip("only root can change a file's owner")
+        pytest.skip("only root can change a file's owner")
     need("setpriv")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -128,11 +126,10 @@ def fsck_names_files_of_another_owner():
         check_eq(protofs("root", store, "show").out, kept, "the root afterwards")
 
 
-@test
-def a_users_mount_cannot_pose_as_another_users_store():
+def test_a_users_mount_cannot_pose_as_another_users_store():
     """Type and source of a FUSE mount are for its user to choose."""
     if os.getuid() != 0:
-        skip("only root can mount in the name of another user")
+        pytest.skip("only root can mount in the name of another user")
     libc = ctypes.CDLL(None, use_errno=True)
     with Store() as store:
         trap = f"{store.base}/trap"
@@ -141,14 +138,10 @@ def a_users_mount_cannot_pose_as_another_users_store():
         try:
             options = f"fd={fuse},rootmode=40000,user_id={USER},group_id={USER}"
             if libc.mount(os.fsencode(store.dir), os.fsencode(trap), b"fuse.protofs", 0, options.encode()) != 0:
-                skip(f"mount(2): {os.strerror(ctypes.get_errno())}")
+                pytest.skip(f"mount(2): {os.strerror(ctypes.get_errno())}")
             pointer = protofs("put", store, "-", input="for the store alone").out.strip()
             check_in("no store is mounted there", protofs("umount", store, ok=1).err, "umount")
         finally:
             os.close(fuse)
             run(["umount", "-l", trap], ok=None)
         check_eq(protofs("cat", store, pointer).out, "for the store alone", "what was put")
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """The tour of README.md, typed as it is printed, in a terminal and in an empty home directory, prints what README.md shows."""
 import pty
 import shlex
@@ -79,21 +78,18 @@ def check_tour(steps, environment):
         check_eq(comparable(output, got), comparable(want, shown), f"what `{command}` prints")
 
 
-@test
-def it_prints_what_it_shows():
+def test_it_prints_what_it_shows():
     with FaultServer(seed=SEED) as server:
         server.make_bucket("my-bucket")
         check_tour(tour(), clean_environment(**server.environment()))
 
 
-@test
-def it_works_without_a_bucket():
+def test_it_works_without_a_bucket():
     directory = re.search(r"`(url=file:.*?)`", read_text(README))[1]
     check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in tour()], os.environ)
 
 
-@test
-def five_commands_make_a_cluster():
+def test_five_commands_make_a_cluster():
     """Each machine is a directory, and its name stands for a port of this one."""
     commands = re.findall(r"^([ab])\$ (.*)$", read_text(README), re.M)
     check_eq(len(commands), 5, "commands for a cluster")
@@ -109,6 +105,3 @@ def five_commands_make_a_cluster():
             for mountpoint in reversed(mounted_below(base)):
                 protofs("umount", mountpoint)
     check_eq([line.split()[1] for line in printed.splitlines()[:2]], [meant["a:7420"], meant["b:7420"]], "the members in the status")
-
-
-main()

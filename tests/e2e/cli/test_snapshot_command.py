@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """protofs snapshot and the snapshot schedule."""
 from cluster_lib import Cluster
 from lib import *
@@ -12,8 +11,7 @@ def listed(where):
     return {entry["name"]: entry for entry in snapshot("list", where)}
 
 
-@test
-def mounted_and_unmounted_stores_answer_alike():
+def test_mounted_and_unmounted_stores_answer_alike():
     changes = ["- big", "+ dir/new\\012line", "M dir/text", "- kind", "+ kind/", "+ kind/inner"]
 
     def examine(where):
@@ -48,15 +46,13 @@ def mounted_and_unmounted_stores_answer_alike():
             examine(store)
 
 
-@test
-def wrong_use_is_refused():
+def test_wrong_use_is_refused():
     for args in (["take", "a"], ["list"], ["list", "a", "b"], ["diff", "a"], ["create", "a", "../x"], ["create", "a", ""],
                  ["delete", "a", ".."], ["create", "a", "x" * 256], ["delete", "a", "b", "--discard"]):
         refused("snapshot", *args, code=2)
 
 
-@test
-def a_rollback_reaches_the_bucket_and_can_be_undone():
+def test_a_rollback_reaches_the_bucket_and_can_be_undone():
     with Store() as store:
         url = f"file://{store.base}/bucket"
         os.mkdir(f"{store.base}/bucket")
@@ -81,8 +77,7 @@ def a_rollback_reaches_the_bucket_and_can_be_undone():
             check_eq(list(listed(mnt)), ["good", saved], "the snapshots")
 
 
-@test
-def a_copy_from_a_snapshot_shares_data_and_holes():
+def test_a_copy_from_a_snapshot_shares_data_and_holes():
     data = random_bytes(MIB)
     with Store() as store, store.mount() as mnt:
         with open(mnt / "file", "wb") as file:
@@ -99,8 +94,7 @@ def a_copy_from_a_snapshot_shares_data_and_holes():
         check(read(mnt / "file") == bytes(4 * MIB) + data, "the copy outlives the snapshot")
 
 
-@test
-def the_schedule_deletes_only_its_own_snapshots():
+def test_the_schedule_deletes_only_its_own_snapshots():
     mine = "auto-2020-01-01T00-00-00Z"
     with Store() as store, store.mount("snapshot_interval=1s", "snapshot_keep=1s") as mnt:
         os.mkdir(mnt / f"snap/{mine}")
@@ -111,8 +105,7 @@ def the_schedule_deletes_only_its_own_snapshots():
         check_eq(listed(mnt)[mine]["scheduled"], False, "the origin of the user's snapshot")
 
 
-@test
-def the_schedule_moves_with_the_leader():
+def test_the_schedule_moves_with_the_leader():
     with Cluster(3, "snapshot_interval=1s") as cluster:
         leader, follower = cluster.writer(), cluster.followers()[0]
         write(leader / "file", b"x", sync=True)
@@ -121,6 +114,3 @@ def the_schedule_moves_with_the_leader():
         successor = cluster.writer()
         before = set(os.listdir(successor / "snap"))
         wait_for(lambda: set(os.listdir(successor / "snap")) - before, "a snapshot by the next leader")
-
-
-main()

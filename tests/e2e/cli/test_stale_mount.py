@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Daemons in the background, signals, dead mounts, and processes that are stuck when a daemon dies."""
 from lib import *
 
@@ -16,8 +15,7 @@ def end(mountpoint):
     detach(mountpoint)
 
 
-@test
-def in_the_background():
+def test_in_the_background():
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -41,8 +39,7 @@ def in_the_background():
             end(mountpoint)
 
 
-@test
-def errors_of_a_start_in_the_background_are_seen():
+def test_errors_of_a_start_in_the_background_are_seen():
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -52,8 +49,7 @@ def errors_of_a_start_in_the_background_are_seen():
             check(not is_mounted(mountpoint), "it is mounted")
 
 
-@test
-def a_mount_that_is_interrupted_does_not_come_later():
+def test_a_mount_that_is_interrupted_does_not_come_later():
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -72,8 +68,7 @@ def a_mount_that_is_interrupted_does_not_come_later():
             end(mountpoint)
 
 
-@test
-def signals_commit_and_unmount():
+def test_signals_commit_and_unmount():
     for number in (signal.SIGTERM, signal.SIGINT):
         with Store() as store, store.mount() as mnt:
             name = new_uuid()
@@ -92,8 +87,7 @@ def signals_commit_and_unmount():
             store.fsck("--deep")
 
 
-@test
-def a_signal_with_files_open():
+def test_a_signal_with_files_open():
     """Open files do not keep the daemon alive: pending requests are finished and committed."""
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
@@ -116,8 +110,7 @@ def a_signal_with_files_open():
         check_eq(read(mnt / f"space/{name}"), frame(b"x"), "the segment")
 
 
-@test
-def a_dead_mount_is_cleaned_by_the_next():
+def test_a_dead_mount_is_cleaned_by_the_next():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"before")
         mnt.kill9(clean=False)
@@ -133,8 +126,7 @@ def a_dead_mount_is_cleaned_by_the_next():
         check(not is_mounted(mnt.path), "still mounted")
 
 
-@test
-def a_dead_mount_of_another_store_or_with_users():
+def test_a_dead_mount_of_another_store_or_with_users():
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -151,8 +143,7 @@ def a_dead_mount_of_another_store_or_with_users():
             end(mnt.path)
 
 
-@test
-def umount_of_a_dead_mount():
+def test_umount_of_a_dead_mount():
     with Store() as store, store.mount() as mnt:
         put(mnt, b"x")
         mnt.kill9(clean=False)
@@ -160,8 +151,7 @@ def umount_of_a_dead_mount():
         check(not is_mounted(mnt.path), "a dead mount is still there after umount")
 
 
-@test
-def umount_of_a_busy_mount_says_so():
+def test_umount_of_a_busy_mount_says_so():
     with Store() as store, store.mount() as mnt:
         write(mnt / "space/small", b"x")
         fd = os.open(mnt / "space/small", os.O_RDONLY)
@@ -171,8 +161,7 @@ def umount_of_a_busy_mount_says_so():
         os.close(fd)
 
 
-@test
-def a_daemon_that_was_unmounted_lazily_leaves_the_next_mount_alone():
+def test_a_daemon_that_was_unmounted_lazily_leaves_the_next_mount_alone():
     with Store() as store, Store() as other:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -192,8 +181,7 @@ def a_daemon_that_was_unmounted_lazily_leaves_the_next_mount_alone():
             end(mountpoint)
 
 
-@test
-def umount_does_not_wait_for_the_next_holder():
+def test_umount_does_not_wait_for_the_next_holder():
     with Store() as store, store.mount() as mnt:
         put(mnt, b"x")
         lock = os.open(store / "lock", os.O_RDWR)
@@ -212,16 +200,14 @@ def umount_does_not_wait_for_the_next_holder():
             os.close(lock)
 
 
-@test
-def umount_flush_is_refused():
+def test_umount_flush_is_refused():
     with Store() as store, store.mount() as mnt:
         done = protofs("umount", mnt.path, "--flush", ok=2)
         check_in("cloud", done.err.lower(), "the message names what is missing")
         check(is_mounted(mnt.path), "unmounted nevertheless")
 
 
-@test
-def a_stopped_daemon_does_not_hold_its_callers_for_ever():
+def test_a_stopped_daemon_does_not_hold_its_callers_for_ever():
     """SIGKILL ends a process whose request the stopped daemon has not read."""
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
@@ -241,8 +227,7 @@ def a_stopped_daemon_does_not_hold_its_callers_for_ever():
         append(path, frame(b"y"))  # the daemon serves on
 
 
-@test
-def kill9_while_parked_in_fsync():
+def test_kill9_while_parked_in_fsync():
     """On a slow disk, a process killed in fsync dies at once, and the commit continues."""
     need("strace")
     with Store() as store:
@@ -294,8 +279,7 @@ def kill9_while_parked_in_fsync():
             check_eq(read(mnt / f"space/{name}")[:15], frame(b"parked"), "its bytes after a restart")
 
 
-@test
-def a_signal_while_a_kernel_notification_is_pending():
+def test_a_signal_while_a_kernel_notification_is_pending():
     """If the caller of an unlink was killed, the daemon notifies the kernel later, which needs the directory's lock. The process
     that holds the lock must not wait for a daemon that has stopped receiving requests."""
     need("strace")
@@ -324,8 +308,7 @@ def a_signal_while_a_kernel_notification_is_pending():
             os.waitpid(holder, 0)
 
 
-@test
-def many_starts_and_stops():
+def test_many_starts_and_stops():
     with Store() as store, store.mount() as mnt:
         pointers = []
         for n in range(15):
@@ -339,6 +322,3 @@ def many_starts_and_stops():
         for n, pointer in enumerate(pointers):
             check_eq(read(mnt / f"atoms/{pointer}"), b"%d" % n, f"atom {n}")
             check_eq(Pointer.of_json(read(mnt / f"roots/{n + 1}")), pointer, f"roots/{n + 1}")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """protofs stats, and the counters behind it."""
 import fcntl
 import pty
@@ -38,8 +37,7 @@ def check_near(got, want, what):
     check(abs(got - want) <= 0.02 * want, f"{what}: {got}, not {want}")
 
 
-@test
-def the_rates_add_up_to_the_work():
+def test_the_rates_add_up_to_the_work():
     with faulty() as (_, store), store.mount() as mnt:
         with watching(mnt, "--json") as process:
             for _ in range(8):
@@ -58,8 +56,7 @@ def the_rates_add_up_to_the_work():
         check(total(lines, "download") >= MIB / 2, f"downloaded: {lines}")
 
 
-@test
-def a_slow_fsync_shows_in_the_latency_and_the_histogram():
+def test_a_slow_fsync_shows_in_the_latency_and_the_histogram():
     with faulty("--durability", "cloud") as (server, store), store.mount() as mnt, watching(mnt, "--json") as process:
         def histogram():
             found = re.findall(r"^protofs_fsync_seconds_(\S+) (\S+)", read_text(mnt / ".ctl/metrics"), re.MULTILINE)
@@ -82,8 +79,7 @@ def a_slow_fsync_shows_in_the_latency_and_the_histogram():
         check_eq([added[key] for key in ('bucket{le="0.262144"}', 'bucket{le="+Inf"}', "count")], [0, 1, 1], "the histogram")
 
 
-@test
-def a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
+def test_a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
     with Store() as store, store.mount() as mnt:
         lines = [line.split() for line in protofs("stats", store, "100ms", 3).out.splitlines()]
         check_eq([lines[0], *(line[1:] for line in lines[1:])], [HEADER] + [list("00000--")] * 3, "an idle mount")
@@ -98,8 +94,7 @@ def a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
         check_eq(shown.count(b"fsync_p99"), 2, "headers on a terminal of four rows")
 
 
-@test
-def it_ends_with_the_mount():
+def test_it_ends_with_the_mount():
     with Store() as store:
         with store.mount() as mnt:
             with watching(mnt, "--interval", "1h") as process:
@@ -117,8 +112,7 @@ def it_ends_with_the_mount():
             refused("stats", store, *args, code=2)
 
 
-@test
-def the_space_is_divided_among_files_snapshots_and_atoms():
+def test_the_space_is_divided_among_files_snapshots_and_atoms():
     with Store() as store, store.mount() as mnt:
         def mebibytes():
             now = stats(mnt)
@@ -133,6 +127,3 @@ def the_space_is_divided_among_files_snapshots_and_atoms():
         wait_for(lambda: mebibytes() == [3, 2, 0, 4], "only the snapshot has the deleted file")
         os.rmdir(mnt / "snap/one")
         wait_for(lambda: mebibytes() == [1, 0, 2, 4], "it is garbage")
-
-
-main()

@@ -1,9 +1,8 @@
 """With the helper installed, umount(8) returns only when the store is closed."""
 
-import sys
 from pathlib import Path
 
-from lib import PROTOFS, Store, check_eq, main, need, need_root, run, test
+from lib import PROTOFS, Store, check_eq, need, need_root, run
 
 HELPER = Path(__file__).resolve().parents[3] / "packaging/umount.protofs"
 
@@ -32,25 +31,18 @@ def check_prints(script, expected):
     check_eq(done.out.split(), expected, "the output")
 
 
-@test
-def the_store_is_closed_when_umount_returns():
+def test_the_store_is_closed_when_umount_returns():
     check_prints("umount mnt; state", ["closed"])
 
 
-@test
-def only_the_last_mount_of_a_store_waits():
+def test_only_the_last_mount_of_a_store_waits():
     check_prints("mount --bind mnt second; umount second; state; umount mnt; state", ["open", "closed"])
 
 
-@test
-def a_busy_mount_stays_unless_the_unmount_is_lazy():
+def test_a_busy_mount_stays_unless_the_unmount_is_lazy():
     check_prints("""
         exec 3<mnt/file
         umount mnt || echo $?
         umount -l mnt; state
         exec 3<&-
         until [ "$(state)" = closed ]; do sleep 0.05; done""", ["32", "open"])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

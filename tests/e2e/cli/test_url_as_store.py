@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Every command that takes a store also takes the URL by which it was mounted."""
 from cloud_lib import *
 
@@ -25,8 +24,7 @@ MOUNTED = ("flush URL", "stats URL 100ms 1", "umount URL --flush")
 UNMOUNTED = ("fsck URL", "snapshot rollback URL first", "cluster create URL --listen 127.0.0.1:0")
 
 
-@test
-def mounted_or_not():
+def test_mounted_or_not():
     with temporary_dir() as base:
         m = Machine(base)
         write(f"{base}/key", b"correct horse battery staple\n", mode=0o600)
@@ -48,8 +46,7 @@ def mounted_or_not():
         m.run("umount URL")
 
 
-@test
-def without_a_store_the_message_says_what_to_do():
+def test_without_a_store_the_message_says_what_to_do():
     with temporary_dir() as base:
         m = Machine(base)
         for command in EITHER_WAY + MOUNTED + UNMOUNTED + ("cluster status URL", "cluster wait URL --timeout 1s"):
@@ -58,8 +55,7 @@ def without_a_store_the_message_says_what_to_do():
         check_eq(os.listdir(base), ["mnt"], "what the commands left")
 
 
-@test
-def a_store_elsewhere_is_found_while_it_is_mounted():
+def test_a_store_elsewhere_is_found_while_it_is_mounted():
     with temporary_dir() as base:
         m = Machine(base)
         os.mkdir(f"{base}/other")
@@ -74,6 +70,3 @@ def a_store_elsewhere_is_found_while_it_is_mounted():
         m.run("umount URL")
         m.refuses("status URL", "name the store's directory")
         m.run("umount other")
-
-
-main()

@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """AWS's files and variables give protofs the identity and region that they give botocore. CASES sets how many are generated."""
 import pwd
 import random
+
+import pytest
 
 import credentials_server
 from cloud_lib import *
@@ -123,10 +124,9 @@ def servers():
         yield s3, mock, top
 
 
-@test
-def generated_files_mean_what_they_mean_to_botocore():
+def test_generated_files_mean_what_they_mean_to_botocore():
     if not have(DEBIANS_PYTHON) or run([DEBIANS_PYTHON, "-c", "import botocore"], ok=None).code != 0:
-        skip("not installed: python3-botocore")
+        pytest.skip("not installed: python3-botocore")
     with servers() as (s3, mock, top):
         homes = [Home(f"{top}/{n}", random.Random(n), f"{top}/token") for n in range(CASES)]
         cases = json.dumps([{"env": home.env, "profile": home.profile} for home in homes])
@@ -136,8 +136,7 @@ def generated_files_mean_what_they_mean_to_botocore():
             compare(s3, mock, home, want)
 
 
-@test
-def a_closed_home_and_a_large_config_do_not_block_a_web_identity():
+def test_a_closed_home_and_a_large_config_do_not_block_a_web_identity():
     with servers() as (s3, mock, top):
         env = {"AWS_WEB_IDENTITY_TOKEN_FILE": f"{top}/token", "AWS_ROLE_ARN": ARN + "r"}
         as_user = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
@@ -147,6 +146,3 @@ def a_closed_home_and_a_large_config_do_not_block_a_web_identity():
         write(f"{top}/large", "".join(f"[profile p{n}]\noutput = json\n" for n in range(20000)).encode())
         path = "~daemon/" + os.path.relpath(f"{top}/large", os.path.realpath(pwd.getpwnam("daemon").pw_dir))
         must(list_bucket(s3, mock, env | {"AWS_CONFIG_FILE": path, "AWS_PROFILE": "p19999"}))
-
-
-main()

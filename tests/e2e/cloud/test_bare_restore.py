@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A bucket can be restored without protofs: list, get and cat rebuild every segment, and a new store imports them."""
 import bare_restore
 from lib import *
@@ -50,8 +49,7 @@ def check_restored(store, directory, pointer, payload):
         check_eq(read(f"{mnt}/space/notes.txt"), b"a small file", "an auxiliary file")
 
 
-@test
-def a_directory_gives_everything_back():
+def test_a_directory_gives_everything_back():
     with temporary_dir() as top:
         remote, out = f"{top}/remote", f"{top}/out"
         os.mkdir(remote)
@@ -63,8 +61,7 @@ def a_directory_gives_everything_back():
             run([sys.executable, "-B", f"{HERE}/bare_restore.py", "--compare", remote, store.dir])
 
 
-@test
-def cat_alone_gives_back_what_has_no_deltas():
+def test_cat_alone_gives_back_what_has_no_deltas():
     with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         pointer, _ = uploaded(store)
         whole = b"".join(read(path) for path in store.parts(pointer.segment))
@@ -73,8 +70,7 @@ def cat_alone_gives_back_what_has_no_deltas():
         check_eq(done.out, whole, "cat of the blocks of a segment that has ended")
 
 
-@test
-def a_bucket_gives_everything_back():
+def test_a_bucket_gives_everything_back():
     server = rgw()
     bucket = new_bucket(server)
     env = clean_environment(**server.environment())
@@ -84,8 +80,7 @@ def a_bucket_gives_everything_back():
         check_restored(store, out, pointer, payload)
 
 
-@test
-def the_comparison_finds_what_is_wrong():
+def test_the_comparison_finds_what_is_wrong():
     with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         uploaded(store)
         source = bare_restore.Directory(remote)
@@ -99,6 +94,3 @@ def the_comparison_finds_what_is_wrong():
         check(bare_restore.compare(source, store.dir), "a missing block is no problem")
         write(f"{remote}/{key}", b"short")
         check(bare_restore.compare(source, store.dir) if "+" not in key else True, "a short block is no problem")
-
-
-main()

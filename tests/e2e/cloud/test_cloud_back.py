@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 Mounting while the remote that holds the metadata is unreachable: no file appears deleted, and the mount recovers by
 itself.
@@ -62,8 +61,7 @@ def check_files_are_back(mnt):
     wait_for(lambda: stat.S_IMODE(os.stat(mnt / "").st_mode) == 0o750, "the mode of the top directory")
 
 
-@test
-def nothing_looks_deleted():
+def test_nothing_looks_deleted():
     for take_over in [], ["--take-over"]:
         with clone_without_its_bucket(*take_over) as (clone, _, _), clone.mount() as mnt, temporary_dir() as mirror:
             check_files_are_unavailable(mnt)
@@ -73,8 +71,7 @@ def nothing_looks_deleted():
                 check_in(name, os.listdir(mirror), "what rsync --delete has left")
 
 
-@test
-def fsck_says_what_it_cannot_know_and_gives_nothing_up():
+def test_fsck_says_what_it_cannot_know_and_gives_nothing_up():
     with clone_without_its_bucket("--take-over") as (clone, bucket, away):
         check_in("the files were not checked", clone.fsck().err, "what fsck says of a clone")
         refused("fsck", "--repair", "--accept", clone, says=["discards nothing", "the cloud is reachable"])
@@ -83,8 +80,7 @@ def fsck_says_what_it_cannot_know_and_gives_nothing_up():
             check_eq(read(mnt / "file"), FILES["file"], "the file")
 
 
-@test
-def a_clone_shows_its_files_when_the_cloud_is_back():
+def test_a_clone_shows_its_files_when_the_cloud_is_back():
     with clone_without_its_bucket() as (clone, bucket, away), clone.mount() as mnt:
         check_files_are_unavailable(mnt)
         os.rename(away, bucket)
@@ -92,8 +88,7 @@ def a_clone_shows_its_files_when_the_cloud_is_back():
         check_errno(errno.EROFS, "a new file in a clone", write, mnt / "new", b"new")
 
 
-@test
-def a_bucket_that_is_copied_back_counts_when_it_is_whole():
+def test_a_bucket_that_is_copied_back_counts_when_it_is_whole():
     with clone_without_its_bucket() as (clone, bucket, away):
         with clone.mount() as mnt:
             shutil.copytree(f"{away}/roots", f"{bucket}/roots")
@@ -103,8 +98,7 @@ def a_bucket_that_is_copied_back_counts_when_it_is_whole():
             check_files_are_back(mnt)
 
 
-@test
-def a_mount_of_half_a_bucket_does_not_look_empty():
+def test_a_mount_of_half_a_bucket_does_not_look_empty():
     with clone_without_its_bucket() as (clone, bucket, away):
         shutil.copytree(f"{away}/roots", f"{bucket}/roots")
         with clone.mount() as mnt:
@@ -123,8 +117,7 @@ def mounted_while_s3_refuses():
                 yield server, refusal, mnt
 
 
-@test
-def programs_that_keep_trying_get_their_files_and_can_write():
+def test_programs_that_keep_trying_get_their_files_and_can_write():
     with mounted_while_s3_refuses() as (_, refusal, mnt):
         check_in("AccessDenied", errors_text(mnt), "the cause in .ctl/errors")
         top = os.open(mnt / "", os.O_RDONLY)
@@ -147,8 +140,7 @@ def programs_that_keep_trying_get_their_files_and_can_write():
         check_eq({name: read(mnt / name) for name in FILES}, FILES, "the old files")
 
 
-@test
-def the_cloud_becomes_unreachable_after_each_request_of_a_mount():
+def test_the_cloud_becomes_unreachable_after_each_request_of_a_mount():
     """The names are in a run and in the log behind it. What was read of them must not pass for all of them."""
     files = {f"{n}": random_bytes(BLOCK // 2) for n in range(12)}
     with faulty() as (server, store):
@@ -175,14 +167,10 @@ def the_cloud_becomes_unreachable_after_each_request_of_a_mount():
         check(answered > 3, f"a mount needs only {answered} requests")
 
 
-@test
-def an_unmount_does_not_wait_for_a_question_to_a_server_that_hangs():
+def test_an_unmount_does_not_wait_for_a_question_to_a_server_that_hangs():
     with mounted_while_s3_refuses() as (server, refusal, mnt):
         server.fault("hang", seconds=600, method="GET", key="*wal/*", times=None)
         refusal.times = 0
         wait_for(lambda: any(seen.fault == "hang" for seen in server.log("GET")), "the next question")
         with prompt("the unmount"):
             mnt.umount()
-
-
-main()

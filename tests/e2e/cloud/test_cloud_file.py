@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """A store whose cloud is a directory: uploads, the lag, kill -9, clones, fencing, eviction, settings, wrong use."""
+import pytest
+
 from lib import *
 
 BLOCK = 64 << 10
@@ -103,8 +104,7 @@ def durable(path):
 # ---- The life of a store -------------------------------------------------------------------------
 
 
-@test
-def what_is_written_is_uploaded():
+def test_what_is_written_is_uploaded():
     with clouded() as store, store.mount() as mnt:
         pointers = [put(mnt, random_bytes(n)) for n in (10, BLOCK, 3 * BLOCK + 17, 100)]
         root = set_root(mnt, pointers[-1])
@@ -127,8 +127,7 @@ def what_is_written_is_uploaded():
         check_eq(json.loads(protofs("status", store, "--json").out)["cloud"]["state"], "unmounted", "the same as JSON")
 
 
-@test
-def nothing_to_upload_means_no_request():
+def test_nothing_to_upload_means_no_request():
     with clouded() as store, store.mount() as mnt:
         set_root(mnt, put(mnt, b"x" * 1000))
         flush(mnt)
@@ -138,8 +137,7 @@ def nothing_to_upload_means_no_request():
         check_eq(cloud_of(mnt)["requests"], before, "requests of an idle mount")
 
 
-@test
-def a_flush_of_nothing_new_checks_the_remote():
+def test_a_flush_of_nothing_new_checks_the_remote():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         flush(mnt)
@@ -160,8 +158,7 @@ def a_flush_of_nothing_new_checks_the_remote():
             wait_for(lambda: "lost everything" in read_text(mnt.logs[-1]), "a message about it in the log")
 
 
-@test
-def a_store_without_a_cloud_says_nothing_of_one():
+def test_a_store_without_a_cloud_says_nothing_of_one():
     with Store() as store, store.mount() as mnt:
         names = os.listdir(mnt / ".ctl")
         for name in ("upload", "flush"):
@@ -175,8 +172,7 @@ def a_store_without_a_cloud_says_nothing_of_one():
         check(is_mounted(str(mnt)), "umount --flush has unmounted it nevertheless")
 
 
-@test
-def xattrs_tell_what_is_where():
+def test_xattrs_tell_what_is_where():
     with clouded() as store, store.mount() as mnt:
         pointer = put(mnt, random_bytes(2 * BLOCK))
         root = set_root(mnt, pointer)
@@ -187,8 +183,7 @@ def xattrs_tell_what_is_where():
         check_eq(durable(mnt / f"roots/{root['seq']}")["cloud"], 2 * BLOCK + 9, "the root")
 
 
-@test
-def umount_flush_leaves_nothing_behind():
+def test_umount_flush_leaves_nothing_behind():
     with clouded() as store:
         protofs("mount", store.dir, make_dir(store, "m"), "-o", "upload_interval=1h")
         mnt = os.path.join(store.base, "m")
@@ -202,8 +197,7 @@ def umount_flush_leaves_nothing_behind():
         check_eq(store.cloud.assemble(pointer.segment), data, "the segment in the bucket")
 
 
-@test
-def a_flush_leaves_no_compaction_for_later():
+def test_a_flush_leaves_no_compaction_for_later():
     """A later compaction would put the remote's copy of the auxiliary files behind again, without any write."""
     with clouded() as store, store.mount() as mnt:
         for _ in range(30):
@@ -214,8 +208,7 @@ def a_flush_leaves_no_compaction_for_later():
         check_eq(cloud_of(mnt)["bytes_behind"], 0, "bytes behind")
 
 
-@test
-def umount_flush_fails_if_something_was_written_too_late():
+def test_umount_flush_fails_if_something_was_written_too_late():
     with clouded() as store, store.mount("upload_interval=1h") as mnt:
         path = mnt / f"space/{new_uuid()}"
         append(path, frame(b"early"))
@@ -238,8 +231,7 @@ def umount_flush_fails_if_something_was_written_too_late():
         mnt.ended()
 
 
-@test
-def umount_flush_ends_when_something_can_never_be_there():
+def test_umount_flush_ends_when_something_can_never_be_there():
     with Store() as store:
         store.cloud, name = Cloud(store.base), new_uuid()
         with store.mount() as mnt:
@@ -256,11 +248,10 @@ def umount_flush_ends_when_something_can_never_be_there():
         protofs("umount", mnt)
 
 
-@test
-def umount_flush_shows_how_far_it_is():
+def test_umount_flush_shows_how_far_it_is():
     terminal = ["script", "-qec"]
     if run([*terminal, "true", "/dev/null"], ok=None).code != 0:
-        skip("no pseudo-terminals here: is /dev/pts mounted?")
+        pytest.skip("no pseudo-terminals here: is /dev/pts mounted?")
     with clouded("--bandwidth", "1M") as store:
         mnt = make_dir(store, "m")
         protofs("mount", store.dir, mnt)
@@ -272,8 +263,7 @@ def umount_flush_shows_how_far_it_is():
         check(not is_mounted(mnt), "it is still mounted")
 
 
-@test
-def a_flush_returns_though_others_keep_writing():
+def test_a_flush_returns_though_others_keep_writing():
     with clouded("--bandwidth", "1M") as store, store.mount() as mnt:
         put(mnt, random_bytes(500_000))
         flushed = threading.Thread(target=flush, args=(mnt,))
@@ -287,8 +277,7 @@ def a_flush_returns_though_others_keep_writing():
         check(in_time, "the flush waited for what came after it")
 
 
-@test
-def a_clone_is_quick_whatever_the_size():
+def test_a_clone_is_quick_whatever_the_size():
     with clouded(block="1M") as store, store.mount() as mnt:
         for _ in range(3):
             pointer = put(mnt, random_bytes(40 * MIB))
@@ -302,8 +291,7 @@ def a_clone_is_quick_whatever_the_size():
             print(f"      cloned, mounted and read 40 MiB in {time.monotonic() - start:.1f} s")
 
 
-@test
-def reads_of_one_object_share_its_fetch():
+def test_reads_of_one_object_share_its_fetch():
     with clouded(block="1M") as store, store.mount() as mnt:
         pointer = put(mnt, random_bytes(8 * MIB))
         flush(mnt)
@@ -319,8 +307,7 @@ def reads_of_one_object_share_its_fetch():
             check(cloud_of(there)["bytes_received"] < 11 * MIB, f"fetched {cloud_of(there)['bytes_received']} bytes")
 
 
-@test
-def a_damaged_cache_is_fetched_again():
+def test_a_damaged_cache_is_fetched_again():
     with clouded() as store, store.mount() as mnt:
         segments, _ = fill(mnt)
         mnt.umount()
@@ -337,8 +324,7 @@ def a_damaged_cache_is_fetched_again():
             check(cloud_of(there)["cache_damaged"] > 0, "nobody noticed")
 
 
-@test
-def umount_returns_when_the_daemon_has_left_the_store():
+def test_umount_returns_when_the_daemon_has_left_the_store():
     """The cache, which lies in it, too, is closed last."""
     need("strace")
     with clouded() as store, store.mount() as mnt:
@@ -360,8 +346,7 @@ def make_dir(store, name):
     return path
 
 
-@test
-def kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
+def test_kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
     with clouded() as store, store.mount() as mnt:
         for i in range(8):
             pointer = put(mnt, random_bytes(rng.randrange(1, 4 * BLOCK)))
@@ -378,8 +363,7 @@ def kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
             check_eq(cloud_of(mnt)["root_seq"], root["seq"], "the root in the cloud")
 
 
-@test
-def durability_cloud_waits_for_the_cloud():
+def test_durability_cloud_waits_for_the_cloud():
     with clouded("--durability", "cloud") as store, store.mount() as mnt:
         check_in("waits for the cloud", upload(mnt), ".ctl/upload")
         pointer = put(mnt, random_bytes(1000))
@@ -396,8 +380,7 @@ def durability_cloud_waits_for_the_cloud():
         check_in(frame(b"offline"), store.cloud.assemble(pointer.segment), "the atom that was put without a mount")
 
 
-@test
-def a_directory_is_a_cloud_or_a_backup():
+def test_a_directory_is_a_cloud_or_a_backup():
     """Otherwise `restore` would build a store from the wrong one, and report success."""
     with clouded() as store, Store() as other, store.mount() as mnt:
         bucket, backup, both = store.cloud.dir, f"{store.base}/backup", f"{store.base}/both"
@@ -448,8 +431,7 @@ def fill(mnt):
     return wal(mnt), pointer
 
 
-@test
-def a_clone_holds_the_newest_root_and_all_bytes():
+def test_a_clone_holds_the_newest_root_and_all_bytes():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -468,8 +450,7 @@ def a_clone_holds_the_newest_root_and_all_bytes():
             check(stats(there)["bytes_remote"] > 0, "nothing is elsewhere?")
 
 
-@test
-def a_name_lookup_in_a_clone_fetches_nothing():
+def test_a_name_lookup_in_a_clone_fetches_nothing():
     """find, updatedb and file managers go wherever a listing leads them."""
     with clouded() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -490,8 +471,7 @@ def a_name_lookup_in_a_clone_fetches_nothing():
             check_in(segment, os.listdir(there / "atoms"), "what atoms/ leads to when all is here")
 
 
-@test
-def a_clone_that_takes_over_is_writable():
+def test_a_clone_that_takes_over_is_writable():
     with clouded() as store, store.mount() as mnt:
         segments, _ = fill(mnt)
         mnt.umount()
@@ -511,8 +491,7 @@ def a_clone_that_takes_over_is_writable():
                 check_eq(got["seq"], root["seq"], "the root in a clone of the clone")
 
 
-@test
-def a_mount_takes_over_too():
+def test_a_mount_takes_over_too():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -526,8 +505,7 @@ def a_mount_takes_over_too():
                 check_eq(read(there / f"atoms/{pointer}"), b"mine", "the atom")
 
 
-@test
-def a_full_clone_needs_no_remote():
+def test_a_full_clone_needs_no_remote():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         content = read(mnt / f"atoms/{pointer}")
@@ -560,8 +538,7 @@ def a_full_clone_needs_no_remote():
             protofs("clone", store.cloud.url, other.dir, "--full")  # once more: nothing to do
 
 
-@test
-def clone_refuses_what_it_cannot_do():
+def test_clone_refuses_what_it_cannot_do():
     with clouded() as store, store.mount() as mnt:
         refused("clone", f"file://{store.base}/nothing", f"{store.base}/x", says=["nothing"])
         os.mkdir(f"{store.base}/empty")
@@ -581,8 +558,7 @@ def clone_refuses_what_it_cannot_do():
         check_eq(sorted(n for n in os.listdir(store.base) if n.startswith("x")), [], "what failed clones have left")
 
 
-@test
-def a_missing_block_is_damage_not_zeros():
+def test_a_missing_block_is_damage_not_zeros():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -595,8 +571,7 @@ def a_missing_block_is_damage_not_zeros():
             refused("clone", store.cloud.url, f"{store.base}/y", says=[pointer.segment])
 
 
-@test
-def a_damaged_block_is_never_returned():
+def test_a_damaged_block_is_never_returned():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -610,8 +585,7 @@ def a_damaged_block_is_never_returned():
 # ---- Tails that the disk lost --------------------------------------------------------------------
 
 
-@test
-def local_damage_is_read_and_repaired_from_the_cloud():
+def test_local_damage_is_read_and_repaired_from_the_cloud():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(10 * BLOCK)
         pointer = put(mnt, data)
@@ -660,8 +634,7 @@ def check_short(path, data):
         check_errno(errno.EIO, "reading what is missing", os.pread, file.fileno(), 1, len(data))
 
 
-@test
-def an_uploaded_tail_that_the_disk_lost_comes_back():
+def test_an_uploaded_tail_that_the_disk_lost_comes_back():
     with clouded() as store, store.mount() as mnt:
         for frames, at in ((5, 35000), (1, 100), (12, 90000)):
             name, data = uploaded_tail(store, mnt, frames)
@@ -682,8 +655,7 @@ def an_uploaded_tail_that_the_disk_lost_comes_back():
             check_eq(read(mnt / f"space/{name}"), data + frame(b"z" * 1000), "the segment after a clean stop")
 
 
-@test
-def a_lost_tail_that_cannot_be_had_leaves_the_mount_read_only():
+def test_a_lost_tail_that_cannot_be_had_leaves_the_mount_read_only():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         tear(store, name, 35000)
@@ -711,8 +683,7 @@ def a_lost_tail_that_cannot_be_had_leaves_the_mount_read_only():
         check_bucket(mnt, store.cloud)
 
 
-@test
-def a_lost_tail_exposes_no_older_content_while_the_cloud_is_unreachable():
+def test_a_lost_tail_exposes_no_older_content_while_the_cloud_is_unreachable():
     with clouded() as store, store.mount() as mnt:
         for content in b"the old content", b"the new content":
             write(mnt / "space/small", content, sync=True)
@@ -737,8 +708,7 @@ def a_lost_tail_exposes_no_older_content_while_the_cloud_is_unreachable():
         protofs("backup", mnt, f"{store.base}/backup", "--verify")
 
 
-@test
-def a_root_that_went_out_with_the_lost_tail_comes_back():
+def test_a_root_that_went_out_with_the_lost_tail_comes_back():
     with clouded() as store, store.mount("flush_interval=60s") as mnt:
         name = new_uuid()
         # A close would make the bytes durable before the root; with the file open, they are committed together.
@@ -785,8 +755,7 @@ def check_root_below(mnt, name, data, root):
     check_eq(len(protofs("root", mnt, "log").out.splitlines()), root["seq"], "roots")
 
 
-@test
-def what_an_intact_root_needs_is_fetched_before_it_is_judged():
+def test_what_an_intact_root_needs_is_fetched_before_it_is_judged():
     with clouded() as store, store.mount() as mnt:
         name, data, root = root_below_the_tail(store, mnt)
         tear(store, name, 35000)
@@ -798,8 +767,7 @@ def what_an_intact_root_needs_is_fetched_before_it_is_judged():
         protofs("fsck", store.dir, "--deep", "--cloud")
 
 
-@test
-def fsck_repair_fetches_what_a_root_needs_before_it_cuts():
+def test_fsck_repair_fetches_what_a_root_needs_before_it_cuts():
     with clouded() as store, store.mount() as mnt:
         name, data, root = root_below_the_tail(store, mnt)
         tear(store, name, 35000)
@@ -819,8 +787,7 @@ def fsck_repair_fetches_what_a_root_needs_before_it_cuts():
         check_root_below(mnt, name, data, root)
 
 
-@test
-def fsck_repair_goes_to_no_older_root_for_bytes_that_the_cloud_has():
+def test_fsck_repair_goes_to_no_older_root_for_bytes_that_the_cloud_has():
     # The uploader's journal may be lost with them.
     for journal in "sound", "damaged":
         with clouded() as store, store.mount() as mnt:
@@ -838,8 +805,7 @@ def fsck_repair_goes_to_no_older_root_for_bytes_that_the_cloud_has():
             protofs("fsck", store.dir, "--deep", "--cloud")
 
 
-@test
-def other_damage_keeps_nothing_from_coming_back():
+def test_other_damage_keeps_nothing_from_coming_back():
     """The end of a sealed part is gone, and what a root needs of another segment."""
     with clouded() as store, store.mount() as mnt:
         rotten, name = new_uuid(), new_uuid()
@@ -864,8 +830,7 @@ def other_damage_keeps_nothing_from_coming_back():
         check_eq(json.loads(protofs("root", mnt, "show", "--json").out), root, "the root")
 
 
-@test
-def fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
+def test_fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -881,8 +846,7 @@ def fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
             check_eq(read(there / f"space/{name}"), data, "the segment after the repair")
 
 
-@test
-def fsck_repair_goes_back_no_further_than_it_must():
+def test_fsck_repair_goes_back_no_further_than_it_must():
     with clouded() as store, store.mount() as mnt:
         gone, there = new_uuid(), new_uuid()
         for letter in b"ABC":
@@ -905,8 +869,7 @@ def fsck_repair_goes_back_no_further_than_it_must():
         check_eq(read(mnt / f"space/{gone}"), frame(b"A" * 8000) + frame(b"B" * 8000), "the one that it has lost")
 
 
-@test
-def fsck_brings_a_lost_tail_back_or_gives_it_up():
+def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         tear(store, name, 35000)
@@ -954,8 +917,7 @@ def fsck_brings_a_lost_tail_back_or_gives_it_up():
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the trouble")
 
 
-@test
-def fsck_gives_up_only_what_cannot_be_had():
+def test_fsck_gives_up_only_what_cannot_be_had():
     # Whichever of them the journal names first.
     for lost in range(2):
         with clouded() as store, store.mount() as mnt:
@@ -980,8 +942,7 @@ def fsck_gives_up_only_what_cannot_be_had():
             check_eq(read(mnt / f"space/{names[not lost]}"), data[names[not lost]], "the segment that the cloud has")
 
 
-@test
-def fsck_continues_without_a_cloud_that_was_removed():
+def test_fsck_continues_without_a_cloud_that_was_removed():
     for begin, says in (uploaded_tail, "cloud is not configured"), (root_below_the_tail, "put its cloud.conf back"):
         with clouded() as store, store.mount() as mnt:
             name, data, *_ = begin(store, mnt)
@@ -998,8 +959,7 @@ def fsck_continues_without_a_cloud_that_was_removed():
             check_eq(read(mnt / f"space/{name}"), data[:32036], "what is left of the segment")
 
 
-@test
-def of_a_lost_tail_all_comes_back_that_the_cloud_has():
+def test_of_a_lost_tail_all_comes_back_that_the_cloud_has():
     with clouded() as store, store.mount() as mnt:
         name = new_uuid()
         append(mnt / f"space/{name}", frame(b"A" * 8000), sync=True)
@@ -1020,8 +980,7 @@ def of_a_lost_tail_all_comes_back_that_the_cloud_has():
         check_eq(read(mnt / f"space/{name}"), data[:there], "what is left of the segment")
 
 
-@test
-def a_segment_that_is_copied_in_again_is_no_loss():
+def test_a_segment_that_is_copied_in_again_is_no_loss():
     with clouded() as store, store.mount() as mnt:
         name, _ = uploaded_tail(store, mnt)
         mnt.start()
@@ -1038,8 +997,7 @@ def a_segment_that_is_copied_in_again_is_no_loss():
         check_eq(store.cloud.assemble(name), files[""], "the segment in the bucket")
 
 
-@test
-def other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
+def test_other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
     name = new_uuid()
     with Store() as fork, fork.mount() as mnt:
         append(mnt / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=True)
@@ -1065,8 +1023,7 @@ def other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
 # ---- A remote whose filesystem is not mounted ----------------------------------------------------
 
 
-@test
-def a_bare_mountpoint_is_not_mistaken_for_the_remote():
+def test_a_bare_mountpoint_is_not_mistaken_for_the_remote():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         keys = store.cloud.keys()
@@ -1103,8 +1060,7 @@ def a_bare_mountpoint_is_not_mistaken_for_the_remote():
         check_bucket(mnt, store.cloud)
 
 
-@test
-def an_emptied_remote_is_refilled_once_accepted():
+def test_an_emptied_remote_is_refilled_once_accepted():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -1118,8 +1074,7 @@ def an_emptied_remote_is_refilled_once_accepted():
 # ---- Two owners ----------------------------------------------------------------------------------
 
 
-@test
-def of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
+def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
     with clouded() as store, store.mount() as mnt:
         segments, _ = fill(mnt)
         write(mnt / "space/small", b"before", sync=True)
@@ -1148,8 +1103,7 @@ def of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
             check_bucket(there, store.cloud)
 
 
-@test
-def a_remote_given_by_mistake_can_be_corrected():
+def test_a_remote_given_by_mistake_can_be_corrected():
     with clouded() as owner, Store() as store:
         with owner.mount() as mnt:
             put_json(mnt, 1)
@@ -1191,8 +1145,7 @@ def owner_there(store):
     return json.loads(read(os.path.join(store.cloud.dir, store.cloud.manifests()[-1])))["owner"]
 
 
-@test
-def taking_over_is_said_though_there_is_nothing_to_upload():
+def test_taking_over_is_said_though_there_is_nothing_to_upload():
     with clouded() as store, store.mount() as mnt:
         put_json(mnt, 1)
         flush(mnt)
@@ -1213,8 +1166,7 @@ def taking_over_is_said_though_there_is_nothing_to_upload():
         wait_for(lambda: cloud_of(mnt)["state"] == "fenced", "the old owner to be fenced")
 
 
-@test
-def take_over_works_once_and_take_back_by_hand():
+def test_take_over_works_once_and_take_back_by_hand():
     """Two machines with take_over in fstab do not keep taking the remote from each other."""
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
@@ -1257,8 +1209,7 @@ def take_over_works_once_and_take_back_by_hand():
                 check_in("lone", cloud_of(there)["error"]["text"], "why it cannot be taken back")
 
 
-@test
-def an_older_copy_of_the_store_takes_nothing_back():
+def test_an_older_copy_of_the_store_takes_nothing_back():
     with clouded() as store:
         def change(text, *options):
             with store.mount(QUICK, *options) as mnt:
@@ -1279,8 +1230,7 @@ def an_older_copy_of_the_store_takes_nothing_back():
             check_eq(read(there / "space/file"), b"two", "the newest content")
 
 
-@test
-def a_copied_store_is_read_only():
+def test_a_copied_store_is_read_only():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -1333,7 +1283,7 @@ def snapshot_of_btrfs(stack, base):
 def check_clone_gives_way(make):
     """The clone yields even while the original is unmounted; the original then finds its remote unchanged."""
     if os.geteuid() != 0:
-        skip("loop devices need root")
+        pytest.skip("loop devices need root")
     with temporary_dir() as base, contextlib.ExitStack() as stack:
         disk, clone = make(stack, base)
         url = Cloud(base).url
@@ -1357,21 +1307,18 @@ def check_clone_gives_way(make):
             check(not is_read_only(mnt), "the original is read-only")
 
 
-@test
-def a_clone_of_the_disk_gives_way_to_the_store():
+def test_a_clone_of_the_disk_gives_way_to_the_store():
     check_clone_gives_way(clone_of_an_image)
 
 
-@test
-def a_snapshot_of_the_disk_gives_way_to_the_store():
+def test_a_snapshot_of_the_disk_gives_way_to_the_store():
     check_clone_gives_way(snapshot_of_btrfs)
 
 
 # ---- Space ---------------------------------------------------------------------------------------
 
 
-@test
-def disk_max_evicts_and_reads_come_back():
+def test_disk_max_evicts_and_reads_come_back():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         contents = {}
         for _ in range(10):
@@ -1401,8 +1348,7 @@ def disk_max_evicts_and_reads_come_back():
         check(os.path.exists(path), "an evicted block was deleted")
 
 
-@test
-def what_the_remote_has_lost_is_not_evicted():
+def test_what_the_remote_has_lost_is_not_evicted():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(4_000_000)
         pointer = put(mnt, data)
@@ -1418,8 +1364,7 @@ def what_the_remote_has_lost_is_not_evicted():
             check_in("the cloud had lost", errors_text(mnt), ".ctl/errors")
 
 
-@test
-def what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
+def test_what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         contents = {}
         for _ in range(8):
@@ -1457,8 +1402,7 @@ def what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
             check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} with its cloud")
 
 
-@test
-def at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
+def test_at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
     with clouded("--disk-max", "16M") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 128 * 1024))
         contents, data = {}, b""
@@ -1494,8 +1438,7 @@ def at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
             check_eq(read(mnt / f"atoms/{pointer}"), want, "an atom after eviction")
 
 
-@test
-def a_cache_that_leaves_no_room_is_refused():
+def test_a_cache_that_leaves_no_room_is_refused():
     """Otherwise every write would wait for free space and then fail with ENOSPC."""
     names = ["disk_max", "cache_max"]
     with clouded("--disk-max", "20M") as store, store.mount() as mnt:
@@ -1512,8 +1455,7 @@ def a_cache_that_leaves_no_room_is_refused():
 # ---- An unreachable remote -----------------------------------------------------------------------
 
 
-@test
-def a_full_clone_that_does_not_fit_says_so():
+def test_a_full_clone_that_does_not_fit_says_so():
     for block in ("64K", "1M"):  # large blocks are written to the disk behind the reader's back
         with clouded(block=block) as store, store.mount() as mnt:
             pointer = put(mnt, random_bytes(12 * MIB))
@@ -1535,15 +1477,14 @@ def small_filesystem(path, size):
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], capture_output=True,
                           text=True, check=False)
     if done.returncode != 0:
-        skip(f"no tmpfs can be mounted here: {done.stderr.strip()}")
+        pytest.skip(f"no tmpfs can be mounted here: {done.stderr.strip()}")
     try:
         yield
     finally:
         subprocess.run(["umount", "-l", path], capture_output=True, check=False)
 
 
-@test
-def the_mount_works_while_the_remote_refuses_and_then_recovers():
+def test_the_mount_works_while_the_remote_refuses_and_then_recovers():
     with clouded() as store, small_filesystem(store.cloud.dir, 4 * MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (4 * MIB - 512 * 1024))
         contents = [random_bytes(MIB) for _ in range(4)]
@@ -1592,8 +1533,7 @@ def evict_some(mnt):
     return pointers
 
 
-@test
-def new_data_is_backed_up_while_the_cloud_is_unreachable():
+def test_new_data_is_backed_up_while_the_cloud_is_unreachable():
     """Its only copy is on this disk. What the backup has needs no reading; what it lacks is named at the end."""
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         whole, half, fresh = (f"{store.base}/{name}" for name in ("whole", "half", "fresh"))
@@ -1627,8 +1567,7 @@ def new_data_is_backed_up_while_the_cloud_is_unreachable():
         check_eq(roots[0], roots[1], "the root when all is there")
 
 
-@test
-def scrub_distinguishes_an_unreachable_cloud_from_damage():
+def test_scrub_distinguishes_an_unreachable_cloud_from_damage():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         here = evict_some(mnt)[-1].segment
         mnt.umount()
@@ -1647,8 +1586,7 @@ def scrub_distinguishes_an_unreachable_cloud_from_damage():
         check("is unreachable, and" not in done.err, f"scrub calls a reachable remote unreachable: {done.err}")
 
 
-@test
-def a_backup_waits_for_no_cloud():
+def test_a_backup_waits_for_no_cloud():
     """At durability=cloud, too: what is new is on this disk only, and needs the backup most."""
     with clouded("--durability", "cloud") as store, store.mount("flush_interval=1h") as mnt:
         write(mnt / "space/first", b"uploaded", sync=True)
@@ -1663,8 +1601,7 @@ def a_backup_waits_for_no_cloud():
                 check_eq(read(again / "space/ledger"), b"paid", "the auxiliary file")
 
 
-@test
-def fsync_at_durability_cloud_can_be_killed():
+def test_fsync_at_durability_cloud_can_be_killed():
     with clouded("--durability", "cloud") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 64 * 1024))
         script = ("import os, sys\nfd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_APPEND)\n"
@@ -1686,8 +1623,7 @@ def fsync_at_durability_cloud_can_be_killed():
             mnt.umount()
 
 
-@test
-def a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
+def test_a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
     """The kernel reports one signal per request: it must not be consumed while the file is being recorded."""
     script = """if True:
         import os, signal, sys
@@ -1713,8 +1649,7 @@ def a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
             writer.stdout.close()
 
 
-@test
-def a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
+def test_a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
     """In two rounds more of them than the mount has threads."""
     script = """if True:
         import os, sys, threading
@@ -1778,8 +1713,7 @@ def check_waits(*waiters):
     check(all(w.poll() is None for w in waiters), "a process did not wait for the full remote")
 
 
-@test
-def no_segment_takes_the_name_of_one_that_the_cloud_has():
+def test_no_segment_takes_the_name_of_one_that_the_cloud_has():
     with clouded("--durability", "cloud") as store, store.mount() as mnt:
         name = new_uuid()
         append(mnt / f"space/{name}", frame(b"old" * 5000))
@@ -1794,8 +1728,7 @@ def no_segment_takes_the_name_of_one_that_the_cloud_has():
         check_eq(store.cloud.assemble(other), frame(b"new"), "another segment right after its fsync")
 
 
-@test
-def fsync_waits_for_the_cloud_whatever_is_durable_here():
+def test_fsync_waits_for_the_cloud_whatever_is_durable_here():
     with clouded("--durability", "cloud") as store, small_filesystem(store.cloud.dir, 4 * MIB), store.mount() as mnt:
         segment, small = mnt / f"space/{new_uuid()}", mnt / "space/notes"
         write(f"{store.cloud.dir}/.filler", b"x" * (4 * MIB - 4096))
@@ -1815,8 +1748,7 @@ def fsync_waits_for_the_cloud_whatever_is_durable_here():
         check_eq(store.cloud.assemble(os.path.basename(segment)), frame(b"y" * 5000), "the segment right after its fsync")
 
 
-@test
-def synchronous_writers_block_nothing_else_while_the_cloud_is_full():
+def test_synchronous_writers_block_nothing_else_while_the_cloud_is_full():
     with clouded("--durability", "cloud") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 4096))
         with contextlib.ExitStack() as stack:
@@ -1846,8 +1778,7 @@ def journal_records(path):
     return records
 
 
-@test
-def a_repaired_journal_makes_no_stranger_of_the_store():
+def test_a_repaired_journal_makes_no_stranger_of_the_store():
     with clouded() as store:
         path = os.path.join(store.dir, "journal")
         with store.mount() as mnt:
@@ -1863,8 +1794,7 @@ def a_repaired_journal_makes_no_stranger_of_the_store():
             check(not is_read_only(mnt), "the store is taken for another owner")
 
 
-@test
-def a_repaired_journal_still_tells_what_the_disk_lost():
+def test_a_repaired_journal_still_tells_what_the_disk_lost():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         path = os.path.join(store.dir, "journal")
@@ -1875,8 +1805,7 @@ def a_repaired_journal_still_tells_what_the_disk_lost():
         check_eq(read(mnt / f"space/{name}"), data, "the segment after fsck --repair")
 
 
-@test
-def what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
+def test_what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
     with clouded() as store, store.mount() as mnt:
         path = os.path.join(store.dir, "journal")
         write(mnt / "space/small", b"the old content", sync=True)
@@ -1907,8 +1836,7 @@ def what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
 
 
-@test
-def fsck_cloud_finds_and_repairs():
+def test_fsck_cloud_finds_and_repairs():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -1940,8 +1868,7 @@ def empty_bucket(store):
     os.makedirs(f"{store.cloud.dir}/roots")
 
 
-@test
-def fsck_cloud_looks_for_what_the_store_has():
+def test_fsck_cloud_looks_for_what_the_store_has():
     with clouded() as store, store.mount("upload_interval=1h") as mnt:
         fill(mnt)
         put(mnt, random_bytes(1000))
@@ -1958,8 +1885,7 @@ def fsck_cloud_looks_for_what_the_store_has():
             check("clean" not in done.out.partition("cloud:")[2], "an emptied remote is reported as clean")
 
 
-@test
-def fsck_cloud_tells_what_is_nowhere():
+def test_fsck_cloud_tells_what_is_nowhere():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         for _ in range(6):
             put(mnt, random_bytes(4 * MIB))
@@ -1977,8 +1903,7 @@ def fsck_cloud_tells_what_is_nowhere():
         check_eq(store.cloud.manifests(), [], "manifests after that")
 
 
-@test
-def what_a_cloud_has_lost_for_good_can_be_discarded():
+def test_what_a_cloud_has_lost_for_good_can_be_discarded():
     """The loss hits evicted parts and a clone's inherited segments. Roots can still be published afterwards."""
     def check_discard(where, url):
         """Nothing is discarded without --give-up. With it the store is consistent again, and a new root reaches another remote."""
@@ -2021,8 +1946,7 @@ def what_a_cloud_has_lost_for_good_can_be_discarded():
             check_discard(there, store.cloud.url)
 
 
-@test
-def a_lost_manifest_is_uploaded_again():
+def test_a_lost_manifest_is_uploaded_again():
     """The owner has all that it said, also where nothing is left there."""
     for everything in (False, True):
         with clouded() as store, store.mount() as mnt:
@@ -2042,8 +1966,7 @@ def a_lost_manifest_is_uploaded_again():
                 check_in(pointer.segment, read_text(f"{there}/roots/current"), "its root")
 
 
-@test
-def a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
+def test_a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -2063,8 +1986,7 @@ def a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
         check_eq(store.cloud.manifests(), manifests, "the manifests")
 
 
-@test
-def what_scrub_misses_in_the_cloud_is_uploaded_again():
+def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         name = next(n for n, data in segments.items() if n != pointer.segment and len(data) > 3 * BLOCK)
@@ -2097,8 +2019,7 @@ def what_scrub_misses_in_the_cloud_is_uploaded_again():
             refused("umount", there, "--flush", says=["only a copy of the cloud"])
 
 
-@test
-def a_backup_of_a_clone_fetches_each_segment_once():
+def test_a_backup_of_a_clone_fetches_each_segment_once():
     """Inherited segments never change, and the manifests have their checksums, so a backup of them needs no comparison."""
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(40 * BLOCK)
@@ -2123,8 +2044,7 @@ def a_backup_of_a_clone_fetches_each_segment_once():
                 check_eq(protofs("cat", f"{other.base}/restored", atom, text=False).out, want, "what was restored")
 
 
-@test
-def scrub_cloud_reads_every_object_also_while_mounted():
+def test_scrub_cloud_reads_every_object_also_while_mounted():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         for where in (mnt, store):
@@ -2144,8 +2064,7 @@ def scrub_cloud_reads_every_object_also_while_mounted():
         refused("scrub", store.dir, "--cloud", code=2, says=["no cloud"])
 
 
-@test
-def ls_cloud_shows_the_objects():
+def test_ls_cloud_shows_the_objects():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         for where in (mnt, store):
@@ -2168,8 +2087,7 @@ def ls_cloud_shows_the_objects():
         refused("ls", store.dir, "cloud", code=2, says=["no cloud"])
 
 
-@test
-def a_bucket_directory_is_restored():
+def test_a_bucket_directory_is_restored():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -2187,8 +2105,7 @@ def a_bucket_directory_is_restored():
         refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
 
 
-@test
-def a_bucket_that_has_lost_an_object_gives_back_the_rest():
+def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
     with clouded() as store, store.mount() as mnt:
         name = new_uuid()
         append(mnt / f"space/{name}", frame(random_bytes(4 * BLOCK)))
@@ -2216,8 +2133,7 @@ def a_bucket_that_has_lost_an_object_gives_back_the_rest():
                 says=[files, "files may be missing", f"its root points at {pointer}"])
 
 
-@test
-def a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
+def test_a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
     """All segments of a restored store were imported; in a clone, only the manifest says which hold auxiliary files."""
     with clouded() as store, store.mount() as mnt:
         _, pointer = fill(mnt)
@@ -2236,8 +2152,7 @@ def a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
                     write(last / "space/new", b"new")
 
 
-@test
-def the_manual_restores_by_hand():
+def test_the_manual_restores_by_hand():
     """The script of docs/guide/s3.md, as it stands there."""
     with open(os.path.join(CHECKOUT, "docs/guide/s3.md")) as file:
         script = re.search(r"```bash\n(# restore-segments.*?)```", file.read(), re.S)[1]
@@ -2268,8 +2183,7 @@ def the_manual_restores_by_hand():
 # ---- Settings and wrong use ----------------------------------------------------------------------
 
 
-@test
-def settings_are_remembered_and_overridden():
+def test_settings_are_remembered_and_overridden():
     with clouded("--transfers", "3", "--bandwidth", "100M") as store:
         text = read_text(store / "cloud.conf")
         for line in (f"cloud = {store.cloud.url}", "upload_interval = 100ms", "transfers = 3", "bandwidth = 104857600"):
@@ -2283,8 +2197,7 @@ def settings_are_remembered_and_overridden():
         store.fsck()
 
 
-@test
-def the_first_mount_with_a_cloud_is_remembered():
+def test_the_first_mount_with_a_cloud_is_remembered():
     with Store("--block-size", "64K") as store:
         cloud = Cloud(store.base)
         with store.mount(f"cloud={cloud.url}", QUICK) as mnt:
@@ -2296,8 +2209,7 @@ def the_first_mount_with_a_cloud_is_remembered():
                 says=[cloud.url, "other"])
 
 
-@test
-def wrong_usage_is_reported():
+def test_wrong_usage_is_reported():
     with Store() as store:
         mnt = make_dir(store, "m")
 
@@ -2319,8 +2231,7 @@ def wrong_usage_is_reported():
         check(not os.path.exists(f"{store.base}/b"), "a refused mount has made the bucket")
 
 
-@test
-def a_store_in_memory_has_a_cloud_in_memory():
+def test_a_store_in_memory_has_a_cloud_in_memory():
     with temporary_dir() as base:
         mnt = f"{base}/m"
         os.mkdir(mnt)
@@ -2333,8 +2244,7 @@ def a_store_in_memory_has_a_cloud_in_memory():
             protofs("umount", mnt)
 
 
-@test
-def a_bucket_with_other_blocks_or_another_owner_is_refused():
+def test_a_bucket_with_other_blocks_or_another_owner_is_refused():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -2345,6 +2255,3 @@ def a_bucket_with_other_blocks_or_another_owner_is_refused():
             wait_for(lambda: cloud_of(there)["state"] in ("fenced", "failed"), "a refusal")
             check(cloud_of(there)["error"], "it does not say why")
         check_eq(store.cloud.keys(), keys, "what lies in the bucket")
-
-
-main()

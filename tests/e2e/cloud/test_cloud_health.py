@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """What init, mount, status, /healthz, flush and umount report about the cloud copy is true."""
 import http.client
 import pty
@@ -48,8 +47,7 @@ def check_warned(fragment, url, env=None):
     wait_for(lambda: all(fragment in said for said in warnings_of_init_and_mount(url, env)), f"warnings with {fragment}")
 
 
-@test
-def init_and_mount_warn_of_an_unusable_bucket():
+def test_init_and_mount_warn_of_an_unusable_bucket():
     with FaultServer() as server:
         server.make_bucket("bucket")
         env = clean_environment(**server.environment())
@@ -61,8 +59,7 @@ def init_and_mount_warn_of_an_unusable_bucket():
             check_in("did not answer", protofs("init", store, "--cloud", "s3://bucket/c", env=env).err, "the warning")
 
 
-@test
-def a_bucket_that_holds_another_store_points_to_clone():
+def test_a_bucket_that_holds_another_store_points_to_clone():
     with with_directory() as store, store.mount() as mnt:
         write(mnt / "file", b"data")
         flush_and_stop(mnt)
@@ -74,8 +71,7 @@ def a_bucket_that_holds_another_store_points_to_clone():
         check("another store" not in said, f"the owner is warned: {said}")
 
 
-@test
-def every_report_agrees_on_a_failing_upload():
+def test_every_report_agrees_on_a_failing_upload():
     for durability, state, reason, code in (("local", "degraded", "cloud_error", 200),
                                             ("cloud", "failed", "cloud_blocks_fsync", 503)):
         port = free_port()
@@ -99,8 +95,7 @@ def every_report_agrees_on_a_failing_upload():
             wait_for(lambda: get(port, "/healthz") == (200, "ok\n"), "a healthy mount")
 
 
-@test
-def pages_in_memory_are_not_in_the_cloud():
+def test_pages_in_memory_are_not_in_the_cloud():
     with with_directory() as store, store.mount(*NEVER) as mnt, open(mnt / "file", "wb", buffering=0) as file:
         protofs("flush", mnt)
         wait_for(lambda: "all is there" in upload_text(mnt), "an idle upload")
@@ -111,8 +106,7 @@ def pages_in_memory_are_not_in_the_cloud():
         run(["grep", "-rq", "only in memory", f"{store.base}/bucket"])
 
 
-@test
-def flush_shows_progress_and_needs_a_mount_with_a_cloud():
+def test_flush_shows_progress_and_needs_a_mount_with_a_cloud():
     with with_directory("--block-size", "64K", "--layout", "files") as store, store.mount(*NEVER, "bandwidth=256K") as mnt:
 
         def shows_a_bar():
@@ -130,8 +124,7 @@ def flush_shows_progress_and_needs_a_mount_with_a_cloud():
             refused("flush", mnt, code=2, says=["cannot flush", "no cloud"])
 
 
-@test
-def umount_and_status_report_what_the_cloud_lacks():
+def test_umount_and_status_report_what_the_cloud_lacks():
     with faulty() as (server, store), store.mount() as mnt:
         write(mnt / "uploaded", random_bytes(MIB))
         protofs("flush", mnt)
@@ -152,8 +145,7 @@ def umount_and_status_report_what_the_cloud_lacks():
                 check_eq(reasons(clone), [], f"the reasons of a clone {flags}")
 
 
-@test
-def durability_settings_survive_take_overs():
+def test_durability_settings_survive_take_overs():
     with with_directory("--bucket-keep", "30d") as store:
         with store.mount("durability=cloud", "upload_interval=2s") as mnt:
             write(mnt / "first", b"1", sync=True)
@@ -170,6 +162,3 @@ def durability_settings_survive_take_overs():
             check_in("durability = local", read_text(clone / "cloud.conf"), "an explicit setting")
             with clone.mount() as mnt:
                 check_eq([read(mnt / "second"), read(mnt / "third")], [b"synced"] * 2, "what was synced")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Removed segments are deleted from the bucket after bucket_keep, so that clones can read them until then."""
 import glob
 import shutil
@@ -26,8 +25,7 @@ def store_in(cloud):
         yield store
 
 
-@test
-def a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
+def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
     with temporary_dir() as bucket, store_in(f"file://{bucket}/b") as store:
         with store.mount(QUICK, "bucket_keep=1h") as mnt:
             goes, stays = segment_of(mnt), segment_of(mnt)
@@ -64,8 +62,7 @@ def a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
         check_in("cloud: clean", done.out, "fsck")
 
 
-@test
-def a_bucket_deletes_many_objects_in_one_request():
+def test_a_bucket_deletes_many_objects_in_one_request():
     with faulty() as (server, store), store.mount("bucket_keep=1s") as mnt:
         names = [segment_of(mnt) for _ in range(3)]
         flush(mnt)
@@ -76,8 +73,7 @@ def a_bucket_deletes_many_objects_in_one_request():
         check(cloud_of(mnt)["requests"]["delete"] < 2 * (SIZE // BLOCK), "a request for each object")
 
 
-@test
-def a_bucket_that_refuses_deletes_is_reported_once():
+def test_a_bucket_that_refuses_deletes_is_reported_once():
     with faulty() as (server, store), store.mount("bucket_keep=1s") as mnt:
         name = segment_of(mnt)
         flush(mnt)
@@ -92,8 +88,7 @@ def a_bucket_that_refuses_deletes_is_reported_once():
         check(any(name in key for key in store.objects()), "what cannot be deleted has gone")
 
 
-@test
-def the_upload_completes_states_while_collections_outrun_it():
+def test_the_upload_completes_states_while_collections_outrun_it():
     with temporary_dir() as bucket, store_in(f"file://{bucket}/b") as store:
         with store.mount(QUICK, "bandwidth=512K") as mnt:
             versions = []
@@ -114,6 +109,3 @@ def the_upload_completes_states_while_collections_outrun_it():
                 protofs("clone", f"file://{bucket}/b", clone.dir)
                 with clone.mount() as there:
                     check(read(f"{there}/file") in versions, "the clone's file was never written")
-
-
-main()

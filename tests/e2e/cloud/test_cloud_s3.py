@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 Stores that upload to S3: real servers, failing servers, two owners of one bucket, and corrupt objects.
 
@@ -46,14 +45,12 @@ def clone_args(options):
 
 # ---- Real servers --------------------------------------------------------------------------------
 
-@test
-def rgw_for_a_whole_life():
+def test_rgw_for_a_whole_life():
     with S3Store(rgw()) as store:
         whole_life(store)
 
 
-@test
-def on_rgw_the_owner_uploads_a_damaged_object_again():
+def test_on_rgw_the_owner_uploads_a_damaged_object_again():
     with S3Store(rgw()) as store:
         with store.mount() as mnt:
             segments, pointer = fill(mnt)
@@ -68,8 +65,7 @@ def on_rgw_the_owner_uploads_a_damaged_object_again():
             check_eq(wal(there), segments, "the segments of a clone after the repair")
 
 
-@test
-def missing_write_permission_is_reported():
+def test_missing_write_permission_is_reported():
     """With read-only credentials, a write that waits for the remote says why."""
     with faulty("--durability", "cloud") as (server, store):
         with store.mount() as mnt:
@@ -91,23 +87,20 @@ def missing_write_permission_is_reported():
         putting.wait()
 
 
-@test
-def rgw_over_tls():
+def test_rgw_over_tls():
     server = rgw()
     with S3Store(server) as store:
         store.env = clean_environment(**server.environment(True, AWS_CA_BUNDLE=""))
         whole_life(store, f"ca_bundle={server.ca}", f"endpoint={server.endpoint_tls}")
 
 
-@test
-def swift_for_a_whole_life_with_a_warning():
+def test_swift_for_a_whole_life_with_a_warning():
     with S3Store(swift()) as store:
         whole_life(store, says="noticed before each round, but not refused by the place", log_says="does not support conditional writes")
         check_in(f"{PREFIX}/owner", [e.key for e in store.server.client().list(store.bucket)], "keys")
 
 
-@test
-def a_brown_out_and_a_restart_are_not_felt():
+def test_a_brown_out_and_a_restart_are_not_felt():
     server = rgw()
     with S3Store(server) as store, store.mount() as mnt:
         fill(mnt)
@@ -152,8 +145,7 @@ def check_no_secret(store, mount, *secrets):
         check(not found, f"a secret is in {found}")
 
 
-@test
-def a_server_that_is_not_there_is_waited_for_and_named():
+def test_a_server_that_is_not_there_is_waited_for_and_named():
     """At once, and not only when a minute of attempts is over; with its cause and the next attempt."""
     with socket.socket() as nobody, Store() as store:
         nobody.bind(("127.0.0.1", 0))  # and does not listen
@@ -170,8 +162,7 @@ def a_server_that_is_not_there_is_waited_for_and_named():
                 mnt.umount()
 
 
-@test
-def wrong_credentials_pause_the_upload_and_say_so():
+def test_wrong_credentials_pause_the_upload_and_say_so():
     server = rgw()
     for wrong, code in (({"AWS_SECRET_ACCESS_KEY": "quite-another-secret"}, "SignatureDoesNotMatch"),
                         ({"AWS_ACCESS_KEY_ID": "nobody"}, "InvalidAccessKeyId")):
@@ -191,15 +182,13 @@ def wrong_credentials_pause_the_upload_and_say_so():
                 check_uploaded(store, mnt)
 
 
-@test
-def a_bucket_with_object_lock_takes_everything():
+def test_a_bucket_with_object_lock_takes_everything():
     with faulty() as (server, store):
         server.locked = True
         whole_life(store)
 
 
-@test
-def a_refusal_is_distinguished_from_an_unreachable_server():
+def test_a_refusal_is_distinguished_from_an_unreachable_server():
     with faulty() as (server, store), store.mount() as mnt:
         refuses = server.fault("status", status=400, code="InvalidRequest", message="no such thing here", times=None)
         put(mnt, b"x")
@@ -215,8 +204,7 @@ def a_refusal_is_distinguished_from_an_unreachable_server():
         wait_for(state_is(mnt, "idle"), "the upload to resume")
 
 
-@test
-def an_empty_bucket_on_another_server_gets_nothing_unasked():
+def test_an_empty_bucket_on_another_server_gets_nothing_unasked():
     with faulty() as (server, store), FaultServer(seed=SEED) as other, store.mount() as mnt:
         fill(mnt)
         flush(mnt)
@@ -239,8 +227,7 @@ def an_empty_bucket_on_another_server_gets_nothing_unasked():
         wait_for(state_is(mnt, "idle"), "the end of the upload")
 
 
-@test
-def what_an_empty_bucket_does_not_have_is_not_lost():
+def test_what_an_empty_bucket_does_not_have_is_not_lost():
     """A repair puts nothing into it, and gives nothing up that the right one has."""
     with faulty() as (server, store), FaultServer(seed=SEED) as other, store.mount() as mnt:
         other.make_bucket("bucket")
@@ -265,8 +252,7 @@ def what_an_empty_bucket_does_not_have_is_not_lost():
         check_eq(other.buckets["bucket"], {}, "what a repair has put there")
 
 
-@test
-def a_bucket_that_is_made_later():
+def test_a_bucket_that_is_made_later():
     with FaultServer() as server, S3Store(server) as store:
         del server.buckets["bucket"]
         with store.mount() as mnt:
@@ -279,8 +265,7 @@ def a_bucket_that_is_made_later():
             check_uploaded(store, mnt)
 
 
-@test
-def credentials_from_a_file_that_is_renewed():
+def test_credentials_from_a_file_that_is_renewed():
     with FaultServer() as server, S3Store(server) as store, temporary_dir() as top:
         path, secrets = os.path.join(top, "credentials"), ("first-secret-text", "second-secret-text", "first-token", "second-token")
         server.tokens = {"one": (secrets[0], secrets[2]), "two": (secrets[1], secrets[3])}
@@ -317,8 +302,7 @@ STORM = ({"kind": "status", "status": 503, "code": "SlowDown"}, {"kind": "status
          {"kind": "garbage", "data": b"what?\r\n"})
 
 
-@test
-def a_storm_is_not_felt_and_nothing_is_lost():
+def test_a_storm_is_not_felt_and_nothing_is_lost():
     with faulty() as (server, store), store.mount() as mnt:
         raging = [server.fault(**fault, times=None, chance=0.05) for fault in STORM]
         slowest = longest_commit(mnt, 3)
@@ -332,8 +316,7 @@ def a_storm_is_not_felt_and_nothing_is_lost():
         check_eq([k for k, n in stored.items() if n > 1], [], "keys that were stored twice")
 
 
-@test
-def a_server_that_hangs_takes_no_memory():
+def test_a_server_that_hangs_takes_no_memory():
     with faulty() as (server, store), store.mount() as mnt:
         put(mnt, b"x")
         flush(mnt)
@@ -356,8 +339,7 @@ def a_server_that_hangs_takes_no_memory():
         mnt.ended()
 
 
-@test
-def a_read_from_a_server_that_hangs_blocks_nothing_else():
+def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
         pointer = put(mnt, random_bytes(48 * MIB))
         flush(mnt)
@@ -384,8 +366,7 @@ def a_read_from_a_server_that_hangs_blocks_nothing_else():
             hang.times = 0
 
 
-@test
-def a_process_waiting_for_a_server_that_hangs_can_be_killed():
+def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
     """Fatal signals such as Ctrl-C work even after a handled signal, although the kernel reports only the first to the daemon."""
     with faulty() as (server, store), store.mount() as mnt:
         pointer = put(mnt, random_bytes(48 * MIB))
@@ -427,8 +408,7 @@ def a_process_waiting_for_a_server_that_hangs_can_be_killed():
             hang.times = 0
 
 
-@test
-def auxiliary_files_on_a_server_that_hangs_block_nothing_else():
+def test_auxiliary_files_on_a_server_that_hangs_block_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
         for n in range(24):
             write(mnt / f"space/f{n}", random_bytes(200_000))
@@ -448,8 +428,7 @@ def auxiliary_files_on_a_server_that_hangs_block_nothing_else():
             hang.times = 0
 
 
-@test
-def an_idle_mount_asks_nothing():
+def test_an_idle_mount_asks_nothing():
     with faulty() as (server, store), store.mount() as mnt:
         fill(mnt)
         wait_for(state_is(mnt, "idle"), "an idle uploader")
@@ -462,8 +441,7 @@ def an_idle_mount_asks_nothing():
         check_eq(server.count(since=mark), 0, "requests of reading what is here")
 
 
-@test
-def what_is_read_back_is_right_or_an_error():
+def test_what_is_read_back_is_right_or_an_error():
     with faulty() as (server, store), store.mount() as mnt:
         segments, pointer = fill(mnt, 40 * BLOCK)
         mnt.umount()
@@ -483,8 +461,7 @@ def what_is_read_back_is_right_or_an_error():
                 check_eq(read(there / path), segments[pointer.segment], "the segment once all is well")
 
 
-@test
-def what_is_gone_or_damaged_up_there_is_said_loudly():
+def test_what_is_gone_or_damaged_up_there_is_said_loudly():
     with faulty() as (server, store), store.mount() as mnt:
         segments, pointer = fill(mnt, 20 * BLOCK)
         mnt.umount()
@@ -507,8 +484,7 @@ def what_is_gone_or_damaged_up_there_is_said_loudly():
                 check_eq(read(there / f"wal/{pointer.segment}"), segments[pointer.segment], "the segment once it is back")
 
 
-@test
-def a_mount_needs_no_server_for_its_small_files():
+def test_a_mount_needs_no_server_for_its_small_files():
     """Auxiliary files are never evicted, so a machine that starts while S3 is unreachable can still mount."""
     with faulty("--disk-max", "24M") as (server, store), store.mount("segment_size=4M") as mnt:
         files = {f"small{n}": random_bytes(rng.randrange(20_000)) for n in range(20)}
@@ -539,8 +515,7 @@ def never_overwritten(server):
     check_eq([k for k, n in stored.items() if n > 1], [], "keys that were stored twice")
 
 
-@test
-def an_owner_whose_put_comes_late_overwrites_nothing():
+def test_an_owner_whose_put_comes_late_overwrites_nothing():
     for conditional in (True, False):
         with FaultServer(seed=SEED) as server, S3Store(server) as store:
             server.conditional = conditional
@@ -575,8 +550,7 @@ def an_owner_whose_put_comes_late_overwrites_nothing():
                 check_eq(server.complaints, [], "what a good client does not do")
 
 
-@test
-def of_two_concurrent_takeovers_one_wins():
+def test_of_two_concurrent_takeovers_one_wins():
     server = rgw()
     with S3Store(server) as store:
         with store.mount() as mnt:
@@ -611,8 +585,7 @@ def hostile_manifests(good):
         yield json.dumps(value | {name: wrong}).encode()
 
 
-@test
-def a_hostile_bucket_makes_no_clone_and_no_harm():
+def test_a_hostile_bucket_makes_no_clone_and_no_harm():
     with faulty() as (server, store), store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -638,8 +611,7 @@ def a_hostile_bucket_makes_no_clone_and_no_harm():
             check(wal(there), "the clone once all is well")
 
 
-@test
-def another_stores_bucket_is_left_alone():
+def test_another_stores_bucket_is_left_alone():
     with faulty() as (server, store):
         server.put("bucket", f"{PREFIX}/photo.jpg", b"not ours")
         server.put("bucket", f"{PREFIX}/roots/readme.txt", b"not ours")
@@ -660,6 +632,3 @@ def another_stores_bucket_is_left_alone():
                 wait_for(state_is(mnt, "fenced", "failed", "paused"), "a stranger that stops")
                 check(upload_text(mnt), ".ctl/upload")
         check_eq(store.objects(), before, "the objects of the first")
-
-
-main()

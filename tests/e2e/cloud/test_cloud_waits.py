@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """While the bucket hangs, requests that need it wait, and all others are answered."""
 import ctypes
 import mmap
@@ -125,8 +124,7 @@ def copies(mnt, data, names):
     write(mnt / "last", random_bytes(MIB), sync=True)  # a mount reads the ends of segments
 
 
-@test
-def hundreds_of_requests_for_cold_data_delay_no_other():
+def test_hundreds_of_requests_for_cold_data_delay_no_other():
     data, large, count = random_bytes(CHUNK), random_bytes(CHUNK // 2), 100
     kinds = ("write", "large", "punch", "copy", "direct", "read", "read2", "read3")
 
@@ -165,8 +163,7 @@ def hundreds_of_requests_for_cold_data_delay_no_other():
                 check_eq(os.pread(fd, CHUNK + 1, 0), data[:at] + new + data[at + len(new):], f"a file after its {kind}")
 
 
-@test
-def requests_for_cold_metadata_delay_no_other():
+def test_requests_for_cold_metadata_delay_no_other():
     page, size, names = random_bytes(PAGE), 8192 * CHUNK, [f"many/{n:0200}" for n in range(2000)]
     kinds = ("write", "truncate", "punch", "copy")
 
@@ -212,8 +209,7 @@ def requests_for_cold_metadata_delay_no_other():
             check_eq(os.pread(fds[kind], 2 * PAGE, middle), want, f"a file after its {kind}")
 
 
-@test
-def the_write_of_a_killed_process_never_lands_on_a_later_one():
+def test_the_write_of_a_killed_process_never_lands_on_a_later_one():
     data, page = random_bytes(CHUNK), random_bytes(PAGE)
     with cold(lambda mnt: copies(mnt, data, ["file"])) as (server, mnt, _, _), Outage(server, mnt, "GET") as outage:
         fd = outage.open("file")
@@ -233,8 +229,7 @@ def the_write_of_a_killed_process_never_lands_on_a_later_one():
         check_eq(read(mnt / "file"), page + data[PAGE:], "the file once the write has ended")
 
 
-@test
-def hundreds_of_fsyncs_that_wait_for_the_upload_delay_no_other_request():
+def test_hundreds_of_fsyncs_that_wait_for_the_upload_delay_no_other_request():
     port, count = free_port(), 400
     with faulty("--durability", "cloud") as (server, store), store.mount("receivers=1", f"http=127.0.0.1:{port}") as mnt, \
             Outage(server, mnt, "PUT") as outage:
@@ -265,8 +260,7 @@ def segments_size(store):
     return int(run(["du", "-sb", store / "segments"], ok=(0, 1)).out.split()[0])  # files come and go
 
 
-@test
-def writers_that_wait_at_disk_max_can_be_killed_and_delay_no_other_request():
+def test_writers_that_wait_at_disk_max_can_be_killed_and_delay_no_other_request():
     port, data = free_port(), random_bytes(MIB)
     with faulty() as (server, store), store.mount("receivers=1", "disk_max=16M", f"http=127.0.0.1:{port}") as mnt, \
             Outage(server, mnt, "PUT") as outage:
@@ -292,4 +286,3 @@ def writers_that_wait_at_disk_max_can_be_killed_and_delay_no_other_request():
 
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-main()

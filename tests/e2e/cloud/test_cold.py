@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Reads of data that is only in the bucket: what they cost, and that no unverified byte is served, and `warm`."""
+import pytest
+
 from cloud_lib import *
 
 CHUNK = 256 << 10
@@ -60,8 +61,7 @@ def check_cheap(mnt):
     check(0 < cost(mnt, PLACES[2])[1] <= 2 * CHUNK, "a read in the last block is expensive")
 
 
-@test
-def a_small_read_costs_one_chunk_which_stays_cached():
+def test_a_small_read_costs_one_chunk_which_stays_cached():
     with cloned() as (server, mnt):
         check_cheap(mnt)
         mnt.remount()
@@ -70,15 +70,13 @@ def a_small_read_costs_one_chunk_which_stays_cached():
         check_eq(read(mnt / "file"), DATA, "the file")
 
 
-@test
-def on_rgw_a_small_read_costs_one_chunk():
+def test_on_rgw_a_small_read_costs_one_chunk():
     with uploaded(rgw()) as store, store.clone() as other, other.mount() as mnt:
         check_cheap(mnt)
         check_eq(read(mnt / "file"), DATA, "the file")
 
 
-@test
-def a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
+def test_a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
     with FaultServer() as server, temporary_dir() as top:
         write(f"{top}/key", b"a passphrase of some length", mode=0o600)
         with uploaded(server, "--encrypt", "--key-file", f"{top}/key") as store:
@@ -90,8 +88,7 @@ def a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
                 check_eq(read(mnt / "file"), DATA, "the warmed file without the bucket")
 
 
-@test
-def many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
+def test_many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
     with cloned() as (server, mnt):
         costs = [cost(mnt, n * CHUNK + 8192)[1] for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
         check_eq(costs, [CHUNK] * 6 + [BIG_BLOCK, 0, 0], "the bytes that each read fetched")
@@ -102,15 +99,13 @@ def many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
         check(len(ranges) <= 6, f"{len(ranges)} requests for chunks")
 
 
-@test
-def a_clone_fetches_whole_blocks_where_chunks_have_no_checksums():
+def test_a_clone_fetches_whole_blocks_where_chunks_have_no_checksums():
     with cloned(strip) as (server, mnt):
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost of the first read")
         check_eq(cost(mnt, PLACES[1]), (1, BIG_BLOCK), "the cost of the next")
 
 
-@test
-def a_damaged_chunk_is_never_served():
+def test_a_damaged_chunk_is_never_served():
     for change in (damage, lambda thing: (strip(thing), damage(thing))):
         with cloned(change) as (server, mnt):
             for offset in PLACES:
@@ -120,9 +115,8 @@ def a_damaged_chunk_is_never_served():
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost after damage in transit")
 
 
-@test
-def the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
-    need_full_run("260 MiB of data")
+@pytest.mark.full("260 MiB of data")
+def test_the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
     with FaultServer(share=True) as server, S3Store(server, "--block-size", str(MIB), "--disk-max", "256M") as store:
         with store.mount() as mnt:
             write(mnt / "file", DATA, sync=True)
@@ -146,8 +140,7 @@ def the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
             fail("no object holds the bytes")
 
 
-@test
-def warmed_files_are_read_without_a_request():
+def test_warmed_files_are_read_without_a_request():
     files = {f"dir/sub/{n}": random_bytes(n * 3000) for n in range(40)} | {"dir/large": DATA[:2 * MIB]}
     with faulty() as (server, store):
         with store.mount() as mnt:
@@ -170,12 +163,8 @@ def warmed_files_are_read_without_a_request():
                 check_eq(read(mnt / name), data, f"{name} without the bucket")
 
 
-@test
-def warm_names_what_it_cannot_fetch():
+def test_warm_names_what_it_cannot_fetch():
     with cloned(damage) as (server, mnt):
         refused("warm", mnt, says=[mnt / "file", "corrupt"])
         refused("warm", mnt / "none", says=["none", "No such file"])
         refused("warm", mnt.store.base, says=["not in a protofs mount"])
-
-
-main()

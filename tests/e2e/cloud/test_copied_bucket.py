@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A bucket that was copied without its object metadata is verified against the manifests."""
 import glob
 
@@ -18,8 +17,7 @@ def copied_bucket():
         yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) == 5 * MIB)
 
 
-@test
-def an_intact_copy_is_read_and_passes():
+def test_an_intact_copy_is_read_and_passes():
     with copied_bucket() as (copy, _), Store(init=False) as clone:
         check_eq(protofs("clone", f"file://{copy}", clone, "--take-over").err, "", "warnings")
         clone.fsck("--cloud", "--deep")
@@ -28,8 +26,7 @@ def an_intact_copy_is_read_and_passes():
             protofs("scrub", mnt, "--cloud")
 
 
-@test
-def a_corrupt_copy_gives_errors_and_no_bytes():
+def test_a_corrupt_copy_gives_errors_and_no_bytes():
     with copied_bucket() as (copy, block), Store(init=False) as clone, Store(init=False) as full:
         flip(block, 100000)
         refused("clone", f"file://{copy}", full, "--full", says=["does not match the manifest"])
@@ -41,11 +38,7 @@ def a_corrupt_copy_gives_errors_and_no_bytes():
             protofs("scrub", mnt, "--cloud", ok=1)
 
 
-@test
-def clone_names_the_bytes_that_no_checksum_covers():
+def test_clone_names_the_bytes_that_no_checksum_covers():
     with copied_bucket() as (copy, block), Store(init=False) as clone:
         os.unlink(f"{os.path.dirname(block)}/{5 * MIB:020}")
         check_in(f"{5 * MIB} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--allow-data-loss").err, "warnings")
-
-
-main()

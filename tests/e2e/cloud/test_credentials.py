@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Roles and temporary credentials, server-side encryption and storage classes: against mocks on loopback, and Ceph."""
 import errno
 
@@ -52,8 +51,7 @@ def health(mnt):
     return json.loads(protofs("status", mnt, "--json").out)["health"]
 
 
-@test
-def a_chain_of_roles_is_assumed_from_its_end():
+def test_a_chain_of_roles_is_assumed_from_its_end():
     with world() as w:
         w.file("config", f"[default]\nrole_arn = {ARN}outer\nsource_profile = middle\nexternal_id = a+b=c\n"
                f"role_session_name = me@here\nduration_seconds = 900\n"
@@ -68,8 +66,7 @@ def a_chain_of_roles_is_assumed_from_its_end():
         w.lists(code=ACCESS, says=["role/inner", "403 AccessDenied", "trust policy"])
 
 
-@test
-def a_role_takes_each_credential_source():
+def test_a_role_takes_each_credential_source():
     with world() as w:
         for source, kinds in ("EcsContainer", ["container"]), ("Ec2InstanceMetadata", ["instance"]):
             w.file("config", f"[default]\n{ROLE}credential_source = {source}\n")
@@ -79,8 +76,7 @@ def a_role_takes_each_credential_source():
         check_eq(column(w.lists("--profile", "p", **w.s3.environment()), "caller"), [w.s3.access_key], "the caller")
 
 
-@test
-def a_web_identity_comes_from_variables_or_a_profile():
+def test_a_web_identity_comes_from_variables_or_a_profile():
     with world() as w:
         token = w.file("token", w.mock.token + "\r\n")
         session, = w.lists(AWS_WEB_IDENTITY_TOKEN_FILE=token, AWS_ROLE_ARN=ARN + "pod", AWS_ROLE_SESSION_NAME="s1")
@@ -93,8 +89,7 @@ def a_web_identity_comes_from_variables_or_a_profile():
         w.lists(code=ACCESS, says=token)
 
 
-@test
-def a_process_gets_its_arguments_and_keeps_its_secrets():
+def test_a_process_gets_its_arguments_and_keeps_its_secrets():
     with world() as w:
         answer = json.dumps({"Version": 1, "AccessKeyId": w.s3.access_key, "SecretAccessKey": w.s3.secret_key})
         program = w.file("get keys", f"#!/bin/sh\necho HUSH >&2\n[ \"$1\" = 'HUSH $HOME' ] || exit 3\necho '{answer}'\n")
@@ -105,8 +100,7 @@ def a_process_gets_its_arguments_and_keeps_its_secrets():
         check_eq(w.mock.arrived, 0, "requests to the container's endpoint, which is later in the order")
 
 
-@test
-def a_relative_process_still_runs_after_the_daemon_has_detached():
+def test_a_relative_process_still_runs_after_the_daemon_has_detached():
     with world() as w:
         answer = json.dumps({"Version": 1, "AccessKeyId": w.s3.access_key, "SecretAccessKey": w.s3.secret_key, "Expiration": "%s"})
         w.file("keys", f"#!/bin/sh\necho >>{w.home}/runs\nprintf '{answer}' \"$(date -u -d '4 seconds' +%FT%TZ)\"\n")
@@ -123,8 +117,7 @@ def a_relative_process_still_runs_after_the_daemon_has_detached():
             protofs("umount", mnt)
 
 
-@test
-def a_process_gets_a_path_where_mount_has_removed_it():
+def test_a_process_gets_a_path_where_mount_has_removed_it():
     with world() as w:
         w.file("config", f"[default]\ncredential_process = sh -c 'printenv PATH >{w.home}/path'\n")
         env = {name: value for name, value in clean_environment(**w.env).items() if name != "PATH"}
@@ -132,16 +125,14 @@ def a_process_gets_a_path_where_mount_has_removed_it():
         check_in("/usr/local/bin", read_text(f"{w.home}/path"), "its PATH")
 
 
-@test
-def an_sts_may_have_a_path():
+def test_an_sts_may_have_a_path():
     with world() as w:
         w.file("config", f"[default]\n{ROLE}source_profile = default\n{w.keys}")
         for w.mock.sts_path in "/sts/tenant-1", "/sts/":
             check_eq(len(w.lists(AWS_ENDPOINT_URL_STS=w.mock.url + w.mock.sts_path)), 1, "sessions")
 
 
-@test
-def a_remount_uses_the_sts_of_the_first_mount():
+def test_a_remount_uses_the_sts_of_the_first_mount():
     with world() as w, CredentialsServer(w.s3) as other:
         def mount(name, **env):
             said = protofs("mount", f"s3://bucket/{name}", mnt, "--store", f"{w.home}/{name}", env=base | env).err
@@ -167,8 +158,7 @@ def a_remount_uses_the_sts_of_the_first_mount():
         check("sts_endpoint" not in read_text(f"{w.home}/keys/cloud.conf"), "an STS is saved without a role")
 
 
-@test
-def a_container_sends_its_token():
+def test_a_container_sends_its_token():
     with world() as w:
         check_eq(column(w.lists(), "kind"), ["container"], "sessions")
         w.lists(AWS_CONTAINER_AUTHORIZATION_TOKEN="old", AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=w.file("token", w.mock.token))
@@ -180,8 +170,7 @@ def a_container_sends_its_token():
             w.lists(code=code, says=says)
 
 
-@test
-def the_instance_is_asked_only_with_the_option():
+def test_the_instance_is_asked_only_with_the_option():
     with world() as w, Store(init=False) as store:
         env = clean_environment(**w.env | {"AWS_CONTAINER_CREDENTIALS_FULL_URI": ""})
         for config in f"[default]\n{ROLE}credential_source = Ec2InstanceMetadata\n", "":
@@ -195,8 +184,7 @@ def the_instance_is_asked_only_with_the_option():
         check_eq(set(column(w.mock.issued, "kind")), {"instance"}, "sessions")
 
 
-@test
-def a_refused_session_is_renewed_within_the_request():
+def test_a_refused_session_is_renewed_within_the_request():
     with world() as w, w.probe() as probe:
         must(probe.put(block(0), b"one"))
         w.s3.expired.add("session-0")
@@ -204,8 +192,7 @@ def a_refused_session_is_renewed_within_the_request():
         check_eq(len(w.mock.issued), 2, "sessions")
 
 
-@test
-def a_failed_renewal_shows_in_health_until_one_succeeds():
+def test_a_failed_renewal_shows_in_health_until_one_succeeds():
     with world() as w, Store(init=False) as store:
         env = clean_environment(**w.env)
         w.mock.life_s = 4
@@ -223,16 +210,14 @@ def a_failed_renewal_shows_in_health_until_one_succeeds():
             check("HUSH" not in mnt.output(), "a secret is in the log")
 
 
-@test
-def unreadable_classes_and_unknown_encryption_are_refused():
+def test_unreadable_classes_and_unknown_encryption_are_refused():
     with Store(init=False) as store:
         for option, says in (("--storage-class=GLACIER", "GLACIER_IR"), ("--storage-class=deep_archive", "restored"),
                              ("--sse=kms", "aws:kms")):
             refused("init", store, "--cloud", f"file://{store.base}/bucket", option, code=2, says=[says])
 
 
-@test
-def rgw_grants_a_role_and_stores_with_kms_in_a_class():
+def test_rgw_grants_a_role_and_stores_with_kms_in_a_class():
     server = need_server("rgw")
     server.sts = True
     with server, CredentialsServer(None) as mock, temporary_dir() as home:
@@ -259,7 +244,3 @@ def rgw_grants_a_role_and_stores_with_kms_in_a_class():
                 check_eq(read(there / "file"), data, "the clone's file")
             write(f"{home}/config", read(f"{home}/config").replace(b"writer", b"absent"))
             refused("clone", store.url, f"{home}/clone", env=env, says=["assuming", "absent"])
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Encrypted and compressed buckets as a user meets them: passphrases, keys, refusals, and what the provider sees."""
 import hashlib
 import pty
@@ -10,6 +9,8 @@ import socket
 import sqlite3
 import struct
 from pathlib import Path
+
+import pytest
 
 from cloud_lib import *
 
@@ -53,8 +54,7 @@ def file_of(command, source, *args, name="file", **kwargs):
             return read(mnt / name)
 
 
-@test
-def a_wrong_or_missing_secret_says_what_to_do_and_changes_nothing():
+def test_a_wrong_or_missing_secret_says_what_to_do_and_changes_nothing():
     with encrypted() as store:
         upload(store, b"data")
         before, new, key = contents(store.bucket), f"{store.base}/new", recovery_key(store)
@@ -85,8 +85,7 @@ def a_wrong_or_missing_secret_says_what_to_do_and_changes_nothing():
         protofs("fsck", store, "--cloud", "--deep")
 
 
-@test
-def the_store_decides_the_format():
+def test_the_store_decides_the_format():
     with encrypted() as store:
         check_eq(struct.unpack_from("<Q", read(store / "superblock"), 32)[0] & 48, 48, "bits that released versions refuse")
         os.unlink(store / "cloud.conf")
@@ -108,8 +107,7 @@ def the_store_decides_the_format():
             refused("init", f"{store.base}/new", "--cloud", url, "--key-file", store.secret, says=["not encrypted", "empty prefix"])
 
 
-@test
-def passphrases_change_and_the_recovery_key_stays():
+def test_passphrases_change_and_the_recovery_key_stays():
     with encrypted("--compression", "none") as store:
         upload(store, b"data")
         key, new, keys = recovery_key(store), f"{store.base}/new", f"{store.bucket}/keys"
@@ -153,8 +151,7 @@ def health_reasons(mnt):
     return [found["reason"] for found in json.loads(protofs("status", mnt, "--json", ok=None).out)["health"]["reasons"]]
 
 
-@test
-def fsck_scrub_and_health_check_the_key_object():
+def test_fsck_scrub_and_health_check_the_key_object():
     with encrypted() as store:
         upload(store, b"data")
         retired, = key_objects(store)
@@ -184,8 +181,7 @@ def fsck_scrub_and_health_check_the_key_object():
             wait_for(lambda: "cloud_key" in health_reasons(mnt), "health is degraded")
 
 
-@test
-def a_retired_passphrase_does_not_come_back():
+def test_a_retired_passphrase_does_not_come_back():
     with encrypted() as store, Store(init=False) as heir:
         upload(store, b"data")
         retired, = key_objects(store)
@@ -206,8 +202,7 @@ def a_retired_passphrase_does_not_come_back():
         protofs("key", "import", heir, "--key-file", "-", input="the second passphrase")
 
 
-@test
-def the_recovery_key_trusts_nothing_in_keys():
+def test_the_recovery_key_trusts_nothing_in_keys():
     def compression_of_clone():
         with Store(init=False) as clone:
             protofs("clone", store.url, clone.dir, "--key-file", "-", input=f" {recovery_key(store).capitalize()} ")
@@ -224,8 +219,7 @@ def the_recovery_key_trusts_nothing_in_keys():
             check_eq(compression_of_clone(), compression, "without a key record")
 
 
-@test
-def a_restored_store_has_a_key_of_its_own():
+def test_a_restored_store_has_a_key_of_its_own():
     with encrypted() as store, Store("--cloud", f"{store.url}-plain") as plain:
         upload(store, b"data")
         upload(plain, b"data")
@@ -242,8 +236,7 @@ def a_restored_store_has_a_key_of_its_own():
         check_in("protofs key passwd", said, "the advice after a recovery key")
 
 
-@test
-def a_killed_reader_leaves_no_plaintext_outside_its_store():
+def test_a_killed_reader_leaves_no_plaintext_outside_its_store():
     with encrypted() as store, Store(init=False) as clone, temporary_dir() as scratch:
         data = random_bytes(2 * MIB)
         upload(store, data)
@@ -254,8 +247,7 @@ def a_killed_reader_leaves_no_plaintext_outside_its_store():
         check_eq(os.listdir(scratch), [], "what is left in TMPDIR")
 
 
-@test
-def a_process_that_holds_a_key_dumps_no_core():
+def test_a_process_that_holds_a_key_dumps_no_core():
     with encrypted() as store:
         fifo = f"{store.base}/fifo"
         os.mkfifo(fifo)
@@ -280,8 +272,7 @@ def on_terminal(args, *answers):
     return process.returncode, shown.decode()
 
 
-@test
-def a_terminal_asks_twice_and_shows_nothing():
+def test_a_terminal_asks_twice_and_shows_nothing():
     with Store(init=False) as store:
         init = ["init", store.dir, "--cloud", f"file://{store.base}/bucket", "--encrypt"]
         check_in("differ", on_terminal(init, PASSPHRASE + "\n", "another passphrase\n")[1], "after a typo")
@@ -291,9 +282,8 @@ def a_terminal_asks_twice_and_shows_nothing():
         protofs("key", "import", store, "--key-file", "-", input=PASSPHRASE)
 
 
-@test
-def an_encrypted_bucket_for_a_whole_life():
-    need_full_run("many stores")
+@pytest.mark.full("many stores")
+def test_an_encrypted_bucket_for_a_whole_life():
     with encrypted() as store:
         old, big = random_bytes(200_000), random_bytes(24 * MIB)
         key = secret_file(store.base, recovery_key(store), "recovery")
@@ -395,17 +385,15 @@ def secrets_sent(server, *init_args):
     return {kind for kind, text in known.items() if any(text in stream for stream in recorder.streams)}, set(known)
 
 
-@test
-def no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
-    need_full_run("Ceph")
+@pytest.mark.full("Ceph")
+def test_no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
     found, known = secrets_sent(rgw())
     check_eq(found, known, "what the search finds in the requests of a plain bucket")
     for compression in ("none", "zstd"):
         check_eq(secrets_sent(rgw(), "--key-file", "-", "--compression", compression)[0], set(), "what was sent in the clear")
 
 
-@test
-def the_independent_script_decrypts_a_bucket():
+def test_the_independent_script_decrypts_a_bucket():
     with encrypted() as store, Store(init=False) as restored:
         data, plain = words(300_000) + random_bytes(100_000), f"{store.base}/plain"
         upload(store, data)
@@ -420,8 +408,7 @@ def the_independent_script_decrypts_a_bucket():
             check_eq(read(mnt / "file"), data, "the file in the decrypted bucket")
 
 
-@test
-def sqlite_commits_are_compressed():
+def test_sqlite_commits_are_compressed():
     with Store(init=False) as store:
         protofs("init", store.dir, "--cloud", f"file://{store.base}/bucket", "--key-file", secret_file(store.base, PASSPHRASE))
         with store.mount("upload_interval=1h") as mnt, contextlib.closing(sqlite3.connect(mnt / "db", isolation_level=None)) as db:
@@ -434,6 +421,3 @@ def sqlite_commits_are_compressed():
         stored = sum(map(len, contents(f"{store.base}/bucket").values()))
     print(f"      {stored / MIB:.1f} MiB in the bucket for {plain / MIB:.1f} MiB")
     check(plain > 30 * MIB and stored <= 12 * MIB, f"{stored} bytes in the bucket for {plain}")
-
-
-main()

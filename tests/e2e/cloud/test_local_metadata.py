@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Owners and members have their metadata on their own disks, so what they never uploaded needs no bucket."""
 from cloud_lib import *
 from cluster_lib import Cluster
@@ -26,8 +25,7 @@ def small_files(mnt, count):
     return [str(n) for n in range(count)]
 
 
-@test
-def a_new_owner_copies_it():
+def test_a_new_owner_copies_it():
     for in_a_run in False, True:
         with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as first, Store(init=False) as second:
             with first.mount() as mnt:
@@ -45,8 +43,7 @@ def a_new_owner_copies_it():
             check_alone(second, names)
 
 
-@test
-def small_files_are_evicted_but_not_their_names():
+def test_small_files_are_evicted_but_not_their_names():
     """The follower has a limit that its leader lacks, so the log exceeds it."""
     with temporary_dir() as base:
         protofs("init", f"{base}/first", "--block-size", BLOCK, "--cloud", f"file://{base}/bucket")
@@ -64,8 +61,7 @@ def small_files_are_evicted_but_not_their_names():
             check_alone(follower.store, names)
 
 
-@test
-def it_may_outgrow_disk_max():
+def test_it_may_outgrow_disk_max():
     with temporary_dir() as base, Store("--block-size", str(BLOCK), "--cloud", f"file://{base}/bucket") as store:
         with store.mount(QUICK, LIMIT) as mnt:
             names = small_files(mnt, 400)
@@ -85,6 +81,3 @@ def it_may_outgrow_disk_max():
             shutil.rmtree(mnt / "d")
             protofs("gc", mnt)
             wait_for(lambda: not reasons(mnt), "health after the deletion")
-
-
-main()

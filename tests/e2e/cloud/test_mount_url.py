@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """`protofs mount URL MNT`: the local store is created or found, and a second machine becomes a read replica."""
 import glob
 import shutil
+
+import pytest
 
 from cloud_lib import *
 
@@ -78,21 +79,18 @@ def share_and_take_over(a, b, *key):
         a.sees("two", b"from b")
 
 
-@test
-def two_machines_share_a_directory():
+def test_two_machines_share_a_directory():
     with machines() as (a, b):
         share_and_take_over(a, b)
 
 
-@test
-def two_machines_share_an_encrypted_bucket_on_ceph():
+def test_two_machines_share_an_encrypted_bucket_on_ceph():
     with machines(rgw()) as (a, b):
         write(f"{a.home}/key", b"correct horse battery staple\n", mode=0o600)
         share_and_take_over(a, b, "--key-file", f"{a.home}/key")
 
 
-@test
-def encryption_is_never_dropped():
+def test_encryption_is_never_dropped():
     with machines() as (a, b):
         key, wrong = f"{a.home}/key", f"{a.home}/wrong"
         write(key, b"correct horse battery staple\n", mode=0o600)
@@ -115,8 +113,7 @@ def encryption_is_never_dropped():
             machine.refuses("--key-file", f"{a.home}/key", code=(1, 2), says=["not encrypted"])
 
 
-@test
-def the_endpoint_is_remembered():
+def test_the_endpoint_is_remembered():
     with FaultServer(seed=SEED) as server, machines(server) as (a, _):
         with a.mounted():
             a.save("one", b"1")
@@ -132,8 +129,7 @@ def the_endpoint_is_remembered():
         a.refuses("--endpoint", "http://127.0.0.1:1", code=2, says=["--store DIR", f"{store}/cloud.conf"])
 
 
-@test
-def only_the_first_mount_needs_the_bucket():
+def test_only_the_first_mount_needs_the_bucket():
     with contextlib.ExitStack() as stack:
         with FaultServer(seed=SEED) as server:
             a, b = stack.enter_context(machines(server))
@@ -147,8 +143,7 @@ def only_the_first_mount_needs_the_bucket():
             write(f"{a.mnt}/two", b"2", sync=True)
 
 
-@test
-def mistakes_create_nothing():
+def test_mistakes_create_nothing():
     with machines() as (a, _):
         refused("mount", a.url, f"{a.mnt}/missing", env=a.env, says=["does not exist"])
         refused("mount", "https://bucket/prefix", a.mnt, env=a.env, code=2, says=["s3://BUCKET/PREFIX"])
@@ -162,8 +157,7 @@ def mistakes_create_nothing():
         check(not os.path.exists(a.bucket), "the bucket was created")
 
 
-@test
-def a_new_filesystem_is_announced_or_forbidden():
+def test_a_new_filesystem_is_announced_or_forbidden():
     with machines() as (a, b):
         a.refuses("--no-create", says=["no_create"])
         check(not os.path.exists(a.bucket), "the bucket was created")
@@ -183,8 +177,7 @@ def a_new_filesystem_is_announced_or_forbidden():
             refused("mount", b.url + suffix, b.mnt, env=b.env, says=["no manifest"])
 
 
-@test
-def a_url_is_taken_back_in_one_command():
+def test_a_url_is_taken_back_in_one_command():
     for own_directory in False, True:
         with machines() as (a, b):
             store = ["--store", f"{a.home}/store"] if own_directory else []
@@ -200,8 +193,7 @@ def a_url_is_taken_back_in_one_command():
                 b.sees("three", b"3")
 
 
-@test
-def unsent_changes_in_an_ended_segment_are_set_aside():
+def test_unsent_changes_in_an_ended_segment_are_set_aside():
     """A successor ends the log that it inherits, even if it writes nothing. The rest of that log can never be uploaded."""
     with machines() as (a, b):
         with a.mounted():
@@ -215,8 +207,7 @@ def unsent_changes_in_an_ended_segment_are_set_aside():
             a.save("three", b"3")
 
 
-@test
-def a_former_owner_does_not_harm_a_restore_under_a_new_key():
+def test_a_former_owner_does_not_harm_a_restore_under_a_new_key():
     """Its commit reaches the bucket before it can learn that the filesystem was replaced."""
     with machines() as (a, b):
         key, restored = ["--key-file", f"{a.home}/key"], f"{b.home}/restored"
@@ -237,8 +228,7 @@ def a_former_owner_does_not_harm_a_restore_under_a_new_key():
             check_eq(file_names(b.mnt), ["one", "two"], "the files of a new replica")
 
 
-@test
-def nobody_accepts_a_bucket_that_went_back():
+def test_nobody_accepts_a_bucket_that_went_back():
     with machines() as (a, b):
         with a.mounted():
             a.save("file", b"old")
@@ -262,8 +252,7 @@ def nobody_accepts_a_bucket_that_went_back():
                     b.save("file", b"diverged")
 
 
-@test
-def a_store_is_found_by_the_url_that_it_was_moved_to():
+def test_a_store_is_found_by_the_url_that_it_was_moved_to():
     with machines() as (a, _):
         with a.mounted():
             a.save("one", b"1")
@@ -276,8 +265,7 @@ def a_store_is_found_by_the_url_that_it_was_moved_to():
         check_eq(a.stores(), [store], "the stores")
 
 
-@test
-def the_store_can_be_elsewhere():
+def test_the_store_can_be_elsewhere():
     with machines() as (a, b):
         a.env["XDG_STATE_HOME"] = f"{a.home}/state"
         with a.mounted():
@@ -290,9 +278,8 @@ def the_store_can_be_elsewhere():
         refused("mount", f"{b.url}-2", b.mnt, "--store", f"{b.home}/big-disk", env=b.env, code=2, says=[b.url])
 
 
-@test
-def fstab_mounts_it_once():
-    need_root("mount(8) reads another fstab")
+@pytest.mark.root("mount(8) reads another fstab")
+def test_fstab_mounts_it_once():
     with FaultServer(seed=SEED) as server, machines(server) as (a, _):
         keys = f"[default]\naws_access_key_id={a.env['AWS_ACCESS_KEY_ID']}\n" \
                f"aws_secret_access_key={a.env['AWS_SECRET_ACCESS_KEY']}\n"
@@ -306,6 +293,3 @@ def fstab_mounts_it_once():
             a.save("one", b"1")
         finally:
             protofs("umount", a.mnt)
-
-
-main()

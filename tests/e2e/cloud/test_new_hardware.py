@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """A store goes on after its virtual machine was resized, but not on a clone of that machine."""
+import pytest
+
 from cloud_lib import flush
 from cluster_lib import *
 from mount_namespace import CLONE_NEWNS, MS_PRIVATE, MS_REC
@@ -14,9 +15,9 @@ def virtual_machine():
     """Gives this process's mount namespace a machine-id and a hardware UUID. Yields a directory."""
     libc = ctypes.CDLL(None)
     if libc.unshare(CLONE_NEWNS) != 0 or libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) != 0:
-        skip("needs root for a mount namespace")
+        pytest.skip("needs root for a mount namespace")
     if not os.path.exists("/etc/machine-id") or not os.path.exists("/sys/class"):
-        skip("needs /etc/machine-id and /sys to mount over")
+        pytest.skip("needs /etc/machine-id and /sys to mount over")
     with temporary_dir() as base, contextlib.ExitStack() as stack:
         os.makedirs(f"{base}/class/dmi/id")
         write(f"{base}/machine-id", b"1" * 32)
@@ -47,16 +48,14 @@ def save(mnt):
     flush(mnt)
 
 
-@test
-def an_owner_goes_on():
+def test_an_owner_goes_on():
     with owner() as (store, mnt):
         for number in (2, 3):
             set_hardware(number)
             save(mnt.remount())
 
 
-@test
-def a_clone_of_a_running_machine_stays_read_only():
+def test_a_clone_of_a_running_machine_stays_read_only():
     with owner() as (store, mnt):
         mnt.kill9()
         set_hardware(2)
@@ -68,8 +67,7 @@ def a_clone_of_a_running_machine_stays_read_only():
         save(mnt.remount("same_machine"))
 
 
-@test
-def a_mount_without_the_bucket_proves_nothing():
+def test_a_mount_without_the_bucket_proves_nothing():
     with owner() as (store, mnt):
         mnt.kill9()
         set_hardware(2)
@@ -79,8 +77,7 @@ def a_mount_without_the_bucket_proves_nothing():
         check(is_read_only(mnt.start()), "the clone is writable")
 
 
-@test
-def an_empty_bucket_proves_nothing():
+def test_an_empty_bucket_proves_nothing():
     with owner() as (store, mnt):
         mnt.umount()
         bucket = re.search("file://(.*)", read_text(store / "cloud.conf"))[1]
@@ -95,8 +92,7 @@ def an_empty_bucket_proves_nothing():
         save(mnt.start())
 
 
-@test
-def a_clone_yields_to_an_original_that_was_mounted_since():
+def test_a_clone_yields_to_an_original_that_was_mounted_since():
     with owner() as (store, mnt):
         mnt.umount()
         run(["cp", "-a", store, f"{store.base}/image"])
@@ -108,8 +104,7 @@ def a_clone_yields_to_an_original_that_was_mounted_since():
         check_in("could not be proved", mnt.output(), "the warning")
 
 
-@test
-def members_are_resized_one_at_a_time():
+def test_members_are_resized_one_at_a_time():
     for count in (1, 2, 3):
         with virtual_machine(), Cluster(count) as cluster:
             member = cluster.writer()
@@ -129,8 +124,7 @@ def put_back(image, store):
     run(["rsync", "-aI", "--inplace", "--delete", f"{image}/", store])
 
 
-@test
-def an_original_cannot_vote_once_its_clone_was_accepted():
+def test_an_original_cannot_vote_once_its_clone_was_accepted():
     with virtual_machine() as base, Cluster(3) as cluster:
         leader, (twin, lagging) = cluster.writer(), cluster.followers()
         twin.mount.umount()
@@ -155,8 +149,7 @@ def an_original_cannot_vote_once_its_clone_was_accepted():
             refused("mount", twin.store, twin, says=["another copy of it is refused"])
 
 
-@test
-def a_member_without_a_witness_needs_the_operator():
+def test_a_member_without_a_witness_needs_the_operator():
     with virtual_machine(), Cluster(2) as cluster:
         for member in cluster.members:
             member.mount.umount()
@@ -165,6 +158,3 @@ def a_member_without_a_witness_needs_the_operator():
         for member in cluster.members:
             member.mount.remount("same_machine")
         write(cluster.writer() / "after", b"2", sync=True)
-
-
-main()

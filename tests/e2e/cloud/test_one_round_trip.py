@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """With durability=cloud, a small commit sends its deltas, its manifest and its check of the chain at once."""
 import base64
 import threading
@@ -47,8 +46,7 @@ def check_one_round_trip(server, commit, check_kind):
     check_eq(server.count(key=MANIFESTS, since=mark), 2, "requests for manifests")
 
 
-@test
-def no_request_of_a_carried_commit_waits_for_100_continue():
+def test_no_request_of_a_carried_commit_waits_for_100_continue():
     with owned("--block-size", "1M") as (server, store, mnt):
         for size in 56 << 10, 120 << 10:
             put(mnt, random_bytes(size))
@@ -56,8 +54,7 @@ def no_request_of_a_carried_commit_waits_for_100_continue():
         check_eq([seen.key for seen in server.log() if "expect" in seen.headers], [], "requests that asked first")
 
 
-@test
-def a_commit_takes_one_round_trip():
+def test_a_commit_takes_one_round_trip():
     with owned() as (server, store, mnt):
         for commit in (lambda: append(mnt / "file", b"3" * 4096), lambda: write(mnt / "new", b"4", sync=True),
                        lambda: put(mnt, b"an atom")):
@@ -67,8 +64,7 @@ def a_commit_takes_one_round_trip():
         check_uploaded(store, mnt)
 
 
-@test
-def an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
+def test_an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
     with temporary_dir() as base:
         write(f"{base}/secret", b"correct horse battery staple", mode=0o600)
         with owned("--key-file", f"{base}/secret", "--compression", "zstd") as (server, _, mnt):
@@ -77,8 +73,7 @@ def an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
             check(server.received("PUT", MANIFESTS, since=mark) > 8192, "the manifest's size tells what was written")
 
 
-@test
-def other_stores_carry_nothing():
+def test_other_stores_carry_nothing():
     with faulty() as (_, store), store.mount(SLOW) as mnt:
         for _ in range(3):
             write(mnt / "file", b"data", sync=True)
@@ -86,8 +81,7 @@ def other_stores_carry_nothing():
         check(not any(b"carried" in data for data in store.objects().values()), "a manifest carries deltas")
 
 
-@test
-def a_manifest_whose_deltas_never_arrive_is_complete():
+def test_a_manifest_whose_deltas_never_arrive_is_complete():
     with owned() as (server, store, mnt), ThreadPoolExecutor(1) as pool:
         before = newest(store)["n"]
         server.fault("status", status=403, code="AccessDenied", method="PUT", key=SEGMENTS, times=None)
@@ -120,8 +114,7 @@ def a_manifest_whose_deltas_never_arrive_is_complete():
             check_eq(read(copy / "file"), b"12" + b"3" * 8192 + b"4", "the file after the take-over")
 
 
-@test
-def a_deposed_owner_is_fenced():
+def test_a_deposed_owner_is_fenced():
     for pruned in False, True:
         with owned() as (server, store, mnt):
             last = newest(store)["n"]
@@ -136,8 +129,7 @@ def a_deposed_owner_is_fenced():
             check_in("stays only in this store", protofs("umount", mnt).err, "the warning of umount")
 
 
-@test
-def an_emptied_bucket_is_not_mistaken_for_a_rolled_back_one():
+def test_an_emptied_bucket_is_not_mistaken_for_a_rolled_back_one():
     with owned() as (server, store, mnt), ThreadPoolExecutor(1) as pool:
         server.buckets["bucket"].clear()
         done = pool.submit(append, mnt / "file", b"3")
@@ -149,8 +141,7 @@ def an_emptied_bucket_is_not_mistaken_for_a_rolled_back_one():
             mnt.kill9()
 
 
-@test
-def a_clone_that_loses_the_race_asks_the_owner_to_yield():
+def test_a_clone_that_loses_the_race_asks_the_owner_to_yield():
     with owned() as (server, store, mnt), CloneOf(store) as clone:
         mark, release = server.mark(), threading.Event()
         server.fault("hold", until=release, method="PUT", key=MANIFESTS, times=1)
@@ -167,13 +158,9 @@ def a_clone_that_loses_the_race_asks_the_owner_to_yield():
             check_eq(read(successor / "file"), b"123", "the commit that won the race")
 
 
-@test
-def an_owner_yields_on_request():
+def test_an_owner_yields_on_request():
     with owned() as (server, store, mnt):
         server.put("bucket", f"{PREFIX}/owner", b"a request", None)
         for _ in range(17):
             append(mnt / "file", b".")
         check("carried" not in newest(store), "the owner still hurries")
-
-
-main()

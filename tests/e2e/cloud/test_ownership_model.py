@@ -1,10 +1,11 @@
-#!/usr/bin/python3
 """
 Random sequences of every way to attach a store to a bucket, checked against a model. lib/ownership/ has the parts.
 
 By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences run from SEED on, JOBS at a time.
 """
 import multiprocessing.connection
+
+import pytest
 
 from lib import *
 from ownership.driver import PAUSE_LIBRARY, Driver
@@ -16,6 +17,8 @@ JOBS = int(os.environ.get("JOBS") or 3)
 # A change to sequence.py changes what each seed does. Check then that tests/mutations/ownership.toml is still detected.
 QUICK_SEEDS = [5799, 4396, 3078, 815, 310, 2959, 181, 396]
 SLOW_SEEDS = [3486, 641, 2987, 1935]
+
+pytestmark = pytest.mark.time_limit(60 * SEQUENCES)
 
 
 def report(seed, site, error):
@@ -59,7 +62,7 @@ def run_sequences(seeds):
     check(not failed, f"these seeds fail: {sorted(failed)}")
 
 
-def the_fixed_seeds_reach_every_step_and_row():
+def test_the_fixed_seeds_reach_every_step_and_row():
     missing = {function.__name__ for function, _, _ in STEPS} | set(TABLE)
     for seed in QUICK_SEEDS + SLOW_SEEDS:
         missing -= Sequence(seed).covered
@@ -68,23 +71,13 @@ def the_fixed_seeds_reach_every_step_and_row():
         fail(f"no fixed seed reaches {missing}; {best} reaches most of that")
 
 
-def single_stores_follow_the_model():
-    run_sequences(QUICK_SEEDS)
-
-
-def clusters_keys_and_pruning_follow_the_model():
-    need_full_run("elections, and thousands of commits")
-    run_sequences(SLOW_SEEDS)
-
-
-def random_sequences_follow_the_model():
-    run_sequences(range(SEED, SEED + SEQUENCES))
-
-
 if SEQUENCES:
-    test(random_sequences_follow_the_model)
+    def test_random_sequences_follow_the_model():
+        run_sequences(range(SEED, SEED + SEQUENCES))
 else:
-    test(the_fixed_seeds_reach_every_step_and_row)
-    test(single_stores_follow_the_model)
-    test(clusters_keys_and_pruning_follow_the_model)
-main(timeout=60 * SEQUENCES)
+    def test_single_stores_follow_the_model():
+        run_sequences(QUICK_SEEDS)
+
+    @pytest.mark.full("elections, and thousands of commits")
+    def test_clusters_keys_and_pruning_follow_the_model():
+        run_sequences(SLOW_SEEDS)

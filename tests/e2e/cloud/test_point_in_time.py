@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """`clone --at`, `restore --at` and `history`."""
 from datetime import datetime
 
@@ -32,8 +31,7 @@ def history(source):
     return json.loads(protofs("history", source, "--json").out)
 
 
-@test
-def every_uploaded_state_comes_back():
+def test_every_uploaded_state_comes_back():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         bucket, url = f"{base}/bucket", f"file://{base}/bucket"
         with store.mount() as mnt:
@@ -56,8 +54,7 @@ def every_uploaded_state_comes_back():
         check_eq(file_at("restore", f"{base}/backup", "now"), versions[0], "a restored backup of the clone")
 
 
-@test
-def the_range_begins_after_deleted_segments():
+def test_the_range_begins_after_deleted_segments():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         bucket = f"{base}/bucket"
         with store.mount() as mnt:
@@ -88,8 +85,7 @@ def upload_with_clocks(store, mounts):
     return states
 
 
-@test
-def a_wrong_clock_misplaces_no_state():
+def test_a_wrong_clock_misplaces_no_state():
     for mounts in ([0], [8 * HOUR], [0, 0]), ([0], [-8 * HOUR], [0, 8 * HOUR, -HOUR]):
         with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
             bucket, began = f"{base}/bucket", time.time()
@@ -101,8 +97,7 @@ def a_wrong_clock_misplaces_no_state():
             check(began <= oldest < newest <= time.time(), f"the range after {mounts}: {found}")
 
 
-@test
-def a_copy_without_timestamps_has_the_states_of_the_corrected_clock():
+def test_a_copy_without_timestamps_has_the_states_of_the_corrected_clock():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         states = upload_with_clocks(store, ([0], [8 * HOUR] * 6 + [0], [0]))
         for entry in os.scandir(f"{base}/bucket/roots"):
@@ -112,8 +107,7 @@ def a_copy_without_timestamps_has_the_states_of_the_corrected_clock():
                 check_eq(file_at("restore", f"{base}/bucket", when), data, f"the state of {when}")
 
 
-@test
-def objects_that_were_all_given_one_time_prove_no_clock_wrong():
+def test_objects_that_were_all_given_one_time_prove_no_clock_wrong():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         states = upload_with_clocks(store, [[-5, 0, 0]])[1:]
         for entry in os.scandir(f"{base}/bucket/roots"):
@@ -122,8 +116,7 @@ def objects_that_were_all_given_one_time_prove_no_clock_wrong():
             check_eq(file_at("restore", f"{base}/bucket", when), data, f"the state of {when}")
 
 
-@test
-def the_claims_that_pruning_leaves_are_not_history():
+def test_the_claims_that_pruning_leaves_are_not_history():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         bucket, times = f"{base}/bucket", []
         for _ in range(3):
@@ -146,8 +139,7 @@ def the_claims_that_pruning_leaves_are_not_history():
         check_eq(file_at("restore", bucket, oldest), b"kept", "the oldest state")
 
 
-@test
-def backups_and_copies_have_times():
+def test_backups_and_copies_have_times():
     with Store() as store, store.mount() as mnt:
         backup, copy, times = f"{store.base}/backup", f"{store.base}/copy", []
         for data in (b"first", b"second"):
@@ -161,6 +153,3 @@ def backups_and_copies_have_times():
         refused("history", mnt, says=["it is a mount"])
         shell(f"rm -f {copy}/.point-*")
         refused("restore", copy, f"{store.base}/new", "--at", "now", says=["no time"])
-
-
-main()

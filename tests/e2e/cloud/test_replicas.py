@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """Read replicas follow a bucket, and take it over."""
 import sqlite3
 import threading
+
+import pytest
 
 import s3_fault_server
 from cloud_lib import *
@@ -84,15 +85,13 @@ def everything_follows(store):
                 check_uploaded(store, successor)
 
 
-@test
-def files_snapshots_atoms_and_roots_follow():
+def test_files_snapshots_atoms_and_roots_follow():
     with faulty() as (_, store):
         everything_follows(store)
 
 
-@test
-def everything_follows_on_rgw():
-    need_full_run("a real S3 server")
+@pytest.mark.full("a real S3 server")
+def test_everything_follows_on_rgw():
     with S3Store(rgw()) as store:
         everything_follows(store)
 
@@ -129,8 +128,7 @@ def sqlite_is_consistent(owner, replica, mode):
             check_eq(copy.execute(total).fetchall(), [(600,)], "a copy from a snapshot within a transaction")
 
 
-@test
-def sqlite_queries_of_the_guide_see_whole_transactions():
+def test_sqlite_queries_of_the_guide_see_whole_transactions():
     need("sqlite3")
     with faulty() as (_, store), store.mount() as owner:
         write(owner / "file", b"")
@@ -140,8 +138,7 @@ def sqlite_queries_of_the_guide_see_whole_transactions():
                 sqlite_is_consistent(owner, replica, mode)
 
 
-@test
-def an_idle_replica_sends_one_request_a_poll():
+def test_an_idle_replica_sends_one_request_a_poll():
     with faulty() as (server, store):
         with store.mount("upload_interval=200ms") as owner:
             write(owner / "file", b"data")
@@ -155,8 +152,7 @@ def an_idle_replica_sends_one_request_a_poll():
             check(server.count(since=mark) <= (time.monotonic() - start) / 0.1 + 2, "more than one request a poll")
 
 
-@test
-def an_outage_and_an_emptied_bucket_are_reported_and_end():
+def test_an_outage_and_an_emptied_bucket_are_reported_and_end():
     with faulty() as (server, store), store.mount() as owner:
         write(owner / "file", b"data")
         flush(owner)
@@ -174,8 +170,7 @@ def an_outage_and_an_emptied_bucket_are_reported_and_end():
                 wait_for(lambda: health(replica) == ("ok", []), "the replica to recover")
 
 
-@test
-def a_mount_during_an_outage_needs_its_metadata_cached():
+def test_a_mount_during_an_outage_needs_its_metadata_cached():
     with faulty() as (server, store):
         with store.mount() as owner:
             write(owner / "file", b"data")
@@ -195,8 +190,7 @@ def a_mount_during_an_outage_needs_its_metadata_cached():
             wait_for(lambda: os.path.exists(replica / "file"), "the metadata to arrive")
 
 
-@test
-def a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
+def test_a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
     with faulty("--bucket-keep", "1s") as (server, store), store.mount() as owner:
         kept = random_bytes(2 * BLOCK)
         write(owner / "kept", kept)
@@ -229,9 +223,8 @@ def a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
                 check_in("-o follow", mnt.output(), "what a frozen clone says")
 
 
-@test
-def a_replica_outlives_its_manifest():
-    need_full_run("a thousand manifests")
+@pytest.mark.full("a thousand manifests")
+def test_a_replica_outlives_its_manifest():
     with faulty("--durability", "cloud", "--bucket-keep", "1s") as (server, store), store.mount() as owner:
         write(owner / "kept", b"kept", sync=True)
         flush(owner)
@@ -249,8 +242,7 @@ def a_replica_outlives_its_manifest():
             check_eq((read(replica / "kept"), read(replica / "log")), (b"kept", read(owner / "log")), "the files")
 
 
-@test
-def a_stale_clone_takes_over_from_a_busy_owner_and_a_replica_follows():
+def test_a_stale_clone_takes_over_from_a_busy_owner_and_a_replica_follows():
     with faulty("--durability", "cloud") as (_, store), store.mount() as owner:
         write(owner / "first", b"1", sync=True)
         confirmed = []
@@ -278,8 +270,7 @@ def a_stale_clone_takes_over_from_a_busy_owner_and_a_replica_follows():
         refused("mount", store, owner.path, "--follow", env=store.env, code=2, says=["protofs clone", store.url])
 
 
-@test
-def a_clone_of_an_earlier_state_never_moves():
+def test_a_clone_of_an_earlier_state_never_moves():
     with faulty() as (_, store), store.mount() as owner, temporary_dir() as mnt:
         write(owner / "file", b"data")
         flush(owner)
@@ -292,9 +283,8 @@ def a_clone_of_an_earlier_state_never_moves():
         flush(owner)
 
 
-@test
-def twenty_replicas_follow_through_collections():
-    need_full_run("twenty mounts")
+@pytest.mark.full("twenty mounts")
+def test_twenty_replicas_follow_through_collections():
     with S3Store(rgw()) as store, store.mount("upload_interval=500ms") as owner, contextlib.ExitStack() as stack:
         kept = random_bytes(3 * BLOCK)
         write(owner / "kept", kept)
@@ -321,8 +311,7 @@ def twenty_replicas_follow_through_collections():
             check_eq(stats(replica)["errors"], 0, "errors of a replica")
 
 
-@test
-def a_corrupt_object_degrades_the_health():
+def test_a_corrupt_object_degrades_the_health():
     with Store(init=False) as store, Store(init=False) as clone:
         url, data = f"file://{store.base}/bucket", random_bytes(8 * BLOCK)
         protofs("init", store.dir, "--block-size", BLOCK, "--cloud", url)
@@ -344,6 +333,3 @@ def a_corrupt_object_degrades_the_health():
                 return False
             wait_for(is_readable, "the repaired block")
             wait_for(lambda: health(replica) == ("ok", []), "a healthy replica")
-
-
-main()

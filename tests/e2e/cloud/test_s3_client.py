@@ -1,9 +1,10 @@
-#!/usr/bin/python3
 """The S3 client against Ceph's RADOS gateway (plain and TLS), OpenStack Swift, and a server that fails on demand.
 
 What the client must do in each case is in include/protofs/block_store.h: codes, and that nothing wrong is ever taken for data.
 """
 import errno
+
+import pytest
 
 from lib import *
 from s3_fault_server import listing
@@ -69,35 +70,30 @@ def round_trip(server, *options, tls=False, env=None):
         return must(probe.status())
 
 
-@test
-def rgw_stores_and_returns_blocks():
+def test_rgw_stores_and_returns_blocks():
     status = round_trip(rgw())
     check_eq(status["conditional"], 1, "RGW knows If-None-Match")
     check_eq(status["failures"], 0, "failures")
 
 
-@test
-def rgw_over_tls():
+def test_rgw_over_tls():
     server = rgw()
     round_trip(server, tls=True)
     round_trip(server, "--ca", server.ca, tls=True, env={"AWS_CA_BUNDLE": ""})
 
 
-@test
-def rgw_by_virtual_host():
+def test_rgw_by_virtual_host():
     server = rgw()
     endpoint = server.endpoint.replace("127.0.0.1", "localhost")
     round_trip(server, "--virtual-host", 1, env={"AWS_ENDPOINT_URL": endpoint})
 
 
-@test
-def swift_stores_and_returns_blocks_without_conditions():
+def test_swift_stores_and_returns_blocks_without_conditions():
     status = round_trip(swift())
     check_eq(status["conditional"], 0, "Swift answers 501 to If-None-Match")
 
 
-@test
-def fault_server_stores_and_returns_blocks():
+def test_fault_server_stores_and_returns_blocks():
     with FaultServer() as server:
         round_trip(server_like(server))
         check_eq(server.complaints, [], "what a good client does not do")
@@ -111,8 +107,7 @@ def server_like(fault_server):
     return Like()
 
 
-@test
-def a_thousand_and_more_keys_list_in_order():
+def test_a_thousand_and_more_keys_list_in_order():
     server, uuid = rgw(), new_uuid()
     with Probe(f"s3://{new_bucket(server)}", env=server.environment()) as probe:
         must(probe.call("many", uuid, 1105, 16, 8))
@@ -121,8 +116,7 @@ def a_thousand_and_more_keys_list_in_order():
         check_eq(len(must(probe.list("-", block(16 * 1000, uuid)))["keys"]), 104, "keys behind the 1001st")
 
 
-@test
-def of_many_writers_of_one_key_one_wins():
+def test_of_many_writers_of_one_key_one_wins():
     server, uuid = rgw(), new_uuid()
     bucket = new_bucket(server)
     with contextlib.ExitStack() as stack:
@@ -135,8 +129,7 @@ def of_many_writers_of_one_key_one_wins():
             check_get(probes[0], block(number, uuid), b"writer %d" % codes.index(0))
 
 
-@test
-def connections_are_kept_and_nothing_is_asked_twice():
+def test_connections_are_kept_and_nothing_is_asked_twice():
     with faults() as (server, probe):
         for i in range(40):
             must(probe.put(block(i * 1000), b"x" * 1000))
@@ -153,8 +146,7 @@ def connections_are_kept_and_nothing_is_asked_twice():
         check_eq(server.count(since=mark), 0, "requests of an idle client")
 
 
-@test
-def a_kept_connection_that_ended_is_no_failure():
+def test_a_kept_connection_that_ended_is_no_failure():
     with faults(*BARE) as (server, probe):
         must(probe.put(block(0), b"1"))
         server.fault("unkeep", times=1)
@@ -169,8 +161,7 @@ def a_kept_connection_that_ended_is_no_failure():
         must(probe.put(block(1), b"2"))
 
 
-@test
-def the_gateway_restarts():
+def test_the_gateway_restarts():
     server = rgw()
     with Probe(f"s3://{new_bucket(server)}", *QUICK, env=server.environment()) as probe:
         must(probe.put(block(0), b"before"))
@@ -189,8 +180,7 @@ def both_servers():
     return (rgw(), swift())
 
 
-@test
-def a_wrong_key_or_secret_is_refused_at_once():
+def test_a_wrong_key_or_secret_is_refused_at_once():
     for server in both_servers():
         bucket = new_bucket(server)
         # Swift does not say which of them is wrong.
@@ -206,8 +196,7 @@ def a_wrong_key_or_secret_is_refused_at_once():
                 check_eq(must(probe.status())["retries"], 0, "retries of what was refused")
 
 
-@test
-def no_such_bucket():
+def test_no_such_bucket():
     for server in both_servers():
         with Probe("s3://nobody-made-this-one", *QUICK, env=server.environment()) as probe:
             for answer in (probe.put(block(0), b"1"), probe.get(block(0)), probe.list(), probe.range(block(0), 0, 1)):
@@ -215,8 +204,7 @@ def no_such_bucket():
                 check("nobody-made-this-one" in answer["error"], f"{answer['error']} names the bucket")
 
 
-@test
-def no_permission_to_list_or_put():
+def test_no_permission_to_list_or_put():
     server = rgw()
     server.add_user("other", "otheraccess", "othersecret")
     env = server.environment(AWS_ACCESS_KEY_ID="otheraccess", AWS_SECRET_ACCESS_KEY="othersecret")
@@ -229,8 +217,7 @@ def no_permission_to_list_or_put():
         must(probe.put(block(0), b"1"), ACCESS, ("AccessDenied", block(0)))
 
 
-@test
-def rgw_with_permissions_on_the_prefix_only():
+def test_rgw_with_permissions_on_the_prefix_only():
     server = rgw()
     server.add_user("guest", "guestaccess", "guestsecret")
     bucket = new_bucket(server)
@@ -251,8 +238,7 @@ def rgw_with_permissions_on_the_prefix_only():
         must(probe.get(block(0)), ACCESS, "s3:ListBucket")
 
 
-@test
-def no_credentials_or_open_to_others():
+def test_no_credentials_or_open_to_others():
     with FaultServer() as server:
         server.make_bucket("bucket")
         env = {"AWS_ENDPOINT_URL": server.endpoint}
@@ -276,8 +262,7 @@ def credentials(access_key, secret_key, token=None, profile="default"):
             + (f"aws_session_token = {token}\n" if token else "")).encode()
 
 
-@test
-def profiles_of_the_home_directory():
+def test_profiles_of_the_home_directory():
     with FaultServer(region="eu-north-1") as server, temporary_dir() as home:
         server.make_bucket("bucket")
         os.mkdir(f"{home}/.aws")
@@ -290,8 +275,7 @@ def profiles_of_the_home_directory():
                 must(probe.list())
 
 
-@test
-def an_expired_token_is_reloaded():
+def test_an_expired_token_is_reloaded():
     with FaultServer() as server, temporary_dir() as top:
         server.make_bucket("bucket")
         path = os.path.join(top, "credentials")
@@ -310,8 +294,7 @@ def an_expired_token_is_reloaded():
         check_eq(server.complaints, [], "what a good client does not do")
 
 
-@test
-def an_expired_token_of_the_environment_is_refused():
+def test_an_expired_token_of_the_environment_is_refused():
     with FaultServer() as server:
         server.make_bucket("bucket")
         server.tokens = {"key": ("secret-text", "token-text")}
@@ -322,8 +305,7 @@ def an_expired_token_of_the_environment_is_refused():
             must(probe.put(block(1), b"1"), (ACCESS,), "credentials=FILE")  # at once
 
 
-@test
-def a_wrong_region_is_reported_or_corrected():
+def test_a_wrong_region_is_reported_or_corrected():
     with FaultServer(region="eu-central-1") as server:
         server.make_bucket("bucket")
         with Probe("s3://bucket", *QUICK, env=server.environment(AWS_REGION="us-west-2")) as probe:
@@ -342,8 +324,7 @@ def a_wrong_region_is_reported_or_corrected():
             check(server.count(since=mark) <= 8, f"{server.count(since=mark)} requests for 4 calls that cannot succeed")
 
 
-@test
-def a_clock_that_is_an_hour_off_is_corrected():
+def test_a_clock_that_is_an_hour_off_is_corrected():
     need("faketime")
     for server in both_servers():
         bucket = new_bucket(server)
@@ -366,8 +347,7 @@ def a_clock_that_is_an_hour_off_is_corrected():
 
 # ---- How to get there ----------------------------------------------------------------------------
 
-@test
-def a_port_without_a_listener():
+def test_a_port_without_a_listener():
     port = free_ports(1)[0]
     env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
     with Probe("s3://bucket", *BARE, env=env) as probe:
@@ -381,21 +361,19 @@ def a_port_without_a_listener():
         check("127.0.0.1" in status["last_error"], f"the last error: {status['last_error']}")
 
 
-@test
-def an_unknown_host_name():
+def test_an_unknown_host_name():
     need("unshare")
     env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": "https://s3.nowhere.invalid:9"}
     wrapper = ("unshare", "-n") if os.geteuid() == 0 else ("unshare", "-rn")
     if run([*wrapper, "true"], ok=None).code != 0:
-        skip("no network namespaces here")
+        pytest.skip("no network namespaces here")
     with Probe("s3://bucket", *BARE, env=env, wrapper=wrapper) as probe:
         must(probe.put(block(0), b"1"), AGAIN, "s3.nowhere.invalid")
     with Probe("s3://bucket", *QUICK, "--deadline-ms", 500, env=env, wrapper=wrapper) as probe:
         must(probe.list(), TIMEDOUT, "s3.nowhere.invalid")
 
 
-@test
-def certificates_are_checked():
+def test_certificates_are_checked():
     server = rgw()
     bucket = new_bucket(server)
     with Probe(f"s3://{bucket}", *BARE, env=server.environment(True, AWS_CA_BUNDLE="")) as probe:
@@ -420,8 +398,7 @@ def certificates_are_checked():
                 must(probe.put(block(0), b"1"), (AGAIN, IO, ACCESS))
 
 
-@test
-def tls_hides_nothing_when_the_middle_of_a_body_is_missing():
+def test_tls_hides_nothing_when_the_middle_of_a_body_is_missing():
     with temporary_dir() as top:
         authority = Authority(os.path.join(top, "tls"))
         data = random_bytes(300_000)
@@ -450,8 +427,7 @@ PASSING = {
 }
 
 
-@test
-def errors_that_pass_are_tried_again():
+def test_errors_that_pass_are_tried_again():
     with faults() as (server, probe):
         for number, (what, fault) in enumerate(PASSING.items()):
             key, data = block(number * 10), what.encode()
@@ -471,8 +447,7 @@ def errors_that_pass_are_tried_again():
         must(probe.put(block(7), b"seven"))
 
 
-@test
-def a_bare_client_tries_once_and_says_what_happened():
+def test_a_bare_client_tries_once_and_says_what_happened():
     with faults(*BARE) as (server, probe):
         server.fault("status", status=503, code="SlowDown", message="please reduce your rate", retry_after=7)
         answer = must(probe.put(block(0), b"1"), AGAIN, ("SlowDown", "503", block(0), "request-0"))
@@ -487,8 +462,7 @@ def a_bare_client_tries_once_and_says_what_happened():
         must(probe.get(block(0)), NOENT)
 
 
-@test
-def retry_after_is_kept():
+def test_retry_after_is_kept():
     with faults("--delay-ms", 100) as (server, probe):
         server.fault("status", status=503, code="SlowDown", retry_after=1, times=2)
         start = time.monotonic()
@@ -497,8 +471,7 @@ def retry_after_is_kept():
         check(1.9 < took < PROMPT, f"two waits of a second took {took:.1f} s")
 
 
-@test
-def retries_end_in_an_endless_storm():
+def test_retries_end_in_an_endless_storm():
     with faults(*SHORT) as (server, probe):
         server.fault("status", status=503, code="SlowDown", times=None)
         with prompt("a deadline of 3 s"):
@@ -508,8 +481,7 @@ def retries_end_in_an_endless_storm():
         must(probe.put(block(0), b"1"))
 
 
-@test
-def a_storm_over_many_blocks_loses_nothing():
+def test_a_storm_over_many_blocks_loses_nothing():
     storms = [{"kind": "status", "status": 503, "code": "SlowDown"}, {"kind": "status", "status": 500, "code": "InternalError"},
               {"kind": "reset"}, {"kind": "reset", "effect": True}, {"kind": "close", "effect": True},
               {"kind": "hang", "seconds": 0.2, "answer": True}, {"kind": "late", "seconds": 0.1, "method": "PUT"}]
@@ -524,8 +496,7 @@ def a_storm_over_many_blocks_loses_nothing():
         check_eq(len(must(probe.list(f"wal/{uuid}/"))["keys"]), 300, "keys")
 
 
-@test
-def a_hang_ends():
+def test_a_hang_ends():
     """Each request times out long before the server would answer."""
     with faults(*QUICK, "--stall-ms", 3000) as (server, probe):
         server.fault("hang", method="PUT", seconds=600)
@@ -540,8 +511,7 @@ def a_hang_ends():
         must(probe.list())
 
 
-@test
-def a_slow_body_is_no_hang():
+def test_a_slow_body_is_no_hang():
     with faults(*BARE, "--stall-ms", 1500) as (server, probe):
         data = random_bytes(3000)
         must(probe.put(block(0), data))
@@ -549,8 +519,7 @@ def a_slow_body_is_no_hang():
         check_get(probe, block(0), data)
 
 
-@test
-def a_connection_that_is_never_made_ends():
+def test_a_connection_that_is_never_made_ends():
     # A full backlog: connections wait.
     with contextlib.closing(socket_that_takes_nobody()) as (port, _):
         env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
@@ -581,8 +550,7 @@ class socket_that_takes_nobody:
             one.close()
 
 
-@test
-def a_brown_out_of_a_real_server():
+def test_a_brown_out_of_a_real_server():
     server = rgw()
     data = b"so few bytes that their average rate is soon that of a stall"
     with Probe(f"s3://{new_bucket(server)}", *QUICK, "--stall-ms", 600, env=server.environment()) as probe:
@@ -601,8 +569,7 @@ def a_brown_out_of_a_real_server():
         check_get(probe, block(1), data)
 
 
-@test
-def stop_ends_what_waits():
+def test_stop_ends_what_waits():
     waits = ({"kind": "hang", "seconds": 60}, {"kind": "status", "status": 503, "code": "SlowDown", "retry_after": 600})
     for fault in waits:
         with faults("--stall-ms", 60_000, "--deadline-ms", 600_000) as (server, probe):
@@ -616,8 +583,7 @@ def stop_ends_what_waits():
 
 # ---- A PUT whose outcome is not known - ----------------------------------------------------------
 
-@test
-def a_put_that_took_effect_and_timed_out_is_done():
+def test_a_put_that_took_effect_and_timed_out_is_done():
     lost = ({"kind": "reset"}, {"kind": "close"}, {"kind": "hang", "seconds": 30},
             {"kind": "status", "status": 500, "code": "InternalError"}, {"kind": "status", "status": 503, "body": b""})
     with faults(*QUICK, "--stall-ms", 600) as (server, probe):
@@ -628,8 +594,7 @@ def a_put_that_took_effect_and_timed_out_is_done():
             check_eq(stored(server, block(i)), data, "the block")
 
 
-@test
-def a_put_that_takes_effect_later_is_done():
+def test_a_put_that_takes_effect_later_is_done():
     with faults(*QUICK) as (server, probe):
         for i in range(12):
             data = random_bytes(1000)
@@ -638,8 +603,7 @@ def a_put_that_takes_effect_later_is_done():
             check_eq(stored(server, block(i)), data, "the block")
 
 
-@test
-def another_writers_block_is_never_taken_for_ours():
+def test_another_writers_block_is_never_taken_for_ours():
     with faults(*QUICK) as (server, probe):
         server.fault("rival", data=b"theirs", method="PUT")
         must(probe.put(block(0), b"ours"), EXIST)
@@ -651,8 +615,7 @@ def another_writers_block_is_never_taken_for_ours():
         check_eq(stored(server, block(1)), b"theirs", "the block")
 
 
-@test
-def a_server_without_conditions_is_asked_first():
+def test_a_server_without_conditions_is_asked_first():
     with faults(*QUICK) as (server, probe):
         server.conditional = False
         must(probe.put(block(0), b"1"))
@@ -666,8 +629,7 @@ def a_server_without_conditions_is_asked_first():
 
 # ---- Data that are not what they should be -------------------------------------------------------
 
-@test
-def damaged_bodies_are_tried_again_and_never_returned():
+def test_damaged_bodies_are_tried_again_and_never_returned():
     data = random_bytes(200_000)
     once = ({"kind": "cut", "at": 0}, {"kind": "cut", "at": 1000}, {"kind": "cut", "at": 199_999, "reset": True},
             {"kind": "reset"}, {"kind": "close"})
@@ -687,8 +649,7 @@ def damaged_bodies_are_tried_again_and_never_returned():
             check_get(probe, block(0), data)
 
 
-@test
-def a_wrong_etag_is_damage():
+def test_a_wrong_etag_is_damage():
     with faults(*SHORT) as (server, probe):
         must(probe.put(block(0), b"data"))
         for etag in ('"00000000000000000000000000000000"', '"' + "f" * 32 + '"'):
@@ -704,8 +665,7 @@ def a_wrong_etag_is_damage():
             check_get(probe, block(0), b"data")
 
 
-@test
-def what_speaks_no_s3_is_no_s3():
+def test_what_speaks_no_s3_is_no_s3():
     pages = (("nonsense", {"kind": "garbage", "data": b"\x16\x03\x01 what?\r\n\r\n"}),
              ("a web page", {"kind": "status", "status": 200, "body": b"<html>Welcome</html>", "headers": {"content-type": "text/html"}}),
              ("a web page that is not found", {"kind": "status", "status": 404, "body": b"<html>Not found</html>"}))
@@ -720,8 +680,7 @@ def what_speaks_no_s3_is_no_s3():
         must(probe.get(block(1)), NOENT)
 
 
-@test
-def lost_metadata_are_said_to_be_lost():
+def test_lost_metadata_are_said_to_be_lost():
     with faults(*QUICK) as (server, probe):
         server.put("bucket", "some/prefix/" + block(0), b"by hand")
         head = must(probe.head(block(0)))
@@ -736,8 +695,7 @@ def lost_metadata_are_said_to_be_lost():
                 must(probe.get(block(1)), (0, BADMSG, TIMEDOUT, IO))
 
 
-@test
-def answers_without_bounds_are_bounded():
+def test_answers_without_bounds_are_bounded():
     huge = b"x" * (80 * MIB)
     with faults(*SHORT) as (server, probe):
         must(probe.put(block(0), b"1"))
@@ -759,8 +717,7 @@ def answers_without_bounds_are_bounded():
         check(most < 300 * MIB, f"the client took {most >> 20} MiB")
 
 
-@test
-def a_404_for_what_was_there_is_not_invented_data():
+def test_a_404_for_what_was_there_is_not_invented_data():
     with faults(*QUICK) as (server, probe):
         must(probe.put(block(0), b"1"))
         server.fault("status", status=404, code="NoSuchKey", times=3)
@@ -772,8 +729,7 @@ def a_404_for_what_was_there_is_not_invented_data():
 
 # ---- Listings that lie ---------------------------------------------------------------------------
 
-@test
-def pages_are_followed():
+def test_pages_are_followed():
     with faults() as (server, probe):
         keys = [block(i * 7) for i in range(50)] + [delta(700, 0, i + 1) for i in range(20)]
         for key in keys:
@@ -792,8 +748,7 @@ ODD = ("wal/", "wal", "roots/x", "owner2", "../owner", "wal/%2e%2e/x", "a b", "Ã
        f"wal/{UUID}/{10**20 - 1}", f"roots/{10**20 - 1}")
 
 
-@test
-def odd_keys_are_passed_over():
+def test_odd_keys_are_passed_over():
     with faults() as (server, probe):
         for key in ODD:
             server.put("bucket", "some/prefix/" + key, b"odd")
@@ -846,8 +801,7 @@ HOSTILE = {
 }
 
 
-@test
-def hostile_listings_end_and_never_lie():
+def test_hostile_listings_end_and_never_lie():
     with faults(*SHORT) as (server, probe):
         for what, body in HOSTILE.items():
             server.heal()
@@ -864,6 +818,3 @@ def hostile_listings_end_and_never_lie():
                 check(answer["code"] < 0, f"{what}: taken for a listing of {len(keys)} keys")
         most = probe.memory()
         check(most < 200 * MIB, f"hostile listings took {most >> 20} MiB")
-
-
-main()

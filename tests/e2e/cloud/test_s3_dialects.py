@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Where S3 servers differ from AWS's usual behaviour: the order of listings, 403 for a missing key, and write permissions."""
 import errno
 
@@ -26,8 +25,7 @@ def init_says(url, env, *args, wrapper=()):
     return answered(init)
 
 
-@test
-def a_block_may_be_listed_after_its_deltas():
+def test_a_block_may_be_listed_after_its_deltas():
     keys = [manifest(1), block(0), *(delta(0, n, n + 1) for n in range(4)), delta(8, 0, 1), block(16), delta(16, 0, 1),
             delta(24, 0, 1), delta(24, 1, 2)]
     with bare() as (server, probe):
@@ -40,8 +38,7 @@ def a_block_may_be_listed_after_its_deltas():
                          f"the keys after {after}, in pages of {server.page_max}")
 
 
-@test
-def s3_express_is_refused_by_name():
+def test_s3_express_is_refused_by_name():
     url = "s3://data--use1-az4--x-s3/p"
     with FaultServer() as server, Store(init=False) as store:
         mnt = f"{store.base}/mnt"
@@ -51,8 +48,7 @@ def s3_express_is_refused_by_name():
         check_eq(server.count(), 0, "requests")
 
 
-@test
-def only_a_listing_turns_403_into_a_missing_key():
+def test_only_a_listing_turns_403_into_a_missing_key():
     with bare() as (server, probe):
         def reads(key, code):
             for answer in probe.get(key), probe.head(key), probe.range(key, 0, 1):
@@ -72,8 +68,7 @@ def only_a_listing_turns_403_into_a_missing_key():
         reads(block(0), -errno.EACCES)
 
 
-@test
-def the_probe_checks_the_permission_to_write_and_stores_nothing():
+def test_the_probe_checks_the_permission_to_write_and_stores_nothing():
     with faulty() as (server, store):
         def mount(*args):
             said = protofs("mount", store, mnt, *args, env=store.env).err
@@ -98,12 +93,8 @@ def the_probe_checks_the_permission_to_write_and_stores_nothing():
         check("cannot write" not in answered(lambda: mount("--ro")), "a read-only mount is warned")
 
 
-@test
-def the_probe_finds_a_read_only_directory():
+def test_the_probe_finds_a_read_only_directory():
     as_user = ["setpriv", "--bounding-set", "-dac_override"] if os.geteuid() == 0 else []
     with temporary_dir() as top:
         os.mkdir(f"{top}/bucket", 0o500)
         check_in("cannot write to", init_says(f"file://{top}/bucket", None, wrapper=as_user), "the warning")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A clean stop uploads its backlog while the bucket makes progress."""
 from concurrent.futures import ThreadPoolExecutor
 
@@ -29,8 +28,7 @@ def by_command(mnt):
     return said
 
 
-@test
-def every_kind_of_stop_completes_the_bucket():
+def test_every_kind_of_stop_completes_the_bucket():
     for stop in Mount.umount, Mount.terminate, by_command:
         with behind() as (server, store, mnt):
             server.fault("status", status=503, code="SlowDown", method="PUT")
@@ -39,8 +37,7 @@ def every_kind_of_stop_completes_the_bucket():
             check_complete(store)
 
 
-@test
-def a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
+def test_a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
     with behind() as (server, store, mnt):
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         with prompt("the unmount"):
@@ -53,8 +50,7 @@ def a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
         check_complete(store)
 
 
-@test
-def a_hung_bucket_is_given_up():
+def test_a_hung_bucket_is_given_up():
     def stop(mnt, cause):
         def has_ended():
             if "signal" in cause:
@@ -78,8 +74,7 @@ def a_hung_bucket_is_given_up():
         check_complete(store)
 
 
-@test
-def a_command_that_needs_the_store_waits_for_the_upload():
+def test_a_command_that_needs_the_store_waits_for_the_upload():
     for command in "fsck", "mount":
         with behind("bandwidth=1K") as (_, store, mnt):
             protofs("umount", mnt, "--wait", "0")
@@ -101,8 +96,7 @@ def a_command_that_needs_the_store_waits_for_the_upload():
                 protofs("umount", mnt)
 
 
-@test
-def a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
+def test_a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
     with faulty() as (_, store), \
             store.mount("upload_interval=1h", "bandwidth=1K", "stop_timeout=30s") as mnt:
         segment = mnt / f"space/{uuid.uuid4()}"
@@ -112,8 +106,7 @@ def a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
         check("not in its cloud" not in by_command(mnt), mnt.tail())
 
 
-@test
-def a_kill_during_the_upload_loses_nothing():
+def test_a_kill_during_the_upload_loses_nothing():
     with behind("bandwidth=1K") as (_, store, mnt):
         with subprocess.Popen([PROTOFS, "umount", mnt], stderr=subprocess.PIPE, text=True) as umount:
             try:
@@ -124,6 +117,3 @@ def a_kill_during_the_upload_loses_nothing():
             check_in("All data is durable", umount.communicate(timeout=PATIENCE)[1], "the message")
         with store.mount("stop_timeout=0") as again:
             check_eq(read(again / "file"), DATA, "the file")
-
-
-main()

@@ -1,9 +1,10 @@
-#!/usr/bin/python3
 """
 Kills the uploader repeatedly. In the end the bucket holds all acknowledged data, intact and once; bare_restore.py
 compares it with the segments.
 """
 from collections import Counter
+
+import pytest
 
 import bare_restore
 from cloud_lib import *
@@ -11,6 +12,8 @@ from cloud_lib import *
 ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 40))
 COMPARE_EVERY = 25
 INTERVAL = "upload_interval=10ms"
+
+pytestmark = pytest.mark.time_limit(1000 + 5 * ROUNDS)
 
 
 class Writer:
@@ -89,14 +92,12 @@ def die_and_live(server, bucket, rounds, heal=None):
     return size
 
 
-@test
-def a_real_server_and_an_uploader_that_dies():
+def test_a_real_server_and_an_uploader_that_dies():
     server = rgw()
     die_and_live(server, new_bucket(server), ROUNDS)
 
 
-@test
-def what_is_acknowledged_at_cloud_survives_the_machine():
+def test_what_is_acknowledged_at_cloud_survives_the_machine():
     server = rgw()
     for _ in range(max(5, ROUNDS // 20)):
         bucket, writer = new_bucket(server), Writer()
@@ -122,8 +123,7 @@ def what_is_acknowledged_at_cloud_survives_the_machine():
         check(writer.frames or writer.atoms, "nothing was written")
 
 
-@test
-def nothing_is_uploaded_twice_but_what_was_on_its_way():
+def test_nothing_is_uploaded_twice_but_what_was_on_its_way():
     rounds, transfers = max(16, ROUNDS // 8), 8  # transfers at once are 8 by default
     with FaultServer() as server:
         server.make_bucket("bucket")
@@ -136,8 +136,7 @@ def nothing_is_uploaded_twice_but_what_was_on_its_way():
         check_eq(server.complaints, [], "what a good client does not do")
 
 
-@test
-def a_server_that_misbehaves_and_an_uploader_that_dies():
+def test_a_server_that_misbehaves_and_an_uploader_that_dies():
     storms = ({"kind": "status", "status": 503, "code": "SlowDown"}, {"kind": "reset"}, {"kind": "reset", "effect": True},
               {"kind": "hang", "seconds": 0.05, "answer": True}, {"kind": "hang", "seconds": 0.3, "effect": True},
               {"kind": "late", "seconds": 0.2, "method": "PUT"}, {"kind": "cut", "at": 10})
@@ -153,6 +152,3 @@ def a_server_that_misbehaves_and_an_uploader_that_dies():
         check_eq(server.complaints, [], "what a good client does not do")
         stored = sum(len(thing.data) for thing in server.buckets["bucket"].values())
         check(stored < 2 * size + 4 * MIB, f"{stored} bytes are stored for {size} of segments")
-
-
-main(timeout=1000 + 5 * ROUNDS)

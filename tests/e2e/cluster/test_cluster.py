@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 Three members replicate one store: followers show the leader's writes, and losing a member loses no acknowledged
 data.
@@ -7,8 +6,7 @@ from cluster_lib import *
 from failing_disk import WRITE, FailingDisk
 
 
-@test
-def followers_show_what_the_writer_writes():
+def test_followers_show_what_the_writer_writes():
     with Cluster() as cluster:
         writer, followers = cluster.writer(), cluster.followers()
         check_eq(len(followers), 2, "members that follow")
@@ -49,8 +47,7 @@ def sweep(cluster):
         wait_for(lambda: int(run(["du", "-sm", member.store.dir], ok=(0, 1)).out.split()[0]) < 60, "a sweep", interval=0.5)
 
 
-@test
-def followers_show_snapshots():
+def test_followers_show_snapshots():
     """Snapshots survive compaction and garbage collection, and deleted ones stay deleted."""
     with Cluster() as cluster:
         writer, follower, kept = cluster.writer(), cluster.followers()[0], {}
@@ -88,8 +85,7 @@ def followers_show_snapshots():
         check_eq(sorted(os.listdir(cluster.writer() / "snap")), ["thursday", "wednesday"], "the snapshots of the next writer")
 
 
-@test
-def a_follower_refuses_changes_and_says_who_writes():
+def test_a_follower_refuses_changes_and_says_who_writes():
     with Cluster(2) as cluster:
         writer, (follower,) = cluster.writer(), cluster.followers()
         write(writer / "file", b"x", sync=True)
@@ -104,8 +100,7 @@ def a_follower_refuses_changes_and_says_who_writes():
         check_in("protofs_cluster_writes 1", read_text(writer / ".ctl/metrics"), "the writer's metrics")
 
 
-@test
-def when_the_writer_dies_another_one_goes_on():
+def test_when_the_writer_dies_another_one_goes_on():
     with Cluster() as cluster, Work(cluster) as work:
         for _ in range(2):
             work.wait(30)
@@ -130,8 +125,7 @@ def when_the_writer_dies_another_one_goes_on():
             member.store.fsck("--deep")
 
 
-@test
-def without_a_majority_fsync_waits_and_reading_goes_on():
+def test_without_a_majority_fsync_waits_and_reading_goes_on():
     """The leader of two members cannot be replaced, so it does not step down."""
     with Cluster(2) as cluster:
         writer, followers = cluster.writer(), cluster.followers()
@@ -153,8 +147,7 @@ def without_a_majority_fsync_waits_and_reading_goes_on():
         check_eq(read(writer / "after"), b"after", "what was written without a majority")
 
 
-@test
-def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
+def test_an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
     with Cluster(3, "flush_interval=10ms", patient=True) as cluster:
         writer, followers = cluster.writer(), cluster.followers()
         path = writer / f"space/{new_uuid()}"
@@ -173,8 +166,7 @@ def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
             check(not waiting.is_alive(), "an fsync goes on waiting though the majority is back")
 
 
-@test
-def a_writer_that_is_cut_off_acknowledges_nothing():
+def test_a_writer_that_is_cut_off_acknowledges_nothing():
     with Cluster(network=True) as cluster:
         old = cluster.writer()
         write(old / "before", b"before", sync=True)
@@ -203,8 +195,7 @@ def a_writer_that_is_cut_off_acknowledges_nothing():
         check_eq(read(old / "after"), b"after", "what was written meanwhile")
 
 
-@test
-def a_writer_whose_disk_fails_gives_way():
+def test_a_writer_whose_disk_fails_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
         failing = cluster.elect(cluster.members[0])
         write(failing / "before", b"before", sync=True)
@@ -221,8 +212,7 @@ def a_writer_whose_disk_fails_gives_way():
         write(new / "after", b"after", sync=True)
 
 
-@test
-def a_copy_of_a_member_takes_no_part():
+def test_a_copy_of_a_member_takes_no_part():
     with Store() as store, temporary_dir() as top:
         # Founding a cluster adopts a moved store.
         moved, copy, mnt = f"{top}/moved", f"{top}/copy", f"{top}/mnt"
@@ -240,8 +230,7 @@ def a_copy_of_a_member_takes_no_part():
         protofs("umount", mnt)
 
 
-@test
-def a_member_joins_while_somebody_writes():
+def test_a_member_joins_while_somebody_writes():
     with Cluster(1) as cluster, Work(cluster) as work:
         work.wait(50)
         cluster.add()
@@ -252,6 +241,3 @@ def a_member_joins_while_somebody_writes():
         work.stop()
         wait_same(cluster.members)
         work.check(cluster.members[2])
-
-
-main()

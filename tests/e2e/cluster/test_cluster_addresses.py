@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Members whose addresses change, whose names cannot be resolved, or that are lost."""
+import pytest
+
 from cluster_lib import *
 from lan import Lan
 
@@ -18,8 +19,7 @@ def check_all_agree(cluster):
                  f"{member.name} knows the addresses")
 
 
-@test
-def one_member_moves_and_tells_the_others():
+def test_one_member_moves_and_tells_the_others():
     with Cluster() as cluster:
         member = cluster.members[-1]
         refused("cluster", "move", member, "--listen", "127.0.0.1:0", says=["unmount it first"])
@@ -33,9 +33,8 @@ def one_member_moves_and_tells_the_others():
         check_all_agree(cluster)
 
 
-@test
-def all_members_move_at_once():
-    need_full_run("an election")
+@pytest.mark.full("an election")
+def test_all_members_move_at_once():
     with Cluster() as cluster:
         write(cluster.writer() / "before", b"kept", sync=True)
         for member in cluster.members:
@@ -48,9 +47,8 @@ def all_members_move_at_once():
         check_eq(read(cluster.writer() / "before"), b"kept", "the file")
 
 
-@test
-def the_log_and_the_status_tell_of_lost_members():
-    need_full_run("members that stay away")
+@pytest.mark.full("members that stay away")
+def test_the_log_and_the_status_tell_of_lost_members():
     with Cluster(3, "election_timeout=1m") as cluster:
         writer, (one, two) = cluster.writer(), cluster.followers()
 
@@ -75,7 +73,7 @@ class Names:
     def __init__(self):
         hosts = re.search(r"^hosts:(.*)", read_text("/etc/nsswitch.conf"), re.M)
         if not hosts or "dns" not in hosts[1] or re.search("resolve|sss", hosts[1]) or os.path.exists("/var/run/nscd/socket"):
-            skip("this machine resolves names through a daemon, which a network namespace does not replace")
+            pytest.skip("this machine resolves names through a daemon, which a network namespace does not replace")
         Lan()
         self.cluster = None
         self.answers = True
@@ -84,7 +82,7 @@ class Names:
         self.count = 0
         for server in set(re.findall(r"^nameserver\s+(\S+)", read_text("/etc/resolv.conf"), re.M)) or ["127.0.0.1"]:
             if "%" in server:
-                skip("a name server of this machine has a link-local address")
+                pytest.skip("a name server of this machine has a link-local address")
             run(["ip", "address", "replace", server, "dev", "lo"])
             port = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM)
             port.bind((server, 53))
@@ -118,9 +116,8 @@ class Names:
             port.sendto(query[:2] + head + query[12:end] + has_address * bytes.fromhex("c00c000100010000003c00047f000001"), client)
 
 
-@test
-def neither_an_election_nor_the_status_needs_a_name_server():
-    need_full_run("an election")
+@pytest.mark.full("an election")
+def test_neither_an_election_nor_the_status_needs_a_name_server():
     names = Names()
     names.cluster = Cluster(network=names)
     with names.cluster as cluster:
@@ -132,6 +129,3 @@ def neither_an_election_nor_the_status_needs_a_name_server():
         names.hangs = True
         writer.kill9()
         write(cluster.writer() / "file", b"x", sync=True)
-
-
-main()

@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """Programs on all members of a cluster append to segments, make atoms, and publish roots under one lock."""
 import concurrent.futures
 import fcntl
+
+import pytest
 
 from cluster_lib import *
 import protobase_lib as protobase
@@ -48,8 +49,7 @@ def in_thread(function, *args):
     return concurrent.futures.ThreadPoolExecutor(1).submit(function, *args)
 
 
-@test
-def all_members_count_under_one_lock():
+def test_all_members_count_under_one_lock():
     with Cluster() as cluster:
         publish(cluster.followers()[0], new_atom(cluster.followers()[0], b"0"))
         for counting in [in_thread(count_up, member, 50) for member in 2 * cluster.members]:
@@ -60,8 +60,7 @@ def all_members_count_under_one_lock():
             check_eq(errors_text(member), "", "errors")
 
 
-@test
-def a_follower_takes_atoms_and_roots_as_any_mount():
+def test_a_follower_takes_atoms_and_roots_as_any_mount():
     with Cluster(2) as cluster:
         writer, (follower,) = cluster.writer(), cluster.followers()
         payloads = [random_bytes(size) for size in (1, MIB - 9, MIB - 8, 5 * MIB)]
@@ -89,8 +88,7 @@ def a_follower_takes_atoms_and_roots_as_any_mount():
             check_errno(errno.ESTALE, "a write to it", file.write, b"x")
 
 
-@test
-def a_root_before_its_bytes_is_refused():
+def test_a_root_before_its_bytes_is_refused():
     with Cluster(2) as cluster:
         for member in cluster.members:
             pointer = new_atom(member, b"x")
@@ -98,8 +96,7 @@ def a_root_before_its_bytes_is_refused():
             check_in("Python package `protofs`", errors_text(member), "the reason")
 
 
-@test
-def the_lock_is_that_of_flock():
+def test_the_lock_is_that_of_flock():
     with Cluster() as cluster:
         writer, (one, two) = cluster.writer(), cluster.followers()
         for holder in (writer, one):
@@ -133,8 +130,7 @@ def lock_once(member):
         pass
 
 
-@test
-def a_member_that_has_lost_the_lock_publishes_nothing():
+def test_a_member_that_has_lost_the_lock_publishes_nothing():
     with Cluster() as cluster:
         one, two = cluster.followers()
         publish(one, new_atom(one, b"0"))
@@ -150,8 +146,7 @@ def a_member_that_has_lost_the_lock_publishes_nothing():
         check_eq(read(one / f"atoms/{root_of(one)}"), b"2", "the count")
 
 
-@test
-def without_a_writer_readers_go_on_and_writers_are_told():
+def test_without_a_writer_readers_go_on_and_writers_are_told():
     with Cluster() as cluster:
         writer, (one, two) = cluster.writer(), cluster.followers()
         pointer = new_atom(one, b"0")
@@ -170,8 +165,7 @@ def without_a_writer_readers_go_on_and_writers_are_told():
         count_up(one, 1)
 
 
-@test
-def protobase_commits_on_all_members_while_they_are_killed():
+def test_protobase_commits_on_all_members_while_they_are_killed():
     with Cluster() as cluster:
         clients = protobase.Clients(cluster.members[0].store, str(cluster.followers()[0]), cluster.members)
         clients.start()
@@ -189,14 +183,13 @@ def protobase_commits_on_all_members_while_they_are_killed():
             check(clients.check() >= 60, "commits were acknowledged")
 
 
-@test
-def a_commit_on_a_follower_is_whole_or_fails_whatever_the_leader_removes():
+def test_a_commit_on_a_follower_is_whole_or_fails_whatever_the_leader_removes():
     with Cluster(2) as cluster:
         protobase.check_commits_while_removing(cluster.followers()[0], cluster.writer())
 
 
-@test
-def a_failover_fails_only_the_commit_that_it_interrupts():
+@pytest.mark.full("a transfer of leadership")
+def test_a_failover_fails_only_the_commit_that_it_interrupts():
     script = """
 import subprocess, sys
 from protofs import ProtofsError, Storage
@@ -220,7 +213,6 @@ for storage in storages:
     print(commit(storage), commit(storage))
     storage.close()
 """
-    need_full_run("a transfer of leadership")
     with Cluster(3, "election_timeout=1m") as cluster:
         members = [cluster.writer(), *cluster.followers()]
         with subprocess.Popen(["/usr/bin/python3", "-c", script, PROTOFS, *map(str, members)], env=protobase.ENVIRONMENT, text=True,
@@ -231,8 +223,7 @@ for storage in storages:
         check_eq(client.returncode, 0, "the exit code")
 
 
-@test
-def a_storage_that_was_idle_goes_on_under_the_next_writer():
+def test_a_storage_that_was_idle_goes_on_under_the_next_writer():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         script = """
 import sys
@@ -255,6 +246,3 @@ for line in sys.stdin:
             cluster.writer()
             writer.start()
             cluster.wait_level()
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A cluster with a bucket: the leader uploads, its successor continues, and the bucket outlives all members."""
 import shutil
 
@@ -26,8 +25,7 @@ def check_files(mnt, files):
     check_eq({name: xxh3(read(mnt / name)) for name in files}, {name: xxh3(data) for name, data in files.items()}, "the files")
 
 
-@test
-def a_founder_uploads_although_a_learner_has_joined_first():
+def test_a_founder_uploads_although_a_learner_has_joined_first():
     with temporary_dir() as bucket, Cluster(1) as cluster:
         founder = cluster.writer()
         token = protofs("cluster", "invite", "-q", founder).out.strip()
@@ -38,8 +36,7 @@ def a_founder_uploads_although_a_learner_has_joined_first():
         check(os.listdir(f"{bucket}/roots"), "the bucket has no manifest")
 
 
-@test
-def the_bucket_outlives_all_members_and_founds_the_next_cluster():
+def test_the_bucket_outlives_all_members_and_founds_the_next_cluster():
     files = {}
     with S3Store(rgw()) as store:
         with store.mount() as mnt:
@@ -80,8 +77,7 @@ def the_bucket_outlives_all_members_and_founds_the_next_cluster():
             check_files(mnt, files)
 
 
-@test
-def fsync_can_wait_for_a_majority_and_the_cloud():
+def test_fsync_can_wait_for_a_majority_and_the_cloud():
     files = {}
     with faulty("--durability", "cloud") as (_, store), cluster_of(store) as cluster:
         for turn in range(2):
@@ -95,8 +91,7 @@ def fsync_can_wait_for_a_majority_and_the_cloud():
             writer.start()
 
 
-@test
-def a_writer_that_is_cut_off_uploads_nothing_new():
+def test_a_writer_that_is_cut_off_uploads_nothing_new():
     files = {}
     with faulty() as (_, store), cluster_of(store, network=True) as cluster:
         old = cluster.writer()
@@ -117,8 +112,7 @@ def a_writer_that_is_cut_off_uploads_nothing_new():
             check_files(mnt, files)
 
 
-@test
-def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
+def test_one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
     files = {}
     with faulty() as (_, store), cluster_of(store) as cluster:
         writer, (behind, level) = cluster.writer(), cluster.followers()
@@ -144,8 +138,7 @@ def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
             check_files(mnt, files)
 
 
-@test
-def a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
+def test_a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
     def is_fenced(member):
         return '{reason="read_only"} 1' in read_text(member / ".ctl/metrics")
 
@@ -186,8 +179,7 @@ def a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back():
         wait_for(lambda: not any(map(is_fenced, cluster.members)), "no member is fenced")
 
 
-@test
-def a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload():
+def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload():
     files = {}
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(2, QUICK, first_at=store.dir) as cluster:
         leader = cluster.writer()
@@ -206,8 +198,7 @@ def a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload():
         check_files(leader, files)
 
 
-@test
-def a_cloud_is_added_to_a_cluster():
+def test_a_cloud_is_added_to_a_cluster():
     files = {}
     with faulty() as (_, store), Cluster(env=store.env) as cluster:
         save(cluster.writer(), files, "without a cloud")
@@ -226,8 +217,7 @@ def a_cloud_is_added_to_a_cluster():
             check_files(mnt, files)
 
 
-@test
-def a_new_writer_makes_no_directory_that_is_not_mounted():
+def test_a_new_writer_makes_no_directory_that_is_not_mounted():
     files = {}
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
         writer = cluster.writer()
@@ -246,8 +236,7 @@ def a_new_writer_makes_no_directory_that_is_not_mounted():
             check_files(mnt, files)
 
 
-@test
-def a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role():
+def test_a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role():
     files = {}
     with faulty() as (server, store):
         with store.mount() as mnt:
@@ -275,8 +264,7 @@ def a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role():
                     wait_for(lambda: os.path.exists(member / "new") and read(member / "new") == files["new"], "the new file")
 
 
-@test
-def an_unmounted_leader_reports_what_the_cloud_lacks():
+def test_an_unmounted_leader_reports_what_the_cloud_lacks():
     with faulty() as (server, store), cluster_of(store, count=1) as cluster:
         leader = cluster.writer()
         flush(leader)
@@ -286,8 +274,7 @@ def an_unmounted_leader_reports_what_the_cloud_lacks():
         check_in("not in its cloud yet", leader.mount.output(), "the daemon's log")
 
 
-@test
-def what_a_member_with_a_cloud_cannot_do():
+def test_what_a_member_with_a_cloud_cannot_do():
     with faulty() as (_, store):
         with cluster_of(store, count=2) as cluster:
             follower, = cluster.followers()
@@ -295,6 +282,3 @@ def what_a_member_with_a_cloud_cannot_do():
         with temporary_dir() as mnt:
             refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)
         protofs("fsck", store, env=store.env)
-
-
-main()

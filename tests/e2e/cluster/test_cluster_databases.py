@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """A database process that survives on a deposed leader undoes no commit. For SQLite, see test_cluster_sqlite.py."""
 import fcntl
 import mmap
+
+import pytest
 
 import unpacked
 from cluster_lib import *
@@ -25,8 +26,7 @@ def there_and_back(cluster):
     cluster.elect(old)
 
 
-@test
-def only_what_is_open_like_a_database_becomes_stale():
+def test_only_what_is_open_like_a_database_becomes_stale():
     files = {"database": (4096, os.O_RDWR), "pid": (4095, os.O_RDWR), "log": (4096, os.O_RDWR | os.O_APPEND), "read": (4096, os.O_RDONLY)}
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, fds = cluster.writer(), {}
@@ -43,8 +43,7 @@ def only_what_is_open_like_a_database_becomes_stale():
         check_eq(read(old / "database"), b"x" * 4096, "the database, opened again")
 
 
-@test
-def a_fence_stops_whoever_was_there_before_and_nobody_else():
+def test_a_fence_stops_whoever_was_there_before_and_nobody_else():
     with Cluster(3, "fence_programs") as cluster, contextlib.ExitStack() as stack:
         old, bystander = cluster.writer(), cluster.followers()[1]
         os.mkdir(old / "folder")
@@ -70,8 +69,7 @@ def a_fence_stops_whoever_was_there_before_and_nobody_else():
 SHELL = 'while read -r line; do eval "$line" 2>/dev/null; echo $?; done'
 
 
-@test
-def a_process_in_a_stale_directory_changes_nothing_by_any_path():
+def test_a_process_in_a_stale_directory_changes_nothing_by_any_path():
     changes = ('echo new > "$M/file"', 'echo more >> "$M/file"', 'truncate -s 1 "$M/file"', 'chmod 600 "$M/file"',
                'setfattr -n user.a "$M/file"', 'ln "$M/file" "$M/link"', 'ln -s file "$M/symlink"', 'mkdir "$M/new"', 'rmdir "$M/empty"',
                'touch "$M/folder/new"', 'mv "$M/file" "$M/moved"', 'rm -f "$M/other"')
@@ -99,10 +97,9 @@ def a_process_in_a_stale_directory_changes_nothing_by_any_path():
             check(works(f'cd {cluster.followers()[0] / "folder"} && touch "$M/moved"'), "a change from another mount that lives")
 
 
-@test
-def a_fence_that_could_not_see_programs_is_refused():
+def test_a_fence_that_could_not_see_programs_is_refused():
     if os.getuid() != 0:
-        skip("only root has the capability that this takes away")
+        pytest.skip("only root has the capability that this takes away")
     with Cluster(1) as cluster:
         member = cluster.writer()
         member.kill9()
@@ -136,11 +133,10 @@ def lmdb_process(member):
         yield commit
 
 
-@test
-def an_idle_process_of_lmdb_leads_no_new_one_astray():
+def test_an_idle_process_of_lmdb_leads_no_new_one_astray():
     """A new process would trust the number of the last transaction in lock.mdb, since the idle one has a lock on that file."""
     if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
-        skip("not installed: python3-lmdb")
+        pytest.skip("not installed: python3-lmdb")
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, other, keys = cluster.writer(), cluster.followers()[0], set()
 
@@ -193,7 +189,7 @@ def check_old_server_undoes_nothing(end_writer):
     """It is idle when the leader changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     need_full_run("PostgreSQL")
     if os.getuid() != 0 or not unpacked.postgres_bin():
-        skip("it needs PostgreSQL, and root to run that as another user")
+        pytest.skip("it needs PostgreSQL, and root to run that as another user")
     with Cluster(3, "allow_other", "fence_programs") as cluster:
         old, other = cluster.writer(), cluster.followers()[0]
         for directory in cluster.base, old.store.base, other.store.base:
@@ -216,17 +212,12 @@ def check_old_server_undoes_nothing(end_writer):
             check_eq(ask("select min(n), count(*) from t").out, "0|101\n", "the rows")
 
 
-@test
-def a_fenced_server_of_postgresql_undoes_nothing():
+def test_a_fenced_server_of_postgresql_undoes_nothing():
     check_old_server_undoes_nothing(lambda member: None)
 
 
-@test
-def neither_does_one_that_has_outlived_the_daemon():
+def test_neither_does_one_that_has_outlived_the_daemon():
     def restart(member):
         member.kill9()
         member.start()
     check_old_server_undoes_nothing(restart)
-
-
-main()

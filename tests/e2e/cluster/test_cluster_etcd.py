@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """etcd as the coordinator: elections, outages, restores, switching, and the command line."""
 from cluster_lib import *
 from etcd_server import make_certificate
@@ -43,8 +42,7 @@ def wait_degraded(member, cause):
     wait_for(shown, f"the health of {member.name} says {cause!r}")
 
 
-@test
-def etcd_gives_out_the_term_and_records_the_members():
+def test_etcd_gives_out_the_term_and_records_the_members():
     """Over mutual TLS. The first endpoint is dead."""
     with Etcd(tls=True) as etcd:
         etcd.urls = f"https://127.0.0.1:{free_port()},{etcd.urls}/"
@@ -70,8 +68,7 @@ def etcd_gives_out_the_term_and_records_the_members():
             wait_for(lambda: "this member was REMOVED" in protofs("status", removed, ok=None).out, "its status says so")
 
 
-@test
-def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
+def test_while_etcd_is_down_the_leader_goes_on_and_failover_waits():
     """etcd returns with a new CA, which the members use without a restart."""
     with Etcd(tls=True) as etcd, Cluster(etcd=etcd) as cluster, Work(cluster) as work:
         wait_recorded(cluster, etcd)
@@ -101,8 +98,7 @@ def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
         check_all(cluster, work)
 
 
-@test
-def an_etcd_over_its_quota_degrades_health_and_promote_does_without_it():
+def test_an_etcd_over_its_quota_degrades_health_and_promote_does_without_it():
     with Cluster(etcd=True) as cluster:
         wait_recorded(cluster, cluster.etcd)
         cluster.etcd.set_full(True)
@@ -122,8 +118,7 @@ def an_etcd_over_its_quota_degrades_health_and_promote_does_without_it():
         cluster.wait_failover_ready()
 
 
-@test
-def members_log_in_and_renew_their_tokens():
+def test_members_log_in_and_renew_their_tokens():
     """Authentication is enabled while the cluster runs. A new password ends the user's tokens, as their expiry does."""
     password = 'sesame "\\ \u00e9 '
     with Etcd(tls=True, flags=["--bcrypt-cost", "4"]) as etcd, Cluster(1, etcd=etcd) as cluster:
@@ -160,8 +155,7 @@ def members_log_in_and_renew_their_tokens():
         check("sesame" not in said, f"the password shows: {said}")
 
 
-@test
-def a_restored_or_emptied_etcd_loses_nothing():
+def test_a_restored_or_emptied_etcd_loses_nothing():
     """The backup has an earlier leader, with its lease, an earlier term and fewer members."""
     with Cluster(2, etcd=True) as cluster, Work(cluster) as work:
         etcd = cluster.etcd
@@ -184,8 +178,7 @@ def a_restored_or_emptied_etcd_loses_nothing():
         check_all(cluster, work)
 
 
-@test
-def a_running_cluster_switches_to_etcd_and_back():
+def test_a_running_cluster_switches_to_etcd_and_back():
     with Etcd() as etcd, Cluster(etcd=False) as cluster, Work(cluster) as work:
         check_in("embedded", protofs("cluster", "coordinator", cluster.members[0]).out, "the coordinator at first")
         away = cluster.followers()[0]
@@ -214,8 +207,7 @@ def a_running_cluster_switches_to_etcd_and_back():
         check_all(cluster, work)
 
 
-@test
-def wrong_settings_are_refused_before_anything_is_made():
+def test_wrong_settings_are_refused_before_anything_is_made():
     with Etcd(tls=True) as etcd, temporary_dir() as top:
         make_certificate(f"{top}/ca")
         make_certificate(f"{top}/stranger", f"{top}/ca")
@@ -243,6 +235,3 @@ def wrong_settings_are_refused_before_anything_is_made():
             check("secret" not in said and not os.path.exists(f"{top}/store"), f"{options} has left a trace: {said}")
         protofs("cluster", "create", f"{top}/store", *etcd.options)
         refused("cluster", "create", f"{top}/store", *etcd.options, says=["cluster coordinator"])
-
-
-main()

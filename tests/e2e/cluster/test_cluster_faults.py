@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Degraded members: corrupt replicas, a slow link, a hung disk, clock jumps and a short pause."""
 import concurrent.futures
 import glob
@@ -37,8 +36,7 @@ def write_marked(cluster):
     return ["file", f"atoms/{pointer.segment}/{pointer.offset}"], content
 
 
-@test
-def damaged_bytes_are_read_from_another_member():
+def test_damaged_bytes_are_read_from_another_member():
     """Any member may hold the only intact copy. A learner gets intact data even from a corrupt leader."""
     with Cluster() as cluster:
         names, content = write_marked(cluster)
@@ -79,8 +77,7 @@ def flip_middle(path):
     flip(path, os.path.getsize(path) // 2)
 
 
-@test
-def a_member_whose_files_are_broken_shows_the_right_bytes():
+def test_a_member_whose_files_are_broken_shows_the_right_bytes():
     """Each kind of file is corrupted in all segments at once, including the metadata log."""
     with Cluster() as cluster:
         names, content = write_marked(cluster)
@@ -106,8 +103,7 @@ def a_member_whose_files_are_broken_shows_the_right_bytes():
             member.start()
 
 
-@test
-def a_member_that_has_lost_data_takes_no_part():
+def test_a_member_that_has_lost_data_takes_no_part():
     with Cluster() as cluster:
         write_marked(cluster)
         member = cluster.followers()[0]
@@ -120,8 +116,7 @@ def a_member_that_has_lost_data_takes_no_part():
         write(cluster.writer() / "after", b"the others go on", sync=True)
 
 
-@test
-def what_is_damaged_on_all_members_is_an_error():
+def test_what_is_damaged_on_all_members_is_an_error():
     with Cluster() as cluster:
         names, _ = write_marked(cluster)
         write(cluster.writer() / "other", b"whole", sync=True)
@@ -149,8 +144,7 @@ def fetch(member, pointer, size, asker):
     return b""
 
 
-@test
-def only_members_get_bytes():
+def test_only_members_get_bytes():
     with Cluster() as cluster:
         writer, (stays, goes) = cluster.writer(), cluster.followers()
         pointer = put(writer, MARK)
@@ -161,8 +155,7 @@ def only_members_get_bytes():
         check_eq(fetch(writer, pointer, size, None), b"", "what a stranger gets")
 
 
-@test
-def a_slow_link_holds_up_no_fsync():
+def test_a_slow_link_holds_up_no_fsync():
     with Cluster(network=True) as cluster, Work(cluster) as work:
         slow, files = cluster.followers()[0], 200
         cluster.network.slow[slow] = PATIENCE / files * 4  # were it waited for, the files would not be done in time
@@ -174,8 +167,7 @@ def a_slow_link_holds_up_no_fsync():
         work.check(slow)
 
 
-@test
-def a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
+def test_a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
     """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
     with Cluster(2, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
         writer, (late,) = cluster.writer(), cluster.followers()
@@ -194,8 +186,7 @@ def a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
         wait_same(cluster.members)
 
 
-@test
-def a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
+def test_a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
     with FailingDisk() as disk, Cluster(2) as cluster:
         hanging = cluster.add(f"{disk.path}/store")
         cluster.wait_level()
@@ -210,8 +201,7 @@ def a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
         work.check(hanging)
 
 
-@test
-def a_burnt_member_is_replaced_while_the_others_restart():
+def test_a_burnt_member_is_replaced_while_the_others_restart():
     with Cluster(network=True) as cluster, Work(cluster) as work:
         write(cluster.writer() / "large", random_bytes(MIB) * 32, sync=True)
         work.wait(20)
@@ -228,8 +218,7 @@ def a_burnt_member_is_replaced_while_the_others_restart():
         wait_same(cluster.members)
 
 
-@test
-def clocks_that_jump_lose_nothing():
+def test_clocks_that_jump_lose_nothing():
     """Each member has a clock of its own, and each leader's is years from that of the one before."""
     with temporary_dir() as top, Cluster() as cluster:
         clocks = {member: WallClock(f"{top}/{n}") for n, member in enumerate(cluster.members)}
@@ -256,8 +245,7 @@ def clocks_that_jump_lose_nothing():
         work.check(cluster.writer())
 
 
-@test
-def a_longer_election_timeout_lets_a_writer_outlast_a_pause():
+def test_a_longer_election_timeout_lets_a_writer_outlast_a_pause():
     with Cluster(3, "election_timeout=1m") as cluster:
         writer, term = cluster.writer(), cluster.writer().state()["term"]
         with open(writer / "file", "wb", buffering=0) as file:
@@ -271,8 +259,7 @@ def a_longer_election_timeout_lets_a_writer_outlast_a_pause():
         check_eq([member.state()["term"] for member in cluster.members], [term] * 3, "the terms")
 
 
-@test
-def status_says_that_an_election_is_to_come():
+def test_status_says_that_an_election_is_to_come():
     with Cluster(2) as cluster:
         for member in cluster.members:
             member.mount.umount()
@@ -284,8 +271,7 @@ def status_says_that_an_election_is_to_come():
         check("will elect a writer" in text or "writes" in text, f"it says nothing of the election: {text}")
 
 
-@test
-def status_says_that_a_writer_does_not_answer_before_it_is_replaced():
+def test_status_says_that_a_writer_does_not_answer_before_it_is_replaced():
     with Cluster(2) as cluster:
         writer, (follower,) = cluster.writer(), cluster.followers()
         follower.mount.umount()
@@ -296,6 +282,3 @@ def status_says_that_a_writer_does_not_answer_before_it_is_replaced():
         pause(writer.mount.pid)
         text = protofs("cluster", "status", follower).out
         check(re.search(r"writes +but does not answer now", text) and "ask again" in text, f"it does not say so: {text}")
-
-
-main()

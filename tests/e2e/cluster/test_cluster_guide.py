@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """Follows docs/guide/databases.md: its own files, under the command line of protofs-run@.service, a network namespace per member."""
 import shlex
 import urllib.request
+
+import pytest
 
 import unpacked
 from cluster_lib import *
@@ -72,12 +73,11 @@ def commit_to_both(step, visits):
     return number
 
 
-@test
-def postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
-    need_root("to run servers as other users")
+@pytest.mark.root("to run servers as other users")
+def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
     program = shutil.which("haproxy", path=":".join([*unpacked.directories("haproxy", "sbin"), os.environ["PATH"]]))
     if not program or not unpacked.postgres_bin():
-        skip("HAProxy or PostgreSQL is missing: ./dev deps haproxy postgres unpacks them")
+        pytest.skip("HAProxy or PostgreSQL is missing: ./dev deps haproxy postgres unpacks them")
     mount_conf, postgres_conf, visits_conf = blocks("ini")
     create_postgres, start_postgres, create_visits = blocks("sh")
     visits_program, = blocks("python")
@@ -105,13 +105,9 @@ def postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
         commit_to_both(3, visits)
 
 
-@test
-def systemd_accepts_the_unit():
+def test_systemd_accepts_the_unit():
     need("systemd-analyze")
     with temporary_dir() as base:
         write(f"{base}/protofs-run@.service", read(UNIT).replace(b"ExecStart=protofs", b"ExecStart=" + PROTOFS.encode()))
         said = run(["systemd-analyze", "verify", "--man=no", f"{base}/protofs-run@test.service"]).err
         check("protofs-run" not in said, f"systemd-analyze says: {said}")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Leadership transfer by unmounting or `protofs cluster promote` keeps all data, and waits for no election timeout."""
 from cluster_lib import *
 
@@ -12,8 +11,7 @@ def promote(*args, **wanted):
     return protofs("cluster", "promote", *args, **wanted)
 
 
-@test
-def a_writer_that_is_unmounted_has_a_successor_when_it_ends():
+def test_a_writer_that_is_unmounted_has_a_successor_when_it_ends():
     with patient_cluster() as cluster:
         old, others, content = cluster.writer(), cluster.followers(), random_bytes(20 * MIB)
         term = old.state()["term"]
@@ -28,8 +26,7 @@ def a_writer_that_is_unmounted_has_a_successor_when_it_ends():
         wait_same(others)
 
 
-@test
-def a_promoted_member_has_everything_and_takes_changes_at_once():
+def test_a_promoted_member_has_everything_and_takes_changes_at_once():
     with patient_cluster() as cluster:
         contents = {}
         for turn in range(4):
@@ -49,8 +46,7 @@ def a_promoted_member_has_everything_and_takes_changes_at_once():
         wait_same(cluster.members)
 
 
-@test
-def a_member_that_writes_again_at_once_shows_nothing_that_its_kernel_has_kept():
+def test_a_member_that_writes_again_at_once_shows_nothing_that_its_kernel_has_kept():
     with patient_cluster() as cluster:
         first, second = cluster.writer(), cluster.followers()[0]
         write(first / "log", b"first\n")
@@ -62,8 +58,7 @@ def a_member_that_writes_again_at_once_shows_nothing_that_its_kernel_has_kept():
         check_eq((os.path.exists(first / "new"), os.stat(first / "log").st_size), (True, 13), "what it shows now")
 
 
-@test
-def nothing_acknowledged_is_lost_while_the_writer_goes_round():
+def test_nothing_acknowledged_is_lost_while_the_writer_goes_round():
     with Cluster() as cluster:
         with Work(cluster) as work:
             for member in cluster.members * 2:
@@ -74,8 +69,7 @@ def nothing_acknowledged_is_lost_while_the_writer_goes_round():
         wait_same(cluster.members)
 
 
-@test
-def the_second_of_two_members_can_be_promoted_and_the_first_removed():
+def test_the_second_of_two_members_can_be_promoted_and_the_first_removed():
     with Cluster(2) as cluster:
         first, second = cluster.members
         write(first / "file", b"content")
@@ -86,8 +80,7 @@ def the_second_of_two_members_can_be_promoted_and_the_first_removed():
         check_eq(read(second / "file"), b"content", "the file")
 
 
-@test
-def who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
+def test_who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
     with patient_cluster() as cluster:
         writer, away = cluster.writer(), cluster.followers()[0]
         node = away.state()["node"]
@@ -108,6 +101,3 @@ def who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
             promote(ok=2)
             file.write(b"still open")
             os.fsync(file.fileno())
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Two members and etcd: either one may fail, and a member that may be stale never takes over."""
 from cluster_lib import *
 
@@ -23,8 +22,7 @@ def check_all(cluster, work):
     work.check(cluster.writer())
 
 
-@test
-def the_follower_takes_over_although_the_leader_of_etcd_dies_too():
+def test_the_follower_takes_over_although_the_leader_of_etcd_dies_too():
     """Two machines and a witness: each runs a server of etcd. A lease of 10 s leaves a busy machine time for etcd's election."""
     with Etcd(3) as etcd, Cluster(2, "election_timeout=3s", etcd=etcd) as cluster, Work(cluster) as work:
         wait_paired(cluster)
@@ -44,8 +42,7 @@ def the_follower_takes_over_although_the_leader_of_etcd_dies_too():
         check_all(cluster, work)
 
 
-@test
-def the_leader_drops_a_follower_that_only_etcd_reaches():
+def test_the_leader_drops_a_follower_that_only_etcd_reaches():
     with Cluster(2, "election_timeout=3s", network=True, etcd=True) as cluster, Work(cluster) as work:
         wait_paired(cluster)
         leader, (follower,) = cluster.writer(), cluster.followers()
@@ -60,8 +57,7 @@ def the_leader_drops_a_follower_that_only_etcd_reaches():
         check_all(cluster, work)
 
 
-@test
-def a_dropped_member_does_not_believe_a_restored_etcd():
+def test_a_dropped_member_does_not_believe_a_restored_etcd():
     """The backup has the follower's lease. The leader commits alone, and dies."""
     with Cluster(2, etcd=True) as cluster:
         wait_paired(cluster)
@@ -91,8 +87,7 @@ def a_dropped_member_does_not_believe_a_restored_etcd():
         check_eq(read(stale / "alone"), b"only here", "the file")
 
 
-@test
-def a_member_that_restarts_alone_waits_for_force():
+def test_a_member_that_restarts_alone_waits_for_force():
     with Cluster(2, "election_timeout=1m", etcd=True) as cluster:
         wait_paired(cluster)
         leader, (follower,) = cluster.writer(), cluster.followers()
@@ -117,8 +112,7 @@ def a_member_that_restarts_alone_waits_for_force():
         refused("cluster", "promote", follower, "--force", code=2, says=["exactly two voters"])
 
 
-@test
-def a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
+def test_a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
     """The partner takes over while the leader is frozen, but does not reach the bucket."""
     with temporary_dir() as top, Cluster(2, "election_timeout=3s", f"cloud=file://{top}/bucket", patient=True, etcd=True) as cluster:
         leader, partner = cluster.members
@@ -147,8 +141,7 @@ def a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
         partner.kill9()
 
 
-@test
-def of_two_forced_followers_the_later_one_keeps_the_bucket():
+def test_of_two_forced_followers_the_later_one_keeps_the_bucket():
     with temporary_dir() as top, Cluster(2, f"cloud=file://{top}/bucket", patient=True, etcd=False) as cluster:
         later, earlier = cluster.members
         protofs("flush", later)
@@ -163,6 +156,3 @@ def of_two_forced_followers_the_later_one_keeps_the_bucket():
         earlier.kill9()
         write(later / "file", b"x", sync=True)
         protofs("flush", later)
-
-
-main()

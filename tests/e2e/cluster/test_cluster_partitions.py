@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Partitions of every shape, made by the kernel's packet filter, while programs write: TCP behaves as it does between machines."""
+import pytest
+
 from cluster_lib import *
 from lan import Lan
 
@@ -48,18 +49,16 @@ def each_shape(lan):
         check_all(cluster, work)
 
 
-@test
-def packets_that_vanish():
+def test_packets_that_vanish():
     each_shape(Lan())
 
 
-@test
-def packets_that_are_refused():
+def test_packets_that_are_refused():
     each_shape(Lan(rejects=True))
 
 
-@with_both_coordinators
-def two_members_that_only_the_third_can_reach():
+@pytest.mark.usefixtures("each_coordinator")
+def test_two_members_that_only_the_third_can_reach():
     with Cluster(network=Lan()) as cluster, Work(cluster) as work:
         cluster.network.blocked = both_ways([cluster.writer()], cluster.followers()[:1])
         until = time.monotonic() + 5  # the follower that hears nothing asks for votes several times
@@ -69,8 +68,7 @@ def two_members_that_only_the_third_can_reach():
         check_all(cluster, work)
 
 
-@test
-def without_a_majority_nothing_is_acknowledged():
+def test_without_a_majority_nothing_is_acknowledged():
     with Cluster(network=Lan()) as cluster:
         writer, done = cluster.writer(), []
         write(writer / "before", b"before", sync=True)
@@ -95,8 +93,8 @@ def without_a_majority_nothing_is_acknowledged():
         check(not done or read(writer / "after") == b"after", "an acknowledged file is lost")
 
 
-@with_both_coordinators
-def five_members_split_into_two_and_three():
+@pytest.mark.usefixtures("each_coordinator")
+def test_five_members_split_into_two_and_three():
     with Cluster(5, network=Lan()) as cluster, Work(cluster) as work:
         work.wait(10)
         minority = [cluster.writer(), cluster.followers()[0]]
@@ -104,6 +102,3 @@ def five_members_split_into_two_and_three():
         goes_on_without(cluster, minority, "split")
         heal(cluster, work)
         check_all(cluster, work)
-
-
-main()

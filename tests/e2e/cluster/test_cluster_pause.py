@@ -1,12 +1,10 @@
-#!/usr/bin/python3
 """The leader is paused for a minute. This uses no CPU, so it runs in parallel with the other cluster tests."""
 import concurrent.futures
 
 from cluster_lib import *
 
 
-@test
-def a_writer_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
+def test_a_writer_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
     """Its program's write has waited in the kernel all the time, and is the first thing that it sees."""
     with Cluster() as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
         old, others = cluster.writer(), cluster.followers()
@@ -27,6 +25,3 @@ def a_writer_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
         cluster.wait_level()
         wait_same([new, *cluster.members])
         check_eq(read(old / "file"), b"newest", "what the old writer shows")
-
-
-main()

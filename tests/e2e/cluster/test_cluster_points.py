@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Removals are committed, and a follower moves from one whole recovery point to the next."""
+import pytest
+
 from cloud_lib import *
 from cluster_lib import *
 from stored_cluster import FILES, StoredCluster
@@ -18,8 +19,7 @@ def wait_file(member, name, content):
     wait_for(arrived, f"{member.name} shows {name}")
 
 
-@test
-def removals_survive_an_election_with_a_member_that_missed_them():
+def test_removals_survive_an_election_with_a_member_that_missed_them():
     with Cluster(3) as cluster:
         old, stale = cluster.writer(), cluster.followers()[0]
         for name in REMOVED, REUSED:
@@ -38,8 +38,7 @@ def removals_survive_an_election_with_a_member_that_missed_them():
             wait_for(lambda: not os.path.exists(member / REMOVED), f"{member.name} lacks the removed segment")
 
 
-@test
-def the_upload_goes_on_after_a_missed_collection_and_a_failover():
+def test_the_upload_goes_on_after_a_missed_collection_and_a_failover():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
         old, stale = cluster.writer(), cluster.followers()[0]
         write(old / "junk", bytes(MIB), sync=True)
@@ -57,9 +56,8 @@ def the_upload_goes_on_after_a_missed_collection_and_a_failover():
         flush(cluster.writer())
 
 
-@test
-def a_follower_with_space_for_only_one_point_catches_up():
-    need_root("a small tmpfs")
+@pytest.mark.root("a small tmpfs")
+def test_a_follower_with_space_for_only_one_point_catches_up():
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
@@ -76,8 +74,7 @@ def a_follower_with_space_for_only_one_point_catches_up():
         wait_file(small, "file", b"b" * (65 * MIB))
 
 
-@test
-def a_member_without_a_whole_state_does_not_list_as_empty():
+def test_a_member_without_a_whole_state_does_not_list_as_empty():
     with Cluster(1, network=True) as cluster:
         leader = cluster.writer()
         write(leader / "file", b"content", sync=True)
@@ -93,8 +90,7 @@ def a_member_without_a_whole_state_does_not_list_as_empty():
         check_in("file", os.listdir(new), "the listing")
 
 
-@test
-def copies_of_a_follower_say_so_and_restore():
+def test_copies_of_a_follower_say_so_and_restore():
     with Cluster(2) as cluster:
         write(cluster.writer() / "file", b"content", sync=True)
         follower, backup, copy = cluster.followers()[0], f"{cluster.base}/backup", f"{cluster.base}/copy"
@@ -108,8 +104,7 @@ def copies_of_a_follower_say_so_and_restore():
                     check_eq(read(mnt / "file"), b"content", "the file")
 
 
-@test
-def a_cluster_of_the_second_release_goes_on():
+def test_a_cluster_of_the_second_release_goes_on():
     with StoredCluster(os.path.join(CHECKOUT, "tests/e2e/stores/clusters/3.tar.xz")) as cluster:
         for member in reversed(cluster.members):
             member.start()
@@ -120,6 +115,3 @@ def a_cluster_of_the_second_release_goes_on():
             for name, content in {"space/new": b"upgraded", **FILES}.items():
                 wait_file(member, name, content)
             check(not os.path.exists(member / "junk"), "a deleted file has returned")
-
-
-main()

@@ -1,8 +1,9 @@
-#!/usr/bin/python3
 """What a majority has is what counts: for readers of roots, for removals, and when a disk fills up or goes back."""
 import concurrent.futures
 import mmap
 import shutil
+
+import pytest
 
 from cluster_lib import *
 
@@ -13,8 +14,7 @@ def shown_roots(member):
             [name for name in os.listdir(member / "roots") if name.isdigit()], os.path.exists(member / "roots/2"))
 
 
-@test
-def a_root_that_no_majority_has_is_not_shown():
+def test_a_root_that_no_majority_has_is_not_shown():
     with concurrent.futures.ThreadPoolExecutor(1) as pool, Cluster(2, network=True, patient=True) as cluster:
         leader, (follower,) = cluster.writer(), cluster.followers()
         first, second = put(leader, b"first"), put(leader, b"second")
@@ -32,8 +32,7 @@ def a_root_that_no_majority_has_is_not_shown():
         wait_for(lambda: shown_roots(leader) == shown_roots(follower), "both show the same")
 
 
-@test
-def a_removal_that_would_leave_no_majority_is_refused():
+def test_a_removal_that_would_leave_no_majority_is_refused():
     with Cluster(patient=True) as cluster:
         leader, (dead, alive) = cluster.writer(), cluster.followers()
         dead_node, alive_node = dead.state()["node"], alive.state()["node"]
@@ -53,9 +52,8 @@ def check_can_lead(cluster, member):
     wait_same(cluster.members)
 
 
-@test
-def a_leader_whose_disk_is_full_gives_way_and_follows():
-    need_root("a small tmpfs")
+@pytest.mark.root("a small tmpfs")
+def test_a_leader_whose_disk_is_full_gives_way_and_follows():
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
@@ -77,10 +75,9 @@ def a_leader_whose_disk_is_full_gives_way_and_follows():
         check_can_lead(cluster, full)
 
 
-@test
-def a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
+@pytest.mark.root("a small tmpfs")
+def test_a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
     """Another program has taken the space of the store's reserve, too."""
-    need_root("a small tmpfs")
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
@@ -117,10 +114,9 @@ def crash_with_a_torn_root(member, disk):
     check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(96 * MIB))
 
 
-@test
-def a_member_whose_recovery_lacks_space_follows_until_it_has_some():
+@pytest.mark.root("a small tmpfs")
+def test_a_member_whose_recovery_lacks_space_follows_until_it_has_some():
     """A sole voter is always elected before it opens its store."""
-    need_root("a small tmpfs")
     for count in 1, 3:
         with temporary_dir() as disk, contextlib.ExitStack() as stack:
             run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", disk])
@@ -160,12 +156,11 @@ def has_birth_times(path):
     return run(["stat", "-c", "%W", path]).out.strip() not in ("0", "-")
 
 
-@test
-def a_store_that_is_restored_from_a_backup_takes_no_part():
+def test_a_store_that_is_restored_from_a_backup_takes_no_part():
     with Cluster(2) as cluster, temporary_dir() as top:
         (member,) = cluster.followers()
         if not has_birth_times(member.store.dir):
-            skip("the filesystem keeps no birth times")
+            pytest.skip("the filesystem keeps no birth times")
         member.mount.umount()
         shutil.copytree(member.store.dir, f"{top}/backup")
         restore(f"{top}/backup", member.store.dir, like_a_disk=False)
@@ -174,8 +169,7 @@ def a_store_that_is_restored_from_a_backup_takes_no_part():
         member.start()
 
 
-@test
-def a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
+def test_a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
     with Cluster(patient=True) as cluster, temporary_dir() as top:
         keeper, (back, absent) = cluster.writer(), cluster.followers()
         write(keeper / "before", b"before", sync=True)
@@ -197,6 +191,3 @@ def a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
             wait_for(lambda: "acknowledged data that the cluster has lost" in errors_text(member) + member.mount.output(),
                      f"{member.name} tells of the loss")
         check_eq(read(keeper / "acknowledged"), b"acknowledged", "the file on the member that had it")
-
-
-main()

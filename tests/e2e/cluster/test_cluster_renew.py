@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """protofs cluster renew: members get new certificates, and keep their data."""
 import shutil
 
@@ -20,8 +19,7 @@ def keys_of(member):
     return {name: read(f"{member.store}/cluster/{name}") for name in ("ca.pem", "ca.key", "node.pem", "node.key")}
 
 
-@test
-def all_members_get_a_new_authority_and_keep_their_data():
+def test_all_members_get_a_new_authority_and_keep_their_data():
     with Cluster() as cluster:
         (first, last), writer = cluster.followers(), cluster.writer()
         before = [keys_of(member) for member in cluster.members]
@@ -52,8 +50,7 @@ def all_members_get_a_new_authority_and_keep_their_data():
         check_eq([member.state()["node"] for member in cluster.members], [1, 2, 3], "the numbers")
 
 
-@test
-def old_keys_and_words_are_worthless():
+def test_old_keys_and_words_are_worthless():
     with Cluster(1) as cluster, temporary_dir() as base:
         member, word = cluster.writer(), word_of(cluster.writer())
         member.mount.umount()
@@ -68,8 +65,7 @@ def old_keys_and_words_are_worthless():
         refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + word.strip()[-32:], says=["was used"])
 
 
-@test
-def a_damaged_certificate_is_replaced():
+def test_a_damaged_certificate_is_replaced():
     with Cluster(2) as cluster:
         (member,), writer = cluster.followers(), cluster.writer()
         member.mount.umount()
@@ -81,8 +77,7 @@ def a_damaged_certificate_is_replaced():
         cluster.wait_level()
 
 
-@test
-def what_is_refused_changes_nothing():
+def test_what_is_refused_changes_nothing():
     with Cluster(3, patient=True) as cluster, Cluster(1) as other, Store() as plain:
         member, writer = cluster.followers()[0], cluster.writer()
         before, node = keys_of(member), member.state()["node"]
@@ -102,6 +97,3 @@ def what_is_refused_changes_nothing():
         protofs("cluster", "remove", cluster.writer(), node)
         refused("cluster", "renew", member.store, "-", input=word_of(writer), says=["was removed"])
         check_eq(keys_of(member), before, "the keys")
-
-
-main()

@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """A member stays mounted across role changes, and fails the operations whose guarantees no longer hold."""
 import concurrent.futures
 import fcntl
+
+import pytest
 
 from cluster_lib import *
 from failing_disk import FailingDisk
@@ -51,8 +52,7 @@ def reading(members, expected):
     check_eq(wrong, [], "reads that failed")
 
 
-@test
-def readers_go_on_when_their_member_becomes_the_writer():
+def test_readers_go_on_when_their_member_becomes_the_writer():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, followers, content = cluster.writer(), cluster.followers(), random_bytes(100_000)
         os.mkdir(old / "folder")
@@ -81,8 +81,7 @@ def readers_go_on_when_their_member_becomes_the_writer():
         check_eq(os.pread(files[new][0], MIB, 0), content, "a file that was open, and is removed now")
 
 
-@test
-def locks_and_those_who_wait_for_them_stay():
+def test_locks_and_those_who_wait_for_them_stay():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, followers, held, waiting = cluster.writer(), cluster.followers(), {}, {}
         write(old / "lock", b"", sync=True)
@@ -105,8 +104,7 @@ def locks_and_those_who_wait_for_them_stay():
             check_errno(errno.EAGAIN, "the lock that was waited for", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
 
-@test
-def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
+def test_a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
     with Cluster(network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
         old = cluster.writer()
         os.mkdir(old / "folder")
@@ -144,8 +142,7 @@ def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
         write(old / "changed", b"opened again", sync=True)
 
 
-@test
-def a_new_file_is_not_taken_for_a_lost_one():
+def test_a_new_file_is_not_taken_for_a_lost_one():
     """A follower may show a file that no majority has, and have it open."""
     with Cluster(5, "flush_interval=10ms", network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
         old, (witness, *others) = cluster.writer(), cluster.followers()
@@ -162,8 +159,7 @@ def a_new_file_is_not_taken_for_a_lost_one():
         check_errno(errno.ESTALE, "a read of the lost one", os.pread, lost, 4096, 0)
 
 
-@test
-def a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
+def test_a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
     """An open(2) can overtake the change of the role, if the follower lags. RWF_NOAPPEND sends the same request without a race."""
     rwf_noappend = 0x20
     with Cluster() as cluster, contextlib.ExitStack() as stack:
@@ -175,13 +171,12 @@ def a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
         except OSError as error:
             if error.errno != errno.EOPNOTSUPP:
                 raise
-            skip("RWF_NOAPPEND needs Linux 6.9")
+            pytest.skip("RWF_NOAPPEND needs Linux 6.9")
         os.write(fd, b"next\n")
         check_eq(read(new / "log"), b"begin\nacknowledged\nnew\nnext\n", "the log")
 
 
-@test
-def a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
+def test_a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
     # A daemon ends with the thread that has started it.
     with concurrent.futures.ThreadPoolExecutor(2) as threads, Cluster(2) as cluster:
         for _ in range(5):  # a busy machine can take longer for an election than `mount` waits
@@ -221,8 +216,7 @@ def output_after_a_signal_while_it_gathers():
         return said
 
 
-@test
-def a_signal_ends_an_elected_member_that_gathers_before_it_is_mounted():
+def test_a_signal_ends_an_elected_member_that_gathers_before_it_is_mounted():
     for _ in range(5):  # on a busy machine the signal can come later than `mount` waits
         said = output_after_a_signal_while_it_gathers()
         if "is mounted at" not in said:
@@ -230,8 +224,7 @@ def a_signal_ends_an_elected_member_that_gathers_before_it_is_mounted():
     fail(f"it was mounted after the signal: {said}")
 
 
-@test
-def a_writer_whose_disk_hangs_gives_way():
+def test_a_writer_whose_disk_hangs_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
         old, others = cluster.elect(cluster.members[0]), cluster.followers()
         write(old / "before", b"before", sync=True)
@@ -242,6 +235,3 @@ def a_writer_whose_disk_hangs_gives_way():
         wait_for(lambda: old.role() == "follower", "the old writer follows")
         check_in("has not answered", errors_text(old) + old.mount.output(), "what it says")
         wait_same(cluster.members)
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """protofs cluster rotate, an operator's own CA, and what a removed member can still do."""
+import pytest
+
 from cluster_lib import *
 
 FILES = ("ca.pem", "ca.key", "node.pem", "node.key")
@@ -28,8 +29,7 @@ def copy_keys(member, to):
     return to
 
 
-@test
-def a_running_cluster_gets_a_new_ca():
+def test_a_running_cluster_gets_a_new_ca():
     with Cluster(3, STEADY) as cluster, temporary_dir() as base:
         writer, (one, two) = cluster.writer(), cluster.followers()
         term, before, token = writer.state()["term"], [files_of(member) for member in cluster.members], invite(one)
@@ -56,9 +56,8 @@ def a_running_cluster_gets_a_new_ca():
         wait_same(cluster.members)
 
 
-@test
-def an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
-    need_full_run("several restarts")
+@pytest.mark.full("several restarts")
+def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
     with Cluster(3, STEADY) as cluster:
         last = cluster.members[-1]
         for name in "trusted.pem", "node.key", "ca.pem", "words":  # each is written in another step
@@ -77,10 +76,9 @@ def an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
         cluster.wait_level()
 
 
-@test
-def no_member_has_the_key_of_an_own_ca():
+@pytest.mark.full("two clusters")
+def test_no_member_has_the_key_of_an_own_ca():
     need("openssl")
-    need_full_run("two clusters")
     with Cluster(2, STEADY) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:
         root = make_ca(base, "root", "rsa:2048")
         own = make_ca(base, "own", "ed25519", "-CA", "root.pem", "-CAkey", "root.key")
@@ -115,6 +113,3 @@ def no_member_has_the_key_of_an_own_ca():
         protofs("cluster", "rotate", writer, "--generate")
         refused("cluster", "rotate", writer, *own, says=["has retired"])
         write(cluster.writer() / "file", b"x", sync=True)
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """protofs run: a command runs on the leader only, stops before a handover, and changes nothing in a later leadership."""
+import pytest
+
 from cluster_lib import *
 from run_lib import *
 
@@ -49,8 +50,7 @@ def check_fenced(mnt):
     check_in("old_program", reasons(mnt), "the health")
 
 
-@test
-def it_follows_a_mount_that_comes_and_goes():
+def test_it_follows_a_mount_that_comes_and_goes():
     with Store("--layout", "files") as store:
         mnt = store.mount()
         os.rmdir(mnt)
@@ -75,8 +75,7 @@ def it_follows_a_mount_that_comes_and_goes():
             check_eq(os.listdir(mnt), [], "what was written below the mount")
 
 
-@test
-def what_the_exit_of_the_command_means():
+def test_what_the_exit_of_the_command_means():
     with Store() as store, store.mount() as mnt:
         check_eq(protofs("run", mnt, "--", "printf", "%s\n", "--help").out, "--help\n", "the output of a command that finishes")
         refused("run", mnt, "--", "/nonexistent", says=["cannot start '/nonexistent'"])
@@ -94,8 +93,7 @@ def what_the_exit_of_the_command_means():
             refused("run", option, mnt, "--", "true", code=2, says=[option.split("=")[0]])
 
 
-@test
-def it_says_why_a_path_is_no_mountpoint():
+def test_it_says_why_a_path_is_no_mountpoint():
     with Store() as store, store.mount() as mnt:
         os.mkdir(mnt / "sub")
         for path, cause in (f"{store.base}/none", "no such directory"), (store, "it is a store"), (mnt / "sub", "inside a mount"):
@@ -103,8 +101,7 @@ def it_says_why_a_path_is_no_mountpoint():
                 supervisor.wait_says(cause)
 
 
-@test
-def a_copy_of_the_mount_starts_nothing():
+def test_a_copy_of_the_mount_starts_nothing():
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         run(["cp", "-r", mnt / ".ctl", copy])
         check_eq(read_text(f"{copy}/.ctl/run"), "run\n", "the copied order")
@@ -114,8 +111,7 @@ def a_copy_of_the_mount_starts_nothing():
             supervisor.wait_says("it is not mounted")
 
 
-@test
-def no_process_outlives_a_killed_supervisor_or_keeper():
+def test_no_process_outlives_a_killed_supervisor_or_keeper():
     with Store() as store, store.mount() as mnt, serving(mnt) as first:
         pids = wait_started(first, mnt, [])
         with serving(mnt) as second:
@@ -128,8 +124,7 @@ def no_process_outlives_a_killed_supervisor_or_keeper():
             wait_ended(pids)
 
 
-@test
-def a_survivor_of_supervisor_keeper_and_daemon_fences_the_next_daemon():
+def test_a_survivor_of_supervisor_keeper_and_daemon_fences_the_next_daemon():
     with Store() as store, store.mount() as mnt, serving(mnt) as supervisor:
         pids = wait_started(supervisor, mnt, [])[1:]
         survivor, = [pid for pid in pids[1:] if os.getsid(pid) == pid]
@@ -147,9 +142,8 @@ def a_survivor_of_supervisor_keeper_and_daemon_fences_the_next_daemon():
         write(mnt / "new", b"")
 
 
-@test
-def from_a_container_that_shares_only_the_directory_of_the_mount():
-    need_root("for namespaces")
+@pytest.mark.root("for namespaces")
+def test_from_a_container_that_shares_only_the_directory_of_the_mount():
     # It is process 1, and has no network, no capability and no store.
     container = ["unshare", "--pid", "--net", "--ipc", "--fork", "--kill-child", "--mount-proc", "--propagation=slave", "sh", "-c",
                  'umount -alt fuse.protofs; mount -t tmpfs none "$0" && exec setpriv --bounding-set=-all "$@"']
@@ -173,9 +167,8 @@ def from_a_container_that_shares_only_the_directory_of_the_mount():
                 check("cannot see a lock" not in supervisor.output(), "the daemon does not see the lock")
 
 
-@test
-def it_says_if_the_next_daemon_could_not_see_its_lock():
-    need_root("for a bind mount")
+@pytest.mark.root("for a bind mount")
+def test_it_says_if_the_next_daemon_could_not_see_its_lock():
     with Store() as store, store.mount() as mnt, temporary_dir() as elsewhere:
         os.mkdir(f"{elsewhere}/data")
         run(["mount", "--bind", mnt, f"{elsewhere}/data"])
@@ -207,8 +200,7 @@ def wait_only_leader(cluster, leader):
                          for member in cluster.members), f"all are ready, and only {leader.name} leads")
 
 
-@test
-def a_handover_waits_for_a_clean_stop():
+def test_a_handover_waits_for_a_clean_stop():
     with supervised_cluster("election_timeout=1m") as cluster:
         old, new = cluster.writer(), cluster.followers()[0]
         pids = wait_started(old.supervisor, old, [])
@@ -225,9 +217,8 @@ def a_handover_waits_for_a_clean_stop():
         wait_only_leader(cluster, new)
 
 
-@test
-def a_deposed_member_changes_nothing_until_its_command_has_ended():
-    need_full_run("an election")
+@pytest.mark.full("an election")
+def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
     with supervised_cluster() as cluster:
         old, others = cluster.writer(), cluster.followers()
         pids = wait_started(old.supervisor, old, [])
@@ -270,8 +261,7 @@ def stall_saving_the_state(leader, seconds):
                 os.unlink(spare)
 
 
-@test
-def the_command_of_a_frozen_daemon_ends():
+def test_the_command_of_a_frozen_daemon_ends():
     # The shell cannot exit while it closes its file, so the keeper never becomes the parent of its child.
     server = 'setsid sleep 1000 & exec 3>"$0/open"; echo "child $!."; wait'
     with Cluster(2, "election_timeout=3s", etcd=False) as cluster:
@@ -290,9 +280,8 @@ def the_command_of_a_frozen_daemon_ends():
             supervisor.wait_says("child", len(children) + 1)
 
 
-@test
-def a_failing_command_gives_each_member_one_turn():
-    need_full_run("pauses between restarts")
+@pytest.mark.full("pauses between restarts")
+def test_a_failing_command_gives_each_member_one_turn():
     with Cluster(2, "election_timeout=1m") as cluster, contextlib.ExitStack() as stack:
         old, new = cluster.writer(), cluster.followers()[0]
         for member in old, new:
@@ -304,9 +293,8 @@ def a_failing_command_gives_each_member_one_turn():
         check("hands over" not in errors_text(new), "the leadership has returned at once")
 
 
-@test
-def leadership_moves_to_a_supervisor_unless_that_is_paused():
-    need_full_run("the grace period")
+@pytest.mark.full("the grace period")
+def test_leadership_moves_to_a_supervisor_unless_that_is_paused():
     with Cluster(3, "election_timeout=1m") as cluster:
         first, (bare, supervised) = cluster.writer(), cluster.followers()
         protofs("config", "set", first, "run_handover=Off")
@@ -326,6 +314,3 @@ def leadership_moves_to_a_supervisor_unless_that_is_paused():
                 return "run_handover=no" in protofs("cluster", "promote", bare).err
             wait_for(warns, "promote warns of the missing supervisor")
             wait_for(lambda: bare.mount.output().count("hands over to member") > 1, "the log has each handover")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """SQLite keeps its commits across a failover; also what it can read on followers."""
 from cluster_lib import *
 
@@ -148,8 +147,7 @@ def wait_copied(cluster):
     time.sleep(0.05)  # their kernels remember attributes for 20 ms
 
 
-@test
-def commits_survive_each_change_of_the_writer():
+def test_commits_survive_each_change_of_the_writer():
     with Cluster() as cluster:
         first, second = cluster.writer(), cluster.followers()[0]
         databases = created(first, [*DURABLE, DEFAULT])
@@ -170,8 +168,7 @@ def commits_survive_each_change_of_the_writer():
                 cluster.wait_level()
 
 
-@test
-def connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
+def test_connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
     def writes(database, program):
         check_in("SQLITE_IOERR", database.insert(program), f"a commit to {database.name} by the old connection")
 
@@ -209,8 +206,7 @@ def connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
                 database.check(old / database.name)
 
 
-@test
-def a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
+def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
     """Both commits give the database the same change counter, so SQLite takes the pages in its cache for valid."""
     with Cluster(3, "flush_interval=60s", network=True) as cluster, contextlib.ExitStack() as stack:
         old, others, database = cluster.writer(), cluster.followers(), Database(DEFAULT)
@@ -228,8 +224,7 @@ def a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
         database.check(old / database.name)
 
 
-@test
-def other_files_keep_their_numbers_and_locks():
+def test_other_files_keep_their_numbers_and_locks():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, database = cluster.writer(), Database(DURABLE[0])
         database.create(stack.enter_context(Program(old / database.name)))
@@ -247,8 +242,7 @@ def other_files_keep_their_numbers_and_locks():
         check_in("BlockingIOError", done.err, "another program that wants the lock")
 
 
-@test
-def a_connection_that_was_opened_on_a_follower_never_writes():
+def test_a_connection_that_was_opened_on_a_follower_never_writes():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, new = cluster.writer(), cluster.followers()[0]
         databases = [Database(mode) for mode in DURABLE]
@@ -267,8 +261,7 @@ def a_connection_that_was_opened_on_a_follower_never_writes():
             database.check(new / database.name)
 
 
-@test
-def a_reader_on_a_follower_can_see_half_of_a_transaction():
+def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
     """No promise, but the reason for what docs/guide/cluster.md advises."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         writer, follower = cluster.writer(), cluster.followers()[0]
@@ -285,8 +278,7 @@ def a_reader_on_a_follower_can_see_half_of_a_transaction():
             check_eq(reading.do("select count(*) from b"), [4], f"the second table of {database.name}")
 
 
-@test
-def a_wal_without_frames_stalls_readers_on_followers():
+def test_a_wal_without_frames_stalls_readers_on_followers():
     """SQLite syncs the header of a new WAL by itself. A reader that cannot write tries for 10 seconds to find more, also on ext4."""
     with Cluster() as cluster:
         writer, follower = cluster.writer(), cluster.followers()[0]
@@ -303,8 +295,7 @@ def a_wal_without_frames_stalls_readers_on_followers():
         database.check(writer / database.name)
 
 
-@test
-def followers_read_copies_and_snapshots():
+def test_followers_read_copies_and_snapshots():
     with Cluster() as cluster:
         writer, follower = cluster.writer(), cluster.followers()[0]
         database, = created(writer, [DURABLE[0]])
@@ -325,6 +316,3 @@ def followers_read_copies_and_snapshots():
             for path, wanted in whole.items():
                 wait_for(lambda: os.path.exists(follower / path.partition("?")[0]), f"the follower shows {path}")
                 database.check(follower / path, wanted)
-
-
-main()

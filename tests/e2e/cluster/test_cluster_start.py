@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """`protofs cluster start` on loopback: who founds a cluster, who joins, and who has to wait."""
 import base64
 import glob
+
+import pytest
 
 from cluster_lib import *
 from etcd_server import Etcd
@@ -114,8 +115,7 @@ class Peers(contextlib.ExitStack):
         wait_for(lambda: all(map(shows, self.all)), f"all show {name}")
 
 
-@test
-def a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
+def test_a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
     with Peers() as peers:
         a, b, c = peers.all
         a.start()
@@ -132,9 +132,8 @@ def a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
         check_eq(glob.glob(f"{peers.base}/*.bootstrap"), [], "scratch directories")
 
 
-@test
-def blank_peers_do_not_outvote_the_last_copy():
-    need_full_run("several restarts")
+@pytest.mark.full("several restarts")
+def test_blank_peers_do_not_outvote_the_last_copy():
     with Peers() as peers:
         a, b, c = peers.all
         peers.start()
@@ -158,9 +157,8 @@ def blank_peers_do_not_outvote_the_last_copy():
         peers.wait_shown("kept")
 
 
-@test
-def peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
-    need_full_run("etcd")
+@pytest.mark.full("etcd")
+def test_peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
     with Etcd(tls=True) as etcd, Peers() as peers:
         a, b, c = peers.all
         peers.finds = etcd.options
@@ -178,9 +176,8 @@ def peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
         peers.wait_shown("kept")
 
 
-@test
-def blank_peers_found_nothing_beside_a_cluster_that_etcd_had_forgotten():
-    need_full_run("etcd")
+@pytest.mark.full("etcd")
+def test_blank_peers_found_nothing_beside_a_cluster_that_etcd_had_forgotten():
     with Etcd() as etcd, Peers() as peers:
         a, b, c = peers.all
         peers.finds = [*etcd.options, "--members", "2"]
@@ -201,8 +198,7 @@ def blank_peers_found_nothing_beside_a_cluster_that_etcd_had_forgotten():
         a.wait_said("has founded a new cluster")
 
 
-@test
-def a_blank_peer_is_not_taken_for_a_member_with_another_ca():
+def test_a_blank_peer_is_not_taken_for_a_member_with_another_ca():
     with Peers(2) as peers:
         a, b = peers.all
         peers.start()
@@ -217,8 +213,7 @@ def a_blank_peer_is_not_taken_for_a_member_with_another_ca():
         check("renew" not in text + read_text(f"{a.mnt}/.ctl/errors"), f"wrong advice: {text}")
 
 
-@test
-def wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
+def test_wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
     with Peers(1) as peers:
         a, = peers.all
         refused("cluster", "start", f"{a.store}-late", a.mnt, *peers.finds, "--secret-file", peers.secret, "--no-create",
@@ -241,8 +236,7 @@ def wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
         a.wait_said(f"--address {a.address} is ignored, because this member is at {moved}")
 
 
-@test
-def a_peer_with_another_secret_or_list_is_told_so():
+def test_a_peer_with_another_secret_or_list_is_told_so():
     with Peers(2) as peers:
         a, b = peers.all
         write(f"{peers.base}/other", b"x" * 32)
@@ -263,8 +257,7 @@ def a_peer_with_another_secret_or_list_is_told_so():
         check_eq(len(a.state()["members"]), 1, "members")
 
 
-@test
-def a_member_that_runs_is_not_replaced():
+def test_a_member_that_runs_is_not_replaced():
     with Peers(2) as peers:
         a, b = peers.all
         ids = peers.start()
@@ -275,8 +268,7 @@ def a_member_that_runs_is_not_replaced():
         check_eq(peers.wait_voters(), ids, "the ids")
 
 
-@test
-def no_empty_cluster_is_founded_over_a_bucket_with_a_store():
+def test_no_empty_cluster_is_founded_over_a_bucket_with_a_store():
     with Peers(1) as peers:
         a, = peers.all
         url = f"file://{peers.base}/bucket"
@@ -295,9 +287,8 @@ def no_empty_cluster_is_founded_over_a_bucket_with_a_store():
         peers.wait_shown("kept")
 
 
-@test
-def an_encrypted_cluster_is_recovered_from_its_bucket_once():
-    need_full_run("etcd")
+@pytest.mark.full("etcd")
+def test_an_encrypted_cluster_is_recovered_from_its_bucket_once():
     with Etcd() as etcd, Peers(2) as peers:
         a, b = peers.all
         write(f"{peers.base}/passphrase", b"the passphrase of the cluster", mode=0o600)
@@ -337,8 +328,7 @@ def an_encrypted_cluster_is_recovered_from_its_bucket_once():
         a.waits("that --recover does not name")
 
 
-@test
-def only_the_last_survivor_recovers_a_cluster():
+def test_only_the_last_survivor_recovers_a_cluster():
     with Peers(2) as peers:
         a, b = peers.all
         cloud = ["--cloud", f"file://{peers.base}/bucket", "--upload-interval", "1h"]
@@ -367,8 +357,7 @@ def only_the_last_survivor_recovers_a_cluster():
         peers.flush()
 
 
-@test
-def a_member_is_degraded_while_its_cluster_differs_from_its_options():
+def test_a_member_is_degraded_while_its_cluster_differs_from_its_options():
     with Peers(2) as peers:
         a, b = peers.all
         protofs("cluster", "create", a.store, "--listen", f"127.0.0.1:{free_port()}")
@@ -388,8 +377,7 @@ def a_member_is_degraded_while_its_cluster_differs_from_its_options():
         check(b.differs_from_options() and "etcd is not the coordinator" in b.said(), b.said())
 
 
-@test
-def a_stale_member_cannot_be_forced_and_recovers_from_the_bucket():
+def test_a_stale_member_cannot_be_forced_and_recovers_from_the_bucket():
     with Peers(2) as peers:
         a, b = peers.all
         peers.start("--cloud", f"file://{peers.base}/bucket")
@@ -428,8 +416,7 @@ def a_stale_member_cannot_be_forced_and_recovers_from_the_bucket():
             check_eq(file_names(mnt), ["on both"], "the files of the old store")
 
 
-@test
-def a_sole_voter_that_returns_after_a_forced_promotion_is_fenced():
+def test_a_sole_voter_that_returns_after_a_forced_promotion_is_fenced():
     with Peers(2) as peers:
         a, b = peers.all
         peers.start("--cloud", f"file://{peers.base}/bucket")
@@ -450,9 +437,8 @@ def a_sole_voter_that_returns_after_a_forced_promotion_is_fenced():
         protofs("flush", b.mnt)
 
 
-@test
-def nothing_is_written_below_the_mount():
-    need_root("to mount a read-only tmpfs")
+@pytest.mark.root("to mount a read-only tmpfs")
+def test_nothing_is_written_below_the_mount():
     with Peers(2) as peers:
         a, b = peers.all
         a.start()
@@ -467,8 +453,7 @@ def nothing_is_written_below_the_mount():
         check_eq(len(mounted_below(b.mnt)), 2, "mounts after a restart")
 
 
-@test
-def wrong_use_makes_no_store():
+def test_wrong_use_makes_no_store():
     with Peers(2) as peers:
         a, b = peers.all
         secret, own = ["--secret-file", peers.secret], ["--address", a.address]
@@ -499,8 +484,7 @@ def wrong_use_makes_no_store():
         check(not os.path.exists(a.store), "a store was made")
 
 
-@test
-def members_receive_the_key_and_every_leader_encrypts():
+def test_members_receive_the_key_and_every_leader_encrypts():
     with Peers() as peers, Store(init=False) as clone:
         url, passphrase = f"file://{peers.base}/bucket", f"{peers.base}/passphrase"
         write(passphrase, b"the passphrase of the cluster", mode=0o600)
@@ -531,6 +515,3 @@ def members_receive_the_key_and_every_leader_encrypts():
         leader.start()
         wait_for(lambda: any("same key" in peer.said() for peer in (leader, *peers.all)), "the member is refused")
         check(not os.path.exists(f"{leader.mnt}/after the failover"), "the refused member has received data")
-
-
-main()

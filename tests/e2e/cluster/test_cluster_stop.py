@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A cluster that stops as a whole leaves its bucket complete. A member that is not needed leaves at once."""
 from cloud_lib import *
 from cluster_lib import *
@@ -25,16 +24,14 @@ def terminate(*members):
         os.kill(member.mount.pid, signal.SIGTERM)
 
 
-@test
-def all_members_stop_together():
+def test_all_members_stop_together():
     with behind() as (server, leader, followers, save):
         server.fault("hang", seconds=0.3, answer=True, method="PUT", times=None)
         save()  # unsynced, so the leader needs a majority after its unmount
         terminate(leader, *followers)
 
 
-@test
-def the_followers_stop_before_the_leader():
+def test_the_followers_stop_before_the_leader():
     with behind("election_timeout=1m") as (server, leader, followers, save):
         server.fault("hang", seconds=0.3, answer=True, method="PUT", times=None)
         save(sync=True)
@@ -43,16 +40,14 @@ def the_followers_stop_before_the_leader():
         leader.kill9()
 
 
-@test
-def the_followers_stop_while_they_have_no_leader():
+def test_the_followers_stop_while_they_have_no_leader():
     with behind() as (_, leader, followers, save):
         save(sync=True)
         leader.kill9()
         terminate(*followers)
 
 
-@test
-def a_leader_with_a_successor_does_not_wait_for_the_bucket():
+def test_a_leader_with_a_successor_does_not_wait_for_the_bucket():
     with behind() as (server, leader, followers, save):
         release = threading.Event()
         server.fault("hold", until=release, method="PUT", times=None)
@@ -61,6 +56,3 @@ def a_leader_with_a_successor_does_not_wait_for_the_bucket():
         release.set()
         check("The cause" not in leader.mount.output(), leader.mount.tail())
         terminate(*followers)
-
-
-main()

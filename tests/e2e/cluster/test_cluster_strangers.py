@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """A cluster rejects garbage, bad certificates, members of other clusters and duplicate member ids."""
 from cluster_lib import *
 
@@ -17,8 +16,7 @@ def one_says(members, text):
     wait_for(lambda: any(text in errors_text(member) + member.mount.output() for member in members), f"a member says {text!r}")
 
 
-@test
-def garbage_on_the_port_disturbs_nobody():
+def test_garbage_on_the_port_disturbs_nobody():
     with Cluster(3, "election_timeout=1m") as cluster, Work(cluster) as work, contextlib.ExitStack() as silent:
         term = term_of(cluster)
         for member in cluster.members:
@@ -36,8 +34,7 @@ def garbage_on_the_port_disturbs_nobody():
         work.check(cluster.followers()[0])
 
 
-@test
-def a_member_whose_certificate_has_expired_gets_nothing_until_it_is_renewed():
+def test_a_member_whose_certificate_has_expired_gets_nothing_until_it_is_renewed():
     need("openssl", "faketime")
     with Cluster() as cluster:
         member = cluster.followers()[0]
@@ -56,8 +53,7 @@ def a_member_whose_certificate_has_expired_gets_nothing_until_it_is_renewed():
         wait_same([cluster.writer(), member])
 
 
-@test
-def a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
+def test_a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
     with Cluster() as cluster:
         member = cluster.followers()[0]
         member.mount.umount()
@@ -69,8 +65,7 @@ def a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
         cluster.wait_level()
 
 
-@test
-def a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
+def test_a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
     """It has the same number, too."""
     with Cluster() as cluster, Store(init=False) as other:
         gone = cluster.followers()[0]
@@ -87,8 +82,7 @@ def a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
         check_eq(os.listdir(gone), ["secret"], "the files of the cluster")
 
 
-@test
-def a_second_store_with_the_number_of_a_member_takes_no_part():
+def test_a_second_store_with_the_number_of_a_member_takes_no_part():
     """An empty store with the STORE/cluster/ of a lost disk lacks what that member has acknowledged."""
     with Cluster() as cluster, temporary_dir() as mnt:
         gone = cluster.followers()[0]
@@ -98,6 +92,3 @@ def a_second_store_with_the_number_of_a_member_takes_no_part():
         with Store("--node", node) as empty:
             shutil.copytree(gone.store / "cluster", empty / "cluster")
             refused("mount", empty, mnt, says=["protofs cluster remove"])
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Members with disk_max hold more than their disks do: they evict, read from each other, and join without copying.
 
 TIER_MB is the size of the first case's store, and TIER_DISK_MB each member's disk_max. From 512 on, the store has blocks
@@ -6,6 +5,8 @@ of the default size, and a directory as its cloud.
 """
 import re
 import shutil
+
+import pytest
 
 from cloud_lib import *
 from cluster_lib import *
@@ -134,8 +135,7 @@ def peak_disk_use(cluster):
         thread.join()
 
 
-@test
-def three_members_hold_more_than_their_disks_through_a_failover_and_a_join():
+def test_three_members_hold_more_than_their_disks_through_a_failover_and_a_join():
     files, each = {}, DISK // 4
     with sized_store() as store, Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster, peak_disk_use(cluster) as peaks:
         first = cluster.writer()
@@ -176,9 +176,8 @@ def three_members_hold_more_than_their_disks_through_a_failover_and_a_join():
             protofs("fsck", member.store, "--deep", env=store.env)
 
 
-@test
-def an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_nothing():
-    need_full_run("a cluster that fills its disks")
+@pytest.mark.full("a cluster that fills its disks")
+def test_an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_nothing():
     files, recent = {}, {}
     with small_cluster() as (server, _, cluster):
         old = cluster.writer()
@@ -198,9 +197,8 @@ def an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_nothing()
         check_files(old, files | recent)
 
 
-@test
-def a_follower_keeps_what_the_bucket_lacks_or_has_changed():
-    need_full_run("two members that are restarted")
+@pytest.mark.full("two members that are restarted")
+def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
     files = {}
     with faulty() as (server, store), Cluster(2, QUICK, first_at=store.dir, env=store.env) as cluster:
         leader, (follower,) = cluster.writer(), cluster.followers()
@@ -227,9 +225,8 @@ def a_follower_keeps_what_the_bucket_lacks_or_has_changed():
         check_files(follower, files)
 
 
-@test
-def an_idle_leader_evicts_once_it_has_a_limit():
-    need_full_run("a leader that is restarted")
+@pytest.mark.full("a leader that is restarted")
+def test_an_idle_leader_evicts_once_it_has_a_limit():
     files = {}
     with faulty() as (_, store), Cluster(1, QUICK, first_at=store.dir, env=store.env) as cluster:
         leader = cluster.writer()
@@ -240,9 +237,8 @@ def an_idle_leader_evicts_once_it_has_a_limit():
         check_files(leader, files)
 
 
-@test
-def a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage():
-    need_full_run("a member that copies the store")
+@pytest.mark.full("a member that copies the store")
+def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage():
     files = {}
     with small_cluster(count=1) as (server, _, cluster):
         leader = cluster.writer()
@@ -261,9 +257,8 @@ def a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage():
         check_files(leader, files)
 
 
-@test
-def a_member_that_is_elected_far_behind_does_not_download_the_store():
-    need_full_run("a member that is far behind")
+@pytest.mark.full("a member that is far behind")
+def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
     files = {}
     with small_cluster() as (server, _, cluster):
         old, (behind, level) = cluster.writer(), cluster.followers()
@@ -282,9 +277,8 @@ def a_member_that_is_elected_far_behind_does_not_download_the_store():
         check_files(behind, files)
 
 
-@test
-def snapshots_collection_scrub_and_backup_work_on_evicted_data():
-    need_full_run("a collection of evicted data")
+@pytest.mark.full("a collection of evicted data")
+def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
     kept, garbage = {}, {}
     with small_cluster("bucket_keep=1s") as (server, store, cluster), temporary_dir() as top:
         old = cluster.writer()
@@ -313,6 +307,3 @@ def snapshots_collection_scrub_and_backup_work_on_evicted_data():
             check_files(mnt / "snap/before", kept)
         old.mount.umount()
         protofs("fsck", old.store, "--cloud", "--deep", env=store.env)
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """The subcommands of `protofs cluster`: arguments, messages and the life cycle of join tokens."""
 import pty
 import select
@@ -35,8 +34,7 @@ def founded():
         yield store
 
 
-@test
-def every_action_has_help():
+def test_every_action_has_help():
     for action in ("create", "invite", "join", "wait", "status", "promote", "remove", "move", "rotate", "renew"):
         check_in(f"Usage: protofs cluster {action}", protofs("cluster", action, "--help").out, "help")
         cluster(action, ok=2, says=["missing"])
@@ -44,8 +42,7 @@ def every_action_has_help():
     cluster("frobnicate", ok=2, says=["frobnicate"])
 
 
-@test
-def a_store_with_data_becomes_the_first_member():
+def test_a_store_with_data_becomes_the_first_member():
     with Store("--node", "7", "--block-size", "64K") as store:
         pointer = put(store, b"before")
         with store.mount():
@@ -58,8 +55,7 @@ def a_store_with_data_becomes_the_first_member():
             check_eq(status(store)["writer"], 7, "the writer, by the store's name")
 
 
-@test
-def what_is_no_member_says_so():
+def test_what_is_no_member_says_so():
     with Store() as store, temporary_dir() as base:
         for args in (["status", store], ["invite", store], ["wait", store], ["promote", store], ["remove", store, "2"]):
             cluster(*args, ok=1, says=["not a member", "cluster create"])
@@ -73,8 +69,7 @@ def what_is_no_member_says_so():
         check_eq(sorted(os.listdir(base)), ["full"], "what the refused ones have left")
 
 
-@test
-def the_address_of_a_member_that_is_alone_can_change():
+def test_the_address_of_a_member_that_is_alone_can_change():
     port = free_port()
     with founded() as store, socket.create_server(("127.0.0.1", port)) as taken:
         before = read_text(store / "cluster/member.conf")
@@ -87,8 +82,7 @@ def the_address_of_a_member_that_is_alone_can_change():
             check_eq(status(mnt)["members"][0]["address"], f"127.0.0.1:{port}", "the address in the list")
 
 
-@test
-def its_files_are_the_owners_alone():
+def test_its_files_are_the_owners_alone():
     with founded() as store:
         check_eq(stat.S_IMODE(os.stat(store / "cluster").st_mode), 0o700, "the directory")
         for name in os.listdir(store / "cluster"):
@@ -100,8 +94,7 @@ def all_vote(where, count):
     return len(members) == count and all(m["votes"] and m["level"] for m in members)
 
 
-@test
-def a_word_makes_one_member():
+def test_a_word_makes_one_member():
     with founded() as store, store.mount() as mnt, Store(init=False) as two, Store(init=False) as three:
         write(mnt / "file", b"hello", sync=True)
         word = invite(mnt)
@@ -127,8 +120,7 @@ def a_word_makes_one_member():
             cluster("status", second, ok=1, says=["was removed"])
 
 
-@test
-def one_command_joins_mounts_and_fills():
+def test_one_command_joins_mounts_and_fills():
     content = random_bytes(30 * MIB)
     with founded() as store, store.mount() as mnt, temporary_dir() as base:
         write(mnt / "file", content, sync=True)
@@ -147,8 +139,7 @@ def one_command_joins_mounts_and_fills():
         cluster("wait", mnt)
 
 
-@test
-def a_join_that_is_refused_removes_only_the_mountpoint_that_it_has_made():
+def test_a_join_that_is_refused_removes_only_the_mountpoint_that_it_has_made():
     with founded() as store, store.mount() as mnt, temporary_dir() as base:
         wrong = invite(mnt)[:-32] + "00" * 16
         os.mkdir(f"{base}/mine")
@@ -168,8 +159,7 @@ def read_until(terminal, pattern):
     wait_for(shows, f"the terminal shows {pattern}")
 
 
-@test
-def a_terminal_shows_how_a_member_fills_while_the_writer_works():
+def test_a_terminal_shows_how_a_member_fills_while_the_writer_works():
     with Cluster(1, network=True) as members, contextlib.ExitStack() as stack:
         writer = members.writer()
         write(writer / "file", random_bytes(MIB) * 128, sync=True)
@@ -189,8 +179,7 @@ def a_terminal_shows_how_a_member_fills_while_the_writer_works():
         check(all_vote(writer, 2), "the new member does not vote")
 
 
-@test
-def a_word_is_not_seen_in_the_list_of_processes():
+def test_a_word_is_not_seen_in_the_list_of_processes():
     """The other end accepts, and says nothing: the command waits meanwhile."""
     with temporary_dir() as base, contextlib.closing(socket.socket()) as silent:
         silent.bind(("127.0.0.1", 0))
@@ -207,8 +196,7 @@ def a_word_is_not_seen_in_the_list_of_processes():
             check(b"abab" not in seen, f"the word is in {seen!r}")
 
 
-@test
-def words_that_cannot_be_used():
+def test_words_that_cannot_be_used():
     with founded() as store, temporary_dir() as base:
         with store.mount() as mnt:
             word = invite(mnt)
@@ -223,8 +211,7 @@ def words_that_cannot_be_used():
         check_eq(os.listdir(base), ["x"], "what is there")
 
 
-@test
-def status_shows_the_version_of_each_member_that_answers():
+def test_status_shows_the_version_of_each_member_that_answers():
     version = protofs("version").out.split()[1]
     with Cluster() as members:
         asker, away = members.followers()
@@ -241,8 +228,7 @@ def nobody_writes(where):
     return text if "Nobody can write" in text else None
 
 
-@test
-def one_that_is_left_goes_on():
+def test_one_that_is_left_goes_on():
     with founded() as store, Store(init=False) as two:
         with store.mount() as mnt:
             write(mnt / "file", b"hello", sync=True)
@@ -262,6 +248,3 @@ def one_that_is_left_goes_on():
             check_eq(read(left / "file"), b"hello", "the file")
             write(left / "more", b"x", sync=True)
             check_eq([m["node"] for m in status(left)["members"]], [2], "the members")
-
-
-main()

@@ -1,10 +1,18 @@
-#!/usr/bin/python3
 """The Dockerfile's example and the compose files, in namespaces or with the engine that COMPOSE names: see lib/containers.py."""
+import pytest
+
 from containers import *
+from mount_namespace import own_mounts
 
 MEMBERS = ["a", "b", "c"]
 APPS = [f"app-{member}" for member in MEMBERS]
 MNT = "/srv/data"
+
+
+@pytest.fixture(scope="module")
+def private_mounts():
+    if not COMPOSE:  # a real engine's mounts would not reach a private namespace
+        own_mounts()
 
 
 def until(condition, what):
@@ -94,8 +102,7 @@ def restart(compose, database, ids):
         check_output(compose.logs(member), member)
 
 
-@test
-def the_example_of_the_dockerfile_works():
+def test_the_example_of_the_dockerfile_works():
     header = read_text(f"{DOCKER}/Dockerfile").replace("\\\n#", "")
     commands = [shlex.split(line) for line in re.findall(r"^#   docker (.*)", header, re.MULTILINE)]
     check_eq([command[0] for command in commands], ["build", "run", "run", "exec", "stop"], "the example")
@@ -107,8 +114,7 @@ def the_example_of_the_dockerfile_works():
         engine.docker(*commands[4])
 
 
-@test
-def a_member_that_waits_takes_no_write_and_stops_at_once():
+def test_a_member_that_waits_takes_no_write_and_stops_at_once():
     with project("compose.plain.yaml") as compose:
         compose.up("a")
         until(lambda: "waits to join" in compose.logs("a"), "a waits for its peers")
@@ -119,14 +125,12 @@ def a_member_that_waits_takes_no_write_and_stops_at_once():
             check_eq(compose.stop("a"), 0, "the exit code")
 
 
-@test
-def the_plain_file_keeps_every_commit():
+def test_the_plain_file_keeps_every_commit():
     with project("compose.plain.yaml") as compose:
         restart(compose, *survive_faults(compose))
 
 
-@test
-def the_file_with_etcd_and_s3_keeps_every_commit():
+def test_the_file_with_etcd_and_s3_keeps_every_commit():
     with project("compose.yaml") as compose:
         database, ids = survive_faults(compose)
         check_eq(compose.stop("s3"), 0, "the exit code of s3")
@@ -136,6 +140,3 @@ def the_file_with_etcd_and_s3_keeps_every_commit():
         leader, _ = wait_whole(compose)
         check_in("https://etcd:2379", compose.exec(leader, "protofs", "cluster", "coordinator", MNT).out, "the coordinator")
         compose.exec(leader, "protofs", "flush", MNT)
-
-
-main(private_mounts=not COMPOSE)  # a real engine's mounts would not reach a private namespace

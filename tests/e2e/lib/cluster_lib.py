@@ -1,9 +1,7 @@
 """Clusters on loopback for tests: stores in one directory, a daemon for each, ports of the system's choice."""
-import functools
 import itertools
 import select
 import socket
-from unittest import mock
 
 from etcd_server import Etcd
 from lib import *
@@ -18,19 +16,6 @@ def free_port():
     found.bind(("127.0.0.1", 0))
     _reserved.append(found)
     return found.getsockname()[1]
-
-
-def with_both_coordinators(function):
-    """In place of @test: the full run repeats the case as NAME_with_etcd, in which every Cluster uses etcd."""
-    @functools.wraps(function)
-    def with_etcd():
-        need_full_run("etcd")
-        with mock.patch.dict(os.environ, COORDINATOR="etcd"):
-            function()
-    with_etcd.__name__ += "_with_etcd"
-    test(function)
-    test(with_etcd)
-    return function
 
 
 class Network:

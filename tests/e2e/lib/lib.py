@@ -1,22 +1,7 @@
 """
 What the end-to-end tests share: stores, mounts, daemons, frames, pointers and assertions.
 
-A test script looks like this:
-
-    #!/usr/bin/python3
-    \"\"\"What is tested.\"\"\"
-    from lib import *
-
-    @test
-    def a_root_is_there_after_kill9():
-        with Store() as store, store.mount() as mnt:
-            ...
-            check_eq(got, want, "the bytes of the atom")
-
-    main()
-
-It runs with PROTOFS=<binary> in the environment; exit code 0, 1, or 77 after a line "SKIP: reason".
-Arguments name the tests to run (all by default); -l lists them. Every other knob is in README.md.
+The torture parts and some scripts use this library too, so it does not import pytest. README.md shows how to write a case.
 
 Rules that this file keeps for all tests: nothing stays mounted, only processes that a test started are
 killed (by pid), a daemon whose output holds a sanitizer report or a broken invariant fails the test, and no
@@ -43,17 +28,16 @@ import time
 import traceback
 import uuid
 from collections import namedtuple
+from unittest import SkipTest as Skip  # pytest reports it as a skip
 
 import deferred
-from mount_namespace import own_mounts
 
 try:
     import msgpack
 except ImportError:
     # A python3 from elsewhere (pyenv, a venv) does not see Debian's packages.
-    if sys.executable == "/usr/bin/python3" or not os.path.exists("/usr/bin/python3"):
-        print("SKIP: python3-msgpack is not installed")
-        sys.exit(77)
+    if sys.executable == "/usr/bin/python3" or not os.path.exists("/usr/bin/python3") or "pytest" in sys.modules:
+        raise
     os.execv("/usr/bin/python3", ["/usr/bin/python3", "-B", *sys.argv])
 
 sys.stdout.reconfigure(line_buffering=True)
@@ -93,8 +77,9 @@ class Failure(AssertionError):
     pass
 
 
-class Skip(Exception):
-    pass
+def __tracebackhide__(raised):
+    """pytest reports a failed check at the line of its caller."""
+    return raised is not None and raised.errisinstance(Failure)
 
 
 def skip(reason):
@@ -232,7 +217,7 @@ def need(*programs):
 def is_root():
     """For a case that checks more as root. After an ordinary user's run, `./dev test --rest` repeats it."""
     if os.geteuid() != 0:
-        deferred.add(_running)
+        deferred.add(os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0])
     return os.geteuid() == 0
 
 
@@ -844,107 +829,48 @@ def is_read_only(mnt):
     return any(key.split(".")[-1] == "read_only" and value is True for key, value in flat(stats(mnt)))
 
 
-# ---- The runner ----------------------------------------------------------------------------------
+# ---- Cleanup ---------------------------------------------------------------------------------------
 
-_tests = []
-_running = None  # the name of the current case
-
-
-def test(function):
-    _tests.append(function)
-    return function
-
+suite_cleanup = contextlib.ExitStack()  # stops what the cases of a suite share
+atexit.register(suite_cleanup.close)
 
 TIMEOUT = float(os.environ.get("TEST_TIMEOUT") or 1700)  # below ctest's limit: the watchdog explains a hang
 
 
-def _watchdog(seconds):
+def watchdog(seconds, out=sys.stderr):
     """Unblocks a hung test: once the daemon is dead its mount returns ENOTCONN, so the test fails with a traceback."""
 
     def bite():
-        sys.stderr.write(f"\nwatchdog: not done after {seconds:g} s; the threads are at:\n")
+        out.write(f"\nwatchdog: not done after {seconds:g} s; the threads are at:\n")
         for ident, stack in sys._current_frames().items():
-            sys.stderr.write(f"-- thread {ident}\n{''.join(traceback.format_stack(stack))}")
+            out.write(f"-- thread {ident}\n{''.join(traceback.format_stack(stack))}")
         for mount in list(_mounts):
             if mount.daemon is not None:
-                sys.stderr.write(f"-- {mount.tail()}\n")
+                out.write(f"-- {mount.tail()}\n")
                 with contextlib.suppress(OSError, Failure):
                     os.kill(mount.daemon.pid, signal.SIGABRT)
         time.sleep(20)
-        sys.stderr.write("watchdog: still not done, giving up\n")
-        _clean_up()
+        out.write("watchdog: still not done, giving up\n")
+        clean_up()
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)  # pytest then reports the failures so far
+        time.sleep(20)
         os._exit(1)
 
     timer = threading.Timer(seconds, bite)
     timer.daemon = True
     timer.start()
+    return timer
 
 
-def _clean_up():
+def clean_up():
     for mount in list(_mounts):
         with contextlib.suppress(Exception):
             mount.abandon()
+    suite_cleanup.close()
 
 
 def guard(seconds):
     """However this script ends, and at the latest after SECONDS, no mount and no daemon of it stays."""
-    atexit.register(_clean_up)
+    atexit.register(clean_up)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    _watchdog(seconds)
-
-
-def main(timeout=None, private_mounts=True):
-    """Runs the tests of this script and exits. TIMEOUT is in seconds, for all of them."""
-    global _running
-    if PROTOFS is None or not os.access(PROTOFS, os.X_OK):
-        print("PROTOFS is not set or not a program: run with PROTOFS=<binary>")
-        sys.exit(2)
-    wanted = sys.argv[1:] or deferred.cases()
-    if wanted == ["-l"]:
-        print("\n".join(t.__name__ for t in _tests))
-        sys.exit(0)
-    unknown = set(wanted) - {t.__name__ for t in _tests}
-    if unknown:
-        print(f"no such test: {', '.join(sorted(unknown))}")
-        sys.exit(2)
-    helper = have("fusermount3")
-    if os.geteuid() != 0 and helper and not os.stat(helper).st_mode & stat.S_ISUID:
-        print(f"SKIP: {helper} lacks the setuid bit, so only root can mount")
-        sys.exit(77)
-    print(f"seed {SEED} (SEED={SEED} repeats it)")
-    if private_mounts:
-        own_mounts()
-    guard(max(TIMEOUT, timeout or 0))
-
-    failed = skipped = 0
-    chosen = [t for t in _tests if not wanted or t.__name__ in wanted]
-    for function in chosen:
-        # Each test has its own random numbers, so that one alone repeats what it did among all.
-        rng.seed(f"{SEED} {function.__name__}")
-        start = time.monotonic()
-        _running = function.__name__
-        name = function.__name__.replace("_", " ")
-        try:
-            function()
-        except Skip as reason:
-            skipped += 1
-            deferred.add(_running)
-            print(f"SKIP: {name}: {reason}")
-        except Exception as error:
-            failed += 1
-            print(f"FAIL  {name} ({time.monotonic() - start:.1f} s)")
-            if isinstance(error, Failure):
-                trace = traceback.extract_tb(error.__traceback__)
-                spots = [f"{os.path.basename(f.filename)}:{f.lineno}" for f in trace
-                         if os.path.basename(f.filename) != "lib.py"]
-                print(f"  at {' < '.join(reversed(spots))}\n  {error}")
-                for note in getattr(error, "__notes__", ()):
-                    print(f"  {note}")
-            else:
-                print(traceback.format_exc())
-        else:
-            print(f"ok    {name} ({time.monotonic() - start:.1f} s)")
-    if failed:
-        print(f"{failed} of {len(chosen)} failed (SEED={SEED})")
-        sys.exit(1)
-    sys.exit(77 if skipped == len(chosen) else 0)
+    watchdog(seconds)

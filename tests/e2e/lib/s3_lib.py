@@ -1,5 +1,4 @@
 """Fixtures for S3 tests: shared servers, and a driver for protofs's S3 client."""
-import atexit
 import contextlib
 import json
 import os
@@ -10,7 +9,7 @@ import threading
 
 import s3_servers
 from lib import (MIB, PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need, need_full_run, random_bytes,
-                 remove_tree, skip, temporary)
+                 remove_tree, skip, suite_cleanup, temporary)
 from s3_fault_server import FaultServer
 
 S3_PROBE = os.environ.get("S3_PROBE")
@@ -29,14 +28,14 @@ def need_server(kind):
 
 
 def shared(kind):
-    """The server of this kind that all tests of this process use."""
+    """The server of this kind that all cases of this suite use."""
     if kind not in _servers:
         server = need_server(kind)
         try:
             _servers[kind] = server.start()
         except s3_servers.ServerFailed as error:
             fail(str(error))
-        atexit.register(server.stop)
+        suite_cleanup.callback(lambda: _servers.pop(kind).stop())
     return _servers[kind]
 
 

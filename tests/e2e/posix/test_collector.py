@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Garbage collection in a mount: at rest, of segments from a backup or a bucket, and of data that only the bucket has."""
 import random
 import re
@@ -17,8 +16,7 @@ def stored(mnt):
     return sum(os.path.getsize(mnt / f"wal/{name}") for name in segments_in(mnt / "wal"))
 
 
-@test
-def an_idle_mount_collects_garbage():
+def test_an_idle_mount_collects_garbage():
     with Store() as store, store.mount() as mnt:
         write(mnt / "stays", kept := random_bytes(MIB), sync=True)
         write(mnt / "goes", bytes(50 * MIB), sync=True)
@@ -27,8 +25,7 @@ def an_idle_mount_collects_garbage():
         check_eq(read(mnt / "stays"), kept, "the file that stays")
 
 
-@test
-def restored_segments_are_collected_but_not_those_of_clients():
+def test_restored_segments_are_collected_but_not_those_of_clients():
     client = "01900000-0000-7000-8000-000000000001"  # ordered by time, like the UUIDs of the tree
     with Store() as store, Store(init=False) as other:
         with store.mount() as mnt:
@@ -46,8 +43,7 @@ def restored_segments_are_collected_but_not_those_of_clients():
             check_eq(read(mnt / "stays"), kept, "the file that stays")
 
 
-@test
-def inherited_segments_are_collected_and_downloaded_once():
+def test_inherited_segments_are_collected_and_downloaded_once():
     """The pages lie in random order, and the cache holds a fraction of them."""
     data = random_bytes(4 * MIB)
     with temporary_dir() as bucket, Store("--cloud", f"file://{bucket}", "--block-size", "64K") as store:
@@ -69,6 +65,3 @@ def inherited_segments_are_collected_and_downloaded_once():
                 mnt.remount()
                 check(stored(mnt) < 5 * MIB, "the deleted file still takes space")
                 check_eq(read(mnt / "stays"), data, "the file that stays")
-
-
-main()

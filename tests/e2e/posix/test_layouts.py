@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Where a mount shows its views, when it lists them, who may enter them, and that a plain copy is a backup."""
+import pytest
+
 from lib import *
 from protobase_lib import Clients, names
 
@@ -25,8 +26,7 @@ def mount_of(path):
     return store.mount()
 
 
-@test
-def views_are_listed_as_soon_as_they_hold_data():
+def test_views_are_listed_as_soon_as_they_hold_data():
     for add in (lambda mnt: put(mnt, b"atom"), lambda mnt: write(mnt / "space/notes", b""),
                 lambda mnt: append(mnt / f"space/{new_uuid()}", frame(b"atom"))):
         with Store() as store, store.mount() as mnt:
@@ -39,8 +39,7 @@ def views_are_listed_as_soon_as_they_hold_data():
                 mnt.remount()
 
 
-@test
-def a_plain_copy_is_restored():
+def test_a_plain_copy_is_restored():
     need("rsync")
     for layout in ("standard", "files"):
         with Store("--layout", layout) as store, store.mount() as mnt:
@@ -58,8 +57,7 @@ def a_plain_copy_is_restored():
             run(["chmod", "-R", "u+w", f"{store.base}/cp", f"{store.base}/rsync"])
 
 
-@test
-def a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
+def test_a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
     with Store() as store, store.mount() as mnt:
         older, copy = put(mnt, b"older"), f"{store.base}/copy"
         publish(mnt, older)
@@ -74,8 +72,7 @@ def a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
         check_in(str(older), protofs("root", f"{store.base}/new", "show").out, "the root")
 
 
-@test
-def the_standard_layout_has_all_views_below_one_name_too():
+def test_the_standard_layout_has_all_views_below_one_name_too():
     with Store() as store, store.mount() as mnt:
         check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views")
         for name in RESERVED:
@@ -84,10 +81,9 @@ def the_standard_layout_has_all_views_below_one_name_too():
         check_errno(errno.EBUSY, "rename", os.rename, mnt / ".protofs", mnt / "other")
 
 
-@test
-def a_file_that_an_earlier_version_named_protofs_keeps_its_name():
+@pytest.mark.root("to change the archive's top directory, which root owns")
+def test_a_file_that_an_earlier_version_named_protofs_keeps_its_name():
     """The archive is a backup by the previous release, after `echo mine > MNT/.protofs`."""
-    need_root("to change the archive's top directory, which root owns")
     with temporary_dir() as base:
         run(["tar", "-C", base, "-xf", f"{CHECKOUT}/tests/e2e/posix/own-protofs-file.tar.xz"])
         refused("restore", "--layout", "files", f"{base}/backup", f"{base}/store", says=["--layout standard"])
@@ -99,8 +95,7 @@ def a_file_that_an_earlier_version_named_protofs_keeps_its_name():
             check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views, once the name is free")
 
 
-@test
-def the_files_layout_survives_backup_clone_and_take_over():
+def test_the_files_layout_survives_backup_clone_and_take_over():
     with temporary_dir() as base, Store("--layout", "files", "--cloud", f"file://{base}/bucket") as store:
         with store.mount() as mnt:
             fill_home(mnt)
@@ -119,8 +114,7 @@ def the_files_layout_survives_backup_clone_and_take_over():
         check_eq(os.listdir(f"{base}/clone/cloud_page_cache"), ["server_server-1"], "the cache of a named server")
 
 
-@test
-def restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
+def test_restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
     with Store("--layout", "files") as store, store.mount() as mnt:
         fill_home(mnt)
         copy, new = f"{store.base}/segments", f"{store.base}/new"
@@ -131,8 +125,7 @@ def restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
             check_home(restored)
 
 
-@test
-def followers_have_the_layout_of_their_cluster():
+def test_followers_have_the_layout_of_their_cluster():
     with temporary_dir() as base:
         protofs("cluster", "create", "--layout", "files", f"{base}/first")
         refused("cluster", "create", "--layout", "standard", f"{base}/first", code=2, says=["other layout"])
@@ -146,8 +139,7 @@ def followers_have_the_layout_of_their_cluster():
                 check_home(follower)
 
 
-@test
-def the_python_package_finds_the_views_of_the_files_layout():
+def test_the_python_package_finds_the_views_of_the_files_layout():
     with Store("--layout", "files") as store, store.mount() as mnt:
         fill_home(mnt)
         Clients(store, mnt)
@@ -156,8 +148,7 @@ def the_python_package_finds_the_views_of_the_files_layout():
         check_eq(os.listdir(mnt / "space"), ["below"], "the user's space/")
 
 
-@test
-def snapshots_keep_the_files_of_space():
+def test_snapshots_keep_the_files_of_space():
     with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"")
         os.mkdir(mnt / "snap/before")
@@ -177,9 +168,8 @@ def open_views(mnt):
             if run(["ls", name], ok=None, cwd=mnt, user=65534, group=65534, extra_groups=[]).code == 0]
 
 
-@test
-def the_owner_closes_views_to_other_users():
-    need_root("to act as another user")
+@pytest.mark.root("to act as another user")
+def test_the_owner_closes_views_to_other_users():
     with Store() as store:
         with store.mount("allow_other,private_views") as mnt:
             check_eq(open_views(mnt), [], "with private_views")
@@ -193,6 +183,3 @@ def the_owner_closes_views_to_other_users():
             mnt.remount()
             check_eq(open_views(mnt), ["roots"], "after a crash")
         store.fsck()
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Snapshots, .ctl/sync and a clean stop include pages dirtied through shared mappings."""
 import mmap
 
@@ -20,8 +19,7 @@ def dirty_mapping(path):
         close_dead(fd)
 
 
-@test
-def a_snapshot_includes_mapped_pages():
+def test_a_snapshot_includes_mapped_pages():
     with Store() as store, store.mount() as mnt, dirty_mapping(mnt / "f") as pages:
         os.mkdir(mnt / "snap/first")
         pages[:5] = b"again"
@@ -30,8 +28,7 @@ def a_snapshot_includes_mapped_pages():
         check_eq(read(mnt / "snap/second/f"), b"again" + DATA[5:], "the second snapshot")
 
 
-@test
-def control_files_make_mapped_pages_durable():
+def test_control_files_make_mapped_pages_durable():
     with temporary_dir() as cloud, Store("--cloud", f"file://{cloud}") as store, store.mount() as mnt:
         for name, command in (("sync", b"1"), ("sync", b"disk"), ("flush", b"1")):
             with dirty_mapping(mnt / "f"):
@@ -41,8 +38,7 @@ def control_files_make_mapped_pages_durable():
             check_eq(read(mnt / "f"), DATA, f"after {command} to .ctl/{name}")
 
 
-@test
-def a_clean_stop_keeps_mapped_pages():
+def test_a_clean_stop_keeps_mapped_pages():
     with Store() as store, store.mount() as mnt:
         with dirty_mapping(mnt / "f"):
             mnt.terminate()
@@ -50,8 +46,7 @@ def a_clean_stop_keeps_mapped_pages():
         check_eq(read(mnt / "f"), DATA, "the file")
 
 
-@test
-def writeback_does_not_overwrite_a_later_mtime():
+def test_writeback_does_not_overwrite_a_later_mtime():
     with Store() as store, store.mount() as mnt:
         with dirty_mapping(mnt / "f"):
             os.utime(mnt / "f", (5, 7))
@@ -59,8 +54,7 @@ def writeback_does_not_overwrite_a_later_mtime():
         check_eq((os.stat(mnt / "f").st_mtime, read(mnt / "f")), (7, DATA), "the file")
 
 
-@test
-def a_handled_signal_does_not_fail_a_command():
+def test_a_handled_signal_does_not_fail_a_command():
     libc = ctypes.CDLL(None)  # os.write() would retry after EINTR
     with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sync", "wb") as control:
         signal.signal(signal.SIGALRM, lambda *_: None)
@@ -72,8 +66,7 @@ def a_handled_signal_does_not_fail_a_command():
             check_eq(written, 1, "the result of write(2)")
 
 
-@test
-def a_handled_sigint_cancels_a_command():
+def test_a_handled_sigint_cancels_a_command():
     """An interactive shell handles SIGINT, and Ctrl-C must still end its `echo 1 > .ctl/flush`."""
     program = ("import ctypes, signal; signal.signal(signal.SIGINT, lambda *_: None); print(flush=True); input();"
                "print(ctypes.CDLL(None).write(2, b'1', 1))")
@@ -94,6 +87,3 @@ def a_handled_sigint_cancels_a_command():
 
     with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sweep", "wb") as control:
         wait_for(is_cancelled, "EINTR")
-
-
-main()

@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Listings, inode numbers, file handles and attributes identify files as a local filesystem does."""
+import pytest
+
 from lib import *
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -25,8 +26,7 @@ def handle_of(path):
     return handle.raw
 
 
-@test
-def overlapping_listings_lose_no_name():
+def test_overlapping_listings_lose_no_name():
     with Store() as store, store.mount() as mnt:
         names = [f"{i:0200}" for i in range(650)]
         for name in names[:600]:
@@ -42,8 +42,7 @@ def overlapping_listings_lose_no_name():
                 check_eq(len({entry.name for entry in (head, *late)}), len(names), "names in the later listing")
 
 
-@test
-def inode_numbers_are_small_distinct_and_stable():
+def test_inode_numbers_are_small_distinct_and_stable():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"{}", "json")
         publish(mnt, pointer)
@@ -62,8 +61,7 @@ def inode_numbers_are_small_distinct_and_stable():
         check_eq({name: os.lstat(mnt / name).st_ino for name in reversed(names)}, before, "after a remount")
 
 
-@test
-def listings_report_the_inode_numbers_of_stat():
+def test_listings_report_the_inode_numbers_of_stat():
     with Store() as store, store.mount() as mnt:
         segment = put(mnt, b"x").segment
         os.makedirs(mnt / "a/b/c")
@@ -74,8 +72,7 @@ def listings_report_the_inode_numbers_of_stat():
             check_eq(listed, {name: os.lstat(mnt / f"{directory}/{name}").st_ino for name in listed}, directory)
 
 
-@test
-def file_handles_in_snapshots_survive_a_remount():
+def test_file_handles_in_snapshots_survive_a_remount():
     with Store() as store, store.mount() as mnt:
         for name in "st":
             write(mnt / "f", name.encode())
@@ -85,9 +82,8 @@ def file_handles_in_snapshots_survive_a_remount():
         check_eq({name: handle_of(mnt / f"snap/{name}/f") for name in "ts"}, before, "the handles")
 
 
-@test
-def a_snapshot_opens_by_handle_before_any_lookup():
-    need_root("to open a file by its handle")
+@pytest.mark.root("to open a file by its handle")
+def test_a_snapshot_opens_by_handle_before_any_lookup():
     with Store() as store, store.mount() as mnt:
         os.makedirs(mnt / "a/b")
         write(mnt / "a/b/f", b"x")
@@ -103,8 +99,7 @@ def a_snapshot_opens_by_handle_before_any_lookup():
             os.close(fd)
 
 
-@test
-def the_handle_of_a_file_lost_in_a_crash_is_not_reused():
+def test_the_handle_of_a_file_lost_in_a_crash_is_not_reused():
     with Store() as store, store.mount("flush_interval=1m") as mnt:
         write(mnt / "synced", b"", sync=True)
         os.mknod(mnt / "lost")
@@ -115,8 +110,7 @@ def the_handle_of_a_file_lost_in_a_crash_is_not_reused():
         check(handle_of(mnt / "other") != handle, "another file has the handle")
 
 
-@test
-def a_resolved_path_outlives_a_rename_over_it():
+def test_a_resolved_path_outlives_a_rename_over_it():
     """O_PATH stops where a racing open(2) can be overtaken: after the lookup, and before the daemon sees an open."""
     with Store() as store, store.mount() as mnt:
         for name in ("old", "new"):
@@ -131,8 +125,7 @@ def a_resolved_path_outlives_a_rename_over_it():
         os.close(link)
 
 
-@test
-def files_have_birth_times():
+def test_files_have_birth_times():
     has_statx = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 6)
     with Store() as store, store.mount() as mnt:
         os.mknod(mnt / "f")
@@ -143,9 +136,8 @@ def files_have_birth_times():
         check_eq(run(["stat", "-c", "%W %X %Y %s", mnt / "f"]).out, f"{born if has_statx else 0} 5 7 3\n", "statx")
 
 
-@test
-def trusted_attributes_are_listed_to_root_only():
-    need_root("to set trusted attributes")
+@pytest.mark.root("to set trusted attributes")
+def test_trusted_attributes_are_listed_to_root_only():
     with Store() as store, store.mount("allow_other") as mnt, open(mnt / "f", "w") as file:
         names = ["trusted.a", "trusted.b", "user.a", "user.b"]
         for name in names:
@@ -156,6 +148,3 @@ def trusted_attributes_are_listed_to_root_only():
             check_eq(sorted(os.listxattr(file.fileno())), names[2:], "for a user")
         finally:
             os.seteuid(0)
-
-
-main()

@@ -1,6 +1,7 @@
-#!/usr/bin/python3
 """What ordinary programs do to a mount: backup tools take all of it, signals come, logs are rotated."""
 import pty
+
+import pytest
 
 from lib import *
 
@@ -30,8 +31,7 @@ BACKUPS = {
 }
 
 
-@test
-def backup_tools_take_and_return_all():
+def test_backup_tools_take_and_return_all():
     need("rsync", "zip", "unzip")
     # Access time updates, like an unsynced auxiliary file, would make the tree's log grow while a tool reads it.
     with Store() as store, store.mount("flush_interval=10m", "noatime") as mnt, temporary_dir() as d:
@@ -78,16 +78,14 @@ SIGNALLED = """if True:
 """
 
 
-@test
-def a_signal_that_is_handled_interrupts_no_call():
+def test_a_signal_that_is_handled_interrupts_no_call():
     """A timer, a profiler, Go's runtime: SQLite takes EINTR from fsync for a failure of the disk."""
     with Store() as store, store.mount() as mnt:
         calls, failed = run([sys.executable, "-c", SIGNALLED, mnt / "space", mnt / "atoms/in"]).out.split(" ", 1)
         check_eq(failed.strip(), "{}", f"what failed of {calls} calls")
 
 
-@test
-def a_log_may_be_renamed():
+def test_a_log_may_be_renamed():
     """logrotate renames it, and removes it later: the next line begins a new one."""
     with Store() as store:
         os.mkdir(f"{store.base}/mnt")
@@ -102,8 +100,7 @@ def a_log_may_be_renamed():
             protofs("umount", f"{store.base}/mnt")
 
 
-@test
-def a_mount_says_what_it_hides():
+def test_a_mount_says_what_it_hides():
     """Programs that ran while nothing was mounted have written into the bare directory."""
     with Store() as store:
         mnt, log = f"{store.base}/mnt", f"{store.base}/log"
@@ -119,8 +116,7 @@ def a_mount_says_what_it_hides():
         check_eq(len(os.listdir(mnt)), 4, "files that are there again")
 
 
-@test
-def a_terminal_gets_a_hint_where_files_go():
+def test_a_terminal_gets_a_hint_where_files_go():
     with Store() as store:
         mnt = f"{store.base}/mnt"
         os.mkdir(mnt)
@@ -139,8 +135,7 @@ def a_terminal_gets_a_hint_where_files_go():
             os.close(theirs)
 
 
-@test
-def a_directorys_time_tells_of_what_is_new():
+def test_a_directorys_time_tells_of_what_is_new():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -168,8 +163,7 @@ def a_directorys_time_tells_of_what_is_new():
                 check(os.stat(mnt / directory).st_mtime_ns <= done, f"the time of {directory} is that of the question")
 
 
-@test
-def files_may_be_older_than_1970():
+def test_files_may_be_older_than_1970():
     old = -300_000_000 * 10**9 + 123_456_789
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         write(f"{tmp}/scan", b"x")
@@ -182,8 +176,7 @@ def files_may_be_older_than_1970():
         check_eq(os.stat(mnt / "space/scan").st_mtime_ns, old, "the time after a remount")
 
 
-@test
-def df_shows_the_disk_below():
+def test_df_shows_the_disk_below():
     with Store() as store:
         for options in ((), ("ro",)):
             with store.mount(*options) as mnt:
@@ -211,10 +204,9 @@ def open_handle(mnt, handle):
     return fd
 
 
-@test
-def file_handles_outlive_the_daemon():
+def test_file_handles_outlive_the_daemon():
     if os.geteuid() != 0:
-        skip("only root may open a file by its handle")
+        pytest.skip("only root may open a file by its handle")
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"an atom")
         publish(mnt, pointer)
@@ -235,6 +227,3 @@ def file_handles_outlive_the_daemon():
             if not os.path.isdir(mnt / name):
                 check_eq(os.read(fd, 1 << 20), read(mnt / name), f"{name} by its handle")
             os.close(fd)
-
-
-main()

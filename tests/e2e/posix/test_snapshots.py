@@ -1,12 +1,10 @@
-#!/usr/bin/python3
 """snap/: a snapshot preserves the files until it is removed."""
 import shutil
 
 from lib import *
 
 
-@test
-def files_come_back():
+def test_files_come_back():
     with Store() as store, store.mount() as mnt:
         os.makedirs(mnt / "photos/2025")
         old = {"notes.txt": b"first\n", "photos/2025/a": random_bytes(3 * MIB), "photos/b": random_bytes(5000)}
@@ -35,8 +33,7 @@ def files_come_back():
         check(read(mnt / "photos/2025/a") == old["photos/2025/a"], "a deleted directory is back")
 
 
-@test
-def they_are_read_only_and_go():
+def test_they_are_read_only_and_go():
     with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"x")
         os.mkdir(mnt / "snap/one")
@@ -49,6 +46,3 @@ def they_are_read_only_and_go():
         check_eq(os.listdir(mnt / "snap"), [], "snap/ after rmdir")
         check_errno(errno.ENOENT, "rmdir once more", os.rmdir, mnt / "snap/one")
         check_errno(errno.ENOENT, "what was in it", read, mnt / "snap/one/file")
-
-
-main()

@@ -1,10 +1,8 @@
-#!/usr/bin/python3
 """The order and the range of timestamps."""
 from lib import *
 
 
-@test
-def a_later_write_is_never_older_than_a_touch():
+def test_a_later_write_is_never_older_than_a_touch():
     with Store() as store, store.mount() as mnt:
         write(mnt / "stamp", b"")
         for _ in range(100):
@@ -13,8 +11,7 @@ def a_later_write_is_never_older_than_a_touch():
             check(os.stat(mnt / "out").st_mtime_ns >= os.stat(mnt / "stamp").st_mtime_ns, "the order of mtimes")
 
 
-@test
-def times_out_of_range_are_clamped():
+def test_times_out_of_range_are_clamped():
     with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"x")
         os.utime(mnt / "file", (-2**40, 2**40))
@@ -22,6 +19,3 @@ def times_out_of_range_are_clamped():
         attr = os.stat(mnt / "file")
         check_eq((attr.st_atime_ns, attr.st_mtime_ns), (-2**63, 2**63 - 1), "the nearest times that can be stored")
         check_eq(read(mnt / "file"), b"x", "a read, which computes the age of the access time")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """The tools that people have, over every view, with real files: JSON, MessagePack, text and binaries.
 
 SIZE_MB=N sets how much is put in (300).
@@ -6,6 +5,8 @@ SIZE_MB=N sets how much is put in (300).
 import hashlib
 import itertools
 import mmap
+
+import pytest
 
 from lib import *
 
@@ -72,18 +73,9 @@ def sha(path):
 class Filled:
     """A mount with real input in it, made once for all tests of this file."""
 
-    instance = None
-
-    def __init__(self):
-        self.stack = contextlib.ExitStack()
-        self.store = self.stack.enter_context(Store())
-        self.mnt = self.stack.enter_context(self.store.mount())
-        try:
-            self.fill()
-        except BaseException as error:
-            error.add_note(self.mnt.tail())
-            self.stack.__exit__(*sys.exc_info())
-            raise
+    def __init__(self, store, mnt):
+        self.store, self.mnt = store, mnt
+        self.fill()
 
     def fill(self):
         mnt, base = self.mnt, self.store.base
@@ -109,18 +101,14 @@ class Filled:
             publish(mnt, pointer)
         write(mnt / "space/space.config", b"[space]\n", sync=True)
 
-    @classmethod
-    def get(cls):
-        if cls.instance is None:
-            cls.instance = False
-            cls.instance = cls()
-        check(cls.instance, "the mount could not be filled (see the first failure)")
-        return cls.instance
+
+@pytest.fixture(scope="module", name="it")
+def filled_mount():
+    with Store() as store, store.mount() as mnt:
+        yield Filled(store, mnt)
 
 
-@test
-def cat_cmp_and_hashes():
-    it = Filled.get()
+def test_cat_cmp_and_hashes(it):
     for path, pointer in list(zip(it.files, it.pointers))[::7]:
         run(["cmp", path, it.mnt / f"atoms/{pointer}"])
     for path, pointer in list(zip(it.files, it.pointers))[::31]:
@@ -129,10 +117,8 @@ def cat_cmp_and_hashes():
         check_eq(protofs("cat", it.mnt, str(pointer), text=False).out, read(path), f"protofs cat of {path}")
 
 
-@test
-def jq():
+def test_jq(it):
     need("jq")
-    it = Filled.get()
     for pointers, what in ((it.json, "JSON"), (it.msgpack, "MessagePack")):
         for n in range(0, len(pointers), 23):
             out = run(["jq", "-r", ".Package, .number", it.mnt / f"atoms/{pointers[n]}.json"]).out.split("\n")
@@ -143,9 +129,7 @@ def jq():
     run(["jq", ".", it.mnt / ".ctl/stats.json", it.mnt / "roots/1", it.mnt / "roots/current"])
 
 
-@test
-def find_and_ls():
-    it = Filled.get()
+def test_find_and_ls(it):
     out = run(["find", it.mnt, "-not", "-type", "d"])
     check_eq(out.err, "", "what find complains about")
     paths = out.out.split("\n")
@@ -159,10 +143,8 @@ def find_and_ls():
     check_eq(out.err, "", "what ls -lR complains about")
 
 
-@test
-def every_file_of_every_view():
+def test_every_file_of_every_view(it):
     """What stat says, what read gives and what readdir lists agree; everything can be read to its end."""
-    it = Filled.get()
     counted = {}
     walks = [os.walk(it.mnt / view, onerror=lambda e: fail(f"walk: {e}")) for view in VIEWS]
     for folder, folders, names in itertools.chain(*walks):
@@ -181,9 +163,7 @@ def every_file_of_every_view():
     print(f"      read to the end: {counted}")
 
 
-@test
-def copies_by_cp_and_diff():
-    it = Filled.get()
+def test_copies_by_cp_and_diff(it):
     with temporary_dir() as out:
         run(["cp", "-r", it.mnt / f"atoms/{it.foreign}", f"{out}/atoms"])
         run(["diff", "-r", it.mnt / f"atoms/{it.foreign}", f"{out}/atoms"])
@@ -195,10 +175,8 @@ def copies_by_cp_and_diff():
         check_eq(Pointer.of_json(read(f"{out}/root")), it.json[4], "the root copied by cp -L")
 
 
-@test
-def rsync_twice():
+def test_rsync_twice(it):
     need("rsync")
-    it = Filled.get()
     with temporary_dir() as out:
         run(["rsync", "-a", "--exclude=/in", it.mnt.path + "/wal/", f"{out}/"])
         for name in os.listdir(it.mnt / "wal"):
@@ -208,9 +186,7 @@ def rsync_twice():
         check_eq([line for line in again.split("\n") if line.startswith(">f")], [], "files that rsync sends again")
 
 
-@test
-def tar_and_back():
-    it = Filled.get()
+def test_tar_and_back(it):
     with temporary_dir() as out:
         out_text = shell(f"set -o pipefail; tar -C {it.mnt} --exclude=in -cf - wal roots | tar -C {out} -xf -")
         check(not re.search("shrank|changed|Cannot", out_text.err), f"tar says: {out_text.err}")
@@ -221,17 +197,13 @@ def tar_and_back():
         check_eq(read(f"{out}/roots/3"), read(it.mnt / "roots/3"), "a root in the archive")
 
 
-@test
-def grep_r():
-    it = Filled.get()
+def test_grep_r(it):
     needle = it.documents[11]["Package"]
     out = run(["grep", "-rlF", f'"Package": "{needle}"', it.mnt / f"atoms/{it.json[11].segment}"]).out
     check_in(it.mnt / f"atoms/{it.json[11]}", out.split(), "what grep -r finds")
 
 
-@test
-def dd_in_odd_pieces():
-    it = Filled.get()
+def test_dd_in_odd_pieces(it):
     path = it.mnt / f"wal/{it.foreign}"
     for size, skip_blocks, count in ((1, 12345, 100), (777, 33, 50), (4096, 3, 20), (1 << 20, 0, 3), (65536, 1, 2)):
         out = run(["dd", f"if={path}", f"bs={size}", f"skip={skip_blocks}", f"count={count}", "status=none"], text=False).out
@@ -243,19 +215,15 @@ def dd_in_odd_pieces():
              hashlib.sha256(it.foreign_data).hexdigest(), "dd with O_DIRECT")
 
 
-@test
-def git_hash_object():
+def test_git_hash_object(it):
     need("git")
-    it = Filled.get()
     pairs = list(zip(it.files, it.pointers))[::11]
     of_files = run(["git", "hash-object", "--no-filters", *[f for f, _ in pairs]]).out
     of_atoms = run(["git", "hash-object", "--no-filters", *[it.mnt / f"atoms/{p}" for _, p in pairs]]).out
     check_eq(of_atoms, of_files, "git hash-object over atoms")
 
 
-@test
-def python_maps_and_seeks():
-    it = Filled.get()
+def test_python_maps_and_seeks(it):
     with open(it.mnt / f"wal/{it.foreign}", "rb") as file:
         with mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE, mmap.PROT_READ) as view:
             check_eq(view[1000:5000], it.foreign_data[1000:5000], "a private mapping of a segment")
@@ -273,9 +241,7 @@ def python_maps_and_seeks():
         check_eq(read(f"{out}/x"), it.foreign_data, "shutil.copyfile")
 
 
-@test
-def sums_are_what_they_say():
-    it = Filled.get()
+def test_sums_are_what_they_say(it):
     for name in os.listdir(it.mnt / "wal"):
         if not name.endswith(".sum"):
             continue
@@ -288,9 +254,7 @@ def sums_are_what_they_say():
         check_eq(at, len(data), f"bytes that {name} covers")
 
 
-@test
-def extended_attributes():
-    it = Filled.get()
+def test_extended_attributes(it):
     path = it.mnt / f"atoms/{it.json[2]}"
 
     def get(path, name):
@@ -307,9 +271,7 @@ def extended_attributes():
     check_errno((errno.EPERM, errno.EROFS, errno.ENOTSUP), "setxattr", os.setxattr, path, "user.other", b"2")
 
 
-@test
-def the_same_after_kill9_and_a_clean_stop():
-    it = Filled.get()
+def test_the_same_after_kill9_and_a_clean_stop(it):
     for how in ("kill -9", "a clean stop"):
         it.mnt.kill9() if how == "kill -9" else it.mnt.umount()
         it.mnt.start()
@@ -320,8 +282,8 @@ def the_same_after_kill9_and_a_clean_stop():
         for name in os.listdir(cat):
             if name.endswith(".sum"):
                 check(read(f"{cat}/{name}"), f"{name} is empty after {how}")
-    for function in (every_file_of_every_view, rsync_twice, sums_are_what_they_say):
-        function()  # sealed parts are read through other code than open ones
+    for function in (test_every_file_of_every_view, test_rsync_twice, test_sums_are_what_they_say):
+        function(it)  # sealed parts are read through other code than open ones
     peak = it.mnt.daemon.memory()[1]
     print(f"      the daemon's memory never exceeded {peak >> 20} MiB")
     if not re.search("asan|tsan", PROTOFS):
@@ -331,12 +293,9 @@ def the_same_after_kill9_and_a_clean_stop():
         shell(f"cat {it.store.dir}/segments/{name}/* > /dev/null")
     check_eq(b"".join(read(p) for p in it.store.parts(it.foreign)), it.foreign_data, "cat segments/<uuid>/*")
     it.store.fsck("--deep")
-    it.stack.close()
-    Filled.instance = None
 
 
-@test
-def cp_and_rsync_into_atoms_in():
+def test_cp_and_rsync_into_atoms_in():
     with Store() as store, store.mount() as mnt:
         files = real_files(8 * MIB)[0][:60]
         with temporary_dir() as source:
@@ -349,11 +308,9 @@ def cp_and_rsync_into_atoms_in():
         store.fsck("--deep")
 
 
-@test
-def root_copies_files_of_others():
+@pytest.mark.root("to own nothing of it")
+def test_root_copies_files_of_others():
     """Owners are not preserved, and no tool fails because of that; modes and times are preserved."""
-    if os.geteuid() != 0:
-        skip("needs root to own nothing of it")
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         source = f"{tmp}/docs"
         os.mkdir(source)
@@ -375,7 +332,3 @@ def root_copies_files_of_others():
                 os.unlink(mnt / f"{directory}/doc.txt")
         os.chmod(mnt / "space", 0o700)  # as tools do with what they have copied; it changes nothing
         check_eq(stat.filemode(os.stat(mnt / "space").st_mode), "drwxr-xr-x", "the mode of space/")
-
-
-atexit.register(lambda: Filled.instance and Filled.instance.stack.close())
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Files and directories in the mount's top directory: what any program does with them, and what is there after a crash."""
 import contextlib
 import ctypes
@@ -8,6 +7,8 @@ import mmap
 import shutil
 import sqlite3
 from pathlib import Path
+
+import pytest
 
 from lib import *
 
@@ -26,8 +27,7 @@ def snapshot(top):
     return found
 
 
-@test
-def the_first_thing_that_people_do():
+def test_the_first_thing_that_people_do():
     with Store() as store, store.mount() as mnt:
         check_eq(os.listdir(mnt), [], "an empty mount")
         shell(f"echo hi > {mnt}/hello.txt && mkdir {mnt}/photos && cat {mnt}/hello.txt")
@@ -43,8 +43,7 @@ def the_first_thing_that_people_do():
         check_eq(os.listdir(mnt), [], "after rm -r *")
 
 
-@test
-def a_tree_copied_in_and_out():
+def test_a_tree_copied_in_and_out():
     """Modes, owners, times, links, attributes and holes survive cp -a, tar and a remount."""
     with Store() as store, store.mount() as mnt, temporary_dir() as name:
         there = Path(name)
@@ -90,11 +89,9 @@ def acl(owner, group, mask, other, users):
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
 
 
-@test
-def acls_are_obeyed_and_copied():
+@pytest.mark.root("to act as other users")
+def test_acls_are_obeyed_and_copied():
     """Also by names that are hard links, and after a remount."""
-    if os.geteuid() != 0:
-        skip("needs root to act as other users")
 
     def acls(top):
         return {os.path.relpath(path, top): [try_getxattr(path, f"system.posix_acl_{kind}") for kind in ("access", "default")]
@@ -139,8 +136,7 @@ def try_getxattr(path, name):
     return None
 
 
-@test
-def access_times():
+def test_access_times():
     """As Linux keeps them by default: the first read after a change counts, and one in a day."""
     old = 10**18
 
@@ -186,8 +182,7 @@ def access_times():
             check_look("a remount with atime", mnt / "file", read)
 
 
-@test
-def what_programs_ask_for():
+def test_what_programs_ask_for():
     with Store() as store, store.mount() as mnt:
         path = mnt / "file"
         write(path, b"0123456789")
@@ -217,10 +212,9 @@ def what_programs_ask_for():
         shutil.rmtree(mnt / "full")
 
 
-@test
-def changing_a_programs_bytes_clears_its_set_id_bits():
+def test_changing_a_programs_bytes_clears_its_set_id_bits():
     if os.geteuid() != 0:
-        skip("only root can be another user")
+        pytest.skip("only root can be another user")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         path = mnt / "program"
@@ -233,8 +227,7 @@ def changing_a_programs_bytes_clears_its_set_id_bits():
                 check_eq(run(["stat", "-c", "%a", path]).out, "%o\n" % (mode & 0o777), f"the mode after {command[0]}")
 
 
-@test
-def what_few_programs_ask_for():
+def test_what_few_programs_ask_for():
     """Files without a name, whiteouts, and copies that take no space."""
     libc = ctypes.CDLL(None, use_errno=True)
     with Store() as store, store.mount() as mnt:
@@ -264,8 +257,7 @@ def what_few_programs_ask_for():
         check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 250, "five copies take no space")
 
 
-@test
-def what_is_removed_stays_while_it_is_used():
+def test_what_is_removed_stays_while_it_is_used():
     """The kernel opens pipes by itself, and a working directory is not open at all."""
     with Store() as store:
         with store.mount() as mnt:
@@ -295,10 +287,8 @@ def what_is_removed_stays_while_it_is_used():
         store.fsck("--deep")
 
 
-@test
-def an_overlay_on_a_mount():
-    if os.geteuid() != 0:
-        skip("needs root to mount")
+@pytest.mark.root("to mount")
+def test_an_overlay_on_a_mount():
     with Store() as store, store.mount() as mnt:
         for name in ("low", "up", "work", "merged"):
             os.mkdir(mnt / name)
@@ -306,7 +296,7 @@ def an_overlay_on_a_mount():
         write(mnt / "low/gone", b"low")
         options = f"lowerdir={mnt}/low,upperdir={mnt}/up,workdir={mnt}/work"
         if run(["mount", "-t", "overlay", "overlay", "-o", options, mnt / "merged"], ok=None).code != 0:
-            skip("there is no overlayfs here")
+            pytest.skip("there is no overlayfs here")
         try:
             append(mnt / "merged/file", b" and up")
             os.rename(mnt / "merged/file", mnt / "merged/renamed")
@@ -318,8 +308,7 @@ def an_overlay_on_a_mount():
         check_eq(read(mnt / "low/file"), b"low", "the lower file")
 
 
-@test
-def a_database_survives_kill_9():
+def test_a_database_survives_kill_9():
     """SQLite, whose commits are fsyncs: all that it acknowledged is there, whatever is killed when."""
     with Store() as store, store.mount() as mnt:
         for round_ in range(4):
@@ -339,8 +328,7 @@ def a_database_survives_kill_9():
                          ((round_ + 1) * 25, round_ * 25 + 24), "its rows")
 
 
-@test
-def renamed_into_place():
+def test_renamed_into_place():
     """After a crash a file has its old contents or its new ones, never none."""
     with Store() as store, store.mount() as mnt:
         write(mnt / "conf", b"old" * 1000, sync=True)
@@ -353,8 +341,7 @@ def renamed_into_place():
             check(found in [b"old" * 1000] + [b"%d" % i * 1000 for i in range(n + 1)], f"contents: {short(found)}")
 
 
-@test
-def deleted_files_give_their_space_back():
+def test_deleted_files_give_their_space_back():
     """Space is freed soon after the last deletion, even if a restart came in between."""
     def kept():
         with contextlib.suppress(FileNotFoundError):
@@ -400,8 +387,7 @@ def copy_in_and_look(target, mnt, order):
     return found
 
 
-@test
-def files_of_a_backup_appear_while_it_is_copied_in():
+def test_files_of_a_backup_appear_while_it_is_copied_in():
     with Store() as store:
         want = files_with_a_past(store, f"{store.base}/wal")
         for order in (sorted, lambda names: sorted(names, reverse=True)):
@@ -413,8 +399,7 @@ def files_of_a_backup_appear_while_it_is_copied_in():
                 check_eq((read(mnt / "text"), read(mnt / "large0")), (b"round 2, and more", want[0]["large0"]), "later")
 
 
-@test
-def a_store_with_files_takes_only_the_small_files_of_a_backup():
+def test_a_store_with_files_takes_only_the_small_files_of_a_backup():
     with Store() as store, Store() as other, other.mount() as mnt:
         _, small = files_with_a_past(store, f"{store.base}/wal")
         write(mnt / "own", b"own")
@@ -427,11 +412,9 @@ def a_store_with_files_takes_only_the_small_files_of_a_backup():
         check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want[1], "after kill -9")
 
 
-@test
-def a_full_disk():
+@pytest.mark.root("to mount a small disk")
+def test_a_full_disk():
     """ENOSPC comes before bytes are accepted, nothing is lost, and removing files frees space."""
-    if os.geteuid() != 0:
-        skip("needs root to mount a small disk")
     with temporary_dir() as disk:
         run(["mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", disk])
         try:
@@ -473,8 +456,7 @@ def flip(store, wanted):
     fail("the bytes are nowhere in the store")
 
 
-@test
-def damage_has_the_name_of_a_file():
+def test_damage_has_the_name_of_a_file():
     """The others stay readable."""
     with Store() as store, store.mount() as mnt:
         os.makedirs(mnt / "photos/2025")
@@ -505,8 +487,7 @@ def write_and_crash(store, name, content):
         mnt.start()
 
 
-@test
-def fsck_tells_of_a_log_that_lacks_a_piece():
+def test_fsck_tells_of_a_log_that_lacks_a_piece():
     with Store() as store:
         for name in "abc":
             write_and_crash(store, name, b"x")
@@ -518,8 +499,7 @@ def fsck_tells_of_a_log_that_lacks_a_piece():
         check_in("the metadata log", protofs("scrub", store, ok=1).err, "what scrub says")
 
 
-@test
-def a_repair_says_when_files_go_back():
+def test_a_repair_says_when_files_go_back():
     with Store() as store:
         for content in (b"old", b"new"):
             write_and_crash(store, "file", content)
@@ -529,8 +509,7 @@ def a_repair_says_when_files_go_back():
             check_eq(read(mnt / "file"), b"old", "the file")
 
 
-@test
-def a_damaged_head_does_not_hide_all_files():
+def test_a_damaged_head_does_not_hide_all_files():
     for damaged, shown in enumerate(("", "a", "ab")):
         with Store() as store:
             for name in "abc":
@@ -566,8 +545,7 @@ def rot(path, offset):
         file.write(b"rot rot")
 
 
-@test
-def rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
+def test_rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
     with Store() as store:
         files = {f"f{n}": random_bytes(MIB) for n in range(8)}
         with store.mount() as mnt:
@@ -591,8 +569,7 @@ def rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
         store.fsck("--deep")
 
 
-@test
-def scrub_names_a_file_at_the_end_of_a_segment():
+def test_scrub_names_a_file_at_the_end_of_a_segment():
     with Store() as store:
         with store.mount() as mnt:
             write(mnt / "short", random_bytes(MIB // 2), sync=True)
@@ -614,8 +591,7 @@ def files_in(mnt):
     return {name: content(name) for name in os.listdir(mnt)}
 
 
-@test
-def rot_in_the_log_of_an_unmounted_store_takes_no_name():
+def test_rot_in_the_log_of_an_unmounted_store_takes_no_name():
     with Store() as store:
         with store.mount() as mnt:
             write(mnt / "small", b"its bytes are in the log")
@@ -626,8 +602,7 @@ def rot_in_the_log_of_an_unmounted_store_takes_no_name():
             write(mnt / "more", b"more", sync=True)
 
 
-@test
-def an_unmount_makes_a_checkpoint_only_of_the_only_copy_that_has_changed():
+def test_an_unmount_makes_a_checkpoint_only_of_the_only_copy_that_has_changed():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "file", b"x")
@@ -637,8 +612,7 @@ def an_unmount_makes_a_checkpoint_only_of_the_only_copy_that_has_changed():
         check_eq(len(store.segments()), 1, "segments after a mount that has changed nothing")
 
 
-@test
-def a_repair_that_accepts_the_loss_makes_the_files_writable_again():
+def test_a_repair_that_accepts_the_loss_makes_the_files_writable_again():
     for damaged, shown in enumerate(("", "a", "ab")):
         with Store() as store, temporary_dir() as there:
             for name in "abc":
@@ -662,8 +636,7 @@ def a_repair_that_accepts_the_loss_makes_the_files_writable_again():
                     check_eq(errors_text(mnt), "", "its errors")
 
 
-@test
-def an_accepted_loss_reaches_the_cloud():
+def test_an_accepted_loss_reaches_the_cloud():
     with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
         with store.mount() as mnt:
             write(mnt / "a", b"a")
@@ -701,8 +674,7 @@ def copies_of(store, lost=None):
         return shown
 
 
-@test
-def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
+def test_checks_name_the_files_whose_bytes_a_repair_has_cut_off():
     named = "bytes of a file are lost: 'cut'"
     for small in b"", b"its bytes keep the first segment of the log":
         with Store() as store:
@@ -736,8 +708,7 @@ def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
             check_eq(copies_of(store), [(files, "")] * 2, "the copies after garbage collection")
 
 
-@test
-def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
+def test_fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
     """The disk fails from each of the last reads on, in which fsck reopens the store and scans the files."""
     need("strace")
     with Store() as store:
@@ -762,8 +733,7 @@ def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
         check_in("cannot check whether files have lost bytes: Input/output error", said, "what it says")
 
 
-@test
-def umount_with_flush_waits_for_garbage_collection():
+def test_umount_with_flush_waits_for_garbage_collection():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "stays", b"x")
@@ -774,8 +744,7 @@ def umount_with_flush_waits_for_garbage_collection():
         check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 60, "the garbage collection that was due has not run")
 
 
-@test
-def the_cloud_and_a_backup_have_them():
+def test_the_cloud_and_a_backup_have_them():
     with Store() as store, temporary_dir() as name:
         there = Path(name)
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
@@ -800,6 +769,3 @@ def the_cloud_and_a_backup_have_them():
                     write(mnt / "more", b"x")
                     mnt.remount()
                     check_eq(sorted(os.listdir(mnt)), ["hello.txt", "later", "more", "tests"], "the files afterwards")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """What fsync has acknowledged is there when the daemon is killed at once; only what is durable leaves the machine."""
 from lib import *
 
@@ -6,8 +5,7 @@ from lib import *
 PATIENT = "flush_interval=60s"
 
 
-@test
-def fsync_of_a_segment_is_durable_at_once():
+def test_fsync_of_a_segment_is_durable_at_once():
     with Store() as store, store.mount(PATIENT) as mnt:
         name, data = new_uuid(), frame(random_bytes(5000))
         append(mnt / f"space/{name}", data, sync=True)
@@ -16,8 +14,7 @@ def fsync_of_a_segment_is_durable_at_once():
         check_eq(read(mnt / f"space/{name}"), data, "what was synced before the kill -9")
 
 
-@test
-def fsync_of_a_small_file_is_durable_at_once():
+def test_fsync_of_a_small_file_is_durable_at_once():
     with Store() as store, store.mount(PATIENT) as mnt:
         write(mnt / "space/note", b"synced", sync=True)
         mnt.kill9()
@@ -34,8 +31,7 @@ def sync(path):
         os.close(fd)
 
 
-@test
-def fsync_reaches_what_is_shown_elsewhere():
+def test_fsync_reaches_what_is_shown_elsewhere():
     """An fsync on any path that shows the same bytes makes them durable, regardless of who wrote them."""
     with Store() as store, store.mount(PATIENT) as mnt:
         for way in ("wal/{}", "wal/{}.sum", "atoms/{}/0", "atoms/{}/0.json", "atoms/{}/0.frame", "atoms/{}", "roots",
@@ -49,8 +45,7 @@ def fsync_reaches_what_is_shown_elsewhere():
             check_eq(read(mnt / f"wal/{name}"), frame(b"{}", JSON), f"what {way or 'MNT'} was synced for")
 
 
-@test
-def fsync_of_a_new_atom_by_its_name():
+def test_fsync_of_a_new_atom_by_its_name():
     with Store() as store, store.mount(PATIENT) as mnt:
         write(mnt / "atoms/in/z", b"synced")
         target = os.readlink(mnt / "atoms/in/z").removeprefix("../")
@@ -61,8 +56,7 @@ def fsync_of_a_new_atom_by_its_name():
         check_eq(read(mnt / f"atoms/{target}"), b"synced", "what was synced before the kill -9")
 
 
-@test
-def only_durable_bytes_leave_the_machine():
+def test_only_durable_bytes_leave_the_machine():
     with Store(init=False) as store:
         bucket = os.path.join(store.base, "bucket")
         protofs("init", store.dir, "--cloud", f"file://{bucket}", "--upload-interval", "100ms")
@@ -73,6 +67,3 @@ def only_durable_bytes_leave_the_machine():
             wait_for(lambda: os.path.exists(f"{bucket}/wal/{synced}"), "the segment that was synced in the bucket")
             time.sleep(0.5)  # several rounds
             check(not os.path.exists(f"{bucket}/wal/{pending}"), "bytes that are not durable are in the bucket")
-
-
-main()

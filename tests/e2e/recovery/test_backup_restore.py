@@ -1,5 +1,6 @@
-#!/usr/bin/python3
 """Backup by copying files while a client writes, and restore by copying them into a fresh mount."""
+import pytest
+
 from lib import *
 from backup_lib import backup_root, check_restored, copy_in, segments_in
 import protodb_client as pdb
@@ -62,8 +63,7 @@ def restore_and_check(target, order="sums first", options=()):
         return chain
 
 
-@test
-def cp_while_a_client_writes():
+def test_cp_while_a_client_writes():
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
         write(mnt / "space/notes.txt", b"small files are in a segment too\n", sync=True)
@@ -76,8 +76,7 @@ def cp_while_a_client_writes():
         print(f"      {len(chain)} commits restored of {len(pdb.acknowledged(log))} that the client made")
 
 
-@test
-def small_files_come_back():
+def test_small_files_come_back():
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
         write(mnt / "space/notes.txt", b"small files are in a segment too\n", sync=True)
@@ -90,8 +89,7 @@ def small_files_come_back():
                 check_eq(read(again / "space/notes.txt"), b"small files are in a segment too\n", "the auxiliary file")
 
 
-@test
-def rsync_append_is_incremental():
+def test_rsync_append_is_incremental():
     need("rsync")
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
@@ -108,8 +106,7 @@ def rsync_append_is_incremental():
         print(f"      commits in the backups: {lengths}")
 
 
-@test
-def rsync_into_wal_in():
+def test_rsync_into_wal_in():
     need("rsync")
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
@@ -123,8 +120,7 @@ def rsync_into_wal_in():
             check_restored(target, again)
 
 
-@test
-def damage_in_the_copy_is_detected():
+def test_damage_in_the_copy_is_detected():
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
         name = new_uuid()
@@ -150,8 +146,7 @@ def damage_in_the_copy_is_detected():
                 check_eq(read(again / f"wal/{name}"), data, "the good copy")
 
 
-@test
-def a_torn_end_of_the_copy_is_kept():
+def test_a_torn_end_of_the_copy_is_kept():
     """A copy that is shorter or longer than its .sum file is imported with the bytes that the checksums verify."""
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
@@ -171,8 +166,7 @@ def a_torn_end_of_the_copy_is_kept():
                 check_eq(read(again / f"wal/{name}"), data[:cut], f"the copy that was cut at {cut}")
 
 
-@test
-def without_sums_it_enters_when_accepted():
+def test_without_sums_it_enters_when_accepted():
     with Store() as store, store.mount() as mnt:
         name, data = new_uuid(), b"".join(frame(random_bytes(1000)) for _ in range(30))
         write(mnt / f"wal/in/{name}", data)
@@ -187,8 +181,7 @@ def without_sums_it_enters_when_accepted():
         check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment after kill -9")
 
 
-@test
-def backup_and_restore_subcommands():
+def test_backup_and_restore_subcommands():
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
         with writing_client(mnt, log):
@@ -213,8 +206,7 @@ def backup_and_restore_subcommands():
                 check_eq(pdb.walk(restored / "space"), final, "the chain of the offline backup")
 
 
-@test
-def what_was_copied_in_just_before_is_in_the_backup():
+def test_what_was_copied_in_just_before_is_in_the_backup():
     """cp does not sync: the data becomes durable a moment later, and the backup waits for it."""
     with Store() as store, store.mount() as mnt:
         data, target = frame(rng.randbytes(700_000)), f"{store.base}/backup"
@@ -233,11 +225,9 @@ def what_was_copied_in_just_before_is_in_the_backup():
         check_eq(read(f"{store.base}/backup/wal/{name}"), data, "the segment that would be on the disk in an hour")
 
 
-@test
-def another_users_backup_includes_uncommitted_bytes():
+@pytest.mark.root("to become another user")
+def test_another_users_backup_includes_uncommitted_bytes():
     """By another user, who cannot write to .ctl/sync: listing wal/ commits, so nothing is left out."""
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
     with Store() as store, store.mount("flush_interval=1h,allow_other") as mnt:
         os.chmod(store.base, 0o755)
         os.mkdir(f"{store.base}/theirs")
@@ -257,8 +247,7 @@ def restored_small_file(target, name):
             return read(again / f"space/{name}")
 
 
-@test
-def an_auxiliary_file_that_is_still_open():
+def test_an_auxiliary_file_that_is_still_open():
     """The writer has neither closed nor synced the file, but readers see its content, so the backup must have it."""
     with Store() as store, store.mount("flush_interval=1h") as mnt, open(mnt / "space/ledger", "ab", buffering=0) as ledger:
         os.fsync(ledger.fileno())
@@ -275,8 +264,7 @@ def take_back(store, mnt, snapshot):
     mnt.start()
 
 
-@test
-def what_a_store_was_taken_back_from_is_not_restored():
+def test_what_a_store_was_taken_back_from_is_not_restored():
     with Store() as store, store.mount() as mnt:
         target, half, snapshot = (f"{store.base}/{name}" for name in ("backup", "half", "snapshot"))
         write(mnt / "space/config", b"first")
@@ -307,8 +295,7 @@ def what_a_store_was_taken_back_from_is_not_restored():
         check_eq(restored_small_file(half, "config"), b"bad 4", "the auxiliary file in the older backup")
 
 
-@test
-def a_root_in_a_backup_is_not_replaced_by_none():
+def test_a_root_in_a_backup_is_not_replaced_by_none():
     with Store() as store, store.mount() as mnt:
         target, snapshot = f"{store.base}/backup", f"{store.base}/snapshot"
         mnt.umount()
@@ -323,8 +310,7 @@ def a_root_in_a_backup_is_not_replaced_by_none():
         check_eq(restored_segment(target, pointer.segment), b"wanted", "what the backup leads to")
 
 
-@test
-def a_backup_with_older_sums_keeps_the_older_root():
+def test_a_backup_with_older_sums_keeps_the_older_root():
     """All opens of a .sum file share the text of the first open, which may not cover the bytes that the newest root needs."""
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
@@ -342,8 +328,7 @@ def a_backup_with_older_sums_keeps_the_older_root():
         check_eq(Pointer.of_json(read(f"{target}/roots/current")), second, "the root in the next backup")
 
 
-@test
-def restore_refuses_a_damaged_backup():
+def test_restore_refuses_a_damaged_backup():
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
         name = new_uuid()
@@ -359,8 +344,7 @@ def restore_refuses_a_damaged_backup():
             check_in(name, done.err + done.out, "the message names the segment")
 
 
-@test
-def restore_misses_a_segment():
+def test_restore_misses_a_segment():
     """The root needs one segment; a client's atoms are in another, whose loss only its .sum reveals."""
     with Store() as store:
         target, kept, gone = f"{store.base}/backup", put(store, b"kept"), put(store, b"gone")
@@ -384,8 +368,7 @@ def restored_segment(target, name):
         return protofs("cat", other.dir, f"{name}/0", text=False).out
 
 
-@test
-def sums_that_were_edited_or_shortened():
+def test_sums_that_were_edited_or_shortened():
     """Each gives the whole segment or a refusal that names its .sum, never a store without it."""
     with Store() as store:
         with store.mount() as mnt:
@@ -411,8 +394,7 @@ def sums_that_were_edited_or_shortened():
         check_in(name, protofs("restore", f"{store.base}/backup", f"{store.base}/last", ok=1).err, "without the segment")
 
 
-@test
-def a_backup_that_fails_still_is_the_older_one():
+def test_a_backup_that_fails_still_is_the_older_one():
     """The store's disk has lost what the older copy holds: that copy may be the only one."""
     with Store() as store:
         target, name, payload = f"{store.base}/backup", new_uuid(), random_bytes(500_000)
@@ -438,8 +420,7 @@ def documented_recipe(store, mnt):
     return steps
 
 
-@test
-def the_documented_recipe_while_segments_grow():
+def test_the_documented_recipe_while_segments_grow():
     need("rsync")
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
@@ -459,12 +440,10 @@ def the_documented_recipe_while_segments_grow():
             check_eq(len(parse_frames(got)[0]), frames, "frames that were there before the last step")
 
 
-@test
-def the_documented_recipe_for_an_ordinary_user():
+@pytest.mark.root("to become another user")
+def test_the_documented_recipe_for_an_ordinary_user():
     """Runs twice, because the first run creates files that the user may not write. The store has no root yet."""
     need("rsync")
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
     with Store() as store, store.mount("allow_other") as mnt:
         steps = documented_recipe(store, mnt)
         os.chmod(store.base, 0o755)
@@ -480,8 +459,7 @@ def the_documented_recipe_for_an_ordinary_user():
                     check_eq(read(again / f"wal/{name}"), read(mnt / f"wal/{name}"), "the segment")
 
 
-@test
-def ordinary_files_come_back_by_copy():
+def test_ordinary_files_come_back_by_copy():
     """As docs/guide/backups.md says: at the next mount of a store that has none of its own."""
     need("rsync")
     with Store() as store, store.mount() as mnt:
@@ -552,8 +530,7 @@ def stopped_backup(where, target, large):
     check_eq(code, 0, "exit code of backup")
 
 
-@test
-def small_files_that_move_during_a_backup():
+def test_small_files_that_move_during_a_backup():
     """Their segment is replaced by another while the backup is at a large one, which was listed before it."""
     with Store() as store, store.mount() as mnt:
         target, large = f"{store.base}/backup", new_uuid()
@@ -572,8 +549,7 @@ def small_files_that_move_during_a_backup():
                 check_eq(read(again / "space/quiet"), b"written once", "the file whose segment went")
 
 
-@test
-def an_interrupted_backup_still_is_the_older_one():
+def test_an_interrupted_backup_still_is_the_older_one():
     """Its machine dies, too: there will be no other."""
     with Store() as store, store.mount() as mnt:
         target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
@@ -596,8 +572,7 @@ def an_interrupted_backup_still_is_the_older_one():
                 check_eq(Pointer.of_json(protofs("root", other.dir, "show", "--json").out), Pointer(name, 0), "its root")
 
 
-@test
-def a_first_backup_that_was_never_finished():
+def test_a_first_backup_that_was_never_finished():
     """It has no root, like the backup of a store without one; only its being unfinished distinguishes the two."""
     with Store() as store, store.mount() as mnt:
         target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
@@ -615,8 +590,7 @@ def a_first_backup_that_was_never_finished():
         check_eq(restored_segment(target, name), b"kept", "the finished backup of a store without a root")
 
 
-@test
-def what_an_interrupted_backup_leaves_does_no_harm():
+def test_what_an_interrupted_backup_leaves_does_no_harm():
     """A part of a segment, without its .sum; the store no longer has that segment."""
     with Store() as store, store.mount("noprotect") as mnt:
         target, name, gone = f"{store.base}/backup", new_uuid(), new_uuid()
@@ -632,8 +606,7 @@ def what_an_interrupted_backup_leaves_does_no_harm():
         check_eq(restored_segment(target, name), b"kept", "the segment that is left")
 
 
-@test
-def a_segment_that_is_removed_while_it_is_read():
+def test_a_segment_that_is_removed_while_it_is_read():
     """By a backup, and by scrub: nothing is wrong with the others."""
     with Store() as store, store.mount("noprotect") as mnt:
         target, name, first, second = f"{store.base}/backup", new_uuid(), new_uuid(), new_uuid()
@@ -657,8 +630,7 @@ def a_segment_that_is_removed_while_it_is_read():
         check(found["bytes"] >= len(content), "scrub could not finish the segment that its listing had pinned")
 
 
-@test
-def one_backup_at_a_time():
+def test_one_backup_at_a_time():
     """Two would remove each other's segments, and the one that ends last has the older root."""
     with Store() as store, store.mount() as mnt:
         target, large = f"{store.base}/backup", new_uuid()
@@ -671,8 +643,7 @@ def one_backup_at_a_time():
         check_eq(json.loads(read(f"{target}/roots/current"))["seq"], 2, "the root in the backup")
 
 
-@test
-def a_segment_that_the_store_knows_is_damaged():
+def test_a_segment_that_the_store_knows_is_damaged():
     """Recovery has truncated the segment at the damage: the rest is readable, but incomplete."""
     with Store() as store, store.mount() as mnt:
         target, fresh, name, other = f"{store.base}/backup", f"{store.base}/fresh", new_uuid(), new_uuid()
@@ -706,8 +677,7 @@ def a_segment_that_the_store_knows_is_damaged():
         mnt.umount(code=None)
 
 
-@test
-def a_backup_is_for_its_owner():
+def test_a_backup_is_for_its_owner():
     """As the store is, whatever the umask says, and also in a directory that was there."""
     with Store() as store:
         protofs("root", store, "set", str(put(store, b"secret")))
@@ -719,8 +689,7 @@ def a_backup_is_for_its_owner():
                 check_eq(oct(mode), oct(0o700), f"mode of {name}{folder}")
 
 
-@test
-def a_directory_holds_one_store():
+def test_a_directory_holds_one_store():
     """Another store's root would replace the one that leads to everything in the backup."""
     with Store() as store, Store() as other:
         target = f"{store.base}/backup"
@@ -744,8 +713,7 @@ def a_directory_holds_one_store():
             check_eq(len(segments_in(f"{target}/wal")), 2, "segments in the continued backup")
 
 
-@test
-def a_directory_holds_one_store_also_without_a_root():
+def test_a_directory_holds_one_store_also_without_a_root():
     with Store() as store, Store() as other, store.mount() as mnt, other.mount() as mnt2:
         target = f"{store.base}/backup"
         for where in (mnt, mnt2):
@@ -755,10 +723,8 @@ def a_directory_holds_one_store_also_without_a_root():
         check_eq(segments_in(f"{target}/wal"), segments_in(mnt / "wal"), "the segments in the backup")
 
 
-@test
-def another_user_backs_up_what_is_readable():
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
+@pytest.mark.root("to become another user")
+def test_another_user_backs_up_what_is_readable():
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         pointer = put(mnt, b"for all")
@@ -773,11 +739,9 @@ def another_user_backs_up_what_is_readable():
         check_eq(os.listxattr(mnt.path), ["user.protofs.store"], "listxattr")
 
 
-@test
-def another_users_backup_reports_what_is_unreadable():
+@pytest.mark.root("to become another user")
+def test_another_users_backup_reports_what_is_unreadable():
     """Only their owner may read auxiliary files, in wal/ too. Another user's backup lacks them, and is reported as incomplete."""
-    if os.geteuid() != 0:
-        skip("needs root to become another user")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         write(mnt / "space/private", b"secret", mode=0o600)
@@ -791,8 +755,7 @@ def another_users_backup_reports_what_is_unreadable():
         protofs("backup", mnt, f"{store.base}/whole")
 
 
-@test
-def the_text_of_the_root_comes_back():
+def test_the_text_of_the_root_comes_back():
     """A client's own members of space_root, by every way to back up and to restore."""
     with Store() as store, store.mount() as mnt:
         pointer, older = put(mnt, b"newest"), put(mnt, b"older")
@@ -817,6 +780,3 @@ def the_text_of_the_root_comes_back():
             protofs("restore", f"{store.base}/direct", other.dir)
             with other.mount() as again:
                 check_eq(Pointer.of_json(read(again / "space/space_root")), older, "the root that was written by hand")
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 A byte that flips anywhere in a store is detected and named, or harmless; wrong bytes are never read as right.
 
@@ -168,24 +167,21 @@ def sweep(store, truth, crashed):
     return summary
 
 
-@test
-def a_flip_anywhere_after_a_clean_stop():
+def test_a_flip_anywhere_after_a_clean_stop():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         mnt.umount()
         sweep(store, truth, crashed=False)
 
 
-@test
-def a_flip_anywhere_after_a_crash():
+def test_a_flip_anywhere_after_a_crash():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         mnt.kill9()
         sweep(store, truth, crashed=True)
 
 
-@test
-def a_flip_in_the_data_of_a_sealed_part_is_named():
+def test_a_flip_in_the_data_of_a_sealed_part_is_named():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         mnt.umount()
@@ -208,8 +204,7 @@ def a_flip_in_the_data_of_a_sealed_part_is_named():
         store.fsck("--deep")
 
 
-@test
-def damaged_bytes_of_a_sealed_part_are_repaired_from_a_backup():
+def test_damaged_bytes_of_a_sealed_part_are_repaired_from_a_backup():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         backup = os.path.join(store.base, "backup")
@@ -235,8 +230,7 @@ def damaged_bytes_of_a_sealed_part_are_repaired_from_a_backup():
         store.fsck("--from", backup, ok=2)
 
 
-@test
-def what_is_gone_is_taken_from_a_backup():
+def test_what_is_gone_is_taken_from_a_backup():
     """Parts that are missing or short, a whole segment, the end of a killed one: nothing is cut, and no root moves."""
     def gone(store, name):
         shutil.rmtree(store / f"segments/{name}")
@@ -283,8 +277,7 @@ def damaged_space(store, mnt, which):
     return os.path.basename(os.path.dirname(part))
 
 
-@test
-def a_file_of_space_whose_names_are_damaged_is_an_error():
+def test_a_file_of_space_whose_names_are_damaged_is_an_error():
     """It is not taken for one that never was."""
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         name = damaged_space(store, mnt, 0)
@@ -295,8 +288,7 @@ def a_file_of_space_whose_names_are_damaged_is_an_error():
         publish(mnt, put(mnt, b"roots can be published meanwhile"))
 
 
-@test
-def a_file_that_cannot_be_read_keeps_no_root_from_going_out():
+def test_a_file_that_cannot_be_read_keeps_no_root_from_going_out():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         damaged_space(store, mnt, -1)
         check_errno(errno.EIO, "reading it", read, mnt / "space/one")
@@ -305,8 +297,7 @@ def a_file_that_cannot_be_read_keeps_no_root_from_going_out():
         publish(mnt, put(mnt, b"a root after that"))
 
 
-@test
-def damage_before_the_end_of_an_open_part_is_no_torn_tail():
+def test_damage_before_the_end_of_an_open_part_is_no_torn_tail():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         name = new_uuid()
         data = b""
@@ -345,8 +336,7 @@ def damage_before_the_end_of_an_open_part_is_no_torn_tail():
         mnt.umount()
 
 
-@test
-def a_torn_tail_is_dropped_silently():
+def test_a_torn_tail_is_dropped_silently():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         name = new_uuid()
         pieces = [frame(random_bytes(8000)) for _ in range(10)]
@@ -365,8 +355,7 @@ def a_torn_tail_is_dropped_silently():
         check_eq(read(mnt / f"wal/{name}"), b"".join(pieces), "the segment after further appends")
 
 
-@test
-def a_torn_tail_below_a_root_is_damage():
+def test_a_torn_tail_below_a_root_is_damage():
     """A root is a witness: bytes that it needs cannot be an unfinished commit."""
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         name = new_uuid()
@@ -425,8 +414,7 @@ def repair_one(store, truth, path, offset):
     return "cut"
 
 
-@test
-def repair_after_a_flip_anywhere():
+def test_repair_after_a_flip_anywhere():
     for crashed in (False, True):
         with Store(*GEOMETRY) as store, store.mount() as mnt:
             truth = Truth(mnt)
@@ -443,8 +431,7 @@ def repair_after_a_flip_anywhere():
                 print(f"        {kind}: {', '.join(f'{words.count(w)} {w}' for w in sorted(set(words)))}")
 
 
-@test
-def repair_goes_back_to_the_newest_whole_root():
+def test_repair_goes_back_to_the_newest_whole_root():
     """Data that a root needs is lost: the newest intact root is published again, and the store is writable."""
     for torn in (False, True):
         with Store(*GEOMETRY) as store, store.mount() as mnt:
@@ -479,8 +466,7 @@ def repair_goes_back_to_the_newest_whole_root():
             store.fsck("--deep")
 
 
-@test
-def one_copy_of_a_table_is_enough():
+def test_one_copy_of_a_table_is_enough():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         name = new_uuid()
         data = b""
@@ -501,8 +487,7 @@ def one_copy_of_a_table_is_enough():
                         check_eq(read(again / f"wal/{name}"), data, "the segment with one bad table entry")
 
 
-@test
-def a_missing_segment_is_named():
+def test_a_missing_segment_is_named():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         mnt.umount()
@@ -519,8 +504,7 @@ def a_missing_segment_is_named():
         store.fsck("--deep")
 
 
-@test
-def a_sealed_part_that_is_gone_keeps_the_store_from_being_written():
+def test_a_sealed_part_that_is_gone_keeps_the_store_from_being_written():
     """Its file was deleted in a stopped store. Of the oldest of very many segments only the root's is looked at."""
     for rooted in (False, True):
         with Store(*GEOMETRY) as store, store.mount() as mnt:
@@ -560,8 +544,7 @@ def a_sealed_part_that_is_gone_keeps_the_store_from_being_written():
             store.fsck("--deep")
 
 
-@test
-def a_store_whose_only_root_is_lost_continues_without_one():
+def test_a_store_whose_only_root_is_lost_continues_without_one():
     """Either what it points at is gone, or its record."""
     def part(store, pointer):
         os.unlink(store.parts(pointer.segment)[0])
@@ -605,8 +588,7 @@ def a_store_whose_only_root_is_lost_continues_without_one():
             store.fsck("--deep")
 
 
-@test
-def a_part_that_cannot_be_read_is_named():
+def test_a_part_that_cannot_be_read_is_named():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         mnt.umount()
@@ -633,6 +615,3 @@ def a_part_that_cannot_be_read_is_named():
                         check_in(name, failed.output, "the refused mount names the segment")
                     finally:
                         mount.abandon()
-
-
-main()

@@ -18,8 +18,7 @@ def cloned(url):
         return files_in(clone)
 
 
-@test
-def verify_repairs_a_corrupt_backup():
+def test_verify_repairs_a_corrupt_backup():
     with Store() as store, store.mount() as mnt, Store(init=False) as new:
         backup, data = f"{store.base}/backup", random_bytes(3 * MIB)
         write(mnt / "file", data)
@@ -30,8 +29,7 @@ def verify_repairs_a_corrupt_backup():
         check_eq(files_in(new), {"file": data}, "the restored files")
 
 
-@test
-def the_rest_of_a_corrupt_backup_can_be_restored():
+def test_the_rest_of_a_corrupt_backup_can_be_restored():
     with Store() as store, store.mount() as mnt, Store(init=False) as new:
         backup, intact = f"{store.base}/backup", random_bytes(MIB)
         write(mnt / "intact", intact, sync=True)
@@ -44,16 +42,14 @@ def the_rest_of_a_corrupt_backup_can_be_restored():
             check_eq(read(restored / "intact"), intact, "the intact file")
 
 
-@test
-def a_backup_inside_its_store_is_reported():
+def test_a_backup_inside_its_store_is_reported():
     with Store() as store, store.mount() as mnt:
         for inside in (mnt / "backup", store / "backup"):
             check_in("would be lost with it", protofs("backup", mnt, inside).err, "the warning")
         check_eq(protofs("backup", mnt, f"{store.dir}.backup").err, "", "the diagnostics of a backup beside it")
 
 
-@test
-def the_upload_follows_the_url_not_the_directory():
+def test_the_upload_follows_the_url_not_the_directory():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
         write(mnt / "a", b"1")
         protofs("flush", mnt)
@@ -63,8 +59,7 @@ def the_upload_follows_the_url_not_the_directory():
         check_eq(cloned(f"file://{base}/bucket"), {"a": b"1", "b": b"2"}, "the files at the URL")
 
 
-@test
-def a_deleted_directory_is_reported_and_filled_again():
+def test_a_deleted_directory_is_reported_and_filled_again():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
         data = random_bytes(6 * MIB)
         write(mnt / "a", data)
@@ -77,10 +72,6 @@ def a_deleted_directory_is_reported_and_filled_again():
         check_eq(cloned(f"file://{base}/bucket"), {"a": data, "b": b"2"}, "the files at the URL")
 
 
-@test
-def a_mount_must_not_hide_its_remote():
+def test_a_mount_must_not_hide_its_remote():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         refused("mount", store, base, code=2, says=["hide its own cloud"])
-
-
-main()

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Filesystems of the third release keep their files, history, settings and keys, however they are opened."""
 import glob
 
@@ -44,8 +43,7 @@ def write_and_upload(top, mnt):
         check_eq((manifest["keep_ms"], manifest["interval_ms"]), (3000 * 86_400_000, 420_000), "the settings")
 
 
-@test
-def the_owner_goes_on_and_its_clone_follows():
+def test_the_owner_goes_on_and_its_clone_follows():
     with filesystems() as tops:
         for top in tops:
             with mounted(f"{top}/store") as mnt:
@@ -57,8 +55,7 @@ def the_owner_goes_on_and_its_clone_follows():
                 check_files(mnt, UPLOADED | {"unsent": UNSENT})
 
 
-@test
-def the_clone_takes_over_and_the_history_stays():
+def test_the_clone_takes_over_and_the_history_stays():
     with filesystems() as tops:
         for top in tops:
             with mounted(f"{top}/clone", "take_over") as mnt:
@@ -73,8 +70,7 @@ def the_clone_takes_over_and_the_history_stays():
                     check_files(mnt, {"file": data})
 
 
-@test
-def a_new_machine_has_only_the_bucket_or_the_backup():
+def test_a_new_machine_has_only_the_bucket_or_the_backup():
     with filesystems() as tops:
         for top in tops:
             key = ("--key-file", f"{top}/recovery-key") if key_flags(top) else ()
@@ -89,8 +85,7 @@ def a_new_machine_has_only_the_bucket_or_the_backup():
                 check_files(mnt, UPLOADED | {"new": NEW})
 
 
-@test
-def a_cluster_keeps_its_bucket():
+def test_a_cluster_keeps_its_bucket():
     with StoredCluster(f"{STORES}/clusters/3-bucket.tar.xz") as cluster:
         for member in reversed(cluster.members):
             member.start()
@@ -105,6 +100,3 @@ def a_cluster_keeps_its_bucket():
         with mounted(f"{cluster.base}/successor") as mnt:
             check_files(mnt, FILES | {"new": NEW})
             write_and_upload(cluster.base, mnt)
-
-
-main()

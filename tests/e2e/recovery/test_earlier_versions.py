@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """What earlier versions have stored opens whole, can be written to, restored from a backup and cloned from its bucket.
 
 stores/<version of the format>.tar.xz are made by make_store.py with the program of that version.
@@ -77,8 +76,7 @@ def appended(mnt, want):
     fail("no segment can be appended to")
 
 
-@test
-def a_store_is_read_and_written_to():
+def test_a_store_is_read_and_written_to():
     for name in ("stopped", "killed"):
         with unpacked(name, f"{name}.cloud") as places:
             for top, expected in places:
@@ -98,8 +96,7 @@ def a_store_is_read_and_written_to():
                     store.fsck("--deep", "--cloud")
 
 
-@test
-def a_backup_is_restored():
+def test_a_backup_is_restored():
     with unpacked("backup") as places:
         for top, expected in places:
             with Store(init=False) as store:
@@ -109,8 +106,7 @@ def a_backup_is_restored():
                     check_writable(mnt)
 
 
-@test
-def a_backup_is_copied_into_a_mount():
+def test_a_backup_is_copied_into_a_mount():
     """Its files are there at once, whether the store has files of its own or not."""
     with unpacked("backup") as places:
         for (top, expected), own in itertools.product(places, (False, True)):
@@ -126,8 +122,7 @@ def a_backup_is_copied_into_a_mount():
                     mnt.remount()
 
 
-@test
-def reading_leaves_the_store_to_the_earlier_version():
+def test_reading_leaves_the_store_to_the_earlier_version():
     with unpacked("stopped", "stopped.cloud") as places:
         for top, expected in places:
             if expected["stopped"].get("ordinary"):
@@ -139,8 +134,7 @@ def reading_leaves_the_store_to_the_earlier_version():
                 check_eq(store.segments(), before, "the segments")
 
 
-@test
-def a_bucket_is_cloned():
+def test_a_bucket_is_cloned():
     with unpacked("clone", "stopped.cloud") as places:
         for top, expected in places:
             with Store(init=False, at=f"{top}/clone") as store, store.mount() as mnt:
@@ -152,8 +146,7 @@ def a_bucket_is_cloned():
                     check_writable(mnt)
 
 
-@test
-def a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
+def test_a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
     with unpacked("stopped.cloud") as places:
         for top, expected in places:
             bucket = f"{top}/stopped.cloud"
@@ -165,6 +158,3 @@ def a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
                     os.rename(f"{top}/away", bucket)
                     wait_for(lambda: "the cloud answers again" in mnt.daemon.output(), "the line in the log")
                     check_contents(mnt, expected["stopped"], roots=False)
-
-
-main()

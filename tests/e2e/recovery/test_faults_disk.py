@@ -1,8 +1,9 @@
-#!/usr/bin/python3
 """Disks that fill up and disks that fail: a clear error, and nothing that was acknowledged is lost.
 
 A failing disk is a loop device over failfs (failing_disk.py).
 """
+import pytest
+
 from failing_disk import *
 
 PATHS = ("io_uring", "threads", "buffered")
@@ -106,8 +107,7 @@ def lasting_failure(path, operation):
         store.fsck("--deep")
 
 
-@test
-def umount_says_that_the_last_commit_failed():
+def test_umount_says_that_the_last_commit_failed():
     with FailingDisk() as disk, Store(*GEOMETRY, at=f"{disk.path}/store") as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -127,28 +127,23 @@ def each_path(function, operation):
         print(f"      {path}: ok")
 
 
-@test
-def one_failed_write():
+def test_one_failed_write():
     each_path(one_failure, WRITE)
 
 
-@test
-def one_failed_flush():
+def test_one_failed_flush():
     each_path(one_failure, FLUSH)
 
 
-@test
-def writes_fail_from_now_on():
+def test_writes_fail_from_now_on():
     each_path(lasting_failure, WRITE)
 
 
-@test
-def flushes_fail_from_now_on():
+def test_flushes_fail_from_now_on():
     each_path(lasting_failure, FLUSH)
 
 
-@test
-def a_failed_read_says_where():
+def test_a_failed_read_says_where():
     with FailingDisk() as disk, Store(*GEOMETRY, at=f"{disk.path}/store") as store, store.mount() as mnt:
         name = new_uuid()
         data = b"".join(frame(random_bytes(30_000)) for _ in range(100))
@@ -163,8 +158,7 @@ def a_failed_read_says_where():
         check_eq(read(mnt / f"wal/{name}"), data, "the segment once the disk is well again")
 
 
-@test
-def every_nth_write_of_a_session_fails_once():
+def test_every_nth_write_of_a_session_fails_once():
     """Whichever write or flush of a whole session fails: acknowledged bytes and roots are there."""
     operations = [(WRITE, n) for n in range(0, 60, 7)] + [(FLUSH, n) for n in range(0, 40, 5)]
     with FailingDisk() as disk:
@@ -213,8 +207,7 @@ def session_with_failure(disk, store, operation, skip_count):
         mnt.abandon()
 
 
-@test
-def injected_failures_on_the_paths_of_threads():
+def test_injected_failures_on_the_paths_of_threads():
     """The same faults seen by system calls: `strace` injects them into fdatasync and pwrite."""
     need("strace")
     for call in ("fdatasync", "pwritev", "pwrite64"):
@@ -257,8 +250,7 @@ def works_on(mnt, path):
     return log
 
 
-@test
-def io_uring_is_refused():
+def test_io_uring_is_refused():
     """As a container's seccomp profile does."""
     need("strace")
     with Store(*GEOMETRY) as store:
@@ -311,12 +303,11 @@ int openat64(int fd, const char *path, int flags, ...)
 """
 
 
-@test
-def o_direct_is_refused():
+def test_o_direct_is_refused():
     """As some filesystems do: commits are buffered, and as durable."""
     need("cc")
     if re.search("asan|tsan", PROTOFS):
-        skip("a sanitizer's runtime and a preload both want to be loaded first")
+        pytest.skip("a sanitizer's runtime and a preload both want to be loaded first")
     with Store(*GEOMETRY) as store:
         write(f"{store.base}/refuse.c", NO_DIRECT.encode())
         run(["cc", "-O1", "-shared", "-fPIC", "-o", f"{store.base}/refuse.so", f"{store.base}/refuse.c"])
@@ -395,13 +386,11 @@ def fill_until_full(kind):
         print(f"      {kind}: full after {log.acknowledged >> 10} KiB")
 
 
-@test
-def a_full_tmpfs():
+def test_a_full_tmpfs():
     fill_until_full("tmpfs")
 
 
-@test
-def a_full_ext4():
+def test_a_full_ext4():
     fill_until_full("ext4")
 
 
@@ -413,8 +402,7 @@ def leave_room(disk, free_kib):
     os.close(fd)
 
 
-@test
-def a_full_disk_refuses_changes_of_small_files_at_once():
+def test_a_full_disk_refuses_changes_of_small_files_at_once():
     """Everything that was accepted is in the backup, and survives a remount."""
     with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
         write(mnt / "space/file", b"old and more")
@@ -434,8 +422,7 @@ def a_full_disk_refuses_changes_of_small_files_at_once():
         check_eq(read(mnt / "space/file"), b"old", "the file after the next mount")
 
 
-@test
-def no_space_at_each_step():
+def test_no_space_at_each_step():
     """Runs every step with varying free space: each succeeds or fails with ENOSPC, and what succeeded persists."""
     as_root()
     outcomes = []
@@ -540,8 +527,7 @@ def lose_uploaded_bytes(store, mnt, files):
             make_sparse(os.path.join(where, name))
 
 
-@test
-def a_mount_that_needs_space_resumes_when_there_is_some():
+def test_a_mount_that_needs_space_resumes_when_there_is_some():
     """Data lost in a crash must be restored from the remote before anything is written."""
     for count in (200, 1):  # small files lie in the log of the tree, and a large one in a segment of data
         files = {f"lost{n}": random_bytes(400_000 // count) for n in range(count)} | {"changed": b"new"}
@@ -573,8 +559,7 @@ def a_mount_that_needs_space_resumes_when_there_is_some():
             store.fsck("--deep")
 
 
-@test
-def init_on_a_full_disk():
+def test_init_on_a_full_disk():
     for kind, free_kib in (("tmpfs", 16), ("tmpfs", 600), ("ext4", 0), ("ext4", 40), ("ext4", 2000)):
         with small_disk(kind, 64) as disk:
             room = os.statvfs(disk)
@@ -586,6 +571,3 @@ def init_on_a_full_disk():
                 check_in("space", done.err.lower(), "the message")
                 protofs("init", f"{disk}/store")  # the failed init's leftovers are no obstacle
             put(f"{disk}/store", b"x")
-
-
-main()

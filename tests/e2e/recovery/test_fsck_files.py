@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """fsck checks the files without false alarms, lists a loss before it allows it, and hides no error."""
 import shutil
 
@@ -31,8 +30,7 @@ def check_order(text, first, second):
     check(0 <= text.find(first) < text.find(second), f"'{first}' does not precede '{second}': {text}")
 
 
-@test
-def an_unlinked_open_file_is_clean_after_a_crash():
+def test_an_unlinked_open_file_is_clean_after_a_crash():
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "open", os.O_CREAT | os.O_WRONLY)
         os.write(fd, random_bytes(MIB))
@@ -44,8 +42,7 @@ def an_unlinked_open_file_is_clean_after_a_crash():
         check_eq(store.fsck().err, "", "findings")
 
 
-@test
-def the_files_of_a_clone_are_checked_through_its_cloud():
+def test_the_files_of_a_clone_are_checked_through_its_cloud():
     with clone_of_files() as (clone, _):
         check_in("the files were not checked", clone.fsck().err, "the warning")
         check_eq(clone.fsck("--cloud").err, "", "findings")
@@ -53,8 +50,7 @@ def the_files_of_a_clone_are_checked_through_its_cloud():
         check_in("cloud.conf", clone.fsck(ok=1).err, "the finding about unreadable settings")
 
 
-@test
-def evicted_data_is_not_missing():
+def test_evicted_data_is_not_missing():
     small = "--block-size", "64K", "--disk-max", "16M"
     with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket", *small) as store:
         with store.mount() as mnt:
@@ -67,8 +63,7 @@ def evicted_data_is_not_missing():
         check_eq(store.fsck("--cloud").err, "", "findings")
 
 
-@test
-def a_loss_in_the_cloud_is_listed_first():
+def test_a_loss_in_the_cloud_is_listed_first():
     with clone_of_files() as (clone, bucket):
         for directory, _, names in os.walk(f"{bucket}/wal"):
             if sum(os.path.getsize(f"{directory}/{name}") for name in names) >= MIB:
@@ -81,8 +76,7 @@ def a_loss_in_the_cloud_is_listed_first():
         check_order(said, "data loss: 'a/link'", "which only the cloud had")
 
 
-@test
-def a_loss_in_the_log_is_listed_first():
+def test_a_loss_in_the_log_is_listed_first():
     with Store() as store:
         for name in "abc":
             with store.mount() as mnt:
@@ -96,8 +90,7 @@ def a_loss_in_the_log_is_listed_first():
         store.fsck("--deep")
 
 
-@test
-def an_unreadable_backup_is_not_an_empty_one():
+def test_an_unreadable_backup_is_not_an_empty_one():
     with Store() as store, temporary_dir() as there:
         with store.mount() as mnt:
             fill(mnt)
@@ -108,10 +101,6 @@ def an_unreadable_backup_is_not_an_empty_one():
         refused("fsck", store, "--repair", "--from", f"{there}/backup", says=["the backup cannot be read"])
 
 
-@test
-def a_failed_listing_is_not_an_empty_array():
+def test_a_failed_listing_is_not_an_empty_array():
     with Store() as store:
         check_eq(protofs("ls", store, "atoms", new_uuid(), "--json", ok=1).out, "[", "the output")
-
-
-main()

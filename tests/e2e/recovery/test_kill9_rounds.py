@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """
 Rounds of kill -9 at random instants: every acknowledged byte is there after each of them.
 
@@ -12,10 +11,14 @@ ROUNDS=N sets how many, half of them with small parts. The writers of a round, e
 This process records their acknowledgements. After the remount the segments must begin with
 what was acknowledged and hold nothing that was not sent; links' atoms and roots must be as they were.
 """
+import pytest
+
 from lib import *
 
 ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 100))
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EIO, errno.EINTR)
+
+pytestmark = pytest.mark.time_limit(1000 + ROUNDS)
 
 
 class Stream:
@@ -212,15 +215,10 @@ def rounds(count, *init):
         store.fsck("--deep")
 
 
-@test
-def acknowledged_bytes_survive():
+def test_acknowledged_bytes_survive():
     rounds(ROUNDS - ROUNDS // 2)
 
 
-@test
-def acknowledged_bytes_survive_in_small_parts():
+def test_acknowledged_bytes_survive_in_small_parts():
     """Parts of 4 MiB, whose tables fill up: they end, are sealed and follow each other all the time."""
     rounds(ROUNDS // 2, "--block-size", "64K")
-
-
-main(timeout=1000 + ROUNDS)

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Plain copies and backups hold a whole recovery point, whatever garbage collection does meanwhile."""
 import re
 import shutil
@@ -65,25 +64,21 @@ def copies_restore(command, ok=0):
         run(["chmod", "-R", "u+w", f"{store.base}/copy"])
 
 
-@test
-def rsync_of_a_mount_during_collections():
+def test_rsync_of_a_mount_during_collections():
     """Ordinary files may vanish under rsync, as on any filesystem."""
     need("rsync")
     copies_restore("rsync -a --delete {mnt}/ {copy}/", ok=(0, 23, 24))
 
 
-@test
-def cp_of_the_view_during_collections():
+def test_cp_of_the_view_during_collections():
     copies_restore("cp -af {mnt}/wal/. {copy}/")
 
 
-@test
-def backup_during_collections():
+def test_backup_during_collections():
     copies_restore(PROTOFS + " backup {mnt} {copy}")
 
 
-@test
-def a_listing_pins_its_point_until_its_process_exits():
+def test_a_listing_pins_its_point_until_its_process_exits():
     script = """if True:
         import os, shutil, sys
         names = [entry.name for entry in os.scandir(sys.argv[1]) if entry.stat() and entry.is_file()]
@@ -106,8 +101,7 @@ def a_listing_pins_its_point_until_its_process_exits():
         wait_for(lambda: not retired & set(store.segments()), "the retired segments to be deleted")
 
 
-@test
-def a_listing_of_several_replies_has_each_name_once():
+def test_a_listing_of_several_replies_has_each_name_once():
     with Store() as store, store.mount() as mnt:
         names = [new_uuid() for _ in range(60)]
         for name in names:
@@ -117,8 +111,7 @@ def a_listing_of_several_replies_has_each_name_once():
         check_eq(json.loads(read(mnt / f"wal/{point}"))["segments"], names, "the point")
 
 
-@test
-def a_backup_drops_what_its_point_does_not_name():
+def test_a_backup_drops_what_its_point_does_not_name():
     with Store() as store, store.mount() as mnt:
         backup = f"{store.base}/backup"
         for _ in range(4):
@@ -134,8 +127,7 @@ def a_backup_drops_what_its_point_does_not_name():
             check_eq(read(new / "file"), data, "the file")
 
 
-@test
-def a_restore_names_the_file_that_it_cannot_bring_back():
+def test_a_restore_names_the_file_that_it_cannot_bring_back():
     def forget(path):
         """Only the checkpoint still refers to the segment."""
         shell(f"rm -f {path} {path}.sum {os.path.dirname(path)}/.point-*")
@@ -154,8 +146,7 @@ def a_restore_names_the_file_that_it_cannot_bring_back():
         check_in("'docs/thesis'", protofs("restore", f"{store.base}/copy0", new, "--allow-data-loss").err, "the warning")
 
 
-@test
-def an_interrupted_copy_names_the_point_before():
+def test_an_interrupted_copy_names_the_point_before():
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         write(mnt / "file", version(1))
         shell(f"cp -a {mnt}/wal/. {copy}")
@@ -167,8 +158,7 @@ def an_interrupted_copy_names_the_point_before():
             check_eq(read(new / "file"), version(1), "the file")
 
 
-@test
-def a_store_that_has_lost_data_does_not_replace_its_backup():
+def test_a_store_that_has_lost_data_does_not_replace_its_backup():
     data = random_bytes(MIB)
     with Store() as store:
         backup = f"{store.base}/backup"
@@ -216,22 +206,19 @@ def waiting_for_the_uploader(target):
         writer.wait(PATIENCE)
 
 
-@test
-def a_writer_that_waits_for_the_uploader_notices_new_space():
+def test_a_writer_that_waits_for_the_uploader_notices_new_space():
     for target in "file", f"space/{new_uuid()}":
         with waiting_for_the_uploader(target) as (_, disk, writer):
             run(["mount", "-o", "remount,size=128m", disk])
             check_eq(writer.wait(PATIENCE), 0, "the writer's exit code")
 
 
-@test
-def a_writer_that_waits_for_the_uploader_does_not_delay_a_stop():
+def test_a_writer_that_waits_for_the_uploader_does_not_delay_a_stop():
     with waiting_for_the_uploader("file") as (mnt, _, _):
         mnt.terminate()
 
 
-@test
-def a_stale_point_file_is_reported():
+def test_a_stale_point_file_is_reported():
     """The shell's * does not match the point file."""
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         write(mnt / "file", b"old")
@@ -239,6 +226,3 @@ def a_stale_point_file_is_reported():
         write(mnt / "file", b"new")
         shell(f"cp -af {mnt}/wal/* {copy}")
         check_in("much newer", protofs("restore", copy, f"{store.base}/new").err, "the warning")
-
-
-main()

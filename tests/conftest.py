@@ -1,0 +1,87 @@
+"""The fixtures and pytest hooks of the end-to-end tests. See e2e/README.md."""
+import os
+import signal
+import stat
+import sys
+from pathlib import Path
+
+import pytest
+
+# The library reads these variables when it is imported.
+BUILD = Path(os.environ.setdefault("PROTOFS_BUILD", str(Path(__file__).resolve().parent.parent / "build/dev"))).resolve()
+os.environ.setdefault("PROTOFS", str(BUILD / "bin/protofs"))
+os.environ.setdefault("FAILFS", str(BUILD / "tests/e2e/failfs"))
+os.environ.setdefault("S3_PROBE", str(BUILD / "tests/e2e/s3_probe"))
+sys.pycache_prefix, sys.dont_write_bytecode = str(BUILD / "pycache"), False
+
+import deferred  # noqa: E402
+import lib  # noqa: E402
+from mount_namespace import own_mounts  # noqa: E402
+
+ALL_SKIPPED = 77  # the exit code that ctest reports as a skip
+UNCAPTURED_STDERR = pytest.StashKey()
+
+
+def pytest_configure(config):
+    if not os.access(lib.PROTOFS, os.X_OK) and not config.option.collectonly and not config.option.help:
+        raise pytest.UsageError(f"{lib.PROTOFS} is missing: run ./dev build, or set PROTOFS")
+    # pytest takes SystemExit for the failure of one case. KeyboardInterrupt unwinds the case and ends the run.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    config.stash[UNCAPTURED_STDERR] = open(os.dup(2), "w", buffering=1, errors="replace")
+    config.add_cleanup(config.stash[UNCAPTURED_STDERR].close)
+
+
+def pytest_report_header():
+    return f"PROTOFS={lib.PROTOFS} SEED={lib.SEED}"
+
+
+def pytest_collection_modifyitems(config, items):
+    done = [item for item in items if deferred.is_done(item.nodeid)]
+    config.hook.pytest_deselected(items=done)
+    items[:] = [item for item in items if item not in done]
+
+
+def pytest_runtest_setup(item):
+    for mark in item.iter_markers("root"):
+        lib.need_root(*mark.args)
+    for mark in item.iter_markers("full"):
+        lib.need_full_run(*mark.args)
+    helper = lib.have("fusermount3")
+    if helper and not os.stat(helper).st_mode & stat.S_ISUID:
+        lib.need_root(f"to mount, because {helper} lacks the setuid bit")
+
+
+def pytest_sessionfinish(session, exitstatus):
+    outcomes = session.config.pluginmanager.get_plugin("terminalreporter").stats
+    for report in outcomes.get("skipped", ()):
+        deferred.add(report.nodeid)
+    if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) and "skipped" in outcomes and "passed" not in outcomes:
+        session.exitstatus = ALL_SKIPPED
+
+
+@pytest.fixture(scope="module")
+def private_mounts():
+    own_mounts()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def guarded_suite(request, private_mounts):
+    """No suite hangs, and none leaves a mount or a server behind."""
+    seconds = max([lib.TIMEOUT, *(mark.args[0] for mark in request.node.iter_markers("time_limit"))])
+    timer = lib.watchdog(seconds, request.config.stash[UNCAPTURED_STDERR])
+    yield
+    lib.clean_up()
+    timer.cancel()
+
+
+@pytest.fixture(autouse=True)
+def seeded_case(request):
+    """Each case has its own random numbers, so that it behaves the same when it runs alone."""
+    lib.rng.seed(f"{lib.SEED} {request.node.name}")
+
+
+@pytest.fixture(params=["builtin", pytest.param("etcd", marks=pytest.mark.full("etcd"))])
+def each_coordinator(request, monkeypatch):
+    """Runs the case twice. The second time, every Cluster uses etcd."""
+    if request.param == "etcd":
+        monkeypatch.setenv("COORDINATOR", "etcd")
