@@ -201,7 +201,7 @@ static int refuse_at_disk_max(struct engine *e, uint64_t used, struct reterr *er
 		" bytes of disk, and may take %" PRIu64
 		" beside the cache. Data that is not uploaded yet, or is still being written, cannot be evicted",
 		used, e->options.disk_max);
-	if (!atomic_exchange(&e->disk_max_reported, true))
+	if (!atomic_exchange(&e->space.disk_max_reported, true))
 		engine_report(e, &why);
 	return reterr_set(err, r, "%s", why.text);
 }
@@ -268,7 +268,7 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 		waits = false;
 	if (!waits || wait_for_room(segment) == 0) {
 		atomic_store(&segment->slowed, waits);
-		atomic_store(&e->disk_max_reported, false);
+		atomic_store(&e->space.disk_max_reported, false);
 		return waits;
 	}
 	return refuse_at_disk_max(e, used, err);
@@ -324,7 +324,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 	background_flush(e);
 	pool_wait(e->pool, 100);
 	segment_lock(segment);
-	if (atomic_load(&e->disk_full))
+	if (atomic_load(&e->space.disk_full))
 		return reterr_set(
 			err, -ENOSPC,
 			"the write buffer is full, and the disk has no space to flush it");
@@ -406,13 +406,14 @@ static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 /* No lock held. */
 static void wake_after(struct engine *e, uint64_t size, unsigned wanted)
 {
-	atomic_fetch_add_explicit(&e->appends, 1, memory_order_relaxed);
-	atomic_fetch_add_explicit(&e->bytes_appended, size, memory_order_relaxed);
+	atomic_fetch_add_explicit(&e->counters.appends, 1, memory_order_relaxed);
+	atomic_fetch_add_explicit(&e->counters.bytes_appended, size, memory_order_relaxed);
 	if (wanted & WANT_WRITER)
 		background_write(e);
-	if (wanted & WANT_FLUSHER || atomic_load_explicit(&e->has_dangling, memory_order_relaxed))
+	if (wanted & WANT_FLUSHER ||
+	    atomic_load_explicit(&e->publisher.has_dangling, memory_order_relaxed))
 		background_flush(e);
-	else if (!atomic_load(&e->dirty))
+	else if (!atomic_load(&e->background.dirty))
 		background_dirty(e);
 }
 
@@ -440,7 +441,7 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
 	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
 		return reterr_set(err, -EROFS, "the segment is complete, and never changes");
-	if (e->options.member == ENGINE_WRITER && segment->number <= e->number_found)
+	if (e->options.member == ENGINE_WRITER && segment->number <= e->opened.number_last)
 		return reterr_set(
 			err, -EROFS,
 			"the segment predates a change or restart of the cluster's leader, and accepts no appends: open a new segment");
@@ -564,6 +565,16 @@ int segment_append_owned(struct engine_segment *segment, const void *data, size_
 
 /* ---- Segments of atoms ----------------------------------------------------------------------- */
 
+void current_segments_init(struct current_segments *current)
+{
+	(void)pthread_mutex_init(&current->lock, NULL);
+}
+
+void current_segments_done(struct current_segments *current)
+{
+	(void)pthread_mutex_destroy(&current->lock);
+}
+
 static int new_own_segment(struct engine *e, enum engine_class class, struct engine_segment **ret)
 {
 	struct uuid uuid;
@@ -576,17 +587,17 @@ static int current_segment(struct engine *e, enum engine_class class, struct eng
 			   struct engine_segment **ret)
 {
 	int r = 0;
-	struct engine_segment *segment = atomic_load(&e->current[class]);
+	struct engine_segment *segment = atomic_load(&e->current.by_class[class]);
 
 	if (!segment || segment == old) {
-		(void)pthread_mutex_lock(&e->roll_lock);
-		segment = atomic_load(&e->current[class]);
+		(void)pthread_mutex_lock(&e->current.lock);
+		segment = atomic_load(&e->current.by_class[class]);
 		if (!segment || segment == old) {
 			r = new_own_segment(e, class, &segment);
 			if (r == 0)
-				atomic_store(&e->current[class], segment);
+				atomic_store(&e->current.by_class[class], segment);
 		}
-		(void)pthread_mutex_unlock(&e->roll_lock);
+		(void)pthread_mutex_unlock(&e->current.lock);
 	}
 	*ret = segment;
 	return r;
@@ -640,7 +651,7 @@ static int lock_current(struct engine *e, enum engine_class class, uint64_t size
 void engine_roll(struct engine *e, enum engine_class class)
 {
 	invariant(class == ENGINE_CLASS_LOG || class == ENGINE_CLASS_META);
-	struct engine_segment *segment = atomic_load(&e->current[class]);
+	struct engine_segment *segment = atomic_load(&e->current.by_class[class]);
 
 	if (!segment)
 		return;

@@ -20,46 +20,46 @@ enum { SEALER_TICK_MS = 1000 };
 
 static void wake(struct engine *e, bool *flag, pthread_cond_t *thread)
 {
-	(void)pthread_mutex_lock(&e->background_lock);
+	(void)pthread_mutex_lock(&e->background.lock);
 	if (!*flag) {
 		*flag = true;
 		(void)pthread_cond_signal(thread);
 	}
-	(void)pthread_mutex_unlock(&e->background_lock);
+	(void)pthread_mutex_unlock(&e->background.lock);
 }
 
 void background_flush(struct engine *e)
 {
-	wake(e, &e->flush_now, &e->flusher_wake);
+	wake(e, &e->background.flush_now, &e->background.flusher_wake);
 }
 
 void background_seal(struct engine *e)
 {
-	wake(e, &e->seal_now, &e->sealer_wake);
+	wake(e, &e->background.seal_now, &e->background.sealer_wake);
 }
 
 void background_write(struct engine *e)
 {
-	wake(e, &e->write_now, &e->writer_wake);
+	wake(e, &e->background.write_now, &e->background.writer_wake);
 }
 
 void background_dirty(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->background_lock);
-	if (!atomic_exchange(&e->dirty, true))
-		(void)pthread_cond_signal(&e->flusher_wake);
-	(void)pthread_mutex_unlock(&e->background_lock);
+	(void)pthread_mutex_lock(&e->background.lock);
+	if (!atomic_exchange(&e->background.dirty, true))
+		(void)pthread_cond_signal(&e->background.flusher_wake);
+	(void)pthread_mutex_unlock(&e->background.lock);
 }
 
-/* Holds background_lock. A TIMEOUT_MS of 0 waits indefinitely. */
+/* Holds background.lock. A TIMEOUT_MS of 0 waits indefinitely. */
 static void sleep_locked(struct engine *e, pthread_cond_t *thread, uint64_t timeout_ms)
 {
 	if (timeout_ms == 0) {
-		(void)pthread_cond_wait(thread, &e->background_lock);
+		(void)pthread_cond_wait(thread, &e->background.lock);
 		return;
 	}
 	const struct timespec until = cond_deadline(timeout_ms);
-	(void)pthread_cond_timedwait(thread, &e->background_lock, &until);
+	(void)pthread_cond_timedwait(thread, &e->background.lock, &until);
 }
 
 /* ---- Flusher -------------------------------------------------------------------------------- */
@@ -83,10 +83,10 @@ static void shrink_idle(struct engine *e)
 static void forget_failed(struct engine *e)
 {
 	roots_invalidate_failed(e);
-	if (atomic_load(&e->removal_refused) && catalogue_mark(e->catalogue, NULL) == 0)
-		atomic_store(&e->removal_refused, false);
-	if (atomic_load(&e->root_refused) || atomic_load(&e->removal_refused))
-		atomic_store(&e->dirty, true); /* retry in the next round */
+	if (atomic_load(&e->space.removal_refused) && catalogue_mark(e->catalogue, NULL) == 0)
+		atomic_store(&e->space.removal_refused, false);
+	if (atomic_load(&e->space.root_refused) || atomic_load(&e->space.removal_refused))
+		atomic_store(&e->background.dirty, true); /* retry in the next round */
 }
 
 static void flush_all(struct engine *e)
@@ -94,7 +94,7 @@ static void flush_all(struct engine *e)
 	forget_failed(e);
 	/* Failures were reported at their source, and a later commit returns them again. */
 	if (commit_all(e, NULL) == -ENOSPC)
-		atomic_store(&e->dirty, true);
+		atomic_store(&e->background.dirty, true);
 }
 
 uint64_t engine_flush_interval_ms(const struct engine *e)
@@ -107,36 +107,39 @@ static void *flusher_main(void *arg)
 	struct engine *e = arg;
 	bool quiet = true;
 
-	(void)pthread_mutex_lock(&e->background_lock);
-	while (!e->stop) {
-		bool dirty = atomic_load(&e->dirty);
-		if (!e->flush_now && !dirty) {
+	(void)pthread_mutex_lock(&e->background.lock);
+	while (!e->background.stop) {
+		bool dirty = atomic_load(&e->background.dirty);
+		if (!e->background.flush_now && !dirty) {
 			/* One more round after the last work, to give memory back. */
-			sleep_locked(e, &e->flusher_wake, quiet ? 0 : e->options.flush_interval_ms);
-			if (!quiet && !e->flush_now && !atomic_load(&e->dirty)) {
+			sleep_locked(e, &e->background.flusher_wake,
+				     quiet ? 0 : e->options.flush_interval_ms);
+			if (!quiet && !e->background.flush_now &&
+			    !atomic_load(&e->background.dirty)) {
 				quiet = true;
-				(void)pthread_mutex_unlock(&e->background_lock);
+				(void)pthread_mutex_unlock(&e->background.lock);
 				shrink_idle(e);
 				pool_trim(e->pool);
-				(void)pthread_mutex_lock(&e->background_lock);
+				(void)pthread_mutex_lock(&e->background.lock);
 			}
 			continue;
 		}
-		if (!e->flush_now)
-			sleep_locked(e, &e->flusher_wake, e->options.flush_interval_ms / 2 + 1);
-		if (e->stop)
+		if (!e->background.flush_now)
+			sleep_locked(e, &e->background.flusher_wake,
+				     e->options.flush_interval_ms / 2 + 1);
+		if (e->background.stop)
 			break;
-		e->flush_now = false;
-		atomic_store(&e->dirty, false);
+		e->background.flush_now = false;
+		atomic_store(&e->background.dirty, false);
 		quiet = false;
-		(void)pthread_mutex_unlock(&e->background_lock);
+		(void)pthread_mutex_unlock(&e->background.lock);
 		flush_all(e);
 		if (pool_bytes(e->pool) > (uint64_t)POOL_CHUNKS_MAX * POOL_CHUNK_SIZE * 3 / 4)
 			shrink_idle(e);
 		engine_root_try_dangling(e);
-		(void)pthread_mutex_lock(&e->background_lock);
+		(void)pthread_mutex_lock(&e->background.lock);
 	}
-	(void)pthread_mutex_unlock(&e->background_lock);
+	(void)pthread_mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
@@ -172,14 +175,14 @@ static void *writer_main(void *arg)
 {
 	struct engine *e = arg;
 
-	(void)pthread_mutex_lock(&e->background_lock);
-	while (!e->stop) {
-		if (!e->write_now) {
-			sleep_locked(e, &e->writer_wake, 0);
+	(void)pthread_mutex_lock(&e->background.lock);
+	while (!e->background.stop) {
+		if (!e->background.write_now) {
+			sleep_locked(e, &e->background.writer_wake, 0);
 			continue;
 		}
-		e->write_now = false;
-		(void)pthread_mutex_unlock(&e->background_lock);
+		e->background.write_now = false;
+		(void)pthread_mutex_unlock(&e->background.lock);
 		bool more = false;
 		struct engine_segment **list;
 		size_t count = segment_open_list(e, &list);
@@ -188,10 +191,10 @@ static void *writer_main(void *arg)
 		free(list);
 		/* What cannot be prepared now is prepared when it is needed. */
 		(void)!root_log_prepare_ahead(e->root_log);
-		(void)pthread_mutex_lock(&e->background_lock);
-		e->write_now |= more;
+		(void)pthread_mutex_lock(&e->background.lock);
+		e->background.write_now |= more;
 	}
-	(void)pthread_mutex_unlock(&e->background_lock);
+	(void)pthread_mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
@@ -302,10 +305,7 @@ void background_relieve(struct engine *e)
 {
 	struct engine_segment **list;
 
-	(void)pthread_mutex_lock(&e->lock);
-	bool too_many = e->open_count > OPEN_PARTS_HARD_MAX;
-	(void)pthread_mutex_unlock(&e->lock);
-	if (!too_many)
+	if (segment_open_count(e) <= OPEN_PARTS_HARD_MAX)
 		return;
 	size_t count = segment_open_list(e, &list);
 	end_surplus(list, count, OPEN_PARTS_HARD_MAX);
@@ -331,36 +331,50 @@ static void *sealer_main(void *arg)
 {
 	struct engine *e = arg;
 
-	(void)pthread_mutex_lock(&e->background_lock);
-	while (!e->stop) {
-		(void)pthread_mutex_unlock(&e->background_lock);
-		(void)pthread_mutex_lock(&e->lock);
-		bool any_open = e->open_count > 0;
-		(void)pthread_mutex_unlock(&e->lock);
-		if (any_open && !atomic_load(&e->read_only))
+	(void)pthread_mutex_lock(&e->background.lock);
+	while (!e->background.stop) {
+		(void)pthread_mutex_unlock(&e->background.lock);
+		const bool any_open = segment_open_count(e) > 0;
+		if (any_open && !engine_is_read_only(e))
 			seal_round(e);
-		(void)pthread_mutex_lock(&e->background_lock);
-		if (!e->stop && !e->seal_now)
-			sleep_locked(e, &e->sealer_wake, any_open ? SEALER_TICK_MS : 0);
-		e->seal_now = false;
+		(void)pthread_mutex_lock(&e->background.lock);
+		if (!e->background.stop && !e->background.seal_now)
+			sleep_locked(e, &e->background.sealer_wake, any_open ? SEALER_TICK_MS : 0);
+		e->background.seal_now = false;
 	}
-	(void)pthread_mutex_unlock(&e->background_lock);
+	(void)pthread_mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
 /* ---- Start and stop ------------------------------------------------------------------------- */
 
+void background_init(struct background *background)
+{
+	(void)pthread_mutex_init(&background->lock, NULL);
+	cond_init_monotonic(&background->flusher_wake);
+	cond_init_monotonic(&background->sealer_wake);
+	cond_init_monotonic(&background->writer_wake);
+}
+
+void background_done(struct background *background)
+{
+	(void)pthread_cond_destroy(&background->flusher_wake);
+	(void)pthread_cond_destroy(&background->sealer_wake);
+	(void)pthread_cond_destroy(&background->writer_wake);
+	(void)pthread_mutex_destroy(&background->lock);
+}
+
 void background_stop(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->background_lock);
-	e->stop = true;
-	(void)pthread_cond_signal(&e->flusher_wake);
-	(void)pthread_cond_signal(&e->sealer_wake);
-	(void)pthread_cond_signal(&e->writer_wake);
-	(void)pthread_mutex_unlock(&e->background_lock);
-	for (unsigned i = 0; i < e->thread_count; i++)
-		(void)pthread_join(e->threads[i], NULL);
-	e->thread_count = 0;
+	(void)pthread_mutex_lock(&e->background.lock);
+	e->background.stop = true;
+	(void)pthread_cond_signal(&e->background.flusher_wake);
+	(void)pthread_cond_signal(&e->background.sealer_wake);
+	(void)pthread_cond_signal(&e->background.writer_wake);
+	(void)pthread_mutex_unlock(&e->background.lock);
+	for (unsigned i = 0; i < e->background.thread_count; i++)
+		(void)pthread_join(e->background.threads[i], NULL);
+	e->background.thread_count = 0;
 }
 
 int background_start(struct engine *e)
@@ -368,11 +382,11 @@ int background_start(struct engine *e)
 	void *(*const mains[])(void *) = {flusher_main, sealer_main, writer_main};
 
 	for (unsigned i = 0; i < ARRAY_SIZE(mains); i++) {
-		if (pthread_create(&e->threads[i], NULL, mains[i], e) != 0) {
+		if (pthread_create(&e->background.threads[i], NULL, mains[i], e) != 0) {
 			background_stop(e);
 			return -ENOMEM;
 		}
-		e->thread_count++;
+		e->background.thread_count++;
 	}
 	return 0;
 }

@@ -40,8 +40,8 @@ static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 	segment_unlock(segment);
 	sleepers_wake(woken);
 	struct engine *e = segment->engine;
-	atomic_fetch_add_explicit(&e->commits, 1, memory_order_relaxed);
-	if (atomic_load(&e->disk_full) && atomic_exchange(&e->disk_full, false))
+	atomic_fetch_add_explicit(&e->counters.commits, 1, memory_order_relaxed);
+	if (atomic_load(&e->space.disk_full) && atomic_exchange(&e->space.disk_full, false))
 		reserve_restore(e);
 	if (wants_writer)
 		background_write(e);
@@ -54,7 +54,7 @@ static void report_full(struct engine_segment *segment)
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	if (atomic_exchange(&segment->engine->disk_full, true))
+	if (atomic_exchange(&segment->engine->space.disk_full, true))
 		return;
 	(void)reterr_set(
 		&event, -ENOSPC,
@@ -77,7 +77,7 @@ static void report_poisoned(struct engine_segment *segment, int result)
 	bool failed = segment->open_part == OPEN_PART_FAILED;
 	uint64_t durable = segment->durable;
 	segment_unlock(segment);
-	atomic_fetch_add(&e->parts_poisoned, 1);
+	atomic_fetch_add(&e->counters.parts_poisoned, 1);
 	(void)reterr_set(&event, -EIO,
 			 "segment %s: the disk failed to write at byte %" PRIu64
 			 " (%s); acknowledged bytes are safe, %s",
@@ -520,7 +520,7 @@ int commit_positions(struct engine *e, const struct engine_position *positions, 
 {
 	int result = 0;
 
-	atomic_fetch_add_explicit(&e->commit_waiters, 1, memory_order_relaxed);
+	atomic_fetch_add_explicit(&e->counters.commit_waiters, 1, memory_order_relaxed);
 	if (count == 1)
 		return commit_one(positions, err);
 	for (size_t done = 0; done < count; done += ENGINE_ROOT_BARRIER_MAX) {

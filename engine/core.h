@@ -1,9 +1,8 @@
 /*
  * State and functions shared by the engine's files; private to engine/.
  *
- * Lock order: engine.lock, segment.lock, then one leaf lock (pool, page cache, files, catalogue,
- * root log). No lock is held across I/O: a thread that needs exclusive access meanwhile takes a
- * claim on the segment (segment_state.h).
+ * README.md has the lock order. A thread that needs exclusive access to a segment across I/O takes
+ * a claim instead of a lock (segment_state.h).
  */
 #ifndef PROTOFS_ENGINE_CORE_H
 #define PROTOFS_ENGINE_CORE_H
@@ -13,29 +12,34 @@
 
 #include "base/hash_table.h"
 #include "base/invariant.h"
+#include "engine/append.h"
+#include "engine/background.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/listen.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
+#include "engine/open_files.h"
 #include "engine/part/format.h"
 #include "engine/part/page_cache.h"
 #include "engine/part/pool.h"
 #include "engine/part/sealed.h"
 #include "engine/part/wal.h"
+#include "engine/points.h"
+#include "engine/reserve.h"
 #include "engine/rootlog/root_log.h"
+#include "engine/roots.h"
 #include "engine/segment_state.h"
+#include "engine/segment_table.h"
+#include "engine/state.h"
+#include "engine/superblock_writer.h"
 
 enum {
-	SEGMENT_NUMBER_MAX = (1 << 25) - 1,
-	SEGMENT_LEAF_SIZE = 4096,
-	SEGMENT_LEAVES = (SEGMENT_NUMBER_MAX + 1) / SEGMENT_LEAF_SIZE,
 	OPEN_PARTS_MAX = 64,        /* the sealer seals the excess, in LRU order */
 	OPEN_PARTS_HARD_MAX = 192,  /* beyond this, appenders seal parts themselves */
-	SEALED_OPEN_MAX = 128,      /* sealed parts with open files */
 	APPEND_PIECE_MAX = 1 << 20, /* accepted at once; larger appends go in pieces */
 	FLUSH_SIZE = 8 << 20,       /* pending bytes that trigger a background commit */
-	OWN_CLASSES = 2,
 };
 
 /*
@@ -53,7 +57,7 @@ struct part {
 	atomic_ullong used_ns;     /* when it was last read, or sealed */
 	atomic_uint sidecar_size;  /* size of table and index; 0 until measured */
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
-	/* Under engine.files_lock: */
+	/* Under open_files.lock: */
 	struct sealed *sealed; /* open files of a sealed part; NULL until needed */
 	bool removed;          /* its files are not kept open any more */
 	bool retiring;         /* SEALED is closed by its last user, and gets no new ones */
@@ -127,123 +131,71 @@ struct engine_segment {
 	struct part **parts;      /* by start; referenced */
 	size_t part_count, part_capacity;
 
-	/* Under engine.lock: */
+	/* Under segment_table.lock: */
 	struct hash_link by_uuid;
 	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
 	struct engine_segment *open_prev, *open_next;
 };
 
-struct listener {
-	engine_changed_fn *fn; /* may be NULL */
-	void *arg;
+/* What engine_open() found. Immutable afterwards. */
+struct open_facts {
+	uint64_t time_ns;
+	uint32_t number_last; /* of the segments in the catalogue */
+	bool writable;
+	bool clone, copied; /* see identity.c */
+	bool moved;         /* the store was created in another directory */
+	bool recovered;
+	bool catalogue_damaged;
 };
 
-struct segment_leaf {
-	_Atomic(struct engine_segment *) slots[SEGMENT_LEAF_SIZE];
+/* Consequences of a lack of space. */
+struct space_flags {
+	atomic_bool disk_max_reported; /* reaching disk_max has been reported */
+	atomic_bool disk_full;         /* a commit met -ENOSPC, and none has succeeded since */
+	atomic_bool root_refused;      /* see roots_invalidate_failed */
+	atomic_bool removal_refused;   /* the record of a failed removal may be in the catalogue */
 };
 
-/* Recovery points; see points.c. */
-struct points {
-	pthread_mutex_t lock;   /* of all below */
-	pthread_cond_t changed; /* a point was released, or a purge ended */
-	struct point *newest;
-	struct engine_segment *retired; /* still pinned; newest first */
-	uint64_t taken, purges;         /* since the open */
-	unsigned purging;               /* threads that are deleting segments */
+/* Since the open. */
+struct engine_counters {
+	atomic_ulong appends, bytes_appended, commits, commit_waiters, roots_published;
+	atomic_ulong parts_sealed, parts_poisoned, parts_evicted, errors, stages;
+	atomic_uint_least64_t segments_removed;
 };
 
 struct engine {
+	/* Immutable after the open. */
 	struct disk *disk;
 	struct engine_options options;
 	const struct clock *clock;
-	/*
-	 * Immutable but for its features and its identity, which superblock_change changes: under
-	 * state_lock.
-	 */
-	struct superblock superblock;
+	struct superblock superblock; /* its writer has the current feature bits and identity */
 	struct part_geometry geometry;
 	uint64_t window; /* see struct wal_origin */
+	struct open_facts opened;
+	struct journal *journal; /* one caller at a time */
+
+	/* Each has one lock, which only its own file takes. */
+	struct current_segments current;
+	struct segment_table table;
+	struct points points;
+	struct open_files files;
+	struct publisher publisher;
+	struct background background;
+	struct engine_state state;
+	struct superblock_writer superblock_writer;
+	struct reserve reserve;
+	struct listeners listeners;
 	struct catalogue *catalogue;
 	struct root_log *root_log;
-	struct journal *journal; /* one caller at a time */
 	struct pool *pool;
 	struct page_cache *cache;
-	struct points points;
 
-	pthread_mutex_t lock; /* of the tables and lists of segments */
-	_Atomic(struct segment_leaf *) leaves[SEGMENT_LEAVES]; /* by number; read without a lock */
-	atomic_uint number_last;
-	uint32_t number_found; /* the last one at open; immutable since */
-	struct hash_table by_uuid;
-	struct engine_segment *open_list;
-	unsigned open_count;
-	_Atomic(struct engine_segment *) current[OWN_CLASSES]; /* for engine_append */
-	pthread_mutex_t roll_lock; /* serializes changes of CURRENT; no I/O */
-
-	pthread_mutex_t files_lock; /* part.sealed and the two below */
-	struct part **files;        /* parts with open files */
-	size_t file_count;
-	uint64_t files_tick;
-
-	/* Roots: under root_lock. PUBLISHING is the claim of the one publisher, held across I/O. */
-	pthread_mutex_t root_lock;
-	pthread_cond_t root_changed;
-	bool publishing;
-	int unlinks;              /* removals under way in engine_segment_remove_unneeded() */
-	atomic_bool has_dangling; /* also read without the lock, by every append */
-	struct engine_root dangling;
-	uint64_t dangling_base;             /* seq that was current when it was held */
-	uint64_t roots_dropped;             /* dangling ones, since open */
-	struct engine_pointer root_dropped; /* the last of them */
-	atomic_bool root_refused;           /* see roots_invalidate_failed */
-
-	atomic_bool asked_others;      /* a corrupt range was read from a peer */
-	atomic_bool disk_max_reported; /* reaching disk_max has been reported */
-	atomic_bool disk_full;         /* a commit met -ENOSPC, and none has succeeded since */
-	/* A removal failed with -ENOSPC, and its record may still be in the catalogue. */
-	atomic_bool removal_refused;
-
-	/* Background threads (background.c): under background_lock. */
-	pthread_mutex_t background_lock;
-	pthread_cond_t flusher_wake, sealer_wake, writer_wake;
-	pthread_t threads[3]; /* flusher, sealer, writer */
-	unsigned thread_count;
-	bool stop;
-	bool flush_now; /* much is pending, or the pool is empty */
-	bool seal_now;
-	bool write_now;
-	atomic_bool dirty; /* something was accepted since the flusher last looked */
-
-	/* State: under state_lock. */
-	pthread_mutex_t state_lock;
-	bool opened_writable; /* immutable after open */
-	bool clone, copied;   /* the same; see identity.c */
-	bool moved;           /* the same; its directory is not the one in which it was made */
-	bool superblock_busy; /* being written; STATE_CHANGED signals the end */
-	pthread_cond_t state_changed;
-	bool damaged, recovered;
-	bool catalogue_damaged; /* from the open on */
-	char read_only_reason[RETERR_TEXT_SIZE];
-	bool needs_space; /* that reason is a full disk */
-	atomic_bool read_only;
-	struct disk_file *reserve;    /* see reserve.c; opened once */
-	pthread_mutex_t reserve_lock; /* held while the file is resized; a leaf */
-	atomic_ullong reserve_size, reserve_wanted;
-
+	/* Atomic. */
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
-
-	/* Change listeners (listen.c): under listen_lock. */
-	pthread_mutex_t listen_lock;
-	pthread_cond_t listen_idle; /* LISTEN_CALLS became 0 */
-	struct listener listeners[ENGINE_LISTENERS];
-	unsigned listen_calls;                     /* in progress */
+	struct space_flags space;
+	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
-	atomic_bool listening;                     /* lock-free check for any listener */
-	atomic_uint_least64_t segments_removed;
-
-	atomic_ulong appends, bytes_appended, commits, commit_waiters, roots_published;
-	atomic_ulong parts_sealed, parts_poisoned, parts_evicted, errors, stage_last;
-	uint64_t opened_ns;
+	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */
 };
 
 static inline void segment_lock(struct engine_segment *segment)
@@ -262,21 +214,10 @@ static inline bool segment_is_removed(const struct engine_segment *segment)
 	return segment->state == SEGMENT_REMOVED || atomic_load(&segment->retired) != 0;
 }
 
-/* ---- state.c: error reporting and read-only state -------------------------------------------- */
-
-/* Counts EVENT and passes it to the report callback. No lock held. */
-void engine_report(struct engine *e, const struct reterr *event);
-/* 0 if the engine may write internally, as a follower may; otherwise -EROFS. */
-MUST_CHECK int engine_check_running(struct engine *e, struct reterr *err);
-/* Makes the engine read-only. The first reason is kept. */
-void engine_turn_read_only(struct engine *e, const struct reterr *reason);
-/* The same, and marks the store as corrupt until `protofs fsck --repair`. */
-void engine_note_damage(struct engine *e, const struct reterr *what);
-
 /* ---- identity.c: copy detection -------------------------------------------------------------- */
 
 /*
- * At open: sets e->clone or e->copied, and REASON, if the store must not be written. With
+ * At open: sets e->opened.clone or e->opened.copied, and REASON, if the store must not be written. With
  * take_over, binds the store to this directory durably instead.
  */
 MUST_CHECK int identity_check(struct engine *e, struct reterr *reason, struct reterr *err);
@@ -284,35 +225,9 @@ MUST_CHECK int identity_check(struct engine *e, struct reterr *reason, struct re
  * Binds the store to this directory, before its first journal record, so that copies are detected.
  */
 MUST_CHECK int identity_settle(struct engine *e, struct reterr *err);
-/*
- * Sets bits of the superblock, durably; nothing if they are set. No lock held.
- */
-MUST_CHECK int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
-				  uint64_t ro_compat, struct reterr *err);
 
 /* ---- segment.c ------------------------------------------------------------------------------ */
 
-/*
- * Registers a segment in the tables. -EEXIST (RET is it), -EMFILE, -ENOMEM. NUMBER 0: the next free
- * one.
- */
-MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number,
-			   enum engine_class class, struct engine_segment **ret);
-/* The same for an inherited segment, which becomes visible fully initialized. */
-MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
-				     struct engine_segment **ret);
-/* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
-MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
-void segment_free_all(struct engine *e);
-/* As engine_segment_at, removed ones included. */
-struct engine_segment *segment_at_number(struct engine *e, uint32_t number);
-/* Whether a segment with UUID exists, or was removed and may have left files. */
-bool segment_is_known(struct engine *e, const struct uuid *uuid);
-/* Adds to or removes from the background threads' work list. Takes engine.lock. */
-void segment_list_open(struct engine_segment *segment);
-void segment_unlist_open(struct engine_segment *segment);
-/* A malloc'ed copy of that list, newest first; returns its length. RET is NULL without memory. */
-size_t segment_open_list(struct engine *e, struct engine_segment ***ret);
 /* Whether CLASS, of a record, is one of enum engine_class. */
 static inline bool segment_class_is_known(unsigned class)
 {
@@ -344,17 +259,6 @@ MUST_CHECK int segment_clear_way(struct engine_segment *segment, struct reterr *
 
 /* Deletes a retired segment that is no longer pinned. No lock held. */
 void segment_purge(struct engine_segment *segment);
-/* As engine_segment_next, retired ones included. */
-struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
-
-/* ---- points.c: recovery points; no lock held ------------------------------------------------- */
-
-/* Hides SEGMENT, whose removal is durable. Returns true if a point pins it and will purge it. */
-bool points_retire(struct engine_segment *segment);
-/* Purges the retired segments with UUID, and breaks their points. */
-void points_free_uuid(struct engine *e, const struct uuid *uuid);
-/* Breaks all points and detaches them from E. */
-void points_close(struct engine *e, bool purge);
 
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 
@@ -367,16 +271,6 @@ MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *pa
 MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
-/* The open files of a sealed part, until part_release_sealed. Any thread, no lock held. */
-MUST_CHECK int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct part *part,
-				   struct reterr *err, struct sealed **ret);
-void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed);
-/* Its segment was removed: closes the files, or has their last user do it. */
-void part_files_removed(struct engine *e, struct part *part);
-/* The part was evicted: current readers may finish, new ones do not get the file. */
-void part_files_evicted(struct engine *e, struct part *part);
-/* Closes all files. */
-void part_close_files(struct engine *e);
 
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 
@@ -427,19 +321,6 @@ MUST_CHECK int witness_check(struct engine *e);
  */
 void witness_restore(struct engine *e);
 
-/* ---- append.c ------------------------------------------------------------------------------- */
-
-/* Owns APPENDING, no lock held: sets the times and the epoch for the record of the next part. */
-MUST_CHECK int segment_prepare_part(struct engine_segment *segment, struct reterr *err);
-/* Segment locked: commits and ends the open part, and queues it for the sealer. Drops the lock. */
-MUST_CHECK int segment_end_part(struct engine_segment *segment, struct reterr *err);
-
-/*
- * Appends to a segment of any class, for engine_import and copies. At most APPEND_PIECE_MAX bytes. -ENOENT it
- * was removed.
- */
-MUST_CHECK int segment_append_owned(struct engine_segment *segment, const void *data, size_t size);
-
 /* ---- commit.c ------------------------------------------------------------------------------- */
 
 /*
@@ -480,11 +361,6 @@ MUST_CHECK int commit_together(struct engine *e, struct engine_position *positio
 MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
 			    const struct remote_caller *caller, struct reterr *err);
 
-/* ---- listen.c -------------------------------------------------------------------------------- */
-
-/* Durable bytes, roots or the set of segments changed. No lock held. */
-void engine_changed(struct engine *e);
-
 /* ---- ended.c: sealing, in the background or asked for --------------------------------------- */
 
 /*
@@ -497,15 +373,6 @@ MUST_CHECK int segment_seal_ended(struct engine_segment *segment, bool asked, st
 
 /* Removes what an earlier run left. */
 void stage_clear(struct engine *e);
-
-/* ---- reserve.c: space that sealing and roots fall back on when the disk is full ------------- */
-
-void reserve_open(struct engine *e);
-/* Frees the reserved space. Returns whether there was any. */
-bool reserve_release(struct engine *e);
-/* Reserves it again, as far as space allows. */
-void reserve_restore(struct engine *e);
-void reserve_close(struct engine *e);
 
 /* ---- frames.c ------------------------------------------------------------------------------- */
 
@@ -526,28 +393,6 @@ MUST_CHECK int segment_frames_behind(struct engine_segment *segment, const struc
  */
 void segment_note_frames(struct engine_segment *segment, const struct wal *old);
 
-/* ---- roots.c -------------------------------------------------------------------------------- */
-
-/* Starts an empty log with ROOT, whose bytes are remote, keeping its seq. */
-MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err);
-/* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
-MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
-/* Publishes ROOT, which is newer than the newest one, without the roots between them. */
-MUST_CHECK int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err);
-/* Drops all roots above SEQ. */
-MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
-/* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */
-MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, struct reterr *err);
-/*
- * Waits for a publication in progress. The caller may own APPENDING of an empty segment, which no
- * publisher waits for.
- */
-void roots_await_publisher(struct engine *e);
-/* At a clean close: publishes the dangling root, or drops it. */
-void roots_end(struct engine *e);
-/* Invalidates the record of a failed publication. On a full disk the flusher retries. */
-void roots_invalidate_failed(struct engine *e);
-
 /* ---- missing.c: sealed parts whose files are gone ----------------------------------------------- */
 
 /* Reports corruption: the file of the part at START is missing. */
@@ -559,19 +404,5 @@ void engine_find_lost(struct engine *e);
 
 /* Recovers the store. Corruption is not an error, but makes the engine read-only. */
 MUST_CHECK int engine_recover(struct engine *e, struct reterr *err);
-
-/* ---- background.c --------------------------------------------------------------------------- */
-
-MUST_CHECK int background_start(struct engine *e);
-void background_stop(struct engine *e);
-void background_flush(struct engine *e); /* wake the flusher now */
-void background_dirty(struct engine *e); /* schedule a background commit */
-void background_seal(struct engine *e);
-/*
- * When the sealer cannot keep up: does some of its work. No lock held; the caller may own an
- * APPENDING.
- */
-void background_relieve(struct engine *e);
-void background_write(struct engine *e); /* wake the writer thread */
 
 #endif

@@ -212,7 +212,7 @@ int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr
 		part_unref(before);
 		if (r < 0)
 			break;
-		atomic_fetch_add(&e->parts_sealed, 1);
+		atomic_fetch_add(&e->counters.parts_sealed, 1);
 	}
 	if (r == 0)
 		r = all_sealed(segment, &cause);
@@ -260,7 +260,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 int engine_seal(struct engine *e, struct engine_segment *segment, struct reterr *err)
 {
 	/* A read-only open has not finished recovery. An engine that fails later still seals. */
-	if (!e->opened_writable)
+	if (!e->opened.writable)
 		return engine_check_writable(e, err);
 	if (segment)
 		return seal_segment(segment, err);

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "base/cond.h"
 #include "engine/core.h"
 #include "engine/part/list.h"
 
@@ -121,50 +120,36 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 
 static void init_locks(struct engine *e)
 {
-	(void)pthread_mutex_init(&e->lock, NULL);
-	(void)pthread_mutex_init(&e->roll_lock, NULL);
-	(void)pthread_mutex_init(&e->files_lock, NULL);
-	(void)pthread_mutex_init(&e->root_lock, NULL);
-	(void)pthread_mutex_init(&e->background_lock, NULL);
-	(void)pthread_mutex_init(&e->state_lock, NULL);
-	(void)pthread_mutex_init(&e->listen_lock, NULL);
-	(void)pthread_cond_init(&e->listen_idle, NULL);
-	(void)pthread_cond_init(&e->state_changed, NULL);
-	(void)pthread_cond_init(&e->root_changed, NULL);
-	(void)pthread_mutex_init(&e->points.lock, NULL);
-	cond_init_monotonic(&e->points.changed);
-	cond_init_monotonic(&e->flusher_wake);
-	cond_init_monotonic(&e->sealer_wake);
-	cond_init_monotonic(&e->writer_wake);
+	current_segments_init(&e->current);
+	segment_table_init(&e->table);
+	points_init(&e->points);
+	open_files_init(&e->files);
+	publisher_init(&e->publisher);
+	background_init(&e->background);
+	engine_state_init(&e->state);
+	superblock_writer_init(&e->superblock_writer);
+	reserve_init(&e->reserve);
+	listeners_init(&e->listeners);
 }
 
 static void destroy(struct engine *e)
 {
 	points_close(e, false);
-	part_close_files(e);
-	segment_free_all(e);
-	free(e->files);
+	open_files_done(&e->files);
+	segment_table_done(&e->table);
 	catalogue_close(e->catalogue);
 	root_log_close(e->root_log);
 	journal_free(e->journal);
-	reserve_close(e);
+	reserve_done(&e->reserve);
 	page_cache_free(e->cache);
 	pool_free(e->pool);
-	(void)pthread_mutex_destroy(&e->lock);
-	(void)pthread_mutex_destroy(&e->roll_lock);
-	(void)pthread_mutex_destroy(&e->files_lock);
-	(void)pthread_mutex_destroy(&e->root_lock);
-	(void)pthread_mutex_destroy(&e->background_lock);
-	(void)pthread_mutex_destroy(&e->state_lock);
-	(void)pthread_mutex_destroy(&e->listen_lock);
-	(void)pthread_mutex_destroy(&e->points.lock);
-	(void)pthread_cond_destroy(&e->points.changed);
-	(void)pthread_cond_destroy(&e->listen_idle);
-	(void)pthread_cond_destroy(&e->state_changed);
-	(void)pthread_cond_destroy(&e->root_changed);
-	(void)pthread_cond_destroy(&e->flusher_wake);
-	(void)pthread_cond_destroy(&e->sealer_wake);
-	(void)pthread_cond_destroy(&e->writer_wake);
+	current_segments_done(&e->current);
+	points_done(&e->points);
+	publisher_done(&e->publisher);
+	background_done(&e->background);
+	engine_state_done(&e->state);
+	superblock_writer_done(&e->superblock_writer);
+	listeners_done(&e->listeners);
 	free(e);
 }
 
@@ -186,11 +171,9 @@ static int engine_new(struct disk *disk, const struct engine_options *options, s
 	o->cache_size_max = o->cache_size_max ? o->cache_size_max : CACHE_SIZE_DEFAULT;
 	e->window = o->disk_max ? wal_window(o->disk_max) : WAL_WINDOW;
 	e->clock = o->clock ? o->clock : clock_system();
-	e->opened_ns = e->clock->wall_ns(e->clock);
+	e->opened.time_ns = e->clock->wall_ns(e->clock);
 	init_locks(e);
-	e->files = calloc(SEALED_OPEN_MAX, sizeof(struct part *));
-	if (!e->files || pool_new(&e->pool) < 0 ||
-	    page_cache_new(o->cache_size_max, &e->cache) < 0) {
+	if (pool_new(&e->pool) < 0 || page_cache_new(o->cache_size_max, &e->cache) < 0) {
 		destroy(e);
 		return -ENOMEM;
 	}
@@ -249,7 +232,7 @@ static int load_superblock(struct engine *e, struct reterr *err)
 {
 	struct reterr reason = {0};
 
-	int r = superblock_read(e->disk, &e->superblock, err);
+	int r = superblock_load(e, err);
 	if (r == 0)
 		r = identity_check(e, &reason, err);
 	if (r < 0)
@@ -260,10 +243,8 @@ static int load_superblock(struct engine *e, struct reterr *err)
 				 "it has a feature that this version can only read");
 	if (e->options.read_only)
 		(void)reterr_set(&reason, -EROFS, "it was opened read-only");
-	if (reason.code) {
-		memcpy(e->read_only_reason, reason.text, sizeof(e->read_only_reason));
-		atomic_store(&e->read_only, true);
-	}
+	if (reason.code)
+		engine_state_open_read_only(&e->state, &reason);
 	return journal_new(e->disk, &e->superblock.store, reason.code != 0, &e->journal);
 }
 
@@ -313,7 +294,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 	struct engine_segment *segment = engine_segment_find(e, uuid);
 	if (segment)
 		segment->listed = true;
-	if (segment && (e->catalogue_damaged || catalogue_was_torn(e->catalogue)))
+	if (segment && (e->opened.catalogue_damaged || catalogue_was_torn(e->catalogue)))
 		return check_grown(e, segment);
 	int r = segment_is_known(e, uuid) ? 0 : part_list_has_bytes(e->disk, &e->geometry, uuid);
 	if (r <= 0)
@@ -322,7 +303,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 		&damage, -EBADMSG,
 		"catalogue: there is no record of segment %s, which has files; `protofs fsck --repair` adopts it",
 		uuid_format(uuid, text));
-	e->catalogue_damaged = true;
+	e->opened.catalogue_damaged = true;
 	engine_note_damage(e, &damage);
 	return read_unknown(e, uuid);
 }
@@ -348,25 +329,25 @@ static int load(struct engine *e, struct reterr *err)
 	int r = load_superblock(e, err);
 	if (r < 0)
 		return r;
-	r = catalogue_open(e->disk, &e->superblock.store, atomic_load(&e->read_only), load_record,
-			   e, &damage, &e->catalogue);
-	e->number_found = atomic_load(&e->number_last);
-	e->catalogue_damaged = r == -EBADMSG || r == -ENOENT;
-	if (e->catalogue_damaged)
+	r = catalogue_open(e->disk, &e->superblock.store, engine_is_read_only(e), load_record, e,
+			   &damage, &e->catalogue);
+	e->opened.number_last = engine_number_last(e);
+	e->opened.catalogue_damaged = r == -EBADMSG || r == -ENOENT;
+	if (e->opened.catalogue_damaged)
 		engine_note_damage(e, &damage);
 	else if (r < 0)
 		return reterr_set(err, r, "%s", damage.text);
 	r = part_list_segments(e->disk, check_known, e);
 	if (r < 0)
 		return reterr_set(err, r, "segments: cannot be listed: %s", strerror(-r));
-	r = root_log_open(e->disk, atomic_load(&e->read_only), &damage, &e->root_log);
+	r = root_log_open(e->disk, engine_is_read_only(e), &damage, &e->root_log);
 	if (r == -EBADMSG && e->root_log)
 		engine_note_damage(e, &damage);
 	else if (r < 0)
 		return reterr_set(err, r, "%s", damage.text);
 	engine_find_lost(e);
 	/* Free space first: the crash may have left the disk too full for recovery. */
-	if (!atomic_load(&e->read_only)) {
+	if (!engine_is_read_only(e)) {
 		stage_clear(e);
 		reserve_open(e);
 	}
@@ -390,8 +371,8 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 	if (r < 0)
 		return reterr_set(err, r, "the store cannot be opened: %s", strerror(-r));
 	r = load(e, err);
-	if (r == 0 && !atomic_load(&e->read_only)) {
-		e->opened_writable = true;
+	if (r == 0 && !engine_is_read_only(e)) {
+		e->opened.writable = true;
 		r = background_start(e);
 	}
 	if (r == 0)
@@ -422,11 +403,11 @@ int engine_close(struct engine *e, struct reterr *err)
 		return 0;
 	background_stop(e);
 	points_close(e, true);
-	if (e->opened_writable) {
+	if (e->opened.writable) {
 		r = commit_all(e, err); /* locally, without the durability barrier */
 		roots_end(e);           /* the dangling root may have become complete */
 	}
-	if (e->opened_writable && !atomic_load(&e->read_only)) {
+	if (e->opened.writable && !engine_is_read_only(e)) {
 		int sealed = engine_seal(e, NULL, r == 0 ? err : NULL);
 		if (r == 0)
 			r = sealed;
@@ -472,16 +453,21 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 		.block_size = e->superblock.block_size,
 		.node = e->superblock.node,
 		.disk_path = e->disk->ops->name,
-		.opened_ns = e->opened_ns,
-		.appends = atomic_load(&e->appends),
-		.bytes_appended = atomic_load(&e->bytes_appended),
-		.commits = atomic_load(&e->commits),
-		.commit_waiters = atomic_load(&e->commit_waiters),
-		.roots_published = atomic_load(&e->roots_published),
-		.parts_sealed = atomic_load(&e->parts_sealed),
-		.parts_poisoned = atomic_load(&e->parts_poisoned),
-		.parts_evicted = atomic_load(&e->parts_evicted),
-		.errors = atomic_load(&e->errors),
+		.opened_ns = e->opened.time_ns,
+		.recovered = e->opened.recovered,
+		.clone = e->opened.clone,
+		.copied = e->opened.copied,
+		.catalogue_damaged = e->opened.catalogue_damaged,
+		.files_first = superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_FILES,
+		.appends = atomic_load(&e->counters.appends),
+		.bytes_appended = atomic_load(&e->counters.bytes_appended),
+		.commits = atomic_load(&e->counters.commits),
+		.commit_waiters = atomic_load(&e->counters.commit_waiters),
+		.roots_published = atomic_load(&e->counters.roots_published),
+		.parts_sealed = atomic_load(&e->counters.parts_sealed),
+		.parts_poisoned = atomic_load(&e->counters.parts_poisoned),
+		.parts_evicted = atomic_load(&e->counters.parts_evicted),
+		.errors = atomic_load(&e->counters.errors),
 		.buffer_bytes = pool_bytes(e->pool),
 	};
 	sum_segments(e, ret);
@@ -491,24 +477,12 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 		ret->disk_total = space.total;
 		ret->disk_available = space.available;
 	}
-	(void)pthread_mutex_lock(&e->root_lock);
-	ret->roots_dropped = e->roots_dropped;
-	ret->root_dropped = e->root_dropped;
-	(void)pthread_mutex_unlock(&e->root_lock);
+	publisher_stats(&e->publisher, ret);
+	engine_state_stats(&e->state, ret);
 	if (e->options.disk_max) {
 		ret->disk_max = e->options.disk_max;
 		ret->disk_used = engine_disk_used(e);
 		ret->disk_max_stops = ret->disk_used > ret->disk_max &&
-				      atomic_load(&e->disk_max_reported);
+				      atomic_load(&e->space.disk_max_reported);
 	}
-	(void)pthread_mutex_lock(&e->state_lock);
-	ret->recovered = e->recovered;
-	ret->clone = e->clone;
-	ret->copied = e->copied;
-	ret->damaged = e->damaged;
-	ret->files_first = e->superblock.compat & SUPERBLOCK_COMPAT_FILES;
-	ret->catalogue_damaged = e->catalogue_damaged;
-	ret->read_only = atomic_load(&e->read_only);
-	memcpy(ret->read_only_reason, e->read_only_reason, sizeof(ret->read_only_reason));
-	(void)pthread_mutex_unlock(&e->state_lock);
 }

@@ -208,7 +208,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 	segment_lock(segment);
 	segment->remote += part->end - part->start;
 	segment_unlock(segment);
-	atomic_fetch_add(&e->parts_evicted, 1);
+	atomic_fetch_add(&e->counters.parts_evicted, 1);
 	return 0;
 }
 
@@ -226,7 +226,7 @@ static bool is_old_replica(const struct engine_segment *segment)
 	const struct engine *e = segment->engine;
 
 	return e->options.member == ENGINE_FOLLOWER &&
-	       segment->number + OLD_SEGMENTS <= atomic_load(&e->number_last);
+	       segment->number + OLD_SEGMENTS <= engine_number_last(e);
 }
 
 /* Whether the segment's tail may be evicted too. */
@@ -235,7 +235,7 @@ static bool is_final(struct engine *e, struct engine_segment *segment)
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	return info.final || is_old_replica(segment) ||
-	       (e->options.member == ENGINE_WRITER && segment->number <= e->number_found);
+	       (e->options.member == ENGINE_WRITER && segment->number <= e->opened.number_last);
 }
 
 int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t start, uint64_t away,

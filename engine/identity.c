@@ -1,5 +1,5 @@
 /*
- * Detects copies of a store, and updates the superblock.
+ * Detects copies of a store.
  *
  * A copy opened beside its original would upload to the same remote. The superblock therefore
  * records the store's location, and a store with an upload journal that is found at another one is
@@ -76,77 +76,16 @@ static struct disk_identity with_missing(struct disk_identity known,
 	return known;
 }
 
-/* ---- Changing the superblock ---------------------------------------------------------------- */
-
-/* Claims the superblock until change_end, and copies it. */
-static void change_begin(struct engine *e, struct superblock *ret)
-{
-	(void)pthread_mutex_lock(&e->state_lock);
-	while (e->superblock_busy)
-		(void)pthread_cond_wait(&e->state_changed, &e->state_lock);
-	e->superblock_busy = true;
-	*ret = e->superblock;
-	(void)pthread_mutex_unlock(&e->state_lock);
-}
-
-/* Writes NEXT if it differs, and releases the claim. */
-static int change_end(struct engine *e, const struct superblock *next, struct reterr *err)
-{
-	bool same = next->compat == e->superblock.compat &&
-		    next->incompat == e->superblock.incompat &&
-		    next->ro_compat == e->superblock.ro_compat &&
-		    memcmp(&next->identity, &e->superblock.identity, sizeof(next->identity)) == 0;
-	int r = same ? 0 : superblock_write(e->disk, next, err);
-
-	(void)pthread_mutex_lock(&e->state_lock);
-	if (r == 0) {
-		/* The rest never changes and is read without the lock. */
-		e->superblock.compat = next->compat;
-		e->superblock.incompat = next->incompat;
-		e->superblock.ro_compat = next->ro_compat;
-		e->superblock.identity = next->identity;
-	}
-	e->superblock_busy = false;
-	(void)pthread_cond_broadcast(&e->state_changed);
-	(void)pthread_mutex_unlock(&e->state_lock);
-	return r;
-}
-
-static int require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
-		   struct reterr *err)
-{
-	struct superblock next;
-
-	change_begin(e, &next);
-	next.compat |= compat;
-	next.incompat |= incompat;
-	next.ro_compat |= ro_compat;
-	return change_end(e, &next, err);
-}
-
-int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
-		       struct reterr *err)
-{
-	int r = require(e, compat, incompat, ro_compat, err);
-
-	/* Eviction needs a feature bit first, so this must work on a full disk. */
-	if (r == -ENOSPC && reserve_release(e)) {
-		r = require(e, compat, incompat, ro_compat, err);
-		reserve_restore(e);
-	}
-	return r;
-}
-
 /* Binds the store to this location, and clears the given feature bits. */
 static int settle(struct engine *e, const struct disk_identity *here, uint64_t ro_compat_clear,
 		  struct reterr *err)
 {
 	struct superblock next;
 
-	change_begin(e, &next);
+	superblock_change_begin(e, &next);
 	next.identity = *here;
 	next.ro_compat &= ~ro_compat_clear;
-	return change_end(e, &next, err);
+	return superblock_change_end(e, &next, err);
 }
 
 /* ---- At open and before the first journal --------------------------------------------------- */
@@ -200,12 +139,12 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	if (journal < 0 && remote)
 		return reterr_set(err, journal, "the store's journal cannot be opened: %s",
 				  strerror(-journal));
-	e->moved = remote;
-	e->clone = clone;
-	e->copied = remote && journal > 0;
-	if (e->copied)
+	e->opened.moved = remote;
+	e->opened.clone = clone;
+	e->opened.copied = remote && journal > 0;
+	if (e->opened.copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
-	if (e->clone && e->options.member != ENGINE_FOLLOWER)
+	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
 		(void)reterr_set(
 			reason, -EROFS,
 			"it is a clone and read-only: --follow keeps it up to date, and --take-over "
@@ -260,20 +199,9 @@ int identity_settle(struct engine *e, struct reterr *err)
 		return reterr_set(err, r, "the store's directory cannot be identified: %s",
 				  strerror(-r));
 	/* Another thread may be changing the superblock, for the first file of the tree. */
-	change_begin(e, &next);
+	superblock_change_begin(e, &next);
 	const bool moved = differs(&next.identity, &here);
 	next.identity = moved ? here : with_missing(next.identity, &here);
-	r = change_end(e, &next, moved ? err : NULL);
+	r = superblock_change_end(e, &next, moved ? err : NULL);
 	return moved ? r : 0; /* as in complete() */
-}
-
-int engine_require_tree(struct engine *e, struct reterr *err)
-{
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS, 0,
-				  err);
-}
-
-int engine_require_runs(struct engine *e, struct reterr *err)
-{
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
 }

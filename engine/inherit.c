@@ -131,7 +131,7 @@ int engine_fix_clone(struct engine *e, struct reterr *err)
 
 static int check_follows(struct engine *e, struct reterr *err)
 {
-	if (!e->clone || e->options.member != ENGINE_FOLLOWER)
+	if (!e->opened.clone || e->options.member != ENGINE_FOLLOWER)
 		return reterr_set(err, -EINVAL, "only a clone follows its remote");
 	return engine_check_running(e, err);
 }

@@ -62,7 +62,7 @@ void engine_find_lost(struct engine *e)
 {
 	unsigned looked = 0;
 
-	for (uint32_t number = atomic_load(&e->number_last); number > 0; number--) {
+	for (uint32_t number = engine_number_last(e); number > 0; number--) {
 		struct engine_segment *segment = engine_segment_at(e, number);
 		if (!segment || !is_here(segment))
 			continue;

@@ -28,6 +28,18 @@ struct point {
 	size_t count, capacity;
 };
 
+void points_init(struct points *points)
+{
+	(void)pthread_mutex_init(&points->lock, NULL);
+	cond_init_monotonic(&points->changed);
+}
+
+void points_done(struct points *points)
+{
+	(void)pthread_cond_destroy(&points->changed);
+	(void)pthread_mutex_destroy(&points->lock);
+}
+
 static void points_lock(struct engine *e)
 {
 	(void)pthread_mutex_lock(&e->points.lock);
@@ -77,7 +89,7 @@ bool points_retire(struct engine_segment *segment)
 		segment->retired_next = e->points.retired;
 		e->points.retired = segment;
 		atomic_store(&e->segments_changed_ns, e->clock->wall_ns(e->clock));
-		(void)atomic_fetch_add(&e->segments_removed, 1);
+		(void)atomic_fetch_add(&e->counters.segments_removed, 1);
 	}
 	points_unlock(e);
 	return pinned;
@@ -251,7 +263,7 @@ int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point
 	point->public.number = ++e->points.taken;
 	point->public.time_ns = e->clock->wall_ns(e->clock);
 	point->public.root_unreadable = engine_root_current(e, &point->public.root) == -EIO;
-	point->public.last = atomic_load(&e->number_last);
+	point->public.last = engine_number_last(e);
 	point->older = e->points.newest;
 	e->points.newest = point;
 	points_unlock(e);

@@ -124,7 +124,7 @@ static void report_peer_read(const struct source *source, const struct reterr *w
 {
 	struct reterr event;
 
-	atomic_store(&source->segment->engine->asked_others, true);
+	atomic_store(&source->segment->engine->read_other_copy, true);
 	if (atomic_exchange(&source->part->copy_reported, true))
 		return;
 	reterr_set(
@@ -136,7 +136,7 @@ static void report_peer_read(const struct source *source, const struct reterr *w
 
 bool engine_has_asked_others(const struct engine *e)
 {
-	return atomic_load(&e->asked_others);
+	return atomic_load(&e->read_other_copy);
 }
 
 /* Fetches a locally corrupt page from a peer or the remote. WHY describes the corruption. */

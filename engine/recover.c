@@ -190,11 +190,11 @@ static int recover_segment(struct engine_segment *segment)
 
 static int recover_open_segments(struct engine *e)
 {
-	for (uint32_t number = 1; number <= atomic_load(&e->number_last); number++) {
+	for (uint32_t number = 1; number <= engine_number_last(e); number++) {
 		struct engine_segment *segment = engine_segment_at(e, number);
 		if (!segment || segment->state != SEGMENT_FOUND)
 			continue;
-		e->recovered = true;
+		e->opened.recovered = true;
 		int r = recover_segment(segment);
 		if (r < 0)
 			return r;
@@ -258,7 +258,7 @@ static int finish_segments(struct engine *e, struct reterr *err)
 	char text[UUID_TEXT_LENGTH + 1];
 	bool full = false;
 
-	for (uint32_t number = 1; number <= atomic_load(&e->number_last); number++) {
+	for (uint32_t number = 1; number <= engine_number_last(e); number++) {
 		struct engine_segment *segment = segment_at_number(e, number);
 		int r = 0;
 		/* On failure, the next open or a segment with the same UUID retries. */
@@ -314,7 +314,7 @@ int engine_recover(struct engine *e, struct reterr *err)
 	if (torn_root < 0)
 		return reterr_set(err, torn_root, "recovery failed: %s", strerror(-torn_root));
 	if (torn_root) {
-		e->recovered = true;
+		e->opened.recovered = true;
 		/* Dropping a root needs a little free space. */
 		bool released = reserve_release(e);
 		r = root_log_cut_last(e->root_log, &cause);
@@ -327,12 +327,12 @@ int engine_recover(struct engine *e, struct reterr *err)
 		else if (r < 0)
 			return reterr_set(err, r, "%s", cause.text);
 	}
-	if (atomic_load(&e->read_only))
+	if (engine_is_read_only(e))
 		return 0;
 	r = finish_segments(e, err);
 	if (r < 0)
 		return r == -EBADMSG ? 0 : r; /* damage: read-only by now */
-	if (e->recovered)
+	if (e->opened.recovered)
 		leave_root_file(e, r == 0);
 	return 0;
 }

@@ -29,8 +29,7 @@ struct audit {
 static bool has_remote(const struct audit *audit)
 {
 	const struct engine *e = audit->e;
-	return e->options.witnesses && e->options.reader && !audit->away &&
-	       !atomic_load(&e->read_only);
+	return e->options.witnesses && e->options.reader && !audit->away && !engine_is_read_only(e);
 }
 
 /*
@@ -220,14 +219,15 @@ int witness_check(struct engine *e)
 		witness(&audit, &bare);
 	}
 	/* After a clean stop there was no tail to tear. */
-	for (uint64_t i = 1; e->recovered && i < ROOT_WITNESSES_MAX && record.root.seq > i; i++) {
+	for (uint64_t i = 1; e->opened.recovered && i < ROOT_WITNESSES_MAX && record.root.seq > i;
+	     i++) {
 		struct root_record earlier;
 		r = root_log_get(e->root_log, record.root.seq - i, &earlier);
 		if (r == 0 && earlier.epoch != record.epoch)
 			break;
 		if (r == -ENOENT || r == -EBADMSG)
 			continue; /* pruned, or corruption already reported at open */
-		if (r == -EIO && atomic_load(&e->read_only))
+		if (r == -EIO && engine_is_read_only(e))
 			continue; /* likewise; nothing will be written */
 		if (r < 0)
 			return r;

@@ -8,48 +8,58 @@
 #define RESERVE_SIZE ((uint64_t)8 << 20)
 #define RESERVE_SIZE_MIN ((uint64_t)64 << 10)
 
+void reserve_init(struct reserve *reserve)
+{
+	(void)pthread_mutex_init(&reserve->lock, NULL);
+}
+
+void reserve_done(struct reserve *reserve)
+{
+	disk_close(reserve->file);
+	(void)pthread_mutex_destroy(&reserve->lock);
+}
+
 void reserve_open(struct engine *e)
 {
-	if (disk_open(e->disk, RESERVE_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &e->reserve) <
-	    0)
+	if (disk_open(e->disk, RESERVE_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE,
+		      &e->reserve.file) < 0)
 		return; /* the store works without; ENOSPC is then met earlier */
-	(void)pthread_mutex_init(&e->reserve_lock, NULL);
-	atomic_store(&e->reserve_wanted, RESERVE_SIZE);
+	atomic_store(&e->reserve.wanted, RESERVE_SIZE);
 	reserve_restore(e);
 }
 
-/* On a full disk the file may hold more than reserve_size, so it is always truncated. */
+/* On a full disk the file may hold more than reserve.size, so it is always truncated. */
 static bool shrink(struct engine *e, uint64_t size)
 {
-	(void)pthread_mutex_lock(&e->reserve_lock);
-	if (size < atomic_load(&e->reserve_size))
-		atomic_store(&e->reserve_size, size);
-	int r = disk_truncate(e->reserve, atomic_load(&e->reserve_size));
-	(void)pthread_mutex_unlock(&e->reserve_lock);
+	(void)pthread_mutex_lock(&e->reserve.lock);
+	if (size < atomic_load(&e->reserve.size))
+		atomic_store(&e->reserve.size, size);
+	int r = disk_truncate(e->reserve.file, atomic_load(&e->reserve.size));
+	(void)pthread_mutex_unlock(&e->reserve.lock);
 	return r == 0;
 }
 
 bool reserve_release(struct engine *e)
 {
-	return e->reserve && shrink(e, 0);
+	return e->reserve.file && shrink(e, 0);
 }
 
 void reserve_restore(struct engine *e)
 {
-	const uint64_t wanted = atomic_load(&e->reserve_wanted);
+	const uint64_t wanted = atomic_load(&e->reserve.wanted);
 
-	if (!e->reserve || atomic_load(&e->reserve_size) >= wanted)
+	if (!e->reserve.file || atomic_load(&e->reserve.size) >= wanted)
 		return;
-	(void)pthread_mutex_lock(&e->reserve_lock);
-	uint64_t size = atomic_load(&e->reserve_size);
+	(void)pthread_mutex_lock(&e->reserve.lock);
+	uint64_t size = atomic_load(&e->reserve.size);
 	/* On a full disk, take what is left in ever smaller pieces. */
 	for (uint64_t piece = wanted - size; size < wanted && piece > 0;
 	     piece = piece / 2 / RESERVE_SIZE_MIN * RESERVE_SIZE_MIN) {
-		if (disk_reserve(e->reserve, size, piece) == 0)
+		if (disk_reserve(e->reserve.file, size, piece) == 0)
 			size += piece;
 	}
-	atomic_store(&e->reserve_size, size);
-	(void)pthread_mutex_unlock(&e->reserve_lock);
+	atomic_store(&e->reserve.size, size);
+	(void)pthread_mutex_unlock(&e->reserve.lock);
 }
 
 uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)
@@ -64,17 +74,17 @@ uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)
 
 void engine_reserve_set(struct engine *e, uint64_t size)
 {
-	const uint64_t step = RESERVE_SIZE / 4, old = atomic_load(&e->reserve_wanted);
+	const uint64_t step = RESERVE_SIZE / 4, old = atomic_load(&e->reserve.wanted);
 	const uint64_t wanted = size < RESERVE_SIZE ? RESERVE_SIZE
 						    : (size + step - 1) / step * step;
 	uint64_t total;
 
-	if (!e->reserve || wanted == old || engine_check_writable(e, NULL) < 0)
+	if (!e->reserve.file || wanted == old || engine_check_writable(e, NULL) < 0)
 		return;
 	/* Growing must not take the space that accepted writes need. */
 	if (wanted > old && wanted - old > engine_disk_available(e, &total) / 4)
 		return;
-	atomic_store(&e->reserve_wanted, wanted);
+	atomic_store(&e->reserve.wanted, wanted);
 	if (wanted < old)
 		(void)shrink(e, wanted);
 	reserve_restore(e);
@@ -82,7 +92,7 @@ void engine_reserve_set(struct engine *e, uint64_t size)
 
 uint64_t engine_reserve_size(const struct engine *e)
 {
-	return atomic_load(&e->reserve_size);
+	return atomic_load(&e->reserve.size);
 }
 
 int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
@@ -93,18 +103,10 @@ int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_
 
 	int r = engine_segment_atom(e, segment, format, iov, iov_count, ret);
 	/* The reserve is no help against disk_max. */
-	if (r != -ENOSPC || engine_disk_available(e, &total) > atomic_load(&e->reserve_wanted))
+	if (r != -ENOSPC || engine_disk_available(e, &total) > atomic_load(&e->reserve.wanted))
 		return r;
 	for (int tries = 0; r == -ENOSPC && tries < TRIES_MAX && reserve_release(e); tries++)
 		r = engine_segment_atom(e, segment, format, iov, iov_count, ret);
 	reserve_restore(e);
 	return r;
-}
-
-void reserve_close(struct engine *e)
-{
-	if (e->reserve)
-		(void)pthread_mutex_destroy(&e->reserve_lock);
-	disk_close(e->reserve);
-	e->reserve = NULL;
 }

@@ -236,7 +236,7 @@ int engine_tails_restored(struct engine *e, struct reterr *err)
 	struct engine_segment *segment;
 	int r = 0;
 
-	if (atomic_load(&e->read_only))
+	if (engine_is_read_only(e))
 		return 0;
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
 	     number = segment->number) {

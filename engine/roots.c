@@ -15,21 +15,41 @@
 
 #include "engine/core.h"
 
+void publisher_init(struct publisher *publisher)
+{
+	(void)pthread_mutex_init(&publisher->lock, NULL);
+	(void)pthread_cond_init(&publisher->changed, NULL);
+}
+
+void publisher_done(struct publisher *publisher)
+{
+	(void)pthread_cond_destroy(&publisher->changed);
+	(void)pthread_mutex_destroy(&publisher->lock);
+}
+
+void publisher_stats(struct publisher *publisher, struct engine_stats *stats)
+{
+	(void)pthread_mutex_lock(&publisher->lock);
+	stats->roots_dropped = publisher->dropped_count;
+	stats->root_dropped = publisher->dropped_last;
+	(void)pthread_mutex_unlock(&publisher->lock);
+}
+
 static void take_publishing(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	while (e->publishing)
-		(void)pthread_cond_wait(&e->root_changed, &e->root_lock);
-	e->publishing = true;
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	while (e->publisher.publishing)
+		(void)pthread_cond_wait(&e->publisher.changed, &e->publisher.lock);
+	e->publisher.publishing = true;
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 static void release_publishing(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	e->publishing = false;
-	(void)pthread_cond_broadcast(&e->root_changed);
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	e->publisher.publishing = false;
+	(void)pthread_cond_broadcast(&e->publisher.changed);
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 void roots_await_publisher(struct engine *e)
@@ -40,10 +60,10 @@ void roots_await_publisher(struct engine *e)
 
 static void count_unlink(struct engine *e, int change)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	e->unlinks += change;
-	(void)pthread_cond_broadcast(&e->root_changed);
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	e->publisher.unlinks += change;
+	(void)pthread_cond_broadcast(&e->publisher.changed);
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 /*
@@ -52,10 +72,10 @@ static void count_unlink(struct engine *e, int change)
  */
 static void await_unlinks(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	while (e->unlinks > 0)
-		(void)pthread_cond_wait(&e->root_changed, &e->root_lock);
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	while (e->publisher.unlinks > 0)
+		(void)pthread_cond_wait(&e->publisher.changed, &e->publisher.lock);
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 /* The segment of POINTER, unless it is being removed. */
@@ -94,18 +114,18 @@ static int check_pointer(struct engine *e, const struct engine_pointer *pointer,
 
 static void hold(struct engine *e, const struct engine_root *root, uint64_t base)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	e->dangling = *root;
-	e->dangling_base = base;
-	atomic_store(&e->has_dangling, true);
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	e->publisher.dangling = *root;
+	e->publisher.dangling_base = base;
+	atomic_store(&e->publisher.has_dangling, true);
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 static void drop_dangling(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	atomic_store(&e->has_dangling, false);
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	atomic_store(&e->publisher.has_dangling, false);
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 }
 
 /* The newest root; a zeroed one if there is none. */
@@ -123,11 +143,11 @@ static void abandon_dangling(struct engine *e)
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	(void)pthread_mutex_lock(&e->root_lock);
-	const struct engine_pointer pointer = e->dangling.pointer;
-	e->roots_dropped++;
-	e->root_dropped = pointer;
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	const struct engine_pointer pointer = e->publisher.dangling.pointer;
+	e->publisher.dropped_count++;
+	e->publisher.dropped_last = pointer;
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 	drop_dangling(e);
 	(void)reterr_set(
 		&event, -ENODATA,
@@ -145,12 +165,12 @@ static void leave_failed(struct engine *e)
 		r = root_log_leave_failed(e->root_log);
 		reserve_restore(e);
 	}
-	atomic_store(&e->root_refused, r == -ENOSPC);
+	atomic_store(&e->space.root_refused, r == -ENOSPC);
 }
 
 void roots_invalidate_failed(struct engine *e)
 {
-	if (!atomic_load(&e->root_refused))
+	if (!atomic_load(&e->space.root_refused))
 		return;
 	take_publishing(e);
 	leave_failed(e);
@@ -250,18 +270,18 @@ static int publish_validated(struct engine *e, struct engine_root *root, struct 
 		return r;
 	}
 	drop_dangling(e);
-	atomic_fetch_add(&e->roots_published, 1);
+	atomic_fetch_add(&e->counters.roots_published, 1);
 	return 0;
 }
 
 /* Publishes the dangling root. 1: there is none, or it is still incomplete. */
 static int try_held(struct engine *e, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&e->root_lock);
-	bool held = atomic_load(&e->has_dangling);
-	struct engine_root root = e->dangling;
-	uint64_t base = e->dangling_base;
-	(void)pthread_mutex_unlock(&e->root_lock);
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	bool held = atomic_load(&e->publisher.has_dangling);
+	struct engine_root root = e->publisher.dangling;
+	uint64_t base = e->publisher.dangling_base;
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 
 	int r = held ? check_pointer(e, &root.pointer, err) : 1;
 	if (r == 0)
@@ -485,7 +505,7 @@ int roots_put_back(struct engine *e, const struct engine_root *root, struct rete
 
 void engine_root_try_dangling(struct engine *e)
 {
-	if (!atomic_load(&e->has_dangling) || atomic_load(&e->read_only))
+	if (!atomic_load(&e->publisher.has_dangling) || engine_is_read_only(e))
 		return;
 	take_publishing(e);
 	int r = publish_held(e);
@@ -513,8 +533,7 @@ void roots_end(struct engine *e)
 {
 	struct engine_root held;
 
-	if (!atomic_load(&e->read_only) && publish_held(e) == 1 &&
-	    engine_root_dangling(e, &held) == 0)
+	if (!engine_is_read_only(e) && publish_held(e) == 1 && engine_root_dangling(e, &held) == 0)
 		abandon_dangling(e);
 }
 
@@ -576,13 +595,13 @@ int engine_root_current(struct engine *e, struct engine_root *ret)
 
 int engine_root_dangling(struct engine *e, struct engine_root *ret)
 {
-	if (!atomic_load(&e->has_dangling))
+	if (!atomic_load(&e->publisher.has_dangling))
 		return -ENOENT;
-	(void)pthread_mutex_lock(&e->root_lock);
-	int r = atomic_load(&e->has_dangling) ? 0 : -ENOENT;
+	(void)pthread_mutex_lock(&e->publisher.lock);
+	int r = atomic_load(&e->publisher.has_dangling) ? 0 : -ENOENT;
 	if (r == 0)
-		*ret = e->dangling;
-	(void)pthread_mutex_unlock(&e->root_lock);
+		*ret = e->publisher.dangling;
+	(void)pthread_mutex_unlock(&e->publisher.lock);
 	return r;
 }
 

@@ -1,228 +1,9 @@
-/*
- * Creation, lookup and removal of segments. They are indexed by number (lock-free) and by UUID, and
- * those with unsealed parts are also on a list.
- */
+/* The catalogue record of a segment, its public properties, and its removal. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/core.h"
-
-/* ---- Tables --------------------------------------------------------------------------------- */
-
-/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
-static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
-					const struct engine_segment *after)
-{
-	struct hash_link *link = after ? hash_table_find_next(&after->by_uuid)
-				       : hash_table_find(&e->by_uuid, uuid, sizeof(*uuid));
-	return HASH_ENTRY(link, struct engine_segment, by_uuid);
-}
-
-static struct engine_segment *find_locked(struct engine *e, const struct uuid *uuid)
-{
-	struct engine_segment *newest = NULL;
-	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
-		if (!newest || s->number > newest->number)
-			newest = s;
-	return newest;
-}
-
-static bool is_readable(struct engine_segment *segment)
-{
-	segment_lock(segment);
-	bool readable = segment->state != SEGMENT_REMOVED;
-	segment_unlock(segment);
-	return readable;
-}
-
-static bool is_visible(struct engine_segment *segment)
-{
-	return atomic_load(&segment->retired) == 0 && is_readable(segment);
-}
-
-static int leaf_for(struct engine *e, uint32_t number, _Atomic(struct engine_segment *) **ret_slot)
-{
-	struct segment_leaf *leaf = atomic_load(&e->leaves[number / SEGMENT_LEAF_SIZE]);
-	if (!leaf) {
-		leaf = calloc(1, sizeof(*leaf));
-		if (!leaf)
-			return -ENOMEM;
-		atomic_store(&e->leaves[number / SEGMENT_LEAF_SIZE], leaf);
-	}
-	*ret_slot = &leaf->slots[number % SEGMENT_LEAF_SIZE];
-	return 0;
-}
-
-static struct engine_segment *segment_new(struct engine *e, const struct uuid *uuid,
-					  uint32_t number, enum engine_class class)
-{
-	struct engine_segment *segment = calloc(1, sizeof(*segment));
-	if (!segment)
-		return NULL;
-	segment->engine = e;
-	segment->uuid = *uuid;
-	segment->number = number;
-	segment->node = e->superblock.node;
-	segment->class = class;
-	segment->loaded = LOADED_FRAMES;
-	(void)pthread_mutex_init(&segment->lock, NULL);
-	(void)pthread_cond_init(&segment->changed, NULL);
-	return segment;
-}
-
-static void segment_free(struct engine_segment *segment)
-{
-	for (size_t i = 0; i < segment->part_count; i++)
-		part_unref(segment->parts[i]);
-	free(segment->parts);
-	(void)pthread_mutex_destroy(&segment->lock);
-	(void)pthread_cond_destroy(&segment->changed);
-	free(segment);
-}
-
-static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number,
-		      enum engine_class class, struct engine_segment **ret)
-{
-	struct engine_segment *segment = find_locked(e, uuid);
-	/* A removed one keeps its number and struct; its UUID may be used again. */
-	if (segment && is_visible(segment)) {
-		*ret = segment;
-		return -EEXIST;
-	}
-	if (number == 0)
-		number = atomic_load(&e->number_last) + 1;
-	if (number > SEGMENT_NUMBER_MAX)
-		return -EMFILE;
-
-	_Atomic(struct engine_segment *) *slot;
-	int r = leaf_for(e, number, &slot);
-	if (r < 0)
-		return r;
-	segment = segment_new(e, uuid, number, class);
-	if (!segment)
-		return -ENOMEM;
-	hash_table_insert(&e->by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
-	atomic_store(slot, segment);
-	if (number > atomic_load(&e->number_last))
-		atomic_store(&e->number_last, number);
-	*ret = segment;
-	return 0;
-}
-
-int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum engine_class class,
-		struct engine_segment **ret)
-{
-	(void)pthread_mutex_lock(&e->lock);
-	int r = add_locked(e, uuid, number, class, ret);
-	(void)pthread_mutex_unlock(&e->lock);
-	return r;
-}
-
-int segment_set_inherited(struct engine_segment *segment, uint64_t length)
-{
-	struct part *part;
-	int r = part_new(0, length, NULL, &part);
-	if (r < 0)
-		return r;
-	part->bare = true;
-	atomic_store(&part->remote, true);
-	r = segment_push_part(segment, part);
-	if (r < 0) {
-		part_unref(part);
-		return r;
-	}
-	segment->inherited = true;
-	segment->length = segment->durable = segment->sealed = segment->remote = length;
-	segment->frames_end = length; /* assumed, to avoid a fetch */
-	segment->loaded = LOADED_PARTS;
-	segment_enter(segment, SEGMENT_SEALED);
-	return 0;
-}
-
-int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
-			  struct engine_segment **ret)
-{
-	struct engine_segment *segment;
-
-	(void)pthread_mutex_lock(&e->lock);
-	int r = add_locked(e, &inherited->uuid, 0, inherited->class, &segment);
-	if (r == 0) {
-		segment_lock(segment);
-		segment->node = inherited->node;
-		segment->epoch = inherited->epoch;
-		segment->flags = inherited->fileless ? CATALOGUE_FILELESS : 0;
-		segment->created_ns = segment->modified_ns = e->clock->wall_ns(e->clock);
-		r = segment_set_inherited(segment, inherited->length);
-		if (r < 0)
-			segment_enter(segment, SEGMENT_REMOVED);
-		segment_unlock(segment);
-		*ret = segment;
-	}
-	(void)pthread_mutex_unlock(&e->lock);
-	return r;
-}
-
-void segment_free_all(struct engine *e)
-{
-	for (unsigned i = 0; i < SEGMENT_LEAVES; i++) {
-		struct segment_leaf *leaf = atomic_load(&e->leaves[i]);
-		for (unsigned j = 0; leaf && j < SEGMENT_LEAF_SIZE; j++) {
-			struct engine_segment *segment = atomic_load(&leaf->slots[j]);
-			if (segment)
-				segment_free(segment);
-		}
-		free(leaf);
-	}
-	hash_table_done(&e->by_uuid);
-}
-
-void segment_list_open(struct engine_segment *segment)
-{
-	struct engine *e = segment->engine;
-
-	(void)pthread_mutex_lock(&e->lock);
-	if (!segment->open_prev && e->open_list != segment) {
-		segment->open_next = e->open_list;
-		if (e->open_list)
-			e->open_list->open_prev = segment;
-		e->open_list = segment;
-		e->open_count++;
-	}
-	(void)pthread_mutex_unlock(&e->lock);
-}
-
-void segment_unlist_open(struct engine_segment *segment)
-{
-	struct engine *e = segment->engine;
-
-	(void)pthread_mutex_lock(&e->lock);
-	if (segment->open_prev || e->open_list == segment) {
-		if (segment->open_prev)
-			segment->open_prev->open_next = segment->open_next;
-		else
-			e->open_list = segment->open_next;
-		if (segment->open_next)
-			segment->open_next->open_prev = segment->open_prev;
-		segment->open_prev = NULL;
-		e->open_count--;
-	}
-	(void)pthread_mutex_unlock(&e->lock);
-}
-
-size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
-{
-	size_t n = 0;
-
-	(void)pthread_mutex_lock(&e->lock);
-	struct engine_segment **list =
-		malloc((e->open_count + 1) * sizeof(struct engine_segment *));
-	for (struct engine_segment *s = e->open_list; s && list; s = s->open_next)
-		list[n++] = s;
-	(void)pthread_mutex_unlock(&e->lock);
-	*ret = list;
-	return n;
-}
 
 int segment_record(struct engine_segment *segment, enum catalogue_state state, struct reterr *err)
 {
@@ -264,85 +45,6 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 	return 0;
 }
 
-/* ---- The public part ------------------------------------------------------------------------ */
-
-struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid)
-{
-	(void)pthread_mutex_lock(&e->lock);
-	struct engine_segment *segment = find_locked(e, uuid);
-	(void)pthread_mutex_unlock(&e->lock);
-	return segment && is_visible(segment) ? segment : NULL;
-}
-
-struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid)
-{
-	struct engine_segment *oldest = NULL;
-
-	/* A successor with the same UUID is empty for as long as the retired segment exists. */
-	(void)pthread_mutex_lock(&e->lock);
-	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
-		if ((!oldest || s->number < oldest->number) && is_readable(s))
-			oldest = s;
-	(void)pthread_mutex_unlock(&e->lock);
-	return oldest;
-}
-
-bool segment_is_known(struct engine *e, const struct uuid *uuid)
-{
-	(void)pthread_mutex_lock(&e->lock);
-	bool known = find_locked(e, uuid) != NULL;
-	(void)pthread_mutex_unlock(&e->lock);
-	return known;
-}
-
-struct engine_segment *segment_at_number(struct engine *e, uint32_t number)
-{
-	if (number == 0 || number > SEGMENT_NUMBER_MAX)
-		return NULL;
-	struct segment_leaf *leaf = atomic_load(&e->leaves[number / SEGMENT_LEAF_SIZE]);
-	return leaf ? atomic_load(&leaf->slots[number % SEGMENT_LEAF_SIZE]) : NULL;
-}
-
-struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
-{
-	struct engine_segment *segment = segment_at_number(e, number);
-	return segment && is_visible(segment) ? segment : NULL;
-}
-
-struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
-{
-	uint32_t last = atomic_load(&e->number_last);
-
-	for (uint32_t number = after + 1; number <= last; number++) {
-		struct engine_segment *segment = segment_at_number(e, number);
-		if (segment && is_readable(segment))
-			return segment;
-	}
-	return NULL;
-}
-
-struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
-{
-	struct engine_segment *segment = segment_next_readable(e, after);
-
-	while (segment && atomic_load(&segment->retired))
-		segment = segment_next_readable(e, segment->number);
-	return segment;
-}
-
-uint32_t engine_number_last(const struct engine *e)
-{
-	return atomic_load(&e->number_last);
-}
-
-void engine_skip_numbers(struct engine *e, uint32_t last)
-{
-	(void)pthread_mutex_lock(&e->lock);
-	if (last > atomic_load(&e->number_last))
-		atomic_store(&e->number_last, last);
-	(void)pthread_mutex_unlock(&e->lock);
-}
-
 uint64_t engine_segments_changed_ns(const struct engine *e)
 {
 	return atomic_load(&e->segments_changed_ns);
@@ -350,7 +52,7 @@ uint64_t engine_segments_changed_ns(const struct engine *e)
 
 uint64_t engine_segments_removed(const struct engine *e)
 {
-	return atomic_load(&e->segments_removed);
+	return atomic_load(&e->counters.segments_removed);
 }
 
 uint32_t engine_segment_number(const struct engine_segment *segment)
@@ -379,13 +81,13 @@ static bool is_final(struct engine *e, const struct engine_segment *segment)
 	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
 		return false;
 	if (segment->inherited)
-		return !e->clone || e->options.member != ENGINE_FOLLOWER;
+		return !e->opened.clone || e->options.member != ENGINE_FOLLOWER;
 	if (segment->class == ENGINE_CLASS_FOREIGN || e->options.member == ENGINE_FOLLOWER)
 		return false;
 	if (segment->class == ENGINE_CLASS_RESTORED || segment->full)
 		return true;
 	return !engine_class_is_tree(segment->class) &&
-	       atomic_load(&e->current[segment->class]) != segment;
+	       atomic_load(&e->current.by_class[segment->class]) != segment;
 }
 
 bool segment_has_files(const struct engine_segment *segment)
@@ -523,43 +225,16 @@ static bool has_leftovers(const struct engine_segment *segment)
 	return segment_is_removed(segment) && segment->registered;
 }
 
-/* A removed segment of UUID whose files are not all gone, locked; NULL if there is none. */
-static struct engine_segment *lock_leftover(struct engine *e, const struct uuid *uuid)
-{
-	struct engine_segment *s;
-
-	(void)pthread_mutex_lock(&e->lock);
-	for (s = NULL; (s = with_uuid(e, uuid, s));) {
-		segment_lock(s);
-		if (has_leftovers(s))
-			break;
-		segment_unlock(s);
-	}
-	(void)pthread_mutex_unlock(&e->lock);
-	return s;
-}
-
-static bool was_made_before(struct engine_segment *segment)
-{
-	struct engine *e = segment->engine;
-	bool found = false;
-
-	(void)pthread_mutex_lock(&e->lock);
-	for (struct engine_segment *s = NULL; !found && (s = with_uuid(e, &segment->uuid, s));)
-		found = s != segment;
-	(void)pthread_mutex_unlock(&e->lock);
-	return found;
-}
-
 int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine_segment *old;
 	char text[UUID_TEXT_LENGTH + 1];
 	int r = 0;
 
-	if (was_made_before(segment))
+	if (segment_uuid_is_reused(segment))
 		points_free_uuid(segment->engine, &segment->uuid);
-	while (r == 0 && (old = lock_leftover(segment->engine, &segment->uuid))) {
+	while (r == 0 &&
+	       (old = segment_find_and_lock(segment->engine, &segment->uuid, has_leftovers))) {
 		segment_take(old, SEGMENT_APPENDING);
 		bool left = has_leftovers(old);
 		segment_unlock(old);
@@ -574,7 +249,7 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 			err, r,
 			"segment %s: the files of a removed segment of that name cannot be deleted: %s",
 			uuid_format(&segment->uuid, text), strerror(-r));
-	if (was_made_before(segment))
+	if (segment_uuid_is_reused(segment))
 		roots_await_publisher(segment->engine);
 	return 0;
 }
@@ -658,7 +333,7 @@ static void removal_refused(struct engine_segment *segment)
 	if (segment->wal)
 		segment_poison(segment, -ENOSPC);
 	segment_unlock(segment);
-	atomic_store(&e->removal_refused, true);
+	atomic_store(&e->space.removal_refused, true);
 	background_dirty(e);
 }
 

@@ -67,7 +67,7 @@ void segment_enter(struct engine_segment *segment, enum segment_state state)
 		note_change(segment, state);
 	segment->state = state;
 	if (state == SEGMENT_REMOVED)
-		(void)atomic_fetch_add(&segment->engine->segments_removed, 1);
+		(void)atomic_fetch_add(&segment->engine->counters.segments_removed, 1);
 }
 
 enum engine_segment_state segment_public_state(const struct engine_segment *segment)

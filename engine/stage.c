@@ -31,7 +31,7 @@ int engine_stage_new(struct engine *e, struct engine_stage **ret)
 	if (!stage)
 		return -ENOMEM;
 	stage->engine = e;
-	stage->name = atomic_fetch_add(&e->stage_last, 1) + 1;
+	stage->name = atomic_fetch_add(&e->counters.stages, 1) + 1;
 	stage_path(stage->name, path);
 	r = disk_open(e->disk, path, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &stage->file);
 	if (r < 0) {

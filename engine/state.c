@@ -4,23 +4,53 @@
 
 #include "engine/core.h"
 
+void engine_state_init(struct engine_state *state)
+{
+	(void)pthread_mutex_init(&state->lock, NULL);
+}
+
+void engine_state_done(struct engine_state *state)
+{
+	(void)pthread_mutex_destroy(&state->lock);
+}
+
+void engine_state_open_read_only(struct engine_state *state, const struct reterr *reason)
+{
+	memcpy(state->reason, reason->text, sizeof(state->reason));
+	atomic_store(&state->read_only, true);
+}
+
+void engine_state_stats(struct engine_state *state, struct engine_stats *stats)
+{
+	(void)pthread_mutex_lock(&state->lock);
+	stats->damaged = state->damaged;
+	stats->read_only = atomic_load(&state->read_only);
+	memcpy(stats->read_only_reason, state->reason, sizeof(stats->read_only_reason));
+	(void)pthread_mutex_unlock(&state->lock);
+}
+
+bool engine_is_read_only(const struct engine *e)
+{
+	return atomic_load(&e->state.read_only);
+}
+
 void engine_report(struct engine *e, const struct reterr *event)
 {
-	atomic_fetch_add(&e->errors, 1);
+	atomic_fetch_add(&e->counters.errors, 1);
 	if (e->options.report)
 		e->options.report(e->options.report_arg, event);
 }
 
 void engine_turn_read_only(struct engine *e, const struct reterr *reason)
 {
-	(void)pthread_mutex_lock(&e->state_lock);
-	bool first = !atomic_load(&e->read_only);
+	(void)pthread_mutex_lock(&e->state.lock);
+	bool first = !engine_is_read_only(e);
 	if (first) {
-		memcpy(e->read_only_reason, reason->text, sizeof(e->read_only_reason));
-		e->needs_space = reason->code == -ENOSPC;
+		memcpy(e->state.reason, reason->text, sizeof(e->state.reason));
+		e->state.needs_space = reason->code == -ENOSPC;
 	}
-	atomic_store(&e->read_only, true);
-	(void)pthread_mutex_unlock(&e->state_lock);
+	atomic_store(&e->state.read_only, true);
+	(void)pthread_mutex_unlock(&e->state.lock);
 	if (first)
 		engine_report(e, reason);
 }
@@ -40,15 +70,15 @@ void engine_note_damage(struct engine *e, const struct reterr *found)
 	struct reterr explained = *found;
 	const struct reterr *what = &explained;
 
-	(void)pthread_mutex_lock(&e->state_lock);
-	if (e->moved && !e->damaged)
+	(void)pthread_mutex_lock(&e->state.lock);
+	if (e->opened.moved && !e->state.damaged)
 		add_likely_cause(found, &explained);
-	bool notify = !e->damaged && atomic_load(&e->read_only);
+	bool notify = !e->state.damaged && engine_is_read_only(e);
 	/* Corruption is a more useful reason than a read-only open. */
-	if (notify && !e->opened_writable)
-		memcpy(e->read_only_reason, what->text, sizeof(e->read_only_reason));
-	e->damaged = true;
-	(void)pthread_mutex_unlock(&e->state_lock);
+	if (notify && !e->opened.writable)
+		memcpy(e->state.reason, what->text, sizeof(e->state.reason));
+	e->state.damaged = true;
+	(void)pthread_mutex_unlock(&e->state.lock);
 	if (notify)
 		engine_report(e, what);
 	else
@@ -62,15 +92,15 @@ void engine_fence(struct engine *e, const struct reterr *reason)
 
 bool engine_needs_room(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->state_lock);
-	const bool needs_space = e->needs_space && !e->damaged;
-	(void)pthread_mutex_unlock(&e->state_lock);
+	(void)pthread_mutex_lock(&e->state.lock);
+	const bool needs_space = e->state.needs_space && !e->state.damaged;
+	(void)pthread_mutex_unlock(&e->state.lock);
 	return needs_space;
 }
 
 bool engine_disk_is_full(struct engine *e)
 {
-	return atomic_load(&e->disk_full) || atomic_load(&e->root_refused);
+	return atomic_load(&e->space.disk_full) || atomic_load(&e->space.root_refused);
 }
 
 int engine_check_writable(struct engine *e, struct reterr *err)
@@ -78,17 +108,17 @@ int engine_check_writable(struct engine *e, struct reterr *err)
 	int r = engine_check_running(e, err);
 	if (r == 0 && e->options.member == ENGINE_FOLLOWER)
 		r = reterr_set(err, -EROFS, "the store is read-only here: %s",
-			       e->clone ? "it is a read replica of its bucket"
-					: "another member of the cluster writes to it");
+			       e->opened.clone ? "it is a read replica of its bucket"
+					       : "another member of the cluster writes to it");
 	return r;
 }
 
 int engine_check_running(struct engine *e, struct reterr *err)
 {
-	if (!atomic_load(&e->read_only))
+	if (!engine_is_read_only(e))
 		return 0;
-	(void)pthread_mutex_lock(&e->state_lock);
-	int r = reterr_set(err, -EROFS, "the store is read-only: %s", e->read_only_reason);
-	(void)pthread_mutex_unlock(&e->state_lock);
+	(void)pthread_mutex_lock(&e->state.lock);
+	int r = reterr_set(err, -EROFS, "the store is read-only: %s", e->state.reason);
+	(void)pthread_mutex_unlock(&e->state.lock);
 	return r;
 }

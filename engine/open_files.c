@@ -1,0 +1,166 @@
+/* Files are opened and closed without the lock. */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "engine/core.h"
+
+void open_files_init(struct open_files *files)
+{
+	(void)pthread_mutex_init(&files->lock, NULL);
+}
+
+void open_files_done(struct open_files *files)
+{
+	while (files->count) {
+		struct part *part = files->parts[--files->count];
+		sealed_close(part->sealed);
+		part->sealed = NULL;
+		part_unref(part);
+	}
+	(void)pthread_mutex_destroy(&files->lock);
+}
+
+/*
+ * Removes entry AT from the set. The caller gets its reference and files, to close without the
+ * lock.
+ */
+static struct part *take_out_locked(struct engine *e, size_t at, struct sealed **ret_sealed)
+{
+	struct part *part = e->files.parts[at];
+
+	e->files.parts[at] = e->files.parts[--e->files.count];
+	*ret_sealed = part->sealed;
+	part->sealed = NULL;
+	return part;
+}
+
+/* Evicts the least recently used idle entry. NULL if all are in use. */
+static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
+{
+	size_t at = e->files.count;
+
+	for (size_t i = 0; i < e->files.count; i++)
+		if (e->files.parts[i]->sealed_users == 0 &&
+		    (at == e->files.count ||
+		     e->files.parts[i]->sealed_used < e->files.parts[at]->sealed_used))
+			at = i;
+	return at < e->files.count ? take_out_locked(e, at, ret_sealed) : NULL;
+}
+
+/* Removes PART from the set if it is retired and unused. */
+static struct part *drop_unwanted_locked(struct engine *e, struct part *part,
+					 struct sealed **ret_sealed)
+{
+	if (!(part->removed || part->retiring) || !part->sealed || part->sealed_users)
+		return NULL;
+	part->retiring = false;
+	size_t at = 0;
+	while (e->files.parts[at] != part)
+		at++;
+	return take_out_locked(e, at, ret_sealed);
+}
+
+static int open_part_files(struct engine *e, const struct uuid *segment, struct part *part,
+			   struct reterr *err, struct sealed **ret)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	int r = sealed_open(e->disk, segment, part->start, true, err, ret);
+	if (r != -ENOENT)
+		return r;
+	return reterr_set(err, -EBADMSG,
+			  "segment %s: the table of its part at byte %" PRIu64 " is missing",
+			  uuid_format(segment, text), part->start);
+}
+
+/* Takes a use of PART's files if they are open. */
+static bool use_locked(struct engine *e, struct part *part, struct sealed **ret)
+{
+	if (!part->sealed || part->retiring)
+		return false;
+	part->sealed_users++;
+	part->sealed_used = ++e->files.tick;
+	*ret = part->sealed;
+	return true;
+}
+
+int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct part *part,
+			struct reterr *err, struct sealed **ret)
+{
+	struct part *evicted_part = NULL;
+	struct sealed *evicted = NULL, *mine, *unused = NULL;
+
+	(void)pthread_mutex_lock(&e->files.lock);
+	bool open = use_locked(e, part, ret);
+	(void)pthread_mutex_unlock(&e->files.lock);
+	if (open)
+		return 0;
+	int r = open_part_files(e, segment, part, err, &mine);
+	if (r < 0)
+		return r;
+
+	(void)pthread_mutex_lock(&e->files.lock);
+	/* A descriptor opened just before the eviction would pin the part's space. */
+	bool outdated = mine->data && atomic_load(&part->remote);
+	if (!part->sealed && !part->removed && !outdated) {
+		if (e->files.count == SEALED_OPEN_MAX)
+			evicted_part = evict_locked(e, &evicted);
+		if (e->files.count < SEALED_OPEN_MAX) {
+			part_ref(part);
+			e->files.parts[e->files.count++] = part;
+			part->sealed = mine;
+			mine = NULL;
+		}
+	}
+	if (use_locked(e, part, ret))
+		unused = mine; /* another reader was faster */
+	else
+		*ret = mine; /* for this user alone, and closed by its release */
+	(void)pthread_mutex_unlock(&e->files.lock);
+
+	sealed_close(unused);
+	sealed_close(evicted);
+	part_unref(evicted_part);
+	return 0;
+}
+
+void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed)
+{
+	struct part *dropped = NULL;
+
+	(void)pthread_mutex_lock(&e->files.lock);
+	if (sealed == part->sealed) {
+		invariant(part->sealed_users > 0);
+		part->sealed_users--;
+		sealed = NULL;
+		dropped = drop_unwanted_locked(e, part, &sealed);
+	}
+	(void)pthread_mutex_unlock(&e->files.lock);
+	sealed_close(sealed);
+	part_unref(dropped);
+}
+
+void part_files_removed(struct engine *e, struct part *part)
+{
+	struct sealed *sealed = NULL;
+
+	(void)pthread_mutex_lock(&e->files.lock);
+	part->removed = true;
+	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
+	(void)pthread_mutex_unlock(&e->files.lock);
+	sealed_close(sealed);
+	part_unref(dropped);
+}
+
+void part_files_evicted(struct engine *e, struct part *part)
+{
+	struct sealed *sealed = NULL;
+
+	(void)pthread_mutex_lock(&e->files.lock);
+	atomic_store(&part->remote, true);
+	part->retiring = part->sealed != NULL;
+	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
+	(void)pthread_mutex_unlock(&e->files.lock);
+	sealed_close(sealed);
+	part_unref(dropped);
+}

@@ -1,0 +1,27 @@
+/* Space that sealing, roots and removals fall back on when the disk is full. */
+#ifndef PROTOFS_ENGINE_RESERVE_H
+#define PROTOFS_ENGINE_RESERVE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "engine/disk.h"
+#include "engine/engine.h"
+
+struct reserve {
+	pthread_mutex_t lock;   /* held while the file is resized */
+	struct disk_file *file; /* set during the open; may be NULL */
+	atomic_ullong size;     /* changes under the lock */
+	atomic_ullong wanted;
+};
+
+void reserve_init(struct reserve *reserve);
+void reserve_done(struct reserve *reserve);
+
+void reserve_open(struct engine *e);
+/* Frees the reserved space. Returns whether there was any. */
+bool reserve_release(struct engine *e);
+/* Reserves it again, as far as space allows. */
+void reserve_restore(struct engine *e);
+
+#endif

@@ -1,0 +1,47 @@
+/* Publication of roots. */
+#ifndef PROTOFS_ENGINE_ROOTS_H
+#define PROTOFS_ENGINE_ROOTS_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "engine/engine.h"
+
+struct publisher {
+	pthread_mutex_t lock; /* of all below */
+	pthread_cond_t changed;
+	bool publishing;          /* the claim on the root log, held across I/O */
+	int unlinks;              /* removals under way in engine_segment_remove_unneeded() */
+	atomic_bool has_dangling; /* also read without the lock, by every append */
+	struct engine_root dangling;
+	uint64_t dangling_base; /* seq that was current when it was held */
+	uint64_t dropped_count; /* dangling roots, since the open */
+	struct engine_pointer dropped_last;
+};
+
+void publisher_init(struct publisher *publisher);
+void publisher_done(struct publisher *publisher);
+/* Fills in the dropped roots. */
+void publisher_stats(struct publisher *publisher, struct engine_stats *stats);
+
+/* Starts an empty log with ROOT, whose bytes are remote, keeping its seq. */
+MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err);
+/* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
+MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
+/* Publishes ROOT, which is newer than the newest one, without the roots between them. */
+MUST_CHECK int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err);
+/* Drops all roots above SEQ. */
+MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
+/* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */
+MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, struct reterr *err);
+/*
+ * Waits for a publication in progress. The caller may own APPENDING of an empty segment, which no
+ * publisher waits for.
+ */
+void roots_await_publisher(struct engine *e);
+/* At a clean close: publishes the dangling root, or drops it. */
+void roots_end(struct engine *e);
+/* Invalidates the record of a failed publication. On a full disk the flusher retries. */
+void roots_invalidate_failed(struct engine *e);
+
+#endif

@@ -1,0 +1,346 @@
+/* Creation and lookup of segments in memory. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "engine/core.h"
+
+struct segment_leaf {
+	_Atomic(struct engine_segment *) slots[SEGMENT_LEAF_SIZE];
+};
+
+/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
+static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
+					const struct engine_segment *after)
+{
+	struct hash_link *link = after ? hash_table_find_next(&after->by_uuid)
+				       : hash_table_find(&e->table.by_uuid, uuid, sizeof(*uuid));
+	return HASH_ENTRY(link, struct engine_segment, by_uuid);
+}
+
+static struct engine_segment *find_locked(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *newest = NULL;
+	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+		if (!newest || s->number > newest->number)
+			newest = s;
+	return newest;
+}
+
+static bool is_readable(struct engine_segment *segment)
+{
+	segment_lock(segment);
+	bool readable = segment->state != SEGMENT_REMOVED;
+	segment_unlock(segment);
+	return readable;
+}
+
+static bool is_visible(struct engine_segment *segment)
+{
+	return atomic_load(&segment->retired) == 0 && is_readable(segment);
+}
+
+static int leaf_for(struct engine *e, uint32_t number, _Atomic(struct engine_segment *) **ret_slot)
+{
+	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
+	if (!leaf) {
+		leaf = calloc(1, sizeof(*leaf));
+		if (!leaf)
+			return -ENOMEM;
+		atomic_store(&e->table.leaves[number / SEGMENT_LEAF_SIZE], leaf);
+	}
+	*ret_slot = &leaf->slots[number % SEGMENT_LEAF_SIZE];
+	return 0;
+}
+
+static struct engine_segment *segment_new(struct engine *e, const struct uuid *uuid,
+					  uint32_t number, enum engine_class class)
+{
+	struct engine_segment *segment = calloc(1, sizeof(*segment));
+	if (!segment)
+		return NULL;
+	segment->engine = e;
+	segment->uuid = *uuid;
+	segment->number = number;
+	segment->node = e->superblock.node;
+	segment->class = class;
+	segment->loaded = LOADED_FRAMES;
+	(void)pthread_mutex_init(&segment->lock, NULL);
+	(void)pthread_cond_init(&segment->changed, NULL);
+	return segment;
+}
+
+static void segment_free(struct engine_segment *segment)
+{
+	for (size_t i = 0; i < segment->part_count; i++)
+		part_unref(segment->parts[i]);
+	free(segment->parts);
+	(void)pthread_mutex_destroy(&segment->lock);
+	(void)pthread_cond_destroy(&segment->changed);
+	free(segment);
+}
+
+void segment_table_init(struct segment_table *table)
+{
+	(void)pthread_mutex_init(&table->lock, NULL);
+}
+
+void segment_table_done(struct segment_table *table)
+{
+	for (unsigned i = 0; i < SEGMENT_LEAVES; i++) {
+		struct segment_leaf *leaf = atomic_load(&table->leaves[i]);
+		for (unsigned j = 0; leaf && j < SEGMENT_LEAF_SIZE; j++) {
+			struct engine_segment *segment = atomic_load(&leaf->slots[j]);
+			if (segment)
+				segment_free(segment);
+		}
+		free(leaf);
+	}
+	hash_table_done(&table->by_uuid);
+	(void)pthread_mutex_destroy(&table->lock);
+}
+
+static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number,
+		      enum engine_class class, struct engine_segment **ret)
+{
+	struct engine_segment *segment = find_locked(e, uuid);
+	/* A removed one keeps its number and struct; its UUID may be used again. */
+	if (segment && is_visible(segment)) {
+		*ret = segment;
+		return -EEXIST;
+	}
+	if (number == 0)
+		number = atomic_load(&e->table.number_last) + 1;
+	if (number > SEGMENT_NUMBER_MAX)
+		return -EMFILE;
+
+	_Atomic(struct engine_segment *) *slot;
+	int r = leaf_for(e, number, &slot);
+	if (r < 0)
+		return r;
+	segment = segment_new(e, uuid, number, class);
+	if (!segment)
+		return -ENOMEM;
+	hash_table_insert(&e->table.by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
+	atomic_store(slot, segment);
+	if (number > atomic_load(&e->table.number_last))
+		atomic_store(&e->table.number_last, number);
+	*ret = segment;
+	return 0;
+}
+
+int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum engine_class class,
+		struct engine_segment **ret)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	int r = add_locked(e, uuid, number, class, ret);
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return r;
+}
+
+int segment_set_inherited(struct engine_segment *segment, uint64_t length)
+{
+	struct part *part;
+	int r = part_new(0, length, NULL, &part);
+	if (r < 0)
+		return r;
+	part->bare = true;
+	atomic_store(&part->remote, true);
+	r = segment_push_part(segment, part);
+	if (r < 0) {
+		part_unref(part);
+		return r;
+	}
+	segment->inherited = true;
+	segment->length = segment->durable = segment->sealed = segment->remote = length;
+	segment->frames_end = length; /* assumed, to avoid a fetch */
+	segment->loaded = LOADED_PARTS;
+	segment_enter(segment, SEGMENT_SEALED);
+	return 0;
+}
+
+int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
+			  struct engine_segment **ret)
+{
+	struct engine_segment *segment;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	int r = add_locked(e, &inherited->uuid, 0, inherited->class, &segment);
+	if (r == 0) {
+		segment_lock(segment);
+		segment->node = inherited->node;
+		segment->epoch = inherited->epoch;
+		segment->flags = inherited->fileless ? CATALOGUE_FILELESS : 0;
+		segment->created_ns = segment->modified_ns = e->clock->wall_ns(e->clock);
+		r = segment_set_inherited(segment, inherited->length);
+		if (r < 0)
+			segment_enter(segment, SEGMENT_REMOVED);
+		segment_unlock(segment);
+		*ret = segment;
+	}
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return r;
+}
+
+/* ---- Segments with unsealed parts ----------------------------------------------------------- */
+
+void segment_list_open(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	if (!segment->open_prev && e->table.open_list != segment) {
+		segment->open_next = e->table.open_list;
+		if (e->table.open_list)
+			e->table.open_list->open_prev = segment;
+		e->table.open_list = segment;
+		e->table.open_count++;
+	}
+	(void)pthread_mutex_unlock(&e->table.lock);
+}
+
+void segment_unlist_open(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	if (segment->open_prev || e->table.open_list == segment) {
+		if (segment->open_prev)
+			segment->open_prev->open_next = segment->open_next;
+		else
+			e->table.open_list = segment->open_next;
+		if (segment->open_next)
+			segment->open_next->open_prev = segment->open_prev;
+		segment->open_prev = NULL;
+		e->table.open_count--;
+	}
+	(void)pthread_mutex_unlock(&e->table.lock);
+}
+
+unsigned segment_open_count(struct engine *e)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	const unsigned count = e->table.open_count;
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return count;
+}
+
+size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
+{
+	size_t n = 0;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	struct engine_segment **list =
+		malloc((e->table.open_count + 1) * sizeof(struct engine_segment *));
+	for (struct engine_segment *s = e->table.open_list; s && list; s = s->open_next)
+		list[n++] = s;
+	(void)pthread_mutex_unlock(&e->table.lock);
+	*ret = list;
+	return n;
+}
+
+/* ---- Lookup --------------------------------------------------------------------------------- */
+
+struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	struct engine_segment *segment = find_locked(e, uuid);
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return segment && is_visible(segment) ? segment : NULL;
+}
+
+struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *oldest = NULL;
+
+	/* A successor with the same UUID is empty for as long as the retired segment exists. */
+	(void)pthread_mutex_lock(&e->table.lock);
+	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+		if ((!oldest || s->number < oldest->number) && is_readable(s))
+			oldest = s;
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return oldest;
+}
+
+bool segment_is_known(struct engine *e, const struct uuid *uuid)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	bool known = find_locked(e, uuid) != NULL;
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return known;
+}
+
+struct engine_segment *segment_at_number(struct engine *e, uint32_t number)
+{
+	if (number == 0 || number > SEGMENT_NUMBER_MAX)
+		return NULL;
+	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
+	return leaf ? atomic_load(&leaf->slots[number % SEGMENT_LEAF_SIZE]) : NULL;
+}
+
+struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
+{
+	struct engine_segment *segment = segment_at_number(e, number);
+	return segment && is_visible(segment) ? segment : NULL;
+}
+
+struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
+{
+	uint32_t last = atomic_load(&e->table.number_last);
+
+	for (uint32_t number = after + 1; number <= last; number++) {
+		struct engine_segment *segment = segment_at_number(e, number);
+		if (segment && is_readable(segment))
+			return segment;
+	}
+	return NULL;
+}
+
+struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
+{
+	struct engine_segment *segment = segment_next_readable(e, after);
+
+	while (segment && atomic_load(&segment->retired))
+		segment = segment_next_readable(e, segment->number);
+	return segment;
+}
+
+uint32_t engine_number_last(const struct engine *e)
+{
+	return atomic_load(&e->table.number_last);
+}
+
+void engine_skip_numbers(struct engine *e, uint32_t last)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	if (last > atomic_load(&e->table.number_last))
+		atomic_store(&e->table.number_last, last);
+	(void)pthread_mutex_unlock(&e->table.lock);
+}
+
+struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid *uuid,
+					     bool (*matches)(const struct engine_segment *))
+{
+	struct engine_segment *s;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	for (s = NULL; (s = with_uuid(e, uuid, s));) {
+		segment_lock(s);
+		if (matches(s))
+			break;
+		segment_unlock(s);
+	}
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return s;
+}
+
+bool segment_uuid_is_reused(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+	bool found = false;
+
+	(void)pthread_mutex_lock(&e->table.lock);
+	for (struct engine_segment *s = NULL; !found && (s = with_uuid(e, &segment->uuid, s));)
+		found = s != segment;
+	(void)pthread_mutex_unlock(&e->table.lock);
+	return found;
+}

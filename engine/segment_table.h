@@ -1,0 +1,59 @@
+/* All segments, indexed by number and by UUID, and the list of those with unsealed parts. */
+#ifndef PROTOFS_ENGINE_SEGMENT_TABLE_H
+#define PROTOFS_ENGINE_SEGMENT_TABLE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "base/hash_table.h"
+#include "engine/engine.h"
+
+enum {
+	SEGMENT_NUMBER_MAX = (1 << 25) - 1,
+	SEGMENT_LEAF_SIZE = 4096,
+	SEGMENT_LEAVES = (SEGMENT_NUMBER_MAX + 1) / SEGMENT_LEAF_SIZE,
+};
+
+struct segment_table {
+	pthread_mutex_t lock; /* of all below; the atomic fields may be read without it */
+	_Atomic(struct segment_leaf *) leaves[SEGMENT_LEAVES]; /* by number */
+	atomic_uint number_last;
+	struct hash_table by_uuid;
+	struct engine_segment *open_list;
+	unsigned open_count;
+};
+
+void segment_table_init(struct segment_table *table);
+void segment_table_done(struct segment_table *table);
+
+/*
+ * Registers a segment in the tables. -EEXIST (RET is it), -EMFILE, -ENOMEM. NUMBER 0: the next free
+ * one.
+ */
+MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number,
+			   enum engine_class class, struct engine_segment **ret);
+/* The same for an inherited segment, which becomes visible fully initialized. */
+MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
+				     struct engine_segment **ret);
+/* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
+MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
+/* As engine_segment_next, retired ones included. */
+struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
+/* As engine_segment_at, removed ones included. */
+struct engine_segment *segment_at_number(struct engine *e, uint32_t number);
+/* Whether a segment with UUID exists, or was removed and may have left files. */
+bool segment_is_known(struct engine *e, const struct uuid *uuid);
+/* Whether another segment has had the UUID of SEGMENT since the open. */
+bool segment_uuid_is_reused(struct engine_segment *segment);
+/* A segment with UUID, removed or not, that MATCHES under its lock. Returns it locked, or NULL. */
+struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid *uuid,
+					     bool (*matches)(const struct engine_segment *));
+
+/* Adds to or removes from the background threads' work list. */
+void segment_list_open(struct engine_segment *segment);
+void segment_unlist_open(struct engine_segment *segment);
+/* A malloc'ed copy of that list, newest first; returns its length. RET is NULL without memory. */
+size_t segment_open_list(struct engine *e, struct engine_segment ***ret);
+unsigned segment_open_count(struct engine *e);
+
+#endif

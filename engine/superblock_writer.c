@@ -1,0 +1,99 @@
+/* One thread at a time claims the superblock, and writes it without the lock. */
+#include <errno.h>
+#include <string.h>
+
+#include "engine/core.h"
+
+void superblock_writer_init(struct superblock_writer *writer)
+{
+	(void)pthread_mutex_init(&writer->lock, NULL);
+	(void)pthread_cond_init(&writer->released, NULL);
+}
+
+void superblock_writer_done(struct superblock_writer *writer)
+{
+	(void)pthread_cond_destroy(&writer->released);
+	(void)pthread_mutex_destroy(&writer->lock);
+}
+
+int superblock_load(struct engine *e, struct reterr *err)
+{
+	const int r = superblock_read(e->disk, &e->superblock, err);
+
+	e->superblock_writer.current = e->superblock;
+	return r;
+}
+
+uint64_t superblock_compat(struct superblock_writer *writer)
+{
+	(void)pthread_mutex_lock(&writer->lock);
+	const uint64_t compat = writer->current.compat;
+	(void)pthread_mutex_unlock(&writer->lock);
+	return compat;
+}
+
+void superblock_change_begin(struct engine *e, struct superblock *ret)
+{
+	struct superblock_writer *writer = &e->superblock_writer;
+
+	(void)pthread_mutex_lock(&writer->lock);
+	while (writer->claimed)
+		(void)pthread_cond_wait(&writer->released, &writer->lock);
+	writer->claimed = true;
+	*ret = writer->current;
+	(void)pthread_mutex_unlock(&writer->lock);
+}
+
+int superblock_change_end(struct engine *e, const struct superblock *next, struct reterr *err)
+{
+	struct superblock_writer *writer = &e->superblock_writer;
+	const struct superblock *old = &writer->current;
+	bool same = next->compat == old->compat && next->incompat == old->incompat &&
+		    next->ro_compat == old->ro_compat &&
+		    memcmp(&next->identity, &old->identity, sizeof(next->identity)) == 0;
+	int r = same ? 0 : superblock_write(e->disk, next, err);
+
+	(void)pthread_mutex_lock(&writer->lock);
+	if (r == 0)
+		writer->current = *next;
+	writer->claimed = false;
+	(void)pthread_cond_broadcast(&writer->released);
+	(void)pthread_mutex_unlock(&writer->lock);
+	return r;
+}
+
+static int require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
+		   struct reterr *err)
+{
+	struct superblock next;
+
+	superblock_change_begin(e, &next);
+	next.compat |= compat;
+	next.incompat |= incompat;
+	next.ro_compat |= ro_compat;
+	return superblock_change_end(e, &next, err);
+}
+
+int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
+		       struct reterr *err)
+{
+	int r = require(e, compat, incompat, ro_compat, err);
+
+	/* Eviction needs a feature bit first, so this must work on a full disk. */
+	if (r == -ENOSPC && reserve_release(e)) {
+		r = require(e, compat, incompat, ro_compat, err);
+		reserve_restore(e);
+	}
+	return r;
+}
+
+int engine_require_tree(struct engine *e, struct reterr *err)
+{
+	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS, 0,
+				  err);
+}
+
+int engine_require_runs(struct engine *e, struct reterr *err)
+{
+	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
+}

@@ -1,0 +1,34 @@
+/* Changes the feature bits and the identity in an open store's superblock. */
+#ifndef PROTOFS_ENGINE_SUPERBLOCK_WRITER_H
+#define PROTOFS_ENGINE_SUPERBLOCK_WRITER_H
+
+#include <pthread.h>
+
+#include "engine/engine.h"
+#include "engine/meta/superblock.h"
+
+struct superblock_writer {
+	pthread_mutex_t lock; /* of all below */
+	pthread_cond_t released;
+	bool claimed;
+	struct superblock current; /* the owner of the claim may read it without the lock */
+};
+
+void superblock_writer_init(struct superblock_writer *writer);
+void superblock_writer_done(struct superblock_writer *writer);
+
+/* During the open: reads the superblock into E. */
+MUST_CHECK int superblock_load(struct engine *e, struct reterr *err);
+uint64_t superblock_compat(struct superblock_writer *writer);
+/* Claims the superblock, and copies it. */
+void superblock_change_begin(struct engine *e, struct superblock *ret);
+/* Writes NEXT if it differs, and releases the claim. */
+MUST_CHECK int superblock_change_end(struct engine *e, const struct superblock *next,
+				     struct reterr *err);
+/*
+ * Sets bits of the superblock, durably; nothing if they are set. No lock held.
+ */
+MUST_CHECK int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
+				  uint64_t ro_compat, struct reterr *err);
+
+#endif
