@@ -1,0 +1,138 @@
+"""A store whose bucket is a directory: eviction and disk_max."""
+from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root
+from file_bucket import clouded, small_filesystem
+from lib import *
+
+
+def test_disk_max_evicts_and_reads_come_back():
+    with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
+        contents = {}
+        for _ in range(10):
+            data = random_bytes(4 * MIB)
+            contents[put(mnt, data)] = data
+        write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+        flush(mnt)
+        wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
+        check(stats(mnt)["bytes_remote"] > 0, "nothing is elsewhere")
+        for pointer, data in contents.items():
+            check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} after eviction")
+        check(cloud_of(mnt)["requests"]["get"] > 0, "nothing was fetched")
+        mnt.remount()
+        for pointer, data in contents.items():
+            check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} after a new mount")
+        mnt.umount()
+        pointer, data = next(iter(contents.items()))
+        check_eq(protofs("cat", store, str(pointer), text=False).out, data, "protofs cat of a store that is not mounted")
+        check_in("not read: `protofs fsck --cloud --deep`", store.fsck("--deep").out, "what fsck says of evicted bytes")
+        check(json.loads(store.fsck("--deep", "--json").out)["bytes_unverified"] > 0, "the JSON says nothing of them")
+        store.fsck("--deep", "--cloud")
+        # The bucket has the only copy of an evicted part, so even a corrupt object is not deleted.
+        evicted = next(p.segment for p in contents if not os.listdir(store / f"segments/{p.segment}"))
+        path = f"{store.cloud.dir}/wal/{evicted}/{BLOCK:020}"
+        flip(path, 77)
+        check_in("only copy", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "fsck --repair of an evicted block")
+        check(os.path.exists(path), "an evicted block was deleted")
+
+
+def test_what_the_remote_has_lost_is_not_evicted():
+    with clouded() as store, store.mount() as mnt:
+        data = random_bytes(4_000_000)
+        pointer = put(mnt, data)
+        flush(mnt)
+        mnt.umount()
+        shutil.rmtree(f"{store.cloud.dir}/wal/{pointer.segment}")
+        with store.mount("disk_max=16M", "segment_size=2M", QUICK) as mnt:
+            for _ in range(6):
+                put(mnt, random_bytes(4_000_000))
+            wait_for(lambda: not os.listdir(store / f"segments/{pointer.segment}"), "the part to leave")
+            check_eq(store.cloud.assemble(pointer.segment)[pointer.offset + 9:][:len(data)], data, "what was put again")
+            check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
+            check_in("the cloud had lost", errors_text(mnt), ".ctl/errors")
+
+
+def test_what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
+    with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
+        contents = {}
+        for _ in range(8):
+            data = random_bytes(4 * MIB)
+            contents[put(mnt, data)] = data
+        write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+        flush(mnt)
+        wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
+        mnt.umount()
+        os.rename(store / "cloud.conf", f"{store.base}/conf")
+        advice = ["cloud.conf", "--cloud URL"]
+
+        refused("fsck", store.dir, says=advice)
+        check_in("cloud.conf", refused("fsck", store.dir, "--repair").err, "what fsck --repair says")
+        check_in("cloud.conf", protofs("ls", store.dir).err, "what another subcommand says")
+        mnt.start()
+        for word in advice:
+            check_in(word, read_text(mnt.logs[-1]), "what the mount says")
+        away = []
+        for pointer, data in contents.items():
+            try:
+                check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer}")
+            except OSError as error:
+                check_eq(error.errno, errno.EIO, f"reading atom {pointer}")
+                away.append(pointer)
+        check(away, "every atom is here")
+        for word in [str(away[-1]).split("/")[0], *advice]:
+            check_in(word, errors_text(mnt), ".ctl/errors")
+        mnt.umount()
+
+        os.rename(f"{store.base}/conf", store / "cloud.conf")
+        mnt.start()
+        check("cloud.conf" not in read_text(mnt.logs[-1]), "the mount still misses its cloud")
+        for pointer, data in contents.items():
+            check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} with its cloud")
+
+
+def test_at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
+    with clouded("--disk-max", "16M") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
+        write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 128 * 1024))
+        contents, data = {}, b""
+
+        def fill_up():
+            nonlocal data
+            for _ in range(60):
+                data = random_bytes(MIB)
+                contents[put(mnt, data)] = data
+
+        try:
+            fill_up()
+        except Failure as error:
+            check_in("No space left", str(error), "the message of put at disk_max")
+        else:
+            fail("60 MiB went into a store whose disk_max is 16 MiB while its cloud is full")
+        used = sum(os.stat(os.path.join(d, n)).st_blocks * 512 for d, _, names in os.walk(store.dir) for n in names
+                   if n != "reserve")
+        check(used < 24 * MIB, f"the store takes {used} bytes")
+        check_in("disk_max is reached", errors_text(mnt), ".ctl/errors")
+        check_in("disk_max   REACHED", read_text(mnt / ".ctl/status"), ".ctl/status")
+        check_in("\nprotofs_disk_max_stops 1\n", read_text(mnt / ".ctl/metrics"), ".ctl/metrics")
+        for pointer, want in contents.items():
+            check_eq(read(mnt / f"atoms/{pointer}"), want, "an atom of the full store")
+        run(["mount", "-o", "remount,size=256m", store.cloud.dir])
+
+        def accepted():
+            return protofs("put", mnt, "-", input="again", ok=None).code == 0
+
+        wait_for(accepted, "a write after the cloud is back", interval=0.5)
+        check(not stats(mnt)["disk_max_stops"], "disk_max still stops writers")
+        for pointer, want in contents.items():
+            check_eq(read(mnt / f"atoms/{pointer}"), want, "an atom after eviction")
+
+
+def test_a_cache_that_leaves_no_room_is_refused():
+    """Otherwise every write would wait for free space and then fail with ENOSPC."""
+    names = ["disk_max", "cache_max"]
+    with clouded("--disk-max", "20M") as store, store.mount() as mnt:
+        set_root(mnt, put(mnt, random_bytes(MIB)))
+        flush(mnt)
+        mnt.umount()
+        refused("mount", store.dir, mnt.path, "-o", "cache_max=20M", code=2, says=names)
+        with Store(base=store.base, init=False) as other:
+            refused("clone", store.cloud.url, other.dir, "--full", "--disk-max", "20M", code=2, says=names)
+            with other.mount("take_over") as there:
+                put(there, b"the clone can be written to")

@@ -1,0 +1,415 @@
+"""A store whose bucket is a directory: fsck, scrub, ls and restore."""
+from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
+from file_bucket import Cloud, check_bucket, cloned, clouded, fill, tear, uploaded_tail
+from lib import *
+
+
+def journal_records(path):
+    """Where they begin."""
+    journal, records, at = read(path), [], 64
+    while size := int.from_bytes(journal[at:at + 4], "little"):
+        records.append(at)
+        at += 40 + (size + 7) // 8 * 8
+    return records
+
+
+def test_a_repaired_journal_makes_no_stranger_of_the_store():
+    with clouded() as store:
+        path = os.path.join(store.dir, "journal")
+        with store.mount() as mnt:
+            for _ in range(5):
+                put(mnt, random_bytes(1000))
+                write(f"{mnt}/.ctl/flush", b"1")
+        flip(path, (records := journal_records(path))[len(records) // 2] + 45)
+        store.fsck(ok=1)
+        store.fsck("--repair")
+        with store.mount() as mnt:
+            put(mnt, b"it goes on")
+            write(f"{mnt}/.ctl/flush", b"1")
+            check(not is_read_only(mnt), "the store is taken for another owner")
+
+
+def test_a_repaired_journal_still_tells_what_the_disk_lost():
+    with clouded() as store, store.mount() as mnt:
+        name, data = uploaded_tail(store, mnt)
+        path = os.path.join(store.dir, "journal")
+        flip(path, journal_records(path)[-2] + 45)
+        tear(store, name, 9000)
+        check_in("restored from", store.fsck("--repair").err, "what fsck --repair says")
+        mnt.start()
+        check_eq(read(mnt / f"space/{name}"), data, "the segment after fsck --repair")
+
+
+def test_what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
+    with clouded() as store, store.mount() as mnt:
+        path = os.path.join(store.dir, "journal")
+        write(mnt / "space/small", b"the old content", sync=True)
+        flush(mnt)
+        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
+        known = len(journal_records(path))
+        write(mnt / "space/small", b"the new content", sync=True)
+        flush(mnt)
+        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
+        mnt.kill9()
+        # One bad area: the last commit, and what the journal says of it.
+        (small,) = [s for s in store.cloud.segments() if b"the new content" in store.cloud.assemble(s)]
+        part = max(os.listdir(store / f"segments/{small}"))
+        tear(store, small, store.cloud.assemble(small).index(b"the new content") - int(part), int(part))
+        flip(path, journal_records(path)[known] + 45)
+        store.fsck("--repair")
+        # While the remote is unreachable, nothing may be written after the old content.
+        os.rename(store.cloud.dir, f"{store.base}/away")
+        write(store.cloud.dir, b"no directory")
+        mnt.start()
+        check_in("journal was repaired", stats(mnt)["read_only_reason"], "why it is read-only")
+        mnt.umount(code=None)
+        os.unlink(store.cloud.dir)
+        os.rename(f"{store.base}/away", store.cloud.dir)
+        mnt.start()
+        check_eq(read(mnt / "space/small"), b"the new content", "the auxiliary file after the repair")
+        check_bucket(mnt, store.cloud)
+        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
+
+
+def test_fsck_cloud_finds_and_repairs():
+    with clouded() as store, store.mount() as mnt:
+        segments, pointer = fill(mnt)
+        mnt.umount()
+        done = store.fsck("--cloud", "--deep")
+        check_in("cloud: clean", done.out, "fsck --cloud")
+        path = os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{0:020}")
+        os.unlink(path)
+        done = store.fsck("--cloud", ok=1)
+        check_in(pointer.segment, done.err, "fsck --cloud of a missing block")
+        store.fsck("--cloud", "--repair")
+        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
+        store.fsck("--cloud", "--deep")
+        flip(path, 5)
+        done = store.fsck("--cloud", "--deep", ok=1)
+        check_in(pointer.segment, done.err, "fsck --cloud --deep of a damaged block")
+        check_in("--repair", done.err, "fsck --cloud --deep of a damaged block")
+        with cloned(store) as other:  # it is not the owner
+            check_in("owns the remote", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
+        check_in("(repaired)", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
+        store.fsck("--cloud", "--deep")
+        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
+    with Store() as store:
+        check_in("no cloud", store.fsck("--cloud", ok=2).err, "fsck --cloud without a cloud")
+
+
+def empty_bucket(store):
+    """Leaves the bucket as if an operator had deleted all objects."""
+    shutil.rmtree(store.cloud.dir)
+    os.makedirs(f"{store.cloud.dir}/roots")
+
+
+def test_fsck_cloud_looks_for_what_the_store_has():
+    with clouded() as store, store.mount("upload_interval=1h") as mnt:
+        fill(mnt)
+        put(mnt, random_bytes(1000))
+        name = new_uuid()
+        append(mnt / f"space/{name}", frame(random_bytes(2000)))
+        mnt.umount()
+        done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
+        check_in("of 2 segments are not there yet; a mount uploads them", done.out, "fsck --cloud before the upload")
+        check_in("cloud: clean", done.out, "fsck --cloud before the upload")
+        empty_bucket(store)
+        for how in ("--deep", "--json"):
+            done = store.fsck("--cloud", how, ok=1)
+            check_in("there is none at all", done.err, "fsck --cloud of an emptied remote")
+            check("clean" not in done.out.partition("cloud:")[2], "an emptied remote is reported as clean")
+
+
+def test_fsck_cloud_tells_what_is_nowhere():
+    with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
+        for _ in range(6):
+            put(mnt, random_bytes(4 * MIB))
+        write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+        flush(mnt)
+        wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
+        mnt.umount()
+        store.fsck("--cloud")
+        empty_bucket(store)
+        done = store.fsck("--cloud", ok=1)
+        check_in("not on this disk either", done.err, "fsck --cloud without the only copy")
+        check_in("are neither there nor on this disk", done.out, "fsck --cloud without the only copy")
+        done = store.fsck("--cloud", "--repair", ok=1)  # a copy of the remote can still be put back
+        check_in("put a copy of it back", done.err, "fsck --cloud --repair without the only copy")
+        check_eq(store.cloud.manifests(), [], "manifests after that")
+
+
+def test_what_a_cloud_has_lost_for_good_can_be_discarded():
+    """The loss hits evicted parts and a clone's inherited segments. Roots can still be published afterwards."""
+    def check_discard(where, url):
+        """Nothing is discarded without --give-up. With it the store is consistent again, and a new root reaches another remote."""
+        where.umount()
+        told = where.store.fsck("--cloud", "--repair", ok=(0, 1))
+        check_in("--allow-data-loss", told.err, "what fsck says of bytes that are nowhere")
+        told = where.store.fsck("--cloud", "--repair", "--give-up")
+        check_in("which only the cloud had, are lost there, and discarded", told.err, "fsck --give-up")
+        check_in("cloud: clean", where.store.fsck("--cloud", "--deep").out, "fsck after that")
+        where.start()
+        root = set_root(where, put(where, b"it goes on"))
+        flush(where)
+        check_eq(cloud_of(where)["root_seq"], root["seq"], "the root in the cloud")
+        where.umount()
+        protofs("clone", url, f"{where.store.base}/anew", "--full")
+
+    with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
+        for _ in range(6):
+            root = put(mnt, random_bytes(4 * MIB))
+        set_root(mnt, root)
+        write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+        flush(mnt)
+        wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part", timeout=60)
+        mnt.umount()
+        shutil.rmtree(store.cloud.dir)
+        os.makedirs(f"{store.base}/another/roots")
+        write(store / "cloud.conf", read(store / "cloud.conf").replace(b"/bucket", b"/another"))
+        check_discard(mnt, f"file://{store.base}/another")
+
+    with clouded() as store, store.mount() as mnt:
+        lost = put(mnt, random_bytes(3 * BLOCK))
+        set_root(mnt, lost)
+        flush(mnt)
+        mnt.umount()
+        with cloned(store, "--take-over") as other, other.mount() as there:
+            set_root(there, put(there, b"written by the clone"))
+            flush(there)
+            there.umount()
+            shutil.rmtree(f"{store.cloud.dir}/wal/{lost.segment}")
+            check_discard(there, store.cloud.url)
+
+
+def test_a_lost_manifest_is_uploaded_again():
+    """The owner has all that it said, also where nothing is left there."""
+    for everything in (False, True):
+        with clouded() as store, store.mount() as mnt:
+            segments, pointer = fill(mnt)
+            mnt.umount()
+            if everything:
+                empty_bucket(store)
+            else:
+                os.unlink(os.path.join(store.cloud.dir, store.cloud.manifests()[0]))
+                refused("clone", store.cloud.url, f"{store.dir}.clone", says=["`protofs fsck --cloud --repair`"])
+            store.fsck("--cloud", ok=1)
+            check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
+            check_in("cloud: clean", store.fsck("--cloud", "--deep").out, "fsck --cloud after the repair")
+            with cloned(store) as other, other.mount() as there:
+                check_eq({k: v for k, v in wal(there).items() if v}, {k: v for k, v in segments.items() if v},
+                         "the segments of a clone after the repair")
+                check_in(pointer.segment, read_text(f"{there}/roots/current"), "its root")
+
+
+def test_a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
+    with clouded() as store, store.mount() as mnt:
+        fill(mnt)
+        mnt.umount()
+        shutil.copytree(store.dir, store.dir + ".copy")
+        known = len(store.cloud.manifests())
+        mnt.start()
+        fill(mnt)
+        mnt.umount()
+        os.unlink(os.path.join(store.cloud.dir, store.cloud.manifests()[known]))
+        check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
+        check_in("cloud: clean", store.fsck("--cloud").out, "fsck --cloud of a gap that no reader crosses")
+        manifests = store.cloud.manifests()
+        shutil.rmtree(store.dir)
+        os.rename(store.dir + ".copy", store.dir)
+        with store.mount("take_over", QUICK) as stale:
+            wait_for(lambda: cloud_of(stale)["state"] == "fenced", "the copy to be fenced")
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
+    with clouded() as store, store.mount() as mnt:
+        segments, pointer = fill(mnt)
+        name = next(n for n, data in segments.items() if n != pointer.segment and len(data) > 3 * BLOCK)
+        key = f"{store.cloud.dir}/wal/{name}/{BLOCK:020}"
+        done = protofs("scrub", mnt, "--cloud", "--quick")
+        check_in("cloud: clean", done.out, "a quick scrub")
+        check("read and" not in done.out, f"a quick scrub has read everything: {done.out}")
+        os.unlink(key)
+        refused("scrub", mnt, "--cloud", "--quick", says=[f"{BLOCK:020}", "uploads again what is missing"])
+        flush(mnt)
+        check(os.path.exists(key), "the object was not put again, though a flush says that all is there")
+        check_in("cloud: clean", protofs("scrub", mnt, "--cloud").out, "the next scrub")
+        refused("scrub", mnt, "--quick", code=2, says=["--cloud"])
+        mnt.umount()
+
+        # A store that lacks the bytes too must not report the remote as complete. Other uploads continue.
+        os.unlink(key)
+        with cloned(store, "--accept") as other, other.mount() as there:
+            check_eq(read(there / f"wal/{name}"), segments[name][:BLOCK], "what is left")
+        refused("clone", store.cloud.url, f"{store.base}/new", "--accept", "--take-over", code=2, says=["empty bucket"])
+        store.fsck("--cloud", "--repair")
+        with cloned(store, "--take-over") as other, other.mount(QUICK) as there:
+            os.unlink(key)
+            refused("scrub", there, "--cloud", "--quick", says=[f"{BLOCK:020}"])
+            wait_for(lambda: cloud_of(there)["state"] == "failed", "a failure report about bytes that exist nowhere")
+            check_in("only a copy of the cloud", upload_text(there), ".ctl/upload")
+            check_errno(errno.EROFS, "a flush", flush, there)
+            put(there, b"new")
+            wait_for(lambda: cloud_of(there)["bytes_behind"] == 0, "the upload of what is new")
+            refused("umount", there, "--flush", says=["only a copy of the cloud"])
+
+
+def test_a_backup_of_a_clone_fetches_each_segment_once():
+    """Inherited segments never change, and the manifests have their checksums, so a backup of them needs no comparison."""
+    with clouded() as store, store.mount() as mnt:
+        data = random_bytes(40 * BLOCK)
+        pointer = put(mnt, data)
+        set_root(mnt, pointer)
+        flush(mnt)
+        mnt.umount()
+        with cloned(store, "--take-over") as other, other.mount() as there:
+            backup = f"{other.base}/backup"
+            protofs("backup", there, backup)
+            for mounted in (True, False):
+                there.umount()
+                shutil.rmtree(other / "cloud_page_cache")
+                os.rename(f"{store.cloud.dir}/wal/{pointer.segment}", f"{store.base}/away")
+                if mounted:
+                    there.start()
+                new = put(there if mounted else other.dir, b"new since the last one")
+                check_eq(protofs("backup", there if mounted else other.dir, backup).err, "", "what the backup says")
+                os.rename(f"{store.base}/away", f"{store.cloud.dir}/wal/{pointer.segment}")
+            protofs("restore", backup, f"{other.base}/restored")
+            for atom, want in (pointer, data), (new, b"new since the last one"):
+                check_eq(protofs("cat", f"{other.base}/restored", atom, text=False).out, want, "what was restored")
+
+
+def test_scrub_cloud_reads_every_object_also_while_mounted():
+    with clouded() as store, store.mount() as mnt:
+        segments, pointer = fill(mnt)
+        for where in (mnt, store):
+            if where is store:
+                mnt.umount()
+            done = protofs("scrub", where, "--cloud")
+            check_in("cloud: clean", done.out, f"scrub --cloud of {where}")
+            check_in("all read and compared", done.out, f"scrub --cloud of {where}")
+        mnt.start()
+        flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{BLOCK:020}"), 77)
+        done = refused("scrub", mnt, "--cloud", says=[pointer.segment, f"{BLOCK:020}"])
+        check_in("1 problems", done.out, "scrub --cloud of a damaged object")
+        flush(mnt)  # or the mount may write to the bucket while it is emptied
+        empty_bucket(store)
+        refused("scrub", mnt, "--cloud", says=["there is no manifest"])
+    with Store() as store:
+        refused("scrub", store.dir, "--cloud", code=2, says=["no cloud"])
+
+
+def test_ls_cloud_shows_the_objects():
+    with clouded() as store, store.mount() as mnt:
+        fill(mnt)
+        for where in (mnt, store):
+            if where is store:
+                mnt.umount()
+            found = json.loads(protofs("ls", where, "cloud", "--json").out)
+            check_eq(sorted(o["key"] for o in found), store.cloud.keys(), f"the keys that ls {where} cloud lists")
+            for entry in found:
+                check_eq(entry["size"], os.stat(os.path.join(store.cloud.dir, entry["key"])).st_size, entry["key"])
+                check_eq((entry["cached"], entry["cache_path"]), (False, None), entry["key"])
+                check(entry["last_modified"], f"{entry['key']} has no time")
+        check_in(store.cloud.keys()[0], protofs("ls", store, "cloud").out, "ls as text")
+        with cloned(store) as other, other.mount() as there:
+            wal(there)
+            cached = [o for o in json.loads(protofs("ls", there, "cloud", "--json").out) if o["cached"]]
+            check(cached, "nothing is in the cache of a clone that was read")
+            for entry in cached:
+                check(os.path.exists(entry["cache_path"]), f"{entry['cache_path']} is not there")
+    with Store() as store:
+        refused("ls", store.dir, "cloud", code=2, says=["no cloud"])
+
+
+def test_a_bucket_directory_is_restored():
+    with clouded() as store, store.mount() as mnt:
+        segments, pointer = fill(mnt)
+        mnt.umount()
+        # As an S3 tool has downloaded it: without extended attributes.
+        shutil.copytree(store.cloud.dir, f"{store.base}/download", copy_function=shutil.copyfile)
+        with Store(base=store.base, init=False) as other:
+            protofs("restore", f"{store.base}/download", other.dir)
+            with other.mount() as there:
+                check_eq({n: d for n, d in wal(there).items() if n in segments}, segments, "the restored segments")
+                check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")
+                check_eq(stats(there)["cloud"], None, "the cloud of a restored store")
+                put(there, b"and it can be written to")
+        # Only the manifest's checksum can detect the flipped byte.
+        flip(f"{store.base}/download/wal/{pointer.segment}/{BLOCK:020}", 77)
+        refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
+
+
+def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
+    with clouded() as store, store.mount() as mnt:
+        name = new_uuid()
+        append(mnt / f"space/{name}", frame(random_bytes(4 * BLOCK)))
+        segments, pointer = fill(mnt)
+        mnt.umount()
+        bucket, key = store.cloud.dir, f"wal/{name}/{BLOCK:020}"
+        os.unlink(f"{bucket}/{key}")
+        for verb in (("clone", store.cloud.url), ("restore", bucket)):
+            refused(*verb, f"{store.base}/new", says=[key, "fsck --cloud --repair", "restore DIR STORE --allow-data-loss"])
+        with Store(base=store.base, init=False) as other:
+            done = protofs("restore", bucket, other.dir, "--accept")
+            for word in (name, f"byte {BLOCK} is missing", f"the {len(segments[name]) - BLOCK} bytes"):
+                check_in(word, done.err, "the warning")
+            check_eq(done.err.count("missing"), 1, "warnings")
+            with other.mount() as there:
+                want = segments | {name: segments[name][:BLOCK]}
+                check_eq({n: d for n, d in wal(there).items() if n in want}, want, "the restored segments")
+                check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")
+                check_eq(read(there / "space/notes"), b"a small file", "the auxiliary file")
+        # A root whose atom is lost is refused, as it is of a backup.
+        files, = (n for n, data in segments.items() if b"a small file" in data)
+        for lost in (files, pointer.segment):
+            shutil.rmtree(f"{bucket}/wal/{lost}")
+        refused("restore", bucket, f"{store.base}/new", "--accept",
+                says=[files, "files may be missing", f"its root points at {pointer}"])
+
+
+def test_a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
+    """All segments of a restored store were imported; in a clone, only the manifest says which hold auxiliary files."""
+    with clouded() as store, store.mount() as mnt:
+        _, pointer = fill(mnt)
+        mnt.umount()
+        with Store(base=store.base, init=False) as other:
+            protofs("restore", store.cloud.dir, other.dir)
+            other.cloud = Cloud(other.base + "/second")
+            os.makedirs(other.cloud.dir)
+            with other.mount(f"cloud={other.cloud.url}", QUICK) as there:
+                flush(there)
+            with cloned(other, "--take-over") as third:
+                os.unlink(f"{other.cloud.dir}/wal/{pointer.segment}/{0:020}")
+                with third.mount() as last:
+                    check_errno(errno.EIO, "reading the lost object", read, last / f"wal/{pointer.segment}")
+                    check_eq(read(last / "space/notes"), b"a small file", "the auxiliary file of the clone")
+                    write(last / "space/new", b"new")
+
+
+def test_the_manual_restores_by_hand():
+    """The script of docs/guide/s3.md, as it stands there."""
+    with open(os.path.join(CHECKOUT, "docs/guide/s3.md")) as file:
+        script = re.search(r"```bash\n(# restore-segments.*?)```", file.read(), re.S)[1]
+    with clouded() as store, store.mount() as mnt:
+        _, pointer = fill(mnt)
+        append(mnt / f"space/{new_uuid()}", frame(random_bytes(2 * BLOCK + 100)))
+        flush(mnt)
+        append(mnt / f"space/{new_uuid()}", frame(b"x" * 100))
+        flush(mnt)
+        want = {n: d for n, d in wal(mnt).items() if d}
+        run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"])
+        got = {n: read(f"{store.base}/out/{n}") for n in os.listdir(f"{store.base}/out")}
+        check_eq(got, want, "the segments")
+        # A gap is named, never filled; all else is there, also for `restore`, which needs no root.
+        name = pointer.segment
+        os.unlink(f"{store.cloud.dir}/wal/{name}/{BLOCK:020}")
+        done = run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"])
+        check_in(f"{name} ends at byte {BLOCK}: ", done.err, "what the script says of a gap")
+        want[name] = want[name][:BLOCK]
+        got = {n: read(f"{store.base}/out/{n}") for n in os.listdir(f"{store.base}/out")}
+        check_eq(got, want, "the segments, one with a gap")
+        with Store(base=store.base, init=False) as other:
+            check_in("holds no root", protofs("restore", f"{store.base}/out", other.dir, "--accept").err, "the warning")
+            with other.mount() as there:
+                check_eq({n: d for n, d in wal(there).items() if n in want}, want, "the segments of the store made of them")
