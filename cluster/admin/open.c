@@ -6,7 +6,8 @@
 #include "cluster/admin/departure.h"
 #include "cluster/admin/monitor.h"
 #include "cluster/admin/rotation.h"
-#include "cluster/runtime/running.h"
+#include "cluster/peers/machines.h"
+#include "cluster/run.h"
 
 struct tls_net {
 	struct identity identity;

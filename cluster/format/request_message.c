@@ -91,17 +91,17 @@ int answer_read(uint8_t type, struct slice payload, struct answer *ret)
 	return 0;
 }
 
-int fetch_send(struct link *link, const struct fetch *fetch, struct reterr *err)
+int fetch_send(struct link *link, const struct message *fetch, struct reterr *err)
 {
 	uint8_t fixed[FETCH_FIXED];
 
-	store_position(fixed, &(struct remote_length){fetch->segment, fetch->offset});
-	store_le64(fixed + POSITION_SIZE, fetch->size);
+	store_position(fixed, &(struct remote_length){fetch->segment.uuid, fetch->segment.length});
+	store_le64(fixed + POSITION_SIZE, fetch->number);
 	return send_two(link, FRAME_FETCH, (struct slice){fixed, sizeof(fixed)}, (struct slice){0},
 			err);
 }
 
-int fetch_read(struct slice payload, struct fetch *ret)
+int fetch_read(struct slice payload, struct message *ret)
 {
 	struct remote_length position;
 	struct slice fixed;
@@ -109,10 +109,11 @@ int fetch_read(struct slice payload, struct fetch *ret)
 	if (slice_take(&payload, FETCH_FIXED, &fixed) < 0)
 		return -EBADMSG;
 	const uint64_t size = load_le64(fixed.data + POSITION_SIZE);
-	if (size == 0 || size > FETCH_SIZE_MAX)
+	if (size == 0 || size > PEER_READ_MAX)
 		return -EBADMSG;
 	load_position(fixed.data, &position);
-	*ret = (struct fetch){
-		.segment = position.segment, .offset = position.length, .size = (size_t)size};
+	*ret = (struct message){.type = FRAME_FETCH,
+				.segment = {.uuid = position.segment, .length = position.length},
+				.number = size};
 	return 0;
 }

@@ -4,19 +4,13 @@
 
 #include <protofs/request.h>
 
+#include "cluster/consensus/message.h"
 #include "cluster/link.h"
 
 /* Types of frames, above those of control.h. */
 enum { FRAME_REQUEST = 96, FRAME_ANSWER, FRAME_FETCH, FRAME_FETCHED };
 
-enum { FETCH_SIZE_MAX = 1 << 20 };
-
-/* A repair read. FRAME_FETCHED carries the bytes, or fewer if the peer's copy is bad too. */
-struct fetch {
-	struct uuid segment;
-	uint64_t offset;
-	size_t size; /* 1 to FETCH_SIZE_MAX */
-};
+enum { PEER_READ_MAX = 1 << 20 };
 
 struct answer {
 	struct reterr result; /* code 0 on success */
@@ -26,11 +20,12 @@ struct answer {
 
 MUST_CHECK int request_send(struct link *link, const struct request *request, struct reterr *err);
 MUST_CHECK int answer_send(struct link *link, const struct answer *answer, struct reterr *err);
-MUST_CHECK int fetch_send(struct link *link, const struct fetch *fetch, struct reterr *err);
+/* As in MESSAGE_READ, NUMBER is the size and SEGMENT's length is the offset. */
+MUST_CHECK int fetch_send(struct link *link, const struct message *fetch, struct reterr *err);
 
 /* 0 or -EBADMSG. The data of a request is borrowed from PAYLOAD. */
 MUST_CHECK int request_read(uint8_t type, struct slice payload, struct request *ret);
 MUST_CHECK int answer_read(uint8_t type, struct slice payload, struct answer *ret);
-MUST_CHECK int fetch_read(struct slice payload, struct fetch *ret);
+MUST_CHECK int fetch_read(struct slice payload, struct message *ret);
 
 #endif

@@ -3,17 +3,20 @@
  * returns once its result is replicated locally. The root lock has a dedicated connection, whose
  * loss releases the lock.
  */
+#include "cluster/peers/forward_client.h"
+
 #include <errno.h>
 #include <string.h>
 
 #include "cluster/format/request_message.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/wake.h"
+#include "cluster/services/recorder.h"
+#include "cluster/services/root_lock.h"
 
 enum {
 	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
 	LEADER_WAIT_MS = 10000, /* for an election */
 	COPY_WAIT_MS = 30000,
-	IDLE_MAX_MS = LINK_SILENCE_MS / 2, /* less than the leader's idle timeout */
 };
 
 struct forwarding {
@@ -117,17 +120,15 @@ static int wait_for_copy(const struct forwarding *a, const struct request *reque
 	return r;
 }
 
-static int take_connection(const struct forwarding *a, struct forward_connection **ret)
+static int take_connection(const struct forwarding *a, struct pooled_link **ret)
 {
 	struct cluster *cluster = a->cluster;
 	int r;
 
 	while ((r = check_still(a)) == 0) {
-		for (*ret = cluster->pool; *ret < cluster->pool + POOL_SIZE; ++*ret)
-			if (!(*ret)->taken) {
-				(*ret)->taken = true;
-				return 0;
-			}
+		*ret = pooled_link_take(cluster->pool, POOL_SIZE);
+		if (*ret)
+			return 0;
 		wait_until(&cluster->pool_free, &cluster->lock, clock_now_ms() + POLL_MS);
 	}
 	return r;
@@ -135,27 +136,18 @@ static int take_connection(const struct forwarding *a, struct forward_connection
 
 /* ---- With a connection, and without LOCK ----------------------------------------------------- */
 
-static void disconnect(struct forward_connection *connection)
-{
-	if (connection->link)
-		connection->link->ops->free(connection->link);
-	connection->link = NULL;
-}
-
 /* -EREMCHG: the leader is unreachable, and nothing was sent. */
-static int ensure_connected(const struct forwarding *a, struct forward_connection *connection)
+static int ensure_connected(const struct forwarding *a, struct pooled_link *connection)
 {
 	const struct net *net = &a->cluster->net;
 	CLEANUP(buf_done) struct buf bytes = {.max = 0};
 	uint8_t type;
 
+	pooled_link_prepare(connection, a->term);
 	/* An idle connection is readable only if it was closed. */
 	if (connection->link &&
-	    (connection->term != a->term || clock_now_ms() > connection->used_ms + IDLE_MAX_MS ||
-	     connection->link->ops->receive(connection->link, 0, &type, &bytes, NULL) !=
-		     -ETIMEDOUT))
-		disconnect(connection);
-	connection->term = a->term;
+	    connection->link->ops->receive(connection->link, 0, &type, &bytes, NULL) != -ETIMEDOUT)
+		pooled_link_close(connection);
 	if (connection->link || net->dial(net->arg, &a->leader, &connection->link, NULL) == 0)
 		return 0;
 	connection->link = NULL;
@@ -183,7 +175,7 @@ static int receive_answer(const struct forwarding *a, struct link *link, struct 
 /* ---- Under LOCK, which is released during I/O ------------------------------------------------ */
 
 /* -EREMCHG: the request had no effect, and can be retried. */
-static int exchange(const struct forwarding *a, struct forward_connection *connection,
+static int exchange(const struct forwarding *a, struct pooled_link *connection,
 		    const struct request *request, struct answer *ret)
 {
 	(void)pthread_mutex_unlock(&a->cluster->lock);
@@ -193,7 +185,7 @@ static int exchange(const struct forwarding *a, struct forward_connection *conne
 			    ? leader_lost(a)
 			    : receive_answer(a, connection->link, ret);
 	if (r < 0)
-		disconnect(connection);
+		pooled_link_close(connection);
 	connection->used_ms = clock_now_ms();
 	(void)pthread_mutex_lock(&a->cluster->lock);
 	if (r == 0 && ret->result.code == -EREMCHG)
@@ -204,7 +196,7 @@ static int exchange(const struct forwarding *a, struct forward_connection *conne
 static int ask_once(struct forwarding *a, const struct request *request, uint64_t until_ms,
 		    struct answer *ret)
 {
-	struct forward_connection *connection;
+	struct pooled_link *connection;
 
 	int r = find_leader(a, until_ms);
 	if (r == 0)
@@ -264,7 +256,7 @@ static int lock_once(struct forwarding *a, bool wait)
 		r = exchange(a, &cluster->lock_connection, &request, &answer);
 	if (r == 0)
 		return answer.result.code == -EAGAIN ? -EAGAIN : 0;
-	disconnect(&cluster->lock_connection);
+	pooled_link_close(&cluster->lock_connection);
 	return check_wanted(a);
 }
 
@@ -284,19 +276,19 @@ int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller 
 void cluster_unlock(struct cluster *cluster)
 {
 	const struct request request = {.kind = REQUEST_UNLOCK};
-	struct forward_connection *connection = &cluster->lock_connection;
+	struct pooled_link *connection = &cluster->lock_connection;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	root_lock_release(cluster, &cluster->locker);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (connection->link && request_send(connection->link, &request, NULL) < 0)
-		disconnect(connection);
+		pooled_link_close(connection);
 }
 
 void forward_close(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < POOL_SIZE; i++)
-		disconnect(&cluster->pool[i]);
-	disconnect(&cluster->lock_connection);
+		pooled_link_close(&cluster->pool[i]);
+	pooled_link_close(&cluster->lock_connection);
 	root_lock_release(cluster, &cluster->locker);
 }

@@ -1,70 +1,13 @@
-/*
- * The leader's side of forwarded requests, and the cluster-wide root lock.
- *
- * The lock only avoids conflicts; safety comes from publishing roots by compare-and-swap. The
- * leader may therefore revoke it from a silent member, and a new leader starts with it free.
- */
+/* Executes the requests that followers forward. */
+#include "cluster/peers/forward_server.h"
+
 #include <errno.h>
 #include <string.h>
 
 #include "cluster/format/request_message.h"
-#include "cluster/runtime/running.h"
-
-/* ---- The root lock; under LOCK --------------------------------------------------------------- */
-
-static void leave_queue(struct cluster *cluster, const struct locker *locker)
-{
-	struct locker **next = &cluster->lockers;
-
-	while (*next && *next != locker)
-		next = &(*next)->next;
-	if (!*next)
-		return;
-	*next = locker->next;
-	(void)pthread_cond_broadcast(&cluster->unlocked);
-}
-
-static bool is_heard(struct cluster *cluster, uint32_t node)
-{
-	const struct peer *peer = core_peer(&cluster->core, node);
-
-	return node == cluster->identity.node ||
-	       (peer && peer->phase != PEER_DISCONNECTED &&
-		clock_now_ms() < peer->heard_ms + HOLDER_SILENCE_MS);
-}
-
-static bool has_lock(struct cluster *cluster, const struct locker *locker)
-{
-	while (cluster->lockers && cluster->lockers != locker &&
-	       !is_heard(cluster, cluster->lockers->node))
-		leave_queue(cluster, cluster->lockers);
-	return cluster->lockers == locker;
-}
-
-int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms)
-{
-	const uint64_t until_ms = clock_now_ms() + wait_ms;
-	struct locker **end = &cluster->lockers;
-
-	leave_queue(cluster, locker);
-	while (*end)
-		end = &(*end)->next;
-	locker->next = NULL;
-	*end = locker;
-	while (!has_lock(cluster, locker) && clock_now_ms() < until_ms)
-		wait_until(&cluster->unlocked, &cluster->lock, until_ms);
-	if (cluster->lockers == locker)
-		return 0;
-	leave_queue(cluster, locker);
-	return -EAGAIN;
-}
-
-void root_lock_release(struct cluster *cluster, const struct locker *locker)
-{
-	leave_queue(cluster, locker);
-}
-
-/* ---- Requests -------------------------------------------------------------------------------- */
+#include "cluster/runtime/wake.h"
+#include "cluster/services/recorder.h"
+#include "cluster/services/root_lock.h"
 
 static bool is_over(void *arg)
 {
@@ -110,7 +53,7 @@ static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 
 	if (peer && peer->root_sent < seq)
 		core_want_root(&cluster->core);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	return seq;
 }
 

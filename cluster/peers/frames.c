@@ -1,9 +1,11 @@
 /* Sends and receives consensus messages on a link, and exchanges HELLO. */
+#include "cluster/peers/frames.h"
+
 #include <errno.h>
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
 
 enum { KEY_ID_SIZE_MAX = 32 };
 
@@ -142,12 +144,4 @@ int frame_hello(struct cluster *cluster, struct link *link, const struct message
 	if (r == 0)
 		r = frame_receive(link, LINK_SILENCE_MS, &bytes, &hello, err);
 	return r < 0 ? r : check_hello(cluster, link, &hello, err);
-}
-
-int frame_handshake(struct cluster *cluster, struct link *link, const struct message *first,
-		    struct reterr *err)
-{
-	const int r = frame_hello(cluster, link, first, err);
-
-	return r < 0 ? r : machines_exchange(cluster, link, err);
 }

@@ -2,9 +2,12 @@
  * Refuses a machine whose clone has replaced it. Both ends of a consensus connection have each other's
  * machine table: they exchange it first, and a member whose table changes makes its peers reconnect.
  */
+#include "cluster/peers/machines.h"
+
 #include <errno.h>
 
-#include "cluster/runtime/running.h"
+#include "cluster/peers/frames.h"
+#include "cluster/runtime/events.h"
 
 static void shut_if_outdated(struct link *link, const struct link *informant)
 {
@@ -53,7 +56,7 @@ int machines_record(struct cluster *cluster, const struct link *link, struct sli
 	return r;
 }
 
-int machines_exchange(struct cluster *cluster, struct link *link, struct reterr *err)
+static int exchange_tables(struct cluster *cluster, struct link *link, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
 	struct message message = {.type = MESSAGE_MACHINES};
@@ -79,4 +82,12 @@ int machines_exchange(struct cluster *cluster, struct link *link, struct reterr 
 		cluster_report(cluster, &unsaved);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r < 0 ? r : 0;
+}
+
+int machines_handshake(struct cluster *cluster, struct link *link, const struct message *first,
+		       struct reterr *err)
+{
+	const int r = frame_hello(cluster, link, first, err);
+
+	return r < 0 ? r : exchange_tables(cluster, link, err);
 }

@@ -1,10 +1,17 @@
 /* Outgoing connections of a candidate or leader, each with a sender and a receiver thread. */
+#include "cluster/peers/peer_client.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/consensus/parts.h"
-#include "cluster/runtime/running.h"
+#include "cluster/peers/frames.h"
+#include "cluster/peers/machines.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/store_pin.h"
+#include "cluster/runtime/waiters.h"
+#include "cluster/runtime/wake.h"
 
 /* The arguments of the thread that receives replies. */
 struct receiver {
@@ -51,7 +58,7 @@ static int handle_reply(struct receiver *receiver, const struct message *message
 		(void)pthread_mutex_unlock(&cluster->sink_lock);
 	}
 	(void)pthread_mutex_lock(&cluster->lock);
-	struct sleeper *safe = barrier_take_finished(cluster);
+	struct sleeper *safe = waiters_take_finished(cluster);
 	cluster_wake_threads(cluster);
 	bool sends = message->type != MESSAGE_ACK || core_has_work(&cluster->core, receiver->node);
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -148,7 +155,7 @@ static int dial(struct peer_client *client, const struct member *member)
 		if (cluster->closing)
 			link->ops->shut(link);
 		(void)pthread_mutex_unlock(&cluster->lock);
-		r = frame_handshake(cluster, link, NULL, &err);
+		r = machines_handshake(cluster, link, NULL, &err);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
 	if (r == -EACCES || r == -EPROTO) /* plain unreachability shows in the status */
@@ -239,13 +246,6 @@ int peer_clients_start(struct cluster *cluster)
 		client->runs = true;
 	}
 	return 0;
-}
-
-void peer_clients_wake(struct cluster *cluster)
-{
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core_has_work(&cluster->core, cluster->core.peers[i].node))
-			(void)pthread_cond_signal(&cluster->clients[i].wake);
 }
 
 void peer_clients_poll(struct cluster *cluster)

@@ -2,12 +2,22 @@
  * Incoming connections. One thread receives. On the leader's connection, a second flushes while
  * more data arrives, and a third stands in for the heartbeats that a slow link or disk holds up.
  */
+#include "cluster/peers/peer_server.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
 #include "base/cond.h"
 #include "cluster/format/request_message.h"
-#include "cluster/runtime/running.h"
+#include "cluster/peers/forward_server.h"
+#include "cluster/peers/frames.h"
+#include "cluster/peers/machines.h"
+#include "cluster/peers/peer_read.h"
+#include "cluster/peers/roster.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/store_pin.h"
+#include "cluster/runtime/wake.h"
+#include "cluster/services/recorder.h"
 
 enum { FIRST_FRAME_MS = 10000, ACCEPT_PAUSE_MS = 100 };
 
@@ -184,7 +194,7 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	uint64_t barrier;
 
 	if (message->type == MESSAGE_READ)
-		return peer_cache_serve(cluster, a->link, message, err);
+		return peer_read_serve(cluster, a->link, message, err);
 	if (stores) {
 		atomic_store(&a->began_ms, clock_now_ms());
 		(void)pthread_mutex_lock(&cluster->sink_lock);
@@ -222,7 +232,7 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 /* The first frame selects the service: forwarding, repair read, administration or consensus. */
 static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 {
-	struct message hello;
+	struct message first;
 	uint8_t type;
 
 	int r = a->link->ops->receive(a->link, FIRST_FRAME_MS, &type, bytes, err);
@@ -235,14 +245,16 @@ static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 		return -EPIPE;
 	}
 	if (type == FRAME_FETCH && a->link->peer != 0) {
-		serve_fetch(a->cluster, a->link, payload);
+		/* After a failure, the client tries another peer. */
+		if (fetch_read(payload, &first) == 0)
+			(void)!peer_read_serve(a->cluster, a->link, &first, NULL);
 		return -EPIPE;
 	}
 	if (type >= MESSAGE_TYPES && net->serve)
 		(void)net->serve(net->arg, a->cluster, a->link, type, payload);
-	if (a->link->peer == 0 || message_read(type, payload, &hello) < 0)
+	if (a->link->peer == 0 || message_read(type, payload, &first) < 0)
 		return -EPIPE;
-	return frame_handshake(a->cluster, a->link, &hello, err);
+	return machines_handshake(a->cluster, a->link, &first, err);
 }
 
 static void *run_server(void *arg)

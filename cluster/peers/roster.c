@@ -1,5 +1,8 @@
 /* What a member knows about the others besides its configuration, and whom it refuses. */
-#include "cluster/runtime/running.h"
+#include "cluster/peers/roster.h"
+
+#include "cluster/peers/frames.h"
+#include "cluster/services/fence.h"
 
 /* The monitor asks the leader more often than this. */
 enum { VIEW_VALID_MS = 10000 };

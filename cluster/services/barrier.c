@@ -1,7 +1,11 @@
 /* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
+#include "cluster/services/barrier.h"
+
 #include <errno.h>
 
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/waiters.h"
+#include "cluster/runtime/wake.h"
+#include "cluster/services/recorder.h"
 
 enum { ASK_CALLER_MS = 1000 };
 
@@ -16,28 +20,6 @@ struct remote_keeper *cluster_barrier(struct cluster *cluster)
 }
 
 /* ---- Under LOCK ------------------------------------------------------------------------------ */
-
-static bool writes(const struct cluster *cluster)
-{
-	return cluster->core.phase == CORE_LEADER && cluster->attached &&
-	       cluster->attached_role == CLUSTER_LEADER;
-}
-
-/* Committed data stays committed, so lengths that have passed are not checked again. */
-static bool is_committed(struct cluster *cluster, struct waiter *waiter)
-{
-	if (waiter->point != 0)
-		return cluster->core.point_committed >= waiter->point;
-	if (waiter->root != 0)
-		return core_committed_root(&cluster->core) >= waiter->root;
-	while (waiter->done < waiter->count) {
-		const struct remote_length *length = &waiter->lengths[waiter->done];
-		if (core_committed_length(&cluster->core, &length->segment) < length->length)
-			return false;
-		waiter->done++;
-	}
-	return true;
-}
 
 /*
  * If the next segment was removed meanwhile, its data may live on in a replacement, so WAITER must
@@ -54,35 +36,8 @@ static bool switch_to_point(struct cluster *cluster, struct waiter *waiter)
 	if (source->ops->find(source, &length->segment, &info) && info.length >= length->length)
 		return false;
 	waiter->point = core_want_point(&cluster->core);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	return true;
-}
-
-static bool is_over(struct cluster *cluster, struct waiter *waiter)
-{
-	return !writes(cluster) || cluster->core.state.term != waiter->term ||
-	       cluster->barrier_stopped || is_committed(cluster, waiter);
-}
-
-static void take(struct waiter *waiter, struct sleeper **woken)
-{
-	waiter->woken = true;
-	sleepers_add(woken, &waiter->sleeper);
-}
-
-struct sleeper *barrier_take_finished(struct cluster *cluster)
-{
-	struct sleeper *woken = NULL;
-
-	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next)
-		if (!waiter->woken && is_over(cluster, waiter))
-			take(waiter, &woken);
-	return woken;
-}
-
-void barrier_check(struct cluster *cluster)
-{
-	sleepers_wake(barrier_take_finished(cluster));
 }
 
 static int deposed(const struct cluster *cluster, struct reterr *err)
@@ -106,9 +61,9 @@ static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr
 {
 	if (cluster->barrier_stopped || !cluster->attached)
 		return reterr_set(err, -ECANCELED, "the store is being closed");
-	if (!writes(cluster) || cluster->core.state.term != waiter->term)
+	if (!cluster_accepts_writes(cluster) || cluster->core.state.term != waiter->term)
 		return deposed(cluster, err);
-	return is_committed(cluster, waiter)
+	return waiter_is_committed(cluster, waiter)
 		       ? 0
 		       : reterr_set(err, -EINTR, "the caller was interrupted");
 }
@@ -139,12 +94,12 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	const struct remote_caller *caller = waiter->caller;
 
 	waiter->term = cluster->core.state.term;
-	if (is_over(cluster, waiter))
+	if (waiter_is_over(cluster, waiter))
 		return outcome(cluster, waiter, err);
 	sleeper_init(&waiter->sleeper);
 	waiter->next = cluster->waiters;
 	cluster->waiters = waiter;
-	while (!is_over(cluster, waiter) && !(caller && caller->gone(caller->arg))) {
+	while (!waiter_is_over(cluster, waiter) && !(caller && caller->gone(caller->arg))) {
 		if (!switch_to_point(cluster, waiter))
 			sleep_a_while(cluster, waiter);
 	}
@@ -159,9 +114,9 @@ int cluster_commit_point(struct cluster *cluster, const struct remote_caller *ca
 	struct waiter waiter = {.caller = caller};
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	if (writes(cluster))
+	if (cluster_accepts_writes(cluster))
 		waiter.point = core_want_point(&cluster->core);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	int r = wait_for(cluster, &waiter, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r;
@@ -175,8 +130,9 @@ static void expect(struct remote_keeper *keeper, const struct remote_length *len
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	/* If memory is short, wait_bytes() sends the data instead. */
-	if (writes(cluster) && core_want(&cluster->core, lengths, count, false) == 0)
-		peer_clients_wake(cluster);
+	if (cluster_accepts_writes(cluster) &&
+	    core_want(&cluster->core, lengths, count, false) == 0)
+		cluster_wake_clients(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
@@ -188,10 +144,10 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	int r = 0;
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	if (writes(cluster))
+	if (cluster_accepts_writes(cluster))
 		r = core_want(&cluster->core, lengths, count, true);
 	if (r == 0) {
-		peer_clients_wake(cluster);
+		cluster_wake_clients(cluster);
 		r = wait_for(cluster, &waiter, err);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -205,11 +161,11 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 	struct waiter waiter = {.root = seq, .caller = caller};
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	if (writes(cluster))
+	if (cluster_accepts_writes(cluster))
 		core_want_root(&cluster->core);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	int r = wait_for(cluster, &waiter, err);
-	peer_clients_wake(cluster); /* to send COMMIT */
+	cluster_wake_clients(cluster); /* to send COMMIT */
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (r == 0)
 		recorder_save(cluster, false); /* so that the root is still visible after a crash */
@@ -219,12 +175,9 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 static void caller_left(struct remote_keeper *keeper)
 {
 	struct cluster *cluster = cluster_of(keeper);
-	struct sleeper *woken = NULL;
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next)
-		if (!waiter->woken)
-			take(waiter, &woken);
+	struct sleeper *woken = waiters_take_all(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	sleepers_wake(woken);
 }
@@ -234,7 +187,9 @@ static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *seg
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	uint64_t length = writes(cluster) ? core_refresh_committed(&cluster->core, segment) : 0;
+	uint64_t length = cluster_accepts_writes(cluster)
+				  ? core_refresh_committed(&cluster->core, segment)
+				  : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return length;
 }
@@ -244,7 +199,7 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	struct segment_source *source = writes(cluster) ? cluster->source : NULL;
+	struct segment_source *source = cluster_accepts_writes(cluster) ? cluster->source : NULL;
 	if (source &&
 	    cluster_config_majority(&cluster->core.state.config) == 1) /* no peer triggers a scan */
 		source->ops->root(source, &cluster->core.root);
@@ -259,7 +214,7 @@ static void stop(struct remote_keeper *keeper)
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	cluster->barrier_stopped = true;
-	barrier_check(cluster);
+	waiters_wake_finished(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 

@@ -1,4 +1,6 @@
-/* The thread that connects the coordinator to etcd, and the operator's ways around etcd. */
+/* The thread that connects the coordinator to etcd, and elections while etcd is down. */
+#include "cluster/services/coordination.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -6,9 +8,10 @@
 
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/wake.h"
 
-enum { APPOINT_MS = 30000, REOPEN_MS = 30000, POLL_MS = 10 };
+enum { APPOINT_MS = 30000 };
 
 /* ---- The thread. All functions run under LOCK, and release it while they talk to etcd -------- */
 
@@ -65,7 +68,7 @@ static void step(struct cluster *cluster, struct etcd_client *client,
 	const bool due = coordinator_next(&c->machine, &cluster->core, clock_now_ms(), &c->request);
 	cluster_wake_threads(cluster);
 	if (!due) {
-		wait_until(&c->wake, &cluster->lock, clock_now_ms() + COORDINATOR_POLL_MS);
+		wait_until(&c->thread.wake, &cluster->lock, clock_now_ms() + COORDINATOR_POLL_MS);
 		return;
 	}
 	int r = call(cluster, client, &err);
@@ -83,7 +86,7 @@ static void step(struct cluster *cluster, struct etcd_client *client,
 				 partner);
 		cluster_report(cluster, &err);
 	}
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	cluster_wake_threads(cluster);
 }
 
@@ -111,7 +114,8 @@ static void use_etcd(struct cluster *cluster)
 	if (etcd_client_open(&settings, &cluster->identity.cluster,
 			     2 * cluster->core.election_ms / 3, &c->error, &client) < 0) {
 		cluster_report(cluster, &c->error);
-		wait_until(&c->wake, &cluster->lock, clock_now_ms() + cluster->core.election_ms);
+		wait_until(&c->thread.wake, &cluster->lock,
+			   clock_now_ms() + cluster->core.election_ms);
 		return;
 	}
 	while (is_current(cluster, &settings))
@@ -120,7 +124,7 @@ static void use_etcd(struct cluster *cluster)
 	etcd_client_close(client);
 }
 
-static void *run_coordination(void *arg)
+void *coordination_run(void *arg)
 {
 	struct cluster *cluster = arg;
 
@@ -129,27 +133,10 @@ static void *run_coordination(void *arg)
 		if (core_uses_etcd(&cluster->core))
 			use_etcd(cluster);
 		else
-			wait_until(&cluster->coordination.wake, &cluster->lock, UINT64_MAX);
+			wait_until(&cluster->coordination.thread.wake, &cluster->lock, UINT64_MAX);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return NULL;
-}
-
-int coordination_start(struct cluster *cluster)
-{
-	int r = -pthread_create(&cluster->coordination.thread, NULL, run_coordination, cluster);
-
-	cluster->coordination.runs = r == 0;
-	return r;
-}
-
-void coordination_stop(struct cluster *cluster)
-{
-	(void)pthread_mutex_lock(&cluster->lock);
-	(void)pthread_cond_signal(&cluster->coordination.wake);
-	(void)pthread_mutex_unlock(&cluster->lock);
-	if (cluster->coordination.runs)
-		(void)pthread_join(cluster->coordination.thread, NULL);
 }
 
 /* ---- Status ---------------------------------------------------------------------------------- */
@@ -189,128 +176,4 @@ void coordination_bypass(struct cluster *cluster)
 	       clock_now_ms() < until_ms &&
 	       (core->phase != CORE_PRE_CANDIDATE || clock_now_ms() < lost_ms))
 		wait_until(&cluster->progress, &cluster->lock, until_ms);
-}
-
-/* Under LOCK. */
-static int check_force(struct cluster *cluster, uint32_t node, struct reterr *err)
-{
-	struct core *core = &cluster->core;
-
-	core_set_time(core, clock_now_ms());
-	if (node != core->node)
-		return reterr_set(err, -EINVAL,
-				  "--force works only on the member that is to lead, while it is "
-				  "mounted");
-	if (core_partner(core) == 0)
-		return reterr_set(
-			err, -EINVAL,
-			"--force is for one of exactly two voters. To continue with the data of "
-			"any other member, unmount it and run `protofs cluster create --leave`");
-	if (core_hears_leader(core))
-		return reterr_set(err, -EBUSY,
-				  "member %u answers, so --force is not needed. Leave it out",
-				  core_partner(core));
-	if (core->phase != CORE_LEADER && !core_may_run(core))
-		return reterr_set(err, -EAGAIN, "this member cannot lead now. Try again");
-	return 0;
-}
-
-/* Under LOCK, which is released meanwhile. */
-static int approve_force(struct cluster *cluster, uint64_t *term, bool elected, struct reterr *err)
-{
-	const struct cluster_options *options = &cluster->options;
-	struct store_pin pin;
-
-	if (!options->approve_force)
-		return 0;
-	(void)pthread_mutex_unlock(&cluster->lock);
-	cluster_pin_store(cluster, &pin);
-	const int r =
-		pin.source && elected == !pin.sink
-			? options->approve_force(options->arg, term, elected, err)
-			: reterr_set(err, -EAGAIN, "this member is changing its role. Try again");
-	cluster_unpin_store(cluster, &pin);
-	(void)pthread_mutex_lock(&cluster->lock);
-	return r;
-}
-
-/*
- * Under LOCK. A partner that holds a pairing may have gone on alone, in a later term than this
- * leader's. Only a new term keeps it out of the bucket, and only a follower can begin one.
- */
-static bool needs_new_term(const struct cluster *cluster)
-{
-	const struct core *core = &cluster->core;
-
-	return core->phase == CORE_LEADER && cluster->options.cloud &&
-	       (core_is_paired(core) || !core->pair_agreed);
-}
-
-/* Under LOCK, which is released meanwhile. A leader that the bucket refuses keeps its role. */
-static int step_down_for_force(struct cluster *cluster, uint32_t node, struct reterr *err)
-{
-	uint64_t term = cluster->core.state.term;
-
-	int r = approve_force(cluster, &term, true, err);
-	if (r == 0)
-		r = check_force(cluster, node, err);
-	if (r < 0)
-		return r;
-	core_step_down(&cluster->core);
-	cluster_wake_threads(cluster);
-	const uint64_t until_ms = clock_now_ms() + REOPEN_MS;
-	while (!cluster->sink && !cluster->closing && clock_now_ms() < until_ms)
-		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
-	return check_force(cluster, node, err);
-}
-
-static uint64_t forced_term(const struct cluster *cluster)
-{
-	const struct core *core = &cluster->core;
-
-	if (core->phase == CORE_LEADER)
-		return core->state.term;
-	return core_next_term(core) + (cluster->options.cloud ? CLUSTER_FORCE_SKIPS_TERMS : 0);
-}
-
-/* Under LOCK, which is released during the approval. */
-static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
-{
-	struct core *core = &cluster->core;
-
-	int r = check_force(cluster, node, err);
-	if (r == 0 && needs_new_term(cluster))
-		r = step_down_for_force(cluster, node, err);
-	if (r < 0)
-		return r;
-	const bool elected = core->phase == CORE_LEADER;
-	uint64_t term = forced_term(cluster);
-	r = approve_force(cluster, &term, elected, err);
-	/* The bucket may have the term now, so a later election must exceed it. */
-	if (r != -EROFS && core->term_seen < term)
-		core->term_seen = term;
-	if (r == 0)
-		r = check_force(cluster, node, err);
-	if (r < 0)
-		return r;
-	if (elected != (core->phase == CORE_LEADER) || needs_new_term(cluster) ||
-	    (!elected && core->state.term >= term))
-		return reterr_set(err, -EAGAIN, "there was an election meanwhile. Try again");
-	r = core_go_alone(core, term, true);
-	if (r < 0)
-		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
-				  strerror(-r));
-	cluster_wake_threads(cluster);
-	return 0;
-}
-
-int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
-{
-	if (atomic_exchange(&cluster->forcing, true))
-		return reterr_set(err, -EAGAIN, "another --force is in progress");
-	(void)pthread_mutex_lock(&cluster->lock);
-	int r = force(cluster, node, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
-	atomic_store(&cluster->forcing, false);
-	return r < 0 ? r : cluster_promote(cluster, node, err);
 }

@@ -2,13 +2,16 @@
  * A leader with a hung disk sees no error and still sends heartbeats, so no failover would happen.
  * The watchdog periodically fsyncs a directory, and the clock thread times the call.
  */
+#include "cluster/services/disk_watchdog.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/wake.h"
 
 enum { PROBE_MS = 5000 };
 
@@ -33,14 +36,14 @@ static bool can_fail_over(const struct cluster *cluster)
 	       (core_is_paired(core) ? core_has_majority(core) : core_others_can_elect(core));
 }
 
-static void *run_watchdog(void *arg)
+void *watchdog_run(void *arg)
 {
 	struct cluster *cluster = arg;
 	struct watchdog *watchdog = &cluster->watchdog;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
-		wait_until(&watchdog->wake, &cluster->lock, clock_now_ms() + PROBE_MS);
+		wait_until(&watchdog->thread.wake, &cluster->lock, clock_now_ms() + PROBE_MS);
 		if (cluster->closing || !can_fail_over(cluster))
 			continue;
 		watchdog->began_ms = clock_now_ms();
@@ -51,23 +54,6 @@ static void *run_watchdog(void *arg)
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return NULL;
-}
-
-int watchdog_start(struct cluster *cluster)
-{
-	int r = -pthread_create(&cluster->watchdog.thread, NULL, run_watchdog, cluster);
-
-	cluster->watchdog.runs = r == 0;
-	return r;
-}
-
-void watchdog_stop(struct cluster *cluster)
-{
-	(void)pthread_mutex_lock(&cluster->lock);
-	(void)pthread_cond_signal(&cluster->watchdog.wake);
-	(void)pthread_mutex_unlock(&cluster->lock);
-	if (cluster->watchdog.runs)
-		(void)pthread_join(cluster->watchdog.thread, NULL);
 }
 
 void watchdog_check(struct cluster *cluster)

@@ -3,11 +3,13 @@
  * its status, so a later leader knows it even while the bucket is unreachable. The file has the
  * bucket's URL, a newline, and the reason. It does not apply to another URL.
  */
+#include "cluster/services/fence.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
 
 #define FILE_NAME "fenced"
 

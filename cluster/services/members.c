@@ -1,11 +1,14 @@
 /* The status of a running cluster, and membership changes. */
+#include "cluster/services/members.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/wake.h"
+#include "cluster/services/coordination.h"
 
 enum {
 	COMMIT_MS = 30000, /* for a majority to take a change */
@@ -181,7 +184,7 @@ static bool is_approved(struct cluster *cluster)
 	const struct proposal *proposal = &cluster->core.proposal;
 	const uint64_t number = proposal->number;
 
-	(void)pthread_cond_signal(&cluster->coordination.wake);
+	(void)pthread_cond_signal(&cluster->coordination.thread.wake);
 	while (proposal->number == number && proposal->state == PROPOSAL_PENDING) {
 		if (cluster->closing)
 			return false;
@@ -200,8 +203,7 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 	if (r < 0 && r != -EINPROGRESS)
 		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
 				  strerror(-r));
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		(void)pthread_cond_signal(&cluster->clients[i].wake);
+	cluster_wake_all_clients(cluster);
 	if (wait_committed(cluster, NULL) < 0 || cluster->core.state.term != term)
 		return reterr_set(err, -EAGAIN,
 				  "the change was begun, but no majority has confirmed it. See in "

@@ -1,8 +1,10 @@
 /* Tells the operator what the core has noticed. cluster_report() drops repetitions. */
+#include "cluster/services/notices.h"
+
 #include <errno.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
 
 static void check_removed(struct cluster *cluster)
 {

@@ -2,12 +2,15 @@
  * Saves the commit record, and tells readers which roots are committed. The recorder's thread also
  * measures the free space, since both can hang with the disk and so must run outside LOCK.
  */
+#include "cluster/services/recorder.h"
+
 #include <errno.h>
 #include <string.h>
 #include <sys/statvfs.h>
 
 #include "cluster/format/commit_file.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/wake.h"
 
 enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000 };
 
@@ -62,7 +65,7 @@ static uint64_t measure_space(const struct cluster *cluster)
 	return (uint64_t)space.f_bavail * space.f_frsize;
 }
 
-static void *run_recorder(void *arg)
+void *recorder_run(void *arg)
 {
 	struct cluster *cluster = arg;
 	uint64_t flushed_ms = clock_now_ms();
@@ -78,7 +81,7 @@ static void *run_recorder(void *arg)
 		(void)pthread_mutex_lock(&cluster->lock);
 		cluster->core.space = space;
 		if (!cluster->closing)
-			wait_until(&cluster->recorder.wake, &cluster->lock,
+			wait_until(&cluster->recorder.thread.wake, &cluster->lock,
 				   clock_now_ms() + CORE_PING_MS);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -103,23 +106,6 @@ int recorder_load(struct cluster *cluster, struct reterr *err)
 	return r < 0 ? r : 0;
 }
 
-int recorder_start(struct cluster *cluster)
-{
-	int r = -pthread_create(&cluster->recorder.thread, NULL, run_recorder, cluster);
-
-	cluster->recorder.runs = r == 0;
-	return r;
-}
-
-void recorder_stop(struct cluster *cluster)
-{
-	(void)pthread_mutex_lock(&cluster->lock);
-	(void)pthread_cond_signal(&cluster->recorder.wake);
-	(void)pthread_mutex_unlock(&cluster->lock);
-	if (cluster->recorder.runs)
-		(void)pthread_join(cluster->recorder.thread, NULL);
-}
-
 /* ---- Readers --------------------------------------------------------------------------------- */
 
 uint64_t cluster_visible_root(struct cluster *cluster)
@@ -140,7 +126,7 @@ uint64_t recorder_await_root(struct cluster *cluster)
 		cluster->source->ops->root(cluster->source, &root);
 	if (core->phase == CORE_LEADER && core_visible_root(core) < root.seq) {
 		core_want_root(core);
-		peer_clients_wake(cluster);
+		cluster_wake_clients(cluster);
 	}
 	while (core->phase == CORE_LEADER && core_visible_root(core) < root.seq &&
 	       cluster->attached && !cluster->barrier_stopped && clock_now_ms() < until_ms)

@@ -5,10 +5,15 @@
  *   cluster_promote  records the target, and asks the daemon to stop writing
  *   cluster_drain    replicates the remaining data, then sends TIMEOUT_NOW to the target
  */
+#include "cluster/services/transfer.h"
+
 #include <errno.h>
 
 #include "cluster/consensus/coordination.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/events.h"
+#include "cluster/runtime/wake.h"
+#include "cluster/services/coordination.h"
+#include "cluster/services/members.h"
 
 enum {
 	DRAIN_MS = 10000,   /* for the followers to catch up */
@@ -77,7 +82,7 @@ static void transfer(struct cluster *cluster, uint32_t target)
 	const uint64_t term = core->state.term, until_ms = clock_now_ms() + ELECT_MS;
 
 	core_transfer(core, target);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	while (core->state.term == term && clock_now_ms() < until_ms)
 		pause_briefly(cluster);
 	if (core->phase == CORE_LEADER)
@@ -94,7 +99,7 @@ bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 	core->now_ms = clock_now_ms();
 	if (core->phase == CORE_LEADER)
 		core_scan(core);
-	peer_clients_wake(cluster);
+	cluster_wake_clients(cluster);
 	while (core->phase == CORE_LEADER && !is_drained(core, wanted) && core_has_majority(core) &&
 	       clock_now_ms() < until_ms)
 		pause_briefly(cluster);

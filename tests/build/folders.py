@@ -1,9 +1,11 @@
 #!/usr/bin/python3
-"""Fails if an include or a linker symbol points from one source folder to a higher one.
+"""Fails if an include or a linker symbol points from one source folder to a higher one,
+or if the files of a folder in ACYCLIC use each other in a cycle.
 
 usage: folders.py BUILD
 """
 import functools
+import graphlib
 import re
 import subprocess
 import sys
@@ -18,7 +20,8 @@ LAYERS = """
     engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part engine engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/(settings|client|block_store|read|list|delete).[ch]
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/read cloud/upload cloud
-    cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster(/runtime|/services|/peers)? cluster/admin
+    cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
+    cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
     codec status process
     fs/collect fs/fs.h fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
@@ -28,6 +31,7 @@ LAYERS = """
     admin/target admin/backup admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
 """.split()
+ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}
 MODULES = {layer.split("/")[0] for layer in LAYERS}
 
 
@@ -58,12 +62,25 @@ def symbols(files, build):
     return [(sources[path], defined[symbol], symbol) for path, symbol, kind in table if kind == "U" and symbol in defined]
 
 
+def check_cycles(uses):
+    edges = {(user, used): what for user, used, what in sorted(uses) if str(Path(user).parent) in ACYCLIC}
+    graph = graphlib.TopologicalSorter()
+    for user, used in edges:
+        graph.add(used, user)
+    try:
+        graph.prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1]
+        sys.exit("\n".join(f"cycle: {user} uses {used}: {edges[user, used]}" for user, used in zip(cycle, cycle[1:])))
+
+
 def main(build):
     files = {str(path.relative_to(TOP)) for module in MODULES for path in (TOP / module).rglob("*.[ch]")}
     uses = [*includes(files), *symbols(files, build)]
     upward = sorted(f"{user} uses {used}, which lies above it: {what}" for user, used, what in uses if rank(user) < rank(used))
     if upward:
         sys.exit("\n".join(upward))
+    check_cycles(uses)
     print(f"{len(uses)} includes and symbols, none upward")
 
 

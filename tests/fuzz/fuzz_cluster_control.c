@@ -27,7 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct cluster_status status;
 	struct request asked;
 	struct answer answer;
-	struct fetch fetch;
+	struct message fetch;
 
 	if (size == 0)
 		return 0;
@@ -37,7 +37,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (answer_read(FRAME_ANSWER, in, &answer) == 0)
 		invariant(answer.result.code <= 0 && strlen(answer.result.text) < size);
 	if (fetch_read(in, &fetch) == 0)
-		invariant(fetch.size > 0 && fetch.size <= FETCH_SIZE_MAX);
+		invariant(fetch.number > 0 && fetch.number <= PEER_READ_MAX);
 	in.data++;
 	in.size--;
 	switch (data[0] % 4) {

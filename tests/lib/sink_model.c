@@ -251,6 +251,7 @@ static const struct segment_source_ops source_ops = {
 	.next = model_next,
 	.find = model_find,
 	.read = model_read,
+	.read_own = model_read,
 	.here = model_here,
 	.listen = model_listen,
 };

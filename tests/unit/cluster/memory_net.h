@@ -9,7 +9,7 @@
 
 #include "base/cond.h"
 #include "base/invariant.h"
-#include "cluster/runtime/running.h"
+#include "cluster/runtime/wake.h"
 
 enum { MEMORY_PIPE_MAX = 1 << 20, MEMORY_NODES_MAX = 8 };
 

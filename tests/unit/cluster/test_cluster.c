@@ -5,6 +5,10 @@
 #include <unistd.h>
 
 #include "cluster/consensus/state.h"
+#include "cluster/peers/frames.h"
+#include "cluster/peers/machines.h"
+#include "cluster/run.h"
+#include "cluster/runtime/wake.h"
 #include "tests/lib/sink_model.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/memory_net.h"
@@ -382,7 +386,7 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 
 	while (memory_dial(&from->world->hub.ports[from->identity.node], &member, &link, NULL) < 0)
 		(void)usleep(1000);
-	ck_assert_int_eq(frame_handshake(from->cluster, link, NULL, NULL), 0);
+	ck_assert_int_eq(machines_handshake(from->cluster, link, NULL, NULL), 0);
 	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, NULL), 0);
 	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, NULL);
 	link->ops->free(link);
@@ -648,6 +652,31 @@ START_TEST(a_wait_ends_when_the_store_is_closed)
 }
 END_TEST
 
+/* A peer that has just failed may hold the only intact copy. */
+START_TEST(a_repair_read_skips_no_peer)
+{
+	struct world *world = begin(2, 1);
+	struct node *leader = writer_besides(world, NULL), *follower = &world->nodes[2];
+	struct remote_reader *reader = cluster_peer_reader(leader->cluster);
+	struct remote_length at;
+	uint8_t byte = 0;
+	size_t size = 0;
+
+	write_bytes(leader, 100, &at);
+	wait_for_copy(leader, follower);
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 100, &size, NULL),
+			 -ENOENT);
+	atomic_store(&candidate, NODES); /* no member can dial */
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, NULL),
+			 -ENOENT);
+	atomic_store(&candidate, 1);
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, NULL), 0);
+	ck_assert_uint_eq(size, 1);
+	ck_assert_uint_eq(byte, 1);
+	end(world);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("cluster");
@@ -658,6 +687,7 @@ int main(void)
 	tcase_add_test(tcase, a_cluster_grows_and_shrinks);
 	tcase_add_test(tcase, waits_end_when_nothing_can_come);
 	tcase_add_test(tcase, a_wait_ends_when_the_store_is_closed);
+	tcase_add_test(tcase, a_repair_read_skips_no_peer);
 	Suite *suite = suite_create("cluster/cluster");
 	suite_add_tcase(suite, tcase);
 	TCase *hang = tcase_create("hang");

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/runtime/running.h"
+#include "cluster/peers/frames.h"
 
 static struct cluster cluster = {.identity.cluster = {{1}}};
 static unsigned sent;

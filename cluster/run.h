@@ -1,0 +1,12 @@
+/* Starts a member on any transport. Private to this module and its tests. */
+#ifndef PROTOFS_CLUSTER_RUN_H
+#define PROTOFS_CLUSTER_RUN_H
+
+#include "cluster/cluster.h"
+#include "cluster/runtime/net.h"
+
+/* Takes ownership of NET, also on failure. */
+MUST_CHECK int cluster_run(const struct cluster_options *options, const struct identity *identity,
+			   const struct net *net, struct reterr *err, struct cluster **ret);
+
+#endif
