@@ -47,6 +47,7 @@ static void init_threads(struct cluster *cluster)
 {
 	(void)pthread_mutex_init(&cluster->lock, NULL);
 	(void)pthread_mutex_init(&cluster->sink_lock, NULL);
+	(void)pthread_mutex_init(&cluster->machines_file_lock, NULL);
 	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
 	(void)pthread_mutex_init(&cluster->recorder.lock, NULL);
 	cond_init_monotonic(&cluster->recorder.thread.wake);
@@ -186,6 +187,7 @@ void cluster_close(struct cluster *cluster)
 	(void)pthread_mutex_destroy(&cluster->recorder.lock);
 	(void)pthread_mutex_destroy(&cluster->clock_lock);
 	(void)pthread_mutex_destroy(&cluster->sink_lock);
+	(void)pthread_mutex_destroy(&cluster->machines_file_lock);
 	(void)pthread_mutex_destroy(&cluster->lock);
 	core_done(&cluster->core);
 	free(cluster);

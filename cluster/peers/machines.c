@@ -45,15 +45,26 @@ static int learn(struct cluster *cluster, const struct link *link, struct slice 
 	return r < 0 ? reterr_set(err, -EPROTO, "too many members have changed their hardware") : r;
 }
 
+/* Without LOCK. The copy is taken under MACHINES_FILE_LOCK, so no older one overwrites it. */
+static int save(struct cluster *cluster, struct reterr *err)
+{
+	(void)pthread_mutex_lock(&cluster->machines_file_lock);
+	(void)pthread_mutex_lock(&cluster->lock);
+	const struct machine_table table = cluster->machines;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	const int r = machine_table_save(&cluster->identity, &table, err);
+	(void)pthread_mutex_unlock(&cluster->machines_file_lock);
+	return r;
+}
+
 int machines_record(struct cluster *cluster, const struct link *link, struct slice table,
 		    struct reterr *err)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
 	int r = learn(cluster, link, table, err);
-	if (r >= 0) /* an earlier save may have failed */
-		r = machine_table_save(&cluster->identity, &cluster->machines, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
-	return r;
+	/* Even without a change: an earlier save may have failed, or may still be running. */
+	return r < 0 ? r : save(cluster, err);
 }
 
 static int exchange_tables(struct cluster *cluster, struct link *link, struct reterr *err)
@@ -77,10 +88,10 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 		return reterr_set(err, -EPROTO, "member %u has not named its machine", link->peer);
 	(void)pthread_mutex_lock(&cluster->lock);
 	r = learn(cluster, link, message.tail, err);
-	/* Safety rests on machines_record(), so a member with a full disk may still connect. */
-	if (r > 0 && machine_table_save(&cluster->identity, &cluster->machines, &unsaved) < 0)
-		cluster_report(cluster, &unsaved);
 	(void)pthread_mutex_unlock(&cluster->lock);
+	/* Safety rests on machines_record(), so a member with a full disk may still connect. */
+	if (r > 0 && save(cluster, &unsaved) < 0)
+		cluster_report(cluster, &unsaved);
 	return r < 0 ? r : 0;
 }
 

@@ -8,8 +8,7 @@
  *   peer clients  a sender and a receiver per peer                            peers/peer_client.c
  *   peer servers  a receiver, a flusher and a keepalive per connection        peers/peer_server.c
  *
- * Lock order: `sink_lock` or the recorder's, `lock`, `clock_lock`. `lock` is held across no I/O but
- * saving the election state. Only `sink_lock` may be held while a reply is sent.
+ * cluster/README.md has the lock order. Only `sink_lock` may be held while a reply is sent.
  */
 #ifndef PROTOFS_CLUSTER_RUNTIME_RUNNING_H
 #define PROTOFS_CLUSTER_RUNTIME_RUNNING_H
@@ -193,7 +192,8 @@ struct cluster {
 	bool closing;
 	char fenced[RETERR_TEXT_SIZE]; /* as in struct cluster_status */
 
-	pthread_mutex_t sink_lock; /* serializes writes to SINK */
+	pthread_mutex_t sink_lock;          /* serializes writes to SINK */
+	pthread_mutex_t machines_file_lock; /* serializes saves of MACHINES */
 	struct peer_client clients[MEMBERS_MAX];
 	pthread_t accepter, clock;
 	bool accepts, ticks;

@@ -1,5 +1,6 @@
 /* Members with all their threads, in one process: connections and stores are in memory. */
 #include <check.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -677,6 +678,52 @@ START_TEST(a_repair_read_skips_no_peer)
 }
 END_TEST
 
+static int record_new_hardware(struct cluster *cluster)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
+	const struct machine_table table = {.count = 1, .machines = {{.node = 2, .generation = 1}}};
+	const struct link link = {.peer = 2};
+
+	const int r = machine_table_write(&table, &bytes);
+	return r < 0 ? r : machines_record(cluster, &link, buf_slice(&bytes), NULL);
+}
+
+static void *fail_to_record(void *cluster)
+{
+	invariant(record_new_hardware(cluster) < 0);
+	return NULL;
+}
+
+/* The temporary file is a FIFO: open() hangs until there is a reader, and then fsync() fails. */
+START_TEST(saving_the_machine_table_blocks_no_other_thread)
+{
+	struct world *world = begin(1, ANYBODY);
+	struct cluster *cluster = world->nodes[1].cluster;
+	struct machine_table table = {0};
+	char path[TEMP_DIR_SIZE + 32];
+	pthread_t thread;
+
+	(void)snprintf(path, sizeof(path), "%s/1/machines.tmp", world->directory);
+	ck_assert_int_eq(mkfifo(path, 0600), 0);
+	ck_assert_int_eq(pthread_create(&thread, NULL, fail_to_record, cluster), 0);
+	while (table.count == 0) {
+		(void)usleep(1000);
+		(void)pthread_mutex_lock(&cluster->lock);
+		table = cluster->machines;
+		(void)pthread_mutex_unlock(&cluster->lock);
+	}
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	ck_assert_int_ge(fd, 0);
+	(void)pthread_join(thread, NULL);
+	(void)close(fd);
+
+	ck_assert_int_eq(record_new_hardware(cluster), 0);
+	ck_assert_int_eq(machine_table_load(&cluster->identity, &table, NULL), 0);
+	ck_assert_uint_eq(table.count, 1);
+	end(world);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("cluster");
@@ -688,6 +735,7 @@ int main(void)
 	tcase_add_test(tcase, waits_end_when_nothing_can_come);
 	tcase_add_test(tcase, a_wait_ends_when_the_store_is_closed);
 	tcase_add_test(tcase, a_repair_read_skips_no_peer);
+	tcase_add_test(tcase, saving_the_machine_table_blocks_no_other_thread);
 	Suite *suite = suite_create("cluster/cluster");
 	suite_add_tcase(suite, tcase);
 	TCase *hang = tcase_create("hang");
