@@ -222,17 +222,8 @@ if(TARGET protofs AND NOT PROTOFS_SANITIZE)
 endif()
 
 # --- tests/torture ---
-# A source NAME.c is a program; NAME_*.c are more sources of it.
-file(GLOB sources CONFIGURE_DEPENDS torture/*.c)
-set(torture_programs)
-foreach(source IN LISTS sources)
-	cmake_path(GET source STEM stem)
-	if(NOT stem MATCHES "_")
-		list(APPEND torture_programs ${stem})
-	endif()
-endforeach()
-foreach(program IN LISTS torture_programs)
-	file(GLOB sources CONFIGURE_DEPENDS torture/${program}.c torture/${program}_*.c)
+foreach(program IN ITEMS disks power sim)
+	file(GLOB sources CONFIGURE_DEPENDS torture/${program}/*.c)
 	protofs_program(torture_${program} ${sources})
 	set_target_properties(torture_${program} PROPERTIES
 		RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/torture"
@@ -243,7 +234,7 @@ foreach(program IN LISTS torture_programs)
 endforeach()
 
 # A library to preload: chosen system calls fail. It stands in for the C library's 64-bit names itself.
-add_library(failcalls MODULE torture/failcalls_preload.c)
+add_library(failcalls MODULE e2e/lib/failcalls.c)
 target_link_libraries(failcalls PRIVATE protofs_warnings ${CMAKE_DL_LIBS})
 target_compile_definitions(failcalls PRIVATE _GNU_SOURCE)
 set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default

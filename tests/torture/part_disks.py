@@ -7,14 +7,14 @@ import part
 
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
-import disks_damage  # noqa: E402  (lib looks for PROTOFS at once)
-import disks_program  # noqa: E402
-import disks_real  # noqa: E402
+import disks.damage  # noqa: E402  (lib looks for PROTOFS at once)
+import disks.program  # noqa: E402
+import disks.real  # noqa: E402
 import lib  # noqa: E402
 
 
 def in_process(report, seconds, count, first=0):
-    """The engine on the simulated disk: disks.c."""
+    """The engine on the simulated disk: disks/main.c."""
     seed = report.seed * 1_000_000 + first
     done = subprocess.run([part.program("disks"), str(seed), str(count), str(int(seconds))], capture_output=True, text=True,
                           check=False)
@@ -33,11 +33,11 @@ def main(report):
     seconds = report.seconds_left()
     in_process(report, seconds // 8, 400)
     with lib.temporary_dir() as base:
-        disks_damage.structures_rot(report, base, seconds / 4)
+        disks.damage.structures_rot(report, base, seconds / 4)
     with lib.temporary_dir() as base:
-        disks_program.program_fails(report, base, seconds / 3)
-    disks_real.device_fails(report, seconds / 6)
-    disks_real.disk_is_full(report, seconds / 8)
+        disks.program.program_fails(report, base, seconds / 3)
+    disks.real.device_fails(report, seconds / 6)
+    disks.real.disk_is_full(report, seconds / 8)
     # The remaining time is spent on the test with the most states.
     if report.seconds_left() > 1:
         in_process(report, report.seconds_left(), 0, first=1 << 40)

@@ -25,7 +25,7 @@ import cluster_lib  # noqa: E402: it reads the environment
 import run_lib  # noqa: E402
 import unpacked  # noqa: E402
 from cluster_lib import PATIENCE, run, wait_for  # noqa: E402
-from failover_clients import SCHEMA, Observers, connected  # noqa: E402
+from workloads.failover import SCHEMA, Observers, connected  # noqa: E402
 from lan import Lan  # noqa: E402
 
 DISK_SIZE = "400M"

@@ -24,7 +24,7 @@ import part
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 sys.dont_write_bytecode = True
 
-import hostile_mount  # noqa: E402
+from workloads import random_calls  # noqa: E402
 import lib  # noqa: E402
 
 FUZZ = part.TOP / "tests" / "fuzz"
@@ -133,7 +133,7 @@ def fuzz(report, name, programs, work, seconds):
 
 def mount_round(report, seed):
     try:
-        report.tried("calls on a mount", hostile_mount.round_of(seed, CALLS))
+        report.tried("calls on a mount", random_calls.round_of(seed, CALLS))
     except Exception as error:  # pylint: disable=broad-except
         notes = "\n".join(getattr(error, "__notes__", ()))
         report.fail(f"calls on a mount, seed {seed}: {type(error).__name__}: {error}\n{notes}\n"

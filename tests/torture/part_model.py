@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """
-Model check: random histories of operations through a real mount, followed by a reference in memory (model_state.py).
+Model check: random histories of operations through a real mount, followed by a reference in memory (model/state.py).
 
     part_model.py [--seconds N] [--seed N] [--out FILE]
     part_model.py --replay FILE    one history again, as a failure printed it
@@ -20,9 +20,9 @@ import part
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 sys.dont_write_bytecode = True
 
-import model_ops  # noqa: E402
-import model_state  # noqa: E402
-from model_run import TooMany, run_history  # noqa: E402
+import model.ops  # noqa: E402
+import model.state  # noqa: E402
+from model.run import TooMany, run_history  # noqa: E402
 
 SHORT_HISTORIES = 40
 ROUNDS = 60
@@ -38,7 +38,7 @@ def ignore(kind, what, n=1):
 def make(seed, number):
     """Every second history belongs to one process: the seed repeats it exactly."""
     processes = 1 if number % 2 == 0 else 2 + number // 2 % 2
-    return model_ops.Generator(f"{seed}.{number}", processes, ROUNDS, concurrent=processes > 1).history()
+    return model.ops.Generator(f"{seed}.{number}", processes, ROUNDS, concurrent=processes > 1).history()
 
 
 def fails(history, attempts):
@@ -83,7 +83,7 @@ def shrink(history, problem, seconds=SHRINK_SECONDS):
 
 def failed(report, number, history, problem, shrink_seconds=SHRINK_SECONDS):
     short, problem = shrink(history, problem, shrink_seconds)
-    text = model_ops.dump(short)
+    text = model.ops.dump(short)
     with tempfile.NamedTemporaryFile("w", prefix="protofs-history-", suffix=".txt", delete=False) as file:
         file.write(text)
     report.fail(f"history {number} of seed {report.seed} does not fit the reference: {problem}\n"
@@ -102,7 +102,7 @@ def count_for(report, kinds):
 
 
 def main(report):
-    if model_state.wrong == "all":
+    if model.state.wrong == "all":
         return prove(report)
     number, kinds, given_up = 0, collections.Counter(), 0
     if not report.short:
@@ -128,26 +128,26 @@ def main(report):
 
 def prove(report):
     """The check can fail: with each rule of the reference wrong, some history does not fit, and is made short."""
-    for rule in model_state.WRONG:
-        model_state.wrong = rule
+    for rule in model.state.WRONG:
+        model.state.wrong = rule
         problem, number = None, 0
         while not problem and number < WRONG_HISTORIES:
             history = make(f"wrong {rule}", number)
             problem = fails(history, 1)
             number += 1
         if not problem:
-            report.fail(f"nothing notices a reference whose rule is wrong: {model_state.WRONG[rule]} ({number} histories)")
+            report.fail(f"nothing notices a reference whose rule is wrong: {model.state.WRONG[rule]} ({number} histories)")
             continue
         short, problem = shrink(history, problem, WRONG_SHRINK_SECONDS)
         report.tried("wrong rules of the reference that the check notices")
-        print(f"wrong: {model_state.WRONG[rule]}: history {number}, {len(history['operations'])} operations, "
+        print(f"wrong: {model.state.WRONG[rule]}: history {number}, {len(history['operations'])} operations, "
               f"{len(short['operations'])} are enough: {str(problem)[:200]}", flush=True)
-    model_state.wrong = None
+    model.state.wrong = None
 
 
 def replay(path):
     with open(path, encoding="utf-8") as file:
-        history = model_ops.load(file.read())
+        history = model.ops.load(file.read())
     problem = fails(history, int(os.environ.get("ATTEMPTS") or 1))
     print(problem or "it fits")
     sys.exit(1 if problem else 0)
@@ -164,9 +164,9 @@ def option(name):
 
 
 if __name__ == "__main__":
-    history_file, model_state.wrong = option("--replay"), option("--wrong")
-    if model_state.wrong is not None and model_state.wrong not in (*model_state.WRONG, "all"):
-        sys.exit("\n".join(f"{name}: {what}" for name, what in model_state.WRONG.items()))
+    history_file, model.state.wrong = option("--replay"), option("--wrong")
+    if model.state.wrong is not None and model.state.wrong not in (*model.state.WRONG, "all"):
+        sys.exit("\n".join(f"{name}: {what}" for name, what in model.state.WRONG.items()))
     if history_file is not None:
         replay(history_file)
     part.run(main, title="random histories of operations against a reference, with kill -9 and restarts")

@@ -2,13 +2,13 @@
 """
 Power cuts on a real kernel: ext4 and XFS below a mounted store, with clients, in user-mode-linux.
 
-A run boots a kernel (power_guest.sh), whose disk is recorded write by write with the acknowledgements in between
-(dm-log-writes), and makes of the record many disks as power cuts leave them (power_log.py). Others cut the disk off while
+A run boots a kernel (power/guest.sh), whose disk is recorded write by write with the acknowledgements in between
+(dm-log-writes), and makes of the record many disks as power cuts leave them (power/log.py). Others cut the disk off while
 it is at work (dm-flakey: writes are lost, or fail). Each disk is mounted here, with the store on it, and judged
-(power_judge.py). Every second life of the daemon in a run ends by kill -9, so that recovery itself is cut, too.
+(power/judge.py). Every second life of the daemon in a run ends by kill -9, so that recovery itself is cut, too.
 
 One seed makes the same clients and the same choice of cuts; the threads' order in the guest is its own. So a case
-that fails is kept, and `power_judge.py DIR` judges it again.
+that fails is kept, and `power/judge.py DIR` judges it again.
 """
 
 import contextlib
@@ -26,8 +26,8 @@ import time
 from pathlib import Path
 
 import part
-import power_judge
-import power_log
+import power.judge
+import power.log
 
 HERE = Path(__file__).resolve().parent
 FILE_SYSTEMS = ("ext4", "xfs")
@@ -84,7 +84,7 @@ class Run:
         self.out = self.dir / "out"
         self.out.mkdir(parents=True)
         self.disk, self.base, self.log = (str(self.dir / name) for name in ("disk", "base", "log"))
-        self.promised = power_judge.Promised()
+        self.promised = power.judge.Promised()
         self.chosen = None  # the image that the next run continues from, and what had been promised by then
 
     def make_disks(self):
@@ -109,7 +109,7 @@ class Run:
             "PROTOFS": part.protofs(),
         }
         command = ["linux.uml", "mem=512M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet",
-                   f"init={HERE}/power_guest.sh", f"ubd0={self.disk}", f"ubd1={self.log}", f"uml_dir={self.dir}/uml/",
+                   f"init={HERE}/power/guest.sh", f"ubd0={self.disk}", f"ubd1={self.log}", f"uml_dir={self.dir}/uml/",
                    "con=null", "con0=fd:0,fd:1", *(f"POWER_{name}={value}" for name, value in settings.items())]
         with open(self.dir / "console", "wb") as console:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
@@ -134,10 +134,10 @@ class Run:
         return {"fs": self.fs, "seed": self.task.seed, "run": self.task.kind, "again": bool(self.before)}
 
     def sent(self):
-        return power_judge.Sent(self.out / "sent")
+        return power.judge.Sent(self.out / "sent")
 
     def keep(self, image, promised, about):
-        """A case for power_judge.py."""
+        """A case for power/judge.py."""
         case = tempfile.mkdtemp(prefix="protofs-power-")
         copy(image, f"{case}/image")
         shutil.copy(self.out / "sent", f"{case}/sent")
@@ -183,40 +183,40 @@ def judge_image(run, image, promised, sent, about, result, kept):
     os.makedirs(where, exist_ok=True)
     result.judged += 1
     try:
-        power_judge.judge(case, run.fs, where, promised, sent, about["first_fsck"])
-    except power_judge.LowerDamaged as problem:
+        power.judge.judge(case, run.fs, where, promised, sent, about["first_fsck"])
+    except power.judge.LowerDamaged as problem:
         text = f"{about}: the lower filesystem is damaged: {problem}"
         if len(result.damaged) < KEPT_MAX:
             text += f"\n  the disk: {run.keep(image, promised, about)}"
         result.damaged.append(text)
-    except (power_judge.Lost, power_judge.lib.Failure) as problem:
+    except (power.judge.Lost, power.judge.lib.Failure) as problem:
         result.lost += 1
         text = f"{about}: {problem}"
         if kept < KEPT_MAX:
-            text += f"\n  repeat: tests/torture/power_judge.py {run.keep(image, promised, about)}"
+            text += f"\n  repeat: tests/torture/power/judge.py {run.keep(image, promised, about)}"
         result.failures.append(text)
 
 
 def first_epoch(log, epochs):
     """The first flush after which there is a store."""
     for number, epoch in enumerate(epochs):
-        if any(entry.flags & power_log.MARK and log.mark(entry) == "init" for entry in epoch):
+        if any(entry.flags & power.log.MARK and log.mark(entry) == "init" for entry in epoch):
             return number
     raise RuntimeError("the log has no mark \"init\"")
 
 
 def judge_record(run, until, result):
     """All chosen states of a recorded disk; none is begun after UNTIL."""
-    task, log, sent, promised = run.task, power_log.Log(run.log), run.sent(), run.promised
+    task, log, sent, promised = run.task, power.log.Log(run.log), run.sent(), run.promised
     epochs = log.epochs()
     first = 0 if run.before else first_epoch(log, epochs)
-    states = power_log.plan(log, epochs, first, task.flushes, task.between, run.random)
+    states = power.log.plan(log, epochs, first, task.flushes, task.between, run.random)
     chosen = run.random.choice(states).number
-    disk = power_log.Image(run.base, log)
+    disk = power.log.Image(run.base, log)
     done, waiting = 0, []
     for number, epoch in enumerate(epochs):
         # What was promised before the flush that this epoch lacks.
-        waiting += [(power_log.due(epochs, number), log.mark(entry)) for entry in epoch if entry.flags & power_log.MARK]
+        waiting += [(power.log.due(epochs, number), log.mark(entry)) for entry in epoch if entry.flags & power.log.MARK]
         for due, text in waiting:
             if due <= number:
                 promised.add(text)
@@ -233,7 +233,7 @@ def judge_record(run, until, result):
                 run.chosen = None  # no guest can continue on it
             done += 1
         for entry in epoch:
-            if power_log.is_write(entry):
+            if power.log.is_write(entry):
                 disk.apply(entry)
     for _, text in waiting:
         promised.add(text)
@@ -241,7 +241,7 @@ def judge_record(run, until, result):
     judge_is_awake(run, sent)
     again = " that had lost power before" if run.before else ""
     result.tried += [(f"crash states of {run.fs}{again}", done), ("recorded flushes", len(epochs)),
-                     ("recorded writes", sum(power_log.is_write(entry) for entry in log.entries)),
+                     ("recorded writes", sum(power.log.is_write(entry) for entry in log.entries)),
                      ("disks with less than the judge was told to expect, all noticed", 1)]
     result.acknowledged += promised.count()
 
@@ -249,8 +249,8 @@ def judge_record(run, until, result):
 def make_state(run, disk, epoch, state, name):
     image = str(run.dir / name)
     copy(run.base, image)
-    after = power_log.Image(image, disk.log)
-    for entry, sectors in power_log.survivors(epoch, state.kind, random.Random(state.seed)):
+    after = power.log.Image(image, disk.log)
+    for entry, sectors in power.log.survivors(epoch, state.kind, random.Random(state.seed)):
         after.apply(entry, sectors)
     after.close()
     return image
@@ -265,18 +265,18 @@ def judge_state(run, disk, epoch, state, sent, result):
 def judge_is_awake(run, sent):
     """Self-test on the final image: a missing byte counts as a loss, unless the lower filesystem is corrupt."""
     promised = run.promised.copy()
-    promised.segments[power_judge.lib.new_uuid()] = 1
+    promised.segments[power.judge.lib.new_uuid()] = 1
     case = str(run.dir / "state")
     copy(run.base, case)
 
     def expect(verdict):
         with contextlib.suppress(verdict):
-            power_judge.judge(case, run.fs, str(run.dir / "judged"), promised, sent)
+            power.judge.judge(case, run.fs, str(run.dir / "judged"), promised, sent)
             raise RuntimeError("the judge has missed that acknowledged bytes are not there")
 
-    expect(power_judge.Lost)
-    power_judge.lib.run([*CORRUPT[run.fs], case])
-    expect(power_judge.LowerDamaged)
+    expect(power.judge.Lost)
+    power.judge.lib.run([*CORRUPT[run.fs], case])
+    expect(power.judge.LowerDamaged)
 
 
 def judge_cut(run, result):
@@ -369,7 +369,7 @@ def stop(_number, _frame):
 
 
 def worker(pipe, task, until):
-    power_judge.lib.die_with_parent()
+    power.judge.lib.die_with_parent()
     pipe.send(one_run(task, until))
 
 

@@ -1,14 +1,11 @@
 #!/usr/bin/env python3
-"""The engine on the simulated disk: every crash of short runs. The work is done by sim.c, in one process for each core."""
+"""The engine on the simulated disk: every crash of short runs. The work is done by sim/main.c, in one process for each core."""
 
 import os
 import re
 import subprocess
-import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-import part  # noqa: E402
+import part
 
 RUNS_SHORT = 16  # of each of two processes
 STATES_SHORT = 16

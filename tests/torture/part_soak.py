@@ -14,8 +14,8 @@ import subprocess
 import time
 
 import part
-from clients import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
-from weather import Weather
+from workloads.atoms import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
+from workloads.s3_faults import Weather
 
 import lib
 from cloud_lib import FaultServer, S3Store, cloud_of, flush, flush_and_stop, state_is

@@ -14,9 +14,9 @@ import threading
 import time
 
 import part
-from weather import Weather
-from clients import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream, check_sums,
-                     current_root)
+from workloads.s3_faults import Weather
+from workloads.atoms import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream, check_sums,
+                             current_root)
 
 import bare_restore
 import lib

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """
-git, SQLite, PostgreSQL and random operations work on one mount at once (work_clients.py), while the power of the disk below is cut
+git, SQLite, PostgreSQL and random operations work on one mount at once, while the power of the disk below is cut
 and the daemon is killed. Whatever was acknowledged to them must be there, and their own checks must pass.
 
 The store is on ext4, on a disk that loses any of the sectors that no flush has covered (tests/e2e/lib/failfs.c).
@@ -16,7 +16,7 @@ import time
 
 import part
 import lib
-import work_clients
+from workloads import applications
 from failing_disk import FailingDisk
 
 SHORT_CRASHES = 6
@@ -25,7 +25,7 @@ DISK_SIZE = 3 << 30
 
 def start(name, directory, seed, base):
     with open(f"{base}/{name}.out", "w") as out, open(f"{base}/{name}.err", "w") as err:
-        return subprocess.Popen([sys.executable, "-B", work_clients.__file__, name, directory, str(seed)],
+        return subprocess.Popen([sys.executable, "-B", applications.__file__, name, directory, str(seed)],
                                 stdout=out, stderr=err, start_new_session=True, preexec_fn=lib.die_with_parent)
 
 
@@ -39,7 +39,7 @@ def kill(process):
 def work_and_crash(report, disk, mnt, seed, crash):
     base, running = mnt.store.base, {}
     try:
-        for name in work_clients.CLIENTS:
+        for name in applications.CLIENTS:
             running[name] = start(name, mnt / name, seed, base)
 
         def all_work():
@@ -81,7 +81,7 @@ def main(report):
     with FailingDisk(DISK_SIZE, loses_power=True) as disk, lib.Store(at=f"{disk.path}/store") as store:
         os.chmod(store.base, 0o755)
         with store.mount("allow_other") as mnt:
-            clients = {name: client(mnt / name) for name, client in work_clients.CLIENTS.items()}
+            clients = {name: client(mnt / name) for name, client in applications.CLIENTS.items()}
             for client in clients.values():
                 os.mkdir(client.directory)
                 client.begin()

@@ -1,4 +1,4 @@
-"""Controls failcalls_preload.c, which fails a program's system calls on the files below one directory."""
+"""Controls tests/e2e/lib/failcalls.c, which fails a program's system calls on the files below one directory."""
 import mmap
 
 import part

@@ -4,8 +4,8 @@ survives.
 """
 import copy
 
-from disks_work import Work
-from failcalls import KINDS, FailCalls, modes
+from disks.work import Work
+from disks.failcalls import KINDS, FailCalls, modes
 from lib import *
 
 GEOMETRY = ("--block-size", "64K")

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tests/torture/sim.h"
+#include "tests/torture/sim/sim.h"
 
 enum { TRIES = 2 }; /* the engine's threads make some runs differ from one time to the next */
 

@@ -4,9 +4,9 @@
  *   power insmod FILE...       loads kernel modules
  *   power mark DEVICE TEXT     writes TEXT into the log of a log-writes device
  *   power off                  as process 1: switches off, at once
- *   power work OPTION...       clients of a mount; see power_work.c
+ *   power work OPTION...       clients of a mount; see work.c
  *
- * What the clients write follows from names, so that the judge (power_judge.py) can make the same bytes:
+ * What the clients write follows from names, so that the judge (judge.py) can make the same bytes:
  *
  *   segment   frames of raw payloads. Their sizes come from a generator that the first 8 digits of the UUID
  *             seed; a payload is cut from lines of 32 bytes, "<8 digits> <22 digits: offset of the line>\n".
@@ -44,7 +44,7 @@ enum {
 	POWER_FILES = 6,
 };
 
-/* ---- power_ack.c ---- */
+/* ---- ack.c ---- */
 
 struct ack {
 	int fd;          /* of the file, or of the device mapper's control node */
@@ -55,7 +55,7 @@ struct ack {
 MUST_CHECK int ack_open(struct ack *ack, const char *where);
 MUST_CHECK int ack_write(const struct ack *ack, const char *text);
 
-/* ---- power_stream.c ---- */
+/* ---- stream.c ---- */
 
 struct stream {
 	char uuid[UUID_TEXT_LENGTH + 1];
@@ -68,7 +68,7 @@ void stream_init(struct stream *stream, uint64_t seed, unsigned writer, unsigned
 /* Makes the next frame and returns its size, POWER_FRAME_MAX at most. */
 size_t stream_next(struct stream *stream, uint8_t *frame);
 
-/* ---- power_work.c ---- */
+/* ---- work.c ---- */
 
 /* How much of each segment write(2) has taken. Entries are added, never removed. */
 struct tally {
@@ -123,13 +123,13 @@ int power_work(int argc, char **argv);
 
 /* ---- the writers: 0 or -errno of one operation ---- */
 
-MUST_CHECK int writer_sync(struct writer *writer);  /* power_append.c: fdatasync after each write */
-MUST_CHECK int writer_dsync(struct writer *writer); /* opens O_DSYNC, writes, closes */
-MUST_CHECK int writer_lazy(struct writer *writer);  /* no sync of its own */
+MUST_CHECK int writer_sync(struct writer *writer);    /* append.c: fdatasync after each write */
+MUST_CHECK int writer_dsync(struct writer *writer);   /* opens O_DSYNC, writes, closes */
+MUST_CHECK int writer_lazy(struct writer *writer);    /* no sync of its own */
 MUST_CHECK int writer_control(struct writer *writer); /* .ctl/sync and .ctl/seal */
-MUST_CHECK int writer_root(struct writer *writer); /* power_root.c: as ProtoDB does, and fdatasync */
+MUST_CHECK int writer_root(struct writer *writer);    /* root.c: as ProtoDB does, and fdatasync */
 MUST_CHECK int writer_barrier(struct writer *writer); /* no fdatasync: the rename is the barrier */
-MUST_CHECK int writer_files(struct writer *writer);   /* power_files.c: auxiliary files */
+MUST_CHECK int writer_files(struct writer *writer);   /* files.c: auxiliary files */
 MUST_CHECK int writer_atoms(struct writer *writer);   /* atoms/in */
 
 #endif

@@ -8,7 +8,7 @@ import os
 import signal
 import time
 
-from model_ops import HIDDEN, UUIDS, real
+from model.ops import HIDDEN, UUIDS, real
 
 # The errors of a call whose daemon has been killed.
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EINTR)

@@ -2,7 +2,7 @@
 """
 Programs that work on a mount until they are killed, for part_work.py.
 
-    work_clients.py NAME DIRECTORY SEED
+    workloads/applications.py NAME DIRECTORY SEED
 
 Each has begin(), which makes its directory; work(), which runs in this script and prints a line for each thing that is durable;
 and check(), which gets these lines after the crash.
@@ -19,7 +19,6 @@ import sys
 import tempfile
 import time
 
-import part  # noqa: F401  it finds lib
 import unpacked
 from lib import MIB, check, check_eq, read, run, wait_for, write
 

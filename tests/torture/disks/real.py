@@ -1,5 +1,5 @@
 """Real disks under a mounted store: one that fails below the block layer (io_uring sees it, too), and one that is full."""
-from disks_work import Work
+from disks.work import Work
 from failing_disk import OPERATIONS, FLUSH, READ, WRITE, FailingDisk
 from lib import *
 

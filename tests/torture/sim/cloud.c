@@ -1,5 +1,5 @@
-/* Drives the uploader inside the crash simulation; sim_cloud.h lists the invariants. */
-#include "tests/torture/sim_cloud.h"
+/* Drives the uploader inside the crash simulation; cloud.h lists the invariants. */
+#include "tests/torture/sim/cloud.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -8,12 +8,12 @@ import stat as stat_module
 import time
 
 import lib
-import model_ops
-import model_rules
-import model_state
-from model_ops import NAMES, UUIDS
-from model_state import Mismatch, Observation, Result, State, brief
-from model_work import Worker
+import model.ops
+import model.rules
+import model.state
+from model.ops import NAMES, UUIDS
+from model.state import Mismatch, Observation, Result, State, brief
+from model.work import Worker
 
 fork = multiprocessing.get_context("fork")
 
@@ -179,22 +179,22 @@ class Run:
         elif kind in ("atom", "root set"):
             args = [self.pointer(*args)]
         elif kind in ("in", "put"):
-            args[:2] = [model_ops.bytes_of(args[0], args[1])]
+            args[:2] = [model.ops.bytes_of(args[0], args[1])]
         return args
 
     def data(self, described):
         what, *more = described
         if what == "d":
-            return model_ops.bytes_of(*more)
+            return model.ops.bytes_of(*more)
         if what == "f":
             tag, size, begin, end = more
-            return lib.frame(model_ops.bytes_of(tag, size))[begin:end]
+            return lib.frame(model.ops.bytes_of(tag, size))[begin:end]
         return pointer_text(self.pointer(*more))
 
     def pointer(self, segment, n):
         """The Nth frame, the newest first; beyond the oldest: what comes next."""
         held = self.states[0].segments.get(UUIDS[segment])
-        frames, end = model_state.frames_of(held.content) if held else ([], 0)
+        frames, end = model.state.frames_of(held.content) if held else ([], 0)
         return UUIDS[segment], frames[-1 - n][0] if n < len(frames) else end
 
     # ---- Following ----
@@ -320,13 +320,13 @@ class Run:
 
     def observe(self):
         space = self.mnt / "space"
-        names = [n for n in os.listdir(space) if not n.startswith(model_ops.HIDDEN)]
+        names = [n for n in os.listdir(space) if not n.startswith(model.ops.HIDDEN)]
         files, segments, root = {}, {}, None
         for name in names:
             path = f"{space}/{name}"
             st = os.stat(path)
             lib.check(stat_module.S_ISREG(st.st_mode), f"{path} is no file")
-            if name in (model_state.OPEN_ROOT, model_state.LOCK):
+            if name in (model.state.OPEN_ROOT, model.state.LOCK):
                 continue
             content = lib.read(path)
             lib.check_eq(st.st_size, len(content), f"st_size of {path}")
@@ -368,7 +368,7 @@ class Done:
 
     def text(self):
         value = self.result.value
-        shown = "lost" if self.lost else brief(value) if self.result.ok else model_state.name_of(value)
+        shown = "lost" if self.lost else brief(value) if self.result.ok else model.state.name_of(value)
         return f"operation {self.number}, process {self.process}: {self.kind} {brief(self.args, 120)} -> {shown}"
 
 
@@ -379,11 +379,11 @@ def pointer_text(pointer):
 def step(state, one):
     if one.lost:  # it may have been done or not, or a part of it
         states = [state]
-        for args in [*model_rules.in_part(state, one.process, one.kind, one.args), one.args]:
+        for args in [*model.rules.in_part(state, one.process, one.kind, one.args), one.args]:
             with contextlib.suppress(Mismatch):
-                states += model_rules.apply(state, one.process, one.number, one.kind, args, one.result)
+                states += model.rules.apply(state, one.process, one.number, one.kind, args, one.result)
         return states
-    return model_rules.apply(state, one.process, one.number, one.kind, one.args, one.result)
+    return model.rules.apply(state, one.process, one.number, one.kind, one.args, one.result)
 
 
 def mark_fuzzy(done):

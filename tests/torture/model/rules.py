@@ -1,9 +1,9 @@
 """The rules of the reference: what each operation does to a State, and which results it may have."""
 import errno
 
-import model_state
-from model_ops import UUIDS
-from model_state import (
+import model.state
+from model.ops import UUIDS
+from model.state import (
     TEMPORARY_MAX, OPEN_ROOT, LOCK, Mismatch, File, Open, Segment, Root, is_temporary, brief,
     name_of, frames_of, pointer_of, check_root_text)
 
@@ -113,7 +113,7 @@ def put_bytes(s, handle, o, at, data, result):
     if o.kind == "segment":
         return put_into_segment(s, o, at, data, result)
     f = s.files[o.key]
-    if o.append and model_state.wrong != "append":
+    if o.append and model.state.wrong != "append":
         at = len(f.content)
     if f.frozen or f.moved:
         want_error(result, errno.ESTALE if f.moved else errno.EPERM)
@@ -129,7 +129,7 @@ def put_bytes(s, handle, o, at, data, result):
             data = data[:result.value]
     else:
         want_ok(result, len(data))
-    fill = b"\1" if model_state.wrong == "truncate" else b"\0"
+    fill = b"\1" if model.state.wrong == "truncate" else b"\0"
     content = f.content + fill * (at - len(f.content)) if at > len(f.content) else f.content
     for part in [*parts_of(at, len(data))[:PARTS_MAX], len(data)]:
         s.change(o.key, content=content[:at] + data[:part] + content[at + part:], mtime=None)
@@ -156,7 +156,7 @@ def in_part(state, process, kind, args):
 def put_into_segment(s, o, at, data, result):
     """Bytes that are there can only be written as they are. A gap before new ones is filled with zeros."""
     segment = s.segments[o.key]
-    if o.append or model_state.wrong == "segment end":
+    if o.append or model.state.wrong == "segment end":
         at = len(segment.content)
     there = segment.content[at:at + len(data)]
     if data[:len(there)] != there:
@@ -164,7 +164,7 @@ def put_into_segment(s, o, at, data, result):
         return None
     want_ok(result, len(data))
     content = resized(segment.content, max(at, len(segment.content))) + data[len(there):]
-    durable = len(content) if o.sync or model_state.wrong == "write" else segment.durable
+    durable = len(content) if o.sync or model.state.wrong == "write" else segment.durable
     born = segment.born if segment.content else len(s.roots)
     s.segments[o.key] = Segment(content, durable, born)
     return at + len(data)
@@ -207,7 +207,7 @@ def content_of(s, o):
     if o.kind == "segment":
         return s.segments[o.key].content
     f = s.files[o.key]
-    return b"" if model_state.wrong == "unlink" and f.name is None and not f.frozen else f.content
+    return b"" if model.state.wrong == "unlink" and f.name is None and not f.frozen else f.content
 
 
 @with_open
@@ -239,7 +239,7 @@ def fsync(s, handle, o, args, result):
 
 
 def resized(content, size):
-    return content[:size] + (b"\1" if model_state.wrong == "truncate" else b"\0") * (size - len(content))
+    return content[:size] + (b"\1" if model.state.wrong == "truncate" else b"\0") * (size - len(content))
 
 
 def resize(s, key, size, result):
@@ -276,7 +276,7 @@ def resize_segment(s, uuid, size, result):
 def fstat(s, handle, o, args, result):
     if o.kind == "segment":
         size = len(s.segments[o.key].content)
-        return want_ok(result, (size - 1 if model_state.wrong == "size" else size, 1, 0o644, None))
+        return want_ok(result, (size - 1 if model.state.wrong == "size" else size, 1, 0o644, None))
     f = s.files[o.key]
     links = 1 if f.name is not None or f.frozen else 0
     return check_stat(result, (len(f.content), links, f.mode, f.mtime))
@@ -308,7 +308,7 @@ def by_name(function):
 def stat(s, key, is_segment, args, result):
     if is_segment:
         size = len(s.segments[key].content)
-        return want_ok(result, (size - 1 if model_state.wrong == "size" else size, 1, 0o644, None))
+        return want_ok(result, (size - 1 if model.state.wrong == "size" else size, 1, 0o644, None))
     f = s.files[key]
     return check_stat(result, (len(f.content), 1, f.mode, f.mtime))
 
@@ -417,7 +417,7 @@ def rename(s, process, number, args, result):
     want_ok(result)
     if target == key:
         return None
-    if model_state.wrong == "rename" and target is not None:
+    if model.state.wrong == "rename" and target is not None:
         return drop_name(s, key)
     f = s.files[key]
     if not f.temporary:
@@ -618,7 +618,7 @@ def lock(s, process, number, args, result):
     s.locks.pop(process, None)
     if how == "un":
         return want_ok(result)
-    if model_state.wrong != "lock" and ("ex" in others or (how == "ex" and others)):
+    if model.state.wrong != "lock" and ("ex" in others or (how == "ex" and others)):
         return want_error(result, errno.EAGAIN)
     want_ok(result)
     s.locks[process] = how

@@ -16,7 +16,7 @@
 
 #include "base/attr.h"
 #include "tests/lib/sim_disk_internal.h"
-#include "tests/torture/sim.h"
+#include "tests/torture/sim/sim.h"
 
 enum { RUNS_DEFAULT = 60, STATES_DEFAULT = 64, SAMPLED = 6, CUTS = 48 };
 

@@ -16,7 +16,6 @@ import uuid
 from array import array
 from collections import Counter
 
-import part  # noqa: F401  (its path leads to lib)
 from lib import HEADER, RAW, Pointer, check, check_eq, frame, read, read_text, write, write_all, xxh3
 
 POOL = random.Random(20).randbytes(2 << 20)

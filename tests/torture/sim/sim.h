@@ -1,13 +1,13 @@
 /*
  * The engine on the simulated disk, through every crash of short runs.
  *
- *   sim.c         the command line, the seeds, the counts
- *   sim_run.c     one run: its work, its power cuts, what each of them can leave
- *   sim_shrink.c  minimizes a failing run
- *   sim_cloud.c   an uploader, without threads, and a remote that survives power cuts
+ *   main.c    the command line, the seeds, the counts
+ *   run.c     one run: its work, its power cuts, what each of them can leave
+ *   shrink.c  minimizes a failing run
+ *   cloud.c   an uploader, without threads, and a remote that survives power cuts
  */
-#ifndef PROTOFS_TESTS_TORTURE_SIM_H
-#define PROTOFS_TESTS_TORTURE_SIM_H
+#ifndef PROTOFS_TESTS_TORTURE_SIM_SIM_H
+#define PROTOFS_TESTS_TORTURE_SIM_SIM_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -6,8 +6,8 @@
 
 #include "base/invariant.h"
 #include "tests/lib/sim_disk_internal.h"
-#include "tests/torture/sim.h"
-#include "tests/torture/sim_cloud.h"
+#include "tests/torture/sim/cloud.h"
+#include "tests/torture/sim/sim.h"
 
 enum {
 	THOROUGH_EVERY =

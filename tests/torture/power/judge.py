@@ -2,7 +2,7 @@
 """
 Judges a disk after a power cut: mounts its file system and the store on it, and compares with what was promised.
 
-    power_judge.py DIR       a case that part_power.py has kept: DIR/image, promised.json, sent, about
+    power/judge.py DIR       a case that part_power.py has kept: DIR/image, promised.json, sent, about
 
 Everything acknowledged is there, byte for byte; nothing is there that was not sent; every root is whole, with all that
 had been written before it; the store can be written; fsck --deep is clean. power.h describes what the clients write.
@@ -20,7 +20,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import part
+sys.path.append(str(Path(__file__).resolve().parent.parent))  # when run as a script
+import part  # noqa: E402
 
 os.environ["PROTOFS"] = str(part.protofs())
 import lib  # noqa: E402  (it reads PROTOFS)
