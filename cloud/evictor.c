@@ -1,12 +1,6 @@
 /*
- * A pass evicts parts in LRU order until the store is below the threshold. Bytes may go if and only
- * if a listing shows objects that cover them, and those objects are known to equal them:
- *
- *   - on the leader, because its uploader has uploaded or compared them, and a manifest lists them;
- *   - on a follower, because the checksum of each object is that of the local bytes.
- *
- * The objects then outlive the segment: only committed data is uploaded, so every later leader has
- * the segment, and deletes them only after it has removed that.
+ * The objects that cover an evicted part outlive its segment: only committed data is uploaded, so
+ * every later leader has the segment, and deletes its objects only after it has removed it.
  */
 #include "cloud/evictor.h"
 
@@ -15,34 +9,17 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/clock.h"
 #include "base/cond.h"
-#include "cloud/backend/block_list.h"
-#include "cloud/upload/source.h"
+#include "cloud/upload/evict_pass.h"
 
 enum {
-	PARTS_MAX = 256,    /* candidates of one pass */
-	OBJECTS_MAX = 4096, /* of one part: its blocks, and the deltas of the last one */
-	PAUSE_MS = 100,     /* between passes, while the store changes */
+	PARTS_MAX = 256, /* candidates of one pass */
+	PAUSE_MS = 100,  /* between passes, while the store changes */
 	IDLE_MS = 1000,
 	PAUSE_MAX_MS = 10000,
 	STUCK_MS = 10000, /* until a lack of progress is reported */
-};
-
-struct object {
-	struct block_key key;
-	uint64_t from, to;
-};
-
-/* The objects that cover a part without a gap. */
-struct cover {
-	uint64_t block_size;
-	uint64_t wanted, durable; /* the listing ends at WANTED; objects must end by DURABLE */
-	uint64_t end;             /* covered so far */
-	size_t count;
-	struct object objects[OBJECTS_MAX];
 };
 
 struct evictor {
@@ -61,150 +38,8 @@ struct evictor {
 	uint64_t used;     /* at the end of the last pass */
 	uint64_t pause_ms; /* before the next one */
 	uint64_t stuck_ms; /* since when it is stuck; 0: it is not; UINT64_MAX: reported */
-	bool asked;        /* this pass has sent a request */
-	uint8_t *block;
-	struct cover cover;
 	struct source_part parts[PARTS_MAX];
 };
-
-/* ---- One part -------------------------------------------------------------------------------- */
-
-static int take_object(void *arg, const struct block_object *object)
-{
-	struct cover *cover = arg;
-
-	if (object->from > cover->end || cover->count == OBJECTS_MAX)
-		return -ERANGE;
-	if (object->to <= cover->end || object->to > cover->durable ||
-	    !block_object_is_possible(object, cover->block_size))
-		return 0;
-	cover->objects[cover->count++] =
-		(struct object){.key = object->key, .from = object->from, .to = object->to};
-	cover->end = object->to;
-	return cover->end < cover->wanted ? 0 : -ERANGE;
-}
-
-/* Lists the objects of the bytes that evicting PART would free. */
-static int find_cover(struct evictor *evictor, const struct source_part *part, uint64_t durable,
-		      struct reterr *err)
-{
-	struct cover *cover = &evictor->cover;
-	const uint64_t from = part->away - part->size;
-	char after[BLOCK_KEY_MAX + 1] = "";
-
-	cover->wanted = part->away;
-	cover->durable = durable;
-	cover->end = from - from % cover->block_size;
-	cover->count = 0;
-	if (cover->end > 0)
-		(void)block_key_of_block(&part->segment, cover->end - 1, after);
-	evictor->asked = true;
-	const int r =
-		block_list_segment(evictor->store, &part->segment, after, take_object, cover, err);
-	return r == -ERANGE ? 0 : r;
-}
-
-/* Returns 1 if OBJECT equals the local bytes, 0 if that is unknown, or the remote's error. */
-static int compare(struct evictor *evictor, const struct object *object, struct reterr *why)
-{
-	struct segment_source *source = evictor->source;
-	const struct uuid *segment = &object->key.segment;
-	const size_t size = (size_t)(object->to - object->from);
-	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head;
-	size_t got = 0;
-
-	int r = source->ops->read_local(source, segment, evictor->block, size, object->from, &got,
-					NULL);
-	if (r == -EREMOTE)
-		return 1; /* it was compared when its first bytes were evicted */
-	/* If the disk has corrupted them, another copy passes for them if the checksums match. */
-	if ((r < 0 || got != size) &&
-	    upload_read(source, segment, object->from, object->to, evictor->block, why) < 0)
-		return 0;
-	r = block_store_head(evictor->store, block_key_format(&object->key, key), &head, why);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r; /* a block has just replaced this delta */
-	const struct hash sum = hash_of(evictor->block, size);
-	if (head.size == size && hash_equal(&sum, &head.hash))
-		return 1;
-	(void)reterr_set(why, -EBADMSG,
-			 "%s differs from the bytes on this disk: run `protofs fsck --cloud` on "
-			 "the leader",
-			 key);
-	return 0;
-}
-
-/* Returns 1 if the remote has PART up to its AWAY, which may be lowered; otherwise as compare(). */
-static int prove(struct evictor *evictor, struct source_part *part, struct reterr *why)
-{
-	struct segment_source *source = evictor->source;
-	struct uploader *uploader = evictor->options.uploader;
-	const struct cover *cover = &evictor->cover;
-	struct source_segment segment;
-
-	if (!source->ops->find(source, &part->segment, &segment) ||
-	    segment.number != part->number ||
-	    (uploader && uploader_holds(uploader, &segment) < part->end))
-		return 0;
-	int r = find_cover(evictor, part, segment.durable, why);
-	if (r < 0)
-		return r;
-	if (uploader && cover->end < part->away) {
-		(void)!uploader_note_gaps(uploader, &part->segment, NULL);
-		(void)reterr_set(why, -ENODATA, "the cloud has lost blocks, which are put again");
-		return 0;
-	}
-	struct block_store_status status;
-	block_store_status(evictor->store, &status);
-	if (uploader && !status.encoded) /* otherwise the listed sizes are only inferred */
-		return 1;
-	/* A former leader has tails that are never uploaded. A short one moves to the marker. */
-	if (cover->end < part->away) {
-		if (cover->end <= part->away - part->size ||
-		    part->end - cover->end > 2 * cover->block_size)
-			return 0;
-		part->away = cover->end;
-	}
-	r = 1;
-	for (size_t i = 0; i < cover->count && r > 0; i++)
-		r = atomic_load(&evictor->stopping) ? -ECANCELED
-						    : compare(evictor, &cover->objects[i], why);
-	return r;
-}
-
-/* ---- A pass ---------------------------------------------------------------------------------- */
-
-static uint64_t threshold(const struct evictor *evictor)
-{
-	return evictor->options.disk_max - evictor->options.disk_max / 4;
-}
-
-/* Returns how many parts were evicted, or the remote's error. WHY has the last obstacle. */
-static int evict_parts(struct evictor *evictor, uint64_t *used, struct reterr *why)
-{
-	struct segment_source *source = evictor->source;
-	const size_t count = source->ops->parts(source, evictor->parts, PARTS_MAX);
-	int evicted = 0;
-
-	for (size_t i = 0; i<count && * used> threshold(evictor); i++) {
-		struct reterr err = {0};
-		int r = prove(evictor, &evictor->parts[i], &err);
-		if (r < 0)
-			return reterr_set(why, r, "%s", err.code ? err.text : strerror(-r));
-		if (r > 0)
-			r = source->ops->evict(source, &evictor->parts[i], &err);
-		else
-			r = err.code ? err.code : -EBUSY;
-		if (r == 0) {
-			evicted++;
-			*used = source->ops->disk_used(source);
-		} else if (r != -EBUSY && r != -ENOENT && r != -ERANGE) {
-			*why = err;
-		}
-	}
-	return evicted;
-}
 
 /* Reports once per episode in which the store is above its limit, or an error persists. */
 static void note_stuck(struct evictor *evictor, bool stuck, const struct reterr *why)
@@ -230,20 +65,34 @@ static void note_stuck(struct evictor *evictor, bool stuck, const struct reterr 
 
 static void run_pass(struct evictor *evictor)
 {
-	struct reterr why = {0};
-	uint64_t used = evictor->source->ops->disk_used(evictor->source);
+	struct segment_source *source = evictor->source;
+	const struct evictor_options *options = &evictor->options;
+	struct evict_pass pass = {.source = source,
+				  .store = evictor->store,
+				  .block_size = options->block_size,
+				  .threshold = options->disk_max - options->disk_max / 4,
+				  .role = options->uploader ? EVICT_LEADER : EVICT_FOLLOWER,
+				  .uploader = options->uploader,
+				  .holds = uploader_holds,
+				  .note_gaps = uploader_note_gaps,
+				  .stopping = &evictor->stopping,
+				  .used = source->ops->disk_used(source)};
+	int r = 0;
 
-	evictor->asked = false;
-	const int r = used > threshold(evictor) ? evict_parts(evictor, &used, &why) : 0;
+	if (pass.used > pass.threshold)
+		r = evict_pass_run(&pass, evictor->parts,
+				   source->ops->parts(source, evictor->parts, PARTS_MAX));
 	atomic_store(&evictor->failing, r < 0);
+	const bool progress = r == 0 && pass.evicted > 0;
 	/* Requests cost money, so a store that waits for the upload asks less and less often. */
-	const uint64_t pause_max_ms = evictor->asked ? PAUSE_MAX_MS : IDLE_MS;
-	evictor->pause_ms = r > 0 || (r == 0 && used != evictor->used) ? PAUSE_MS
-			    : 2 * evictor->pause_ms < pause_max_ms     ? 2 * evictor->pause_ms
-								       : pause_max_ms;
-	evictor->used = used;
+	const uint64_t pause_max_ms = pass.requested ? PAUSE_MAX_MS : IDLE_MS;
+	evictor->pause_ms = progress || (r == 0 && pass.used != evictor->used) ? PAUSE_MS
+			    : 2 * evictor->pause_ms < pause_max_ms ? 2 * evictor->pause_ms
+								   : pause_max_ms;
+	evictor->used = pass.used;
 	if (r != -ECANCELED)
-		note_stuck(evictor, r <= 0 && (why.code || used > evictor->options.disk_max), &why);
+		note_stuck(evictor, !progress && (pass.why.code || pass.used > options->disk_max),
+			   &pass.why);
 }
 
 /* ---- The thread ------------------------------------------------------------------------------ */
@@ -288,7 +137,6 @@ static void destroy(struct evictor *evictor)
 {
 	(void)pthread_cond_destroy(&evictor->wake);
 	(void)pthread_mutex_destroy(&evictor->lock);
-	free(evictor->block);
 	free(evictor);
 }
 
@@ -303,12 +151,9 @@ int evictor_start(struct segment_source *source, struct block_store *store,
 	evictor->store = store;
 	evictor->options = *options;
 	evictor->pause_ms = PAUSE_MS;
-	evictor->cover.block_size = options->block_size;
-	evictor->block = malloc((size_t)options->block_size);
 	(void)pthread_mutex_init(&evictor->lock, NULL);
 	cond_init_monotonic(&evictor->wake);
-	const int r = evictor->block ? -pthread_create(&evictor->thread, NULL, run, evictor)
-				     : -ENOMEM;
+	const int r = -pthread_create(&evictor->thread, NULL, run, evictor);
 	if (r < 0)
 		destroy(evictor);
 	else

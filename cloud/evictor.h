@@ -1,6 +1,6 @@
 /*
- * Eviction on a member of a cluster, whatever its role. A follower has no uploader, and a deposed
- * leader's word may be stale, so each member asks the remote itself.
+ * The thread that runs eviction passes (upload/evict_pass.h) on a cluster member. A follower has no
+ * uploader, and a deposed leader's view may be stale, so each member checks the remote itself.
  */
 #ifndef PROTOFS_CLOUD_EVICTOR_H
 #define PROTOFS_CLOUD_EVICTOR_H

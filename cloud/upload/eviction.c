@@ -1,4 +1,4 @@
-/* The state machine that chooses parts for eviction. exec_evict.c does the I/O. */
+/* Schedules an owner's eviction passes, and chooses their candidates. */
 #include "cloud/upload/eviction.h"
 
 void upload_eviction_wanted(struct upload_eviction *eviction)

@@ -79,9 +79,4 @@ void upload_unpin(struct upload_io *io);
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
 			struct upload_result *ret);
 
-/* exec_evict.c */
-void upload_list_parts(struct upload_io *io, struct upload_eviction *eviction);
-void upload_evict(struct upload_io *io, struct upload_eviction *eviction,
-		  struct upload_result *ret);
-
 #endif

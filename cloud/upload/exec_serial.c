@@ -1,8 +1,10 @@
-/* Executes the serial steps: scans, journal writes, checksums, and the search for old manifests. */
+/* Executes the serial steps: scans, journal writes, checksums, age checks and eviction. */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "cloud/upload/evict_pass.h"
 #include "cloud/upload/exec.h"
 
 /* ---- How old manifests are ------------------------------------------------------------------ */
@@ -99,6 +101,46 @@ static void save(struct upload_io *io, const struct upload_plan *plan, struct up
 	ret->local = ret->r < 0;
 }
 
+/* Eviction starts early, because appends block at DISK_MAX. */
+static uint64_t eviction_threshold(const struct upload_eviction *eviction)
+{
+	return eviction->disk_max - eviction->disk_max / 8;
+}
+
+/* Disk usage is computed once per round, since that walks all segments. */
+static void list_parts(struct upload_io *io, struct upload_eviction *eviction)
+{
+	uint64_t used = io->source->ops->disk_used(io->source);
+	eviction->part_count = 0;
+	if (used > eviction_threshold(eviction))
+		eviction->part_count = io->source->ops->parts(io->source, eviction->parts,
+							      ARRAY_SIZE(eviction->parts));
+	eviction->over = used > eviction->disk_max;
+}
+
+static void evict(struct upload_io *io, struct upload_eviction *eviction, struct upload_result *ret)
+{
+	struct evict_pass pass = {.source = io->source,
+				  .store = io->store,
+				  .block_size = io->block_size,
+				  .threshold = eviction_threshold(eviction),
+				  .role = EVICT_OWNER};
+
+	const int r = evict_pass_run(&pass, eviction->parts, eviction->part_count);
+	eviction->slowly = r < 0 || pass.unrepaired;
+	eviction->over = pass.used > eviction->disk_max;
+	eviction->stuck = pass.why.code != 0;
+	if (eviction->over)
+		(void)reterr_set(
+			&ret->err, -ENOSPC,
+			"the store takes %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
+			"): what could go is gone, the rest is still open or not known to be in "
+			"the cloud%s%.300s",
+			pass.used, eviction->disk_max, pass.why.code ? "; " : "", pass.why.text);
+	else if (eviction->stuck)
+		ret->err = pass.why;
+}
+
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret)
 {
@@ -139,10 +181,10 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		find_old(io, step, ret);
 		break;
 	case UPLOAD_PARTS:
-		upload_list_parts(io, &plan->eviction);
+		list_parts(io, &plan->eviction);
 		break;
 	case UPLOAD_EVICT:
-		upload_evict(io, &plan->eviction, ret);
+		evict(io, &plan->eviction, ret);
 		break;
 	default:
 		invariant(false);

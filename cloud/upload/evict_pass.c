@@ -1,0 +1,257 @@
+/* Proves that the remote has a part, and evicts it. evict_pass.h has the rules. */
+#include "cloud/upload/evict_pass.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/upload/source.h"
+
+enum { OBJECTS_MAX = 4096 }; /* of one part: its blocks, and the deltas of the last one */
+
+/* Functions that return a verdict may return the remote's error instead. */
+enum verdict { UNPROVEN, PROVEN, REPAIRED };
+
+/* The objects that hold the bytes which evicting a part would free. */
+struct cover {
+	const struct evict_pass *pass;
+	uint64_t wanted, durable;     /* the listing ends at WANTED; objects must end by DURABLE */
+	uint64_t end;                 /* of the objects before the first gap */
+	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
+	size_t count, capacity;
+	struct buf block;
+};
+
+static int take_object(void *arg, const struct block_object *object)
+{
+	struct cover *cover = arg;
+	const bool owner = cover->pass->role == EVICT_OWNER;
+
+	if (object->from > (owner ? cover->wanted : cover->end) || cover->count == OBJECTS_MAX)
+		return -ERANGE;
+	if (object->to <= cover->end || object->to > cover->durable ||
+	    (owner && object->key.kind != BLOCK_KEY_BLOCK) ||
+	    !block_object_is_possible(object, cover->pass->block_size))
+		return 0;
+	if (array_reserve(&cover->objects, &cover->capacity, cover->count + 1, sizeof(*object)) < 0)
+		return -ENOMEM;
+	cover->objects[cover->count] = *object;
+	cover->objects[cover->count++].text = NULL;
+	if (object->from <= cover->end)
+		cover->end = object->to;
+	return object->to < cover->wanted ? 0 : -ERANGE;
+}
+
+static int list_cover(struct cover *cover, const struct source_part *part, struct reterr *err)
+{
+	const uint64_t from = part->away - part->size;
+	char after[BLOCK_KEY_MAX + 1] = "";
+
+	cover->wanted = part->away;
+	cover->end = from - from % cover->pass->block_size;
+	cover->count = 0;
+	if (cover->end > 0)
+		(void)block_key_of_block(&part->segment, cover->end - 1, after);
+	int r = block_list_segment(cover->pass->store, &part->segment, after, take_object, cover,
+				   err);
+	return r == -ERANGE ? 0 : r;
+}
+
+/* Uploads the block at FROM again, from local bytes only. */
+static int reupload(struct cover *cover, const struct source_part *part, uint64_t from,
+		    struct reterr *err)
+{
+	struct segment_source *source = cover->pass->source;
+	uint64_t to = from + cover->pass->block_size;
+	char key[BLOCK_KEY_MAX + 1];
+	struct source_segment segment;
+
+	(void)block_key_of_block(&part->segment, from, key);
+	if (!source->ops->find(source, &part->segment, &segment) || segment.number != part->number)
+		return reterr_set(err, -ENOENT, "the segment was removed");
+	if (to > segment.durable)
+		to = segment.durable; /* its last block */
+	if (!source->ops->here(source, &part->segment, from, to))
+		return reterr_set(err, -ENODATA, "not all bytes of %s are on this disk", key);
+	int r = buf_reserve(&cover->block, cover->block.max);
+	if (r == 0)
+		r = upload_read(source, &part->segment, from, to, cover->block.data, err);
+	if (r == 0)
+		r = upload_put(source, &part->segment, from, to, cover->block.data,
+			       cover->pass->store, key, err);
+	return r == -EEXIST ? reterr_set(err, r, "%s exists, but has the wrong size", key) : r;
+}
+
+/* Uploads the blocks that COVER lacks. Returns a verdict. */
+static int fill_gaps(struct cover *cover, const struct source_part *part, struct reterr *why)
+{
+	const uint64_t size = cover->pass->block_size;
+	unsigned lost = 0;
+	size_t i = 0;
+
+	for (uint64_t at = cover->end - cover->end % size; at < part->away; at += size) {
+		const uint64_t end = at + size < part->away ? at + size : part->away;
+		struct reterr err = {0};
+		while (i < cover->count && cover->objects[i].to < end)
+			i++;
+		if (i < cover->count && cover->objects[i].from == at)
+			continue;
+		const int r = reupload(cover, part, at, &err);
+		if (r < 0) {
+			(void)reterr_set(
+				why, -ENODATA,
+				"the cloud has lost bytes of it, which cannot be put again: %.200s",
+				err.code ? err.text : strerror(-r));
+			return r == -ECANCELED ? r : UNPROVEN;
+		}
+		lost++;
+	}
+	(void)reterr_set(why, -ENODATA,
+			 "the cloud had lost %u blocks of it. They were put again; `protofs fsck "
+			 "--cloud --repair` looks for more",
+			 lost);
+	return REPAIRED;
+}
+
+/* Checks the size in OBJECT's header and, on a member, its checksum. Returns a verdict. */
+static int confirm(struct cover *cover, const struct block_object *object, struct reterr *why)
+{
+	struct segment_source *source = cover->pass->source;
+	const bool member = cover->pass->role != EVICT_OWNER;
+	const struct uuid *segment = &object->key.segment;
+	const size_t size = (size_t)object->size;
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	struct hash sum = {0};
+
+	if (member) {
+		if (atomic_load(cover->pass->stopping))
+			return -ECANCELED;
+		if (buf_reserve(&cover->block, cover->block.max) < 0)
+			return -ENOMEM;
+		uint8_t *bytes = cover->block.data;
+		size_t got = 0;
+		int r = source->ops->read_local(source, segment, bytes, size, object->from, &got,
+						NULL);
+		if (r == -EREMOTE)
+			return PROVEN; /* it was compared when its first bytes were evicted */
+		/* If the local bytes are corrupt, use a copy that matches their checksums. */
+		if ((r < 0 || got != size) &&
+		    upload_read(source, segment, object->from, object->to, bytes, why) < 0)
+			return UNPROVEN;
+		sum = hash_of(bytes, size);
+	}
+	int r = block_store_head(cover->pass->store, block_key_format(&object->key, key), &head,
+				 why);
+	if (r < 0)
+		return r == -ENOENT ? UNPROVEN : r; /* a block has just replaced this delta */
+	if (head.size == size && (!member || hash_equal(&sum, &head.hash)))
+		return PROVEN;
+	(void)reterr_set(why, -EBADMSG,
+			 "%s differs from the bytes on this disk: run `protofs fsck --cloud`%s",
+			 key, member ? " on the leader" : "");
+	return UNPROVEN;
+}
+
+/* Returns the verdict on whether the remote has PART up to its AWAY, which may be lowered. */
+static int prove(struct evict_pass *pass, struct cover *cover, struct source_part *part,
+		 struct reterr *why)
+{
+	struct source_segment segment = {.durable = UINT64_MAX};
+	struct block_store_status status;
+
+	if (pass->role != EVICT_OWNER &&
+	    (!pass->source->ops->find(pass->source, &part->segment, &segment) ||
+	     segment.number != part->number))
+		return UNPROVEN;
+	if (pass->role == EVICT_LEADER && pass->holds(pass->uploader, &segment) < part->end)
+		return UNPROVEN;
+	pass->requested = true;
+	cover->durable = segment.durable;
+	int r = list_cover(cover, part, why);
+	if (r < 0)
+		return r;
+	why->code = 0; /* a listing that was ended early may have set it */
+	if (cover->end < part->away) {
+		if (pass->role == EVICT_OWNER)
+			return fill_gaps(cover, part, why);
+		if (pass->role == EVICT_LEADER) {
+			(void)pass->note_gaps(pass->uploader, &part->segment, NULL);
+			(void)reterr_set(why, -ENODATA,
+					 "the cloud has lost blocks, which are put again");
+			return UNPROVEN;
+		}
+		/* A former leader has tails that are never uploaded. The marker keeps a short one. */
+		if (cover->end <= part->away - part->size ||
+		    part->end - cover->end > 2 * pass->block_size)
+			return UNPROVEN;
+		part->away = cover->end;
+	}
+	/* The listed size of an encoded object is only inferred. */
+	block_store_status(pass->store, &status);
+	const bool trusted = pass->role != EVICT_FOLLOWER && !status.encoded;
+	r = PROVEN;
+	for (size_t i = 0; !trusted && i < cover->count && r == PROVEN; i++)
+		r = confirm(cover, &cover->objects[i], why);
+	return r;
+}
+
+static void explain(struct evict_pass *pass, const struct source_part *part, int code,
+		    const struct reterr *why)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	(void)reterr_set(&pass->why, code,
+			 "segment %s: the part at byte %" PRIu64 " cannot leave this disk: %.250s",
+			 uuid_format(&part->segment, uuid), part->start,
+			 why->code ? why->text : strerror(-code));
+}
+
+/* Returns the verdict. Busy and removed parts are skipped silently. */
+static int evict_part(struct evict_pass *pass, struct cover *cover, struct source_part *part)
+{
+	struct reterr why = {0};
+
+	const int verdict = prove(pass, cover, part, &why);
+	if (verdict < 0) {
+		if (upload_explain(&why, verdict) != -ECANCELED)
+			explain(pass, part, -ENODATA, &why);
+		return verdict;
+	}
+	int r = why.code ? why.code : -EBUSY;
+	if (verdict == PROVEN)
+		r = pass->source->ops->evict(pass->source, part, &why);
+	if (r == 0) {
+		pass->evicted++;
+		pass->used -= part->size < pass->used ? part->size : pass->used;
+	} else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED) {
+		pass->unrepaired |= verdict == UNPROVEN;
+		if (pass->why.code == 0)
+			explain(pass, part, r, &why);
+	}
+	return verdict;
+}
+
+int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count)
+{
+	struct cover cover = {.pass = pass, .block.max = (size_t)pass->block_size};
+	int r = PROVEN;
+
+	pass->used = pass->source->ops->disk_used(pass->source);
+	for (size_t i = 0; i < count && pass->used > pass->threshold; i++) {
+		r = evict_part(pass, &cover, &parts[i]);
+		/* An owner's manifests wait for the pass, so it ends after an upload. */
+		const bool last = r < 0 || r == REPAIRED || i + 1 == count;
+		/* Measuring walks all segments, so the usage is estimated in between. */
+		if (last || pass->used <= pass->threshold)
+			pass->used = pass->source->ops->disk_used(pass->source);
+		if (last)
+			break;
+	}
+	buf_done(&cover.block);
+	free(cover.objects);
+	return r < 0 ? r : 0;
+}

@@ -1,0 +1,45 @@
+/*
+ * The evictor. A pass evicts parts in LRU order until the store is below a threshold. An upload
+ * does not prove that its object still exists, so bytes are evicted only if a fresh listing shows
+ * objects that cover them, and those objects are known to equal them:
+ *
+ *   role      objects           known to be equal by   a missing object is
+ *   OWNER     blocks            its manifests          uploaded by the pass
+ *   LEADER    blocks or deltas  its manifests          reported to the uploader
+ *   FOLLOWER  blocks or deltas  their checksums        awaited
+ *
+ * An owner runs passes as steps of its uploader (eviction.h), a member in a thread (evictor.h).
+ */
+#ifndef PROTOFS_CLOUD_UPLOAD_EVICT_PASS_H
+#define PROTOFS_CLOUD_UPLOAD_EVICT_PASS_H
+
+#include <stdatomic.h>
+
+#include "cloud/cloud.h"
+
+enum evict_role { EVICT_OWNER, EVICT_LEADER, EVICT_FOLLOWER };
+
+struct evict_pass {
+	struct segment_source *source;
+	struct block_store *store;
+	uint64_t block_size, threshold;
+	enum evict_role role;
+	const atomic_bool *stopping; /* of a member: cancels its comparisons */
+
+	/* A LEADER's uploader, with uploader_holds() and uploader_note_gaps(). */
+	struct uploader *uploader;
+	uint64_t (*holds)(struct uploader *, const struct source_segment *);
+	int (*note_gaps)(struct uploader *, const struct uuid *, struct reterr *);
+
+	/* Results. */
+	uint64_t used; /* disk usage afterwards */
+	size_t evicted;
+	bool requested;    /* it sent a request */
+	bool unrepaired;   /* an object is missing or wrong, and the pass could not upload it */
+	struct reterr why; /* the remote's failure, or the first other obstacle; code 0: none */
+};
+
+/* An OWNER passes only PARTS that its manifests list. Returns 0, or the remote's error. */
+MUST_CHECK int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count);
+
+#endif
