@@ -124,53 +124,80 @@ static int start(struct keeper *keeper)
 
 /* ---- The wrapper ------------------------------------------------------------------------------ */
 
+/* What the manifests show of the bucket's key. In rising order of precedence. */
+enum bucket { BUCKET_EMPTY, BUCKET_UNKNOWN, BUCKET_FOREIGN, BUCKET_OURS };
+
 struct sample {
 	struct block_store *remote;
-	unsigned tried, foreign;
+	unsigned tried;
+	enum bucket bucket;
 };
 
-static int try_manifest(void *arg, const struct block_object *manifest)
+/* Fails only if the request does. A corrupt or missing manifest shows nothing. */
+static int sample_manifest(struct sample *sample, const char *key, struct reterr *err)
 {
-	struct sample *sample = arg;
 	uint8_t byte;
 	size_t got;
 
-	const int r =
-		block_store_get_range(sample->remote, manifest->text, &byte, 1, 0, &got, NULL);
-	sample->foreign = r == 0 ? 0 : sample->foreign + (r == -EKEYREJECTED);
-	return r == 0 || ++sample->tried == SAMPLE_MAX ? -ERANGE : 0;
+	const int r = block_store_get_range(sample->remote, key, &byte, 1, 0, &got, err);
+	const enum bucket found = r == 0               ? BUCKET_OURS
+				  : r == -EKEYREJECTED ? BUCKET_FOREIGN
+						       : BUCKET_UNKNOWN;
+	if (found > sample->bucket)
+		sample->bucket = found;
+	return r == -EKEYREJECTED || r == -EBADMSG || r == -ENOENT ? 0 : r;
 }
 
-/* Returns 1 if the bucket was replaced by one with another key, or with none. */
-static int is_foreign(struct block_store *remote, struct reterr *err)
+static int sample_oldest(void *arg, const struct block_object *manifest)
 {
-	struct sample sample = {.remote = remote};
-	struct reterr cause = {0};
+	struct sample *sample = arg;
 
-	const int r = block_list_manifests(remote, "", try_manifest, &sample, &cause);
-	if (r < 0 && r != -ERANGE)
-		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
-	return sample.foreign > 0;
+	(void)sample_manifest(sample, manifest->text, NULL);
+	return sample->bucket == BUCKET_OURS || ++sample->tried == SAMPLE_MAX ? -ERANGE : 0;
 }
 
-/* If the passphrase opens the bucket, a failed repair does not stop the upload. */
-static int repair(struct keeper *keeper, struct reterr *err)
+/*
+ * Returns an enum bucket, before manifest NEXT is uploaded. The oldest manifests may be unreadable
+ * for good. Then the predecessor of NEXT decides, which the uploader must be able to read anyway.
+ */
+static int identify(struct block_store *remote, uint64_t next, struct reterr *err)
 {
+	struct sample sample = {.remote = remote, .bucket = BUCKET_EMPTY};
+	char key[BLOCK_KEY_MAX + 1];
+
+	int r = block_list_manifests(remote, "", sample_oldest, &sample, err);
+	if (r == -ERANGE)
+		r = 0;
+	if (r == 0 && sample.bucket == BUCKET_UNKNOWN && next > 1)
+		r = sample_manifest(&sample, block_key_of_manifest(next - 1, key), err);
+	return r < 0 ? r : (int)sample.bucket;
+}
+
+/*
+ * If the passphrase opens the bucket, a failed repair does not stop the upload. An unknown bucket
+ * is not repaired: its problem stays in the status, and the next manifest tries again.
+ */
+static int repair(struct keeper *keeper, uint64_t next, struct reterr *err)
+{
+	struct block_store *remote = keeper->wrapper.below;
 	struct reterr cause = {0};
 	struct key_record known;
 	struct key_audit audit;
 
 	(void)recall(keeper, &known);
-	int r = key_audit_read(keeper->wrapper.below, &keeper->id, &known, &audit, err);
-	if (r == 0 && key_audit_can_repair(&audit))
-		r = is_foreign(keeper->wrapper.below, err);
-	if (r != 0) /* the uploader reports a foreign bucket */
-		return r < 0 ? r : 0;
-	r = key_audit_repair(keeper->wrapper.below, &audit, &cause);
+	int r = key_audit_read(remote, &keeper->id, &known, &audit, err);
+	if (r < 0)
+		return r;
+	r = key_audit_can_repair(&audit) ? identify(remote, next, &cause) : BUCKET_OURS;
+	if (r == BUCKET_FOREIGN) /* the uploader reports it */
+		return 0;
+	const bool may_write = r == BUCKET_OURS || r == BUCKET_EMPTY;
+	if (may_write)
+		r = key_audit_repair(remote, &audit, &cause);
 	if (r < 0 && !key_ring_has(&audit.ring, &audit.record.object))
 		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
 	publish(keeper, AFTER_REPAIR, &audit);
-	atomic_store(&keeper->repair_due, false);
+	atomic_store(&keeper->repair_due, !may_write);
 	return 0;
 }
 
@@ -181,7 +208,7 @@ static int keeper_around(struct block_wrapper *wrapper, struct block_call *call,
 
 	if (call->method == BLOCK_PUT && block_key_parse(call->key, &key) == 0 &&
 	    key.kind == BLOCK_KEY_ROOT && (key.position == 1 || atomic_load(&keeper->repair_due))) {
-		const int r = repair(keeper, err);
+		const int r = repair(keeper, key.position, err);
 		if (r < 0) /* the caller would take any other error for one of its manifest */
 			return r == -EACCES || r == -ECANCELED || r == -EKEYREJECTED ? r : -EIO;
 	}
