@@ -85,11 +85,15 @@ if(TARGET protofs)
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/var/lib/protofs" TYPE DIRECTORY FILES "")
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/run" TYPE DIRECTORY FILES "")
 		endif()]] COMPONENT protofs)
-	if(EXISTS "${CMAKE_SOURCE_DIR}/packaging/protofs.bash")
-		install(FILES packaging/protofs.bash RENAME protofs
-			DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions
-			COMPONENT protofs)
-	endif()
+	install(FILES packaging/completions/protofs.bash RENAME protofs
+		DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions COMPONENT protofs)
+	install(FILES packaging/completions/protofs.fish
+		DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d COMPONENT protofs)
+	# Debian's zsh searches only the first below /usr. Every other searches the second.
+	foreach(directory vendor-completions site-functions)
+		install(FILES packaging/completions/_protofs
+			DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/${directory} COMPONENT protofs)
+	endforeach()
 endif()
 
 install(DIRECTORY clients/python/protofs DESTINATION lib/python3/dist-packages

@@ -9,34 +9,36 @@
 
 #include "process/exit_code.h"
 
-typedef int subcommand_fn(int argc, char **argv);
+struct command;
 
-subcommand_fn subcommand_backup;
-subcommand_fn subcommand_bench;
-subcommand_fn subcommand_cat;
-subcommand_fn subcommand_clone;
-subcommand_fn subcommand_cluster;
-subcommand_fn subcommand_config;
-subcommand_fn subcommand_flush;
-subcommand_fn subcommand_fsck;
-subcommand_fn subcommand_history;
-subcommand_fn subcommand_init;
-subcommand_fn subcommand_key;
-subcommand_fn subcommand_ls;
-subcommand_fn subcommand_mount;
-subcommand_fn subcommand_mount_helper; /* the same, as mount(8) calls it */
-subcommand_fn subcommand_prune;
-subcommand_fn subcommand_gc;
-subcommand_fn subcommand_put;
-subcommand_fn subcommand_restore;
-subcommand_fn subcommand_root;
-subcommand_fn subcommand_run;
-subcommand_fn subcommand_scrub;
-subcommand_fn subcommand_snapshot;
-subcommand_fn subcommand_stats;
-subcommand_fn subcommand_status;
-subcommand_fn subcommand_umount;
-subcommand_fn subcommand_version;
-subcommand_fn subcommand_warm;
+extern const struct command command_backup;
+extern const struct command command_bench;
+extern const struct command command_cat;
+extern const struct command command_clone;
+extern const struct command command_cluster;
+extern const struct command command_config;
+extern const struct command command_flush;
+extern const struct command command_fsck;
+extern const struct command command_gc;
+extern const struct command command_history;
+extern const struct command command_init;
+extern const struct command command_key;
+extern const struct command command_ls;
+extern const struct command command_mount;
+extern const struct command command_prune;
+extern const struct command command_put;
+extern const struct command command_restore;
+extern const struct command command_root;
+extern const struct command command_run;
+extern const struct command command_scrub;
+extern const struct command command_snapshot;
+extern const struct command command_stats;
+extern const struct command command_status;
+extern const struct command command_umount;
+extern const struct command command_version;
+extern const struct command command_warm;
+
+/* `protofs mount`, as mount(8) calls it. */
+int mount_helper_main(int argc, char **argv);
 
 #endif

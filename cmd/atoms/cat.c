@@ -43,20 +43,14 @@ static error_t parse_cat(int key, char *arg, struct argp_state *state)
 	}
 }
 
-int subcommand_cat(int argc, char **argv)
+static int cat_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = cat_options,
-		.parser = parse_cat,
-		.args_doc = "WHERE POINTER",
-		.doc = "Print the atom that POINTER, <uuid>/<offset>, points to.",
-	};
 	struct engine_pointer pointer;
 	struct reterr err = {0};
 	struct cat cat = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &cat);
+	args_parse(&command_cat, argc, argv, &cat);
 	if (text_parse_pointer(cat.slots[1], &pointer) < 0) {
 		log_error("'%s' is not a pointer: <uuid>/<offset>", cat.slots[1]);
 		return EXIT_CODE_USAGE;
@@ -71,3 +65,14 @@ int subcommand_cat(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_cat = {
+	.name = "cat",
+	.summary = "print an atom",
+	.usage = "WHERE POINTER",
+	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>.",
+	.examples = {"cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json"},
+	.options = cat_options,
+	.parser = parse_cat,
+	.run = cat_main,
+};

@@ -3,20 +3,20 @@
 #include <string.h>
 
 #include "admin/target/target.h"
-#include "cmd/common/args.h"
 #include "cmd/atoms/ls_cloud.h"
+#include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/store.h"
 
+/* In the order of the usage. */
 enum listed { LIST_SEGMENTS, LIST_ATOMS, LIST_ROOTS, LIST_CLOUD };
 
 struct ls {
 	const char *target;
 	enum listed what;
 	struct uuid segment;
-	bool segment_set;
 	struct print print;
 };
 
@@ -25,44 +25,35 @@ static const struct argp_option ls_options[] = {
 	{0},
 };
 
-static void parse_kind(struct argp_state *state, const char *name)
+static void take_arguments(struct argp_state *state)
 {
 	struct ls *ls = state->input;
-	if (strcmp(name, "segments") == 0)
-		ls->what = LIST_SEGMENTS;
-	else if (strcmp(name, "atoms") == 0)
-		ls->what = LIST_ATOMS;
-	else if (strcmp(name, "roots") == 0)
-		ls->what = LIST_ROOTS;
-	else if (strcmp(name, "cloud") == 0)
-		ls->what = LIST_CLOUD;
-	else
-		argp_error(state, "segments, atoms, roots or cloud, not '%s'", name);
+
+	if (state->argc - state->next == 1) { /* a store, even if it is named like an action */
+		ls->target = state->argv[state->next];
+		return;
+	}
+	const struct args_action action = args_action(state, &command_ls);
+	ls->what = (enum listed)action.index;
+	ls->target = action.where;
+	if (ls->what == LIST_ATOMS && uuid_parse_typed(action.arguments[0], &ls->segment) < 0)
+		argp_error(state, "'%s' is not a segment UUID", action.arguments[0]);
 }
 
 static error_t parse_ls(int key, char *arg, struct argp_state *state)
 {
 	struct ls *ls = state->input;
+
+	(void)arg;
 	switch (key) {
 	case 'j':
 		ls->print.json = true;
 		return 0;
-	case ARGP_KEY_ARG:
-		if (state->arg_num == 0) {
-			ls->target = arg;
-		} else if (state->arg_num == 1) {
-			parse_kind(state, arg);
-		} else if (state->arg_num == 2 && ls->what == LIST_ATOMS) {
-			if (uuid_parse_typed(arg, &ls->segment) < 0)
-				argp_error(state, "'%s' is not a segment UUID", arg);
-			ls->segment_set = true;
-		} else {
-			argp_error(state, "too many arguments: '%s'", arg);
-		}
+	case ARGP_KEY_ARGS:
+		take_arguments(state);
 		return 0;
-	case ARGP_KEY_END:
-		if (!ls->target || (ls->what == LIST_ATOMS && !ls->segment_set))
-			argp_error(state, "an argument is missing");
+	case ARGP_KEY_NO_ARGS:
+		argp_error(state, "an argument is missing: WHERE");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -115,22 +106,13 @@ static int list(struct ls *ls, struct target *target, struct reterr *err)
 	return 0;
 }
 
-int subcommand_ls(int argc, char **argv)
+static int ls_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = ls_options,
-		.parser = parse_ls,
-		.args_doc = "WHERE [segments | atoms SEGMENT | roots | cloud]",
-		.doc = "List the segments of a store (UUID, state, length, durable bytes, last change), "
-		       "the atoms of one (pointer, size), the roots that are kept, or the objects in its "
-		       "cloud (size, last change, ETag, whether it is in the cache, key).\v"
-		       "`cloud` sends one billable request per object.",
-	};
 	struct ls ls = {0};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &ls);
+	args_parse(&command_ls, argc, argv, &ls);
 	if (ls.what == LIST_CLOUD)
 		return ls_cloud(ls.target, &ls.print);
 	int code = target_open_for(ls.target, TARGET_READ, &target);
@@ -144,3 +126,26 @@ int subcommand_ls(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_ls = {
+	.name = "ls",
+	.summary = "list segments, atoms, roots or the bucket's objects",
+	.usage = "segments WHERE\n"
+		 "atoms WHERE SEGMENT\n"
+		 "roots WHERE\n"
+		 "cloud WHERE\n"
+		 "WHERE",
+	.doc = "List the contents of a store, by default its segments.\v"
+	       "Columns:\n"
+	       "  segments  UUID, state, length, durable bytes, modification time\n"
+	       "  atoms     pointer, size\n"
+	       "  roots     number, time, pointer, node\n"
+	       "  cloud     size, modification time, ETag, cached or not, key\n\n"
+	       "`cloud` lists the bucket, and sends one billable request per object.",
+	.examples = {"ls /srv/data", "ls atoms /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e",
+		     "ls roots /srv/data --json"},
+	.options = ls_options,
+	.store_first = true,
+	.parser = parse_ls,
+	.run = ls_main,
+};

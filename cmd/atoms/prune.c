@@ -18,14 +18,15 @@ struct prune {
 	const char *keep;    /* as given */
 	uint64_t keep_count; /* 0: by age */
 	uint64_t keep_age_ms;
-	bool yes;
+	bool yes, dry_run;
 	bool json;
 };
 
 static const struct argp_option prune_options[] = {
 	{"keep-roots", 'k', "N|AGE", 0,
 	 "Keep the newest N roots, or those of the last AGE: 30d, 12h, 2w", 0},
-	{"yes", 'y', NULL, 0, "Do it; without it, only say what would be dropped", 0},
+	{"yes", 'y', NULL, 0, "Drop the roots", 0},
+	{"dry-run", 'n', NULL, 0, "Only show what would be dropped (default; overrides --yes)", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
 	{0},
 };
@@ -60,10 +61,14 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	case 'y':
 		prune->yes = true;
 		return 0;
+	case 'n':
+		prune->dry_run = true;
+		return 0;
 	case 'j':
 		prune->json = true;
 		return 0;
 	case ARGP_KEY_END:
+		prune->yes = prune->yes && !prune->dry_run;
 		if (!prune->keep)
 			argp_error(state, "--keep-roots=N|AGE is missing");
 		return args_positional(state, key, arg, &prune->target, 1);
@@ -162,26 +167,18 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 		(void)printf("%" PRIu64 " roots %s, %" PRIu64 " kept\n", dropped,
 			     prune->yes ? "dropped" : "would be dropped", kept.count);
 	}
-	if (!prune->yes && dropped)
+	if (!prune->yes && !prune->dry_run && dropped)
 		log_info("--yes drops them");
 	return 0;
 }
 
-int subcommand_prune(int argc, char **argv)
+static int prune_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = prune_options,
-		.parser = parse_prune,
-		.args_doc = "WHERE --keep-roots=N|AGE",
-		.doc = "Drop old roots, so that the store can no longer be read as it was at them. The "
-		       "newest root is always kept.\v"
-		       "Without --yes nothing is changed.",
-	};
 	struct prune prune = {0};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &prune);
+	args_parse(&command_prune, argc, argv, &prune);
 	int code = target_open_for(prune.target, prune.yes ? TARGET_WRITE : TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -191,3 +188,17 @@ int subcommand_prune(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_prune = {
+	.name = "prune",
+	.summary = "drop old roots",
+	.usage = "WHERE --keep-roots=N|AGE",
+	.doc = "Drop old roots. The newest root is always kept.\v"
+	       "Nothing is changed without --yes. `protofs gc --atoms` then frees the atoms "
+	       "that only the dropped roots referenced.",
+	.examples = {"prune /srv/data --keep-roots 30d --dry-run",
+		     "prune /srv/data --keep-roots 100 --yes"},
+	.options = prune_options,
+	.parser = parse_prune,
+	.run = prune_main,
+};

@@ -24,7 +24,8 @@ struct put {
 };
 
 static const struct argp_option put_options[] = {
-	{"format", 'f', "FORMAT", 0, "raw (default), json or msgpack; JSON is checked", 0},
+	{"format", 'f', "raw|json|msgpack", 0,
+	 "Validate and store FILE in this format (default raw)", 0},
 	{0},
 };
 
@@ -128,16 +129,8 @@ static int put_all(struct target *target, const struct put *put)
 	return failed || r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-int subcommand_put(int argc, char **argv)
+static int put_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = put_options,
-		.parser = parse_put,
-		.args_doc = "WHERE FILE...",
-		.doc = "Append each FILE ('-' is standard input) as an atom to the store WHERE, and print "
-		       "its pointer, <uuid>/<offset>, one per line, once it is durable.\v"
-		       "It stops at the first FILE that fails.",
-	};
 	struct put put = {.files = calloc((size_t)argc, sizeof(*put.files))};
 	struct target *target;
 
@@ -145,7 +138,7 @@ int subcommand_put(int argc, char **argv)
 		log_error("cannot put: out of memory");
 		return EXIT_CODE_FAILED;
 	}
-	args_parse(&argp, argc, argv, &put);
+	args_parse(&command_put, argc, argv, &put);
 	int code = target_open_for(put.target, TARGET_WRITE, &target);
 	if (code == EXIT_CODE_DONE) {
 		code = put_all(target, &put);
@@ -154,3 +147,16 @@ int subcommand_put(int argc, char **argv)
 	free(put.files);
 	return code;
 }
+
+const struct command command_put = {
+	.name = "put",
+	.summary = "store files as atoms, and print their pointers",
+	.usage = "WHERE FILE...",
+	.doc = "Append each FILE ('-' is standard input) as an atom to the store WHERE, and print "
+	       "its pointer, <uuid>/<offset>, one per line, once it is durable.\v"
+	       "It stops at the first FILE that fails.",
+	.examples = {"put /srv/data photo.jpg", "put /srv/data --format json ada.json"},
+	.options = put_options,
+	.parser = parse_put,
+	.run = put_main,
+};

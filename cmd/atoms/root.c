@@ -12,7 +12,8 @@
 #include "process/log.h"
 #include "store/store.h"
 
-enum action { ACTION_NONE, ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
+/* In the order of the usage. */
+enum action { ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
 
 struct root_args {
 	const char *target;
@@ -33,38 +34,20 @@ static const struct argp_option root_options[] = {
 	{0},
 };
 
-static enum action action_of(const char *name)
+static void take_arguments(struct argp_state *state)
 {
-	static const char *const names[] = {
-		[ACTION_NONE] = "",   [ACTION_SHOW] = "show",         [ACTION_LOG] = "log",
-		[ACTION_SET] = "set", [ACTION_ROLLBACK] = "rollback",
-	};
-	for (size_t i = ACTION_SHOW; i < ARRAY_SIZE(names); i++)
-		if (strcmp(name, names[i]) == 0)
-			return (enum action)i;
-	return ACTION_NONE;
-}
-
-static void take_argument(struct argp_state *state, char *arg)
-{
+	const struct args_action action = args_action(state, &command_root);
 	struct root_args *root = state->input;
 
-	root->argument = arg;
-	switch (root->action) {
-	case ACTION_SET:
-		if (text_parse_pointer(arg, &root->pointer) < 0)
-			argp_error(state, "'%s' is not a pointer: <uuid>/<offset>", arg);
+	root->action = (enum action)action.index;
+	root->target = action.where;
+	if (action.count == 0)
 		return;
-	case ACTION_SHOW:
-	case ACTION_ROLLBACK:
-		if (digits_parse(arg, &root->seq) < 0 || root->seq == 0)
-			argp_error(state, "'%s' is not a root number: they begin with 1", arg);
-		return;
-	case ACTION_NONE:
-	case ACTION_LOG:
-		argp_error(state, "too many arguments: '%s'", arg);
-		return;
-	}
+	const char *arg = root->argument = action.arguments[0];
+	if (root->action == ACTION_SET && text_parse_pointer(arg, &root->pointer) < 0)
+		argp_error(state, "'%s' is not a pointer: <uuid>/<offset>", arg);
+	if (root->action != ACTION_SET && (digits_parse(arg, &root->seq) < 0 || root->seq == 0))
+		argp_error(state, "'%s' is not a root number: roots are numbered from 1", arg);
 }
 
 static error_t parse_root(int key, char *arg, struct argp_state *state)
@@ -82,20 +65,9 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 		    root->expected == ENGINE_ROOT_EXPECT_ANY)
 			argp_error(state, "'%s' is not a root number", arg);
 		return 0;
-	case ARGP_KEY_ARG:
-		if (state->arg_num == 0)
-			root->target = arg;
-		else if (state->arg_num == 1 && (root->action = action_of(arg)) == ACTION_NONE)
-			argp_error(state, "show, log, set or rollback, not '%s'", arg);
-		else if (state->arg_num == 2)
-			take_argument(state, arg);
-		else if (state->arg_num > 2)
-			argp_error(state, "too many arguments: '%s'", arg);
-		return 0;
-	case ARGP_KEY_END:
-		if (!root->target || root->action == ACTION_NONE ||
-		    (!root->argument && root->action >= ACTION_SET))
-			argp_error(state, "an argument is missing");
+	case ARGP_KEY_ARGS:
+	case ARGP_KEY_NO_ARGS:
+		take_arguments(state);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -151,23 +123,13 @@ static int publish(struct target *target, struct root_args *subcommand, struct r
 	return r;
 }
 
-int subcommand_root(int argc, char **argv)
+static int root_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = root_options,
-		.parser = parse_root,
-		.args_doc = "WHERE show [SEQ]\nWHERE log\nWHERE set POINTER\nWHERE rollback SEQ",
-		.doc = "Show the newest root, or root SEQ; list the roots that are kept, the newest "
-		       "first; publish POINTER as the new root; publish the pointer of the old root SEQ "
-		       "again.\v"
-		       "Publishing makes everything durable that was written before, and prints the new "
-		       "root.",
-	};
 	struct root_args subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_root, argc, argv, &subcommand);
 	bool reads = subcommand.action == ACTION_SHOW || subcommand.action == ACTION_LOG;
 	int code = target_open_for(subcommand.target, reads ? TARGET_READ : TARGET_WRITE, &target);
 	if (code != EXIT_CODE_DONE)
@@ -185,3 +147,26 @@ int subcommand_root(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_root = {
+	.name = "root",
+	.summary = "show, list or publish roots",
+	.usage = "show WHERE [SEQ]\n"
+		 "log WHERE\n"
+		 "set WHERE POINTER\n"
+		 "rollback WHERE SEQ",
+	.doc = "Show, list or publish the roots of a store.\v"
+	       "Actions:\n"
+	       "  show      print the newest root, or root SEQ\n"
+	       "  log       list the retained roots, newest first\n"
+	       "  set       publish POINTER as the new root\n"
+	       "  rollback  publish the pointer of root SEQ again\n\n"
+	       "Publishing makes all earlier writes durable, and prints the new root.",
+	.examples = {"root show /srv/data", "root log /srv/data --count 10",
+		     "root set /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0",
+		     "root rollback /srv/data 41 --expect 42"},
+	.options = root_options,
+	.store_first = true,
+	.parser = parse_root,
+	.run = root_main,
+};

@@ -83,23 +83,14 @@ static bool is_inside(const char *dir, const char *where)
 	return inside;
 }
 
-int subcommand_backup(int argc, char **argv)
+static int backup_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = backup_options,
-		.parser = parse_backup,
-		.args_doc = "WHERE DIR",
-		.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
-		       " backup there is updated incrementally.\vAll data is verified, and "
-		       "new data is read back. Restore it with `protofs restore`, or by "
-		       "copying it into wal/in of a mount.",
-	};
 	struct backup backup = {0};
 	struct backup_result result;
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &backup);
+	args_parse(&command_backup, argc, argv, &backup);
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -118,3 +109,17 @@ int subcommand_backup(int argc, char **argv)
 	target_close(target);
 	return r < 0 || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_backup = {
+	.name = "backup",
+	.summary = "back up a store, even while it is in use",
+	.usage = "WHERE DIR",
+	.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
+	       " backup there is updated incrementally.\vAll data is verified, and "
+	       "new data is read back. Restore it with `protofs restore`, or by "
+	       "copying it into wal/in of a mount.",
+	.examples = {"backup /srv/data /backup/data", "backup /srv/data /backup/data --verify"},
+	.options = backup_options,
+	.parser = parse_backup,
+	.run = backup_main,
+};

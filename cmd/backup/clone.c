@@ -368,36 +368,12 @@ static bool is_resumed(const struct clone *clone)
 	return clone->full && !clone->take_over && !clone->options.at_ns && has_same_url(clone);
 }
 
-int subcommand_clone(int argc, char **argv)
+static int clone_main(int argc, char **argv)
 {
-	static const struct argp_option own[] = {
-		AT_OPTION,
-		KEY_OPTIONS,
-		{"full", OPTION_FULL, NULL, 0,
-		 "Fetch everything now, and keep it in the cache on this disk", 0},
-		{"take-over", OPTION_TAKE_OVER, NULL, 0,
-		 "Make the clone writable, and fence the bucket's previous owner", 0},
-		{"allow-data-loss", 'a', NULL, 0,
-		 "List what the bucket has lost or cannot verify, and clone the rest", 0},
-		{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
-		{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
-	};
-	static struct args_flags flags;
-	const struct argp argp = {
-		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), "cloud"),
-		.parser = parse_clone,
-		.args_doc = "URL STORE",
-		.doc = "Create STORE from the newest state uploaded to URL. STORE must be absent "
-		       "or an empty directory, or an earlier clone of URL, which is then updated."
-		       "\vBytes are fetched when they are read. The clone is"
-		       " read-only until it is taken over. Cloud options are saved in "
-		       "STORE/cloud.conf; the properties (`protofs config`) default to the original's.",
-	};
 	struct clone clone = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &clone);
+	args_parse(&command_clone, argc, argv, &clone);
 	int r = is_resumed(&clone) ? clone_fetch(clone.slots[1], &err) : run(&clone, &err);
 	if (r < 0)
 		log_error("cannot clone '%s' to '%s': %s", clone.slots[0], clone.slots[1],
@@ -406,3 +382,36 @@ int subcommand_clone(int argc, char **argv)
 	settings_done(&clone.settings);
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+static const struct argp_option clone_options[] = {
+	AT_OPTION,
+	KEY_OPTIONS,
+	{"full", OPTION_FULL, NULL, 0,
+	 "Fetch everything now, and keep it in the cache on this disk", 0},
+	{"take-over", OPTION_TAKE_OVER, NULL, 0,
+	 "Make the clone writable, and fence the bucket's previous owner", 0},
+	{"allow-data-loss", 'a', NULL, 0,
+	 "List what the bucket has lost or cannot verify, and clone the rest", 0},
+	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
+	{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{0},
+};
+
+const struct command command_clone = {
+	.name = "clone",
+	.summary = "create a store from a bucket",
+	.usage = "URL STORE",
+	.doc = "Create STORE from the newest state of the bucket at URL. STORE must be missing "
+	       "or empty. If it is an earlier clone of URL, it is updated.\v"
+	       "Data is downloaded on demand. The clone is read-only until it takes over. It "
+	       "inherits the original's settings (`protofs config`), and saves bucket options "
+	       "in STORE/cloud.conf.",
+	.examples = {"clone s3://bucket/data /srv/store --take-over",
+		     "clone s3://bucket/data /tmp/earlier --at '10 minutes ago'"},
+	.options = clone_options,
+	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.common = "at full take-over endpoint key-file json",
+	.parser = parse_clone,
+	.run = clone_main,
+};

@@ -103,25 +103,12 @@ static void print_range(const struct history *history)
 		     utc_format(history->range.newest_ns, newest));
 }
 
-int subcommand_history(int argc, char **argv)
+static int history_main(int argc, char **argv)
 {
-	static const struct argp_option own[] = {
-		{"json", 'j', NULL, 0, "Print the range as JSON", 0},
-		KEY_SECRET_OPTIONS,
-	};
-	static struct args_flags flags;
-	const struct argp argp = {
-		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), "cloud"),
-		.parser = parse_history,
-		.args_doc = "URL|DIR",
-		.doc = "Print the times of the oldest and the newest state that a bucket or a "
-		       "backup can restore.\vPass a time to `protofs clone --at` or `protofs "
-		       "restore --at`. Any time after the newest selects the newest state.",
-	};
 	struct history history = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &history);
+	args_parse(&command_history, argc, argv, &history);
 	int r = find_range(&history, &err);
 	if (r < 0)
 		log_error("cannot read the history of '%s': %s", history.source,
@@ -131,3 +118,26 @@ int subcommand_history(int argc, char **argv)
 	settings_done(&history.settings);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+static const struct argp_option history_options[] = {
+	{"json", 'j', NULL, 0, "Print the range as JSON", 0},
+	KEY_SECRET_OPTIONS,
+	{0},
+};
+
+const struct command command_history = {
+	.name = "history",
+	.summary = "show the range of times that can be restored",
+	.usage = "URL|DIR",
+	.doc = "Print the times of the oldest and the newest state that a bucket or a "
+	       "backup can restore.\vPass a time to `protofs clone --at` or `protofs "
+	       "restore --at`. Any time after the newest selects the newest state.",
+	.examples = {"history s3://bucket/data", "history /backup/data"},
+	.options = history_options,
+	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.common = "json key-file ask-passphrase",
+	.hidden = "durability upload-interval transfers bandwidth bucket-keep disk-max cache-max "
+		  "sse sse-kms-key storage-class key-path server-id",
+	.parser = parse_history,
+	.run = history_main,
+};

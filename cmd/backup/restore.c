@@ -252,20 +252,12 @@ static int open_from(struct restore *restore, struct reterr *err)
 	return open_bucket(restore, dir, err);
 }
 
-int subcommand_restore(int argc, char **argv)
+static int restore_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = restore_options,
-		.parser = parse_restore,
-		.args_doc = "DIR STORE",
-		.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
-		       "bucket's directory, and verify all data. STORE must be absent or an "
-		       "empty directory.",
-	};
 	struct restore restore = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &restore);
+	args_parse(&command_restore, argc, argv, &restore);
 	int r = open_from(&restore, &err);
 	if (r == 0) {
 		r = restore_all(&restore, &err);
@@ -279,3 +271,18 @@ int subcommand_restore(int argc, char **argv)
 		  store_why(&err, r));
 	return EXIT_CODE_FAILED;
 }
+
+const struct command command_restore = {
+	.name = "restore",
+	.summary = "create a store from a backup",
+	.usage = "DIR STORE",
+	.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
+	       "bucket's directory, and verify all data. STORE must be absent or an "
+	       "empty directory.",
+	.examples = {"restore /backup/data /srv/store",
+		     "restore /backup/bucket /srv/store --at '2 hours ago'"},
+	.options = restore_options,
+	.common = "at allow-data-loss layout json",
+	.parser = parse_restore,
+	.run = restore_main,
+};

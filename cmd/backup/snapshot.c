@@ -1,5 +1,4 @@
 /* protofs snapshot: creates, lists, compares, restores and deletes snapshots. */
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -25,10 +24,8 @@ struct snapshot_args {
 };
 
 struct action {
-	const char *name;
 	int (*run)(struct target *target, const struct snapshot_args *args, struct reterr *err);
 	enum target_access access;
-	int names_min, names_max;
 	const char *failure; /* "cannot FAILURE 'WHERE'" */
 };
 
@@ -199,35 +196,28 @@ static int run_delete(struct target *target, const struct snapshot_args *args, s
 	return r;
 }
 
+/* In the order of the usage. */
 static const struct action actions[] = {
-	{"create", run_create, TARGET_WRITE, 0, 1, "create a snapshot of"},
-	{"list", run_list, TARGET_READ, 0, 0, "list the snapshots of"},
-	{"diff", run_diff, TARGET_READ, 1, 2, "compare snapshots of"},
-	{"rollback", run_rollback, TARGET_UPLOAD, 1, 1, "complete the rollback of"},
-	{"delete", run_delete, TARGET_WRITE, 1, INT_MAX, "delete a snapshot of"},
+	{run_create, TARGET_WRITE, "create a snapshot of"},
+	{run_list, TARGET_READ, "list the snapshots of"},
+	{run_diff, TARGET_READ, "compare snapshots of"},
+	{run_rollback, TARGET_UPLOAD, "complete the rollback of"},
+	{run_delete, TARGET_WRITE, "delete a snapshot of"},
 };
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
-static void take_arguments(struct argp_state *state, char **words, int count)
+static void take_arguments(struct argp_state *state)
 {
+	const struct args_action action = args_action(state, &command_snapshot);
 	struct snapshot_args *args = state->input;
 
-	for (size_t i = 0; i < ARRAY_SIZE(actions); i++)
-		if (strcmp(words[0], actions[i].name) == 0)
-			args->action = &actions[i];
-	args->name_count = count - 2;
-	if (!args->action) {
-		argp_error(state, "create, list, diff, rollback or delete, not '%s'", words[0]);
-	} else if (args->name_count < args->action->names_min) {
-		argp_error(state, "an argument is missing");
-	} else if (args->name_count > args->action->names_max) {
-		argp_error(state, "too many arguments: '%s'", words[count - 1]);
-	} else if (args->discard && args->action->run != run_rollback) {
+	args->action = &actions[action.index];
+	args->where = action.where;
+	args->names = action.arguments;
+	args->name_count = (int)action.count;
+	if (args->discard && args->action->run != run_rollback)
 		argp_error(state, "--discard applies only to rollback");
-	}
-	args->where = words[1];
-	args->names = words + 2;
 	for (int i = 0; i < args->name_count; i++)
 		if (!target_snapshot_name_is_valid(args->names[i]))
 			argp_error(
@@ -249,40 +239,21 @@ static error_t parse_snapshot(int key, char *arg, struct argp_state *state)
 		args->discard = true;
 		return 0;
 	case ARGP_KEY_ARGS:
-		take_arguments(state, state->argv + state->next, state->argc - state->next);
-		return 0;
 	case ARGP_KEY_NO_ARGS:
-		argp_error(state, "an argument is missing");
+		take_arguments(state);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}
 }
 
-int subcommand_snapshot(int argc, char **argv)
+static int snapshot_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"json", 'j', NULL, 0, "Print JSON", 0},
-		{"discard", KEY_DISCARD, NULL, 0,
-		 "rollback: do not save the present state as a snapshot", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_snapshot,
-		.args_doc =
-			"create WHERE [NAME]\nlist WHERE\ndiff WHERE FROM [TO]\nrollback STORE NAME\ndelete WHERE NAME...",
-		.doc = "Manage read-only snapshots of all files. A mount shows them in .protofs/snap/.\v"
-		       "create names the snapshot after the time unless NAME is given. list shows the data that "
-		       "each snapshot holds alone. diff prints the paths that were added (+), removed (-) or "
-		       "modified (M) between FROM and TO, or the present. rollback atomically returns the files "
-		       "of an unmounted store to a snapshot, and keeps all snapshots.",
-	};
 	struct snapshot_args args = {0};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &args);
+	args_parse(&command_snapshot, argc, argv, &args);
 	int code = target_open_for(args.where, args.action->access, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -293,3 +264,31 @@ int subcommand_snapshot(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+static const struct argp_option snapshot_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", 0},
+	{"discard", KEY_DISCARD, NULL, 0, "rollback: do not save the present state as a snapshot",
+	 0},
+	{0},
+};
+
+const struct command command_snapshot = {
+	.name = "snapshot",
+	.summary = "create, list, compare, roll back or delete snapshots",
+	.usage =
+		"create WHERE [NAME]\nlist WHERE\ndiff WHERE FROM [TO]\nrollback STORE NAME\ndelete WHERE NAME...",
+	.doc = "Manage read-only snapshots of all files. A mount shows them in "
+	       ".protofs/snap/.\v"
+	       "Actions:\n"
+	       "  create    take a snapshot; the default NAME is the current time\n"
+	       "  list      list the snapshots, and the space that only each one uses\n"
+	       "  diff      list paths that were added (+), removed (-) or modified (M)\n"
+	       "  rollback  revert the files of an unmounted store; all snapshots are kept\n"
+	       "  delete    delete snapshots",
+	.examples = {"snapshot create /srv/data before-upgrade",
+		     "snapshot diff /srv/data before-upgrade",
+		     "snapshot rollback /srv/store before-upgrade"},
+	.options = snapshot_options,
+	.parser = parse_snapshot,
+	.run = snapshot_main,
+};

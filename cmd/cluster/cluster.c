@@ -9,8 +9,8 @@
 
 #include "cluster/admin/control_client.h"
 #include "cluster/transport/address.h"
-#include "cmd/common/args.h"
 #include "cmd/cluster/action.h"
+#include "cmd/common/args.h"
 #include "process/log.h"
 
 /* ---- invite ----------------------------------------------------------------------------------- */
@@ -59,28 +59,15 @@ static void print_token(const char *token_text)
 		"STORE is a new directory, HOST the name of that machine. Then mount the store." RENEW_HINT);
 }
 
-static int cluster_invite(int argc, char **argv)
+static int invite_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_invite,
-		.args_doc = "WHERE",
-		.doc = "Print a single-use join token with which one machine can join the "
-		       "cluster of WHERE, and what to type there.\vThe first line is the "
-		       "token; with -q it is the only one. Keep it secret: it grants access "
-		       "to all data.",
-	};
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct invite_args subcommand = {.valid_ms = 3600 * 1000};
 	struct reterr err = {0};
 	struct identity identity;
 	uint32_t node;
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_cluster_invite, argc, argv, &subcommand);
 	const struct control_request request = {.type = CONTROL_INVITE,
 						.valid_s = (uint32_t)(subcommand.valid_ms / 1000)};
 	int r = cluster_member_of(subcommand.where, &identity, &err);
@@ -92,6 +79,25 @@ static int cluster_invite(int argc, char **argv)
 		print_token((const char *)answer.data);
 	return cluster_exit_code("invite a machine to the cluster of", subcommand.where, r, &err);
 }
+
+static const struct argp_option invite_options[] = {
+	{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)", 0},
+	{0},
+};
+
+const struct command command_cluster_invite = {
+	.name = "invite",
+	.summary = "print a join token for a new member",
+	.usage = "WHERE",
+	.doc = "Print a single-use join token for the cluster, and instructions for using "
+	       "it.\v"
+	       "The first line is the token; -q prints nothing else. Keep it secret: it grants "
+	       "access to all data.",
+	.examples = {"cluster invite /srv/data --for 10min"},
+	.options = invite_options,
+	.parser = parse_invite,
+	.run = invite_main,
+};
 
 /* ---- remove and promote ----------------------------------------------------------------------- */
 
@@ -137,19 +143,12 @@ static int ask_about(struct member_args *subcommand, enum control_type type, str
 	return r;
 }
 
-static int cluster_remove_member(int argc, char **argv)
+static int remove_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.parser = parse_member,
-		.args_doc = "WHERE MEMBER",
-		.doc = "Remove the member with the number MEMBER from the cluster of WHERE, "
-		       "permanently. `protofs cluster status` shows the numbers.\vIts store "
-		       "stays as it is, and can join no cluster again: delete it.",
-	};
 	struct member_args subcommand = {.required = 2};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_cluster_remove, argc, argv, &subcommand);
 	int r = ask_about(&subcommand, CONTROL_REMOVE, &err);
 	if (r == 0)
 		log_info("member %" PRIu32 " is removed", subcommand.node);
@@ -157,30 +156,24 @@ static int cluster_remove_member(int argc, char **argv)
 				 &err);
 }
 
-static int cluster_promote_member(int argc, char **argv)
+const struct command command_cluster_remove = {
+	.name = "remove",
+	.summary = "remove a member permanently",
+	.usage = "WHERE MEMBER",
+	.doc = "Permanently remove member number MEMBER from the cluster. `protofs cluster "
+	       "status` shows the numbers.\v"
+	       "The member's store cannot rejoin, and can be deleted.",
+	.examples = {"cluster remove /srv/data 3"},
+	.parser = parse_member,
+	.run = remove_main,
+};
+
+static int promote_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"force", OPTION_FORCE, NULL, 0,
-		 "The other of two voters is permanently lost: remove it and lead alone. What it "
-		 "has committed alone is lost",
-		 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_member,
-		.args_doc = "WHERE [MEMBER]",
-		.doc = "Make the member WHERE the leader of its cluster, or the one with the "
-		       "number MEMBER.\vThe current leader stops writing, replicates all "
-		       "data, including unsynced writes, and stays mounted as a follower. "
-		       "Files that are open there cannot be written any more, so first stop "
-		       "the programs that write. The command returns when the new leader "
-		       "accepts writes.",
-	};
 	struct member_args subcommand = {.required = 1};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_cluster_promote, argc, argv, &subcommand);
 	if (subcommand.force)
 		log_warning(
 			"--force gives up the other voter: commits that only it holds are lost");
@@ -197,69 +190,80 @@ static int cluster_promote_member(int argc, char **argv)
 				 &err);
 }
 
+static const struct argp_option promote_options[] = {
+	{"force", OPTION_FORCE, NULL, 0,
+	 "The other of two voters is permanently lost: remove it and lead alone. What it "
+	 "has committed alone is lost",
+	 0},
+	{0},
+};
+
+const struct command command_cluster_promote = {
+	.name = "promote",
+	.summary = "transfer leadership to a member",
+	.usage = "WHERE [MEMBER]",
+	.doc = "Transfer leadership to the member WHERE, or to member number MEMBER.\v"
+	       "The current leader replicates all data, including unsynced writes, and stays "
+	       "mounted as a follower. Its open files can no longer be written, so first stop "
+	       "the programs that write. The command returns when the new leader accepts "
+	       "writes.",
+	.examples = {"cluster promote /srv/data", "cluster promote /srv/data 2"},
+	.options = promote_options,
+	.parser = parse_member,
+	.run = promote_main,
+};
+
 /* ---- Dispatch -------------------------------------------------------------------------------- */
 
-static const struct {
-	const char *name;
-	subcommand_fn *run;
-} actions[] = {
-	{"start", cluster_start},
-	{"create", cluster_create},
-	{"invite", cluster_invite},
-	{"join", cluster_join},
-	{"wait", cluster_wait},
-	{"status", cluster_show_status},
-	{"promote", cluster_promote_member},
-	{"remove", cluster_remove_member},
-	{"move", cluster_move},
-	{"rotate", cluster_rotate},
-	{"renew", cluster_renew},
-	{"coordinator", cluster_coordinator},
+static const struct command *const actions[] = {
+	&command_cluster_start,
+	&command_cluster_create,
+	&command_cluster_invite,
+	&command_cluster_join,
+	&command_cluster_wait,
+	&command_cluster_status,
+	&command_cluster_promote,
+	&command_cluster_remove,
+	&command_cluster_move,
+	&command_cluster_rotate,
+	&command_cluster_renew,
+	&command_cluster_coordinator,
+	NULL,
 };
 
 /* Reached only for --help and usage errors. */
 static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 {
-	switch (key) {
-	case ARGP_KEY_ARG:
-		argp_error(
-			state,
-			"start, create, invite, join, wait, status, promote, remove, move, rotate, renew or coordinator, not '%s'",
-			arg);
-		return 0;
-	case ARGP_KEY_END:
-		argp_error(
-			state,
-			"start, create, invite, join, wait, status, promote, remove, move, rotate, renew or coordinator is missing");
-		return 0;
-	default:
+	(void)arg;
+	if (key != ARGP_KEY_ARGS && key != ARGP_KEY_NO_ARGS)
 		return ARGP_ERR_UNKNOWN;
-	}
+	(void)args_action(state, &command_cluster);
+	return 0;
 }
 
-int subcommand_cluster(int argc, char **argv)
+static int cluster_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.parser = parse_cluster,
-		.args_doc =
-			"start STORE MNT\ncreate STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
-			"WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nmove STORE\nrotate WHERE\nrenew STORE "
-			"TOKEN\ncoordinator WHERE [embedded|URLS]",
-		.doc = "Replicate a store across several machines. `protofs cluster ACTION "
-		       "--help` says more of each action.\vstart runs a member, and founds or joins its cluster as needed; create makes STORE the first "
-		       "member of a new cluster; invite prints a join token for another "
-		       "machine; wait returns when a member has caught up; status shows the "
-		       "members; promote makes one of them the leader; remove removes one; "
-		       "move changes addresses; rotate replaces the CA; renew gives one a new certificate; coordinator switches to etcd and back.",
-	};
+	const int action = command_take_action(&command_cluster, argv + 1, (size_t)argc - 1);
 	char name[64];
 
-	for (size_t i = 0; argc > 1 && i < ARRAY_SIZE(actions); i++)
-		if (strcmp(argv[1], actions[i].name) == 0) {
-			(void)snprintf(name, sizeof(name), "%s %s", argv[0], argv[1]);
-			argv[1] = name;
-			return actions[i].run(argc - 1, argv + 1);
-		}
-	args_parse(&argp, argc, argv, NULL);
-	return EXIT_CODE_USAGE;
+	if (action < 0) {
+		args_parse(&command_cluster, argc, argv, NULL);
+		return EXIT_CODE_USAGE;
+	}
+	(void)snprintf(name, sizeof(name), "%s %s", argv[0], argv[1]);
+	argv[1] = name;
+	return actions[action]->run(argc - 1, argv + 1);
 }
+
+const struct command command_cluster = {
+	.name = "cluster",
+	.summary = "replicate a store across several machines",
+	.doc = "Replicate a store across several machines.\v"
+	       "See `protofs cluster ACTION --help` for the options of an action.",
+	.examples = {("cluster start /srv/store /srv/data \\\n"
+		      "      --peers a,b,c --secret-file /etc/protofs/secret"),
+		     "cluster status /srv/data"},
+	.actions = actions,
+	.parser = parse_cluster,
+	.run = cluster_main,
+};

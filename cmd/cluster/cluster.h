@@ -1,4 +1,4 @@
-/* The actions of `protofs cluster` that have files of their own; private to cluster*.c. */
+/* The actions of `protofs cluster`, and the steps that they share. */
 #ifndef PROTOFS_CMD_CLUSTER_CLUSTER_H
 #define PROTOFS_CMD_CLUSTER_CLUSTER_H
 
@@ -11,15 +11,18 @@
 struct identity;
 struct membership;
 
-subcommand_fn cluster_coordinator;
-subcommand_fn cluster_create;
-subcommand_fn cluster_join;
-subcommand_fn cluster_move;
-subcommand_fn cluster_renew;
-subcommand_fn cluster_rotate;
-subcommand_fn cluster_show_status;
-subcommand_fn cluster_start;
-subcommand_fn cluster_wait;
+extern const struct command command_cluster_coordinator;
+extern const struct command command_cluster_create;
+extern const struct command command_cluster_invite;
+extern const struct command command_cluster_join;
+extern const struct command command_cluster_move;
+extern const struct command command_cluster_promote;
+extern const struct command command_cluster_remove;
+extern const struct command command_cluster_renew;
+extern const struct command command_cluster_rotate;
+extern const struct command command_cluster_start;
+extern const struct command command_cluster_status;
+extern const struct command command_cluster_wait;
 
 /* Makes the empty store of MEMBERSHIP in the new DIRECTORY. Fails as store_make(). */
 MUST_CHECK int cluster_make_store(const struct membership *membership, const char *directory,

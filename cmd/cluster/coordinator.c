@@ -5,10 +5,10 @@
 
 #include "cluster/admin/control_client.h"
 #include "cluster/consensus/state.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/etcd_args.h"
+#include "cmd/common/args.h"
 #include "process/log.h"
 
 struct coordinator_args {
@@ -66,23 +66,13 @@ static int ask(const struct coordinator_args *args, struct buf *answer, struct r
 			  "version of protofs is too old for this");
 }
 
-int cluster_coordinator(int argc, char **argv)
+static int coordinator_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {ETCD_CLIENT_OPTIONS, {0}};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse,
-		.args_doc = "WHERE [embedded|URLS]",
-		.doc = "Show what elects the leader of the cluster of WHERE, or change it while the "
-		       "cluster runs: to the members' own election, or to the etcd at URLS, which "
-		       "are separated by commas.\vThe leader stays, and writes go on. A change to "
-		       "etcd needs all members; a change to `embedded` needs a majority, and no etcd.",
-	};
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct coordinator_args args = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &args);
+	args_parse(&command_cluster_coordinator, argc, argv, &args);
 	int r = ask(&args, &answer, &err);
 	if (r == 0 && answer.size > 0)
 		(void)fwrite(answer.data, 1, answer.size, stdout);
@@ -92,3 +82,20 @@ int cluster_coordinator(int argc, char **argv)
 					       : "show the coordinator of",
 				 args.slots[0], r, &err);
 }
+
+static const struct argp_option coordinator_options[] = {ETCD_CLIENT_OPTIONS, {0}};
+
+const struct command command_cluster_coordinator = {
+	.name = "coordinator",
+	.summary = "show the coordinator, or switch to or from etcd",
+	.usage = "WHERE [embedded|URLS]",
+	.doc = "Show or change how a running cluster elects its leader: with the embedded "
+	       "election, or with etcd at the comma-separated URLS.\v"
+	       "Writes continue on the same leader. Switching to etcd needs all members. "
+	       "Switching to `embedded` needs a majority, and works while etcd is down.",
+	.examples = {"cluster coordinator /srv/data https://e1:2379,https://e2:2379",
+		     "cluster coordinator /srv/data embedded"},
+	.options = coordinator_options,
+	.parser = parse,
+	.run = coordinator_main,
+};

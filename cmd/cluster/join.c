@@ -13,12 +13,12 @@
 #include "cluster/admin/membership.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/transport/address.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/etcd_args.h"
-#include "cmd/common/layout_args.h"
 #include "cmd/cluster/own_ca.h"
+#include "cmd/common/args.h"
+#include "cmd/common/layout_args.h"
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
@@ -258,32 +258,13 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
-int cluster_create(int argc, char **argv)
+static int create_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		ADDRESS_OPTIONS,
-		LAYOUT_OPTION,
-		ETCD_OPTIONS,
-		{"leave", OPTION_LEAVE, NULL, 0,
-		 "STORE is a member of another cluster, whose other members are "
-		 "permanently lost: continue with its data",
-		 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_create,
-		.args_doc = "STORE",
-		.doc = "Make STORE the first member of a new cluster. A store that is there keeps its "
-		       "data, and must not be mounted; otherwise an empty one is made.\v"
-		       "If STORE is a member already, --listen changes its address, as `protofs "
-		       "cluster move` does.",
-	};
 	struct joining joining = {0};
 	struct reterr err = {0};
 	char *store = NULL;
 
-	args_parse(&argp, argc, argv, &joining);
+	args_parse(&command_cluster_create, argc, argv, &joining);
 	/* A mountpoint stands for its store, which then is in use. */
 	struct reterr why = {0};
 	int r = target_store(joining.slots[0], &store, &why);
@@ -313,6 +294,32 @@ int cluster_create(int argc, char **argv)
 	free(store);
 	return cluster_exit_code("make a cluster of", joining.slots[0], r, &err);
 }
+
+static const struct argp_option create_options[] = {
+	ADDRESS_OPTIONS,
+	LAYOUT_OPTION,
+	ETCD_OPTIONS,
+	{"leave", OPTION_LEAVE, NULL, 0,
+	 "STORE is a member of another cluster, whose other members are "
+	 "permanently lost: continue with its data",
+	 0},
+	{0},
+};
+
+const struct command command_cluster_create = {
+	.name = "create",
+	.summary = "make a store the first member of a new cluster",
+	.usage = "STORE",
+	.doc = "Make STORE the first member of a new cluster. An existing store keeps its "
+	       "data, and must be unmounted. A missing store is created.\v"
+	       "If STORE is already a member, --listen changes its address, like `protofs "
+	       "cluster move`.",
+	.examples = {"cluster create /srv/store --listen a.example.com:7420"},
+	.options = create_options,
+	.common = "listen address layout",
+	.parser = parse_create,
+	.run = create_main,
+};
 
 /* ---- join ------------------------------------------------------------------------------------- */
 
@@ -445,30 +452,12 @@ static void warn_of_etcd(const struct joining *joining)
 		log_warning("%s. This member cannot take over until it reaches etcd", err.text);
 }
 
-int cluster_join(int argc, char **argv)
+static int join_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		ADDRESS_OPTIONS,
-		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
-		 0},
-		OWN_CA_OPTIONS,
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_join,
-		.args_doc = "STORE TOKEN",
-		.doc = "Make an empty store STORE and add it to a cluster. TOKEN is the join "
-		       "token that `protofs cluster invite` has printed; '-' reads it from "
-		       "standard input, so that the shell does not remember it.\vOnce "
-		       "mounted, it catches up as a learner and then becomes a voter. With "
-		       "--mount, a terminal shows a progress bar, and the member keeps "
-		       "catching up if you interrupt the command.",
-	};
 	struct joining joining = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &joining);
+	args_parse(&command_cluster_join, argc, argv, &joining);
 	int r = join(&joining, &err);
 	ca_done(&joining.own_ca.ca);
 	if (r == 0) {
@@ -491,3 +480,25 @@ int cluster_join(int argc, char **argv)
 		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
 	return cluster_exit_code("finish the join of", joining.slots[0], r, &err);
 }
+
+static const struct argp_option join_options[] = {
+	ADDRESS_OPTIONS,
+	{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up", 0},
+	OWN_CA_OPTIONS,
+	{0},
+};
+
+const struct command command_cluster_join = {
+	.name = "join",
+	.summary = "create a member with a join token",
+	.usage = "STORE TOKEN",
+	.doc = "Create an empty STORE, and add it to a cluster. TOKEN comes from `protofs "
+	       "cluster invite`; '-' reads it from standard input, which keeps it out of the "
+	       "shell history.\v"
+	       "Once mounted, the member catches up as a learner and then becomes a voter. "
+	       "With --mount, it keeps catching up if you interrupt the command.",
+	.examples = {"cluster join /srv/store - --listen b:7420 --mount /srv/data"},
+	.options = join_options,
+	.parser = parse_join,
+	.run = join_main,
+};

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "cluster/admin/membership.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
+#include "cmd/common/args.h"
 #include "store/store.h"
 
 struct move_args {
@@ -65,28 +65,14 @@ static int move_member(const struct move_args *move, struct identity *identity, 
 	return r < 0 ? r : membership_set_members(identity, move->others, move->count, err);
 }
 
-int cluster_move(int argc, char **argv)
+static int move_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", 0},
-		{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_move,
-		.args_doc = "STORE [MEMBER=HOST:PORT...]",
-		.doc = "Change the address of the member STORE, which must not be mounted. It keeps "
-		       "its data, and tells the others once it is mounted.\vIf other members have "
-		       "moved at the same time, also list their numbers and new addresses. The "
-		       "same list can be given on every machine.",
-	};
 	struct move_args move = {0};
 	struct reterr err = {0};
 	struct identity identity;
 	struct store store;
 
-	args_parse(&argp, argc, argv, &move);
+	args_parse(&command_cluster_move, argc, argv, &move);
 	int r = cluster_lock_member(move.store, &identity, &store, &err);
 	if (r == 0) {
 		r = move_member(&move, &identity, &err);
@@ -97,3 +83,24 @@ int cluster_move(int argc, char **argv)
 			     move.store, identity.node, identity.listen);
 	return cluster_exit_code("move", move.store, r, &err);
 }
+
+static const struct argp_option move_options[] = {
+	{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", 0},
+	{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs", 0},
+	{0},
+};
+
+const struct command command_cluster_move = {
+	.name = "move",
+	.summary = "change the addresses of members",
+	.usage = "STORE [MEMBER=HOST:PORT...]",
+	.doc = "Change the address of the member STORE, which must not be mounted. It keeps "
+	       "its data, and tells the others once it is mounted.\vIf other members have "
+	       "moved at the same time, also list their numbers and new addresses. The "
+	       "same list can be given on every machine.",
+	.examples = {"cluster move /srv/store --listen d:7420",
+		     "cluster move /srv/store --listen d:7420 2=e:7420 3=f:7420"},
+	.options = move_options,
+	.parser = parse_move,
+	.run = move_main,
+};

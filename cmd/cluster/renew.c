@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "cluster/admin/membership.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
-#include "cmd/cluster/survey.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/own_ca.h"
+#include "cmd/cluster/survey.h"
+#include "cmd/common/args.h"
 #include "store/store.h"
 
 enum { OPTION_NEW_CA = 256 };
@@ -131,32 +131,38 @@ static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 	return r;
 }
 
-int cluster_renew(int argc, char **argv)
+static int renew_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"new-authority", OPTION_NEW_CA, NULL, 0,
-		 "Create a new CA, instead of asking another member. Give this to one "
-		 "member only",
-		 0},
-		OWN_CA_OPTIONS,
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_renew,
-		.args_doc = "STORE --new-authority\nSTORE TOKEN",
-		.doc = "Give the member STORE, which must not be mounted, a new key and "
-		       "certificate. It keeps its data.\v`protofs cluster rotate` replaces the CA of a running "
-		       "cluster. To do that without trusting the old CA for a moment, renew one member with --new-authority, and mount it. Then "
-		       "renew each of the others with a TOKEN that `protofs cluster invite` "
-		       "has printed there; '-' reads it from standard input. Of three "
-		       "members, renew the leader second, and of five third: the cluster "
-		       "then lacks a majority only for that moment.",
-	};
 	struct renewal renewal = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &renewal);
+	args_parse(&command_cluster_renew, argc, argv, &renewal);
 	int r = lock_and_renew(&renewal, &err);
 	return cluster_exit_code("renew the certificate of", renewal.slots[0], r, &err);
 }
+
+static const struct argp_option renew_options[] = {
+	{"new-authority", OPTION_NEW_CA, NULL, 0,
+	 "Create a new CA, instead of asking another member. Give this to one "
+	 "member only",
+	 0},
+	OWN_CA_OPTIONS,
+	{0},
+};
+
+const struct command command_cluster_renew = {
+	.name = "renew",
+	.summary = "give an unmounted member a new certificate",
+	.usage = "STORE --new-authority\nSTORE TOKEN",
+	.doc = "Give the unmounted member STORE a new key and certificate. It keeps its "
+	       "data.\v"
+	       "To replace a compromised CA without using it again, renew one member with "
+	       "--new-authority, and mount it. Then renew each other member with a TOKEN from "
+	       "`protofs cluster invite` on the first; '-' reads it from standard input. For "
+	       "the shortest outage, renew the leader second of three members, or third of "
+	       "five. For a routine change, use `protofs cluster rotate`.",
+	.examples = {"cluster renew /srv/store -", "cluster renew /srv/store --new-authority"},
+	.options = renew_options,
+	.parser = parse_renew,
+	.run = renew_main,
+};

@@ -4,10 +4,10 @@
 
 #include "cluster/admin/membership.h"
 #include "cluster/admin/rotation.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/own_ca.h"
+#include "cmd/common/args.h"
 #include "process/log.h"
 
 struct rotate_args {
@@ -47,32 +47,40 @@ static int rotate_ca(struct rotate_args *rotate, struct identity *identity, stru
 	return rotation_run(identity, own, err);
 }
 
-int cluster_rotate(int argc, char **argv)
+static int rotate_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		OWN_CA_OPTIONS,
-		{"generate", 'g', NULL, 0, "Go back from your own CA to a generated one", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_rotate,
-		.args_doc = "WHERE",
-		.doc = "Replace the CA of the running cluster of WHERE, and the keys of all members. "
-		       "Old certificates and join tokens become worthless.\vAll members must be "
-		       "mounted and reachable. If the command is interrupted, the cluster keeps "
-		       "running: repeat it. The key of a generated CA is stored on every member, "
-		       "and that of your own on none; `join` and `renew` then need it too.",
-	};
 	char ca[MEMBERSHIP_CA_SIZE] = "";
 	struct rotate_args rotate = {0};
 	struct reterr err = {0};
 	struct identity identity;
 
-	args_parse(&argp, argc, argv, &rotate);
+	args_parse(&command_cluster_rotate, argc, argv, &rotate);
 	int r = rotate_ca(&rotate, &identity, &err);
 	ca_done(&rotate.own_ca.ca);
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING) && membership_ca(&identity, ca))
 		(void)printf("all members have new keys, and trust only the CA %s\n", ca);
 	return cluster_exit_code("rotate the CA of the cluster of", rotate.where, r, &err);
 }
+
+static const struct argp_option rotate_options[] = {
+	OWN_CA_OPTIONS,
+	{"generate", 'g', NULL, 0, "Go back from your own CA to a generated one", 0},
+	{0},
+};
+
+const struct command command_cluster_rotate = {
+	.name = "rotate",
+	.summary = "replace the CA and all keys of a running cluster",
+	.usage = "WHERE",
+	.doc = "Replace the CA of a running cluster, and the keys of all members. This revokes "
+	       "old certificates and join tokens.\v"
+	       "All members must be mounted and reachable. If the command is interrupted, the "
+	       "cluster keeps running: run it again. Every member stores the key of a "
+	       "generated CA. The key of your own CA is not stored, so `join` and `renew` then "
+	       "need --ca-cert and --ca-key too.",
+	.examples = {"cluster rotate /srv/data",
+		     "cluster rotate /srv/data --ca-cert ca.pem --ca-key ca.key"},
+	.options = rotate_options,
+	.parser = parse_rotate,
+	.run = rotate_main,
+};

@@ -102,17 +102,8 @@ static int resolve(const char *path, char **ret)
 	return r < 0 ? -ENOMEM : 0;
 }
 
-int subcommand_run(int argc, char **argv)
+static int run_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = run_options,
-		.parser = parse_run,
-		.args_doc = "MNT -- COMMAND [ARGUMENT...]",
-		.doc = "Run COMMAND whenever the member that is mounted at MNT leads its cluster.\v"
-		       "Start this on every member. COMMAND is stopped before a leadership transfer or "
-		       "the daemon's exit, killed after a failover, and restarted if it fails. Until all "
-		       "its processes have ended, this member accepts no change as a leader again.",
-	};
 	struct supervisor_options options = {
 		.name = "", .stop_signal = SIGTERM, .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS};
 	char *mountpoint;
@@ -121,7 +112,7 @@ int subcommand_run(int argc, char **argv)
 	while (own < argc && strcmp(argv[own], "--") != 0)
 		own++;
 	options.argv = own < argc ? argv + own + 1 : NULL;
-	args_parse(&argp, own, argv, &options);
+	args_parse(&command_run, own, argv, &options);
 	int r = resolve(options.mountpoint, &mountpoint);
 	if (r < 0) {
 		log_error("cannot use '%s': %s", options.mountpoint, strerror(-r));
@@ -132,3 +123,18 @@ int subcommand_run(int argc, char **argv)
 	free(mountpoint);
 	return code;
 }
+
+const struct command command_run = {
+	.name = "run",
+	.summary = "run a command on the leader",
+	.usage = "MNT -- COMMAND [ARGUMENT...]",
+	.doc = "Run COMMAND whenever the member mounted at MNT is the leader.\v"
+	       "Start this on every member. COMMAND is stopped before a leadership transfer or "
+	       "the daemon's exit, killed after a failover, and restarted if it fails. A "
+	       "re-elected member accepts no writes until the previous COMMAND and its "
+	       "children have exited.",
+	.examples = {"run /srv/data --stop-signal INT -- postgres -D /srv/data/pg"},
+	.options = run_options,
+	.parser = parse_run,
+	.run = run_main,
+};

@@ -498,45 +498,14 @@ static int prepare(struct start *start, struct reterr *err)
 	return 0;
 }
 
-int cluster_start(int argc, char **argv)
+static int start_main(int argc, char **argv)
 {
-	static const struct argp_option own[] = {
-		{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
-		 "The addresses of all members, including this one", 0},
-		ETCD_OPTIONS,
-		{"members", OPTION_MEMBERS, "N", 0,
-		 "Without --peers: how many must register in etcd to found a cluster (default 3)",
-		 0},
-		{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
-		 "At least 32 random characters, the same on all members", 0},
-		{"address", 'a', "HOST:PORT", 0,
-		 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
-		 0},
-		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
-		{"recover", OPTION_RECOVER, "ID", 0,
-		 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards",
-		 0},
-		LAYOUT_OPTION,
-		KEY_OPTIONS,
-		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
-	};
-	static struct args_flags flags;
-	const struct argp argp = {
-		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
-		.parser = parse_start,
-		.args_doc = "STORE MNT",
-		.doc = "Run a member of a cluster in the foreground, mounted at MNT. The command is "
-		       "the same on every member and at every start.\vIf STORE is missing or "
-		       "empty, it joins the cluster of its peers, and replaces the member that had "
-		       "its address. A cluster is founded only if all peers answer that they have "
-		       "no store. Keep the secret file private: it grants access to all data.",
-	};
 	struct start start = {.mount.foreground = true};
 	struct reterr err = {0};
 
 	exit_on_signals();
 	options_init(&start.mount.options);
-	args_parse(&argp, argc, argv, &start);
+	args_parse(&command_cluster_start, argc, argv, &start);
 	start.mount.secret = &start.secret;
 	start.mount.registry = start.members ? &start.etcd : NULL;
 	start.mount.expected =
@@ -553,3 +522,45 @@ int cluster_start(int argc, char **argv)
 	mount_done(&start.mount);
 	return code;
 }
+
+static const struct argp_option start_options[] = {
+	{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
+	 "The addresses of all members, including this one", 0},
+	ETCD_OPTIONS,
+	{"members", OPTION_MEMBERS, "N", 0,
+	 "Without --peers: how many must register in etcd to found a cluster (default 3)", 0},
+	{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
+	 "At least 32 random characters, the same on all members", 0},
+	{"address", 'a', "HOST:PORT", 0,
+	 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
+	 0},
+	{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
+	{"recover", OPTION_RECOVER, "ID", 0,
+	 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards", 0},
+	LAYOUT_OPTION,
+	KEY_OPTIONS,
+	{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
+	{0},
+};
+
+const struct command command_cluster_start = {
+	.name = "start",
+	.summary = "run a member; create or join its cluster as needed",
+	.usage = "STORE MNT",
+	.doc = "Run a cluster member in the foreground, mounted at MNT. The command is the "
+	       "same on every member and at every start.\v"
+	       "If STORE is missing or empty, it joins its peers' cluster, and replaces the "
+	       "member that had its address. A new cluster is created only if all peers report "
+	       "that they have no store. Keep the secret file private: it grants access to "
+	       "all data.",
+	.examples = {("cluster start /srv/store /srv/data \\\n"
+		      "      --peers a,b,c --secret-file /etc/protofs/secret"),
+		     ("cluster start /srv/store /srv/data \\\n"
+		      "      --etcd https://etcd:2379 --secret-file /etc/protofs/secret")},
+	.options = start_options,
+	.rows = ROWS_ALL,
+	.common = "peers secret-file address listen cloud allow-other",
+	.hidden = "ro read-only key-path size",
+	.parser = parse_start,
+	.run = start_main,
+};

@@ -9,10 +9,10 @@
 #include "cluster/admin/membership.h"
 #include "cluster/consensus/state.h"
 #include "cluster/coordinator/etcd_client.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/survey.h"
+#include "cmd/common/args.h"
 #include "codec/text.h"
 #include "process/log.h"
 
@@ -28,7 +28,7 @@ struct status_args {
 	struct cluster_version versions[MEMBERS_MAX];
 };
 
-static const struct argp_option options[] = {
+static const struct argp_option status_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
 	{0},
 };
@@ -301,20 +301,13 @@ static void advise(const struct status_args *subcommand)
 		advise_too_few(subcommand, voters);
 }
 
-int cluster_show_status(int argc, char **argv)
+static int status_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_status,
-		.args_doc = "WHERE",
-		.doc = "Show the members of the cluster of WHERE: the leader, each member's "
-		       "replication lag and version, and what to do if something is wrong.",
-	};
 	struct status_args subcommand = {0};
 	struct member_state state;
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_cluster_status, argc, argv, &subcommand);
 	int r = cluster_member_of(subcommand.where, &subcommand.identity, &err);
 	if (r == 0)
 		r = survey_make(&subcommand.identity, &subcommand.survey, &err);
@@ -332,3 +325,15 @@ int cluster_show_status(int argc, char **argv)
 	}
 	return cluster_exit_code("show the cluster of", subcommand.where, r, &err);
 }
+
+const struct command command_cluster_status = {
+	.name = "status",
+	.summary = "show the leader and each member's lag",
+	.usage = "WHERE",
+	.doc = "Show the cluster's leader, each member's replication lag and version, and how "
+	       "to fix any problems.",
+	.examples = {"cluster status /srv/data"},
+	.options = status_options,
+	.parser = parse_status,
+	.run = status_main,
+};

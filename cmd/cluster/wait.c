@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "cmd/common/args.h"
-#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/action.h"
+#include "cmd/cluster/cluster.h"
 #include "cmd/cluster/survey.h"
+#include "cmd/common/args.h"
 #include "process/io.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -168,27 +168,32 @@ static error_t parse_wait(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, &subcommand->where, 1);
 }
 
-int cluster_wait(int argc, char **argv)
+static int wait_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_wait,
-		.args_doc = "WHERE",
-		.doc = "Wait until the member WHERE has caught up and is "
-		       "a voter.\vIf WHERE is missing or empty, it first waits for a mount there, "
-		       "without --timeout for 30 s. A terminal shows a progress bar. The member keeps catching "
-		       "up if you interrupt this command.",
-	};
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &subcommand);
+	args_parse(&command_cluster_wait, argc, argv, &subcommand);
 	int r = await_mount(subcommand.where, &subcommand.timeout_ms, &err);
 	if (r == 0)
 		r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);
 	return cluster_exit_code("wait for", subcommand.where, r, &err);
 }
+
+static const struct argp_option wait_options[] = {
+	{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1", 0},
+	{0},
+};
+
+const struct command command_cluster_wait = {
+	.name = "wait",
+	.summary = "wait until a member has caught up",
+	.usage = "WHERE",
+	.doc = "Wait until the member WHERE has caught up and is a voter.\v"
+	       "If WHERE is missing or empty, first wait for it to be mounted (30 s without "
+	       "--timeout). The member keeps catching up if you interrupt the command.",
+	.examples = {"cluster wait /srv/data --timeout 10min"},
+	.options = wait_options,
+	.parser = parse_wait,
+	.run = wait_main,
+};

@@ -1,13 +1,15 @@
 /* Wraps argp with the options and checks that all subcommands share. */
 #include "cmd/common/args.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/invariant.h"
+#include "cmd/common/flags.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "store/config/option_table.h"
+
+enum { HELP_TEXT_SIZE = 4096 };
 
 static error_t parse_common(int key, char *arg, struct argp_state *state)
 {
@@ -27,26 +29,74 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static const struct argp_option common_options[] = {
-	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
-	{"verbose", 'v', NULL, 0, "Log each step", -1},
-	{"quiet", 'q', NULL, 0, "Only errors, no progress", -1},
-	{0},
-};
-
-static const struct argp common = {.options = common_options, .parser = parse_common};
-
-void args_parse(const struct argp *argp, int argc, char **argv, void *input)
+static void print_usage_of_actions(const struct command *command, FILE *out)
 {
-	const struct argp_child children[] = {{&common, 0, NULL, -1}, {0}};
-	struct argp whole = *argp;
+	const char *separator = "";
 
-	whole.children = children;
-	argp_err_exit_status = EXIT_CODE_USAGE;
-	if (argp_parse(&whole, argc, argv, 0, NULL, input) != 0) {
-		log_error("cannot parse the arguments: out of memory");
-		exit(EXIT_CODE_FAILED);
+	for (const struct command *const *action = command->actions; *action; action++) {
+		for (const char *line = (*action)->usage; *line; separator = "\n") {
+			const int length = (int)strcspn(line, "\n");
+			(void)fprintf(out, "%s%s %.*s", separator, (*action)->name, length, line);
+			line += length + (line[length] == '\n');
+		}
 	}
+}
+
+static void print_doc(const struct command *command, FILE *out)
+{
+	(void)fprintf(out, "%s%s", command->doc, strchr(command->doc, '\v') ? "\n\n" : "\v");
+	if (command->actions) {
+		(void)fputs("Actions:\n", out);
+		for (const struct command *const *action = command->actions; *action; action++)
+			(void)fprintf(out, "  %-13s%s\n", (*action)->name, (*action)->summary);
+		(void)fputc('\n', out);
+	}
+	if (command->actions || (command->usage && strstr(command->usage, "WHERE")))
+		(void)fputs(
+			"WHERE is a store's directory, its mountpoint, or the URL it was mounted by.\n\n",
+			out);
+	(void)fputs("Examples:", out);
+	for (size_t i = 0; i < COMMAND_EXAMPLES_MAX && command->examples[i]; i++)
+		(void)fprintf(out, "\n  $ protofs %s", command->examples[i]);
+}
+
+NORETURN static void exit_without_memory(void)
+{
+	log_error("cannot parse the arguments: out of memory");
+	exit(EXIT_CODE_FAILED);
+}
+
+static const char *render(void (*print)(const struct command *, FILE *),
+			  const struct command *command, char text[static HELP_TEXT_SIZE])
+{
+	FILE *out = fmemopen(text, HELP_TEXT_SIZE, "w");
+
+	if (!out)
+		exit_without_memory();
+	print(command, out);
+	(void)fclose(out);
+	return text;
+}
+
+void args_parse(const struct command *command, int argc, char **argv, void *input)
+{
+	static const struct argp general = {.options = flags_general, .parser = parse_common};
+	static const struct argp_child children[] = {{.argp = &general}, {0}};
+	char usage[HELP_TEXT_SIZE] = "", doc[HELP_TEXT_SIZE] = "";
+	struct flags flags;
+
+	flags_of(command, &flags);
+	const struct argp argp = {
+		.options = flags.count ? flags.options : NULL,
+		.parser = command->parser,
+		.args_doc = command->actions ? render(print_usage_of_actions, command, usage)
+					     : command->usage,
+		.doc = render(print_doc, command, doc),
+		.children = children,
+	};
+	argp_err_exit_status = EXIT_CODE_USAGE;
+	if (argp_parse(&argp, argc, argv, 0, NULL, input) != 0)
+		exit_without_memory();
 }
 
 error_t args_positional(struct argp_state *state, int key, char *arg, const char **slots,
@@ -80,39 +130,46 @@ uint64_t args_value(struct argp_state *state, const char *name, enum value_unit 
 	return value;
 }
 
-const struct argp_option *args_flags(struct args_flags *flags, const struct argp_option *own,
-				     size_t count, const struct option_row *first, const char *but)
+static void print_actions(const struct command *command, FILE *out)
 {
-	size_t n = 0;
+	struct form form;
 
-	invariant(count <= ARGS_OWN_MAX);
-	for (; n < count; n++)
-		flags->argp[n] = own[n];
-	for (size_t i = 0; first[i].name; i++) {
-		const struct option_row *option = &first[i];
-		invariant(i < ARGS_FLAGS_MAX);
-		if (strcmp(option->name, but) == 0)
-			continue;
-		char *dashed = flags->names[i];
-		(void)strncpy(dashed, option->name, ARGS_FLAG_SIZE - 1);
-		for (char *c = dashed; *c; c++)
-			if (*c == '_')
-				*c = '-';
-		int key = ARGS_FLAG_FIRST + (int)i;
-		flags->argp[n++] =
-			(struct argp_option){dashed, key, option->argument, 0, option->help, 1};
-		if (strcmp(dashed, option->name) != 0)
-			flags->argp[n++] = (struct argp_option){
-				option->name, 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 1};
-	}
-	flags->argp[n] = (struct argp_option){0};
-	return flags->argp;
+	for (size_t i = 0; command_form(command, i, &form); i++)
+		if (form.action)
+			(void)fprintf(out, "%s%s", i ? ", " : "", form.action);
 }
 
-const struct option_row *args_flag_of(const struct option_row *first, int key)
+static void refuse_action(struct argp_state *state, const struct command *command, char **words,
+			  size_t count)
 {
-	for (int i = ARGS_FLAG_FIRST; first->name && i <= key; i++, first++)
-		if (i == key)
-			return first;
-	return NULL;
+	char text[HELP_TEXT_SIZE] = "";
+	const char *actions = render(print_actions, command, text);
+
+	if (count == 0)
+		argp_error(state, "the action is missing: use one of %s", actions);
+	else if (count == 1)
+		argp_error(state, "'%s' is not an action: use one of %s", words[0], actions);
+	else
+		argp_error(state, "neither '%s' nor '%s' is an action: use one of %s", words[0],
+			   words[1], actions);
+}
+
+struct args_action args_action(struct argp_state *state, const struct command *command)
+{
+	char **words = state->argv + state->next;
+	const size_t count = (size_t)(state->argc - state->next);
+	const int index = command_take_action(command, words, count);
+	struct form form;
+
+	if (index < 0 || !command_form(command, (size_t)index, &form))
+		refuse_action(state, command, words, count);
+	else if (command->actions) /* the action was not found until argp skipped the options */
+		argp_error(state, "options must follow the action");
+	else if (count - 1 < form.required)
+		argp_error(state, "an argument is missing: %s", form.arguments[count - 1]);
+	else if (count - 1 > form.count && !form.repeats)
+		argp_error(state, "too many arguments: '%s'", words[form.count + 1]);
+	else
+		return (struct args_action){(size_t)index, words[1], words + 2, count - 2};
+	exit(EXIT_CODE_USAGE); /* not reached: argp_error() exits */
 }

@@ -9,13 +9,14 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "cmd/common/command.h"
 #include "store/config/value.h"
 
 /*
- * Parses ARGV into INPUT. Does not return after --help or a usage error. ARGP's parser receives
+ * Parses ARGV into INPUT. Does not return after --help or a usage error. COMMAND's parser receives
  * positional arguments as ARGP_KEY_ARG, and never sees the common options.
  */
-void args_parse(const struct argp *argp, int argc, char **argv, void *input);
+void args_parse(const struct command *command, int argc, char **argv, void *input);
 
 /* For a parser's default case: stores exactly COUNT positional arguments in SLOTS. */
 error_t args_positional(struct argp_state *state, int key, char *arg, const char **slots,
@@ -25,27 +26,17 @@ error_t args_positional(struct argp_state *state, int key, char *arg, const char
 uint64_t args_value(struct argp_state *state, const char *name, enum value_unit unit,
 		    const char *text, uint64_t min, uint64_t max);
 
-struct option_row;
-
-enum {
-	ARGS_FLAG_FIRST = 512, /* argp key of the first generated flag */
-	ARGS_FLAGS_MAX = 64,
-	ARGS_FLAG_SIZE = 32,
-	ARGS_OWN_MAX = 24,
-};
-
-struct args_flags {
-	char names[ARGS_FLAGS_MAX][ARGS_FLAG_SIZE];
-	struct argp_option argp[2 * ARGS_FLAGS_MAX + ARGS_OWN_MAX + 1];
+struct args_action {
+	size_t index; /* of its line in the usage */
+	const char *where;
+	char **arguments; /* after WHERE */
+	size_t count;
 };
 
 /*
- * Builds an argp table in FLAGS: the COUNT options OWN, then the rows from FIRST on, except BUT.
- * Each row is spelled with '-', and has a hidden alias with '_'.
+ * For ARGP_KEY_ARGS and ARGP_KEY_NO_ARGS of a command with actions. Accepts the action before or after
+ * WHERE. Arguments that fit no line of the usage are a usage error.
  */
-const struct argp_option *args_flags(struct args_flags *flags, const struct argp_option *own,
-				     size_t count, const struct option_row *first, const char *but);
-/* Returns the row for the argp key KEY, or NULL. */
-const struct option_row *args_flag_of(const struct option_row *first, int key);
+struct args_action args_action(struct argp_state *state, const struct command *command);
 
 #endif

@@ -10,7 +10,7 @@ enum { LAYOUT_KEY = 'L' };
 
 #define LAYOUT_OPTION                                                                                    \
 	{                                                                                                \
-		"layout", LAYOUT_KEY, "LAYOUT", 0,                                                       \
+		"layout", LAYOUT_KEY, "standard|files", 0,                                               \
 			"standard: the top directory reserves space, wal, atoms, roots, snap and .ctl. " \
 			"files: these are only in .protofs/",                                            \
 			0                                                                                \

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/common/args.h"
+#include "cmd/common/flags.h"
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
@@ -19,7 +19,7 @@ static void warn_of_minutes(const struct settings *settings, enum property_id id
 error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings)
 {
-	const struct option_row *option = args_flag_of(option_table_cloud(), key);
+	const struct option_row *option = flags_row(key);
 	struct reterr err = {0};
 
 	if (!option)

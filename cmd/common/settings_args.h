@@ -7,7 +7,7 @@
 #include "store/config/settings.h"
 
 /*
- * Parses a flag that args_flags() generated from option_table_cloud(); ARGP_ERR_UNKNOWN for another
+ * Parses a flag that flags_of() generated from option_table_cloud(); ARGP_ERR_UNKNOWN for another
  * KEY. An invalid value is a usage error.
  */
 error_t settings_flag(struct argp_state *state, int key, const char *value,

@@ -264,22 +264,13 @@ static int run(struct bench *bench, struct reterr *err)
 	return r;
 }
 
-int subcommand_bench(int argc, char **argv)
+static int bench_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = bench_options,
-		.parser = parse_bench,
-		.args_doc = "[DIR]",
-		.doc = "Measure durable 4 KiB writes in the directory DIR (default: the current one): what "
-		       "the disk can do at most, what append and fdatasync of a file take, and what a "
-		       "commit of protofs takes.\v"
-		       "It works in a directory of its own below DIR, which it removes.",
-	};
 	struct bench bench = {
 		.dir = ".", .duration_ms = DURATION_DEFAULT_MS, .raw_fd = -1, .file_fd = -1};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &bench);
+	args_parse(&command_bench, argc, argv, &bench);
 	bench.data = io_alloc(WRITE_SIZE);
 	int length = snprintf(bench.work, sizeof(bench.work), "%s/protofs-bench.XXXXXX", bench.dir);
 	int r = !bench.data ? -ENOMEM : length >= PATH_MAX ? -ENAMETOOLONG : 0;
@@ -299,3 +290,16 @@ int subcommand_bench(int argc, char **argv)
 	free(bench.data);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_bench = {
+	.name = "bench",
+	.summary = "compare commit latency with the disk's limit",
+	.usage = "[DIR]",
+	.doc = "Measure the latency of durable 4 KiB writes in DIR (default: the current "
+	       "directory): the disk's limit, append with fdatasync, and a protofs commit.\v"
+	       "The benchmark runs in a temporary directory in DIR.",
+	.examples = {"bench /srv --time 10s"},
+	.options = bench_options,
+	.parser = parse_bench,
+	.run = bench_main,
+};

@@ -368,19 +368,12 @@ static int check_store(struct fsck *fsck)
 	return code;
 }
 
-int subcommand_fsck(int argc, char **argv)
+static int fsck_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = fsck_options,
-		.parser = parse_fsck,
-		.args_doc = "STORE",
-		.doc = "Check the store in the directory STORE: its superblock, catalogue, root log and segments, and the namespace of its files and snapshots.\v"
-		       "Exit code 0: it is clean, or everything was repaired; 1: problems are left.",
-	};
 	struct fsck fsck = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &fsck);
+	args_parse(&command_fsck, argc, argv, &fsck);
 	if (store_is_memory(fsck.options.store)) {
 		log_error("cannot check 'mem:': such a store lives in its mount alone");
 		return EXIT_CODE_USAGE;
@@ -398,3 +391,17 @@ int subcommand_fsck(int argc, char **argv)
 	free(store);
 	return code;
 }
+
+const struct command command_fsck = {
+	.name = "fsck",
+	.summary = "check and repair an unmounted store",
+	.usage = "STORE",
+	.doc = "Check an unmounted store: its superblock, catalogue, root log, segments, files "
+	       "and snapshots.\v"
+	       "The exit code is 0 if the store is clean or fully repaired, and 1 if problems "
+	       "remain.",
+	.examples = {"fsck /srv/store --deep", "fsck /srv/store --repair --from /backup/data"},
+	.options = fsck_options,
+	.parser = parse_fsck,
+	.run = fsck_main,
+};

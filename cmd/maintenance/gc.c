@@ -79,23 +79,14 @@ static void print_text(const struct collect_options *options, const struct colle
 			     text_size(result->deferred_bytes, a), result->deferred_segments);
 }
 
-int subcommand_gc(int argc, char **argv)
+static int gc_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = gc_options,
-		.parser = parse_gc,
-		.args_doc = "WHERE",
-		.doc = "Free the space of deleted and overwritten files now.\v"
-		       "--atoms follows {transaction_id, offset} in JSON and MessagePack atoms, from every "
-		       "root that `protofs prune` has kept. Do not use it if pointers are also stored in "
-		       "raw atoms, in files or in other systems: their atoms would be lost.",
-	};
 	struct gc_args gc = {0};
 	struct collect_result result = {0};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &gc);
+	args_parse(&command_gc, argc, argv, &gc);
 	int code = target_open_for(gc.target, gc.options.dry_run ? TARGET_READ : TARGET_WRITE,
 				   &target);
 	if (code != EXIT_CODE_DONE)
@@ -110,3 +101,17 @@ int subcommand_gc(int argc, char **argv)
 	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+const struct command command_gc = {
+	.name = "gc",
+	.summary = "free the space of deleted data",
+	.usage = "WHERE",
+	.doc = "Free the space of deleted and overwritten files now.\v"
+	       "--atoms follows {transaction_id, offset} in JSON and MessagePack atoms, from every "
+	       "root that `protofs prune` has kept. Do not use it if pointers are also stored in "
+	       "raw atoms, in files or in other systems: their atoms would be lost.",
+	.examples = {"gc /srv/data", "gc /srv/data --atoms --dry-run"},
+	.options = gc_options,
+	.parser = parse_gc,
+	.run = gc_main,
+};

@@ -22,7 +22,7 @@
 #include "store/store.h"
 
 struct key_command {
-	const char *slots[2]; /* ACTION WHERE */
+	const char *where;
 	const struct key_action *action;
 	struct key_args args;
 	bool json;
@@ -178,7 +178,7 @@ static int run_import(struct key_command *command, struct reterr *err)
 		r = bucket_format_save_key(command->store, command->settings.key_path, &format,
 					   err);
 	if (r == 0)
-		log_info("'%s' has its key again", command->slots[1]);
+		log_info("'%s' has its key again", command->where);
 	return r;
 }
 
@@ -261,6 +261,7 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 	return r;
 }
 
+/* In the order of the usage. */
 static const struct key_action actions[] = {
 	{"status", "confirm the key", run_status, false},
 	{"passwd", "change the passphrase", run_passwd, true},
@@ -268,36 +269,29 @@ static const struct key_action actions[] = {
 	{"import", "import the key", run_import, true},
 };
 
-static const struct key_action *find_action(struct argp_state *state, const char *name)
-{
-	for (size_t i = 0; i < ARRAY_SIZE(actions); i++)
-		if (strcmp(name, actions[i].name) == 0)
-			return &actions[i];
-	argp_error(state, "status, passwd, export or import, not '%s'", name);
-	return &actions[0];
-}
-
 static error_t parse_key(int key, char *arg, struct argp_state *state)
 {
 	struct key_command *command = state->input;
 
 	if (key == 'j') {
 		command->json = true;
-	} else if (key == ARGP_KEY_SUCCESS) {
-		command->action = find_action(state, command->slots[0]);
+	} else if (key == ARGP_KEY_ARGS || key == ARGP_KEY_NO_ARGS) {
+		const struct args_action action = args_action(state, &command_key);
+		command->action = &actions[action.index];
+		command->where = action.where;
 		if (command->args.encrypt && !command->action->reads_secret)
 			argp_error(state, "%s takes no passphrase", command->action->name);
 		if (command->json && command->action->run != run_status)
 			argp_error(state, "--json is an option of status");
 	} else if (!key_args_parse(key, arg, state, &command->args)) {
-		return args_positional(state, key, arg, command->slots, ARRAY_SIZE(command->slots));
+		return ARGP_ERR_UNKNOWN;
 	}
 	return 0;
 }
 
 static int run(struct key_command *command, struct reterr *err)
 {
-	int r = target_store(command->slots[1], &command->store, err);
+	int r = target_store(command->where, &command->store, err);
 	if (r == 0 && !store_exists(command->store))
 		r = reterr_set(err, -ENOENT, "it is not a store");
 	if (r == 0)
@@ -309,35 +303,46 @@ static int run(struct key_command *command, struct reterr *err)
 	return r < 0 ? r : command->action->run(command, err);
 }
 
-int subcommand_key(int argc, char **argv)
+static int key_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"key-file", KEY_ARG_FILE, "FILE", 0,
-		 "passwd, import: read the secret from FILE (-: standard input)", 0},
-		{"ask-passphrase", KEY_ARG_ASK, NULL, 0,
-		 "passwd, import: ask on the terminal (default)", 0},
-		{"json", 'j', NULL, 0, "status: print JSON", 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_key,
-		.args_doc = "status | passwd | export | import WHERE",
-		.doc = "Manage the key of a store whose bucket is encrypted.\v"
-		       "status  prints the key ID, and verifies the bucket's key object\n"
-		       "passwd  sets a new passphrase; the old one is not needed\n"
-		       "export  prints the recovery key, which --key-file also takes\n"
-		       "import  restores a lost key file from the passphrase or recovery key",
-	};
 	struct key_command command = {.action = &actions[0]};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &command);
+	args_parse(&command_key, argc, argv, &command);
 	int r = run(&command, &err);
 	if (r < 0)
-		log_error("cannot %s of '%s': %s", command.action->purpose, command.slots[1],
+		log_error("cannot %s of '%s': %s", command.action->purpose, command.where,
 			  store_why(&err, r));
 	settings_done(&command.settings);
 	free(command.store);
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
+
+static const struct argp_option key_options[] = {
+	{"key-file", KEY_ARG_FILE, "FILE", 0,
+	 "passwd, import: read the secret from FILE (-: standard input)", 0},
+	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "passwd, import: ask on the terminal (default)",
+	 0},
+	{"json", 'j', NULL, 0, "status: print JSON", 0},
+	{0},
+};
+
+const struct command command_key = {
+	.name = "key",
+	.summary = "manage the key of an encrypted bucket",
+	.usage = "status WHERE\n"
+		 "passwd WHERE\n"
+		 "export WHERE\n"
+		 "import WHERE",
+	.doc = "Manage the key of a store whose bucket is encrypted.\v"
+	       "Actions:\n"
+	       "  status  print the key ID, and verify the bucket's key object\n"
+	       "  passwd  set a new passphrase; the old one is not needed\n"
+	       "  export  print the recovery key, which --key-file also accepts\n"
+	       "  import  restore a lost key file from the passphrase or recovery key",
+	.examples = {"key export /srv/data", "key passwd /srv/data",
+		     "key import /srv/store --key-file recovery.txt"},
+	.options = key_options,
+	.parser = parse_key,
+	.run = key_main,
+};

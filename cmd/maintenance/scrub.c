@@ -294,21 +294,13 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-int subcommand_scrub(int argc, char **argv)
+static int scrub_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = scrub_options,
-		.parser = parse_scrub,
-		.args_doc = "WHERE",
-		.doc = "Read every durable byte of a store from the disk and compare it with the checksum that "
-		       "was recorded when it was written. The store may be mounted and in use.\v"
-		       "Exit code 1: something did not match.",
-	};
 	struct scrub scrub = {0};
 	struct reterr err = {0};
 	struct target *target;
 
-	args_parse(&argp, argc, argv, &scrub);
+	args_parse(&command_scrub, argc, argv, &scrub);
 	int code = target_open_for(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -327,3 +319,16 @@ int subcommand_scrub(int argc, char **argv)
 	target_close(target);
 	return code;
 }
+
+const struct command command_scrub = {
+	.name = "scrub",
+	.summary = "verify all checksums, even while the store is in use",
+	.usage = "WHERE",
+	.doc = "Read all durable data from disk, and verify its checksums. The store may be "
+	       "mounted and in use.\v"
+	       "The exit code is 1 if any data is corrupt.",
+	.examples = {"scrub /srv/data", "scrub /srv/data --cloud --quick"},
+	.options = scrub_options,
+	.parser = parse_scrub,
+	.run = scrub_main,
+};

@@ -231,21 +231,13 @@ static int watch(const struct stats *stats, const struct mountinfo *mount)
 	return EXIT_CODE_FAILED;
 }
 
-int subcommand_stats(int argc, char **argv)
+static int stats_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = stats_options,
-		.parser = parse_stats,
-		.args_doc = "MNT [INTERVAL [COUNT]]",
-		.doc = "Print a mount's throughput and fsync latency, a line per interval.\v"
-		       "The rates are bytes a second. Reads that the kernel serves from its page "
-		       "cache are not counted. The command ends when MNT is unmounted.",
-	};
 	struct stats stats = {.interval_ms = 1000, .count = UINT64_MAX};
 	struct reterr err = {0};
 	struct mountinfo mount;
 
-	args_parse(&argp, argc, argv, &stats);
+	args_parse(&command_stats, argc, argv, &stats);
 	int r = locate_mount(stats.path, &mount, &err);
 	if (r < 0) {
 		log_error("cannot watch '%s': %s", stats.path, store_why(&err, r));
@@ -255,3 +247,16 @@ int subcommand_stats(int argc, char **argv)
 	mountinfo_done(&mount);
 	return code;
 }
+
+const struct command command_stats = {
+	.name = "stats",
+	.summary = "show live throughput and fsync latency, like vmstat",
+	.usage = "MNT [INTERVAL [COUNT]]",
+	.doc = "Print a mount's throughput and fsync latency, one line per interval.\v"
+	       "Rates are in bytes per second, and exclude reads from the kernel's page cache. "
+	       "The command exits when MNT is unmounted. For health, see `protofs status`.",
+	.examples = {"stats /srv/data", "stats /srv/data 5 12 --json"},
+	.options = stats_options,
+	.parser = parse_stats,
+	.run = stats_main,
+};

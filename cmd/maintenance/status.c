@@ -102,17 +102,11 @@ static int print_snapshot(const struct status *status)
 	return EXIT_CODE_DONE;
 }
 
-int subcommand_status(int argc, char **argv)
+static int status_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = status_options,
-		.parser = parse_status,
-		.args_doc = "WHERE",
-		.doc = "Print a store's health, sizes, roots, pending writes and upload backlog.",
-	};
 	struct status status = {.count = UINT64_MAX};
 
-	args_parse(&argp, argc, argv, &status);
+	args_parse(&command_status, argc, argv, &status);
 	int code = print_snapshot(&status);
 	for (uint64_t i = 1; status.watch && code == EXIT_CODE_DONE && i < status.count; i++) {
 		clock_sleep_ms(INTERVAL_MS);
@@ -122,3 +116,15 @@ int subcommand_status(int argc, char **argv)
 	}
 	return code;
 }
+
+const struct command command_status = {
+	.name = "status",
+	.summary = "show health, sizes and the upload backlog",
+	.usage = "WHERE",
+	.doc = "Print a store's health, sizes, roots, pending writes and upload backlog.\v"
+	       "For throughput and latency, see `protofs stats`.",
+	.examples = {"status /srv/data", "status /srv/data --json"},
+	.options = status_options,
+	.parser = parse_status,
+	.run = status_main,
+};

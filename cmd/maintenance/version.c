@@ -11,16 +11,11 @@ static error_t parse_version(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, NULL, 0);
 }
 
-int subcommand_version(int argc, char **argv)
+static int version_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.parser = parse_version,
-		.doc = "Print the versions of protofs, of the libraries that it found, and of the "
-		       "kernel.",
-	};
 	struct utsname kernel;
 
-	args_parse(&argp, argc, argv, NULL);
+	args_parse(&command_version, argc, argv, NULL);
 	(void)printf("protofs %s\n", PROTOFS_VERSION);
 	(void)printf("libfuse %s\n", version_text());
 	(void)puts("liburing " PROTOFS_URING_VERSION);
@@ -28,3 +23,12 @@ int subcommand_version(int argc, char **argv)
 		(void)printf("kernel %s %s\n", kernel.sysname, kernel.release);
 	return EXIT_CODE_DONE;
 }
+
+const struct command command_version = {
+	.name = "version",
+	.summary = "print versions",
+	.doc = "Print the versions of protofs, its libraries and the kernel.",
+	.examples = {"version"},
+	.parser = parse_version,
+	.run = version_main,
+};

@@ -150,21 +150,19 @@ static int run_set(void *arg, struct reterr *err)
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
-static void take_arguments(struct argp_state *state, char **words, size_t count)
+static void take_arguments(struct argp_state *state)
 {
+	enum { GET, SET };
+	const struct args_action action = args_action(state, &command_config);
 	struct config *config = state->input;
 	struct reterr err = {0};
 
-	config->sets = strcmp(words[0], "set") == 0;
-	if (!config->sets && strcmp(words[0], "get") != 0)
-		argp_error(state, "get or set, not '%s'", words[0]);
-	if (count < (config->sets ? 3U : 2U))
-		argp_error(state, "an argument is missing");
+	config->sets = action.index == SET;
 	if (config->sets && config->json)
 		argp_error(state, "--json applies only to get");
-	config->where = words[1];
-	config->words = words + 2;
-	config->word_count = count - 2;
+	config->where = action.where;
+	config->words = action.arguments;
+	config->word_count = action.count;
 	for (size_t i = 0; config->sets && i < config->word_count; i++)
 		if (property_set_assign(&config->changes, config->words[i], &err) < 0)
 			argp_error(state, "%s", err.text);
@@ -184,38 +182,20 @@ static error_t parse_config(int key, char *arg, struct argp_state *state)
 					    1000);
 		return 0;
 	case ARGP_KEY_ARGS:
-		take_arguments(state, state->argv + state->next,
-			       (size_t)(state->argc - state->next));
-		return 0;
 	case ARGP_KEY_NO_ARGS:
-		argp_error(state, "an argument is missing");
+		take_arguments(state);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}
 }
 
-int subcommand_config(int argc, char **argv)
+static int config_main(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"json", 'j', NULL, 0, "get: print JSON", 0},
-		{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)",
-		 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_config,
-		.args_doc = "get WHERE [NAME...]\nset WHERE NAME=VALUE...",
-		.doc = "Show or change the settings of a filesystem.\v"
-		       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
-		       "snapshot_keep, run_handover, sse, sse_kms_key and storage_class. They apply at once, and are "
-		       "stored with the filesystem. An empty VALUE restores the default.",
-	};
 	struct config config = {.wait_s = WAIT_DEFAULT_S};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &config);
+	args_parse(&command_config, argc, argv, &config);
 	int r = config.sets ? child_call(run_set, &config, config.wait_s, &err)
 			    : run_get(&config, &err);
 	if (r >= 0)
@@ -231,3 +211,25 @@ int subcommand_config(int argc, char **argv)
 			  config.where, store_why(&err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
+
+static const struct argp_option config_options[] = {
+	{"json", 'j', NULL, 0, "get: print JSON", 0},
+	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)", 0},
+	{0},
+};
+
+const struct command command_config = {
+	.name = "config",
+	.summary = "show or change settings",
+	.usage = "get WHERE [SETTING...]\n"
+		 "set WHERE SETTING=VALUE...",
+	.doc = "Show or change the settings of a filesystem.\v"
+	       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
+	       "snapshot_keep, run_handover, sse, sse_kms_key and storage_class. They apply at once, and are "
+	       "stored with the filesystem. An empty VALUE restores the default.",
+	.examples = {"config get /srv/data",
+		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
+	.options = config_options,
+	.parser = parse_config,
+	.run = config_main,
+};

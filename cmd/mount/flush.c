@@ -13,20 +13,13 @@ static error_t parse_flush(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, state->input, 1);
 }
 
-int subcommand_flush(int argc, char **argv)
+static int flush_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.parser = parse_flush,
-		.args_doc = "MNT",
-		.doc = "Wait until everything written to MNT so far is in its cloud.\v"
-		       "MNT may also be the directory or URL of a mounted store. A terminal shows a "
-		       "progress bar. Interrupting the command does not stop the upload.",
-	};
 	const char *path = NULL;
 	struct reterr err = {0};
 	struct mountinfo mount;
 
-	args_parse(&argp, argc, argv, (void *)&path);
+	args_parse(&command_flush, argc, argv, (void *)&path);
 	int r = locate_mount(path, &mount, &err);
 	if (r < 0) {
 		log_error("cannot flush '%s': %s", path, store_why(&err, r));
@@ -36,3 +29,15 @@ int subcommand_flush(int argc, char **argv)
 	mountinfo_done(&mount);
 	return code;
 }
+
+const struct command command_flush = {
+	.name = "flush",
+	.summary = "wait until all writes are in the bucket",
+	.usage = "MNT",
+	.doc = "Wait until everything written to MNT so far is in the bucket.\v"
+	       "MNT may also be the directory or URL of a mounted store. Interrupting the "
+	       "command does not stop the upload.",
+	.examples = {"flush /srv/data"},
+	.parser = parse_flush,
+	.run = flush_main,
+};

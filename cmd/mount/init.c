@@ -134,30 +134,38 @@ static int run(struct init *init)
 	return EXIT_CODE_DONE;
 }
 
-int subcommand_init(int argc, char **argv)
+static int init_main(int argc, char **argv)
 {
-	static const struct argp_option own[] = {
-		{"block-size", 'b', "SIZE", 0,
-		 "The unit of upload; a part of a segment has 64 of them (default 5M; a multiple of "
-		 "64K, up to 64M)",
-		 0},
-		LAYOUT_OPTION,
-		KEY_OPTIONS,
-		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
-	};
-	static struct args_flags flags;
-	const struct argp argp = {
-		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), ""),
-		.parser = parse_init,
-		.args_doc = "STORE",
-		.doc = "Create a store in the directory STORE, which must be empty or absent.\vThe"
-		       " block size is fixed from then on. Cloud options are saved in "
-		       "STORE/cloud.conf, and mount options override them.",
-	};
 	struct init init = {0};
 
-	args_parse(&argp, argc, argv, &init);
+	args_parse(&command_init, argc, argv, &init);
 	int code = run(&init);
 	settings_done(&init.settings);
 	return code;
 }
+
+static const struct argp_option init_options[] = {
+	{"block-size", 'b', "SIZE", 0,
+	 "The unit of upload; a part of a segment has 64 of them (default 5M; a multiple of "
+	 "64K, up to 64M)",
+	 0},
+	LAYOUT_OPTION,
+	KEY_OPTIONS,
+	{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+	{0},
+};
+
+const struct command command_init = {
+	.name = "init",
+	.summary = "create an empty store",
+	.usage = "STORE",
+	.doc = "Create a store in the directory STORE, which must be empty or missing.\v"
+	       "The block size cannot be changed later. Bucket options are saved in "
+	       "STORE/cloud.conf, and mount options override them.",
+	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
+	.options = init_options,
+	.rows = ROWS_BUCKET,
+	.common = "cloud endpoint encrypt disk-max layout",
+	.parser = parse_init,
+	.run = init_main,
+};

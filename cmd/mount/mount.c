@@ -8,9 +8,10 @@
 
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
+#include "cmd/common/flags.h"
+#include "cmd/common/settings_args.h"
 #include "cmd/mount/mount_boot.h"
 #include "cmd/mount/mount_url.h"
-#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "daemon/cluster/rehost.h"
 #include "daemon/daemon.h"
@@ -55,7 +56,7 @@ static void take_environment(struct mount *mount, struct argp_state *state)
 
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
 {
-	const struct option_row *option = args_flag_of(option_table, key);
+	const struct option_row *option = flags_row(key);
 	struct reterr err = {0};
 
 	if (key == ARGP_KEY_INIT)
@@ -330,39 +331,52 @@ void mount_done(struct mount *mount)
 
 static int parse_and_run(int argc, char **argv, bool is_helper)
 {
-	static const struct argp_option own[] = {
-		{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},
-		{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
-		{"store", OPTION_STORE, "DIR", 0,
-		 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
-		KEY_OPTIONS,
-	};
-	static struct args_flags flags;
-	const struct argp argp = {
-		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
-		.parser = parse_mount,
-		.args_doc = "STORE MNT\nURL MNT",
-		.doc = "Mount the store in the directory STORE at MNT. STORE may be mem:, a "
-		       "volatile store in memory. With s3://BUCKET/PREFIX or file:///DIR, the local store is "
-		       "found or created; a bucket that another machine owns is mounted as a read replica.\vOther options of -o go to FUSE (noexec, "
-		       "noatime, ...). `mount -t fuse.protofs STORE MNT -o ...` and fstab do the "
-		       "same.",
-	};
 	struct mount mount = {.is_helper = is_helper};
 
 	options_init(&mount.options);
-	args_parse(&argp, argc, argv, &mount);
+	args_parse(&command_mount, argc, argv, &mount);
 	int code = mount_run(&mount);
 	mount_done(&mount);
 	return code;
 }
 
-int subcommand_mount(int argc, char **argv)
+static int mount_main(int argc, char **argv)
 {
 	return parse_and_run(argc, argv, false);
 }
 
-int subcommand_mount_helper(int argc, char **argv)
+int mount_helper_main(int argc, char **argv)
 {
 	return parse_and_run(argc, argv, true);
 }
+
+static const struct argp_option mount_options[] = {
+	{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},
+	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
+	{"store", OPTION_STORE, "DIR", 0,
+	 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
+	KEY_OPTIONS,
+	{0},
+};
+
+const struct command command_mount = {
+	.name = "mount",
+	.summary = "mount a store or a bucket",
+	.usage = "STORE|URL MNT",
+	.doc = "Mount a store or a bucket at MNT.\v"
+	       "STORE is a directory, or mem: for a temporary store in memory. URL is "
+	       "s3://BUCKET/PREFIX or file:///DIR, and its local store is created if "
+	       "necessary. A bucket that another machine owns is mounted as a read "
+	       "replica.\n\n"
+	       "-o also takes FUSE options such as noexec and noatime. In fstab, the "
+	       "filesystem type is fuse.protofs.",
+	.examples = {"mount /srv/store /srv/data",
+		     "mount s3://bucket/data /srv/data --encrypt --disk-max 20G",
+		     "mount s3://bucket/data /srv/data --read-only",
+		     "mount /srv/store /srv/data -o allow_other,snapshot_interval=1h"},
+	.options = mount_options,
+	.rows = ROWS_ALL,
+	.common = "foreground ro allow-other store endpoint encrypt disk-max",
+	.parser = parse_mount,
+	.run = mount_main,
+};

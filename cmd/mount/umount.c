@@ -235,21 +235,13 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	return wait_closed(umount, mount, daemon);
 }
 
-int subcommand_umount(int argc, char **argv)
+static int umount_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.options = umount_options,
-		.parser = parse_umount,
-		.args_doc = "MNT",
-		.doc = "Unmount the store that is mounted at MNT, and wait until its daemon has made "
-		       "everything durable, uploaded its backlog and closed it.\v"
-		       "MNT may also be the store's own directory, or its URL.",
-	};
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
 	struct reterr err = {0};
 	struct mountinfo mount;
 
-	args_parse(&argp, argc, argv, &umount);
+	args_parse(&command_umount, argc, argv, &umount);
 	int r = locate_mount(umount.mountpoint, &mount, &err);
 	if (r < 0) {
 		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
@@ -261,3 +253,16 @@ int subcommand_umount(int argc, char **argv)
 	mountinfo_done(&mount);
 	return code;
 }
+
+const struct command command_umount = {
+	.name = "umount",
+	.summary = "unmount, and wait until the store is closed",
+	.usage = "MNT",
+	.doc = "Unmount MNT, and wait until the daemon has synced all data, uploaded its "
+	       "backlog and closed the store.\v"
+	       "MNT may also be the store's directory or URL.",
+	.examples = {"umount /srv/data", "umount /srv/data --flush"},
+	.options = umount_options,
+	.parser = parse_umount,
+	.run = umount_main,
+};

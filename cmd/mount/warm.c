@@ -18,17 +18,22 @@ static error_t parse_warm(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
-int subcommand_warm(int argc, char **argv)
+static int warm_main(int argc, char **argv)
 {
-	static const struct argp argp = {
-		.parser = parse_warm,
-		.args_doc = "PATH...",
-		.doc = "Fetch files and directories of a mount from its cloud into its cache.\v"
-		       "Nothing is fetched if their blocks exceed the mount's cache_max. Later reads "
-		       "of other data can evict them. A terminal shows a progress bar.",
-	};
 	char **paths = NULL;
 
-	args_parse(&argp, argc, argv, (void *)&paths);
+	args_parse(&command_warm, argc, argv, (void *)&paths);
 	return warm_paths(paths);
 }
+
+const struct command command_warm = {
+	.name = "warm",
+	.summary = "download files into the cache",
+	.usage = "PATH...",
+	.doc = "Download files and directories of a mount from the bucket into the cache.\v"
+	       "Nothing is downloaded if they exceed cache_max. Later reads of other data can "
+	       "evict them.",
+	.examples = {"warm /srv/data/models /srv/data/index.db"},
+	.parser = parse_warm,
+	.run = warm_main,
+};

@@ -42,8 +42,9 @@ const struct option_row option_table[] = {
 	FLAG("fence_root", fence_root,
 	     "Only the process that holds space_root.lock may publish through space/"),
 	{"uid", OPTION_USER, 0, MOUNT(uid), 0, UINT32_MAX - 1, "USER",
-	 "Owner of all files (default: you)"},
-	{"gid", OPTION_GROUP, 0, MOUNT(gid), 0, UINT32_MAX - 1, "GROUP", "Group of all files"},
+	 "Owner of space/, wal/, atoms/, roots/ and .ctl/, not of ordinary files (default: you)"},
+	{"gid", OPTION_GROUP, 0, MOUNT(gid), 0, UINT32_MAX - 1, "GROUP",
+	 "Group of space/, wal/, atoms/, roots/ and .ctl/"},
 	FLAG("allow_other", allow_other, "Allow access by other users, subject to file modes"),
 	FLAG("private_views", private_views,
 	     "With allow_other: close space/, wal/, atoms/, roots/ and snap/ to other users"),
@@ -97,13 +98,13 @@ const struct option_row option_table[] = {
 
 	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",
 	 "Where blocks are uploaded: s3://BUCKET/PREFIX or file:///DIR"},
-	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "LEVEL",
+	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "local|quorum|cloud",
 	 "What fsync waits for: local (default), quorum (default in a cluster), or cloud"},
 	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
 	 "TIME", "Longest delay before new data is uploaded (default 5s)"},
 	{"transfers", OPTION_NUMBER, VALUE_COUNT, CLOUD(transfers), 1, CLOUD_TRANSFERS_MAX, "N",
 	 "Concurrent transfers, up to 64 (default 8; 6 with encryption or compression)"},
-	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "SIZE",
+	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "RATE",
 	 "Upload limit in bytes per second (default: none)"},
 	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
 	 "How long the cloud retains removed data, for older clones (default 1d)"},
@@ -140,8 +141,9 @@ const struct option_row option_table[] = {
 	{0},
 };
 
-const struct option_row option_table_create[] = {
+const struct option_row option_table_extra[] = {
 	{"store", OPTION_PATH, 0, MOUNT(store), 0, 0, "DIR", NULL},
+	FLAG("read_only", read_only, NULL),
 	FLAG("encrypt", encrypt, NULL),
 	{"key_file", OPTION_PATH, 0, MOUNT(key_file), 0, 0, "FILE", NULL},
 	{"compression", OPTION_TEXT, 0, MOUNT(compression), 0, 0, "zstd|none", NULL},

@@ -55,8 +55,8 @@ struct option_row {
 
 /* Mount options, then cloud options, then a row with a NULL name. */
 extern const struct option_row option_table[];
-/* The -o spellings of the flags that describe a new store, for fstab. */
-extern const struct option_row option_table_create[];
+/* The -o spellings of the flags that have no row there, for fstab. */
+extern const struct option_row option_table_extra[];
 /* The first cloud option. */
 const struct option_row *option_table_cloud(void);
 

@@ -130,7 +130,7 @@ int options_set(struct options *options, const char *name, const char *value, st
 	if (option && option >= option_table_cloud())
 		return settings_set(&options->settings, name, value, err);
 	if (!option)
-		option = option_find(option_table_create, name);
+		option = option_find(option_table_extra, name);
 	if (option) {
 		int r = option_set(option, options, value, err);
 		if (option->unit == VALUE_TIME)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "cmd/common/command.h"
 #include "cmd/subcommand.h"
 #include "engine/engine.h"
 #include "store/store.h"
@@ -28,7 +29,7 @@ static int fsck_with_file(uint32_t mode)
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
 	ck_assert_int_eq(store_close(&store, NULL), 0);
-	int code = subcommand_fsck(2, (char *[]){name, path, NULL});
+	int code = command_fsck.run(2, (char *[]){name, path, NULL});
 	temp_dir_remove(dir);
 	return code;
 }

@@ -1,0 +1,111 @@
+/* Lists the subcommands in the main help, and runs the one that is named. */
+#include "cmd/commands.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
+
+const struct command_group command_groups[] = {
+	{"Mounting",
+	 {&command_init, &command_mount, &command_umount, &command_flush, &command_warm,
+	  &command_config}},
+	{"Snapshots and backups",
+	 {&command_snapshot, &command_backup, &command_restore, &command_clone, &command_history}},
+	{"Clusters", {&command_cluster, &command_run}},
+	{"Atoms and roots",
+	 {&command_put, &command_cat, &command_ls, &command_root, &command_prune}},
+	{"Maintenance",
+	 {&command_status, &command_stats, &command_fsck, &command_scrub, &command_gc, &command_key,
+	  &command_bench, &command_version}},
+	{0},
+};
+
+const struct command *commands_find(const char *name)
+{
+	for (const struct command_group *group = command_groups; group->heading; group++)
+		for (const struct command *const *command = group->commands; *command; command++)
+			if (strcmp(name, (*command)->name) == 0)
+				return *command;
+	return NULL;
+}
+
+static void print_help(void)
+{
+	(void)puts(
+		"protofs is a filesystem with the fsync of a local disk, replicated to peers and\n"
+		"to S3. It stores files, instant snapshots of them (mkdir MNT/snap/NAME), and the\n"
+		"immutable records (atoms) of databases such as ProtoBase.\n\n"
+		"Usage: protofs COMMAND [ARGUMENT...]");
+	for (const struct command_group *group = command_groups; group->heading; group++) {
+		(void)printf("\n%s:\n", group->heading);
+		for (const struct command *const *command = group->commands; *command; command++)
+			(void)printf("  %-10s%s\n", (*command)->name, (*command)->summary);
+	}
+	(void)puts("\nSee `protofs COMMAND --help` and protofs(1) for details.\n"
+		   "Exit codes: 0 success, 1 failure, 2 usage error.\n\n"
+		   "Examples:\n"
+		   "  $ protofs mount s3://bucket/data /srv/data\n"
+		   "  $ protofs snapshot create /srv/data before-upgrade\n"
+		   "  $ protofs status /srv/data\n"
+		   "  $ protofs umount /srv/data");
+}
+
+/* mount.fuse3 calls us as it calls every FUSE filesystem: protofs STORE MNT [-o OPTIONS]. */
+static bool is_bare_mount(int argc, char **argv)
+{
+	struct stat st;
+	if (argc < 3 || argv[1][0] == '-' || argv[2][0] == '-')
+		return false;
+	return strchr(argv[1], '/') || store_is_memory(argv[1]) || stat(argv[1], &st) == 0;
+}
+
+static int run(const char *name, int (*subcommand)(int, char **), int argc, char **argv)
+{
+	char full[64];
+	(void)snprintf(full, sizeof(full), "protofs %s", name);
+	argv[0] = full; /* the prefix of argp's messages */
+	int code = subcommand(argc, argv);
+	if (fflush(stdout) != 0 || ferror(stdout)) {
+		log_error("cannot write to standard output");
+		code = code ? code : EXIT_CODE_FAILED;
+	}
+	return code;
+}
+
+/* protofs help COMMAND [ACTION]. ACTION may be NULL. */
+static int run_help(const struct command *command, char *action)
+{
+	char option[] = "--help";
+	char *argv[] = {NULL, action && command->actions ? action : option, option, NULL};
+
+	return run(command->name, command->run, 3, argv);
+}
+
+int commands_run(int argc, char **argv)
+{
+	const char *name = argc > 1 ? argv[1] : "";
+	const bool help = strcmp(name, "help") == 0;
+
+	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0)
+		return run("version", command_version.run, 1, argv);
+	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || (help && argc == 2)) {
+		print_help();
+		return EXIT_CODE_DONE;
+	}
+	const struct command *command = commands_find(help ? argv[2] : name);
+	if (command && help)
+		return run_help(command, argv[3]);
+	if (command)
+		return run(command->name, command->run, argc - 1, argv + 1);
+	if (!help && is_bare_mount(argc, argv))
+		return run("mount", mount_helper_main, argc, argv);
+	if (argc < 2)
+		log_error("a command is missing; see `protofs --help`");
+	else
+		log_error("unknown command '%s'; see `protofs --help`", help ? argv[2] : name);
+	return EXIT_CODE_USAGE;
+}

@@ -1,0 +1,65 @@
+/*
+ * The description of a subcommand. Parsing, the help and shell completion all derive from it.
+ *
+ * USAGE has a line for each form of the command, such as "diff WHERE FROM [TO]". A first word in
+ * lower case is an action. Brackets mark an optional argument, and "..." one that may repeat.
+ */
+#ifndef PROTOFS_CMD_COMMON_COMMAND_H
+#define PROTOFS_CMD_COMMON_COMMAND_H
+
+#include <argp.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+enum { COMMAND_EXAMPLES_MAX = 4, FORM_WORDS_MAX = 6, FORM_SIZE = 80 };
+
+/* The rows of option_table that a command takes as flags. */
+enum command_rows {
+	ROWS_NONE,
+	ROWS_ALL,
+	ROWS_BUCKET,
+	ROWS_BUCKET_WITHOUT_URL, /* an argument names the bucket */
+};
+
+struct command {
+	const char *name;
+	const char *summary; /* for lists of commands */
+	const char *usage;
+	const char *doc; /* what follows a \v is printed below the options */
+	const char *examples[COMMAND_EXAMPLES_MAX]; /* without "protofs" */
+
+	const struct argp_option *options;
+	enum command_rows rows;
+	/* Long options, separated by spaces. */
+	const char *common; /* the help lists these first, and the others under headings */
+	const char *hidden; /* accepted, but of no use here */
+
+	/* If both of the first two arguments are actions, the first is the store, as it was in 0.3. */
+	bool store_first;
+	/* Instead of USAGE: actions that have options of their own. Ends with NULL. */
+	const struct command *const *actions;
+
+	argp_parser_t parser;
+	/* ARGV[0] is "protofs NAME". Returns the exit code. */
+	int (*run)(int argc, char **argv);
+};
+
+/* A line of the usage. */
+struct form {
+	const char *action;                    /* or NULL */
+	const char *arguments[FORM_WORDS_MAX]; /* without the action and options */
+	size_t count, required;
+	bool repeats;         /* the last argument */
+	char text[FORM_SIZE]; /* the strings above */
+};
+
+/* Returns false if COMMAND has no form INDEX. Each of its ACTIONS is a form without arguments. */
+bool command_form(const struct command *command, size_t index, struct form *ret);
+
+/*
+ * The action may precede or follow the store. Moves it to the front of the COUNT arguments in WORDS,
+ * and returns the index of its form. -1 if neither of the first two is an action.
+ */
+int command_take_action(const struct command *command, char **words, size_t count);
+
+#endif
