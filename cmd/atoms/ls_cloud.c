@@ -1,4 +1,4 @@
-/* protofs ls WHERE cloud: lists the objects of a store's cloud, with one HEAD request each. */
+/* protofs ls cloud WHERE: lists the objects of a store's cloud, with one HEAD request each. */
 #include "cmd/atoms/ls_cloud.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* `protofs ls WHERE cloud`: the objects of a store's cloud. */
+/* `protofs ls cloud WHERE`: the objects of a store's cloud. */
 #ifndef PROTOFS_CMD_ATOMS_LS_CLOUD_H
 #define PROTOFS_CMD_ATOMS_LS_CLOUD_H
 

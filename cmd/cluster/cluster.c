@@ -261,7 +261,7 @@ const struct command command_cluster = {
 	.doc = "Replicate a store across several machines.\v"
 	       "See `protofs cluster ACTION --help` for the options of an action.",
 	.examples = {("cluster start /srv/store /srv/data \\\n"
-		      "      --peers a,b,c --secret-file /etc/protofs/secret"),
+		      "        --peers a,b,c --secret-file /etc/protofs/secret"),
 		     "cluster status /srv/data"},
 	.actions = actions,
 	.parser = parse_cluster,

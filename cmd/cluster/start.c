@@ -554,9 +554,9 @@ const struct command command_cluster_start = {
 	       "that they have no store. Keep the secret file private: it grants access to "
 	       "all data.",
 	.examples = {("cluster start /srv/store /srv/data \\\n"
-		      "      --peers a,b,c --secret-file /etc/protofs/secret"),
+		      "        --peers a,b,c --secret-file /etc/protofs/secret"),
 		     ("cluster start /srv/store /srv/data \\\n"
-		      "      --etcd https://etcd:2379 --secret-file /etc/protofs/secret")},
+		      "        --etcd https://etcd:2379 --secret-file /etc/protofs/secret")},
 	.options = start_options,
 	.rows = ROWS_ALL,
 	.common = "peers secret-file address listen cloud allow-other",

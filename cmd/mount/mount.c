@@ -370,9 +370,8 @@ const struct command command_mount = {
 	       "replica.\n\n"
 	       "-o also takes FUSE options such as noexec and noatime. In fstab, the "
 	       "filesystem type is fuse.protofs.",
-	.examples = {"mount /srv/store /srv/data",
+	.examples = {"mount /srv/store /srv/data", "mount s3://bucket/data /srv/data",
 		     "mount s3://bucket/data /srv/data --encrypt --disk-max 20G",
-		     "mount s3://bucket/data /srv/data --read-only",
 		     "mount /srv/store /srv/data -o allow_other,snapshot_interval=1h"},
 	.options = mount_options,
 	.rows = ROWS_ALL,

@@ -43,7 +43,7 @@ int main(void)
 }
 ```
 
-*protofs init store* creates the store, and *protofs root store log* shows the root. A long-running program also calls
+*protofs init store* creates the store, and *protofs root log store* shows the root. A long-running program also calls
 *disk_free* after *engine_close*.
 
 Functions return a non-negative value or a negative _errno_, with a message in _struct reterr_. _engine/engine.h_ and

@@ -6,13 +6,47 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 
 # SYNOPSIS
 
-*protofs* *init*|*mount*|*umount*|*flush*|*status*|*stats* ...++
-*protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
-*protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
-*protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
-*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*move*|*rotate*|*renew*|*coordinator* ...++
-*protofs* *run* _MNT_ *--* _COMMAND_ ...++
-*protofs* *bench*|*version*
+```
+protofs init|fsck STORE
+protofs mount STORE|URL MNT
+protofs umount|flush MNT
+protofs warm PATH...
+protofs config get WHERE [SETTING...]
+protofs config set WHERE SETTING=VALUE...
+protofs snapshot create WHERE [NAME]
+protofs snapshot list WHERE
+protofs snapshot diff WHERE FROM [TO]
+protofs snapshot rollback STORE NAME
+protofs snapshot delete WHERE NAME...
+protofs backup WHERE DIR
+protofs restore DIR STORE
+protofs clone URL STORE
+protofs history URL|DIR
+protofs cluster start STORE MNT
+protofs cluster create STORE
+protofs cluster invite|wait|status|rotate WHERE
+protofs cluster join|renew STORE TOKEN
+protofs cluster renew STORE --new-authority
+protofs cluster promote WHERE [MEMBER]
+protofs cluster remove WHERE MEMBER
+protofs cluster move STORE [MEMBER=HOST:PORT...]
+protofs cluster coordinator WHERE [embedded|URLS]
+protofs run MNT -- COMMAND [ARGUMENT...]
+protofs put WHERE FILE...
+protofs cat WHERE POINTER
+protofs ls segments|roots|cloud WHERE
+protofs ls atoms WHERE SEGMENT
+protofs root show WHERE [SEQ]
+protofs root log WHERE
+protofs root set WHERE POINTER
+protofs root rollback WHERE SEQ
+protofs prune WHERE --keep-roots=N|AGE
+protofs ls|status|scrub|gc WHERE
+protofs stats MNT [INTERVAL [COUNT]]
+protofs key status|passwd|export|import WHERE
+protofs bench [DIR]
+protofs version
+```
 
 # DESCRIPTION
 
@@ -20,7 +54,7 @@ protofs keeps its data in a _store_, a directory on a local disk that holds a lo
 store can hold immutable records called _atoms_. A _pointer_, *<uuid>/<offset>*, names an atom. The _root_ is the pointer that
 was published last; everything written before it is durable before it becomes visible. Earlier roots stay readable.
 
-_STORE_ is a store's directory and _MNT_ its mount point. _TARGET_ is either: commands reach a mounted store through its mount.
+_STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.
 The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
 only while you have it mounted.
 
@@ -43,9 +77,9 @@ seconds.
 
 # CREATING AND MOUNTING
 
-## protofs init STORE
+## init
 
-Creates an empty store, accessible only to its owner. _STORE_ must be empty or missing. The options of *THE CLOUD* are accepted
+Creates an empty store, accessible only to its owner. _STORE_ must be empty or missing. The options of *THE BUCKET* are accepted
 as flags and saved in _STORE/cloud.conf_.
 
 *-b*, *--block-size* _SIZE_
@@ -57,26 +91,26 @@ as flags and saved in _STORE/cloud.conf_.
 *-n*, *--node* _N_
 	The node number recorded in roots (default 1).
 
-## protofs mount STORE|URL MNT [-f] [-o OPTION,...]
+## mount [-f] [-o OPTION,...]
 
 Mounts the store and returns when it is usable. A dead mount at _MNT_ is removed first. _STORE_ may be *mem:*, a volatile store
 in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, uploads its backlog and exits. It logs to syslog or, with *-f*,
 *--foreground*, to standard error.
 
 With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
-_~/.local/state/protofs_. The first mount creates it, and saves the options of *THE CLOUD* in it, with the endpoints, region,
+_~/.local/state/protofs_. The first mount creates it, and saves the options of *THE BUCKET* in it, with the endpoints, region,
 profile and CA bundle of the environment. An empty prefix becomes a new filesystem. One that another machine owns is mounted as a
 read replica, unless *take_over* is given. A store in that directory whose bucket was taken over is renamed to
 _NAME.deposed-TIME_, and replaced by a replica.
 
-Each option is also a flag: *-o ro,uid=1000* is *--ro --uid 1000*, and '-' equals '\_' in names. The options of *THE CLOUD*
+Each option is also a flag: *-o ro,uid=1000* is *--ro --uid 1000*, and '-' equals '\_' in names. The options of *THE BUCKET*
 replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
-*ro*
+*ro*, *read_only*
 	Write nothing to the store, not even for crash recovery. A cluster member is mounted without its cluster.
 
 *follow*
-	Mount a clone as a read replica, which moves to each new recovery point of its cloud. It writes nothing to the cloud,
+	Mount a clone as a read replica, which moves to each new recovery point of its cloud. It writes nothing to the bucket,
 	but records its progress in the store, even with *ro*.
 
 *store*=_DIR_
@@ -87,11 +121,11 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *take_over*
 	Make a clone, or a copied or moved store, writable, and fence the previous owner of its cloud. A clone catches up first,
-	so its cloud must be reachable. It works once, so it is safe in fstab: if another store takes over later, this one stays
+	so its bucket must be reachable. It works once, so it is safe in fstab: if another store takes over later, this one stays
 	read-only.
 
 *take_back*
-	Reclaim the cloud from a store that took over and is out of use. Never put this in fstab. If that store has uploaded
+	Reclaim the bucket from a store that took over and is out of use. Never put this in fstab. If that store has uploaded
 	data, a _STORE_ stays read-only. A mount by _URL_ then renames its store to _NAME.deposed-TIME_, and goes on with the
 	bucket's state.
 
@@ -141,11 +175,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *log*=_FILE_
 	Log to _FILE_, which is reopened after *logrotate* renames or removes it.
 
-*http*=_HOST:PORT_
+*http*=_HOST:PORT_, *http_public*
 	Serve _/metrics_, _/healthz_, _/readyz_, _/leader_ and a status page on a loopback address.
-
-*http_public*
-	Allow any _HOST_, or \* for all. There is no password or TLS, and the status page is off, since errors name files.
+	*http_public* allows any _HOST_, or \* for all. There is no password or TLS, and the status page is off, since errors name files.
 
 *size*=_SIZE_, *cache_size*=_SIZE_
 	Memory for a *mem:* store (1G), and for verified data (8M).
@@ -188,10 +220,10 @@ Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *n
 
 	/srv/store  /srv/data  fuse.protofs  \_netdev,nofail  0  0
 
-## protofs umount TARGET
+## umount
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
-cloud lacks. Fails if data could not be made durable locally.
+bucket lacks. Fails if data could not be made durable locally.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
@@ -207,20 +239,20 @@ cloud lacks. Fails if data could not be made durable locally.
 	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
 	writes did not reach the cloud.
 
-## protofs flush TARGET
+## flush
 
-Waits, with a progress bar, until everything written to the mount is in the cloud.
+Waits until everything written to the mount is in the cloud.
 
-## protofs warm PATH...
+## warm
 
-Fetches files and directories of one mount from the cloud into its cache, with a progress bar. Fetches nothing if their blocks
+Fetches files and directories of one mount from the bucket into its cache. Fetches nothing if their blocks
 exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snapshot only if _PATH_ names it.
 
-## protofs status TARGET [-w|--watch [-n N]]
+## status [-w|--watch [-n|--count N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
 
-## protofs stats MNT [INTERVAL [COUNT]] [-i|--interval TIME] [-n|--count N] [--json]
+## stats [-i|--interval TIME] [-n|--count N]
 
 Prints a line every _INTERVAL_ (default 1s): the bytes a second that were read, written, uploaded and downloaded, the fsyncs a
 second, and the median and 99th percentile of their latency. Reads from the kernel's page cache do not count. It ends after _COUNT_
@@ -235,65 +267,55 @@ _properties_: they are stored with the filesystem, and hold after a remount, fai
 The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as is the first *sse*, *sse_kms_key* or *storage_class*.
 
-## protofs config get TARGET [NAME...] [-j|--json]
+## config get|set [-w|--wait TIME]
 
-Prints the properties, encryption, compression and this machine's cloud settings. The source of each is *option*, *filesystem*,
+*get* prints the properties, encryption, compression and this machine's bucket settings. The source of each is *option*, *filesystem*,
 *cloud.conf*, *fixed* or *default*.
 
-## protofs config set TARGET NAME=VALUE... [-w|--wait TIME]
-
-Changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
+*set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
 
 # SNAPSHOTS
 
-## protofs snapshot create TARGET [NAME] | delete TARGET NAME...
+## snapshot create|delete|list|diff|rollback
 
-Takes a read-only snapshot of all files and prints its name, by default the time; or deletes snapshots, up to the
-first that fails.
+*create* takes a read-only snapshot of all files and prints its name, by default the time. *delete* deletes snapshots, up to the
+first that fails. *list* shows them, oldest first, with the data that each holds alone.
 
-## protofs snapshot list TARGET
-
-Lists the snapshots, oldest first, with the data that each holds alone.
-
-## protofs snapshot diff TARGET FROM [TO]
-
-Prints the paths that were added (+), removed (-) or modified (M) between two snapshots, or since _FROM_. Control characters and
+*diff* prints the paths that were added (+), removed (-) or modified (M) between two snapshots, or since _FROM_. Control characters and
 backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, and _base64_ has its bytes.
 
-## protofs snapshot rollback STORE NAME [--discard]
-
-Atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
+*rollback* atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
 stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
 
 # ATOMS AND ROOTS
 
-## protofs put TARGET [-f|--format raw|json|msgpack] FILE...
+## put [-f|--format raw|json|msgpack]
 
 Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer once it is durable. Stops at the first failure.
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
 
-## protofs cat TARGET POINTER [-j|--json | -F|--frame]
+## cat [-j|--json | -F|--frame]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
 
-## protofs ls TARGET [segments | atoms SEGMENT | roots | cloud]
+## ls [segments|atoms|roots|cloud]
 
-Lists segments (the default), a segment's atoms, the retained roots, or the cloud's objects, which costs one request each.
+Lists segments (the default), a segment's atoms, the retained roots, or the bucket's objects, which costs one request each.
 
-## protofs root TARGET show [SEQ] | log [-n|--count N] | set POINTER | rollback SEQ
+## root show|log|set|rollback [-n|--count N]
 
-*show* prints the newest root or root _SEQ_, and *log* the retained roots, newest first. *set* publishes a pointer, and *rollback*
+*show* prints the newest root or root _SEQ_, and *log* the newest _N_ or all roots. *set* publishes a pointer, and *rollback*
 that of an earlier root, after making all earlier writes durable.
 
 *-e*, *--expect* _SEQ_
 	Compare-and-swap: publish only if _SEQ_ is still the newest root (0: there is none).
 
-## protofs prune TARGET -k|--keep-roots N|AGE [-y|--yes]
+## prune -k|--keep-roots N|AGE [-y|--yes] [-n|--dry-run]
 
-Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. Without *--yes*, this is a dry run.
+Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. A dry run is the default, and overrides *--yes*.
 
-## protofs gc TARGET [-a|--atoms [-f|--force]] [-n|--dry-run]
+## gc [-a|--atoms [-f|--force]] [-n|--dry-run]
 
 Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
 In a restored store, the collection is postponed until a file has been changed.
@@ -304,17 +326,17 @@ minutes old; *--force* declares instead that no open transaction began before it
 
 # CHECKS AND BACKUPS
 
-## protofs fsck STORE
+## fsck
 
 Checks an unmounted store: its log, and the link counts, directory entries and extents of its files. Each problem is one line.
-Nothing is changed without *--repair*. If the metadata is only in the cloud, checking the files needs *--cloud*.
+Nothing is changed without *--repair*. If the metadata is only in the bucket, checking the files needs *--cloud*.
 
 *-d*, *--deep*
 	Verify every local byte; with *--cloud*, every object too.
 
 *-r*, *--repair*
-	Recover corrupt and missing data from the cloud and *--from*. What cannot be recovered is truncated and kept in
-	_STORE/lost+found/_, and a root that lost its data gives way to an older one. If the cloud is needed but unreachable,
+	Recover corrupt and missing data from the bucket and *--from*. What cannot be recovered is truncated and kept in
+	_STORE/lost+found/_, and a root that lost its data gives way to an older one. If the bucket is needed but unreachable,
 	nothing is changed.
 
 *-f*, *--from* _DIR_
@@ -325,15 +347,15 @@ Nothing is changed without *--repair*. If the metadata is only in the cloud, che
 
 *--allow-data-loss*
 	List the data that no copy can restore. With *--repair*, then *discard it permanently*: all changes after a corruption
-	of the metadata log and, with *--cloud*, data that only the cloud had. *-a*, *--accept* allows only the first, and *-g*,
+	of the metadata log and, with *--cloud*, data that only the bucket had. *-a*, *--accept* allows only the first, and *-g*,
 	*--give-up* only the second.
 
-## protofs scrub TARGET [-c|--cloud [--quick]]
+## scrub [-c|--cloud [--quick]]
 
 Verifies every durable byte past all caches, also while the store is in use, and names files that have lost data. *--cloud*
 also reads every object, and makes a mount upload missing ones again. *--quick* compares only their sizes and recorded checksums.
 
-## protofs backup TARGET DIR [-V|--verify]
+## backup [-V|--verify]
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
 *--verify*, all of it is, and what is corrupt is copied again. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
@@ -342,54 +364,53 @@ it does not need are deleted from _DIR_.
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
 _DIR_ is in use or belongs to another store.
 
-## protofs restore DIR STORE
+## restore
 
 Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory or a downloaded bucket. _STORE_ appears
 only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
 
-*--at* _WHEN_
+*--at* _TIME_
 	As for *clone*. A backup holds one state, and a copy of _wal/_ one for each of its point files.
 
-*--allow-data-loss* (also *-a*, *--accept*)
+*-a*, *--allow-data-loss*, *--accept*
 	List what is missing or unverifiable, and restore the rest: segments without a valid _.sum_, an unfinished first
 	backup, or a bucket that has lost objects.
 
-## protofs clone URL STORE
+## clone
 
 Creates a read-only store from the newest state in the cloud. Data is fetched on demand. Takes *--node* and the options of
-*THE CLOUD*, as *init* does. It inherits the properties of *SETTINGS*. If
+*THE BUCKET*, as *init* does. It inherits the properties of *SETTINGS*. If
 _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
 *--full*
 	Fetch everything into the local cache now. Run it again to resume.
 
-*--at* _WHEN_
-	Use the newest state that is not after _WHEN_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
+*--at* _TIME_
+	Use the newest state that is not after _TIME_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
 	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone can neither follow nor
 	take over.
 
 *--take-over*
 	Make the clone writable, and fence the previous owner.
 
-*--allow-data-loss* (also *-a*, *--accept*)
-	List the objects that the cloud has lost, and clone the rest. Such a clone can neither follow nor take over.
+*-a*, *--allow-data-loss*, *--accept*
+	List the objects that the bucket has lost, and clone the rest. Such a clone can neither follow nor take over.
 
-## protofs history URL|DIR
+## history
 
-Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes *--json* and the
-options of *THE CLOUD*.
+Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes the options of *THE BUCKET*.
 
 # CLUSTERS
 
 The members of a cluster replicate one store, and *fsync* waits for a majority. All members read files and write atoms and roots;
 only the leader changes files. Mounts survive a failover, but files that were open for writing must be reopened.
 
-## protofs cluster start STORE MNT --peers HOST:PORT,...|--etcd URLS --secret-file FILE
+## cluster start --peers HOST:PORT,...|--etcd URLS --secret-file FILE
 
 Runs a member in the foreground, with the options of *mount*. The command is the same on every member and at every start. If
 _STORE_ is missing or empty, it joins the cluster of its peers as a learner, and replaces the member that had its address. A
-cluster is founded only if all peers answer that they have no store, and the cloud, if any, holds none. Until then it waits and
+cluster is founded only if all peers answer that they have no store, and the bucket, if any, holds none. Until then it waits and
 logs why; SIGTERM ends the wait with exit code 0. _MNT_ is created, and must be empty. As root, it is first covered with a
 read-only tmpfs, which stays until *umount*(8) removes it.
 
@@ -403,7 +424,7 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 
 *--recover* _ID_
 	Replace the cluster _ID_, which has lost most of its stores; the log names it. All peers must answer, and only one may have a
-	store. The new cluster begins with that store or, if the cloud has more, with the cloud; the store is then kept as
+	store. The new cluster begins with that store or, if the bucket has more, with the bucket; the store is then kept as
 	_STORE_.replaced-_ID_. The option has no effect on another cluster, or if _ID_ is empty.
 
 *--secret-file* _FILE_
@@ -413,15 +434,13 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 	Which peer this is (default: the one with an address of this machine; without *--peers*, the host name), and where it
 	listens if that differs. Like *--layout*, they apply only when the store is made.
 
-## protofs cluster create STORE
+## cluster create
 
 Makes a new or unmounted store the first member. On a member, *--listen* changes its address, as *move* does.
 
-*-l*, *--listen* _HOST:PORT_
+*-l*, *--listen* _HOST:PORT_, *-a*, *--address* _HOST:PORT_
 	The listening address; *\** means all, and the port defaults to 7420. Without this option: a free port on 127.0.0.1.
-
-*-a*, *--address* _HOST:PORT_
-	The advertised address, if it differs.
+	*--address* is the advertised address, if it differs.
 
 *--leave*
 	Abandon a cluster whose other members are lost, and continue with this member's data.
@@ -438,50 +457,50 @@ Makes a new or unmounted store the first member. On a member, *--listen* changes
 	Log in to etcd as _NAME_, which must be allowed to read and write below _/protofs/_. Each member reads the password from the one
 	line of its own _FILE_, whenever it needs a new token.
 
-## protofs cluster invite TARGET [-f|--for TIME]
+## cluster invite [-f|--for TIME]
 
 Prints a single-use join token, valid for _TIME_ (default 1h, at most 7d). With *-q*, prints only the token.
 
-## protofs cluster join STORE TOKEN [-m|--mount MNT]
+## cluster join [-m|--mount MNT]
 
 Creates a member, with *--listen* and *--address* as for *create*. _TOKEN_ '-' is read from standard input. Once mounted, the
 member is a learner until it has caught up, and then votes. *--mount* mounts it and waits for that.
 
-## protofs cluster wait TARGET [-t|--timeout TIME]
+## cluster wait [-t|--timeout TIME]
 
-Waits until a mounted member has caught up and votes. If _TARGET_ is missing or empty, it first waits for a mount there, as from
+Waits until a mounted member has caught up and votes. If _WHERE_ is missing or empty, it first waits for a mount there, as from
 *cluster start*; without *--timeout* for 30 seconds.
 
-## protofs cluster status TARGET
+## cluster status
 
 Shows the leader, each member's lag and version, and what to do about problems.
 
-## protofs cluster promote TARGET [MEMBER] [--force]
+## cluster promote [--force]
 
-Transfers leadership, including unsynced data, to _TARGET_ or member number _MEMBER_, which must be reachable and in sync. First stop the
-programs that write on the old leader, unless *protofs run* has started them. If the leader is down and etcd takes no writes, _TARGET_ stands
+Transfers leadership, including unsynced data, to _WHERE_ or member number _MEMBER_, which must be reachable and in sync. First stop the
+programs that write on the old leader, unless *protofs run* has started them. If the leader is down and etcd takes no writes, _WHERE_ stands
 for election without etcd.
 
 *--force*
-	_TARGET_ is one of two voters, and the other is permanently lost: remove that one, and lead alone. What it has committed
-	alone and not uploaded is lost. Refused if the cloud is unreachable, or has data that _TARGET_ lacks.
+	_WHERE_ is one of two voters, and the other is permanently lost: remove that one, and lead alone. What it has committed
+	alone and not uploaded is lost. Refused if the bucket is unreachable, or has data that _WHERE_ lacks.
 
-## protofs cluster coordinator TARGET [embedded|URLS]
+## cluster coordinator
 
 Shows the coordinator, and what prevents a failover. With an argument, switches the running cluster to the members' own election,
 or to the etcd at _URLS_, with certificates and a user as for *create*. The first switch to etcd, or to a user, needs all
 members. Any other needs a majority, and no answer from the previous etcd. With unchanged _URLS_, the user defaults to the saved one.
 
-## protofs cluster remove TARGET MEMBER
+## cluster remove
 
 Removes a member permanently. Its store can then be deleted. It refuses if the remaining members would have no working majority.
 
-## protofs cluster move STORE [MEMBER=HOST:PORT...]
+## cluster move
 
 Gives an unmounted member the address of *--listen* and *--address*. Once mounted, it tells the others. List the new addresses of
 members that have moved at the same time.
 
-## protofs cluster rotate TARGET
+## cluster rotate
 
 Replaces the CA and all keys of a running cluster, and revokes its join tokens. All members must be mounted. If it is interrupted,
 repeat it.
@@ -492,12 +511,12 @@ repeat it.
 *-g*, *--generate*
 	Go back from your own CA to a generated one, whose key every member has.
 
-## protofs cluster renew STORE TOKEN|--new-authority
+## cluster renew [--new-authority]
 
 Gives an unmounted member a new key, certified by the CA of the member that issued _TOKEN_. *--new-authority* creates a new CA
 instead. Mount that member, and renew the others with its tokens, the leader second of three or third of five.
 
-## protofs run MNT [OPTION...] -- COMMAND [ARGUMENT...]
+## run
 
 Runs _COMMAND_ whenever the member at _MNT_ leads; a writable mount outside a cluster always does. Start it on every member, as
 root or as the owner of the mount. It waits while _MNT_ is not mounted. _COMMAND_ must stay in the foreground.
@@ -522,11 +541,11 @@ then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be exe
 *--name* _NAME_
 	A mount runs one command of each name; another *protofs run* with that name waits.
 
-# THE CLOUD
+# THE BUCKET
 
 A store can upload to an S3 bucket or a directory. These are options of *mount*, flags of *init* and *clone*, and lines
 *name = value* of _cloud.conf_, where a *#* after a space starts a comment unless the value is in double quotes. *init* and
-*mount* probe the cloud briefly, and warn if it is unusable or holds another store.
+*mount* probe the bucket briefly, and warn if it is unusable or holds another store.
 
 *cloud*=_URL_
 	*s3://*_BUCKET_/_PREFIX_ or *file:///*_DIR_; for a *mem:* store also *mem:*. A store that has uploaded refuses another URL.
@@ -542,11 +561,11 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	Parallel uploads (8, or 6 with encryption or compression; at most 64), and their total rate (unlimited).
 
 *bucket_keep*=_AGE_
-	How long the cloud retains removed data, and so how long a clone stays complete (default 1d).
+	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).
 
 *disk_max*=_SIZE_
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
-	are throttled; while the cloud is unreachable they fail with ENOSPC. At least 320 MiB with the default block
+	are throttled; while the bucket is unreachable they fail with ENOSPC. At least 320 MiB with the default block
 	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is
 	never evicted, and counts for at most half of the budget. Accepted writes may exceed it by 3 %, between 4 and 128 MiB.
 
@@ -580,8 +599,8 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *key_path*=_FILE_
 	Where the store keeps the master key of an encrypted bucket (default _STORE/cloud.key_).
 
-*server_id*=_NAME_
-	Names the cache directory _cloud_page_cache/server_NAME_ (default: the node number).
+*server_id*=_ID_
+	Names the cache directory _cloud_page_cache/server_ID_ (default: the node number).
 
 # ENCRYPTION AND COMPRESSION
 
@@ -607,17 +626,23 @@ the bucket, not to the local store or a backup, and cannot be changed later. Oth
 *restore* gives an encrypting store a new key: export its recovery key. From an encrypted bucket, the store keeps the passphrase, or
 has none if the recovery key was given. With *--encrypt*, the source may be a plain bucket.
 
-## key status|passwd|export|import _WHERE_
+## key status|passwd|export|import
 
-*status* prints the key ID, as JSON with *--json*, and fails if the store lacks its key or the bucket's key object is
+*status* prints the key ID, and fails if the store lacks its key or the bucket's key object is
 missing, damaged, forged or retired. *fsck --cloud* and *scrub --cloud* check that too.
 *passwd* replaces the passphrase, and does not need the old one. *export* prints the recovery key. *import* restores a lost key
 file from the passphrase or the recovery key. *passwd* and *import* take *--key-file* or *--ask-passphrase*.
 
 # OTHER COMMANDS
 
-*protofs bench* [_DIR_] [*-t*|*--time* _TIME_] compares durable 4 KiB writes in _DIR_: the disk's limit, append and fdatasync, and
-protofs commits (default 3s). *protofs version* prints the versions of protofs, its libraries and the kernel.
+## bench [-t|--time TIME]
+
+Compares durable 4 KiB writes in _DIR_: the disk's limit, append and fdatasync, and
+protofs commits (default 3s).
+
+## version
+
+Prints the versions of protofs, its libraries and the kernel.
 
 # THE MOUNT
 
@@ -644,9 +669,11 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 These files in _.ctl/_ take commands:
 
 |[ _sync_
-:< "1" makes everything durable; "disk" does not wait for the cloud
+:< "1" makes everything durable; "disk" does not wait for the bucket
 |  _flush_
 :  "1" waits for the upload; "last" first waits for due garbage collection
+|  _attach-bucket_
+:  "1" confirms a new, empty bucket; refused if data was evicted
 |  _config_
 :  lines "_NAME_=_VALUE_", as *protofs config set*; reading gives each name, value and source
 |  _seal_
@@ -712,20 +739,10 @@ _/etc/updatedb.conf_. An NFS export needs *allow_other* and its own *fsid=*.
 
 # EXAMPLES
 
-Keep a copy in S3, and continue from it on another machine:
+Each command's *--help* ends with examples. Publish a root unless another client has done so meanwhile:
 
-	$ protofs init /srv/store --cloud s3://bucket/store && protofs mount /srv/store /srv/data++
-$ protofs clone s3://bucket/store /srv/store --take-over && protofs mount /srv/store /srv/data
-
-Back up a store that is in use, and test the backup:
-
-	$ protofs backup /srv/data /backup/data --verify++
-$ protofs restore /backup/data /tmp/store && protofs fsck --deep /tmp/store
-
-Publish a root unless another client has done so meanwhile:
-
-	$ seq=$(protofs root mnt show --json | jq .seq)++
-$ protofs root mnt set "$pointer" --expect "$seq"
+	$ seq=$(protofs root show mnt --json | jq .seq)++
+$ protofs root set mnt "$pointer" --expect "$seq"
 
 # SEE ALSO
 

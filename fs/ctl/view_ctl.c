@@ -10,6 +10,7 @@
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
  *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
+ *    attach-bucket   "1": upload to a new bucket, although it is empty
  *    run, supervisors   see run.h
  *    allow-data-loss   see data_loss.h; accept is its older name
  *
@@ -179,6 +180,22 @@ static int do_seal(struct fs_request *request, const char *text)
 	return strcmp(text, "1") == 0 ? engine_seal(request->engine, NULL, &request->err) : -EINVAL;
 }
 
+/* Unlike allow-data-loss, this never abandons data that only a previous bucket has. */
+static int do_attach_bucket(struct fs_request *request, const char *text)
+{
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	struct engine_stats stats;
+
+	if (strcmp(text, "1") != 0)
+		return -EINVAL;
+	engine_stats(request->engine, &stats);
+	if (stats.bytes_remote > 0)
+		return reterr_set(
+			&request->err, -ENODATA,
+			"some data is only in the previous bucket: correct the endpoint, or see .ctl/allow-data-loss");
+	return cloud->accept_empty(cloud->arg, &request->err);
+}
+
 static int do_collect(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "1") != 0)
@@ -278,6 +295,7 @@ static const struct ctl_file ctl_files[] = {
 	 .make = ctl_run_show_clock,
 	 .command = ctl_run_hear,
 	 .takes = "the reports of `protofs run`"},
+	{.name = "attach-bucket", .command = do_attach_bucket, .takes = "1", .of_cloud = true},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)

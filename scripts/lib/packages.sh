@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @containers @swift @haproxy chromium abigail-tools"
+	[full]="@torture @containers @swift @haproxy zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev"
 	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"

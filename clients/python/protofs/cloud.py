@@ -31,7 +31,7 @@ class CloudObject:
 def objects(where: str | os.PathLike[str], *, program: str = "protofs") -> Iterator[CloudObject]:
     """Lists the cloud of the store WHERE: its directory, or where it is mounted.
 
-    It runs ``protofs ls WHERE cloud``, with the credentials of this process's environment. Each object costs a request.
+    It runs ``protofs ls cloud WHERE``, with the credentials of this process's environment. Each object costs a request.
     """
     path = os.path.abspath(where)
     try:

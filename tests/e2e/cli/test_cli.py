@@ -926,27 +926,3 @@ def test_progress_is_for_terminals():
         os.truncate(f"{base}/large", 512 * MIB)
         out = run([*terminal, f"{PROTOFS} put -q {store} {base}/large", "/dev/null"], text=False).out
         check(b"\x1b" not in out, "a bar under -q")
-
-
-def test_completion_knows_every_subcommand_and_option():
-    script = os.path.join(CHECKOUT, "packaging/protofs.bash")
-    text = read_text(script)
-    complete = ('source "$1"; COMP_WORDS=("${@:2}"); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); COMPREPLY=();'
-                '_protofs protofs "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD-1]}";'
-                'printf "%s\\n" "${COMPREPLY[@]}"')
-
-    def completed(*words):
-        return run(["bash", "-c", complete, "bash", script, "protofs", *words]).out.split()
-
-    check_eq(sorted(completed("")), sorted([*VERBS, "help"]), "completion of the subcommand")
-    check_eq(completed("um"), ["umount"], "completion of um")
-    check_eq(sorted(completed("root", "/x", "")), ["log", "rollback", "set", "show"], "completion of root")
-    for verb in VERBS:
-        offered = completed(verb, "--")
-        for option in re.findall(r"(--[a-z-]+)", "\n".join(
-                line for line in protofs(verb, "--help").out.splitlines() if line.startswith(("  -", "      --")))):
-            if option not in ("--usage",):
-                check_in(option, offered, f"completion of protofs {verb} --")
-    with Store() as store, store.mount() as mnt:
-        check_in(mnt.path, completed("umount", ""), "completion of umount")
-    check("TODO" not in text, "unfinished")

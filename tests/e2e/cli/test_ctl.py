@@ -198,3 +198,15 @@ def test_the_program_prints_the_same():
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/x", b"x")
         check_eq(json.loads(protofs("status", mnt, "--json").out)["store"], stats(mnt)["store"], "status --json")
+
+
+def test_attach_bucket_abandons_no_data():
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
+        with store.mount() as mnt:
+            put(mnt, b"atom")
+            protofs("flush", mnt)
+        os.rename(store.dir, f"{store.base}/original")
+        protofs("clone", f"file://{top}/bucket", store.dir, "--take-over")
+        with store.mount() as mnt:
+            check_errno(errno.EINVAL, "another command", command, mnt, "attach-bucket", b"0")
+            check_errno(errno.ENODATA, "while data is only in the bucket", command, mnt, "attach-bucket", b"1")
