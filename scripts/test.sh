@@ -169,6 +169,7 @@ main() {
 		say "This takes about 40 minutes on two idle processors"
 		test_short
 		outcomes=("${outcomes[@]/#dev=/short=}")
+		outcomes=("${outcomes[@]/#skipped:dev/skipped:short}")
 		[[ ! -e $deferred/.complete ]] || test_rest # the summary reports a failed build
 		;;
 	-*) die "test: unknown option \"$1\"; see ./dev help" ;;

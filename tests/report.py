@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Summarizes test runs: failures and skips with their reasons, then "N passed, N failed, N skipped".
+"""Summarizes test runs: cases, the slowest ones, skips by reason, failures, then "N passed, N failed, N skipped".
 
 usage: report.py RESULT...
 
 A RESULT is PREFIX=FILE, FILE being what `ctest --output-junit` wrote, or
 passed:NAME, failed:NAME:WHY, skipped:NAME:WHY, one outcome found elsewhere. The PREFIX "short"
-marks the first half of a full run: the second half runs or reports the end-to-end cases that it skipped.
+marks the first half of a full run. Its skips are omitted for the suites that the second half has taken up.
 
-A test that cannot run prints "SKIP: <reason>" and exits 77; one that can run but for some of its cases
-prints such a line for each. A skip without a reason is an error under CI=true, else a warning.
+Apart from pytest, a test that cannot run prints "SKIP: <reason>" and exits 77; one that can run but for some of its
+cases prints such a line for each. A skip without a reason is an error under CI=true, else a warning.
 Exits 1 if anything failed, or nothing ran at all.
 """
 
@@ -16,12 +16,25 @@ import os
 import re
 import sys
 import xml.etree.ElementTree as ElementTree
+from collections import Counter, defaultdict
 
 SKIP_LINE = re.compile(r"^\s*SKIP: *(\S.*)$", re.MULTILINE)
-# Python's unittest prints one line per case if it is verbose, and a total at the end
-UNITTEST_SKIP = re.compile(r"\.\.\. skipped ['\"](.+)['\"]$", re.MULTILINE)
-UNITTEST_SUM = re.compile(r"^(?:OK|FAILED) \(.*\bskipped=(\d+)", re.MULTILINE)
+CHECK_TOTAL = re.compile(r"^\d+%: Checks: (\d+),", re.MULTILINE)
+# What pytest prints with the options in pytest.ini
+PYTEST_SKIP = re.compile(r"^SKIPPED \[(\d+)\] .*?: (?:Skipped$|unconditional skip$)?(.*)$", re.MULTILINE)
+PYTEST_FAILURE = re.compile(r"^(?:FAILED|ERROR) \S+::(\S+)", re.MULTILINE)
+PYTEST_DURATION = re.compile(r"^([\d.]+)s call +\S+::(.+)$", re.MULTILINE)
+PYTEST_TOTAL = re.compile(r"(\d+) (?:passed|failed)(?=.* in [\d.]+s.* =+$)", re.MULTILINE)
 NO_REASON = ""
+# Reasons that begin with one of these keys are counted together.
+REMEDIES = {
+    "needs the full run": "slow, or needs a large server: run ./dev test --rest",
+    "needs root": "needs root: run sudo ./dev test --rest",
+    "not installed": "a program is missing: run ./dev deps full",
+}
+SECOND_HALF = ("dev", "release")  # the presets that take up the short run's skips
+SLOWEST_SHOWN = 5
+SUITES_SHOWN = 3
 
 
 class Report:
@@ -29,6 +42,8 @@ class Report:
         self.passed = []
         self.failed = []  # (name, why)
         self.skipped = []  # (name, why); why may be NO_REASON
+        self.cases: Counter[str] = Counter()  # prefix -> cases that ran
+        self.durations = []  # (seconds, suite, case)
 
     def add_outcome(self, argument):
         kind, name, why = (argument.split(":", 2) + [NO_REASON])[:3]
@@ -44,21 +59,22 @@ class Report:
             with open(path, "rb") as file:
                 # A test may print any byte; XML allows few control characters.
                 text = re.sub(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]", b"?", file.read())
-            cases = ElementTree.fromstring(text.decode("utf-8", "replace")).iter("testcase")
+            suites = ElementTree.fromstring(text.decode("utf-8", "replace")).iter("testcase")
         except (OSError, ElementTree.ParseError) as error:
             self.failed.append((prefix, f"ctest left no usable report: {error}"))
             return
-        for case in cases:
-            self.add_case(f"{prefix}/{case.get('name')}", case)
+        for suite in suites:
+            self.add_suite(prefix, suite)
 
-    def add_case(self, name, case):
-        output = case.findtext("system-out") or ""
-        reasons = SKIP_LINE.findall(output) + UNITTEST_SKIP.findall(output)
-        claimed = sum(int(count) for count in UNITTEST_SUM.findall(output))
-        reasons += [NO_REASON] * (claimed - len(reasons))
+    def add_suite(self, prefix, suite):
+        name = f"{prefix}/{suite.get('name')}"
+        output = suite.findtext("system-out") or ""
+        self.cases[prefix] += sum(map(int, CHECK_TOTAL.findall(output) + PYTEST_TOTAL.findall(output)))
+        self.durations += [(float(seconds), name, test) for seconds, test in PYTEST_DURATION.findall(output)]
+        reasons = SKIP_LINE.findall(output) + [why for count, why in PYTEST_SKIP.findall(output) for _ in range(int(count))]
 
-        skip = case.find("skipped")
-        status = case.get("status")
+        skip = suite.find("skipped")
+        status = suite.get("status")
         if status == "run":
             self.passed.append(name)
         elif status == "notrun" and skip is not None and "SKIP_" in skip.get("message", ""):
@@ -67,13 +83,30 @@ class Report:
             reasons = [NO_REASON]
         else:
             last = output.strip().splitlines()[-1:] or ["no output"]
-            self.failed.append((name, last[0]))
-        if not name.startswith("short/e2e."):
-            self.skipped += [(name, reason) for reason in reasons]
+            self.failed.append((name, ", ".join(PYTEST_FAILURE.findall(output) or last)))
+        self.skipped += [(name, reason) for reason in reasons]
+
+    def drop_deferred_skips(self):
+        names = [name.partition("/") for name in self.passed + [name for name, _ in self.failed + self.skipped]]
+        taken_up = {f"short/{suite}" for prefix, _, suite in names if prefix in SECOND_HALF}
+        self.skipped = [(name, why) for name, why in self.skipped if name not in taken_up]
+
+    def print_skips(self):
+        groups = defaultdict(list)
+        for name, why in self.skipped:
+            remedy = next((text for start, text in REMEDIES.items() if why.startswith(start)), why)
+            groups[remedy or "no reason given"].append(name)
+        for why, names in sorted(groups.items(), key=lambda group: -len(group[1])):
+            suites = sorted(set(names))
+            where = ", ".join(suites) if len(suites) <= SUITES_SHOWN else f"{len(suites)} suites"
+            print(f"SKIPPED  {len(names):4}  {why} ({where})")
 
     def print(self):
-        for name, why in self.skipped:
-            print(f"SKIPPED  {name}: {why or 'no reason given'}")
+        for seconds, name, test in sorted(self.durations, reverse=True)[:SLOWEST_SHOWN]:
+            print(f"SLOWEST  {seconds:3.0f}s  {name} {test}")
+        for prefix, count in self.cases.items():
+            print(f"CASES    {count:4}  ran in {prefix}")
+        self.print_skips()
         for name, why in self.failed:
             print(f"FAILED   {name}: {why}" if why else f"FAILED   {name}")
         print(
@@ -89,6 +122,7 @@ def main(arguments):
         else:
             report.add_junit(*argument.split("=", 1))
 
+    report.drop_deferred_skips()
     unexplained = [name for name, why in report.skipped if why == NO_REASON]
     if unexplained and os.environ.get("CI") == "true":
         report.failed += [(name, "skipped without a reason") for name in unexplained]

@@ -361,7 +361,7 @@ def test_the_clock_goes_backwards():
                                       "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1")
                     if os.path.exists(path)), None)
     if not library:
-        pytest.skip("libfaketime is not installed (apt install faketime)")
+        pytest.skip("not installed: faketime")
     if re.search("asan|tsan", PROTOFS):
         pytest.skip("a sanitizer's runtime and libfaketime both want to be loaded first")
     with Store() as store:

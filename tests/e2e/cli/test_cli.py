@@ -664,7 +664,7 @@ def test_a_mounted_store_is_reached_by_its_directory():
 def test_a_held_store_that_is_not_mounted_here():
     """The lock is held, but by no mount that can be found: the message names the process."""
     if run(["unshare", "-m", "true"], ok=None).code != 0:
-        pytest.skip("no mount namespace of our own can be had: not root, or in a bare chroot")
+        pytest.skip("needs root for a mount namespace, outside a bare chroot")
     with Store() as store:
         put(store, b"x")
         holder = subprocess.Popen(
@@ -852,7 +852,7 @@ def test_umount_of_a_dead_mount_waits_for_no_other_daemon():
 def test_umount_names_who_else_has_the_mount():
     """The daemon keeps serving the other mount, and does not exit by itself."""
     if run(["unshare", "-m", "true"], ok=None).code != 0:
-        pytest.skip("no mount namespace of our own can be had: not root, or in a bare chroot")
+        pytest.skip("needs root for a mount namespace, outside a bare chroot")
     with Store() as store:
         mountpoint, second = f"{store.base}/m", f"{store.base}/second"
         for path in (mountpoint, second):

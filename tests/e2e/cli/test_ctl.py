@@ -184,9 +184,8 @@ def test_what_is_refused_has_a_reason():
                   "where files can be written is not said")
 
 
+@pytest.mark.root("to become another user")
 def test_only_the_owner():
-    if os.getuid() != 0:
-        pytest.skip("not root")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         for path in (".ctl/status", "wal/in"):

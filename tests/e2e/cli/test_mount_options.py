@@ -292,10 +292,9 @@ def test_options_of_fuse_work_or_are_refused_by_name():
         check_in("clone_fd", said, "libfuse's own programs have it, no session does")
 
 
+@pytest.mark.root("to remount")
 def test_a_mount_is_made_read_only_and_back():
     """As mount(8) calls us for `mount -o remount,ro`: with all that the kernel lists of the mount."""
-    if os.geteuid() != 0:
-        pytest.skip("only root may remount")
     with Store() as store, store.mount("noatime", "flush_interval=10m") as mnt:
         write(mnt / "space/before", b"before")
         listed = "nosuid,nodev,noatime,remount,user_id=0,group_id=0,default_permissions"

@@ -55,9 +55,8 @@ def as_user(directory, program):
     return ["unshare", "-m", "sh", "-c", f'mount --bind {device} /dev/fuse && exec "$@"', "sh", *own]
 
 
+@pytest.mark.root("to become another user")
 def test_mount_crash_and_mount_again():
-    if os.getuid() != 0:
-        pytest.skip("the other tests run as an ordinary user already")
     need("setpriv", "unshare", "fusermount3")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -68,10 +67,9 @@ def test_mount_crash_and_mount_again():
         check_in("clean", done.out, "what fsck says in the end")
 
 
+@pytest.mark.root("to work in the store of another user")
 def test_root_does_not_lock_the_owner_out():
     """Files that `sudo protofs` creates in a store belong to the store's owner."""
-    if os.getuid() != 0:
-        pytest.skip("only root can work in the store of another user")
     need("setpriv")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -102,10 +100,9 @@ def test_root_does_not_lock_the_owner_out():
             check_in("clean", as_owner("fsck", store).out, "the user's fsck")
 
 
+@pytest.mark.root("to change a file's owner")
 def test_fsck_names_files_of_another_owner():
     """No repair can change whose a file is, nor may it take that for damage."""
-    if os.getuid() != 0:
-        pytest.skip("only root can change a file's owner")
     need("setpriv")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -126,10 +123,9 @@ def test_fsck_names_files_of_another_owner():
         check_eq(protofs("root", store, "show").out, kept, "the root afterwards")
 
 
+@pytest.mark.root("to mount in the name of another user")
 def test_a_users_mount_cannot_pose_as_another_users_store():
     """Type and source of a FUSE mount are for its user to choose."""
-    if os.getuid() != 0:
-        pytest.skip("only root can mount in the name of another user")
     libc = ctypes.CDLL(None, use_errno=True)
     with Store() as store:
         trap = f"{store.base}/trap"

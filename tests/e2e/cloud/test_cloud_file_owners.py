@@ -1,6 +1,4 @@
 """A store whose bucket is a directory: fencing, takeover and copies of the store."""
-import pytest
-
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, make_dir, put_json
 from lib import *
@@ -214,8 +212,7 @@ def snapshot_of_btrfs(stack, base):
 
 def check_clone_gives_way(make):
     """The clone yields even while the original is unmounted; the original then finds its remote unchanged."""
-    if os.geteuid() != 0:
-        pytest.skip("loop devices need root")
+    need_root("for loop devices")
     with temporary_dir() as base, contextlib.ExitStack() as stack:
         disk, clone = make(stack, base)
         url = Cloud(base).url

@@ -278,7 +278,7 @@ def test_the_store_can_be_elsewhere():
         refused("mount", f"{b.url}-2", b.mnt, "--store", f"{b.home}/big-disk", env=b.env, code=2, says=[b.url])
 
 
-@pytest.mark.root("mount(8) reads another fstab")
+@pytest.mark.root("for mount(8) to read another fstab")
 def test_fstab_mounts_it_once():
     with FaultServer(seed=SEED) as server, machines(server) as (a, _):
         keys = f"[default]\naws_access_key_id={a.env['AWS_ACCESS_KEY_ID']}\n" \

@@ -366,7 +366,7 @@ def test_an_unknown_host_name():
     env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": "https://s3.nowhere.invalid:9"}
     wrapper = ("unshare", "-n") if os.geteuid() == 0 else ("unshare", "-rn")
     if run([*wrapper, "true"], ok=None).code != 0:
-        pytest.skip("no network namespaces here")
+        pytest.skip("needs root for a network namespace")
     with Probe("s3://bucket", *BARE, env=env, wrapper=wrapper) as probe:
         must(probe.put(block(0), b"1"), AGAIN, "s3.nowhere.invalid")
     with Probe("s3://bucket", *QUICK, "--deadline-ms", 500, env=env, wrapper=wrapper) as probe:

@@ -97,9 +97,8 @@ def test_a_process_in_a_stale_directory_changes_nothing_by_any_path():
             check(works(f'cd {cluster.followers()[0] / "folder"} && touch "$M/moved"'), "a change from another mount that lives")
 
 
+@pytest.mark.root("to drop a capability")
 def test_a_fence_that_could_not_see_programs_is_refused():
-    if os.getuid() != 0:
-        pytest.skip("only root has the capability that this takes away")
     with Cluster(1) as cluster:
         member = cluster.writer()
         member.kill9()
@@ -188,8 +187,9 @@ def postgres_server(member):
 def check_old_server_undoes_nothing(end_writer):
     """It is idle when the leader changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     need_full_run("PostgreSQL")
-    if os.getuid() != 0 or not unpacked.postgres_bin():
-        pytest.skip("it needs PostgreSQL, and root to run that as another user")
+    need_root("to run PostgreSQL as another user")
+    if not unpacked.postgres_bin():
+        pytest.skip("not installed: PostgreSQL")
     with Cluster(3, "allow_other", "fence_programs") as cluster:
         old, other = cluster.writer(), cluster.followers()[0]
         for directory in cluster.base, old.store.base, other.store.base:

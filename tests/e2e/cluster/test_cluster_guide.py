@@ -77,7 +77,7 @@ def commit_to_both(step, visits):
 def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
     program = shutil.which("haproxy", path=":".join([*unpacked.directories("haproxy", "sbin"), os.environ["PATH"]]))
     if not program or not unpacked.postgres_bin():
-        pytest.skip("HAProxy or PostgreSQL is missing: ./dev deps haproxy postgres unpacks them")
+        pytest.skip("not installed: HAProxy or PostgreSQL")
     mount_conf, postgres_conf, visits_conf = blocks("ini")
     create_postgres, start_postgres, create_visits = blocks("sh")
     visits_program, = blocks("python")

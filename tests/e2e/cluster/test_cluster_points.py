@@ -56,7 +56,7 @@ def test_the_upload_goes_on_after_a_missed_collection_and_a_failover():
         flush(cluster.writer())
 
 
-@pytest.mark.root("a small tmpfs")
+@pytest.mark.root("for a small tmpfs")
 def test_a_follower_with_space_for_only_one_point_catches_up():
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])

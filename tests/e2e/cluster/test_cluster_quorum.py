@@ -52,7 +52,7 @@ def check_can_lead(cluster, member):
     wait_same(cluster.members)
 
 
-@pytest.mark.root("a small tmpfs")
+@pytest.mark.root("for a small tmpfs")
 def test_a_leader_whose_disk_is_full_gives_way_and_follows():
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
@@ -75,7 +75,7 @@ def test_a_leader_whose_disk_is_full_gives_way_and_follows():
         check_can_lead(cluster, full)
 
 
-@pytest.mark.root("a small tmpfs")
+@pytest.mark.root("for a small tmpfs")
 def test_a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
     """Another program has taken the space of the store's reserve, too."""
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
@@ -114,7 +114,7 @@ def crash_with_a_torn_root(member, disk):
     check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(96 * MIB))
 
 
-@pytest.mark.root("a small tmpfs")
+@pytest.mark.root("for a small tmpfs")
 def test_a_member_whose_recovery_lacks_space_follows_until_it_has_some():
     """A sole voter is always elected before it opens its store."""
     for count in 1, 3:

@@ -160,7 +160,7 @@ class Container:
         self.layers = [f"{self.dir}/usr", "/usr"]
         if group := SERVER_GROUPS.get(stage):
             if not unpacked.directories(group, "*"):
-                skip(f"{group} is not unpacked (./dev deps {group})")
+                skip(f"not installed: {group}")
             self.layers.insert(1, os.path.realpath(unpacked.SERVERS / group / "usr"))
             for psql in unpacked.directories(group, "lib/postgresql/*/bin/psql"):
                 programs = os.path.dirname(psql[psql.rindex("/usr/lib/"):])

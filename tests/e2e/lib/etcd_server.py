@@ -17,7 +17,7 @@ def program():
 
 def need_etcd():
     if not program():
-        skip("etcd is missing: ./dev deps etcd unpacks it")
+        skip("not installed: etcd")
 
 
 def _free_port(host):

@@ -14,8 +14,7 @@ POWER_ON, POWER_CUT, POWER_OFF = 1, 2, 3
 
 
 def as_root():
-    if os.geteuid() != 0:
-        skip("loop devices and tmpfs mounts need root")
+    need_root("for loop devices and tmpfs")
     need("losetup", "mkfs.ext4")
 
 

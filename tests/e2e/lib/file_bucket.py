@@ -127,7 +127,7 @@ def small_filesystem(path, size):
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], capture_output=True,
                           text=True, check=False)
     if done.returncode != 0:
-        skip(f"no tmpfs can be mounted here: {done.stderr.strip()}")
+        skip(f"needs root for a tmpfs: {done.stderr.strip()}")
     try:
         yield
     finally:

@@ -42,7 +42,7 @@ class Lan:
     def __init__(self, rejects=False):
         need("ip", "nft")
         if _libc.unshare(CLONE_NEWNET) != 0:
-            skip(f"this user or this machine cannot make network namespaces: {os.strerror(ctypes.get_errno())}")
+            skip(f"needs root for network namespaces: {os.strerror(ctypes.get_errno())}")
         if run([have("nft"), "list", "ruleset"], ok=None).code != 0:
             skip("this kernel has no nftables")
         _ip("link set lo up", "link add name lan type bridge", f"address add {self.host}/16 dev lan", "link set lan up")

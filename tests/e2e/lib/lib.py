@@ -229,7 +229,7 @@ def need_root(purpose):
 def need_full_run(what):
     """Leaves the case to `./dev test --full`, because it needs WHAT: a large server, a browser, or minutes."""
     if os.environ.get("PROTOFS_TEST_SHORT"):
-        skip(f"left to ./dev test --full: needs {what}")
+        skip(f"needs the full run, for {what}")
 
 
 BAD_OUTPUT = re.compile(

@@ -110,7 +110,7 @@ class Server:
     def __init__(self, parent=None):
         missing = [p for p in self.programs if not self._which(p)]
         if missing:
-            raise NotInstalled(f"{', '.join(missing)} not installed (./dev deps {self.group})")
+            raise NotInstalled(f"not installed: {', '.join(missing)} (./dev deps {self.group})")
         self.parent = parent
         self.dir = None
         self.processes = {}  # name -> Popen

@@ -11,7 +11,7 @@ class WallClock:
     def __init__(self, file):
         libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not libraries:
-            lib.skip("libfaketime is not installed (apt install faketime)")
+            lib.skip("not installed: faketime")
         self.file = file
         self.set(0)
         self.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": file, "FAKETIME_NO_CACHE": "1",

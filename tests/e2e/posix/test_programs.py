@@ -204,9 +204,8 @@ def open_handle(mnt, handle):
     return fd
 
 
+@pytest.mark.root("to open a file by its handle")
 def test_file_handles_outlive_the_daemon():
-    if os.geteuid() != 0:
-        pytest.skip("only root may open a file by its handle")
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"an atom")
         publish(mnt, pointer)

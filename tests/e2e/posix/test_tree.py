@@ -212,9 +212,8 @@ def test_what_programs_ask_for():
         shutil.rmtree(mnt / "full")
 
 
+@pytest.mark.root("to become another user")
 def test_changing_a_programs_bytes_clears_its_set_id_bits():
-    if os.geteuid() != 0:
-        pytest.skip("only root can be another user")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         path = mnt / "program"

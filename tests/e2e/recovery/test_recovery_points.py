@@ -182,7 +182,7 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
 @contextlib.contextmanager
 def waiting_for_the_uploader(target):
     """A writer of TARGET needs the space that a round pins, which would take hours. Yields the mount, the disk and the writer."""
-    need_root("a small tmpfs")
+    need_root("for a small tmpfs")
     with temporary_dir() as disk, temporary_dir() as bucket, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=72m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
