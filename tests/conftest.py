@@ -51,6 +51,14 @@ def pytest_runtest_setup(item):
         lib.need_root(f"to mount, because {helper} lacks the setuid bit")
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    """Reports a skip at its case. For lib.Skip, pytest would name a line of its own source."""
+    report = (yield).get_result()
+    if isinstance(report.longrepr, tuple):
+        report.longrepr = str(item.path), item.location[1] + 1, report.longrepr[2]
+
+
 def pytest_sessionfinish(session, exitstatus):
     outcomes = session.config.pluginmanager.get_plugin("terminalreporter").stats
     for report in outcomes.get("skipped", ()):
