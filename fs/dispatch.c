@@ -75,7 +75,7 @@ bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_
 
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
-	if (view->stores_nothing)
+	if (view->stores_nothing && view->stores_nothing(request))
 		return 0;
 	if (request->fs->options.role == FS_ROLE_FOLLOWER)
 		return view->any_member ? 0 : request_check_leader(request);

@@ -278,8 +278,8 @@ struct view {
 	 * request_check_leader().
 	 */
 	bool any_member;
-	/* Writes change nothing in the store, so they reach the view in every role. */
-	bool stores_nothing;
+	/* Whether writes to this node leave the store unchanged, and so are allowed in every role. */
+	bool (*stores_nothing)(const struct fs_request *request);
 };
 
 /* ---- Services for views --------------------------------------------------------------------- */

@@ -258,11 +258,12 @@ struct ctl_file {
 	const struct view *view;
 	int (*make)(struct fs_request *request, struct buf *out);
 	int (*command)(struct fs_request *request, const char *text);
-	const char *takes; /* the valid commands, for the error message */
-	bool of_cloud;     /* exists only if the store has a cloud */
+	const char *takes;   /* the valid commands, for the error message */
+	bool of_cloud;       /* exists only if the store has a cloud */
+	bool stores_nothing; /* as in struct view */
 };
 
-static const struct view view_ctl_roots, view_ctl_run, view_ctl_supervisors;
+static const struct view view_ctl_roots, view_ctl_run;
 
 #define LOSS_COMMANDS "the UUID of a segment in wal/in/, or space, or cloud"
 
@@ -291,7 +292,7 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "counters", .make = make_counters},
 	{.name = "config", .make = make_config, .command = do_config, .takes = "NAME=VALUE"},
 	{.name = "supervisors",
-	 .view = &view_ctl_supervisors,
+	 .stores_nothing = true,
 	 .make = ctl_run_show_clock,
 	 .command = ctl_run_hear,
 	 .takes = "the reports of `protofs run`"},
@@ -406,6 +407,11 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 	return r;
 }
 
+static bool file_stores_nothing(const struct fs_request *request)
+{
+	return file_of(request)->stores_nothing;
+}
+
 static const struct view view_ctl_file = {
 	.name = "file of .ctl",
 	.getattr = file_getattr,
@@ -415,6 +421,7 @@ static const struct view view_ctl_file = {
 	.write = file_write,
 	.release = text_release,
 	.resume = text_resume,
+	.stores_nothing = file_stores_nothing,
 };
 
 static const struct view view_ctl_roots = {
@@ -433,18 +440,6 @@ static const struct view view_ctl_run = {
 	.write = ctl_run_write,
 	.release = ctl_run_release,
 	.resume = ctl_run_resume,
-};
-
-static const struct view view_ctl_supervisors = {
-	.name = "supervisors of .ctl",
-	.getattr = file_getattr,
-	.setattr = file_setattr,
-	.open = file_open,
-	.read = text_read,
-	.write = file_write,
-	.release = text_release,
-	.resume = text_resume,
-	.stores_nothing = true,
 };
 
 /* ---- The directory -------------------------------------------------------------------------- */

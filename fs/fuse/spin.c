@@ -1,0 +1,55 @@
+/* Decides when a worker spins for the next request; spin.h has the rules. */
+#include "fs/fuse/spin.h"
+
+#include <poll.h>
+#include <time.h>
+
+enum { SPIN_PAUSE_NS = 1000000000, SPIN_PREEMPTED_NS = 500000, SPIN_MISSES_MAX = 8 };
+
+static int64_t now_ns(void)
+{
+	struct timespec now;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
+/* Polls FD from SINCE_NS on. Returns false on timeout. */
+static bool spin_until_readable(struct spin *spin, int fd, int64_t since_ns)
+{
+	struct pollfd device = {.fd = fd, .events = POLLIN};
+
+	for (int64_t before_ns = since_ns;;) {
+		bool found = poll(&device, 1, 0) != 0;
+		int64_t ns = now_ns();
+		if (ns - before_ns > SPIN_PREEMPTED_NS)
+			atomic_store(&spin->paused_until_ns, ns + SPIN_PAUSE_NS);
+		if (found || ns >= since_ns + spin->limit_ns)
+			return found;
+		before_ns = ns;
+	}
+}
+
+struct spin_wait spin_begin(struct spin *spin, int fd)
+{
+	struct spin_wait wait = {.began_ns = now_ns()};
+
+	if (atomic_load(&spin->in_burst) && wait.began_ns >= atomic_load(&spin->paused_until_ns) &&
+	    !atomic_exchange(&spin->active, true)) {
+		wait.missed = !spin_until_readable(spin, fd, wait.began_ns);
+		if (!wait.missed)
+			atomic_store(&spin->misses, 0);
+		atomic_store(&spin->active, false);
+	}
+	wait.slept_ns = now_ns();
+	return wait;
+}
+
+void spin_end(struct spin *spin, const struct spin_wait *wait)
+{
+	const int64_t ns = now_ns();
+
+	atomic_store(&spin->in_burst, ns - wait->began_ns < 3 * spin->limit_ns);
+	if (wait->missed && ns - wait->slept_ns < spin->limit_ns &&
+	    atomic_fetch_add(&spin->misses, 1) + 1 >= SPIN_MISSES_MAX)
+		atomic_store(&spin->paused_until_ns, ns + SPIN_PAUSE_NS);
+}

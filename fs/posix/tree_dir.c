@@ -1,0 +1,288 @@
+/* The directory operations of view_tree: lookup, listing, creation, removal and renaming. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "engine/engine.h"
+#include "fs/core/node/inode_number.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/tree_node.h"
+#include "fs/posix/view_top.h"
+#include "fs/posix/view_tree.h"
+
+/* Whether NAME is reserved for a view, and so cannot be created, removed or replaced. */
+static bool is_reserved(struct fs_request *request, uint64_t directory, const char *name)
+{
+	return directory == NODE_TOP && name && top_find(request, name) > 0;
+}
+
+int view_tree_parent(struct fs_request *request, uint64_t *ret)
+{
+	uint64_t parent;
+	int r = tree_parent(tree_for_metadata(request), inode_of(request->id), &parent);
+	if (r == 0)
+		*ret = tree_node_id(request, parent);
+	return r;
+}
+
+int tree_node_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
+	if (reserved != 0)
+		return reserved < 0 ? reserved : fs_entry_of(request, (uint64_t)reserved, ret);
+	int r = tree_lookup(tree_for_metadata(request), inode_of(request->id), name, &attr);
+	if (r == -ENOENT) {
+		*ret = (struct entry){.entry_timeout = tree_node_may_be_replaced(request)
+							       ? FS_NEVER
+							       : FS_FOREVER};
+		return 0;
+	}
+	if (r == 0)
+		tree_node_entry(request, &attr, ret);
+	return r;
+}
+
+int tree_node_opendir(struct fs_request *request, struct opened *ret)
+{
+	/*
+	 * The kernel's readdir cache is shared by all readers. One that started before a name was created can complete the
+	 * cache, and a later reader then misses that name. So the cache is safe for immutable directories only.
+	 */
+	ret->cache_readdir = false;
+	tree_node_note_access(request, 0, true);
+	return tree_node_hold(request, request->id, O_RDONLY);
+}
+
+void tree_node_releasedir(struct fs_request *request, uint64_t handle)
+{
+	(void)handle;
+	if (request->id != NODE_TOP)
+		tree_release(tree_of(request), inode_of(request->id));
+}
+
+/* Names are read in batches, because attributes cannot be fetched from within tree_list(). */
+enum { LIST_BATCH = 64 };
+
+struct batch {
+	struct listed {
+		char name[TREE_NAME_MAX + 1];
+		uint64_t inode, position;
+		uint32_t mode;
+	} entries[LIST_BATCH];
+	size_t count;
+};
+
+static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
+		       uint64_t position)
+{
+	struct batch *batch = arg;
+	struct listed *listed = &batch->entries[batch->count++];
+	listed->inode = inode;
+	listed->mode = mode;
+	listed->position = position;
+	(void)memccpy(listed->name, name, '\0', sizeof(listed->name));
+	return batch->count < LIST_BATCH;
+}
+
+static bool list_batch(struct fs_request *request, const struct batch *batch, uint64_t base,
+		       struct listing *listing)
+{
+	for (size_t i = 0; i < batch->count; i++) {
+		const struct listed *listed = &batch->entries[i];
+		struct tree_attr attr;
+		struct entry entry = {
+			.attr = {.st_ino = inode_number_of(tree_node_id(request, listed->inode)),
+				 .st_mode = listed->mode}};
+		/* If the inode cannot be read, list the name without a node id. Its lookup then reports the error. */
+		if (listing_wants_attr(listing) &&
+		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
+			tree_node_entry(request, &attr, &entry);
+		if (!listing_add(listing, listed->name, &entry, base + listed->position))
+			return false;
+	}
+	return true;
+}
+
+int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
+		   struct listing *listing)
+{
+	uint64_t after = offset > base ? offset - base : 0;
+	struct batch batch;
+	bool full = false;
+	int r = 0;
+
+	while (r == 0 && !full) {
+		batch.count = 0;
+		r = tree_list(tree_for_metadata(request), inode_of(request->id), after, note_entry,
+			      &batch);
+		if (batch.count == 0)
+			break;
+		after = batch.entries[batch.count - 1].position;
+		full = !list_batch(request, &batch, base, listing);
+	}
+	return r;
+}
+
+int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		      struct listing *listing)
+{
+	bool full = false;
+	int r = 0;
+
+	(void)handle;
+	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
+		r = top_list(request, offset, listing, &full);
+	return r < 0 || full ? r : view_tree_list(request, TOP_POSITIONS, offset, listing);
+}
+
+int tree_node_fsyncdir(struct fs_request *request)
+{
+	/*
+	 * The caller may be syncing changes that this member accepted as leader, and those may be
+	 * lost.
+	 */
+	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
+		return request_check_leader(request);
+	request_block(request);
+	const struct remote_caller caller = request_caller(request);
+	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
+	/* An fsync of the mountpoint also covers the other views. */
+	for (size_t i = 0; r == 0 && request->id == NODE_TOP && i < FS_MODULES; i++)
+		if (request->fs->modules[i]->sync)
+			r = request->fs->modules[i]->sync(request);
+	if (r == 0 && request->id == NODE_TOP)
+		r = engine_sync_for(request->engine, &caller, &request->err);
+	return r;
+}
+
+/* ---- Creating and removing ------------------------------------------------------------------ */
+
+MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+			   const char *target, struct entry *ret)
+{
+	struct tree_attr attr;
+	struct tree_new wanted = {
+		.parent = inode_of(request->id),
+		.name = name,
+		.mode = mode,
+		.uid = request->uid,
+		.gid = request->gid,
+		.device = (uint32_t)device,
+		.umask = request->umask,
+		.target = target,
+	};
+
+	if (is_reserved(request, request->id, name))
+		return -EEXIST;
+	if (tree_make_waits(tree_of(request)))
+		workers_block();
+	int r = tree_node_changed(request, tree_make(tree_of(request), &wanted, &attr));
+	if (r == 0)
+		tree_node_entry(request, &attr, ret);
+	return r;
+}
+
+int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+		     struct entry *ret, struct opened *ret_opened)
+{
+	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, ret);
+	if (r < 0)
+		return r;
+	ret_opened->keep_cache = true;
+	ret_opened->flushless = true;
+	return tree_node_hold(request, ret->id, flags);
+}
+
+int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+		    struct entry *ret)
+{
+	return make(request, name, mode, device, NULL, ret);
+}
+
+int tree_node_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
+{
+	return make(request, name, S_IFDIR | (mode & 07777), 0, NULL, ret);
+}
+
+int tree_node_symlink(struct fs_request *request, const char *name, const char *target,
+		      struct entry *ret)
+{
+	return make(request, name, S_IFLNK | 0777, 0, target, ret);
+}
+
+int tree_node_link(struct fs_request *request, uint64_t id, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	if (is_reserved(request, request->id, name))
+		return -EEXIST;
+	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
+		return -EXDEV;
+	int r = tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
+	if (r == 0)
+		tree_node_entry(request, &attr, ret);
+	return r;
+}
+
+/*
+ * Pins the inode of NAME before it is removed or REPLACED (unlinked.h). Pass the result to
+ * removed().
+ */
+static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
+		     bool replaced)
+{
+	return unlinked_keep(&request->fs->unlinked, tree_of(request), inode_of(directory), name,
+			     replaced);
+}
+
+/* Unpins KEPT if the removal has failed. Returns R. */
+static int removed(const struct fs_request *request, uint64_t kept, int r)
+{
+	if (r < 0)
+		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
+	return tree_node_changed(request, r);
+}
+
+void view_tree_forget(struct fs *fs, uint64_t id)
+{
+	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), inode_of(id));
+}
+
+int tree_node_unlink(struct fs_request *request, const char *name)
+{
+	if (is_reserved(request, request->id, name))
+		return -EISDIR;
+	const uint64_t kept = keep(request, request->id, name, false);
+	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
+}
+
+int tree_node_rmdir(struct fs_request *request, const char *name)
+{
+	if (is_reserved(request, request->id, name))
+		return -EBUSY;
+	const uint64_t kept = keep(request, request->id, name, false);
+	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
+}
+
+int tree_node_move(struct fs_request *request, const char *from, uint64_t directory, const char *to,
+		   unsigned flags)
+{
+	if (is_reserved(request, request->id, from) || is_reserved(request, directory, to))
+		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
+	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
+		return -EXDEV;
+	request_block_unrepeatable(request);
+	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);
+	return removed(request, kept,
+		       tree_rename(tree_of(request), inode_of(request->id), from,
+				   inode_of(directory), to, flags));
+}
+
+int tree_node_readlink(struct fs_request *request, struct buf *ret)
+{
+	tree_node_note_access(request, 0, false);
+	return tree_readlink(tree_of(request), inode_of(request->id), ret);
+}

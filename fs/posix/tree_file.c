@@ -1,0 +1,188 @@
+/* The operations of view_tree on the data of a regular file. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "fs/posix/tree_node.h"
+#include "fs/posix/view_tree.h"
+
+/* Whether the kernel's page cache is still valid. */
+static bool keeps_cache(const struct fs_request *request)
+{
+	return !atomic_load(&request->fs->tree_replaced);
+}
+
+int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	uint64_t inode = inode_of(request->id);
+	struct tree_attr attr = {.size = 0};
+	unsigned set = TREE_SET_SIZE | (request->uid != 0 ? TREE_DROP_SETID : 0);
+
+	int r = tree_node_hold(request, request->id, flags);
+	if (r == 0 && flags & O_TRUNC) {
+		request_block_unrepeatable(request);
+		r = tree_node_changed(request,
+				      tree_set(tree_of(request), inode, set, &attr, &attr));
+		if (r < 0) {
+			mappings_untrack(&request->fs->mappings, request->id, flags);
+			tree_release(tree_of(request), inode);
+		}
+	}
+	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
+	ret->flushless = true;
+	return r;
+}
+
+void tree_node_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	(void)handle;
+	mappings_untrack(&request->fs->mappings, request->id, flags);
+	/* Usually a READ has already recorded the access. */
+	if ((flags & O_ACCMODE) == O_RDONLY)
+		tree_node_note_access(request, flags, true);
+	else if (tree_write_waits(tree_of(request), 0, 0))
+		request_block(request); /* a rewritten file is written back at close */
+	tree_release(tree_of(request), inode_of(request->id));
+}
+
+/*
+ * Files open for writing resume too, because a failed read would kill a program that has mapped
+ * one.
+ */
+bool tree_node_resume(struct fs_request *request, int flags)
+{
+	return tree_node_hold(request, request->id, flags) == 0;
+}
+
+/* A read of at least this size takes long enough to count as blocking. */
+enum { LONG_READ = 64 << 10 };
+
+/* Names the unreadable file in .ctl/errors. */
+static void report_unreadable(struct fs_request *request, int r, uint64_t offset)
+{
+	CLEANUP(buf_done) struct buf path = {.max = 4096};
+
+	if (tree_path(tree_of(request), inode_of(request->id), &path) == 0)
+		reterr_set(&request->err, r,
+			   "'%.*s', from byte %" PRIu64
+			   " on: the stored data cannot be read: %s. Other files are not "
+			   "affected",
+			   (int)path.size, (const char *)path.data, offset,
+			   r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
+}
+
+int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+		   uint64_t offset, struct slice *ret)
+{
+	size_t count = 0;
+	(void)handle;
+	tree_node_note_access(request, flags, false);
+	if (size >= LONG_READ)
+		request_block(request);
+	int r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
+	*ret = (struct slice){.data = data, .size = count};
+	if (r == -EBADMSG || r == -EIO)
+		report_unreadable(request, r, offset);
+	return r;
+}
+
+/* Only the read itself finds out where the data is, and even the extent map may be remote. */
+bool tree_node_is_remote(struct fs_request *request)
+{
+	return fs_options(request->fs)->cloud != NULL;
+}
+
+/* Clears the set-id bits of node ID before a kind of write for which the kernel does not. */
+MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
+{
+	struct tree_attr attr;
+
+	if (request->uid == 0)
+		return 0;
+	int r = tree_node_attr_for_group(request, id, &attr);
+	if (r < 0 || !(attr.mode & (S_ISUID | S_ISGID)))
+		return r;
+	if (!request_in_group(request, (gid_t)attr.gid))
+		attr.mode &= ~(uint32_t)S_ISGID;
+	r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr, &attr);
+	fs_invalidate_attr(request->fs, id);
+	return r;
+}
+
+/*
+ * Returns the offset for O_APPEND. The kernel uses its cached size, which is stale if an open(2)
+ * overlapped this member's promotion. Appending there would overwrite the previous leader's last
+ * bytes.
+ */
+static int end_of(struct fs_request *request, uint64_t *ret)
+{
+	struct tree_attr attr;
+
+	int r = tree_attr(tree_of(request), inode_of(request->id), &attr);
+	if (r == 0)
+		*ret = attr.size;
+	return r;
+}
+
+int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		    size_t size, uint64_t offset)
+{
+	struct tree *tree = tree_of(request);
+	(void)handle;
+	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
+	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
+		r = end_of(request, &offset);
+	if (r < 0)
+		return r;
+	if (tree_write_waits(tree, size, offset))
+		request_block_unrepeatable(request);
+	return tree_node_changed(request,
+				 tree_write(tree, inode_of(request->id), data, size, offset,
+					    request->uid == 0 ? TREE_KEEP_SETID : 0));
+}
+
+int tree_node_fsync(struct fs_request *request, uint64_t handle)
+{
+	(void)handle;
+	return tree_node_fsyncdir(request);
+}
+
+int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)
+{
+	int r = drop_setid(request, request->id);
+	if (r < 0)
+		return r;
+	request_block_unrepeatable(request);
+	return tree_node_changed(request, tree_allocate(tree_of(request), inode_of(request->id),
+							mode, offset, size));
+}
+
+int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t from, uint64_t offset,
+		   uint64_t to, uint64_t to_offset, uint64_t size, uint64_t *ret)
+{
+	int r = drop_setid(request, to);
+	if (r < 0)
+		return r;
+	request_block_unrepeatable(request);
+	return tree_copy_from(tree_of(request), source, from, offset, inode_of(to), to_offset, size,
+			      request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+}
+
+int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,
+		   uint64_t size, uint64_t *ret)
+{
+	return view_tree_copy(request, tree_of(request), inode_of(request->id), offset, to,
+			      to_offset, size, ret);
+}
+
+int tree_node_extents(struct fs_request *request, uint64_t offset, struct tree_extents *ret)
+{
+	return tree_extents(tree_of(request), inode_of(request->id), offset, ret);
+}
+
+int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
+{
+	request_block(request);
+	return tree_seek(tree_of(request), inode_of(request->id), offset, whence, ret);
+}

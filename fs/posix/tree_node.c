@@ -1,0 +1,193 @@
+/* Node ids, attributes and access times of the files and directories in the tree. */
+#include "fs/posix/tree_node.h"
+
+#include <fcntl.h>
+
+#include "base/hash.h"
+#include "fs/core/atime.h"
+#include "fs/core/node/inode_number.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_top.h"
+#include "fs/posix/view_tree.h"
+
+enum { STAT_UNIT = 512 };
+
+uint64_t tree_node_id(const struct fs_request *request, uint64_t inode)
+{
+	if (inode == TREE_TOP)
+		return NODE_TOP;
+	const uint64_t id = node_of_tree(inode) |
+			    (node_is_auxiliary(request->id) ? NODE_AUXILIARY : 0);
+	return revoked_current_id(&request->fs->revoked, id);
+}
+
+bool tree_node_may_be_replaced(const struct fs_request *request)
+{
+	return !request->fs->options.read_only && !tree_has_own_log(tree_of(request));
+}
+
+static struct timespec timespec_of(int64_t ns)
+{
+	struct timespec time = {.tv_sec = ns / 1000000000, .tv_nsec = ns % 1000000000};
+	if (time.tv_nsec < 0) { /* before 1970 */
+		time.tv_sec--;
+		time.tv_nsec += 1000000000;
+	}
+	return time;
+}
+
+/* Clamps TIME to the range that an inode can store: the years 1677 to 2262. */
+static int64_t ns_of(const struct timespec *time)
+{
+	int64_t ns;
+
+	if (__builtin_mul_overflow(time->tv_sec, 1000000000, &ns) ||
+	    __builtin_add_overflow(ns, time->tv_nsec, &ns))
+		return time->tv_sec < 0 ? INT64_MIN : INT64_MAX;
+	return ns;
+}
+
+void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret)
+{
+	ret->id = id;
+	ret->entry_timeout = FS_FOREVER;
+	ret->attr_timeout = attr->settled ? FS_FOREVER : FS_BRIEFLY;
+	ret->birth = timespec_of(attr->birth_ns);
+	/* The inode of a file that was lost in a crash is allocated again. */
+	ret->generation = attr->inode == TREE_TOP
+				  ? 0
+				  : (uint32_t)hash64_of(&attr->birth_ns, sizeof(attr->birth_ns));
+	ret->attr = (struct stat){
+		.st_ino = inode_number_of(id),
+		.st_mode = attr->mode,
+		.st_nlink = attr->links,
+		.st_uid = attr->uid,
+		.st_gid = attr->gid,
+		.st_rdev = attr->device,
+		.st_size = (off_t)attr->size,
+		.st_blksize = 4096,
+		.st_blocks = (blkcnt_t)((attr->stored + STAT_UNIT - 1) / STAT_UNIT),
+		.st_atim = timespec_of(attr->atime_ns),
+		.st_mtim = timespec_of(attr->mtime_ns),
+		.st_ctim = timespec_of(attr->ctime_ns),
+	};
+}
+
+void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
+		     struct entry *ret)
+{
+	view_tree_entry(attr, tree_node_id(request, attr->inode), ret);
+	if (attr->inode == TREE_TOP)
+		ret->attr.st_nlink += top_count(request->fs);
+	if (attr->inode == TREE_TOP && request->fs->placeholder)
+		ret->attr_timeout = FS_BRIEFLY;
+	if (tree_node_may_be_replaced(request)) {
+		ret->entry_timeout = FS_NEVER;
+		ret->attr_timeout = FS_BRIEFLY;
+	}
+	if (!node_is_auxiliary(ret->id))
+		return;
+	/*
+	 * Another module owns the name of an auxiliary file, and can rebind it unknown to the
+	 * kernel.
+	 */
+	ret->entry_timeout = FS_NEVER;
+	ret->attr.st_mode &= S_IFMT | 0777;
+	ret->attr.st_uid = request->fs->uid;
+	ret->attr.st_gid = request->fs->gid;
+}
+
+int tree_node_changed(const struct fs_request *request, int r)
+{
+	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
+		if (request->fs->modules[i]->changed)
+			request->fs->modules[i]->changed(request);
+	return r;
+}
+
+int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	struct tree_attr attr;
+	(void)handle;
+	int r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
+	if (r == 0)
+		tree_node_entry(request, &attr, ret);
+	return r;
+}
+
+int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
+		      const struct setting *setting, struct entry *ret)
+{
+	static const struct {
+		unsigned ours, trees;
+	} pairs[] = {
+		{SET_MODE, TREE_SET_MODE}, {SET_UID, TREE_SET_UID},     {SET_GID, TREE_SET_GID},
+		{SET_SIZE, TREE_SET_SIZE}, {SET_ATIME, TREE_SET_ATIME}, {SET_MTIME, TREE_SET_MTIME},
+	};
+	struct tree_attr attr = {
+		.mode = setting->attr.st_mode,
+		.uid = setting->attr.st_uid,
+		.gid = setting->attr.st_gid,
+		.size = (uint64_t)setting->attr.st_size,
+		.atime_ns = ns_of(&setting->attr.st_atim),
+		.mtime_ns = ns_of(&setting->attr.st_mtim),
+	};
+	unsigned set = 0;
+
+	(void)handle;
+	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
+		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
+	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
+	if (setting->valid & (SET_UID | SET_GID) ||
+	    (setting->valid & SET_SIZE && request->uid != 0))
+		set |= TREE_DROP_SETID;
+	if (setting->valid & SET_SIZE) {
+		request_block_unrepeatable(request);
+	} else if (setting->valid & SET_MTIME &&
+		   mappings_is_tracked(&request->fs->mappings, request->id)) {
+		/* A later writeback of mapped pages would overwrite the time. (A truncation blocks writeback.) */
+		request_block_unrepeatable(request);
+		fs_invalidate_data(request->fs, request->id);
+	}
+	int r = tree_node_changed(
+		request, tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
+	if (r == 0)
+		tree_node_entry(request, &attr, ret);
+	return r;
+}
+
+void tree_node_note_access(struct fs_request *request, int flags, bool cached)
+{
+	uint64_t inode = inode_of(request->id);
+
+	/* A backup that reads auxiliary files must not make the log grow. */
+	if (node_is_auxiliary(request->id))
+		return;
+	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
+	    !atime_is_kept(request->fs->atime_mode, request->fs->device))
+		return;
+	tree_accessed(tree_of(request), inode);
+	if (cached)
+		fs_invalidate_attr(request->fs, request->id);
+}
+
+int tree_node_hold(const struct fs_request *request, uint64_t id, int flags)
+{
+	if (id == NODE_TOP)
+		return 0;
+	int r = tree_hold(tree_of(request), inode_of(id));
+	if (r < 0)
+		return r;
+	r = mappings_track(&request->fs->mappings, id, flags);
+	if (r < 0)
+		tree_release(tree_of(request), inode_of(id));
+	return r;
+}
+
+int tree_node_attr_for_group(struct fs_request *request, uint64_t id, struct tree_attr *ret)
+{
+	workers_observe_waits();
+	int r = tree_attr(tree_of(request), inode_of(id), ret);
+	request_observe_waits(request);
+	return r;
+}

@@ -1,0 +1,70 @@
+/* The extended attributes and ACLs of view_tree. */
+#include <errno.h>
+#include <string.h>
+
+#include "fs/core/files/xattr.h"
+#include "fs/posix/tree_node.h"
+
+/* Whether NAME is in a namespace that Linux defines. */
+static bool is_supported_xattr(const char *name)
+{
+	static const char *const spaces[] = {"user.", "trusted.", "security.", "system.posix_acl_"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(spaces); i++)
+		if (strncmp(name, spaces[i], strlen(spaces[i])) == 0)
+			return name[strlen(spaces[i])];
+	return false;
+}
+
+int tree_node_getxattr(struct fs_request *request, const char *name, struct buf *ret)
+{
+	int r = request->id == NODE_TOP ? xattr_top(request, name, ret) : -ENODATA;
+	if (r != -ENODATA)
+		return r;
+	if (!is_supported_xattr(name))
+		return -ENOTSUP;
+	r = tree_getxattr(tree_of(request), inode_of(request->id), name, ret);
+	/*
+	 * `ls -l` queries the label of every file until it gets ENOTSUP. With SELinux the kernel
+	 * answers instead.
+	 */
+	return r == -ENODATA && strcmp(name, "security.selinux") == 0 ? -ENOTSUP : r;
+}
+
+int tree_node_listxattr(struct fs_request *request, struct buf *ret)
+{
+	int r = request->id == NODE_TOP ? xattr_top_list(ret) : 0;
+	return r < 0 ? r : tree_listxattr(tree_of(request), inode_of(request->id), ret);
+}
+
+/* Linux clears the set-gid bit when a caller outside the group sets an ACL. */
+static bool may_keep_setgid(struct fs_request *request)
+{
+	struct tree_attr attr;
+	return request->uid == 0 ||
+	       (tree_node_attr_for_group(request, request->id, &attr) == 0 &&
+		(!(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid)));
+}
+
+int tree_node_setxattr(struct fs_request *request, const char *name, const void *value, size_t size,
+		       int flags)
+{
+	if (xattr_is_ours(name))
+		return 0; /* copied from another mount, and meaningless here */
+	if (!is_supported_xattr(name))
+		return -ENOTSUP;
+	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
+		flags |= TREE_XATTR_DROP_SETGID;
+	return tree_node_changed(request, tree_setxattr(tree_of(request), inode_of(request->id),
+							name, value, size, flags));
+}
+
+int tree_node_removexattr(struct fs_request *request, const char *name)
+{
+	if (!is_supported_xattr(name))
+		return -ENOTSUP;
+	int r = tree_node_changed(request,
+				  tree_removexattr(tree_of(request), inode_of(request->id), name));
+	/* A missing ACL is equivalent to the mode. */
+	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
+}
