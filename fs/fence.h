@@ -1,6 +1,6 @@
 /*
  * The option fence_programs. When a leader steps down, all working directories below the top become
- * stale (core/revoked.h). That is not enough: PostgreSQL opens its control file by absolute path,
+ * stale (core/node/revoked.h). That is not enough: PostgreSQL opens its control file by absolute path,
  * and would overwrite it at shutdown. A process whose working directory is stale, or in the mount
  * of a dead daemon, may therefore modify no file by any path. Children inherit the fence, and `cd`
  * lifts it.

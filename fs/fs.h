@@ -185,7 +185,7 @@ int fs_unmount(struct fs *fs, struct reterr *err);
 /* After fs_finish: releases the engine, remote and cluster. Not in FS_ROLE_STANDALONE. */
 void fs_suspend(struct fs *fs);
 /*
- * Continues with E in options->role; the mount options must be unchanged. core/open_table.h says
+ * Continues with E in options->role; the mount options must be unchanged. core/reply/open_table.h says
  * which files stay open. Fails as fs_new, and then stays suspended.
  */
 MUST_CHECK int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,

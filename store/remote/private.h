@@ -28,7 +28,7 @@ struct store_cloud {
 	struct block_cache *cache;
 	struct remote_reader *blocks;
 
-	bool (*stays_open)(void *arg); /* see cloud_stop.h */
+	bool (*stays_open)(void *arg); /* see stop.h */
 	void *stays_open_arg;
 
 	struct cloud_checksums checksums;
