@@ -411,7 +411,7 @@ static void enter(struct check *c, const struct uuid *uuid)
 	c->uuid = *uuid;
 	c->here = c->source->ops->find(c->source, uuid, &c->segment);
 	const struct upload_segment *known = upload_table_find(&c->plan.table, uuid);
-	c->lost = known && (known->lost || (c->here && upload_is_another(known, &c->segment)));
+	c->lost = known && (known->lost || (c->here && upload_is_recreated(known, &c->segment)));
 	c->local_start = local_from(c);
 	c->listed = larger(said ? said->segment.length : 0, c->local_start);
 	if (c->here && known && !c->lost && c->plan.backoff.state != UPLOADER_FENCED)

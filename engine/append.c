@@ -47,7 +47,7 @@ int segment_prepare_part(struct engine_segment *segment, struct reterr *err)
 	struct engine *e = segment->engine;
 
 	/* Only the owner of APPENDING changes REGISTERED. */
-	int r = segment->registered ? 0 : segment_clear_way(segment, err);
+	int r = segment->registered ? 0 : segment_clear_predecessors(segment, err);
 	if (r < 0)
 		return r;
 	uint64_t born_root = newest_root_seq(e);

@@ -236,17 +236,17 @@ static void end_idle(struct engine_segment *segment, uint64_t now_ms)
  * Records, best effort, that a long-lived open part holds bytes. The first record predates the
  * file, so without this one a lost file looks like one that was never created.
  */
-static void witness_bytes(struct engine_segment *segment, uint64_t now_ms)
+static void record_begun(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
 	struct wal *wal = segment->wal;
-	bool begun = wal && wal->durable > 0 && !wal->witnessed &&
+	bool begun = wal && wal->durable > 0 && !wal->begun_recorded &&
 		     segment->open_part != OPEN_PART_FAILED;
 	if (begun && wal->begun_ms == 0)
 		wal->begun_ms = now_ms;
 	if (begun && !segment_claimed(segment, SEGMENT_APPENDING) &&
 	    now_ms - wal->begun_ms >= SEALER_TICK_MS) {
-		wal->witnessed = true;
+		wal->begun_recorded = true;
 		/* The next part's record comes after this one. */
 		segment_take(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
@@ -321,7 +321,7 @@ static void seal_round(struct engine *e)
 	end_surplus(list, count, OPEN_PARTS_MAX);
 	for (size_t i = 0; i < count; i++) {
 		end_idle(list[i], now_ms);
-		witness_bytes(list[i], now_ms);
+		record_begun(list[i], now_ms);
 		seal_ended(list[i]);
 	}
 	free(list);

@@ -255,7 +255,7 @@ MUST_CHECK int segment_remove_files(struct engine_segment *segment);
  * Before SEGMENT's first part: clears the files and records of removed segments with the same UUID,
  * and waits for any publication that names them. No lock held.
  */
-MUST_CHECK int segment_clear_way(struct engine_segment *segment, struct reterr *err);
+MUST_CHECK int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err);
 
 /* Deletes a retired segment that is no longer pinned. No lock held. */
 void segment_purge(struct engine_segment *segment);
@@ -314,12 +314,12 @@ MUST_CHECK int restore_tail_probe(struct engine_segment *segment, uint64_t lengt
 /* ---- recover_roots.c ------------------------------------------------------------------------- */
 
 /* Checks roots against recovered segments, and records missing bytes. 1: the last root is torn. */
-MUST_CHECK int witness_check(struct engine *e);
+MUST_CHECK int recover_roots_check(struct engine *e);
 /*
  * Fetches the missing bytes; a failure turns the engine read-only. A read-only engine marks the
  * segments DAMAGED instead.
  */
-void witness_restore(struct engine *e);
+void recover_roots_restore(struct engine *e);
 
 /* ---- commit.c ------------------------------------------------------------------------------- */
 

@@ -376,7 +376,7 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 		r = background_start(e);
 	}
 	if (r == 0)
-		witness_restore(e);
+		recover_roots_restore(e);
 	if (r < 0) {
 		destroy(e);
 		if (!(err && err->code))

@@ -363,7 +363,7 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 }
 
 /* Reads from a peer, relying on its checksums, when the local part cannot be opened. */
-static bool read_of_others(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
+static bool read_from_peer(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			   const struct reterr *why)
 {
 	struct remote_reader *others = source->segment->engine->options.others;
@@ -377,7 +377,7 @@ static bool read_of_others(const struct source *source, uint64_t offset, uint8_t
 	return true;
 }
 
-/* The bytes of a part that is known and referenced. No lock held. */
+/* Reads from a part that locate() has referenced. No lock held. */
 static int read_located(struct engine *e, struct source *source, uint64_t offset, uint8_t *data,
 			size_t size, struct reterr *err)
 {
@@ -388,7 +388,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
 		if ((r == -EBADMSG || r == -EIO) &&
-		    read_of_others(source, offset, data, size, &why))
+		    read_from_peer(source, offset, data, size, &why))
 			return 0;
 		if (r < 0)
 			return why.code ? reterr_set(err, r, "%s", why.text) : r;

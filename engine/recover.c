@@ -140,7 +140,7 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 	return 1;
 }
 
-/* 1 if all of them were taken; 0 for damage. */
+/* Returns 1 if all parts were recovered, or 0 after corruption. */
 static int recover_parts(struct engine_segment *segment, const struct part_list *list)
 {
 	int r = 1;
@@ -310,7 +310,7 @@ int engine_recover(struct engine *e, struct reterr *err)
 {
 	struct reterr cause = {0};
 	int r = recover_open_segments(e);
-	int torn_root = r < 0 ? r : witness_check(e);
+	int torn_root = r < 0 ? r : recover_roots_check(e);
 	if (torn_root < 0)
 		return reterr_set(err, torn_root, "recovery failed: %s", strerror(-torn_root));
 	if (torn_root) {

@@ -1,9 +1,9 @@
 /*
- * Uses recent roots as proof (witnesses) that certain bytes were durable before a crash.
+ * Uses recent roots as proof that certain bytes were durable before a crash.
  *
  * The last root is a torn publication if its barrier is not met and nothing shows that it was
  * acknowledged. All other bytes that roots name were durable. If some are missing and the remote
- * has them all, recovery continues and witness_restore fetches them. If the remote lacks them, the
+ * has them all, recovery continues and recover_roots_restore fetches them. If the remote lacks them, the
  * store is corrupt; if it is unreachable, the store is read-only. In both cases nothing is written,
  * and the segment is DAMAGED for this open, so that stale contents cannot pass as current.
  *
@@ -21,7 +21,7 @@ enum { WHAT_SIZE = 160 };
 struct audit {
 	struct engine *e;
 	/* A remote request failed; skip the others, which would each take a minute to time out. */
-	bool away;
+	bool unreachable;
 	struct reterr why;
 };
 
@@ -29,7 +29,8 @@ struct audit {
 static bool has_remote(const struct audit *audit)
 {
 	const struct engine *e = audit->e;
-	return e->options.witnesses && e->options.reader && !audit->away && !engine_is_read_only(e);
+	return e->options.witnesses && e->options.reader && !audit->unreachable &&
+	       !engine_is_read_only(e);
 }
 
 /*
@@ -89,7 +90,7 @@ static bool read_header(struct audit *audit, struct engine_segment *segment, uin
 			return false;
 		int r = remote_read(e->options.reader, &segment->uuid, header,
 				    ENGINE_FRAME_HEADER_SIZE, offset, &audit->why);
-		audit->away = r < 0 && r != -EBADMSG;
+		audit->unreachable = r < 0 && r != -EBADMSG;
 		return r == 0;
 	}
 	/* Do not fetch evicted bytes: the network may be down. */
@@ -130,7 +131,7 @@ static void note(struct engine *e, const struct root_record *record, const struc
 	segment->needed_by = record->root.seq;
 }
 
-static void witness(struct audit *audit, const struct root_record *record)
+static void note_needed_bytes(struct audit *audit, const struct root_record *record)
 {
 	note(audit->e, record, &record->root.pointer.segment, frame_end(audit, record));
 	for (unsigned i = 0; i < record->barrier_count; i++)
@@ -147,11 +148,11 @@ static int probe_remote(struct audit *audit, struct engine_segment *segment, str
 	if (has_remote(audit)) {
 		audit->why = (struct reterr){0};
 		int r = restore_tail_probe(segment, segment->needed, &audit->why);
-		audit->away = r < 0 && r != -EBADMSG;
+		audit->unreachable = r < 0 && r != -EBADMSG;
 		*ret = audit->why;
 		return r;
 	}
-	if (!audit->away)
+	if (!audit->unreachable)
 		return -EBADMSG;
 	*ret = audit->why;
 	return audit->why.code;
@@ -200,7 +201,7 @@ static void audit_missing(struct audit *audit)
 			audit_segment(audit, segment);
 }
 
-int witness_check(struct engine *e)
+int recover_roots_check(struct engine *e)
 {
 	struct audit audit = {.e = e};
 	struct root_record record;
@@ -216,10 +217,10 @@ int witness_check(struct engine *e)
 		struct root_record bare = record;
 		if (torn)
 			bare.barrier_count = 0;
-		witness(&audit, &bare);
+		note_needed_bytes(&audit, &bare);
 	}
 	/* After a clean stop there was no tail to tear. */
-	for (uint64_t i = 1; e->opened.recovered && i < ROOT_WITNESSES_MAX && record.root.seq > i;
+	for (uint64_t i = 1; e->opened.recovered && i < ROOTS_CHECKED_MAX && record.root.seq > i;
 	     i++) {
 		struct root_record earlier;
 		r = root_log_get(e->root_log, record.root.seq - i, &earlier);
@@ -231,13 +232,13 @@ int witness_check(struct engine *e)
 			continue; /* likewise; nothing will be written */
 		if (r < 0)
 			return r;
-		witness(&audit, &earlier);
+		note_needed_bytes(&audit, &earlier);
 	}
 	audit_missing(&audit);
 	return torn;
 }
 
-void witness_restore(struct engine *e)
+void recover_roots_restore(struct engine *e)
 {
 	struct engine_segment *segment;
 

@@ -225,7 +225,7 @@ static bool has_leftovers(const struct engine_segment *segment)
 	return segment_is_removed(segment) && segment->registered;
 }
 
-int segment_clear_way(struct engine_segment *segment, struct reterr *err)
+int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine_segment *old;
 	char text[UUID_TEXT_LENGTH + 1];

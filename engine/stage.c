@@ -92,7 +92,7 @@ void engine_stage_free(struct engine_stage *stage)
 		return;
 	disk_close(stage->file);
 	stage_path(stage->name, path);
-	(void)!disk_unlink(stage->engine->disk, path); /* else the next open does it */
+	(void)!disk_unlink(stage->engine->disk, path); /* the next open retries */
 	free(stage);
 }
 
@@ -173,8 +173,7 @@ int engine_import_from(struct engine *e, const struct uuid *uuid, uint64_t size,
 		return r;
 
 	/*
-	 * Until all is sealed the catalogue says "open", and recovery removes what a crash left
-	 * half done.
+	 * The segment stays OPEN until it is fully sealed, so recovery removes an interrupted import.
 	 */
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_IMPORTING);

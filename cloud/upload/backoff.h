@@ -26,7 +26,7 @@ struct upload_damage {
 	size_t broken; /* unreadable locally; BROKEN_WHY is the latest cause */
 	struct reterr broken_why;
 	size_t gaps;      /* with objects missing from the remote ... */
-	size_t gaps_left; /* ... which are not on this disk either; GAPS_WHY is of the last one */
+	size_t gaps_left; /* ... which are not on this disk either; GAPS_WHY is the latest cause */
 	struct reterr gaps_why;
 };
 
@@ -68,15 +68,15 @@ bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret);
 /* Sets SEGMENT's gap state, and updates the counts. */
 void upload_set_gaps(struct upload_backoff *backoff, struct upload_segment *segment,
 		     enum upload_gaps state);
-/* What the remote has lost of SEGMENT is not on this disk either. */
+/* Records that bytes of SEGMENT are missing both from the remote and from this disk. */
 void upload_note_gaps_left(struct upload_backoff *backoff, struct upload_segment *segment,
 			   const struct reterr *why);
-/* SEGMENT cannot be read here, and is left alone for a while. */
+/* Skips SEGMENT for a while, because it is unreadable locally. */
 void upload_note_broken(struct upload_backoff *backoff, struct upload_segment *segment,
 			uint64_t now_ms, const struct reterr *why);
 /* Reports once that SEGMENT conflicts with the remote and is no longer uploaded. */
 void upload_note_lost(struct upload_backoff *backoff, struct upload_segment *segment);
-/* It can be read here again, or is gone. */
+/* SEGMENT is readable again, or was removed. */
 void upload_note_repaired(struct upload_backoff *backoff, struct upload_segment *segment);
 /* Resets the counts after the table was cleared. */
 void upload_damage_forget(struct upload_backoff *backoff);

@@ -8,7 +8,7 @@
 #include "base/invariant.h"
 #include "cloud/upload/plan.h"
 
-static bool hurries(const struct upload_plan *plan, uint64_t now_ms)
+static bool may_carry(const struct upload_plan *plan, uint64_t now_ms)
 {
 	return plan->carry.enabled && plan->conditional && plan->phase == PHASE_RUN &&
 	       now_ms >= plan->carry.after_ms;
@@ -44,7 +44,7 @@ bool upload_carry_begin(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_round *round = &plan->round;
 
-	if (!hurries(plan, now_ms) || !round->open || round->missed ||
+	if (!may_carry(plan, now_ms) || !round->open || round->missed ||
 	    round->wanted <= round->ended || !rest_fits(plan))
 		return false;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
@@ -134,13 +134,14 @@ bool upload_may_be_early(const struct manifest *draft)
 
 void upload_carry_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step)
 {
-	if (!hurries(plan, now_ms))
+	if (!may_carry(plan, now_ms))
 		return;
 	step->early = upload_may_be_early(&plan->draft.manifest);
 	step->listens = step->n % UPLOAD_LISTEN_EVERY == 0;
 }
 
-void upload_carry_heard(struct upload_carry *carry, uint64_t now_ms, const struct hash *request)
+void upload_carry_note_yield(struct upload_carry *carry, uint64_t now_ms,
+			     const struct hash *request)
 {
 	if (hash_equal(request, &(struct hash){0}) || hash_equal(request, &carry->heard))
 		return;

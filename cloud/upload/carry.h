@@ -48,6 +48,7 @@ bool upload_may_be_early(const struct manifest *draft);
 /* Completes the STEP that uploads the draft. */
 void upload_carry_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step);
 /* That step has seen REQUEST; zero: none. */
-void upload_carry_heard(struct upload_carry *carry, uint64_t now_ms, const struct hash *request);
+void upload_carry_note_yield(struct upload_carry *carry, uint64_t now_ms,
+			     const struct hash *request);
 
 #endif

@@ -340,7 +340,7 @@ static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 	s->listed = 0;
 	s->listed_ended = s->summed = false;
 	s->listed_n = plan->draft.manifest.n;
-	upload_set_gone(plan, s, s->here ? GONE_BACK : GONE_LISTED);
+	upload_set_gone(plan, s, s->here ? GONE_REIMPORTED : GONE_LISTED);
 	if (!s->here) {
 		s->intent_to = 0;
 		s->trash = UPLOAD_NONE;
@@ -353,7 +353,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
 	if (!s)
-		return false; /* out of an older session, and removed since */
+		return false; /* listed by an older session, and removed since */
 	if (entry->gone)
 		return note_gone(plan, s);
 	bool change = s->listed_n == 0 || entry->length != s->listed ||
@@ -366,7 +366,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	s->listed = entry->length;
 	s->listed_ended = entry->ended;
 	s->listed_n = plan->draft.manifest.n;
-	if (s->gone != GONE_NOT) { /* it is back, or was when the list was made */
+	if (s->gone != GONE_NOT) { /* it was imported again before the list was built */
 		upload_set_gone(plan, s, GONE_NOT);
 		upload_table_wake(&plan->table, s);
 	}

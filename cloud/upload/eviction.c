@@ -9,7 +9,7 @@ void upload_eviction_wanted(struct upload_eviction *eviction)
 		eviction->state = EVICTION_LIST;
 }
 
-static bool may_go(const struct upload_table *table, const struct source_part *part)
+static bool is_evictable(const struct upload_table *table, const struct source_part *part)
 {
 	const struct upload_segment *s = upload_table_find(table, &part->segment);
 	/*
@@ -32,7 +32,7 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 	if (unreachable)
 		eviction->part_count = 0;
 	for (size_t i = 0; i < eviction->part_count; i++)
-		if (may_go(table, &eviction->parts[i]))
+		if (is_evictable(table, &eviction->parts[i]))
 			eviction->parts[kept++] = eviction->parts[i];
 	eviction->part_count = kept;
 	if (kept > 0 || eviction->over != eviction->over_reported)

@@ -59,7 +59,7 @@ static void blame(struct upload_io *io, const struct uuid *segment, uint64_t fro
 	ret->local = !ret->remote_read;
 }
 
-/* The bytes of STEP's object, into the buffer. */
+/* Reads the bytes of STEP's object into the buffer. */
 static int read_object(struct upload_io *io, const struct upload_step *step, struct reterr *err)
 {
 	int r = 0;
@@ -148,7 +148,7 @@ out:
 	ret->r = r < 0 ? r : 0;
 }
 
-/* Makes the buffer of IO, if it has none yet. False: there is no memory, and RET says so. */
+/* Allocates IO's buffer on first use. Without memory, sets RET and returns false. */
 static bool has_buffer(struct upload_io *io, struct upload_result *ret)
 {
 	const size_t pages = ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
@@ -339,7 +339,7 @@ static void report_left(struct repair *m, const struct upload_step *sub)
 			   uuid_format(&sub->segment, uuid), sub->from, sub->to);
 }
 
-/* Puts what covers the bytes up to TO: whole blocks where there were blocks, else a delta for each. */
+/* Uploads the bytes up to TO: as blocks where the remote had blocks, otherwise as deltas. */
 static int fill_gap(struct repair *m, uint64_t to)
 {
 	const uint64_t size = m->io->block_size;

@@ -1,4 +1,4 @@
-/* Puts the uploader's facts before attach_decide(), and turns its verdict into a step's result. */
+/* Passes the uploader's state to attach_decide(), and turns its verdict into a step's result. */
 #include <errno.h>
 #include <inttypes.h>
 

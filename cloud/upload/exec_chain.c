@@ -10,8 +10,8 @@
 /* ---- The chain ------------------------------------------------------------------------------ */
 
 /* Returns 1 if the manifest exists with HASH, 0 if it is absent, -EEXIST if it differs. */
-static int look_at(struct block_store *store, uint64_t n, const struct hash *hash,
-		   struct reterr *err)
+static int probe_manifest(struct block_store *store, uint64_t n, const struct hash *hash,
+			  struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
@@ -23,7 +23,7 @@ static int look_at(struct block_store *store, uint64_t n, const struct hash *has
 	return hash && hash_equal(&head.hash, hash) ? 1 : -EEXIST;
 }
 
-/* Whether FOUND, a result of look_at(), shows another writer's manifest, of any key or format. */
+/* Whether FOUND, a result of probe_manifest(), shows another writer's manifest, of any key or format. */
 static bool is_foreign(int found)
 {
 	return found == -EEXIST || found == -EKEYREJECTED || found == -ENOKEY ||
@@ -41,15 +41,15 @@ static int withdraw(struct upload_io *io, const struct upload_draft *draft, stru
 
 	if (draft->state < DRAFT_PRINTED || !upload_may_be_early(&draft->manifest))
 		return 0;
-	int r = look_at(io->store, n + 1, NULL, err);
+	int r = probe_manifest(io->store, n + 1, NULL, err);
 	if (r == 0)
-		r = look_at(io->store, n, &draft->hash, err);
+		r = probe_manifest(io->store, n, &draft->hash, err);
 	if (r > 0)
 		r = block_store_delete(io->store, block_key_of_manifest(n, key), err);
 	return is_foreign(r) || r == -EACCES ? 0 : r;
 }
 
-/* Whether FOUND, what look_at() said of the confirmed manifest, shows that it is lost. */
+/* Whether FOUND, the result of probing the confirmed manifest, shows that it is lost. */
 static bool is_lost(int found)
 {
 	return found == 0 || is_foreign(found);
@@ -60,7 +60,7 @@ static int check_end(struct upload_io *io, const struct upload_plan *plan, struc
 {
 	const struct hash *pending = plan->draft.state >= DRAFT_PRINTED ? &plan->draft.hash : NULL;
 
-	int r = look_at(io->store, plan->chain.n + 1, pending, err);
+	int r = probe_manifest(io->store, plan->chain.n + 1, pending, err);
 	/* Until its own claim, the store may be a stale copy whose next number was pruned. */
 	if (r >= 0 && plan->phase != PHASE_RUN)
 		r = timeline_check_end(io->store, plan->chain.n + (pending != NULL), err);
@@ -71,7 +71,7 @@ void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 		   const struct upload_step *step, struct upload_result *ret)
 {
 	const struct upload_chain *chain = &plan->chain;
-	int r = chain->n > 0 ? look_at(io->store, chain->n, &chain->hash, &ret->err) : 1;
+	int r = chain->n > 0 ? probe_manifest(io->store, chain->n, &chain->hash, &ret->err) : 1;
 	const bool lost = is_lost(r);
 
 	if (lost)
@@ -103,7 +103,8 @@ enum { PREDECESSOR, MANIFEST, YIELD, DELTAS, REQUESTS_MAX = DELTAS + MANIFEST_CA
 static int send_head(struct request *request)
 {
 	const struct manifest *draft = &request->draft->manifest;
-	return draft->n > 1 ? look_at(request->store, draft->n - 1, &draft->previous, &request->err)
+	return draft->n > 1 ? probe_manifest(request->store, draft->n - 1, &draft->previous,
+					     &request->err)
 			    : 1;
 }
 
@@ -138,7 +139,7 @@ static int send_manifest(struct request *request)
 		request->bytes = draft->text.size;
 	if (r != -EEXIST)
 		return r;
-	r = look_at(request->store, draft->manifest.n, &draft->hash, &request->err);
+	r = probe_manifest(request->store, draft->manifest.n, &draft->hash, &request->err);
 	return r == 0 ? -EAGAIN : r; /* deleted again meanwhile */
 }
 

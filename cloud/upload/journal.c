@@ -18,13 +18,13 @@ enum {
 	SEGMENT_SIZE = 112,
 };
 
-/* The last number is LOST_AT of a lost segment, of which no delta is put any more, else TAIL_COUNT. */
+/* The last number is TAIL_COUNT, or LOST_AT for a lost segment, which gets no more deltas. */
 enum {
 	FLAG_ENDED = 1,
 	FLAG_SUMMED = 2,
 	FLAG_LOST = 4,
 	FLAG_GONE = 8,     /* a manifest lists it as gone */
-	FLAG_DELETED = 16, /* ... and nothing of it is left in the remote */
+	FLAG_DELETED = 16, /* ... and all its objects are deleted */
 	NUMBER_SIZE = 6,
 };
 

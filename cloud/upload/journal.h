@@ -55,7 +55,7 @@ MUST_CHECK int upload_record_end(struct buf *record);
 /* Called for each item in order. A negative return ends the walk. */
 struct upload_record_visitor {
 	int (*chain)(void *arg, const struct upload_chain *chain);
-	/* Only what a record keeps is set in SEGMENT. */
+	/* Only the journaled fields of SEGMENT are set. */
 	int (*segment)(void *arg, const struct upload_segment *segment);
 	int (*manifest)(void *arg, uint64_t n, struct slice text);
 	int (*fenced)(void *arg, struct slice why, const struct hash *remote);

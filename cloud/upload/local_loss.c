@@ -43,16 +43,16 @@ static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, voi
 }
 
 /*
- * The newest root that was published here, as far as the journal knows. That of a manifest in flight, too: it may be in the remote
- * though no record says so yet, and only what was published is ever listed.
+ * The newest root in the journal. A manifest in flight counts too: it may already be in the remote,
+ * and it lists only a published root.
  */
 static struct source_root newest_root(const struct upload_plan *plan)
 {
 	if (plan->backoff.state == UPLOADER_FENCED)
 		return (struct source_root){.seq = 0};
-	bool on_its_way = plan->draft.state >= DRAFT_PRINTED &&
-			  plan->draft.manifest.root.seq > plan->chain.root.seq;
-	return on_its_way ? plan->draft.manifest.root : plan->chain.root;
+	bool in_flight = plan->draft.state >= DRAFT_PRINTED &&
+			 plan->draft.manifest.root.seq > plan->chain.root.seq;
+	return in_flight ? plan->draft.manifest.root : plan->chain.root;
 }
 
 int upload_witness(struct segment_source *source, const struct uuid *store, uint64_t block_size,
@@ -83,7 +83,7 @@ static int note(struct segment_source *source, struct upload_segment *s, struct 
 	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
 }
 
-/* The last bytes of a segment that are here. */
+/* The comparison of a segment's last local bytes with the remote. */
 struct last {
 	struct segment_source *source;
 	struct block_store *remote;
@@ -107,7 +107,7 @@ static int compare_last(void *arg, const struct block_object *object)
 	int r = block_store_get_range(last->remote, object->text, there, count, at - from, &got,
 				      last->err);
 	if (r < 0)
-		return r == -ENOENT ? 0 : r; /* a delta whose block came */
+		return r == -ENOENT ? 0 : r; /* a block has replaced this delta */
 	/* A local read error is reported later, when the tail is restored. */
 	if (upload_read(last->source, &last->segment, at, last->durable, here, NULL) == 0)
 		last->differs |= got != count || memcmp(here, there, count) != 0;
@@ -182,7 +182,7 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 	return r;
 }
 
-/* As many of LOST, from AT on, as one record holds. */
+/* Journals as many entries of LOST, from AT on, as one record holds. */
 static int note_lost(struct segment_source *source, struct upload_plan *plan,
 		     const struct upload_lost *lost, size_t count, size_t *at, struct reterr *err)
 {

@@ -17,8 +17,9 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 		return;
 	if (result->empty && plan->chain.n > 0) {
 		upload_notify(&plan->backoff, -ENOENT, "%s: all is uploaded again",
-			      plan->emptiness == EMPTY_IS_MEANT ? "the empty remote was accepted"
-								: "the remote has lost everything");
+			      plan->emptiness == EMPTY_CONFIRMED
+				      ? "the empty remote was accepted"
+				      : "the remote has lost everything");
 		upload_forget_remote(plan);
 		plan->session =
 			hash64_of(&plan->session, sizeof(plan->session)); /* a new timeline */
@@ -32,7 +33,7 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 		plan->phase = PHASE_CLAIM;
 }
 
-static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
+static int manifest_confirmed(struct upload_plan *plan, uint64_t now_ms)
 {
 	bool claim = plan->draft.manifest.session == plan->session && plan->phase == PHASE_CLAIM;
 	if (plan->chain.n < plan->draft.manifest.n) {
@@ -48,8 +49,8 @@ static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 	upload_draft_done(&plan->draft);
 	if (claim)
 		plan->phase = PHASE_RUN;
-	if (plan->emptiness == EMPTY_IS_MEANT)
-		plan->emptiness = EMPTY_IS_ASKED;
+	if (plan->emptiness == EMPTY_CONFIRMED)
+		plan->emptiness = EMPTY_UNCONFIRMED;
 	return 0;
 }
 
@@ -99,8 +100,8 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 			upload_draft_advance(&plan->draft);
 		break;
 	case UPLOAD_MANIFEST:
-		upload_carry_heard(&plan->carry, now_ms, &result->yield);
-		r = manifest_there(plan, now_ms);
+		upload_carry_note_yield(&plan->carry, now_ms, &result->yield);
+		r = manifest_confirmed(plan, now_ms);
 		break;
 	case UPLOAD_AGE:
 		upload_age_done(plan, now_ms, result);
@@ -134,11 +135,11 @@ static void serial_failed(struct upload_plan *plan, const struct upload_step *st
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
 
-static void transfer_back(struct upload_plan *plan, const struct upload_step *step,
-			  struct upload_segment *s)
+static void transfer_requeue(struct upload_plan *plan, const struct upload_step *step,
+			     struct upload_segment *s)
 {
 	if (step->kind == UPLOAD_BLOCK)
-		upload_block_back(&plan->table, s, step->position);
+		upload_block_requeue(&plan->table, s, step->position);
 	else if (step->kind == UPLOAD_DELTA)
 		s->intent_sent = false;
 	else if (step->kind == UPLOAD_COMPARE)
@@ -233,7 +234,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		try_later(plan, now_ms, result);
 }
 
-/* What a step has found out about the remote itself. */
+/* Records that a step found the remote to lack conditional writes. */
 static void judge_remote(struct upload_plan *plan, const struct upload_result *result)
 {
 	if (result->weak && plan->conditional) {
@@ -245,9 +246,9 @@ static void judge_remote(struct upload_plan *plan, const struct upload_result *r
 /* Whether this success shows that the failed component works again. */
 static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
-	const bool speaks = kind >= UPLOAD_BLOCK ||
-			    (kind >= UPLOAD_RECOVER && kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
-	return speaks || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN);
+	const bool is_request = kind >= UPLOAD_BLOCK || (kind >= UPLOAD_RECOVER &&
+							 kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
+	return is_request || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN);
 }
 
 void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
@@ -284,7 +285,7 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 	} else if (result.r == 0)
 		serial_done(plan, now_ms, step, &result);
 	else if (transfer)
-		transfer_back(plan, step, s);
+		transfer_requeue(plan, step, s);
 	if (result.r != 0 && !transfer)
 		serial_failed(plan, step);
 	if (step->kind == UPLOAD_RECOVER)
@@ -300,11 +301,11 @@ int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
 {
 	int r = upload_retry_empty(&plan->backoff, now_ms);
 	if (r == 0)
-		plan->emptiness = EMPTY_IS_MEANT;
+		plan->emptiness = EMPTY_CONFIRMED;
 	return r;
 }
 
-void upload_plan_doubt(struct upload_plan *plan)
+void upload_plan_reverify(struct upload_plan *plan)
 {
 	plan->look = true;
 }

@@ -19,11 +19,11 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.member = options->member,
 		.policy = options->policy,
 		.conditional = options->conditional,
-		.believe_cut = options->believe_cut,
+		.trust_truncated = options->trust_truncated,
 		.emptiness = options->anonymous ||
 					     (options->member.majority && !options->member.alone)
-				     ? EMPTY_IS_ASKED
-				     : EMPTY_IS_LOST,
+				     ? EMPTY_UNCONFIRMED
+				     : EMPTY_REFILL,
 		.carry.enabled = options->carry,
 		.look = true,
 		.source.changed = true,
@@ -80,8 +80,8 @@ static bool may_send(const struct upload_plan *plan, uint64_t now_ms)
 /* ---- Serial steps --------------------------------------------------------------------------- */
 
 /* Issues a serial step. PREPARED is the result of allocating for it. */
-static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum upload_kind kind,
-		struct upload_step *ret)
+static bool issue(struct upload_plan *plan, uint64_t now_ms, int prepared, enum upload_kind kind,
+		  struct upload_step *ret)
 {
 	if (prepared < 0) {
 		struct upload_result failed = {.r = prepared, .local = true};
@@ -94,7 +94,8 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 		upload_retry_later(&plan->backoff, now_ms, &failed);
 		return false;
 	}
-	*ret = (struct upload_step){.kind = kind, .may_refill = plan->emptiness != EMPTY_IS_ASKED};
+	*ret = (struct upload_step){.kind = kind,
+				    .may_refill = plan->emptiness != EMPTY_UNCONFIRMED};
 	plan->serial_out = true;
 	return true;
 }
@@ -102,7 +103,7 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 static bool save(struct upload_plan *plan, uint64_t now_ms, enum upload_saving saving,
 		 struct upload_step *ret)
 {
-	return out(plan, now_ms, upload_save_prepare(plan, saving), UPLOAD_SAVE, ret);
+	return issue(plan, now_ms, upload_save_prepare(plan, saving), UPLOAD_SAVE, ret);
 }
 
 static bool verified(const struct upload_plan *plan, uint64_t now_ms)
@@ -115,7 +116,7 @@ static bool verified(const struct upload_plan *plan, uint64_t now_ms)
 
 static bool check_age(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	bool done = out(plan, now_ms, 0, UPLOAD_AGE, ret);
+	bool done = issue(plan, now_ms, 0, UPLOAD_AGE, ret);
 	upload_age_ask(plan, now_ms, ret);
 	return done;
 }
@@ -123,22 +124,22 @@ static bool check_age(struct upload_plan *plan, uint64_t now_ms, struct upload_s
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (upload_scan_due(plan, now_ms))
-		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
-	upload_aim_again(plan, now_ms);
+		return issue(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
+	upload_raise_targets(plan, now_ms);
 	if (upload_carry_begin(plan, now_ms))
-		return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
+		return issue(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
 	if (plan->round.open && plan->round.intents) {
 		int r = upload_save_prepare(plan, SAVING_INTENTS);
 		if (r != 0)
-			return out(plan, now_ms, r, UPLOAD_SAVE, ret);
+			return issue(plan, now_ms, r, UPLOAD_SAVE, ret);
 	}
 	if (upload_manifest_due(plan, now_ms)) {
 		if (upload_has_news(plan))
-			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
-				   ret);
+			return issue(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
+				     ret);
 		upload_round_close(plan);
 		if (upload_unpin_take(plan))
-			return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
+			return issue(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	}
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
@@ -149,21 +150,21 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (plan->phase == PHASE_RECOVER)
-		return out(plan, now_ms, 0, UPLOAD_RECOVER, ret);
+		return issue(plan, now_ms, 0, UPLOAD_RECOVER, ret);
 	bool work = plan->draft.state >= DRAFT_SUMMED || upload_dirty(plan) || plan->look ||
 		    upload_removals_due(plan, now_ms);
 	bool begins = plan->phase == PHASE_VERIFY || !verified(plan, now_ms) || plan->look;
 	if (begins && work)
 		return (!plan->verify_alone || plan->transfers_out == 0) &&
-		       out(plan, now_ms, 0, UPLOAD_VERIFY, ret);
+		       issue(plan, now_ms, 0, UPLOAD_VERIFY, ret);
 	if (begins && plan->phase == PHASE_RUN)
 		return next_run(plan, now_ms, ret);
 	if (!work && plan->phase != PHASE_RUN) {
-		upload_round_needless(&plan->round, &plan->source);
+		upload_round_skip(&plan->round, &plan->source);
 		return false;
 	}
 	if (!plan->conditional && !plan->owner_fresh && work) {
-		bool done = out(plan, now_ms, 0, UPLOAD_OWNER, ret);
+		bool done = issue(plan, now_ms, 0, UPLOAD_OWNER, ret);
 		ret->claiming = !plan->owner_mine;
 		return done;
 	}
@@ -171,7 +172,7 @@ static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	if (upload_draft_lacks_space(plan) && upload_age_due(plan, now_ms))
 		return check_age(plan, now_ms, ret);
 	if (plan->draft.state == DRAFT_SAVED) {
-		bool done = out(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
+		bool done = issue(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
 		ret->n = plan->draft.manifest.n;
 		upload_carry_ask(plan, now_ms, ret);
 		return done;
@@ -179,7 +180,7 @@ static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	if (plan->draft.state >= DRAFT_SUMMED)
 		return save(plan, now_ms, SAVING_DRAFT, ret);
 	if (plan->phase == PHASE_CLAIM)
-		return out(plan, now_ms, upload_draft_prepare(plan, true), UPLOAD_SUM, ret);
+		return issue(plan, now_ms, upload_draft_prepare(plan, true), UPLOAD_SUM, ret);
 	return next_run(plan, now_ms, ret);
 }
 
@@ -202,30 +203,30 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 	const bool fenced = plan->backoff.state == UPLOADER_FENCED;
 	if (fenced ? !plan->journal.fence_noted && upload_fence_prepare(plan)
 		   : plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
-		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+		return issue(plan, now_ms, 0, UPLOAD_SAVE, ret);
 	if (upload_unpin_take(plan))
-		return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
+		return issue(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	if (fenced)
 		return false;
 	if (plan->overtaken && !restart_session(plan))
 		return false;
 	if (plan->eviction.state == EVICTION_EVICT)
-		return out(plan, now_ms, 0, UPLOAD_EVICT, ret);
+		return issue(plan, now_ms, 0, UPLOAD_EVICT, ret);
 	if (plan->source.changed && now_ms >= plan->source.after_ms)
-		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
+		return issue(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
 	    now_ms >= plan->backoff.retry_ms)
 		return save(plan, now_ms, SAVING_SOME, ret);
 	/* Evict only after this session has verified the remote. */
 	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN &&
 	    now_ms >= plan->eviction.after_ms)
-		return out(plan, now_ms, 0, UPLOAD_PARTS, ret);
+		return issue(plan, now_ms, 0, UPLOAD_PARTS, ret);
 	if (!may_send(plan, now_ms))
 		return false;
 	if (plan->draft.state < DRAFT_SUMMED && plan->phase != PHASE_RECOVER &&
 	    upload_compact_due(plan))
-		return out(plan, now_ms, upload_compact_prepare(plan), UPLOAD_COMPACT, ret);
-	/* Nothing is known of the source yet. */
+		return issue(plan, now_ms, upload_compact_prepare(plan), UPLOAD_COMPACT, ret);
+	/* The source has not been scanned yet. */
 	if (plan->source.scans == 0 && plan->phase != PHASE_RECOVER)
 		return false;
 	return next_request(plan, now_ms, ret);
@@ -281,7 +282,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urg
 		return false;
 	ret->kind = UPLOAD_DELETE;
 	ret->from = s->trash;
-	ret->to = upload_superfluous(s);
+	ret->to = upload_superseded_end(s);
 	s->trash_sent = s->trash;
 	s->trash = UPLOAD_NONE;
 	return true;

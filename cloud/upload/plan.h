@@ -46,9 +46,9 @@ enum upload_phase { PHASE_RECOVER, PHASE_VERIFY, PHASE_CLAIM, PHASE_RUN };
 
 /* How to treat a remote that is unexpectedly empty. */
 enum upload_emptiness {
-	EMPTY_IS_LOST,  /* upload everything again */
-	EMPTY_IS_ASKED, /* it may be the wrong one: wait for the operator */
-	EMPTY_IS_MEANT, /* the operator confirmed; lasts until the first manifest */
+	EMPTY_REFILL,      /* upload everything again */
+	EMPTY_UNCONFIRMED, /* it may be the wrong one: wait for the operator */
+	EMPTY_CONFIRMED,   /* the operator confirmed; lasts until the first manifest */
 };
 
 /* Segments that an earlier owner began to upload, and never listed. */
@@ -63,7 +63,7 @@ struct upload_plan {
 	struct hash remote_id;
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session;
-	bool take_over, take_back, claim, conditional, believe_cut;
+	bool take_over, take_back, claim, conditional, trust_truncated;
 	struct uploader_member member;
 	struct cloud_policy policy;
 
@@ -73,7 +73,7 @@ struct upload_plan {
 	uint64_t verified_ms; /* when the chain was last seen to end with ours */
 	bool look;            /* verify now, even with nothing to upload */
 	bool verify_alone;    /* the remote seems empty: verify with no transfer in flight */
-	bool remote_empty;    /* there was nothing in it when this session began */
+	bool remote_empty;    /* the remote was empty when this session began */
 	bool recovered;       /* this session began without a journal */
 	bool overtaken;       /* another member wrote a manifest: restart once transfers end */
 	bool owner_fresh;     /* the owner object was ours after the last manifest */
@@ -119,9 +119,9 @@ struct upload_plan_options {
 	 * before; so an option left in fstab cannot depose a later owner. TAKE_BACK overrides that.
 	 */
 	bool take_over, take_back, claim, conditional;
-	bool believe_cut; /* trust the remaining records of a truncated journal */
-	bool carry;       /* see carry.h */
-	bool anonymous;   /* the remote: see struct block_store_status */
+	bool trust_truncated; /* trust the remaining records of a truncated journal */
+	bool carry;           /* see carry.h */
+	bool anonymous;       /* the remote: see struct block_store_status */
 	struct uploader_member member;
 	struct cloud_policy policy;
 };
@@ -131,7 +131,7 @@ static inline bool upload_is_member(const struct upload_plan *plan)
 	return !uuid_is_zero(&plan->member.cluster);
 }
 
-/* -ENOMEM. Done accepts one that init failed for, or a zeroed one. */
+/* -ENOMEM. upload_plan_done() also accepts a zeroed or partly initialized plan. */
 MUST_CHECK int upload_plan_init(struct upload_plan *plan,
 				const struct upload_plan_options *options);
 void upload_plan_done(struct upload_plan *plan);
@@ -149,12 +149,12 @@ void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
 uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
 
 /* Forces a verification of the remote. */
-void upload_plan_doubt(struct upload_plan *plan);
+void upload_plan_reverify(struct upload_plan *plan);
 
 /* Confirms that the empty remote may be filled. -ENOENT no confirmation is pending. */
 MUST_CHECK int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);
 
-/* The remote has lost objects of SEGMENT. -ENOENT: nothing was put of it, or it is not here. */
+/* The remote has lost objects of SEGMENT. -ENOENT: it was never uploaded, or is not local. */
 MUST_CHECK int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment);
 
 /* True: execute RET and report its result. False: idle until an event or upload_plan_wake_ms(). */

@@ -7,7 +7,7 @@
 
 /* ---- Which segments ------------------------------------------------------------------------- */
 
-static bool waits(enum upload_gone state)
+static bool awaits_deletion(enum upload_gone state)
 {
 	return state == GONE_LISTED || state == GONE_DUE;
 }
@@ -16,12 +16,12 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 {
 	struct upload_removals *removals = &plan->removals;
 	const uint64_t bytes = upload_covered(s);
-	if (waits(s->gone)) {
+	if (awaits_deletion(s->gone)) {
 		removals->waiting--;
 		removals->bytes -= bytes;
 		removals->due -= s->gone == GONE_DUE;
 	}
-	if (waits(state)) {
+	if (awaits_deletion(state)) {
 		removals->waiting++;
 		removals->bytes += bytes;
 		removals->due += state == GONE_DUE;
@@ -31,7 +31,8 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 
 bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
 {
-	if (!upload_leaves(s) || !upload_is_quiet(s) || !upload_round_reached(&plan->round))
+	if (!upload_removal_unlisted(s) || !upload_is_idle(s) ||
+	    !upload_round_reached(&plan->round))
 		return false;
 	return !plan->round.lacks && s->left_in < plan->round.scan;
 }
@@ -81,7 +82,7 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
 
 /* ---- When ----------------------------------------------------------------------------------- */
 
-/* Manifests before the last full list are left, or may be. */
+/* Whether manifests older than the last full list may still exist. */
 static bool has_old_manifests(const struct upload_plan *plan)
 {
 	const uint64_t first = first_needed(plan);

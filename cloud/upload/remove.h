@@ -38,7 +38,7 @@ struct upload_removals {
 	size_t due;        /* ... of them DUE */
 	uint64_t bytes;    /* of those that wait, as far as the journal knows */
 	uint64_t old_n;    /* manifests up to this one are older than KEEP_MS */
-	uint64_t look_ms;  /* when to ask again how old they are */
+	uint64_t look_ms;  /* time of the next age check */
 	uint64_t after_ms; /* nothing is removed before that */
 	size_t cursor;     /* in the table: no segment before it is DUE */
 	bool out;          /* a deletion is in flight */

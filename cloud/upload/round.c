@@ -48,7 +48,7 @@ bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms)
 	return upload_tick_due(plan, now_ms) || renewal_due(plan);
 }
 
-void upload_unpin_for_good(struct upload_source *source)
+void upload_disable_pins(struct upload_source *source)
 {
 	source->closing = true;
 }
@@ -152,13 +152,13 @@ void upload_scan_pause(struct upload_source *source, uint64_t until_ms)
 	source->after_ms = until_ms;
 }
 
-/* The segments that are asked for one by one; the source appends those that are new. */
+/* Lists the known segments to look up. The scan appends the new ones. */
 int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_scan *scan = &plan->source.scan;
 	const struct upload_table *table = &plan->table;
 	plan->source.after_ms = now_ms;
-	/* What the journal knows may have been removed before this session. */
+	/* Journaled segments may have been removed before this session. */
 	scan->all = plan->source.ask_all || !plan->source.looked;
 	const size_t asked = scan->all ? table->count : table->active_count;
 	if (scan->capacity < asked) {
@@ -195,12 +195,12 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
  * Whether SEEN may be a new segment under S's UUID. In a session's first scan only the creation
  * time can show that: numbers are reused after a restart, and a crash may have preceded the record.
  */
-static bool came_back(const struct upload_plan *plan, const struct upload_segment *s,
-		      const struct source_segment *seen)
+static bool may_be_reimported(const struct upload_plan *plan, const struct upload_segment *s,
+			      const struct source_segment *seen)
 {
 	if (s->here)
 		return s->number != seen->number;
-	return plan->source.looked || s->gone != GONE_NOT || upload_is_another(s, seen);
+	return plan->source.looked || s->gone != GONE_NOT || upload_is_recreated(s, seen);
 }
 
 void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *s)
@@ -217,14 +217,15 @@ void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *s)
 }
 
 /* Records that the segment was removed locally. */
-static void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
+static void upload_note_removed(struct upload_plan *plan, struct upload_segment *s)
 {
-	/* Of one that this disk has lost, the remote has the only copy. */
+	/* If this disk has lost the segment, the remote has the only copy. */
 	if (!s->here && s->lost)
 		return;
 	if (s->left_in == 0)
 		s->left_in = plan->source.scans;
-	if (s->gone == GONE_BACK) /* the open round may need it: list it, then remove it again */
+	if (s->gone ==
+	    GONE_REIMPORTED) /* the open round may need it: list it, then remove it again */
 		upload_set_gone(plan, s, GONE_NOT);
 	if (s->lost_at == 0)
 		s->lost = false; /* it only awaited a comparison */
@@ -238,7 +239,7 @@ static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
 	int r = upload_table_add(&plan->table, uuid, ret);
 	if (r < 0 || plan->source.scan.after != 0 || plan->remote_empty)
 		return r;
-	/* What an earlier session put may be there, though the journal was lost. */
+	/* The journal was lost, but an earlier session's objects may exist. */
 	(*ret)->doubt = UPLOAD_AHEAD * plan->table.block_size;
 	if (plan->recovered)
 		(*ret)->trash = 0;
@@ -262,7 +263,7 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (how != SEEN_HERE) {
 		invariant(s);
 		if (how == SEEN_REMOVED)
-			upload_note_left(plan, s);
+			upload_note_removed(plan, s);
 		else
 			upload_note_unreadable(plan, s);
 		return 0;
@@ -272,19 +273,19 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 		seen->durable = upload_covered(s);
 	if (seen->durable == 0 && seen->length == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
-	if (s && !seen->inherited && came_back(plan, s, seen)) {
+	if (s && !seen->inherited && may_be_reimported(plan, s, seen)) {
 		upload_note_repaired(&plan->backoff, s);
 		if (s->gone != GONE_NOT)
-			upload_set_gone(plan, s, GONE_BACK);
+			upload_set_gone(plan, s, GONE_REIMPORTED);
 		plan->round.missed |= s->pending;
-		upload_segment_returned(s);
+		upload_segment_reimported(s);
 	}
 	int r = s ? 0 : add_segment(plan, &seen->uuid, &s);
 	if (r < 0)
 		return r;
 	if (seen->length > s->needed)
 		note_change(plan);
-	upload_segment_see(s, seen);
+	upload_segment_update(s, seen);
 	if (s->pending && s->target < s->goal &&
 	    s->durable >= s->goal) { /* a majority has it now */
 		s->target = s->durable;
@@ -311,7 +312,7 @@ static uint32_t known_up_to(const struct upload_scan *scan)
 	return after;
 }
 
-static void aim(struct upload_plan *plan)
+static void set_targets(struct upload_plan *plan)
 {
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
@@ -321,11 +322,11 @@ static void aim(struct upload_plan *plan)
 	plan->round.intents = true;
 }
 
-void upload_aim_again(struct upload_plan *plan, uint64_t now_ms)
+void upload_raise_targets(struct upload_plan *plan, uint64_t now_ms)
 {
 	if (plan->round.open && now_ms >= plan->round.aimed_ms + plan->interval_ms &&
 	    plan->source.scan.began_ms > plan->round.aimed_ms)
-		aim(plan);
+		set_targets(plan);
 }
 
 /* An isolated leader lacks what a successor has acknowledged, so its state is as old as its isolation. */
@@ -341,7 +342,7 @@ static uint64_t date_point(const struct upload_plan *plan)
 
 static void open_round(struct upload_plan *plan, uint64_t now_ms)
 {
-	aim(plan);
+	set_targets(plan);
 	plan->round.open = true;
 	plan->round.scan = plan->source.scans;
 	plan->round.began_ms = plan->source.scan.began_ms;
@@ -412,8 +413,9 @@ bool upload_dirty(const struct upload_plan *plan)
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
 		if ((s->here && s->durable > upload_safe(s)) || upload_unlisted(s) ||
-		    upload_leaves(s) || (s->here && s->final && upload_progress(s) < s->durable) ||
-		    (s->trash < upload_superfluous(s) && !upload_deltas_stay(plan)))
+		    upload_removal_unlisted(s) ||
+		    (s->here && s->final && upload_progress(s) < s->durable) ||
+		    (s->trash < upload_superseded_end(s) && !upload_deltas_stay(plan)))
 			return true;
 	}
 	return false;
@@ -462,7 +464,7 @@ void upload_round_close(struct upload_plan *plan)
 		plan->source.behind_ms = round->later_ms > 0 ? round->later_ms : round->began_ms;
 }
 
-void upload_round_needless(struct upload_round *round, const struct upload_source *source)
+void upload_round_skip(struct upload_round *round, const struct upload_source *source)
 {
 	if (!source->changed)
 		round->closed = round->ended = source->scans;

@@ -54,9 +54,9 @@ struct upload_scan {
 	uint32_t after; /* segments above it are new */
 	/* First the requested ones, then new ones. LENGTH is what a point needs of each. */
 	struct source_segment *segments;
-	enum upload_seen *seen; /* of those asked for */
+	enum upload_seen *seen; /* for each requested segment */
 	size_t asked, count, capacity;
-	bool all;          /* all that are known were asked for */
+	bool all;          /* all known segments were requested */
 	bool held_back;    /* the source has more, which no majority has yet */
 	uint64_t removals; /* the source's removal count at the start */
 	uint64_t began_ms;
@@ -94,7 +94,7 @@ struct upload_round {
 	bool lacks;        /* a segment is unreadable, so the root is withheld */
 	bool missed;       /* a segment was deleted before it reached its goal */
 	uint64_t ended;    /* the newest scan whose round is over */
-	uint64_t closed;   /* the newest one whose round is in a manifest, all of it */
+	uint64_t closed;   /* the newest scan whose round a manifest lists completely */
 	uint64_t wanted;   /* the scan whose round a caller waits for */
 	uint64_t tick_ms;  /* when the last round began */
 	uint64_t aimed_ms; /* when the targets were set */
@@ -105,7 +105,7 @@ bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms);
 /* Whether a round is due, or the open one needs its pin again. */
 bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms);
 /* From now on, rounds hold no pin. */
-void upload_unpin_for_good(struct upload_source *source);
+void upload_disable_pins(struct upload_source *source);
 /* True if the pin must be released now, which the caller does. */
 bool upload_unpin_take(struct upload_plan *plan);
 /* The age of the oldest scanned change that the remote's newest whole point lacks. */
@@ -125,16 +125,16 @@ void upload_round_without(struct upload_round *round, struct upload_segment *seg
 bool upload_round_reached(const struct upload_round *round);
 void upload_round_close(struct upload_plan *plan);
 /* All that the last scan saw is in the remote, so it needs no round. */
-void upload_round_needless(struct upload_round *round, const struct upload_source *source);
+void upload_round_skip(struct upload_round *round, const struct upload_source *source);
 /* The table was cleared: the round ends, and the next scan begins with the first segment. */
 void upload_round_forget(struct upload_round *round, struct upload_source *source);
-/* SEGMENT cannot be read here any more. If it was removed, the next scan tells. */
+/* SEGMENT has become unreadable. The next scan finds out whether it was removed. */
 void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *segment);
 /*
  * During a long round, raises the targets once per interval, so that newer bytes are uploaded and
  * listed too. The root and the tree's log wait for the round's end.
  */
-void upload_aim_again(struct upload_plan *plan, uint64_t now_ms);
+void upload_raise_targets(struct upload_plan *plan, uint64_t now_ms);
 /* Plans the next deltas and writes their journal RECORD. Returns 1, or 0 if there are none. */
 MUST_CHECK int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
 

@@ -186,13 +186,13 @@ int upload_load_journal(struct segment_source *source, struct upload_plan *plan,
 }
 
 int upload_open_journal(struct segment_source *source, const struct uuid *store,
-			uint64_t block_size, struct upload_plan *plan, bool believe_cut,
+			uint64_t block_size, struct upload_plan *plan, bool trust_truncated,
 			struct reterr *err)
 {
 	const struct upload_plan_options options = {.store = *store,
 						    .block_size = block_size,
 						    .conditional = true,
-						    .believe_cut = believe_cut};
+						    .trust_truncated = trust_truncated};
 
 	int r = upload_plan_init(plan, &options);
 	return r < 0 ? reterr_set(err, r, "no memory for the uploader's journal")

@@ -32,12 +32,12 @@ MUST_CHECK int upload_load_journal(struct segment_source *source, struct upload_
  * Initializes PLAN and replays the journal, without an uploader. Call upload_plan_done() even after
  * a failure.
  *
- * journal.gap is set if a repair has truncated the journal. BELIEVE_CUT keeps the remaining
+ * journal.gap is set if a repair has truncated the journal. TRUST_TRUNCATED keeps the remaining
  * records: they are stale, but the bytes that they mention were durable.
  */
 MUST_CHECK int upload_open_journal(struct segment_source *source, const struct uuid *store,
-				   uint64_t block_size, struct upload_plan *plan, bool believe_cut,
-				   struct reterr *err);
+				   uint64_t block_size, struct upload_plan *plan,
+				   bool trust_truncated, struct reterr *err);
 /* Replaces the journal by the records of upload_compact_prepare(). */
 MUST_CHECK int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,
 				      struct reterr *err);

@@ -98,7 +98,7 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 }
 
 /* Clears the table except for local losses, which the remote cannot undo. Returns the old table. */
-static int forget_but_lost(struct upload_plan *plan, struct upload_table *ret_old)
+static int clear_except_losses(struct upload_plan *plan, struct upload_table *ret_old)
 {
 	const struct upload_table old = plan->table;
 	int r = 0;
@@ -123,7 +123,7 @@ int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 {
 	struct upload_table *table = &plan->table;
 	struct upload_state *journal = &plan->journal;
-	const bool fenced = journal->fence.code != 0, gap = journal->gap && !plan->believe_cut;
+	const bool fenced = journal->fence.code != 0, gap = journal->gap && !plan->trust_truncated;
 	/* A journaled fence holds until this store takes over. */
 	journal->fence_noted = fenced && !plan->take_over && !upload_is_member(plan);
 	if (journal->fence_noted)
@@ -136,7 +136,7 @@ int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 	 */
 	if (!journal->has_chain || (fenced && plan->take_over) || plan->take_back ||
 	    upload_is_member(plan) || !uuid_equal(&plan->chain.owner, &plan->store) || gap)
-		return forget_but_lost(plan, &plan->remembered);
+		return clear_except_losses(plan, &plan->remembered);
 	for (size_t i = 0; i < table->count; i++) {
 		struct upload_segment *s = &table->segments[i];
 		s->saved = s->saved_next = s->full;
@@ -152,7 +152,7 @@ int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 
 /* ---- Saving --------------------------------------------------------------------------------- */
 
-static bool some(const struct upload_plan *plan, const struct upload_segment *s)
+static bool needs_record(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	uint64_t position, end;
 	return s->unsaved || (!s->known && upload_next_block(&plan->table, s, &position, &end)) ||
@@ -162,7 +162,7 @@ static bool some(const struct upload_plan *plan, const struct upload_segment *s)
 bool upload_some_due(const struct upload_plan *plan)
 {
 	for (size_t i = 0; i < plan->table.active_count; i++)
-		if (some(plan, &plan->table.segments[plan->table.active[i]]))
+		if (needs_record(plan, &plan->table.segments[plan->table.active[i]]))
 			return true;
 	return false;
 }
@@ -175,7 +175,7 @@ static int record_some(struct upload_plan *plan, struct buf *record)
 	int r = upload_record_begin(record);
 	for (size_t i = 0; i < table->active_count && r == 0 && count < SOME_MAX; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
-		if (!some(plan, s))
+		if (!needs_record(plan, s))
 			continue;
 		r = upload_record_note(record, s);
 		count++;
@@ -228,7 +228,7 @@ bool upload_fence_prepare(struct upload_plan *plan)
 	       upload_record_end(record) == 0;
 }
 
-/* The record, or all of them, is in the journal. */
+/* Called after the journal was appended to or replaced. */
 void upload_saved(struct upload_plan *plan)
 {
 	struct upload_table *table = &plan->table;
@@ -406,7 +406,7 @@ int upload_recovered(struct upload_plan *plan)
 	struct upload_table old = {0};
 	int r = 0;
 	if (read->newest.n > 0)
-		r = forget_but_lost(plan, &old);
+		r = clear_except_losses(plan, &old);
 	else
 		upload_forget_remote(plan);
 	upload_table_done(&old);

@@ -40,7 +40,7 @@ MUST_CHECK int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 bool upload_some_due(const struct upload_plan *plan);
 /* Makes the record for SAVING. 1: it is to be appended; 0: there are no intents; -ENOMEM, -EFBIG. */
 MUST_CHECK int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving);
-/* The uploader is fenced. True: a record says so, and is to be appended. */
+/* The uploader is fenced. Returns true if the caller must append the fence record. */
 bool upload_fence_prepare(struct upload_plan *plan);
 void upload_saved(struct upload_plan *plan);
 
@@ -53,7 +53,7 @@ void upload_records_done(struct upload_state *journal);
 /* Applies what RECOVER read from the remote; upload_read_done() frees it. */
 MUST_CHECK int upload_recovered(struct upload_plan *plan);
 void upload_read_done(struct upload_plan *plan);
-/* Every part forgets what it knew of the remote. The caller decides on the next phase. */
+/* Clears all state that describes the remote. The caller decides on the next phase. */
 void upload_forget_remote(struct upload_plan *plan);
 
 #endif

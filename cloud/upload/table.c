@@ -105,22 +105,22 @@ void upload_table_wake(struct upload_table *table, struct upload_segment *segmen
 	table->active[table->active_count++] = (uint32_t)(segment - table->segments);
 }
 
-bool upload_is_quiet(const struct upload_segment *s)
+bool upload_is_idle(const struct upload_segment *s)
 {
 	return !s->compare_sent && !s->intent_sent && !s->removal_sent &&
 	       s->trash_sent == UPLOAD_NONE && s->sent_mask == s->done_mask;
 }
 
-bool upload_leaves(const struct upload_segment *s)
+bool upload_removal_unlisted(const struct upload_segment *s)
 {
 	return !s->here && s->left_in > 0 && !s->lost && s->gone == GONE_NOT && s->known;
 }
 
-static bool at_rest(const struct upload_segment *s)
+static bool is_finished(const struct upload_segment *s)
 {
 	if (s->trash != UPLOAD_NONE || s->trash_sent != UPLOAD_NONE || s->unsaved ||
 	    s->intent_sent || s->sent_mask != 0 || s->compare_sent || s->gaps == GAPS_REPORTED ||
-	    s->gaps == GAPS_REPAIRING || s->removal_sent || upload_leaves(s))
+	    s->gaps == GAPS_REPAIRING || s->removal_sent || upload_removal_unlisted(s))
 		return false;
 	return !s->here || (s->listed_ended && upload_progress(s) == s->durable &&
 			    upload_ended(s) && !upload_unlisted(s));
@@ -131,7 +131,7 @@ void upload_table_settle(struct upload_table *table)
 	size_t kept = 0;
 	for (size_t i = 0; i < table->active_count; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
-		s->active = !at_rest(s);
+		s->active = !is_finished(s);
 		if (s->active)
 			table->active[kept++] = table->active[i];
 		else if (s->left_in > 0 && !s->known && !s->lost)
@@ -140,7 +140,7 @@ void upload_table_settle(struct upload_table *table)
 	table->active_count = kept;
 }
 
-void upload_segment_see(struct upload_segment *s, const struct source_segment *seen)
+void upload_segment_update(struct upload_segment *s, const struct source_segment *seen)
 {
 	/* Auxiliary files may have been copied out of it, and the copy may not be uploaded yet. */
 	if (!s->here && s->listed == 0)
@@ -163,13 +163,13 @@ void upload_segment_see(struct upload_segment *s, const struct source_segment *s
 	s->needed = seen->length > s->durable ? seen->length : s->durable;
 }
 
-bool upload_is_another(const struct upload_segment *s, const struct source_segment *seen)
+bool upload_is_recreated(const struct upload_segment *s, const struct source_segment *seen)
 {
 	return !seen->inherited && s->created_ns != UPLOAD_NONE &&
 	       s->created_ns != seen->created_ns;
 }
 
-void upload_segment_returned(struct upload_segment *s)
+void upload_segment_reimported(struct upload_segment *s)
 {
 	if (s->gone != GONE_NOT) {
 		s->full = s->done_mask = s->sent_mask = s->saved = s->saved_next = 0;
@@ -187,7 +187,7 @@ void upload_segment_returned(struct upload_segment *s)
 bool upload_next_compare(const struct upload_segment *s)
 {
 	return s->here && s->lost && s->lost_at == 0 && s->durable > 0 && !s->unsaved &&
-	       upload_is_quiet(s);
+	       upload_is_idle(s);
 }
 
 uint64_t upload_covered(const struct upload_segment *s)
@@ -268,8 +268,8 @@ void upload_block_sent(const struct upload_table *table, struct upload_segment *
 	s->sent_mask |= bit_of(table, s, position);
 }
 
-void upload_block_back(const struct upload_table *table, struct upload_segment *s,
-		       uint64_t position)
+void upload_block_requeue(const struct upload_table *table, struct upload_segment *s,
+			  uint64_t position)
 {
 	s->sent_mask &= ~bit_of(table, s, position);
 }
@@ -348,7 +348,7 @@ bool upload_next_delta(const struct upload_table *table, struct upload_segment *
 	return position <= s->full && s->intent_to <= s->durable;
 }
 
-uint64_t upload_superfluous(const struct upload_segment *s)
+uint64_t upload_superseded_end(const struct upload_segment *s)
 {
 	return s->joined_to > s->full ? s->joined_to - 1 : s->full;
 }
@@ -356,7 +356,7 @@ uint64_t upload_superfluous(const struct upload_segment *s)
 bool upload_may_delete(const struct upload_segment *s)
 {
 	return s->trash != UPLOAD_NONE && s->trash_sent == UPLOAD_NONE &&
-	       s->trash < upload_superfluous(s) && s->listed >= s->full &&
+	       s->trash < upload_superseded_end(s) && s->listed >= s->full &&
 	       s->listed >= s->joined_to;
 }
 

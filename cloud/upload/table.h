@@ -45,11 +45,11 @@ enum upload_gaps {
 
 /* The life cycle of a removed segment in the remote. remove.h has the rules. */
 enum upload_gone {
-	GONE_NOT,     /* not marked as gone */
-	GONE_LISTED,  /* marked in a manifest; older clones may still read it */
-	GONE_DUE,     /* past its retention; being deleted */
-	GONE_DELETED, /* nothing is left of it */
-	GONE_BACK,    /* imported again; to be listed as live */
+	GONE_NOT,        /* not marked as gone */
+	GONE_LISTED,     /* marked in a manifest; older clones may still read it */
+	GONE_DUE,        /* past its retention; being deleted */
+	GONE_DELETED,    /* all its objects are deleted */
+	GONE_REIMPORTED, /* imported again; to be listed as live */
 };
 
 struct upload_segment {
@@ -67,7 +67,7 @@ struct upload_segment {
 	uint64_t full;                   /* whole blocks cover [0, full) */
 	uint64_t done_mask;              /* bit i: the block at full + i * block size is there */
 	uint64_t sent_mask;              /* ... is there or in flight */
-	uint64_t tail_at;                /* the block that the deltas are of */
+	uint64_t tail_at;                /* the block that the deltas belong to */
 	uint64_t tail_to;                /* they cover [tail_at, tail_to); 0: there are none */
 	uint64_t tail_count;             /* their number; journaled */
 	uint64_t joined_to;              /* end of the last delta that replaced others; 0: none */
@@ -79,7 +79,7 @@ struct upload_segment {
 	uint64_t saved;                  /* FULL as the journal has it */
 	uint64_t saved_next;             /* SAVED after the pending record */
 	uint64_t doubt;                  /* objects below this may exist: HEAD first */
-	uint64_t trash; /* superseded deltas may be left of blocks from here on; UPLOAD_NONE: none */
+	uint64_t trash;      /* first block that may have superseded deltas, or UPLOAD_NONE */
 	uint64_t trash_sent; /* ... from here are being deleted; UPLOAD_NONE: none */
 	bool unsaved;        /* changed since its last record */
 	bool recorded;       /* it is in the record in progress */
@@ -96,7 +96,7 @@ struct upload_segment {
 	uint64_t goal; /* its length in the round's point */
 	bool pending;  /* GOAL is not reached */
 
-	bool broken;                   /* it could not be read here, and is left alone ... */
+	bool broken;                   /* unreadable locally, and skipped ... */
 	uint64_t broken_until_ms;      /* ... until then */
 	unsigned remote_read_failures; /* consecutive failures to read evicted bytes */
 	/*
@@ -110,9 +110,9 @@ struct upload_segment {
 	enum upload_gaps gaps;
 	uint64_t left_in; /* the scan that saw its removal; 0: none in this session */
 	enum upload_gone gone;
-	bool removal_sent; /* objects of it are being deleted */
+	bool removal_sent; /* its objects are being deleted */
 	bool vacant;       /* there is no such segment: the entry is free */
-	bool active;       /* in the table's list of those with something left to do */
+	bool active;       /* in the table's list of segments with pending work */
 };
 
 struct upload_table {
@@ -136,7 +136,7 @@ struct upload_segment *upload_table_find(const struct upload_table *table, const
 /* Finds or adds an entry. -ENOMEM; -E2BIG more than UPLOAD_SEGMENTS_MAX. */
 MUST_CHECK int upload_table_add(struct upload_table *table, const struct uuid *uuid,
 				struct upload_segment **ret);
-/* Puts it on the list of active ones. */
+/* Adds SEGMENT to the active list. */
 void upload_table_wake(struct upload_table *table, struct upload_segment *segment);
 /* Deactivates finished segments, and drops removed ones that were never uploaded. */
 void upload_table_settle(struct upload_table *table);
@@ -144,30 +144,30 @@ void upload_table_settle(struct upload_table *table);
 void upload_table_forget(struct upload_table *table, struct upload_segment *segment);
 
 /* Applies a scan result. Sets LOST if the segment is shorter than what was uploaded. */
-void upload_segment_see(struct upload_segment *segment, const struct source_segment *seen);
+void upload_segment_update(struct upload_segment *segment, const struct source_segment *seen);
 
-/* Bytes from 0 that objects cover. */
+/* The length of the prefix that objects cover. */
 uint64_t upload_covered(const struct upload_segment *segment);
 /* Whether it has ended and is fully uploaded. Inherited and client segments may end in deltas. */
 bool upload_ended(const struct upload_segment *segment);
-/* How far it got towards TARGET and GOAL. */
+/* The segment's progress, for comparison with TARGET and GOAL. */
 uint64_t upload_progress(const struct upload_segment *segment);
-/* Bytes from 0 that are here, and that the newest manifest has. */
+/* The length of the local prefix that the newest manifest lists. */
 uint64_t upload_safe(const struct upload_segment *segment);
 /* Whether its manifest entry is outdated. */
 bool upload_unlisted(const struct upload_segment *segment);
 
-/* SEEN was created at another time than the one that the journal knows under this name. */
-bool upload_is_another(const struct upload_segment *segment, const struct source_segment *seen);
+/* Whether SEEN's creation time differs from the one journaled for this UUID. */
+bool upload_is_recreated(const struct upload_segment *segment, const struct source_segment *seen);
 /*
  * The segment may have been replaced under the same UUID, so its objects must be compared. If they
  * were being deleted, it is uploaded again.
  */
-void upload_segment_returned(struct upload_segment *segment);
-/* Whether it was removed and no manifest says so yet. */
-bool upload_leaves(const struct upload_segment *segment);
-/* Whether no step for it is in flight. */
-bool upload_is_quiet(const struct upload_segment *segment);
+void upload_segment_reimported(struct upload_segment *segment);
+/* Whether the segment was removed locally, but is not yet marked as gone. */
+bool upload_removal_unlisted(const struct upload_segment *segment);
+/* Whether the segment has no step in flight. */
+bool upload_is_idle(const struct upload_segment *segment);
 /* Whether a comparison is its next step. */
 bool upload_next_compare(const struct upload_segment *segment);
 
@@ -177,23 +177,23 @@ bool upload_next_block(const struct upload_table *table, const struct upload_seg
 void upload_block_sent(const struct upload_table *table, struct upload_segment *segment,
 		       uint64_t position);
 /* Requeues a block whose upload failed. */
-void upload_block_back(const struct upload_table *table, struct upload_segment *segment,
-		       uint64_t position);
+void upload_block_requeue(const struct upload_table *table, struct upload_segment *segment,
+			  uint64_t position);
 void upload_block_done(const struct upload_table *table, struct upload_segment *segment,
 		       uint64_t position);
 
 /*
- * Deltas from TRASH on that end at or below it are superseded: a block or a later delta has their bytes. They may go
- * when a manifest lists that.
+ * A block or a later delta supersedes the deltas between TRASH and the returned offset. They may be
+ * deleted once a manifest lists their replacement.
  */
-uint64_t upload_superfluous(const struct upload_segment *segment);
+uint64_t upload_superseded_end(const struct upload_segment *segment);
 bool upload_may_delete(const struct upload_segment *segment);
 
 /* The size of the delta that its target needs; 0: none is needed or possible, or one is in progress. */
 uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *segment);
 /* Sets the intent of that delta; false: there is none. */
 bool upload_intend(const struct upload_table *table, struct upload_segment *segment);
-/* The intended delta may be put now. Drops an intent that a block has made superseded. */
+/* The intended delta may be put now. Drops an intent that a block has superseded. */
 bool upload_next_delta(const struct upload_table *table, struct upload_segment *segment);
 void upload_delta_done(const struct upload_table *table, struct upload_segment *segment);
 

@@ -27,7 +27,7 @@ enum {
 	SCAN_SHARE = 20,    /* the pause as a multiple of a scan's duration */
 	GATHER_SHARE = 8,   /* a manifest's duration as a multiple of the pause after it */
 	GATHER_MAX_MS = 4,
-	STRANGE_CLOCK_MS = 2, /* polling interval for a test's fake clock */
+	FAKE_CLOCK_POLL_MS = 2, /* polling interval for a test's fake clock */
 };
 
 /* ---- Time ----------------------------------------------------------------------------------- */
@@ -48,8 +48,8 @@ void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 		return;
 	uint64_t wait_ms = at_ms - now_ms;
 	/* A fake clock advances without a signal, so poll. */
-	if (u->clock != clock_system() && wait_ms > STRANGE_CLOCK_MS)
-		wait_ms = STRANGE_CLOCK_MS;
+	if (u->clock != clock_system() && wait_ms > FAKE_CLOCK_POLL_MS)
+		wait_ms = FAKE_CLOCK_POLL_MS;
 	const struct timespec until = cond_deadline(wait_ms);
 	(void)pthread_cond_timedwait(cond, &u->lock, &until);
 }

@@ -46,7 +46,7 @@ struct uploader {
 	uint64_t gather_ms;     /* the planner pauses until then */
 	uint64_t free_us;       /* when the rate limit allows the next transfer */
 	uint64_t owed_until_ms; /* as FREE_US, for the transfers that have begun */
-	uint64_t waived_ms;     /* by which the clock of these two is ahead */
+	uint64_t waived_ms;     /* offset of the clock that these two use */
 	struct upload_plan plan;
 };
 

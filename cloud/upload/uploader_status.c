@@ -20,12 +20,12 @@ struct waiter {
 	uint64_t ticket; /* the awaited round; 0: none yet */
 };
 
-static bool is_over(const struct uploader *u, const struct waiter *w)
+static bool round_ended(const struct uploader *u, const struct waiter *w)
 {
 	return w->ticket > 0 && u->plan.round.ended >= w->ticket;
 }
 
-static bool is_there(const struct uploader *u, const struct waiter *w)
+static bool round_closed(const struct uploader *u, const struct waiter *w)
 {
 	return w->ticket > 0 && u->plan.round.closed >= w->ticket;
 }
@@ -34,7 +34,7 @@ static bool is_there(const struct uploader *u, const struct waiter *w)
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
-	if (w->safe(u, w->what) || (is_there(u, w) && plan->backoff.damage.gaps == 0))
+	if (w->safe(u, w->what) || (round_closed(u, w) && plan->backoff.damage.gaps == 0))
 		return 0;
 	if (plan->backoff.state == UPLOADER_FENCED) {
 		if (err)
@@ -45,9 +45,9 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
 		return reterr_set(err, -EINTR, "the wait for the cloud was interrupted");
-	if (is_over(u, w) && plan->backoff.damage.broken > 0)
+	if (round_ended(u, w) && plan->backoff.damage.broken > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.broken_why.text);
-	if (is_there(u, w) && plan->backoff.damage.gaps_left > 0)
+	if (round_closed(u, w) && plan->backoff.damage.gaps_left > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.gaps_why.text);
 	if (uploader_now_ms(u) >= w->until_ms)
 		return reterr_set(err, -ETIMEDOUT, "not all is uploaded yet");
@@ -68,7 +68,7 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 		 * The segment that the round lacked is repaired or removed: wait for the next
 		 * round.
 		 */
-		if (is_over(u, &w) && !is_there(u, &w))
+		if (round_ended(u, &w) && !round_closed(u, &w))
 			w.ticket = 0;
 		if (w.ticket == 0) {
 			w.ticket = upload_plan_want(&u->plan, uploader_now_ms(u));
@@ -97,7 +97,7 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 	uint64_t now_ms = uploader_now_ms(u);
 	uint64_t until_ms = timeout_ms > UINT64_MAX - now_ms ? UINT64_MAX : now_ms + timeout_ms;
 	pthread_mutex_lock(&u->lock);
-	upload_plan_doubt(&u->plan);
+	upload_plan_reverify(&u->plan);
 	pthread_mutex_unlock(&u->lock);
 	const struct waiter waiter = {.safe = never_safe,
 				      .until_ms = until_ms,
@@ -249,7 +249,7 @@ static void keeper_stop(struct remote_keeper *keeper)
 	struct uploader *u = (struct uploader *)keeper;
 	pthread_mutex_lock(&u->lock);
 	u->keeper_stopped = true;
-	upload_unpin_for_good(&u->plan.source);
+	upload_disable_pins(&u->plan.source);
 	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->done);
 	pthread_mutex_unlock(&u->lock);

@@ -1,7 +1,7 @@
 /*
  * Checks that the data which was durable when a root was published still exists.
  *
- * Recovery examines the newest ROOT_WITNESSES_MAX roots of one epoch, and stays read-only if one of
+ * Recovery examines the newest ROOTS_CHECKED_MAX roots of one epoch, and stays read-only if one of
  * them lacks data. If no copy has it, the repair publishes the newest intact root again in a higher
  * epoch, so that recovery ignores the others. If no root is intact, the log moves to lost+found/.
  */
@@ -106,7 +106,7 @@ static bool check_bytes(struct fsck *f, const struct root_record *record,
 	return false;
 }
 
-static void check_witness(struct fsck *f, const struct root_record *record)
+static void check_needed_bytes(struct fsck *f, const struct root_record *record)
 {
 	struct fsck_segment *segment;
 	uint64_t needed = needed_of(f, record, &segment);
@@ -124,7 +124,7 @@ static void check_witness(struct fsck *f, const struct root_record *record)
 	f->result.roots_short += !whole;
 }
 
-static void check_witnesses(struct fsck *f, struct root_log *log)
+static void check_recent_roots(struct fsck *f, struct root_log *log)
 {
 	struct root_record newest, record;
 
@@ -134,13 +134,13 @@ static void check_witnesses(struct fsck *f, struct root_log *log)
 	if (!barrier_met(f, &newest) && !root_log_last_is_acknowledged(log))
 		f->torn_root = newest.root.seq;
 	else
-		check_witness(f, &newest);
-	for (uint64_t i = 1; i < ROOT_WITNESSES_MAX && newest.root.seq > i; i++) {
+		check_needed_bytes(f, &newest);
+	for (uint64_t i = 1; i < ROOTS_CHECKED_MAX && newest.root.seq > i; i++) {
 		int r = root_log_get(log, newest.root.seq - i, &record);
 		if (r == 0 && record.epoch != newest.epoch)
 			break;
 		if (r == 0)
-			check_witness(f, &record);
+			check_needed_bytes(f, &record);
 	}
 }
 
@@ -180,7 +180,7 @@ int fsck_check_roots(struct fsck *f)
 	if (opened == -EBADMSG && f->result.problems == before)
 		fsck_found(f, &finding);
 	f->roots_damaged = f->result.problems > before;
-	check_witnesses(f, log);
+	check_recent_roots(f, log);
 	root_log_close(log);
 	return r < 0 ? r : f->stopped;
 }

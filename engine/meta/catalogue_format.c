@@ -193,7 +193,7 @@ struct scanner {
 	bool end_found;
 	bool unreadable; /* a block could not be read */
 	uint64_t unreadable_at;
-	uint64_t witnessed; /* slots below it were acknowledged once */
+	uint64_t acknowledged; /* slots below it were acknowledged once */
 	struct catalogue_scan scan;
 };
 
@@ -212,8 +212,8 @@ static int first_pass(struct scanner *s, uint64_t slot, struct slice bytes)
 	int r = catalogue_decode(bytes, s->store, &entry);
 	bool valid = r == 0 && entry.slot == slot;
 
-	if (valid && entry.group > s->witnessed)
-		s->witnessed = entry.group;
+	if (valid && entry.group > s->acknowledged)
+		s->acknowledged = entry.group;
 	if (!valid && !s->end_found) {
 		s->end_found = true;
 		s->scan.end = slot;
@@ -314,7 +314,7 @@ int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_v
 		s.scan.slots = CATALOGUE_SLOT_MAX;
 	/* A partial last slot counts as torn, so that nothing is appended after it. */
 	s.scan.torn = size > catalogue_slot_offset(s.scan.slots);
-	s.witnessed = s.base_count;
+	s.acknowledged = s.base_count;
 	s.scan.settled = s.base_count;
 
 	r = for_each_slot(&s, 0, first_pass);
@@ -323,7 +323,7 @@ int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_v
 	if (!s.end_found)
 		s.scan.end = s.scan.slots;
 
-	bool lost = s.scan.end < s.witnessed;
+	bool lost = s.scan.end < s.acknowledged;
 	s.scan.damaged = s.header_damaged || lost || s.unreadable;
 	if (lost || s.unreadable) {
 		r = for_each_slot(&s, s.scan.end, second_pass);

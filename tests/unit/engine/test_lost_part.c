@@ -67,7 +67,7 @@ static void await_witness(void)
 		background_seal(e);
 		(void)nanosleep(&pause, NULL);
 		segment_lock(segment);
-		told = segment->wal->witnessed && !segment_claimed(segment, SEGMENT_APPENDING);
+		told = segment->wal->begun_recorded && !segment_claimed(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
 	}
 }

@@ -651,7 +651,7 @@ START_TEST(test_an_uploaded_segment_keeps_its_class)
 		seen.class = (uint8_t)(i + 1);
 		s->here = i == 1;
 		s->full = s->listed = i == 3 ? BLOCK : 0;
-		upload_segment_see(s, &seen);
+		upload_segment_update(s, &seen);
 		ck_assert_uint_eq(s->class, classes[i]);
 	}
 	rig_down(&rig);
