@@ -28,3 +28,16 @@ int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
 	*capacity = larger;
 	return 0;
 }
+
+int array_reserve_zeroed(void *array, size_t *capacity, size_t count, size_t item_size)
+{
+	const size_t before = *capacity;
+	uint8_t *items;
+
+	const int r = array_reserve(array, capacity, count, item_size);
+	if (r < 0 || *capacity == before)
+		return r;
+	memcpy(&items, array, sizeof(items));
+	memset(items + before * item_size, 0, (*capacity - before) * item_size);
+	return 0;
+}

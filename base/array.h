@@ -12,4 +12,7 @@
  */
 MUST_CHECK int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size);
 
+/* The same, and zeroes the added capacity. */
+MUST_CHECK int array_reserve_zeroed(void *array, size_t *capacity, size_t count, size_t item_size);
+
 #endif

@@ -1,17 +1,45 @@
-/* Parsing and formatting of canonical decimal numbers. */
+/* Parsing and formatting of unsigned decimal numbers. */
 #include "base/decimal.h"
 
 #include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
-#include "base/digits.h"
+int decimal_take_digits(const char **text, uint64_t *ret)
+{
+	const char *at = *text;
+	uint64_t value = 0;
+
+	if (*at < '0' || *at > '9')
+		return -EINVAL;
+	for (; *at >= '0' && *at <= '9'; at++) {
+		uint64_t digit = (uint64_t)(*at - '0');
+		if (value > (UINT64_MAX - digit) / 10)
+			return -ERANGE;
+		value = value * 10 + digit;
+	}
+	*text = at;
+	*ret = value;
+	return 0;
+}
+
+int decimal_parse_digits(const char *text, uint64_t *ret)
+{
+	uint64_t value;
+	int r = decimal_take_digits(&text, &value);
+	if (r < 0)
+		return r;
+	if (*text)
+		return -EINVAL;
+	*ret = value;
+	return 0;
+}
 
 int decimal_take(const char **text, uint64_t *ret)
 {
 	if ((*text)[0] == '0' && isdigit((unsigned char)(*text)[1]))
 		return -EINVAL;
-	return digits_take(text, ret) < 0 ? -EINVAL : 0;
+	return decimal_take_digits(text, ret) < 0 ? -EINVAL : 0;
 }
 
 int decimal_parse(const char *text, uint64_t *ret)

@@ -1,4 +1,4 @@
-/* Canonical decimal numbers for file names: no sign, spaces or leading zeros. */
+/* Unsigned decimal numbers, without sign or spaces. */
 #ifndef PROTOFS_BASE_DECIMAL_H
 #define PROTOFS_BASE_DECIMAL_H
 
@@ -6,10 +6,13 @@
 
 #include "base/attr.h"
 
-/* Parses the digits at *TEXT and advances it. -EINVAL none, a leading zero, or overflow. */
-MUST_CHECK int decimal_take(const char **text, uint64_t *ret);
+/* Parses the digits at *TEXT, and advances it on success. -EINVAL none; -ERANGE overflow. */
+MUST_CHECK int decimal_take_digits(const char **text, uint64_t *ret);
+/* The same for all of TEXT. */
+MUST_CHECK int decimal_parse_digits(const char *text, uint64_t *ret);
 
-/* TEXT is such a number and nothing else: -EINVAL otherwise. */
+/* As above, for the canonical form that file names use. -EINVAL also a leading zero or overflow. */
+MUST_CHECK int decimal_take(const char **text, uint64_t *ret);
 MUST_CHECK int decimal_parse(const char *text, uint64_t *ret);
 
 enum { DECIMAL_SIZE = 21 };

@@ -1,4 +1,4 @@
-/* Whole-file reads and crash-safe replacement, relative to a directory. Errors are -errno. */
+/* Whole-file reads, crash-safe replacement, and directory operations. Errors are -errno. */
 #ifndef PROTOFS_BASE_IO_H
 #define PROTOFS_BASE_IO_H
 
@@ -24,5 +24,17 @@ MUST_CHECK int io_sync_dir(int at);
 DIR *io_open_dir(int at, const char *name);
 /* For CLEANUP. */
 void io_close_dir(DIR **directory);
+
+/* Syncs the directory that contains PATH. */
+MUST_CHECK int io_sync_parent(const char *path);
+
+/* 1 if the directory PATH has no entries, 0 if it has. -ENOENT, -ENOTDIR. */
+MUST_CHECK int io_dir_is_empty(const char *path);
+
+/* Removes PATH recursively, within one filesystem. Ignores errors. */
+void io_remove_tree(const char *path);
+
+/* Aligned for direct I/O; released by free(3). NULL without memory. */
+void *io_alloc(size_t size);
 
 #endif

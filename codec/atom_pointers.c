@@ -5,7 +5,7 @@
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/invariant.h"
 #include "codec/render_impl.h"
 
@@ -48,8 +48,9 @@ static int on_scalar(void *arg, const char *text, size_t size)
 	if (map->key == KEY_SEGMENT)
 		map->has_segment = uuid_parse_typed(value, &map->pointer.segment) == 0;
 	if (map->key == KEY_OFFSET)
-		map->offset = digits_parse(value, &map->pointer.offset) == 0 ? OFFSET_VALID
-									     : OFFSET_INVALID;
+		map->offset = decimal_parse_digits(value, &map->pointer.offset) == 0
+				      ? OFFSET_VALID
+				      : OFFSET_INVALID;
 	return true;
 }
 

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "codec/root_json.h"
 
 static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
@@ -24,7 +24,7 @@ bool point_file_parse_name(const char *name, uint64_t *ret_time_ns)
 	const size_t prefix = strlen(POINT_FILE_PREFIX);
 
 	return strncmp(name, POINT_FILE_PREFIX, prefix) == 0 && name[prefix] != '0' &&
-	       digits_parse(name + prefix, ret_time_ns) == 0;
+	       decimal_parse_digits(name + prefix, ret_time_ns) == 0;
 }
 
 int point_file_add(struct point_file *file, const struct point_segment *segment)
@@ -97,7 +97,8 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 {
 	struct point_segment segment = {.has_checksum = strcmp(checksum, no_checksum) != 0};
 
-	if (uuid_parse(uuid, &segment.uuid) < 0 || digits_parse(length, &segment.length) < 0 ||
+	if (uuid_parse(uuid, &segment.uuid) < 0 ||
+	    decimal_parse_digits(length, &segment.length) < 0 ||
 	    (segment.has_checksum && hash_parse(checksum, &segment.checksum) < 0))
 		return -EINVAL;
 	return point_file_add(arg, &segment);

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/hex.h"
 #include "base/utc.h"
 #include "base/utf8.h"
@@ -170,7 +170,7 @@ static const char *member(const struct document *doc, enum key key, enum type ty
 static int number(const struct document *doc, enum key key, uint64_t *ret)
 {
 	const char *digits = member(doc, key, NUMBER);
-	return digits ? digits_parse(digits, ret) : -ENOENT;
+	return digits ? decimal_parse_digits(digits, ret) : -ENOENT;
 }
 
 static int pointer_of(struct document *doc, struct engine_pointer *ret)

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "engine/engine.h"
 
 int text_parse_time(const char *text, uint64_t *ret_ns)
@@ -61,7 +61,7 @@ int text_parse_pointer(const char *text, struct engine_pointer *ret)
 	if (r < 0)
 		return r;
 	text += length + 1;
-	r = digits_take(&text, &pointer.offset);
+	r = decimal_take_digits(&text, &pointer.offset);
 	if (r < 0)
 		return r;
 	if (*text && strcmp(text, ".json") != 0 && strcmp(text, ".frame") != 0)

@@ -9,7 +9,7 @@
 #include <strings.h>
 #include <time.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 
 enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
 enum { TEXT_SIZE_MAX = 64 };
@@ -100,7 +100,7 @@ static bool take_span(const char **at, uint64_t *ret_ns, bool *ambiguous_unit)
 	const char *next = skip(*at);
 	uint64_t whole = 1;
 
-	if (!take_word(&next, "a an one") && digits_take(&next, &whole) < 0)
+	if (!take_word(&next, "a an one") && decimal_take_digits(&next, &whole) < 0)
 		return false;
 	const uint64_t part = fraction(&next, ".");
 	for (size_t i = 0; i < ARRAY_SIZE(units); i++) {
@@ -318,7 +318,7 @@ static int parse_unix(const char *at, uint64_t *ret_ns, struct reterr *err)
 {
 	uint64_t seconds;
 
-	if (digits_take(&at, &seconds) < 0 || seconds >= SECONDS_MAX)
+	if (decimal_take_digits(&at, &seconds) < 0 || seconds >= SECONDS_MAX)
 		return invalid(err);
 	const uint64_t ns = fraction(&at, ".");
 	if (*skip(at))

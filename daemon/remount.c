@@ -10,7 +10,7 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
-#include "process/io.h"
+#include "base/io.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
 #include "store/locate/views.h"

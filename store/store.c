@@ -9,14 +9,15 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/io.h"
 #include "codec/text.h"
 #include "engine/disk.h"
 #include "engine/disk/path.h"
 #include "engine/engine.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
+#include "engine/part/format.h"
 #include "process/inherited.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/lock_owner.h"
@@ -200,18 +201,16 @@ int store_lock(struct store *store, bool exclusive, struct reterr *err)
 /* Warns if RLIMIT_FSIZE is below the size of a part file, in which case no part can be created. */
 static void warn_of_limit(struct engine *engine)
 {
-	enum { PART_BLOCKS = 65 }; /* and its tables */
 	char limit[TEXT_SIZE_LENGTH], needed[TEXT_SIZE_LENGTH];
 	uint64_t size_max = inherited_file_size_max();
 	struct engine_stats stats;
 
 	engine_stats(engine, &stats);
-	if (!stats.read_only && strcmp(stats.disk_path, "memory") != 0 &&
-	    size_max < PART_BLOCKS * stats.block_size)
+	const uint64_t part_size = (PART_BLOCKS + 1) * stats.block_size; /* with its tables */
+	if (!stats.read_only && strcmp(stats.disk_path, "memory") != 0 && size_max < part_size)
 		log_warning("nothing can be written: no file may have more than %s here, and those "
 			    "of this store have up to %s; raise the limit (`ulimit -f`, as root)",
-			    text_size(size_max, limit),
-			    text_size(PART_BLOCKS * stats.block_size, needed));
+			    text_size(size_max, limit), text_size(part_size, needed));
 }
 
 int store_open(struct store *store, const struct engine_options *options, struct reterr *err)

@@ -15,13 +15,13 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "base/utc.h"
 #include "cloud/backend/block_key.h"
 #include "codec/point_file.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "process/log.h"
 
 enum {

@@ -8,8 +8,8 @@
 
 #include "admin/target/mount.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "fs/fs.h"
-#include "process/io.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
 #include "tree/tree.h"

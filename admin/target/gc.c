@@ -9,8 +9,8 @@
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "fs/collect/report.h"
-#include "process/io.h"
 #include "process/progress.h"
 
 enum { POLL_MS = 50, REPORT_SIZE_MAX = 64 << 10 };

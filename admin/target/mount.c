@@ -14,11 +14,11 @@
 
 #include "admin/target/gc.h"
 #include "base/buf.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "codec/point_file.h"
 #include "codec/text.h"
-#include "process/io.h"
 #include "store/locate/views.h"
 #include "store/store.h"
 
@@ -50,7 +50,7 @@ static uint64_t durable_bytes(const char *text, uint64_t otherwise)
 	const char *digits = strpbrk(text, "0123456789");
 	uint64_t value;
 
-	return digits && digits_take(&digits, &value) == 0 ? value : otherwise;
+	return digits && decimal_take_digits(&digits, &value) == 0 ? value : otherwise;
 }
 
 /* An open file of a removed segment returns ESTALE. */

@@ -10,11 +10,11 @@
 
 #include "admin/target/input.h"
 #include "admin/target/mount.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "codec/render.h"
 #include "codec/text.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
 
@@ -159,7 +159,7 @@ int target_mount_atoms(struct target *target, const struct uuid *segment, target
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t offset;
 		struct stat st;
-		if (digits_parse(entry->d_name, &offset) < 0)
+		if (decimal_parse_digits(entry->d_name, &offset) < 0)
 			continue;
 		if (fstatat(dirfd(directory), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 			return target_mount_failed(mounted, -errno, entry->d_name, err);

@@ -10,12 +10,12 @@
 #include "admin/target/mount.h"
 #include "base/buf.h"
 #include "base/clock.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "fs/ctl/roots.h"
-#include "process/io.h"
 
 enum {
 	PUBLISH_TRIES_MAX = 100,
@@ -39,7 +39,7 @@ int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret
 		return target_mount_failed(mounted, -errno, "roots", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t seq;
-		if (digits_parse(entry->d_name, &seq) < 0 || seq == 0)
+		if (decimal_parse_digits(entry->d_name, &seq) < 0 || seq == 0)
 			continue;
 		if (first == 0 || seq < first)
 			first = seq;

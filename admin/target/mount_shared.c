@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "admin/target/mount.h"
-#include "process/io.h"
+#include "base/io.h"
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
 

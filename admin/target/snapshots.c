@@ -13,7 +13,7 @@
 #include "admin/target/mount.h"
 #include "base/array.h"
 #include "base/decimal.h"
-#include "process/io.h"
+#include "base/io.h"
 #include "tree/tree.h"
 
 bool target_snapshot_name_is_valid(const char *name)

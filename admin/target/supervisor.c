@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "process/exit_code.h"
@@ -132,7 +132,7 @@ static int find_lease(const char *mountpoint, struct registration *ret)
 		return fd == -ENOENT ? 0 : fd;
 	if (read(fd, line, sizeof(line) - 1) < 0)
 		return -errno;
-	ret->leased = digits_take(&text, &daemon_ms) == 0;
+	ret->leased = decimal_take_digits(&text, &daemon_ms) == 0;
 	ret->clock_offset_ms =
 		before_ms <= daemon_ms && daemon_ms <= after_ms ? 0 : daemon_ms - after_ms;
 	return 0;

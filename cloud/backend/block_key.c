@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/invariant.h"
 
 /* If TEXT starts with EXPECTED, advances past it. */
@@ -23,7 +23,7 @@ static bool skip(const char **text, const char *expected)
 static bool take_number(const char **text, unsigned digits, uint64_t max, uint64_t *ret)
 {
 	const char *begin = *text;
-	return digits_take(text, ret) == 0 && *text == begin + digits && *ret <= max;
+	return decimal_take_digits(text, ret) == 0 && *text == begin + digits && *ret <= max;
 }
 
 static bool take_range(const char **text, struct block_key *key)

@@ -24,7 +24,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/invariant.h"
@@ -358,7 +358,7 @@ static struct block_head head_of(int fd, const struct stat *st)
 	n = fgetxattr(fd, XATTR_FIRST_FRAME, text, HASH_TEXT_LENGTH);
 	text[n > 0 ? n : 0] = '\0';
 	uint64_t first;
-	if (digits_parse(text, &first) == 0 && first < head.size)
+	if (decimal_parse_digits(text, &first) == 0 && first < head.size)
 		head.first_frame = first;
 	return head;
 }

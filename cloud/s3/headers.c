@@ -7,7 +7,7 @@
 
 #include <curl/curl.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 
 enum { VALUE_MAX = 256 };
 
@@ -41,10 +41,10 @@ static void take_range(struct s3_headers *headers, const char *value)
 	if (strncasecmp(value, "bytes ", 6) != 0)
 		return;
 	value += 6;
-	if (digits_take(&value, &first) < 0 || *value++ != '-' || digits_take(&value, &last) < 0 ||
-	    *value++ != '/' || first > last)
+	if (decimal_take_digits(&value, &first) < 0 || *value++ != '-' ||
+	    decimal_take_digits(&value, &last) < 0 || *value++ != '/' || first > last)
 		return;
-	if (strcmp(value, "*") != 0 && (digits_parse(value, &total) < 0 || total <= last))
+	if (strcmp(value, "*") != 0 && (decimal_parse_digits(value, &total) < 0 || total <= last))
 		return;
 	headers->has_range = true;
 	headers->range_first = first;
@@ -70,7 +70,7 @@ static void take_etag(struct s3_headers *headers, const char *value)
 
 static void take_retry_after(struct s3_headers *headers, const char *value)
 {
-	if (digits_parse(value, &headers->retry_after_s) < 0)
+	if (decimal_parse_digits(value, &headers->retry_after_s) < 0)
 		headers->retry_at_s = date_of(value);
 }
 
@@ -82,7 +82,7 @@ static void take_metadata(struct s3_headers *headers, const char *name, const ch
 	else if (strcasecmp(name, "chunks") == 0)
 		copy_text(headers->chunks.text, sizeof(headers->chunks.text), value);
 	else if (strcasecmp(name, "first-frame") == 0 &&
-		 digits_parse(value, &headers->first_frame) < 0)
+		 decimal_parse_digits(value, &headers->first_frame) < 0)
 		headers->first_frame = BLOCK_NO_FRAME;
 }
 
@@ -107,7 +107,7 @@ static void take_field(struct s3_headers *headers, const char *name, const char 
 	if (strncasecmp(name, "x-amz-", 6) == 0)
 		take_amazon(headers, name + 6, value);
 	else if (strcasecmp(name, "content-length") == 0)
-		headers->has_length = digits_parse(value, &headers->length) == 0;
+		headers->has_length = decimal_parse_digits(value, &headers->length) == 0;
 	else if (strcasecmp(name, "transfer-encoding") == 0)
 		headers->chunked = strcasecmp(value, "chunked") == 0;
 	else if (strcasecmp(name, "content-range") == 0)
@@ -133,7 +133,7 @@ static void take_status(struct s3_headers *headers, const char *line)
 	if (!at)
 		return;
 	at++;
-	if (digits_take(&at, &status) == 0 && status >= 100 && status <= 999)
+	if (decimal_take_digits(&at, &status) == 0 && status >= 100 && status <= 999)
 		headers->status = (unsigned)status;
 }
 

@@ -7,7 +7,7 @@
 
 #include <expat.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/hex.h"
 #include "base/invariant.h"
 
@@ -381,7 +381,7 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 		copy_text(list->key, sizeof(list->key), text);
 		list->has_key = true;
 	} else if (is_name(&list->reader, 3, "Size")) {
-		list->has_size = digits_parse(text, &list->size) == 0;
+		list->has_size = decimal_parse_digits(text, &list->size) == 0;
 	}
 	return 0;
 }

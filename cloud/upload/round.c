@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "cloud/upload/plan.h"
 
@@ -161,14 +162,8 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 	/* Journaled segments may have been removed before this session. */
 	scan->all = plan->source.ask_all || !plan->source.looked;
 	const size_t asked = scan->all ? table->count : table->active_count;
-	if (scan->capacity < asked) {
-		size_t capacity = 2 * asked;
-		void *segments = realloc(scan->segments, capacity * sizeof(*scan->segments));
-		if (!segments)
-			return -ENOMEM;
-		scan->segments = segments;
-		scan->capacity = capacity;
-	}
+	if (array_reserve(&scan->segments, &scan->capacity, 2 * asked, sizeof(*scan->segments)) < 0)
+		return -ENOMEM;
 	free(scan->seen);
 	scan->seen = calloc(asked + 1, sizeof(*scan->seen));
 	if (!scan->seen)

@@ -6,7 +6,7 @@
 
 #include "admin/target/target.h"
 #include "base/clock.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
@@ -48,7 +48,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'k':
 		prune->keep = arg;
-		if (digits_parse(arg, &prune->keep_count) == 0) {
+		if (decimal_parse_digits(arg, &prune->keep_count) == 0) {
 			if (prune->keep_count == 0)
 				argp_error(state,
 					   "the newest root is always kept: N is 1 at least");

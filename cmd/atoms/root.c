@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "admin/target/target.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
@@ -46,7 +46,8 @@ static void take_arguments(struct argp_state *state)
 	const char *arg = root->argument = action.arguments[0];
 	if (root->action == ACTION_SET && text_parse_pointer(arg, &root->pointer) < 0)
 		argp_error(state, "'%s' is not a pointer: <uuid>/<offset>", arg);
-	if (root->action != ACTION_SET && (digits_parse(arg, &root->seq) < 0 || root->seq == 0))
+	if (root->action != ACTION_SET &&
+	    (decimal_parse_digits(arg, &root->seq) < 0 || root->seq == 0))
 		argp_error(state, "'%s' is not a root number: roots are numbered from 1", arg);
 }
 
@@ -61,7 +62,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 		root->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
 		return 0;
 	case 'e':
-		if (digits_parse(arg, &root->expected) < 0 ||
+		if (decimal_parse_digits(arg, &root->expected) < 0 ||
 		    root->expected == ENGINE_ROOT_EXPECT_ANY)
 			argp_error(state, "'%s' is not a root number", arg);
 		return 0;

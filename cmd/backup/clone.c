@@ -13,6 +13,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/backup/restore_from.h"
+#include "base/io.h"
 #include "base/json_writer.h"
 #include "base/layout.h"
 #include "base/utc.h"
@@ -26,7 +27,6 @@
 #include "engine/engine.h"
 #include "engine/follow.h"
 #include "fs/fs.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "status/cloud.h"
 #include "store/adapters/segments.h"

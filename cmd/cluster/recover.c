@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/io.h"
 #include "cmd/backup/clone.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/store.h"

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "cluster/admin/bootstrap.h"
 #include "cluster/admin/peer_registry.h"
 #include "cmd/cluster/action.h"
@@ -26,7 +27,6 @@
 #include "daemon/guard/hidden.h"
 #include "daemon/mountpoint.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"

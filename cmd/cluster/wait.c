@@ -4,11 +4,11 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/io.h"
 #include "cmd/cluster/action.h"
 #include "cmd/cluster/cluster.h"
 #include "cmd/cluster/survey.h"
 #include "cmd/common/args.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/progress.h"

@@ -14,12 +14,12 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/io.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/io.h"
 #include "cluster/transport/identity.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
@@ -27,7 +28,6 @@
 #include "engine/engine.h"
 #include "process/child.h"
 #include "process/fstab.h"
-#include "process/io.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/attach/attach.h"

@@ -481,19 +481,7 @@ static int memory_read(struct disk_file *base, void *data, size_t size, uint64_t
 /* Grows the page array to include INDEX. The lock is held for writing. */
 static int pages_extend(struct node *node, size_t index)
 {
-	if (index < node->page_count)
-		return 0;
-	size_t count = node->page_count * 2;
-	if (count <= index)
-		count = index + 1;
-	uint8_t **pages = realloc((void *)node->pages, count * sizeof(uint8_t *));
-	if (!pages)
-		return -ENOMEM;
-	memset((void *)(pages + node->page_count), 0,
-	       (count - node->page_count) * sizeof(uint8_t *));
-	node->pages = pages;
-	node->page_count = count;
-	return 0;
+	return array_reserve_zeroed(&node->pages, &node->page_count, index + 1, sizeof(uint8_t *));
 }
 
 /* Counts the page INDEX, if it is a hole. The lock is held for writing. */

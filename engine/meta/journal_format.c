@@ -36,6 +36,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/le.h"
 #include "engine/meta/checksummed.h"
 
@@ -143,18 +144,6 @@ static int read_header(struct reader *reader, const struct uuid *store, bool *re
 	return 0;
 }
 
-static int make_payload(struct reader *reader, size_t size)
-{
-	if (size <= reader->capacity)
-		return 0;
-	uint8_t *payload = realloc(reader->payload, size);
-	if (!payload)
-		return -ENOMEM;
-	reader->payload = payload;
-	reader->capacity = size;
-	return 0;
-}
-
 /* 1: the record at END is valid, and its payload in memory; 0: it is not; or the disk's error. */
 static int read_record(struct reader *reader, struct journal_record *ret)
 {
@@ -170,7 +159,7 @@ static int read_record(struct reader *reader, struct journal_record *ret)
 	if (r < 0 || ret->sequence != scan->sequence ||
 	    ret->size > scan->size - scan->end - JOURNAL_RECORD_HEADER_SIZE)
 		return 0;
-	r = make_payload(reader, ret->size);
+	r = array_reserve(&reader->payload, &reader->capacity, ret->size, 1);
 	if (r == 0 && ret->size)
 		r = disk_read_around(reader->file, reader->payload, ret->size,
 				     scan->end + JOURNAL_RECORD_HEADER_SIZE, &got, NULL);

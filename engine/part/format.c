@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/slice.h"
 
@@ -90,7 +90,8 @@ int part_name_parse(const char *name, const char *suffix, uint64_t *ret_start)
 	const char *rest = name;
 	uint64_t start;
 
-	if (digits_take(&rest, &start) < 0 || rest != name + 20 || strcmp(rest, suffix) != 0)
+	if (decimal_take_digits(&rest, &start) < 0 || rest != name + 20 ||
+	    strcmp(rest, suffix) != 0)
 		return -EINVAL;
 	*ret_start = start;
 	return 0;

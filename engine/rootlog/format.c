@@ -72,7 +72,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/le.h"
 #include "engine/meta/checksummed.h"
@@ -227,7 +227,7 @@ int root_log_parse_name(const char *name, uint64_t *ret)
 {
 	uint64_t value;
 
-	if (strlen(name) != ROOT_LOG_NAME_LENGTH || digits_parse(name, &value) < 0)
+	if (strlen(name) != ROOT_LOG_NAME_LENGTH || decimal_parse_digits(name, &value) < 0)
 		return -EINVAL;
 	if (value == 0 || value > ROOT_LOG_SEQ_MAX)
 		return -EINVAL;

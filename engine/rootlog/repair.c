@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "engine/meta/lost_found.h"
 #include "engine/rootlog/root_log.h"
@@ -185,15 +186,9 @@ static int add_bad(struct repairer *p, uint64_t seq)
 {
 	if (p->bad_count && p->bad[p->bad_count - 1] >= seq)
 		return 0;
-	if (p->bad_count == p->bad_capacity) {
-		size_t capacity = p->bad_capacity ? p->bad_capacity * 2 : 64;
-		uint64_t *bad = capacity > BAD_MAX ? NULL
-						   : realloc(p->bad, capacity * sizeof(*bad));
-		if (!bad)
-			return -ENOMEM;
-		p->bad = bad;
-		p->bad_capacity = capacity;
-	}
+	if (p->bad_count == BAD_MAX ||
+	    array_reserve(&p->bad, &p->bad_capacity, p->bad_count + 1, sizeof(*p->bad)) < 0)
+		return -ENOMEM;
 	p->bad[p->bad_count++] = seq;
 	return 0;
 }

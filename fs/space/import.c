@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "fs/core/core.h"
 #include "fs/space/small_table.h"
 #include "fs/space/space.h"
@@ -26,7 +27,7 @@ struct import {
 	struct tree *tree; /* receives the files */
 	bool restored;     /* read only restored segments */
 	struct source *sources;
-	size_t count;
+	size_t count, capacity;
 	struct small_table table;
 	uint8_t *payload; /* SMALL_FILE_PAYLOAD_MAX bytes */
 	enum space_import result;
@@ -148,13 +149,10 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 		source.first_seq = change.seq;
 	else if (r != -ETIMEDOUT && r != -ENOMEM)
 		r = read_segment(import, segment, &source.first_seq);
-	struct source *grown =
-		r == -ENOMEM ? NULL
-			     : reallocarray(import->sources, import->count + 1, sizeof(*grown));
-	if (!grown)
+	if (r == -ENOMEM || array_reserve(&import->sources, &import->capacity, import->count + 1,
+					  sizeof(source)) < 0)
 		return -ENOMEM;
-	import->sources = grown;
-	grown[import->count++] = source;
+	import->sources[import->count++] = source;
 	return 0;
 }
 

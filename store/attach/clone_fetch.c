@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/io.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "process/progress.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"

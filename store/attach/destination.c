@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "process/io.h"
+#include "base/io.h"
 #include "store/store.h"
 
 /* Rejects a NAME (no trailing slash) that rename(2) cannot replace. -ENOENT it does not exist. */

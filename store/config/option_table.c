@@ -14,7 +14,6 @@
 
 #include "base/buf.h"
 #include "base/decimal.h"
-#include "base/digits.h"
 #include "cloud/cloud.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
@@ -344,10 +343,10 @@ static int set_owner(const struct option_row *option, struct option_owner *owner
 {
 	uint64_t id = UINT64_MAX;
 
-	if (digits_parse(value, &id) < 0 && option->kind == OPTION_USER) {
+	if (decimal_parse_digits(value, &id) < 0 && option->kind == OPTION_USER) {
 		const struct passwd *user = getpwnam(value);
 		id = user ? user->pw_uid : id;
-	} else if (digits_parse(value, &id) < 0) {
+	} else if (decimal_parse_digits(value, &id) < 0) {
 		const struct group *group = getgrnam(value);
 		id = group ? group->gr_gid : id;
 	}

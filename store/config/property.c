@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "cloud/cloud.h"
 
 static const struct {
@@ -93,7 +93,7 @@ int property_set_assign(struct property_set *set, const char *assignment, struct
 	const enum property_id id = property_find(name);
 	if (id == PROPERTY_COUNT)
 		return refuse_name(name, err);
-	if (id == PROPERTY_UPLOAD_INTERVAL && digits_parse(value, &bare) == 0)
+	if (id == PROPERTY_UPLOAD_INTERVAL && decimal_parse_digits(value, &bare) == 0)
 		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
 	if (property_may_mean_months(id, value))
 		return reterr_set(err, -EINVAL,
@@ -190,7 +190,8 @@ static int parse_line(char *line, struct property_set *set)
 	const char *at = line;
 	uint64_t stamp;
 
-	if (!equals || digits_take(&at, &stamp) < 0 || *at != ' ' || !stamp || stamp > INT64_MAX)
+	if (!equals || decimal_take_digits(&at, &stamp) < 0 || *at != ' ' || !stamp ||
+	    stamp > INT64_MAX)
 		return -EBADMSG;
 	*equals = '\0';
 	const enum property_id id = property_find(at + 1);

@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/hash.h"
-#include "process/io.h"
+#include "base/io.h"
 
 enum { FILE_SIZE_MAX = 16 << 10 };
 

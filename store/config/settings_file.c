@@ -10,8 +10,8 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "base/slice.h"
-#include "process/io.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 

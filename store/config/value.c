@@ -9,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "codec/text.h"
 
 struct unit {
@@ -108,7 +108,7 @@ static uint64_t factor_of(enum value_unit unit, const char *name)
 /* At most two decimals: in "1.500" the point could be a thousands separator. */
 static int take_number(const char **text, uint64_t *ret_whole, unsigned *ret_hundredths)
 {
-	int r = digits_take(text, ret_whole);
+	int r = decimal_take_digits(text, ret_whole);
 	const char *at = *text;
 
 	*ret_hundredths = 0;

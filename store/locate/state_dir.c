@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "process/io.h"
+#include "base/io.h"
 #include "store/config/settings.h"
 
 #define ELSEWHERE "; --store DIR keeps the store elsewhere"

@@ -17,6 +17,7 @@
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "engine/engine.h"
+#include "engine/part/format.h"
 #include "engine/resident.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
@@ -30,7 +31,6 @@
 enum {
 	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
 	DISK_PARTS_MIN = 4, /* small parts that must fit into disk_max */
-	PART_BLOCKS = 64,
 	SPACE_WAIT_MS = 30000,
 	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
 	SPACE_POLL_MS = 10,

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "base/invariant.h"
 #include "codec/point_file.h"
 #include "codec/root_json.h"
@@ -36,7 +36,7 @@ static void try_numbers(const char *text)
 {
 	uint64_t value, plain;
 
-	if (digits_parse(text, &plain) == 0) {
+	if (decimal_parse_digits(text, &plain) == 0) {
 		invariant(value_read(VALUE_SIZE, text, 0, UINT64_MAX, &value, NULL) == 0 &&
 			  value == plain);
 		invariant(value_read(VALUE_TIME, text, 0, UINT64_MAX, &value, NULL) == 1 &&

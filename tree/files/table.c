@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/clock.h"
 #include "base/invariant.h"
 
@@ -258,14 +259,9 @@ static int chunk_make(struct file_table *files, struct file *file, uint64_t numb
 
 	if (is_chunk(file, at, number))
 		return 0;
-	if (file->chunk_count == file->chunk_capacity) {
-		size_t capacity = file->chunk_capacity ? 2 * file->chunk_capacity : 4;
-		struct chunk **chunks = realloc(file->chunks, capacity * sizeof(struct chunk *));
-		if (!chunks)
-			return -ENOMEM;
-		file->chunks = chunks;
-		file->chunk_capacity = capacity;
-	}
+	if (array_reserve(&file->chunks, &file->chunk_capacity, file->chunk_count + 1,
+			  sizeof(struct chunk *)) < 0)
+		return -ENOMEM;
 	struct chunk *chunk = calloc(1, sizeof(*chunk));
 	if (!chunk)
 		return -ENOMEM;

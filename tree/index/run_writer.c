@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "tree/index/index.h"
 #include "tree/lsm/run_format.h"
@@ -67,16 +68,9 @@ MUST_CHECK static int add_reference(struct run_writer *writer, const struct exte
 
 	if (!segment)
 		return -EBADMSG;
-	if (segment->number >= writer->ref_capacity) {
-		size_t capacity = 2 * (size_t)segment->number + 16;
-		struct segment_ref *refs = realloc(writer->refs, capacity * sizeof(*refs));
-		if (!refs)
-			return -ENOMEM;
-		memset(refs + writer->ref_capacity, 0,
-		       (capacity - writer->ref_capacity) * sizeof(*refs));
-		writer->refs = refs;
-		writer->ref_capacity = capacity;
-	}
+	if (array_reserve_zeroed(&writer->refs, &writer->ref_capacity, segment->number + (size_t)1,
+				 sizeof(*writer->refs)) < 0)
+		return -ENOMEM;
 	struct segment_ref *found = &writer->refs[segment->number];
 	found->uuid = segment->uuid;
 	found->number = segment->number;

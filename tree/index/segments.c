@@ -3,25 +3,16 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "tree/index/index.h"
 
 /* Under segments_lock: adds SEGMENT to the table. */
 static int enter(struct tree_index *index, struct tree_segment *segment)
 {
-	if (segment->number >= index->segment_capacity) {
-		size_t capacity = index->segment_capacity ? index->segment_capacity : 64;
-		while (capacity <= segment->number)
-			capacity *= 2;
-		struct tree_segment **segments =
-			realloc(index->segments, capacity * sizeof(struct tree_segment *));
-		if (!segments)
-			return -ENOMEM;
-		for (size_t i = index->segment_capacity; i < capacity; i++)
-			segments[i] = NULL;
-		index->segments = segments;
-		index->segment_capacity = capacity;
-	}
+	if (array_reserve_zeroed(&index->segments, &index->segment_capacity,
+				 segment->number + (size_t)1, sizeof(struct tree_segment *)) < 0)
+		return -ENOMEM;
 	index->segments[segment->number] = segment;
 	if (segment->number >= index->segment_count)
 		index->segment_count = segment->number + (size_t)1;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 
 enum { NODE_ENTRIES = 40, BLOCK_SIZE = 1 << 20, HEIGHT_MAX = 16 };
@@ -42,14 +43,9 @@ struct memtable {
 
 static int add_block(struct memtable *table)
 {
-	if (table->block_count == table->block_capacity) {
-		size_t capacity = table->block_capacity ? 2 * table->block_capacity : 16;
-		uint8_t **blocks = realloc(table->blocks, capacity * sizeof(*blocks));
-		if (!blocks)
-			return -ENOMEM;
-		table->blocks = blocks;
-		table->block_capacity = capacity;
-	}
+	if (array_reserve(&table->blocks, &table->block_capacity, table->block_count + 1,
+			  sizeof(uint8_t *)) < 0)
+		return -ENOMEM;
 	uint8_t *block = malloc(BLOCK_SIZE);
 	if (!block)
 		return -ENOMEM;

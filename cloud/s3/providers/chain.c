@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 #include "cloud/s3/providers/provider.h"
 
 enum { DURATION_MIN_S = 900, DURATION_MAX_S = 43200 }; /* STS's limits */
@@ -66,7 +66,7 @@ static int add_role(struct walk *walk, const struct s3_role *role)
 	uint64_t seconds = 0;
 	if (chain->role_count == S3_ROLES_MAX)
 		return refuse(walk, "makes the chain of roles longer than 8");
-	if (role->duration[0] && (digits_parse(role->duration, &seconds) < 0 ||
+	if (role->duration[0] && (decimal_parse_digits(role->duration, &seconds) < 0 ||
 				  seconds < DURATION_MIN_S || seconds > DURATION_MAX_S))
 		return refuse(walk, "has a duration_seconds that is not from 900 to 43200");
 	chain->roles[chain->role_count++] = *role;

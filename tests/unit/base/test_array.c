@@ -19,6 +19,9 @@ START_TEST(test_grows)
 	ck_assert_uint_eq(capacity, 1024);
 	ck_assert_int_eq(array_reserve(&items, &capacity, 5000, sizeof(*items)), 0);
 	ck_assert_uint_eq(capacity, 5000);
+	ck_assert_int_eq(array_reserve_zeroed(&items, &capacity, 5001, sizeof(*items)), 0);
+	for (size_t i = 5000; i < capacity; i++)
+		ck_assert_uint_eq(items[i], 0);
 	for (uint32_t i = 0; i < 1000; i++)
 		ck_assert_uint_eq(items[i], i);
 	free(items);

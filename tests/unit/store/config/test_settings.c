@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "base/attr.h"
+#include "base/io.h"
 #include "engine/engine.h"
-#include "process/io.h"
 #include "store/config/settings.h"
 #include "store/store.h"
 #include "tests/lib/fault_alloc.h"

@@ -2,18 +2,18 @@
 #include <check.h>
 #include <errno.h>
 
-#include "base/digits.h"
+#include "base/decimal.h"
 
 START_TEST(test_take)
 {
 	const char *text = "0042-18446744073709551616";
 	uint64_t value;
 
-	ck_assert_int_eq(digits_take(&text, &value), 0);
+	ck_assert_int_eq(decimal_take_digits(&text, &value), 0);
 	ck_assert_uint_eq(value, 42);
-	ck_assert_int_eq(digits_take(&text, &value), -EINVAL);
+	ck_assert_int_eq(decimal_take_digits(&text, &value), -EINVAL);
 	text++;
-	ck_assert_int_eq(digits_take(&text, &value), -ERANGE);
+	ck_assert_int_eq(decimal_take_digits(&text, &value), -ERANGE);
 	ck_assert_str_eq(text, "18446744073709551616");
 	ck_assert_uint_eq(value, 42);
 }
@@ -24,9 +24,9 @@ START_TEST(test_parse)
 	static const char *const bad[] = {"", " 1", "1 ", "+1", "-1", "0x1", "1.0"};
 	uint64_t value;
 
-	ck_assert_int_eq(digits_parse("18446744073709551615", &value), 0);
+	ck_assert_int_eq(decimal_parse_digits("18446744073709551615", &value), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(bad); i++)
-		ck_assert_int_eq(digits_parse(bad[i], &value), -EINVAL);
+		ck_assert_int_eq(decimal_parse_digits(bad[i], &value), -EINVAL);
 	ck_assert_uint_eq(value, UINT64_MAX);
 }
 END_TEST
