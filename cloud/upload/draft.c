@@ -51,7 +51,7 @@ bool upload_has_news(const struct upload_plan *plan)
 		    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq);
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		news = is_change(plan, s) || upload_goes(plan, s);
+		news = is_change(plan, s) || upload_marks_gone(plan, s);
 	}
 	return news;
 }
@@ -172,7 +172,7 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	for (size_t i = 0; i < capacity; i++) {
 		const struct upload_segment *s =
 			&table->segments[only_changes ? table->active[i] : i];
-		const bool goes = going_max > 0 && s->active && upload_goes(plan, s);
+		const bool goes = going_max > 0 && s->active && upload_marks_gone(plan, s);
 		const bool change = !goes && is_change(plan, s) && changes_max > 0;
 		if (!goes && !change && !is_repeated(s, since))
 			continue;
@@ -201,7 +201,7 @@ static int prepare(struct upload_plan *plan, bool claim)
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
 		changes += is_change(plan, s);
-		going += upload_goes(plan, s);
+		going += upload_marks_gone(plan, s);
 	}
 	bool all = changes <= UPLOAD_CHANGES_MAX;
 	if (!all)

@@ -29,7 +29,7 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 	s->gone = state;
 }
 
-bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
+bool upload_marks_gone(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	if (!upload_removal_unlisted(s) || !upload_is_idle(s) ||
 	    !upload_round_reached(&plan->round))

@@ -54,7 +54,7 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms);
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 		     enum upload_gone state);
 /* Whether the manifest that closes this round marks SEGMENT as gone. */
-bool upload_goes(const struct upload_plan *plan, const struct upload_segment *segment);
+bool upload_marks_gone(const struct upload_plan *plan, const struct upload_segment *segment);
 /* Drops the segments that no needed manifest mentions. */
 void upload_forget_gone(struct upload_plan *plan);
 /* Recounts the pending deletions after the table was loaded or cleared. */
