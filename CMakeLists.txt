@@ -1,8 +1,8 @@
 cmake_minimum_required(VERSION 3.25)
 
 project(protofs
-	VERSION 0.3.0
-	DESCRIPTION "A FUSE filesystem over a log of immutable atoms"
+	VERSION 0.4.0
+	DESCRIPTION "FUSE filesystem over a log of immutable atoms"
 	LANGUAGES C)
 
 # What a packager may choose. Our own presets (CMakePresets.json) set the rest.
@@ -22,12 +22,12 @@ set(THREADS_PREFER_PTHREAD_FLAG ON)
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
 find_package(CURL REQUIRED)
-find_package(OpenSSL REQUIRED)
+find_package(OpenSSL 3.0 REQUIRED)
 find_package(EXPAT REQUIRED)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing)
-pkg_check_modules(FUSE3 REQUIRED IMPORTED_TARGET fuse3>=3.10)
+pkg_check_modules(FUSE3 REQUIRED IMPORTED_TARGET fuse3>=3.14)
 pkg_check_modules(MOUNT REQUIRED IMPORTED_TARGET mount)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(YAJL REQUIRED IMPORTED_TARGET yajl)

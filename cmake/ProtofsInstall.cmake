@@ -143,12 +143,12 @@ function(protofs_maintainer ret)
 				WORKING_DIRECTORY "${CMAKE_SOURCE_DIR}" OUTPUT_STRIP_TRAILING_WHITESPACE)
 		endif()
 	endforeach()
-	cmake_host_system_information(RESULT host QUERY HOSTNAME)
-	if(NOT name)
-		set(name "protofs, built on ${host}")
+	if(NOT name OR name STREQUAL "root")
+		set(name "Local build")
 	endif()
-	if(NOT email)
-		set(email "root@${host}")
+	# Debian accepts neither root nor a bare host name. Mail to .invalid goes nowhere.
+	if(NOT email MATCHES "@.+\\." OR email MATCHES "^root@")
+		set(email "nobody@unknown.invalid")
 	endif()
 	set(${ret} "${name} <${email}>" PARENT_SCOPE)
 endfunction()
@@ -161,6 +161,7 @@ set(CPACK_PACKAGE_CONTACT "${PROTOFS_MAINTAINER}")
 set(CPACK_PACKAGE_DIRECTORY "${CMAKE_BINARY_DIR}/packages")
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_GENERATOR DEB)
+set(CPACK_PRE_BUILD_SCRIPTS "${CMAKE_SOURCE_DIR}/cmake/ProtofsDebian.cmake")
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_COMPONENTS_ALL protofs engine engine-dev python)
 
@@ -169,16 +170,18 @@ set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
+set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_NAME protofs)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_SECTION admin)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_DEPENDS fuse3)
+set(CPACK_DEBIAN_PROTOFS_PACKAGE_RECOMMENDS ca-certificates)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA
 	"${CMAKE_SOURCE_DIR}/packaging/deb/postinst;${CMAKE_SOURCE_DIR}/packaging/deb/prerm;${CMAKE_SOURCE_DIR}/packaging/deb/postrm")
 set(CPACK_DEBIAN_PROTOFS_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_PROTOFS_DESCRIPTION
-	"It writes locally at the speed of the disk, publishes one root pointer by compare-and-swap,
-and never acknowledges a byte that is not durable.")
+	"protofs commits to a write-ahead log on the local disk, and replicates it
+to peers and to S3. It stores files, snapshots and immutable records.")
 
 # The package and all its files are named after the SONAME, so that two can be installed together.
 set(CPACK_DEBIAN_ENGINE_PACKAGE_NAME libprotofs-engine${PROTOFS_SOVERSION})
@@ -201,7 +204,7 @@ set(CPACK_DEBIAN_PYTHON_PACKAGE_RECOMMENDS "protofs, python3-msgpack")
 set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA
 	"${CMAKE_SOURCE_DIR}/packaging/python3/postinst;${CMAKE_SOURCE_DIR}/packaging/python3/prerm")
 set(CPACK_COMPONENT_PYTHON_DESCRIPTION
-	"Storage on protofs for ProtoBase (the Python package proto_db): every commit is durable")
+	"Durable storage on protofs for ProtoBase (the Python package proto_db)")
 
 # CPack needs file(1) to find shared library dependencies, and fails obscurely without it.
 find_program(FILE_PROGRAM file)

@@ -8,7 +8,7 @@
 declare -A installed_groups=(
 	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev libzstd-dev check
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev scdoc
-		python3"
+		python3 ca-certificates"
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime
 		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard"
@@ -23,6 +23,7 @@ declare -A installed_groups=(
 	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
 	[package]="file dpkg-dev"
+	[lintian]="lintian" # only for ./dev package, so not in "all"
 	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot, so not in "all"
 	[ceph]="openssl"
 	[swift]=""
