@@ -77,10 +77,17 @@ def commit() -> str:
         return "unknown"
 
 
+def version() -> str:
+    """Of the checkout."""
+    found = re.search(r"project\(protofs\s+VERSION (\S+)", (TOP / "CMakeLists.txt").read_text(encoding="utf-8"))
+    return found[1] if found else "unknown"
+
+
 def machine(path: Path) -> dict[str, Any]:
     """PATH is the scratch directory."""
     model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"), re.MULTILINE)
     below = file_system(path)
-    return {"commit": commit(), "cpu": model[1] if model else "unknown", "cpus": os.cpu_count(), "kernel": platform.release(),
+    return {"commit": commit(), "version": version(),
+            "cpu": model[1] if model else "unknown", "cpus": os.cpu_count(), "kernel": platform.release(),
             "file_system": below.kind, "journal": below.journal, "device": below.source, "loop_device": below.loop,
             "disk_free_gib": shutil.disk_usage(path).free >> 30, "load_average": os.getloadavg()[0]}

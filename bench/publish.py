@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """
-Writes a run's figures into the manual: docs/speed.svg, and the marked passages of README.md and docs/reference/performance.md.
+Writes a run's figures into the manual: docs/speed.svg, and the marked passages of docs/reference/performance.md.
 
 The files are what `./dev bench --json` wrote for one commit on one machine: the set files on each kind of ext4, and the
 group distant. If a row is in several files, the last one counts.
@@ -10,7 +10,6 @@ import argparse
 import json
 import re
 import sys
-import textwrap
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,10 +19,8 @@ from host import TOP
 
 Row = dict[str, Any]  # as in the JSON
 KINDS = {True: "ext4 with a journal", False: "ext4 without a journal"}
-HEADLINE = {"tree-append": "appending with `fsync` runs at", "tree-sqlite": "a new SQLite database at",
-            "tree-sqlite-reused": "one that reuses its WAL at", "pgbench": "pgbench at",
-            "tree-clone": "`git clone` at", "tree-untar": "`tar x` at", "tree-write": "large writes at", "tree-read": "cold reads at"}
-DISTANT_HEADLINE = ("distant-fsync", "distant-read")
+REQUIRED = ("tree-append", "tree-sqlite", "tree-sqlite-reused", "pgbench", "tree-clone", "tree-untar", "tree-write", "tree-read")
+DISTANT_REQUIRED = ("distant-fsync", "distant-read")
 
 
 class Unusable(Exception):
@@ -40,7 +37,7 @@ class Run:
 
     def add(self, found: dict[str, Any]) -> None:
         machine = found["machine"]
-        identity = {key: machine[key] for key in ("commit", "cpu", "cpus", "kernel")} | {"scale": found["scale"]}
+        identity = {key: machine[key] for key in ("commit", "version", "cpu", "cpus", "kernel")} | {"scale": found["scale"]}
         for key, value in self.identity.items():
             if identity[key] != value:
                 raise Unusable(f"it belongs to another run: {key} is {identity[key]}, not {value}")
@@ -67,8 +64,8 @@ class Run:
                 if row["error"]:
                     raise Unusable(f"{row['row']} failed: {row['error']}")
         missing = [f"{name} on {KINDS[journal]}" for journal, rows in self.files.items()
-                   for name in dict.fromkeys([*HEADLINE, *self.files[not journal]]) if name not in rows]
-        missing += [name for name in DISTANT_HEADLINE if name not in self.distant]
+                   for name in dict.fromkeys([*REQUIRED, *self.files[not journal]]) if name not in rows]
+        missing += [name for name in DISTANT_REQUIRED if name not in self.distant]
         missing += [] if self.bucket[True] else [f"bucket on {KINDS[True]}"]
         if missing:
             raise Unusable(f"these rows are missing: {', '.join(missing)}")
@@ -98,14 +95,14 @@ def milliseconds(row: Row, side: str) -> str:
 def machine_text(run: Run) -> str:
     known = run.identity
     scale = "" if known["scale"] == "default" else f", --{known['scale']}"
-    return f"Commit {known['commit']}, {known['cpus']} cores of {known['cpu']}, Linux {known['kernel']}{scale}"
+    return f"Version {known['version']}, {known['cpus']} cores of {known['cpu']}, Linux {known['kernel']}{scale}"
 
 
 def draw_chart(run: Run) -> str:
     files = {row["what"]: [chart.Bar(series, value := run.files[journal][name]["value"], number(value))
                            for series, journal in enumerate(KINDS)] for name, row in run.files[True].items()}
     distant = {row["what"]: [chart.Bar(2, 1 / row["value"], milliseconds(row, "cloud"))] for row in run.distant.values()}
-    put, get = (milliseconds(run.distant[name], "bare") for name in DISTANT_HEADLINE)
+    put, get = (milliseconds(run.distant[name], "bare") for name in DISTANT_REQUIRED)
     return chart.draw([chart.Panel("Speed of protofs, relative to the ext4 below it", "ext4", dict(enumerate(KINDS.values())), files),
                        chart.Panel("With the bucket 25 ms away, relative to one bare request", "one request",
                                    {2: f"a bare PUT takes {put}, a bare GET {get}"}, distant)],
@@ -153,23 +150,9 @@ def distant_table(run: Run) -> str:
                   for row in run.distant.values()])
 
 
-def paragraph(content: str) -> str:
-    """Lines do not break inside code."""
-    joined = re.sub("`.*?`", lambda code: code[0].replace(" ", "\0"), content)
-    return textwrap.fill(joined, 124, break_on_hyphens=False).replace("\0", " ")
-
-
 def run_paragraph(run: Run) -> str:
     with_journal, without = ("a loop device" if run.on_loop[journal] else "the disk" for journal in KINDS)
-    return paragraph(f"{machine_text(run)}. The ext4 with a journal is on {with_journal}, the one without on {without}.")
-
-
-def headline(run: Run) -> str:
-    ratios = ", ".join(f"{words} {number(run.files[True][name]['value'])}" for name, words in HEADLINE.items())
-    fsync, read = (milliseconds(run.distant[name], "cloud") for name in DISTANT_HEADLINE)
-    return paragraph(f"**Speed**, relative to a default ext4 below it: {ratios}. With the bucket 25 ms away, an `fsync` that waits "
-                     f"for it takes {fsync}, and a cold read {read}. [Performance](docs/reference/performance.md) has the commands, "
-                     "and a comparison with JuiceFS.")
+    return f"{machine_text(run)}.\nThe ext4 with a journal is on {with_journal}, the one without on {without}."
 
 
 def filled(page: Path, passages: dict[str, str]) -> str:
@@ -188,10 +171,10 @@ def main() -> int:
     parser.add_argument("results", metavar="FILE", type=Path, nargs="+")
     parser.add_argument("--into", metavar="DIR", type=Path, default=TOP, help="the checkout to change (default: this one)")
     args = parser.parse_args()
-    readme, page = args.into / "README.md", args.into / "docs/reference/performance.md"
+    page = args.into / "docs/reference/performance.md"
     try:
         run = load(args.results)
-        outputs = {args.into / "docs/speed.svg": draw_chart(run), readme: filled(readme, {"speed": headline(run)}),
+        outputs = {args.into / "docs/speed.svg": draw_chart(run),
                    page: filled(page, {"run": run_paragraph(run), "files": files_table(run), "distant": distant_table(run)})}
         for path, content in outputs.items():
             path.write_text(content, encoding="utf-8")

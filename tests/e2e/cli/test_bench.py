@@ -146,7 +146,8 @@ def result(path, journal, value, commit="abc1234", error=""):
              "rates": {"mount": 1234, "cloud": 20, "bare": 40}, "operation": "files", "error": error,
              "beside": {"old": {"value": 3, "speedup": 7}}}
             for name in (*TREE, "pgbench", "bucket-append", "distant-fsync", "distant-read")]
-    machine = {"commit": commit, "cpu": "Z80", "cpus": 2, "kernel": "6.1", "file_system": "ext4", "journal": journal, "loop_device": False}
+    machine = {"commit": commit, "version": "1.2.3", "cpu": "Z80", "cpus": 2, "kernel": "6.1",
+               "file_system": "ext4", "journal": journal, "loop_device": False}
     write(path, json.dumps({"machine": machine, "scale": "default", "rows": rows}).encode())
     return path
 
@@ -164,10 +165,10 @@ def test_a_run_is_published_whole_or_not_at_all():
         check_eq(read_text(f"{base}/{PAGE}"), read_text(f"{CHECKOUT}/{PAGE}"), "the page after the refusals")
 
         script("publish", "--into", base, f"{base}/failed", plain, journal)
-        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | **0.50** | 2.00 | 7.00 |", "Commit abc1234", "## Tuning",
+        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | **0.50** | 2.00 | 7.00 |", "Version 1.2.3", "## Tuning",
                      "| <distant-read> | 50 ms | 2.00 PUTs | 1.3 | 3.00 |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
-        check_in("SQLite database at 2.00", " ".join(read_text(f"{base}/README.md").split()), "the README")
+        check_in(">2.00<", read_text(f"{base}/docs/speed.svg"), "the README's chart")
         svg = ElementTree.parse(f"{base}/docs/speed.svg")
         win, loss = (svg.findall(f"{{*}}rect[@class='{series}']")[-1].attrib for series in ("s0", "s1"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")
