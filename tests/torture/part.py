@@ -17,7 +17,7 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parent.parent.parent
 SKIPPED = 77
 
-# What the end-to-end tests share is ours, too: lib, s3_servers, s3_fault_server.
+# The parts also use the library of the end-to-end tests.
 os.environ["PYTHONPATH"] = str(TOP / "tests" / "e2e" / "lib")
 sys.path.append(os.environ["PYTHONPATH"])
 
@@ -25,7 +25,7 @@ from mount_namespace import own_mounts  # noqa: E402
 
 
 class Skip(Exception):
-    """This machine cannot have what the part needs. Its text says what."""
+    """This machine lacks something that the part needs. The message names it."""
 
 
 def build_dir():
@@ -46,7 +46,7 @@ def program(name):
 
 
 class Report:
-    """What a part did. Counts of one name add up."""
+    """The counters, failures and notes of one part."""
 
     def __init__(self, name, title, seconds, seed):
         self.short = seconds == 0
@@ -59,7 +59,7 @@ class Report:
                       "lost": 0, "failures": [], "notes": []}
 
     def seconds_left(self):
-        """Of the long form. The short form has a fixed amount of work instead: 0."""
+        """The remaining time of the long form. 0 in the short form, which does a fixed amount of work."""
         return max(0.0, self._seconds - (time.monotonic() - self._start))
 
     def tried(self, what, count=1):
@@ -69,11 +69,11 @@ class Report:
         self._add("injected", what, count)
 
     def lost(self, count=1):
-        """Things that were acknowledged and are not there."""
+        """Counts acknowledged items that are missing."""
         self._data["lost"] += count
 
     def fail(self, text):
-        """Say how to repeat it."""
+        """Records a failure. TEXT should say how to reproduce it."""
         self._data["failures"].append(text)
         print(f"FAILED: {text}", flush=True)
 
@@ -97,7 +97,7 @@ def run(main, title, add_arguments=None):
     name = Path(sys.argv[0]).stem.removeprefix("part_")
     parser = argparse.ArgumentParser(description=title)
     parser.add_argument("--seconds", type=int, default=0, help="how long; 0, the default: the short form")
-    parser.add_argument("--seed", type=int, default=1, help="of all that is left to chance (default: 1)")
+    parser.add_argument("--seed", type=int, default=1, help="the random seed (default: 1)")
     parser.add_argument("--out", type=Path, help="where the report goes, as JSON")
     if add_arguments:
         add_arguments(parser)
@@ -111,7 +111,7 @@ def run(main, title, add_arguments=None):
     except Skip as reason:
         print(f"SKIP: {reason}")
         sys.exit(SKIPPED)
-    except Exception:  # a part that breaks has failed
+    except Exception:  # a crash of the part is a failure
         report.fail(f"the part itself broke, seed {args.seed}:\n{traceback.format_exc()}")
     data = report.data()
     for kind in ("tried", "injected"):

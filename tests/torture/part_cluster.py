@@ -30,7 +30,7 @@ WRITER_WAIT_S = 120
 
 
 class Client(threading.Thread):
-    """Writes to whichever member writes. What went wrong with the data is in LOST."""
+    """Writes to the current leader, and records any data loss in LOST."""
 
     def __init__(self, cluster, number):
         super().__init__(daemon=True)
@@ -86,7 +86,7 @@ class Client(threading.Thread):
 
 
 class Counter(threading.Thread):
-    """Publishes, on any member, an atom with the number of the root's atom and one more."""
+    """Increments the number in the root's atom, through any member."""
 
     def __init__(self, cluster, acknowledged):
         super().__init__(daemon=True)
@@ -97,7 +97,7 @@ class Counter(threading.Thread):
     def run(self):
         while not self.ends:
             with contextlib.suppress(OSError, IndexError), contextlib.ExitStack() as opened:
-                # After a restart of its daemon the mount is another one, which has not given the lock.
+                # Opens relative to DIRECTORY. After a restart, a path would lead to a new mount, on which the lock is not held.
                 def opened_in(directory, name, flags=os.O_RDONLY):
                     descriptor = os.open(name, flags, dir_fd=directory)
                     opened.callback(os.close, descriptor)
@@ -148,7 +148,7 @@ class Garbage(threading.Thread):
 
 
 def disturb(report, cluster):
-    """One trouble, and its end."""
+    """Injects one fault, and heals it."""
     chance = report.random
     kind = chance.choice(["kill the writer", "kill the writer", "kill one", "kill all", "stop the writer", "stop one",
                           "stop two", "cut off the writer", "cut off the writer", "cut off one", "unmount the writer",
@@ -187,14 +187,14 @@ def disturb(report, cluster):
         if kind.startswith("stop"):
             os.kill(member.mount.pid, signal.SIGCONT)
     cluster.network.away, cluster.network.blocked = set(), set()
-    # Without a majority a member is mounted after some seconds, too.
+    # A member mounts after a few seconds even without a majority.
     for member in victims:
         if not member.alive():
             member.start()
 
 
 def check_roots(mnt, acknowledged):
-    """Root N is of the number N - 1."""
+    """Root N must hold the number N - 1."""
     count = int(os.path.basename(os.readlink(mnt / "roots/current")))
     numbers = [int(cluster_lib.read(mnt / f"atoms/{cluster_lib.Pointer.of_json(cluster_lib.read(mnt / f'roots/{n}'))}"))
                for n in range(1, count + 1)]

@@ -33,7 +33,7 @@ def main(report):
     seconds = report.seconds_left()
     in_process(report, seconds // 8, 400)
     with lib.temporary_dir() as base:
-        disks.damage.structures_rot(report, base, seconds / 4)
+        disks.damage.corrupt_structures(report, base, seconds / 4)
     with lib.temporary_dir() as base:
         disks.program.program_fails(report, base, seconds / 3)
     disks.real.device_fails(report, seconds / 6)

@@ -46,7 +46,7 @@ class Machines(cluster_lib.Cluster):
 # ---- Faults: context managers that inject one into VICTIM, and heal it ------------------------------
 
 def restart(member):
-    """As a service manager does."""
+    """Restarts the member as a service manager would."""
     if not member.alive():
         member.start()
     if member.supervisor.process.poll() is not None:
@@ -205,7 +205,7 @@ def settle(cluster, observers):
     return wait_for(only_server, "exactly one server runs, and commits", interval=0.05)
 
 
-def suffer(report, cluster, observers, fault):
+def measure_outage(report, cluster, observers, fault):
     """Returns for how many seconds the sound members were without a leader, and without a commit."""
     leader = settle(cluster, observers)
     victim = leader if fault.victim == "leader" else report.random.choice([one for one in cluster.members if one is not leader])
@@ -249,7 +249,7 @@ def summarize(report, outages, where):
 # ---- A run ------------------------------------------------------------------------------------------
 
 def fault_names(report, coordinator):
-    """Goes through all faults in random order, again and again."""
+    """Cycles through all faults in random order."""
     if report.short and not report.args.faults:
         yield from SHORT[coordinator]
         return
@@ -287,7 +287,7 @@ def run_with(report, coordinator):
         with Observers(cluster.members) as observers:
             for number, name in enumerate(fault_names(report, coordinator), 1):
                 print(f"{number:4} {name}: ", end="", flush=True)
-                leaderless, unserved = suffer(report, cluster, observers, FAULTS[name])
+                leaderless, unserved = measure_outage(report, cluster, observers, FAULTS[name])
                 print(f"{leaderless:.1f} s without a leader, {unserved:.1f} s without a commit", flush=True)
                 report.injected(f"{name} ({coordinator})")
                 outages[name].append((leaderless, unserved))

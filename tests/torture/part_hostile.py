@@ -32,12 +32,12 @@ FUZZ = part.TOP / "tests" / "fuzz"
 SHARES = {"store": 4, "bucket": 4}
 ROUNDS = 4000
 ROUNDS_OF = {"store": 300, "bucket": 400, "render_msgpack": 400, "root_log": 1500, "tree_run": 300, "tree_transaction": 300}
-SHORT_SECONDS_MAX = 600  # of one target, on a machine that has much else to do
+SHORT_SECONDS_MAX = 600  # per target, on a busy machine
 INPUT_SECONDS_MAX = 20
 CALLS = 4000
 MOUNT_SHARE = 4
 MEMORY_MB = 2048
-ALLOCATION_MB = 512  # no input is worth one allocation above
+ALLOCATION_MB = 512  # a larger allocation counts as a failure
 LARGEST_TEXT = 3000
 
 
@@ -63,7 +63,7 @@ def run(command, seconds, log):
     try:
         return child.wait(seconds)
     except subprocess.TimeoutExpired:
-        child.send_signal(signal.SIGTERM)  # the input that runs is written down
+        child.send_signal(signal.SIGTERM)  # makes the target save its current input
         try:
             child.wait(10)
         except subprocess.TimeoutExpired:
@@ -89,7 +89,7 @@ def fresh(path):
 
 
 def replay(report, name, work, rounds, seed):
-    """The corpus, then ROUNDS inputs made of it."""
+    """Replays the corpus, then ROUNDS mutations of it."""
     findings = fresh(work / "findings" / name)
     log = work / f"{name}.log"
     command = [part.build_dir() / "tests" / "fuzz" / f"fuzz_{name}", f"-rounds={rounds}", f"-seed={seed}",
@@ -105,7 +105,7 @@ def replay(report, name, work, rounds, seed):
 
 
 def fuzz(report, name, programs, work, seconds):
-    """SECONDS of libFuzzer."""
+    """Runs libFuzzer for SECONDS."""
     findings = fresh(work / "findings" / name)
     corpus = work / "corpus" / name
     corpus.mkdir(parents=True, exist_ok=True)

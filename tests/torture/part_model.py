@@ -32,11 +32,11 @@ WRONG_SHRINK_SECONDS = 5
 
 
 def ignore(kind, what, n=1):
-    """Counts of runs that only make a failure shorter."""
+    """Discards the counts of the runs that minimize a failure."""
 
 
 def make(seed, number):
-    """Every second history belongs to one process: the seed repeats it exactly."""
+    """Every second history has a single process, so its seed reproduces it exactly."""
     processes = 1 if number % 2 == 0 else 2 + number // 2 % 2
     return model.ops.Generator(f"{seed}.{number}", processes, ROUNDS, concurrent=processes > 1).history()
 
@@ -59,7 +59,7 @@ def until_failure(operations, problem):
 
 
 def shrink(history, problem, seconds=SHRINK_SECONDS):
-    """The shortest part of HISTORY that is found to fail (delta debugging), and how it fails."""
+    """Minimizes HISTORY by delta debugging. Returns the shortest failing history found, and its failure."""
     until = time.monotonic() + seconds
     operations = until_failure(history["operations"], problem)
     attempts = 1 if len({op[1] for op in operations if op[1] >= 0}) <= 1 else 3
@@ -92,7 +92,7 @@ def failed(report, number, history, problem, shrink_seconds=SHRINK_SECONDS):
 
 
 def count_for(report, kinds):
-    """Operations by their kind are counted apart: in the report they are one number, and a note."""
+    """Counts operations by kind in KINDS. The report shows only their total, and a note."""
     def count(kind, what, n=1):
         if what.startswith("operation: "):
             kinds[what.removeprefix("operation: ")] += n
@@ -127,7 +127,7 @@ def main(report):
 
 
 def prove(report):
-    """The check can fail: with each rule of the reference wrong, some history does not fit, and is made short."""
+    """Self-test: breaks each rule of the model in turn, and requires a failing history, which is then minimized."""
     for rule in model.state.WRONG:
         model.state.wrong = rule
         problem, number = None, 0
@@ -154,7 +154,7 @@ def replay(path):
 
 
 def option(name):
-    """Takes an option that only this part has from the command line."""
+    """Removes an option of this part from the command line, and returns its value."""
     if name not in sys.argv:
         return None
     at = sys.argv.index(name)

@@ -1,14 +1,13 @@
 #!/usr/bin/python3
 """
-Power cuts on a real kernel: ext4 and XFS below a mounted store, with clients, in user-mode-linux.
+Power cuts on a real kernel: clients use a store on ext4 or XFS in user-mode Linux.
 
-A run boots a kernel (power/guest.sh), whose disk is recorded write by write with the acknowledgements in between
-(dm-log-writes), and makes of the record many disks as power cuts leave them (power/log.py). Others cut the disk off while
-it is at work (dm-flakey: writes are lost, or fail). Each disk is mounted here, with the store on it, and judged
-(power/judge.py). Every second life of the daemon in a run ends by kill -9, so that recovery itself is cut, too.
+A run boots a guest (power/guest.sh), and dm-log-writes records its disk writes together with the clients' acknowledgements.
+power/log.py turns that log into the images that a power cut could leave. Other runs use dm-flakey to drop or fail writes.
+power/judge.py mounts and checks each image. Every second session of the daemon ends in kill -9, so cuts also hit recovery.
 
-One seed makes the same clients and the same choice of cuts; the threads' order in the guest is its own. So a case
-that fails is kept, and `power/judge.py DIR` judges it again.
+The seed fixes the clients and the cuts, but not the scheduling in the guest. A failing image is therefore kept, and
+`power/judge.py DIR` checks it again.
 """
 
 import contextlib
@@ -31,9 +30,9 @@ import power.log
 
 HERE = Path(__file__).resolve().parent
 FILE_SYSTEMS = ("ext4", "xfs")
-# XFS is happy with 300 MiB and more. All is sparse.
+# XFS needs at least 300 MiB. Both files are sparse.
 DISK_SIZE, LOG_SIZE = 320 << 20, 8 << 30
-DISKS_SIZE = 6 << 30  # what all disks and logs of a run may take
+DISKS_SIZE = 6 << 30  # for all disks and logs of a run
 GUEST_TIMEOUT = 300
 JOBS = 2
 KEPT_MAX = 3  # failed cases of a part that stay on the disk
@@ -43,7 +42,7 @@ OPTIONS = {
     "ext4": ["commit=1", "noatime,commit=300", "commit=1,discard", "data=writeback", "data=journal"],
     "xfs": ["noatime", "discard", "noatime,logbsize=256k"],
 }
-# A small journal is soon full; nothing is left to do in the background.
+# A small journal wraps early. No initialization is left to the background.
 FORMATS = {
     "ext4": [[*"-q -J size=4 -E lazy_itable_init=0,lazy_journal_init=0 -b".split(), size] for size in ("4096", "1024")],
     "xfs": [["-q"], ["-q", "-b", "size=1024"], ["-q", "-m", "reflink=0"]],
@@ -53,7 +52,7 @@ CORRUPT = {
     "ext4": ["debugfs", "-w", "-R", "set_inode_field <2> links_count 99"],
     "xfs": ["xfs_db", "-x", "-c", "sb 0", "-c", "addr rootino", "-c", "write core.nlinkv2 99"],
 }
-# The writers of each life of the daemon. When a writer runs alone, another writer's flush cannot hide its missing one.
+# The writers of each session of the daemon. When a writer runs alone, another writer's flush cannot hide its missing one.
 ALL = "all"
 CASTS = ["root", "files", "atoms", "sync", "dsync", "barrier", "barrier,lazy", "lazy,control", "root,files", "atoms,sync"]
 FIRST_PHASE_AGAIN = 10
@@ -64,7 +63,7 @@ def copy(image, to):
 
 
 class Task:
-    """What a run does. Plain data."""
+    """The parameters of a run."""
 
     def __init__(self, kind, fs, seed, casts, ops, flushes=0, between=0, again=None):
         self.kind = kind  # "record"; "drop", "error": the disk is cut off
@@ -137,7 +136,7 @@ class Run:
         return power.judge.Sent(self.out / "sent")
 
     def keep(self, image, promised, about):
-        """A case for power/judge.py."""
+        """Saves a failing image for power/judge.py."""
         case = tempfile.mkdtemp(prefix="protofs-power-")
         copy(image, f"{case}/image")
         shutil.copy(self.out / "sent", f"{case}/sent")
@@ -173,7 +172,7 @@ def work_directory():
             yield directory
         finally:
             if in_memory:
-                subprocess.run(["umount", "-l", directory], check=True)  # whatever still reads a log in it
+                subprocess.run(["umount", "-l", directory], check=True)  # lazily, since a log may still be open
 
 
 def judge_image(run, image, promised, sent, about, result, kept):
@@ -206,7 +205,7 @@ def first_epoch(log, epochs):
 
 
 def judge_record(run, until, result):
-    """All chosen states of a recorded disk; none is begun after UNTIL."""
+    """Checks the chosen crash states of a recorded disk. Starts none after UNTIL."""
     task, log, sent, promised = run.task, power.log.Log(run.log), run.sent(), run.promised
     epochs = log.epochs()
     first = 0 if run.before else first_epoch(log, epochs)
@@ -238,7 +237,7 @@ def judge_record(run, until, result):
     for _, text in waiting:
         promised.add(text)
     disk.close()
-    judge_is_awake(run, sent)
+    self_test(run, sent)
     again = " that had lost power before" if run.before else ""
     result.tried += [(f"crash states of {run.fs}{again}", done), ("recorded flushes", len(epochs)),
                      ("recorded writes", sum(power.log.is_write(entry) for entry in log.entries)),
@@ -262,7 +261,7 @@ def judge_state(run, disk, epoch, state, sent, result):
     judge_image(run, image, run.promised, sent, about, result, len(result.failures))
 
 
-def judge_is_awake(run, sent):
+def self_test(run, sent):
     """Self-test on the final image: a missing byte counts as a loss, unless the lower filesystem is corrupt."""
     promised = run.promised.copy()
     promised.segments[power.judge.lib.new_uuid()] = 1
@@ -280,7 +279,7 @@ def judge_is_awake(run, sent):
 
 
 def judge_cut(run, result):
-    """The disk of a machine whose writes were lost, or failed, from an instant on."""
+    """Checks a disk whose writes were dropped or failed from some moment on."""
     for line in (run.out / "acknowledged").read_text().splitlines():
         if line == "cut" and run.task.kind == "drop":
             break  # promises made on a disk that drops flushes do not count
@@ -301,7 +300,7 @@ def one_run(task, until):
                 run.boot()
                 if task.kind == "record":
                     judge_record(run, until, result)
-                    # In every second life of the daemon.
+                    # In every second session of the daemon.
                     result.injected.append(("kill -9 of the daemon before the cut", (len(task.casts) + 1) // 2))
                 else:
                     judge_cut(run, result)
@@ -337,7 +336,7 @@ def short_tasks(report):
 
 
 def long_tasks(report):
-    """Without end, of more seeds."""
+    """Yields tasks with new seeds forever."""
     for n in range(1, 1 << 30):
         seed = report.seed + 1000 * n
         rng = random.Random(seed)
@@ -374,7 +373,7 @@ def worker(pipe, task, until):
 
 
 def start(task, until):
-    """A process for one run. Returns the end of the pipe from which its result comes."""
+    """Starts a run in a new process. Returns the pipe that delivers its result."""
     result, pipe = multiprocessing.Pipe(duplex=False)
     multiprocessing.Process(target=worker, args=(pipe, task, until)).start()
     pipe.close()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The engine on the simulated disk: every crash of short runs. The work is done by sim/main.c, in one process for each core."""
+"""Crashes short runs of the engine at every operation of the simulated disk. Runs sim/main.c in one process per core."""
 
 import os
 import re
@@ -7,11 +7,11 @@ import subprocess
 
 import part
 
-RUNS_SHORT = 16  # of each of two processes
+RUNS_SHORT = 16  # for each of two processes
 STATES_SHORT = 16
 STATES_LONG = 64
-SEEDS_APART = 1000  # of the processes
-SHORT_TIMEOUT_S = 1500  # it would take a tenth on a busy machine
+SEEDS_APART = 1000  # between the processes
+SHORT_TIMEOUT_S = 1500  # ten times what a busy machine needs
 
 
 def start(seed, report):

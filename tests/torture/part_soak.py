@@ -15,14 +15,14 @@ import time
 
 import part
 from workloads.atoms import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
-from workloads.s3_faults import Weather
+from workloads.s3_faults import S3Faults
 
 import lib
 from cloud_lib import FaultServer, S3Store, cloud_of, flush, flush_and_stop, state_is
 from lib import MIB, Failure, check, check_eq, protofs, stats, wait_for
 from wall_clock import WallClock
 
-# See part_storm: a child of ours must not stop the server that the daemon waits for.
+# See part_storm.py: vfork would suspend the server that the daemon waits for.
 subprocess._USE_VFORK = False
 
 CLIENTS = (Writer, Writer, Writer, Publisher, SmallWriter, SmallWriter, AtomWriter, Reader, Reader)
@@ -40,7 +40,7 @@ class Soak:
     def __init__(self, report, server, store):
         self.report, self.server, self.store = report, server, store
         self.rng = random.Random(f"soak {report.seed}")
-        self.weather = Weather(server, random.Random(f"weather {report.seed}"))
+        self.s3_faults = S3Faults(server, random.Random(f"weather {report.seed}"))
         self.world = World(f"soak {report.seed}")
         self.world.may_fill = True
         self.samples = []
@@ -57,7 +57,7 @@ class Soak:
         self.before = {}
         self.world.is_up(self.mount)
 
-    def die_and_live(self):
+    def kill_and_restart(self):
         self.world.goes_down()
         self.mount.kill9()
         self.report.injected("kill -9 of the daemon")
@@ -70,9 +70,9 @@ class Soak:
         back = None
         world.cloud_bad = kind in ("storm", "away", "slow")
         if kind == "kill":
-            self.die_and_live()
+            self.kill_and_restart()
         elif kind == "storm":
-            back = self.weather.redraw()
+            back = self.s3_faults.redraw()
         elif kind == "away":
             back = functools.partial(self.server.start, self.server.port)
             self.server.stop()
@@ -86,7 +86,7 @@ class Soak:
         self.work(rng.choice((0.5, 1.0)) if self.report.short else rng.uniform(1, 8))
         if back:
             back()
-        self.weather.calm()
+        self.s3_faults.heal()
         self.work(1 if self.report.short else 4)
         world.cloud_bad = False
 
@@ -131,14 +131,14 @@ class Soak:
 
     def judge(self):
         world, mount = self.world, self.mount
-        self.weather.calm()
+        self.s3_faults.heal()
         self.clock.set(0)
         if not world.finish(5 if self.report.short else 60):
-            self.die_and_live()
+            self.kill_and_restart()
             world.must_finish()
         if world.problems:
             return
-        self.die_and_live()
+        self.kill_and_restart()
         flush(mount)
         wait_for(state_is(mount, "idle"), "an idle uploader")
         size = check_everything(mount, world)
@@ -153,7 +153,7 @@ class Soak:
             self.check_flat(name, part_of * (4 if self.report.short else 1), least * (4 if self.report.short else 1))
 
     def check_flat(self, name, part_of, least):
-        """A line through the second half rises by no more than PART_OF its mean, or LEAST."""
+        """Checks that a linear fit of the second half rises by at most PART_OF its mean, or LEAST."""
         half = self.samples[len(self.samples) // 2:]
         if len(half) < 5:
             return
@@ -163,7 +163,7 @@ class Soak:
 
 
 def fit(times, values):
-    """The line through the points: its rise from the first to the last, and the mean."""
+    """Fits a line to the points. Returns its total rise, and the mean."""
     n = len(times)
     t, v = sum(times) / n, sum(values) / n
     square = sum((x - t) ** 2 for x in times)
@@ -172,7 +172,7 @@ def fit(times, values):
 
 
 def disk_of(directory):
-    """Bytes that files take, but the reserve."""
+    """The disk usage in bytes, without the reserve."""
     size = 0
     for folder, _, names in os.walk(directory):
         for name in names:
@@ -184,7 +184,7 @@ def disk_of(directory):
 
 
 def save(report, samples):
-    """The series, and plots where gnuplot is there."""
+    """Saves the series, and plots them if gnuplot is installed."""
     where = part.build_dir().parent / "torture" if part.build_dir().parent.name == "build" else part.build_dir() / "torture"
     where.mkdir(parents=True, exist_ok=True)
     (where / "soak.json").write_text(json.dumps(samples, indent=0) + "\n", encoding="utf-8")
@@ -221,7 +221,7 @@ def soak(report, server, store):
     if world.problems:
         report.fail(f"soak, --seed {report.seed}: " + "\n".join(world.problems) + f"\n{here.mount.tail()}")
     here.mount.abandon()
-    for what, count in here.weather.struck.items():
+    for what, count in here.s3_faults.fired.items():
         report.injected(what, count)
     for what, count in world.counts.items():
         report.tried(f"steps of clients: {what}", count)

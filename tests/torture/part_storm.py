@@ -14,7 +14,7 @@ import threading
 import time
 
 import part
-from workloads.s3_faults import Weather
+from workloads.s3_faults import S3Faults
 from workloads.atoms import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream, check_sums,
                              current_root)
 
@@ -25,8 +25,8 @@ from cloud_lib import (BLOCK, CloneOf, FaultServer, S3Store, check_chain, cloud_
                        set_root, source_of, state_is, upload_text, wal)
 from lib import PATIENCE, Failure, MountFailed, check, check_eq, check_in, is_read_only, protofs, read, wait_for
 
-# A child that closes files of the mount before it runs its program waits for the daemon, which may wait for the server in
-# this process: it must not stop meanwhile.
+# A child that closes files of the mount before exec waits for the daemon, which may wait for the S3 server in this process.
+# vfork would suspend that server.
 subprocess._USE_VFORK = False
 
 CLIENTS = (Writer, Writer, Publisher, SmallWriter, AtomWriter, Reader, Reader)
@@ -37,10 +37,10 @@ IDLE_S = 1.5
 class Storm:
     """One round: a store, its server, its clients."""
 
-    def __init__(self, report, seed, server, store, weather):
-        self.report, self.rng, self.server, self.store, self.weather = report, random.Random(seed), server, store, weather
+    def __init__(self, report, seed, server, store, s3_faults):
+        self.report, self.rng, self.server, self.store, self.s3_faults = report, random.Random(seed), server, store, s3_faults
         self.world = World(seed)
-        self.lives = []  # when each daemon began
+        self.lives = []  # the start time of each daemon
         self.mount = None
 
     def options(self, disk_max):
@@ -54,7 +54,7 @@ class Storm:
 
     # ---- Those who must not be disturbed
 
-    def rage(self, seconds, kills, clones):
+    def inject_faults(self, seconds, kills, clones):
         """Runs S3 faults, kills and clones for SECONDS."""
         world, rng = self.world, self.rng
         self.mount.start()
@@ -67,15 +67,15 @@ class Storm:
             cloner.start()
         end = time.monotonic() + seconds
         while time.monotonic() < end and not world.stop.is_set():
-            back = self.weather.redraw()
+            back = self.s3_faults.redraw()
             world.stop.wait(rng.choice((0.1, 0.3, 1.0)))
             if back:
                 back()
             if rng.random() < kills:
-                self.die_and_live()
-        self.weather.calm()
+                self.kill_and_restart()
+        self.s3_faults.heal()
         if not world.finish(3 if self.report.short else 60):
-            self.die_and_live()  # so that clients blocked on S3 need not wait out the backoff
+            self.kill_and_restart()  # so that clients blocked on S3 need not wait out the backoff
             world.must_finish()
         if clones:
             cloner.join(PATIENCE)
@@ -83,7 +83,7 @@ class Storm:
                 world.problem("the thread that makes clones hangs")
         world.cloud_bad = False
 
-    def die_and_live(self):
+    def kill_and_restart(self):
         world = self.world
         world.goes_down()
         self.mount.kill9()
@@ -121,7 +121,7 @@ class Storm:
                     mount.kill9()
 
     def make_clone(self, other, flags):
-        """True: there is one."""
+        """Returns whether the clone was created."""
         command = [lib.PROTOFS, "clone", self.store.url, other.dir, *flags]
         with subprocess.Popen(command, env=self.store.env, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
                               text=True) as process:
@@ -134,11 +134,11 @@ class Storm:
             return False
         if process.returncode != 0:
             check(process.returncode == 1 and said.strip(), f"clone ends with {process.returncode} and says {said!r}")
-            self.report.tried("clones that the weather refused, with a reason")
+            self.report.tried("clones that an S3 fault stopped, with a reason")
         return process.returncode == 0
 
     def read_clone(self, mount, rng):
-        """Bytes or an error that says why, never other bytes."""
+        """Each read must return the right bytes, or an error with a cause."""
         root = current_root(mount)
         check(root is None or root in self.world.roots, f"the clone's root {root} was never published")
         streams = list(self.world.streams.values())
@@ -183,7 +183,7 @@ class Storm:
         protofs("fsck", self.store, "--cloud", "--deep", env=self.store.env)
 
     def requests_at_rest(self):
-        """How many the mount counts in IDLE_S, and how many its server sees."""
+        """Counts the requests during IDLE_S, at the mount and at the server."""
         before = sum(cloud_of(self.mount)["requests"].values())
         mark = self.server.mark() if isinstance(self.server, FaultServer) else 0
         time.sleep(IDLE_S)
@@ -216,7 +216,7 @@ class Storm:
         self.report.tried("bytes in buckets compared with segments", sum(map(len, segments.values())))
         if isinstance(self.server, FaultServer):
             check_eq(self.server.complaints, [], "what a good client does not do")
-            check_thrift(self.server, sum(map(len, segments.values())), [*self.lives, *self.weather.aways], self.report)
+            check_no_waste(self.server, sum(map(len, segments.values())), [*self.lives, *self.s3_faults.outages], self.report)
 
     def check_clone(self):
         with self.store.clone() as other, other.mount() as there:
@@ -228,7 +228,7 @@ class Storm:
         self.report.tried("clones compared byte for byte")
 
 
-def check_thrift(server, size, breaks, report):
+def check_no_waste(server, size, breaks, report):
     """Checks that nothing is sent needlessly. Each object is stored once. A repeated PUT follows a fault or one of BREAKS, the
     deaths of daemon or server. A byte is uploaded at most twice: in a delta and in a block."""
     sent, asked = {}, {}
@@ -259,15 +259,15 @@ def check_thrift(server, size, breaks, report):
 
 
 def storm_round(report, seed, seconds, server, disk_max=False):
-    """One store's life. A failure is reported with how to repeat it."""
+    """Runs one round on a new store. A failure is reported with the command that reproduces it."""
     rng = random.Random(f"round {seed}")
     with S3Store(server) as store:
-        weather = (Weather(server, random.Random(f"weather {seed}"), refusals=not report.short)
-                   if isinstance(server, FaultServer) else Outages(server, random.Random(f"weather {seed}"), report))
-        storm = Storm(report, seed, server, store, weather)
+        s3_faults = (S3Faults(server, random.Random(f"weather {seed}"), refusals=not report.short)
+                     if isinstance(server, FaultServer) else Outages(server, random.Random(f"weather {seed}"), report))
+        storm = Storm(report, seed, server, store, s3_faults)
         storm.mount = lib.Mount(store, *storm.options(disk_max), env=store.env)
         try:
-            storm.rage(seconds, kills=rng.choice((0.1, 0.3)), clones=True)
+            storm.inject_faults(seconds, kills=rng.choice((0.1, 0.3)), clones=True)
             storm.judge()
         except (Failure, OSError, subprocess.SubprocessError) as error:
             storm.world.problem(f"{error!r}"[:4000])
@@ -276,9 +276,9 @@ def storm_round(report, seed, seconds, server, disk_max=False):
             report.fail(f"storm, --seed {report.seed}, round {seed}: " + "\n".join(storm.world.problems) +
                         f"\n{storm.mount.tail()}{kept}")
         storm.mount.abandon()
-        for what, count in weather.struck.items():
+        for what, count in s3_faults.fired.items():
             report.injected(what, count)
-        report.injected("S3 completely unreachable", len(weather.aways))
+        report.injected("S3 completely unreachable", len(s3_faults.outages))
         for what, count in storm.world.counts.items():
             report.tried(f"steps of clients: {what}", count)
         report.tried("rounds of storm")
@@ -293,11 +293,11 @@ def keep(store):
 # ---- Real servers --------------------------------------------------------------------------------
 
 class Outages:
-    """What can happen to a real server: it is paused and resumed, or dies and restarts."""
+    """The faults of a real server: it is paused and resumed, or killed and restarted."""
 
     def __init__(self, server, rng, report):
         self.server, self.rng, self.report = server, rng, report
-        self.struck, self.aways = {}, []
+        self.fired, self.outages = {}, []
 
     def redraw(self):
         kind = self.rng.randrange(5)
@@ -318,7 +318,7 @@ class Outages:
             return self.server.start_gateway
         return None
 
-    def calm(self):
+    def heal(self):
         pass
 
 
@@ -331,14 +331,14 @@ def two_owners(report, seed, copied):
         set_root(mnt, put(mnt, b"before"))
         flush(mnt)
         with (copy_of(mnt) if copied else store.clone()) as other:
-            weather = Weather(server, rng)
+            s3_faults = S3Faults(server, rng)
             if copied:
                 check_read_only_copy(other)
                 mnt.start()
-            back = weather.redraw() if copied else None
+            back = s3_faults.redraw() if copied else None
             with other.mount("take_over", "upload_interval=50ms") as there:
                 if not copied:  # a clone needs its bucket to mount
-                    back = weather.redraw()
+                    back = s3_faults.redraw()
                 deadline = time.monotonic() + rng.choice((0.2, 1.0))
                 while time.monotonic() < deadline:
                     for one in (mnt, there):
@@ -346,10 +346,10 @@ def two_owners(report, seed, copied):
                             set_root(one, put(one, rng.randbytes(rng.choice((10, BLOCK, 3 * BLOCK)))))
                 if back:
                     back()
-                weather.calm()
+                s3_faults.heal()
                 judge_owners(store, mnt, there)
         check_eq(server.complaints, [], "what a good client does not do")
-        for what, count in weather.struck.items():
+        for what, count in s3_faults.fired.items():
             report.injected(what, count)
     report.tried("takeovers of a copied store" if copied else "takeovers by a clone")
 
@@ -397,8 +397,8 @@ def judge_owners(store, mnt, there):
 
 # ---- The simulation of two writers, longer -------------------------------------------------------
 
-def more_worlds(report, first):
-    """tests/unit/cloud/upload/test_uploader_two with seeds that it does not have."""
+def more_seeds(report, first):
+    """Runs tests/unit/cloud/upload/test_uploader_two with additional seeds."""
     program = part.build_dir() / "tests/unit/cloud/upload/test_uploader_two"
     count = 40
     done = subprocess.run([program], env={**os.environ, "SIM_SEED": str(first), "SIM_SEEDS": str(count)},
@@ -436,7 +436,7 @@ def main(report):
         guarded(report, "storm", fault_server_round, base + number, report.random.choice((3, 10, 25)),
                 report.random.random() < 0.5)
         guarded(report, "two owners", two_owners, base + number, report.random.random() < 0.5)
-        more_worlds(report, base * 1000 + number * 40)
+        more_seeds(report, base * 1000 + number * 40)
         if number % 3 == 2 and report.seconds_left() > 60:
             guarded(report, "storm over Ceph", rgw_round, base + number)
         number += 1

@@ -39,7 +39,7 @@ COUNT = "results of tools compared"
 
 
 def tool(*programs):
-    """A function that needs PROGRAMS."""
+    """Registers a test that needs PROGRAMS."""
     def add(function):
         ALL.append((function, programs))
         return function
@@ -47,7 +47,7 @@ def tool(*programs):
 
 
 class Work:
-    """What the functions get: how much they do, and where they count."""
+    """The context of a test: the amount of work, and the report."""
 
     def __init__(self, report, scale):
         self.report, self.scale, self.rng = report, scale, random.Random(f"{report.seed} {scale}")
@@ -96,7 +96,7 @@ class Appender(threading.Thread):
 
 
 def prefix_of(data, whole, least, what):
-    """DATA is what WHOLE was at some time after LEAST bytes of it were there."""
+    """Checks that DATA is a prefix of WHOLE, of at least LEAST bytes."""
     check(len(data) >= least, f"{what}: {len(data)} bytes, but {least} were there before")
     if whole[:len(data)] != data:
         at = next((i for i, (a, b) in enumerate(zip(data, whole)) if a != b), min(len(data), len(whole)))
@@ -116,7 +116,7 @@ def fio(work, name, *options):
 
 @tool("fio")
 def fio_appends_and_verifies(work):
-    """Segments in space/, each by a job of its own, with flushes of three kinds; read back there and in wal/."""
+    """One fio job per segment in space/, with three kinds of flush. The data is verified there and in wal/."""
     size = 6 * work.scale
     with Store() as store, store.mount() as mnt:
         for sums, flush in (("crc32c", "--fdatasync=8"), ("sha256", "--fsync=5"), ("xxhash", "--end_fsync=1")):
@@ -208,8 +208,8 @@ RESTIC_CHUNK_MAX = 8 * MIB
 
 def cut_what_restic_adds(path, whole, least):
     """
-    A defect of restic 0.14 with every file that grows, on ext4, too: its chunker (0.4.0) reads on after the end that it has found,
-    counts the last chunk again when more has come, and the restored file has as many zeros at its end. They are cut here.
+    Trims the zeros that restic 0.14 appends to any file that grows during a backup, also on ext4. Its chunker (0.4.0) keeps
+    reading after EOF, and then counts the last chunk twice.
     """
     data = read(path)
     if whole.startswith(data):
@@ -292,7 +292,7 @@ def borg(work):
 
         def save(dirs):
             archives.append(f"{repository}::{len(archives)}")
-            # 1: a file grew while it was read, which it says.
+            # Exit code 1 is the warning that a file grew while it was read.
             run(["borg", "create", "--exclude", "*/wal/in", archives[-1], *dirs], env=env, ok=(0, 1))
 
         def bring_back(target, root, wal):
@@ -305,7 +305,7 @@ def borg(work):
 
 
 def collect(out, target, root, wal):
-    """They restore whole paths."""
+    """The tools restore files under their full paths."""
     os.makedirs(target)
     shutil.move(f"{out}{wal}", f"{target}/wal")
     shutil.move(f"{out}{root}/root", f"{target}/root")
@@ -315,7 +315,7 @@ def collect(out, target, root, wal):
 
 @tool("rsync")
 def rsync_append(work):
-    """Three ways out of a mount that is written to, and one in."""
+    """Copies out of a busy mount in three ways, and into it in one."""
     with Store() as store, store.mount() as mnt:
         for flags in (["--append"], ["--append-verify"], ["--inplace", "--no-whole-file"]):
             with Appender(mnt, work.rng.random()) as client:
@@ -328,7 +328,7 @@ def rsync_append(work):
             run(["rsync", "-a", *flags, mnt / f"wal/{client.name_of}", target])
             check_eq(read(target), bytes(client.written), f"rsync {flags[0]} when all is quiet")
             work.done()
-        # Into a segment: what is there stays, the rest is appended.
+        # Into a segment: rsync keeps the existing bytes, and appends the rest.
         name, source, data = new_uuid(), f"{store.base}/source", b""
         for _ in range(4):
             data += frame(work.bytes(work.rng.randrange(1, 400_000)))
@@ -392,7 +392,7 @@ def inotify_tells_of_this_mount_s_own_writers_alone(work):
 
 @tool()
 def sqlite_in_small_files(work):
-    """A database with its rollback journal: what was committed is there after kill -9."""
+    """Commits of a database with a rollback journal survive kill -9."""
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/data.sqlite"
         rows = 0
@@ -426,8 +426,8 @@ def sqlite_in_small_files(work):
 # ---- Those who mean no harm and would do it ----------------------------------------------------------------------
 
 @tool()
-def what_may_not_change_does_not(work):
-    """Tools that write where nothing may be written: they are refused, and every byte stays."""
+def immutable_files_stay_intact(work):
+    """Writes to immutable files are refused, and change no byte."""
     with Store() as store, store.mount() as mnt:
         pointer = fill(work, mnt)
         name = new_uuid()

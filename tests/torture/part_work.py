@@ -30,7 +30,7 @@ def start(name, directory, seed, base):
 
 
 def kill(process):
-    """It and all that it has started. The children of PostgreSQL have sessions of their own, and end when they miss it."""
+    """Kills PROCESS and its descendants. PostgreSQL's children have their own sessions, and exit when their parent dies."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()
@@ -61,7 +61,7 @@ def work_and_crash(report, disk, mnt, seed, crash):
 
 
 def check(report, mnt, clients, seed):
-    """No seed brings the same order of writes again, so a store that fails is kept."""
+    """Keeps a store that fails, because the seed does not reproduce the order of writes."""
     try:
         lib.check_eq(lib.errors_text(mnt), "", "what the mount has found")
         for name, client in clients.items():

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """
-Runs the parts of the torture for so long, and reports what was tried and what was lost. ./dev torture runs it.
+Runs the fault-injection tests for MINUTES, and reports what was tried and what was lost. ./dev torture runs it.
 
 The report goes to the terminal, and to report.json, report.md and a log of each part in build/torture. Exits 0 if nothing
 was lost and nothing failed, 1 if something was, 2 for wrong use, 130 when interrupted.
@@ -20,10 +20,10 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 SKIPPED = 77
-# Shares of the time; one that is not here has a share of 1.
+# Relative shares of the time. The default is 1.
 SHARES = {"power": 3, "sim": 2, "model": 2, "soak": 3, "hostile": 3, "disks": 2, "storm": 2, "cluster": 2, "work": 2,
           "system": 3, "repeat": 3, "mutation": 1, "tools": 1}
-# Beyond its time a part may finish what it has begun; then it has hung.
+# A part that exceeds its time by this much counts as hung.
 GRACE_S = 600
 POLL_S = 0.5
 
@@ -42,9 +42,9 @@ class Part:
 def parse_args():
     parser = argparse.ArgumentParser(prog="./dev torture", description=__doc__.strip().split("\n\n")[0])
     parser.add_argument("minutes", metavar="MINUTES", type=float, nargs="?", default=60,
-                        help="about how long in all (default: 60)")
+                        help="the approximate total time (default: 60)")
     parser.add_argument("--seed", type=int, default=int(time.time()) % 1_000_000,
-                        help="of all that is left to chance (default: the time)")
+                        help="the random seed (default: the time)")
     parser.add_argument("--jobs", type=int, default=min(2, os.cpu_count() or 1),
                         help="parts at once (default: 2)")
     parser.add_argument("--part", action="append", metavar="NAME", help="only this one; may be repeated")
@@ -67,7 +67,7 @@ def find_parts():
 
 
 def share_time(parts, minutes, jobs):
-    """The longest first, so that no job is left with one at the end."""
+    """Divides the time, and sorts the longest parts first so that the jobs finish together."""
     whole = sum(SHARES.get(part.name, 1) for part in parts)
     for part in parts:
         share = minutes * 60 * min(jobs, len(parts)) * SHARES.get(part.name, 1) / whole
@@ -115,7 +115,7 @@ def skip_reason(log):
 
 
 def stop(part):
-    """Gently first: a part unmounts and stops its servers on the way out."""
+    """Sends SIGTERM first, so that the part can unmount and stop its servers."""
     for number, wait_s in ((signal.SIGTERM, 60), (signal.SIGKILL, 10)):
         try:
             os.killpg(part.process.pid, number)
@@ -152,7 +152,7 @@ def run_all(parts, args):
 
 
 def show_progress(parts, running, shown):
-    """A line that is written over, on a terminal."""
+    """Updates the progress line on a terminal."""
     if not sys.stdout.isatty() or time.monotonic() - shown < 1:
         return shown
     done = sum(1 for part in parts if part.outcome)

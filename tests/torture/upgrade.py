@@ -20,7 +20,7 @@ OTHER = os.path.abspath(os.environ["PROTOFS_OTHER"])
 
 
 def check_status(cluster):
-    """Both versions understand the status of both, and ours names every member that runs it."""
+    """Checks that each version reads the other's status, and that this version lists every member that runs it."""
     for asked in cluster.members:
         cluster_lib.run([OTHER, "cluster", "status", asked])
 
@@ -31,7 +31,7 @@ def check_status(cluster):
 
 
 def install(report, cluster, program, writer_first):
-    """On one more member."""
+    """Installs PROGRAM on one more member."""
     writer = cluster.writer()
     left = [member for member in cluster.members if member.program != program]
     member = min(left, key=lambda one: (one is writer) != writer_first)

@@ -42,7 +42,7 @@ class Truth:
             self.roots[len(self.roots) + 1] = pointer
 
     def compare(self, mnt):
-        """Whatever is readable is right, else Failure. Returns what cannot be had."""
+        """Raises Failure if any readable data is wrong. Returns the unreadable items."""
         lost = []
         for name, data in self.segments.items():
             lost += self.file(mnt / f"wal/{name}", data, f"segment {name}")
@@ -139,7 +139,7 @@ class Victim:
         last = {data[at:at + 16]: data[at + 29:at + 31] for at in range(0, len(data), 128)}
         return all(flags & 4 for state, flags in last.values() if state == 1)
 
-    def make_clouded(self):
+    def make_with_bucket(self):
         """A store with eviction markers, a cache and an upload journal."""
         protofs("init", self.dir, *GEOMETRY, "--cloud", f"file://{self.bucket}", "--upload-interval", "100ms", "--disk-max",
                 "16M")
@@ -161,7 +161,7 @@ class Victim:
         run(["cp", "-a", "--sparse=always", self.dir, self.old])
 
     def restore(self):
-        """The same directory, as it was."""
+        """Undoes the damage in place."""
         for entry in os.listdir(self.dir):
             path = f"{self.dir}/{entry}"
             shutil.rmtree(path) if os.path.isdir(path) and not os.path.islink(path) else os.unlink(path)
@@ -211,7 +211,7 @@ STRUCTURES = {
 
 
 def region(structure, size, data):
-    """Where in a file of SIZE bytes the structure has something: [from, to)."""
+    """Returns the range [from, to) that the structure occupies in a file of SIZE bytes."""
     if structure == "identity":
         return 88, 112
     if structure in ("table copy 1", "table copy 2"):
@@ -234,7 +234,7 @@ def patch(path, at, data):
 
 
 class Damage:
-    """Each does one kind of damage to PATH between FROM and TO, and returns what it did; None: it would change nothing."""
+    """Each method damages a range of PATH and returns a description, or None if the damage would change nothing."""
 
     def __init__(self, random, old):
         self.random, self.old = random, old
@@ -261,7 +261,7 @@ class Damage:
         return f"blocks at {a} and {b} swapped"
 
     def stale(self, path, begin, end):
-        """A write that the disk acknowledged and never made: what an earlier time had there."""
+        """A lost write: the range gets its earlier content back."""
         older = f"{self.old}/{path.split('/', self.depth)[-1]}"
         if not os.path.exists(older):
             return None
@@ -318,7 +318,7 @@ class Case:
         self.victim, self.structure, self.kind = victim, structure, kind
 
     def run(self, random):
-        """Returns what came of it, one of OUTCOMES; None: nothing could be damaged so. Failure: a rule was broken."""
+        """Returns one of OUTCOMES, or None if this damage is not applicable. Raises Failure if a rule is violated."""
         files = self.victim.files(self.structure)
         if not files:
             return None
@@ -445,7 +445,7 @@ class Matrix:
                 self.report.note(f"damaged {structure}: {', '.join(found)}")
 
 
-def structures_rot(report, base, seconds):
+def corrupt_structures(report, base, seconds):
     """The short run tries a sample. The long run tries the whole matrix, then random cases at other offsets for SECONDS."""
     matrix = Matrix(report, base)
     try:

@@ -31,7 +31,7 @@ class FailCalls:
         return struct.unpack_from("<i", self.words, at)[0]
 
     def fail(self, kind, nth, times=1, error=errno.EIO):
-        """The NTH call of KIND from now on, TIMES of them (0: all that follow)."""
+        """Fails TIMES calls of KIND, starting with the NTH from now. If TIMES is 0, all later calls fail."""
         self.word(self.SKIP, kind, nth - 1)
         self.word(self.TIMES, kind, times)
         self.word(self.ERROR, kind, error)

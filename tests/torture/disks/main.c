@@ -25,7 +25,7 @@ struct counts {
 	unsigned long long lives;
 	unsigned long long power_cuts;
 	unsigned long long failed[2]; /* calls: EIO, ENOSPC */
-	unsigned long long errors;    /* that the engine's caller has seen */
+	unsigned long long errors;    /* returned to the engine's caller */
 };
 
 struct trial {
@@ -51,7 +51,7 @@ static bool can_be_full(enum sim_kind kind)
 	return kind == SIM_CREATE || kind == SIM_WRITE || kind == SIM_RESERVE || kind == SIM_MKDIR;
 }
 
-/* Small numbers as often as large ones: a life has few renames and many writes. */
+/* Favours small numbers, because a session has few renames and many writes. */
 static uint64_t random_nth(struct trial *trial)
 {
 	uint64_t bound = 2;
@@ -90,7 +90,7 @@ static void cut_power(struct trial *trial)
 	trial->counts->power_cuts++;
 }
 
-/* True if the power was cut at its end. */
+/* Runs one session. Returns true if it ended in a power cut. */
 static bool live(struct trial *trial)
 {
 	uint64_t before = sim_disk_failures(trial->disk);

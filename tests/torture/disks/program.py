@@ -26,7 +26,7 @@ class Trial:
 
 
 class Sample:
-    """A store that was killed while it was mounted, with all that was acknowledged in it; a backup of it; its cloud."""
+    """A store whose daemon was killed, with the record of acknowledged writes, a backup and a bucket."""
 
     def __init__(self, base, random):
         self.dir = f"{base}/sample"
@@ -59,7 +59,7 @@ class Sample:
         return path
 
     def check(self, path, *options, deep=True, read_only=False, history=True):
-        """All that was acknowledged is in the store at PATH."""
+        """Checks that the store at PATH has all acknowledged data."""
         work = copy.deepcopy(self.work)  # trials must not affect each other
         with Store(init=False, at=path) as store:
             mnt = store.mount(*options)
@@ -85,15 +85,15 @@ def message_of(done):
     return done
 
 
-class Verbs:
+class Subcommands:
     """Each is called with the directory of the trial and the environment, and returns a function that checks what is left."""
 
     def __init__(self, sample):
         self.sample = sample
 
-    def init(self, base, run_verb):
+    def init(self, base, run_command):
         path = f"{base}/store"
-        done = run_verb("init", path, *GEOMETRY)
+        done = run_command("init", path, *GEOMETRY)
 
         def judge():
             if done.code == 1:
@@ -104,16 +104,16 @@ class Verbs:
 
         return judge
 
-    def fsck(self, base, run_verb):
+    def fsck(self, base, run_command):
         path = self.sample.copy(base)
-        run_verb("fsck", path, "--deep")
+        run_command("fsck", path, "--deep")
         return lambda: self.sample.check(path)
 
-    def repair(self, base, run_verb):
+    def repair(self, base, run_command):
         """One superblock copy is corrupt and the root log has lost a record. A repeated repair fixes both."""
         path = self.sample.copy(base)
         flip(f"{path}/superblock", 5000)
-        run_verb("fsck", path, "--deep", "--repair")
+        run_command("fsck", path, "--deep", "--repair")
 
         def judge():
             protofs("fsck", path, "--repair")
@@ -121,10 +121,10 @@ class Verbs:
 
         return judge
 
-    def put(self, base, run_verb):
+    def put(self, base, run_command):
         path = self.sample.copy(base)
         write(f"{base}/content", b"content" * 3000)
-        done = run_verb("put", path, f"{base}/content")
+        done = run_command("put", path, f"{base}/content")
 
         def judge():
             if done.code == 0:
@@ -133,18 +133,18 @@ class Verbs:
 
         return judge
 
-    def cat(self, base, run_verb):
+    def cat(self, base, run_command):
         path = self.sample.copy(base)
         pointer, content = next(iter(self.sample.work.atoms.items()))
-        done = run_verb("cat", path, str(pointer), text=False)
+        done = run_command("cat", path, str(pointer), text=False)
         if done.code == 0:
             check_eq(done.out, content, "what cat printed")
         return lambda: self.sample.check(path)
 
-    def root_set(self, base, run_verb):
+    def root_set(self, base, run_command):
         path = self.sample.copy(base)
         pointer = next(iter(self.sample.work.atoms))
-        done = run_verb("root", path, "set", str(pointer))
+        done = run_command("root", path, "set", str(pointer))
 
         def judge():
             shown = json.loads(protofs("root", path, "show", "--json").out)
@@ -153,9 +153,9 @@ class Verbs:
 
         return judge
 
-    def prune(self, base, run_verb):
+    def prune(self, base, run_command):
         path = self.sample.copy(base)
-        done = run_verb("prune", path, "--keep-roots", "1", "--yes")
+        done = run_command("prune", path, "--keep-roots", "1", "--yes")
         newest = max(self.sample.work.roots)
 
         def judge():
@@ -166,9 +166,9 @@ class Verbs:
 
         return judge
 
-    def backup(self, base, run_verb):
+    def backup(self, base, run_command):
         path, to = self.sample.copy(base), f"{base}/backup"
-        done = run_verb("backup", path, to)
+        done = run_command("backup", path, to)
 
         def judge():
             if done.code == 1:
@@ -179,9 +179,9 @@ class Verbs:
 
         return judge
 
-    def restore(self, base, run_verb):
+    def restore(self, base, run_command):
         path = f"{base}/store"
-        done = run_verb("restore", self.sample.backup, path)
+        done = run_command("restore", self.sample.backup, path)
 
         def judge():
             if done.code == 1:
@@ -191,9 +191,9 @@ class Verbs:
 
         return judge
 
-    def clone(self, base, run_verb):
+    def clone(self, base, run_command):
         path = f"{base}/store"
-        done = run_verb("clone", self.sample.url, path, "--full")
+        done = run_command("clone", self.sample.url, path, "--full")
 
         def judge():
             if done.code == 1:
@@ -211,15 +211,15 @@ class Program:
     def __init__(self, report, base):
         self.report, self.base = report, base
         self.sample = Sample(base, random.Random(report.seed))
-        self.verbs = Verbs(self.sample)
+        self.verbs = Subcommands(self.sample)
         self.calls = {}  # subcommand -> call counts of a run without faults
 
     def count(self, verb):
         if verb not in self.calls:
-            self.calls[verb] = self.run_verb(Trial(verb, None, 0, ("no fault", 0, 0)))
+            self.calls[verb] = self.run_command(Trial(verb, None, 0, ("no fault", 0, 0)))
         return self.calls[verb]
 
-    def run_verb(self, trial):
+    def run_command(self, trial):
         """Runs the subcommand and checks the result. Returns the calls that it made."""
         with tempfile.TemporaryDirectory(dir=self.base) as base:
             faults = FailCalls(self.base, base)
@@ -253,7 +253,7 @@ class Program:
 
 
 class Mounted:
-    """A session of work in which one call fails, or all from one on; a restart; the comparison."""
+    """Fails one call of a mounted store, or all calls from one on. Then restarts the daemon and verifies the data."""
 
     def __init__(self, report, base):
         self.report, self.base = report, base
@@ -326,7 +326,7 @@ class Mounted:
 
 
 def sample(random, trials, count):
-    """COUNT of them; each kind of call as often as any other, since there are many writes and few renames."""
+    """Picks COUNT trials, evenly by kind of call, since there are many writes and few renames."""
     by_kind = {}
     for trial in trials:
         by_kind.setdefault(trial.kind, []).append(trial)
@@ -334,13 +334,13 @@ def sample(random, trials, count):
 
 
 def program_fails(report, base, seconds):
-    """Short: a sample. Long: each once, in random order, for SECONDS."""
+    """The short form runs a sample. The long form runs each trial once, in random order, for SECONDS."""
     end = time.monotonic() + seconds
     program, mounted = Program(report, base), Mounted(report, base)
     if report.short:
         for verb in report.random.sample(VERBS, 5):
             for trial in sample(report.random, program.trials(verb), 2):
-                program.run_verb(trial)
+                program.run_command(trial)
         for trial in sample(report.random, mounted.trials(), 8):
             mounted.session(trial)
         return
@@ -350,5 +350,5 @@ def program_fails(report, base, seconds):
         if time.monotonic() > end:
             report.note(f"program: {number} of {len(trials)} (subcommand, call, N, way to fail) were tried")
             return
-        mounted.session(trial) if trial.verb == "mount" else program.run_verb(trial)
+        mounted.session(trial) if trial.verb == "mount" else program.run_command(trial)
     report.note(f"program: all {len(trials)} (subcommand, call, N, way to fail) were tried")

@@ -13,7 +13,7 @@ class Stream:
 
     def __init__(self):
         self.sent = bytearray()
-        self.maybe = b""  # behind it, of an append that failed
+        self.maybe = b""  # the bytes of a failed append, which may have been stored
         self.acknowledged = 0
         self.frames = []
 
@@ -32,7 +32,7 @@ class Work:
     # ---- Steps ----
 
     def step(self, mnt):
-        """One thing. True if the store did it; an error that a failing disk explains is counted, any other one raised."""
+        """Performs one operation, and returns True on success. Counts errors that a failing disk explains, and raises others."""
         kinds = (self.append,) * 6 + (self.publish,) * 3 + (self.write_small,) * 3 + (self.put_atom,) * 2 + (
             self.seal, self.sync, self.read_back, self.read_back, self.remove_small)
         kind = self.random.choice(kinds)
@@ -48,7 +48,7 @@ class Work:
 
     @staticmethod
     def explain(mnt, what):
-        """An error is never bare: .ctl/errors says why."""
+        """Checks that .ctl/errors has the cause of the error."""
         with contextlib.suppress(OSError):
             check(errors_text(mnt) or is_read_only(mnt), f"{what} failed, and .ctl/errors says nothing")
 
@@ -70,7 +70,7 @@ class Work:
                 os.fsync(fd)
                 stream.acknowledged = len(stream.sent)
         finally:
-            with contextlib.suppress(OSError):  # FLUSH may say the same again
+            with contextlib.suppress(OSError):  # FLUSH may repeat the error
                 os.close(fd)
 
     def publish(self, mnt):

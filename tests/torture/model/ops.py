@@ -24,7 +24,7 @@ HIDDEN = "space_root.of-"  # temporary names of the operation "publish"
 
 
 def segment_uuid(name):
-    """The same in every history: stores are new."""
+    """Every history uses the same UUIDs, since each runs on a new store."""
     return str(uuid.uuid5(uuid.NAMESPACE_OID, "protofs model " + name))
 
 
@@ -44,7 +44,7 @@ def bytes_of(tag, size):
 
 
 class Generator:
-    """Makes histories. What the operations come to does not matter to it: same seed, same history."""
+    """Generates histories from the seed alone, independently of the results of their operations."""
 
     def __init__(self, seed, processes, rounds, concurrent):
         self.random = random.Random(f"{seed} {processes} {rounds} {concurrent}")
@@ -175,7 +175,7 @@ class Generator:
             return [[kind, self.name()]]
         if kind == "rename":
             return [[kind, self.name(), "space_root" if r.random() < 0.1 else self.name(), r.random() < 0.15]]
-        if kind == "replace":  # the way of careful programs
+        if kind == "replace":  # write a temporary file, then rename it
             tmp = self.name()
             return [["open", slot, tmp, "wct", 0o644], ["write", slot, self.data()],
                     *([["fsync", slot]] if r.random() < 0.7 else []), ["close", slot],
@@ -232,7 +232,7 @@ class Generator:
             return [[kind, slot, self.frame(segment)]]
         if kind == "pwrite":
             return [[kind, slot, self.offset(), self.frame(segment)]]
-        if kind == "last page":  # at its end, whatever that is then
+        if kind == "last page":  # at the current end of the file
             return [["open", slot, segment, "bc", 0o644], ["pwrite", slot, -1, self.frame(segment)]]
         if kind == "read":
             return [[kind, slot, r.choice([10, 5000, 50_000])]]

@@ -8,7 +8,7 @@ from model.state import (
     name_of, frames_of, pointer_of, check_root_text)
 
 PAGE = 4096
-PARTS_MAX = 5  # of one write that are followed one by one
+PARTS_MAX = 5  # the most parts of one write that are tracked separately
 
 # ---- Results -------------------------------------------------------------------------------------
 
@@ -94,12 +94,12 @@ def close_op(s, process, number, args, result):
 
 
 def with_open(function):
-    """For operations on a slot: nothing if it is empty."""
+    """Decorates an operation on a slot, so that it does nothing if the slot is empty."""
     def operation(s, process, number, args, result):
         o = s.opens.get((process, args[0]))
         if o is None:
             return None
-        if o.kind == "gone":  # a segment that was removed: whatever it says, it changes nothing
+        if o.kind == "gone":  # a removed segment: any result is allowed, and changes nothing
             return None
         return function(s, (process, args[0]), o, args[1:], result)
     return operation
@@ -145,7 +145,7 @@ def parts_of(at, size):
 
 
 def in_part(state, process, kind, args):
-    """The arguments of a write that was cut so, by the end of the daemon."""
+    """Returns the arguments of each partial write that a killed daemon may have left."""
     o = state.opens.get((process, args[0])) if kind in ("write", "pwrite") else None
     if o is None or o.kind != "file":
         return []
@@ -154,7 +154,7 @@ def in_part(state, process, kind, args):
 
 
 def put_into_segment(s, o, at, data, result):
-    """Bytes that are there can only be written as they are. A gap before new ones is filled with zeros."""
+    """Existing bytes can only be overwritten with the same bytes. A gap before new ones is filled with zeros."""
     segment = s.segments[o.key]
     if o.append or model.state.wrong == "segment end":
         at = len(segment.content)
@@ -180,7 +180,7 @@ def write(s, handle, o, args, result):
 @with_open
 def pwrite(s, handle, o, args, result):
     at, data = args
-    if at < 0:  # where the process that did it saw the end: another one may have moved it since
+    if at < 0:  # the end as the process saw it; another process may have appended since
         at = len(content_of(s, o))
         if o.kind == "segment" and not result.ok and result.value == errno.EPERM and not result.lost:
             return
@@ -262,7 +262,7 @@ def ftruncate(s, handle, o, args, result):
 
 
 def resize_segment(s, uuid, size, result):
-    """It only grows."""
+    """A segment can only grow."""
     segment = s.segments[uuid]
     if size < len(segment.content):
         return want_error(result, errno.EPERM)
@@ -338,12 +338,12 @@ def get(s, key, is_segment, args, result):
 @by_name
 def wal(s, key, is_segment, args, result):
     if not s.segments[key].content and not result.ok and not result.lost:
-        return want_error(result, errno.ENOENT)  # a segment without a byte is in space/ only
+        return want_error(result, errno.ENOENT)  # an empty segment appears only in space/
     return want_ok(result, s.segments[key].content)
 
 
 def durable(s, process, number, args, result):
-    """What user.protofs.durable says is a promise."""
+    """The length that user.protofs.durable reports must survive a kill."""
     uuid = UUIDS[args[0]]
     segment = s.segments.get(uuid)
     if segment is None:
@@ -464,11 +464,11 @@ def rename_to_root(s, process, key, stay, result):
 
 
 def cannot_be_root(s, process, pointer, result):
-    """Whether POINTER was refused, and rightly so. An old root's, too: with noprotect its segment may be gone."""
+    """Whether POINTER was correctly refused. That includes an old root whose segment was removed under noprotect."""
     if s.locks.get(process) == "ex" and s.is_unknown(pointer) and not result.lost:
         want_error(result, errno.ENODATA)  # a client that holds the lock is no copying tool: the segment predates a restart
         return True
-    if s.is_absurd(pointer) and not result.ok and not result.lost:
+    if s.is_invalid(pointer) and not result.ok and not result.lost:
         want_error(result, errno.EINVAL)
         return True
     if "strict_root" in s.options and not s.is_whole(pointer):
@@ -478,7 +478,7 @@ def cannot_be_root(s, process, pointer, result):
 
 
 def publish(s, process, number, args, result):
-    """Through a temporary name that no other operation knows."""
+    """Publishes through a temporary name that no other operation uses."""
     text = args[0]
     pointer = pointer_of(text)
     if cannot_be_root(s, process, pointer, result):
@@ -491,7 +491,7 @@ def publish(s, process, number, args, result):
 def root_set(s, process, number, args, result):
     pointer = tuple(args[0])
     if not s.is_whole(pointer) or (s.is_between(pointer) and not result.ok):
-        # Through a mount it says so; nothing is held.
+        # through a mount it is refused, not held
         return want_error(result)
     want_ok(result)
     s.publish(Root(pointer, None))
@@ -669,7 +669,7 @@ OPERATIONS = {
 
 
 def apply(state, process, number, kind, args, result):
-    """All states that STATE can become by the operation with this result: a list. Mismatch if there is none."""
+    """Returns the states that can follow STATE, given the operation and its result. Raises Mismatch if there is none."""
     found, problem = {}, None
     for begin in state.closure():
         new = begin.copy()

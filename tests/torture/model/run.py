@@ -17,14 +17,14 @@ from model.work import Worker
 
 fork = multiprocessing.get_context("fork")
 
-STATES_MAX = 3000  # possibilities that are followed at once
+STATES_MAX = 3000  # candidate states tracked at once
 SEARCH_MAX = 60_000  # of one round
 CHANGES = {"open", "write", "pwrite", "mmap", "ftruncate", "truncate", "chmod", "utime", "close"}
 LOOKS = {"read", "pread", "get", "stat", "fstat"}
 
 
 class Failed(Exception):
-    """The history does not fit the reference. Its text says where; ROUND is the one, if there is one."""
+    """The history contradicts the model. The message says where, and ROUND is the failing round, if any."""
 
     def __init__(self, text, number=None):
         super().__init__(text)
@@ -32,7 +32,7 @@ class Failed(Exception):
 
 
 class TooMany(Exception):
-    """More orders than can be followed: nothing is said about this history."""
+    """There are too many interleavings to track, so the history is inconclusive."""
 
 
 class Workers:
@@ -168,7 +168,7 @@ class Run:
             self.after_kill([])
 
     def resolve(self, kind, args):
-        """Data as bytes; a frame of a segment as the pointer that it is now."""
+        """Replaces descriptions of data by bytes, and frame numbers by pointers."""
         args = list(args)
         if kind in ("write", "pwrite", "mmap"):
             args[-1] = self.data(args[-1])
@@ -192,7 +192,7 @@ class Run:
         return pointer_text(self.pointer(*more))
 
     def pointer(self, segment, n):
-        """The Nth frame, the newest first; beyond the oldest: what comes next."""
+        """Returns the pointer of the Nth newest frame, or the segment's end if it has too few frames."""
         held = self.states[0].segments.get(UUIDS[segment])
         frames, end = model.state.frames_of(held.content) if held else ([], 0)
         return UUIDS[segment], frames[-1 - n][0] if n < len(frames) else end
@@ -243,7 +243,7 @@ class Run:
             self.follow({-1: [Done(-1, index, ok, value, began, time.monotonic_ns(), kind, args)]})
 
     def program(self, kind, args):
-        """(ok, value): of a failure there is no errno, 0."""
+        """Runs a subcommand, and returns (ok, value). A failure has no errno, so its value is 0."""
         if kind in ("sync", "seal"):
             with open(self.mnt / f".ctl/{kind}", "wb", buffering=0) as file:
                 file.write(b"1")
@@ -258,7 +258,7 @@ class Run:
         return done.code == 0, 0
 
     def look(self):
-        """Everything that can be seen, one thing after the other."""
+        """Reads the whole visible state of the mount."""
         seen, at = self.observe(), time.monotonic_ns()
         looks = [("list", [], [*seen.names])]
         looks += [("get", [name], f[0]) for name, f in seen.files.items()]
@@ -274,7 +274,7 @@ class Run:
         if start:
             self.mnt.start()
             self.count("tried", "clean remounts")
-            self.go_on(clean=True)
+            self.check_restart(clean=True)
 
     def kill(self, interrupted):
         self.mnt.daemon.kill9()
@@ -282,14 +282,14 @@ class Run:
         self.after_kill(interrupted)
 
     def after_kill(self, interrupted):
-        """INTERRUPTED: so many mounts that follow are killed, too, each after so many seconds."""
+        """INTERRUPTED has a delay in seconds for each further mount that is killed too."""
         self.workers.close_all()
         self.mnt.clean()
         self.mnt.ended()
         for seconds in interrupted:
             self.mount_and_kill(seconds)
         self.mnt.start()
-        self.go_on(clean=False)
+        self.check_restart(clean=False)
 
     def mount_and_kill(self, seconds):
         process = lib.subprocess.Popen([lib.PROTOFS, "mount", self.mnt.store.dir, self.mnt.path, "-f"],
@@ -301,7 +301,7 @@ class Run:
         self.mnt.clean()
         self.count("injected", "kill -9 of the daemon while it recovers")
 
-    def go_on(self, clean):
+    def check_restart(self, clean):
         """After a restart: the observed content must match at least one candidate state."""
         seen = self.observe()
         self.count("tried", "states compared after a restart", len(self.states))
@@ -332,7 +332,7 @@ class Run:
             lib.check_eq(st.st_size, len(content), f"st_size of {path}")
             if len(name) == 36:
                 segments[name] = content
-                if content:  # a segment without a byte is in space/ only
+                if content:  # an empty segment appears only in space/
                     lib.check_eq(lib.read(self.mnt / f"wal/{name}"), content, f"wal/{name} beside space/{name}")
             else:
                 files[name] = (content, st.st_mode & 0o7777, st.st_mtime_ns)
@@ -377,7 +377,7 @@ def pointer_text(pointer):
 
 
 def step(state, one):
-    if one.lost:  # it may have been done or not, or a part of it
+    if one.lost:  # it may have taken effect fully, partly or not at all
         states = [state]
         for args in [*model.rules.in_part(state, one.process, one.kind, one.args), one.args]:
             with contextlib.suppress(Mismatch):
@@ -388,11 +388,10 @@ def step(state, one):
 
 def mark_fuzzy(done):
     """
-    Reads of an auxiliary file beside its writes in another process may see a part of them, as on every Linux filesystem: the
-    page cache is shared. Which file it is, is not asked. Segments are read past the page cache.
+    Marks results that a race may affect. As on any Linux filesystem, a read of an auxiliary file may see part of a concurrent
+    write; this does not check that both use the same file. Segments bypass the page cache.
 
-    And a change by name, or an open, that finds a file just before it becomes the root may get EPERM: the root is not
-    written.
+    An open or a change by name may get EPERM if the file becomes the root just after the lookup.
     """
     every = [one for mine in done.values() for one in mine]
     for one in every:
@@ -418,15 +417,15 @@ def mark_lost(done):
 
 class Orders:
     """
-    All orders of operations that ran at the same time which explain their results: each process's in its own order,
-    and none before one that had ended when it began.
+    Searches for linearizations: orders of concurrent operations that explain their results, and respect both the order within
+    each process and real time.
     """
 
     def __init__(self, done, begin):
         self.lists = list(done.values())
         self.begin = begin
         self.tried = 0
-        self.best = (-1, None)  # how many operations could be explained, and what could not
+        self.best = (-1, None)  # the longest explained prefix, and the mismatch after it
 
     def search(self):
         level = {(0,) * len(self.lists): dict(self.begin)}
@@ -473,7 +472,7 @@ class Orders:
 
 
 def run_history(history, count, base=None):
-    """None, or Failed: what did not fit. TooMany passes."""
+    """Returns None on success, or the Failed exception. TooMany propagates."""
     try:
         Run(history, count, base).go()
     except Failed as failed:

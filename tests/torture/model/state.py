@@ -24,7 +24,7 @@ ROOT_TEXT_MAX = 512
 HEADER = struct.Struct("<QB")
 OPEN_ROOT, LOCK = "space_root", "space_root.lock"
 
-# A rule of the reference that is broken on purpose, to see that the check notices: see part_model.py --wrong.
+# The rule that is deliberately broken for the self-test; see part_model.py --wrong.
 wrong = None
 
 WRONG = {
@@ -53,7 +53,7 @@ File = namedtuple("File", "name content mode mtime dirty temporary frozen moved"
 Open = namedtuple("Open", "kind key access append sync position rewritten", defaults=[None])
 Segment = namedtuple("Segment", "content durable born")
 Root = namedtuple("Root", "pointer text")
-Result = namedtuple("Result", "ok value lost fuzzy")  # lost: the daemon was killed meanwhile. fuzzy: a reader beside a writer
+Result = namedtuple("Result", "ok value lost fuzzy")  # lost: the daemon was killed meanwhile. fuzzy: see mark_fuzzy()
 
 
 def is_temporary(name):
@@ -70,7 +70,7 @@ def name_of(number):
 
 
 def frames_of(content):
-    """(offset, payload) of the whole frames, and where the first one begins that is not."""
+    """Returns (offset, payload) of each complete frame, and the offset after the last one."""
     frames, at = [], 0
     while at + HEADER.size <= len(content):
         size, _ = HEADER.unpack_from(content, at)
@@ -85,7 +85,7 @@ UUID_TEXT = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def pointer_of(text):
-    """What a root's text points at, or None: then it is none."""
+    """Parses the text of a root. Returns its pointer, or None if it is invalid."""
     if len(text) > ROOT_TEXT_MAX:
         return None
     try:
@@ -107,13 +107,13 @@ class State:
         self.segments = {}  # uuid -> Segment
         self.roots = ()     # all that were published; first: the number of the oldest that is kept
         self.first = 1
-        self.held = None    # a Root whose bytes have not come
+        self.held = None    # a Root that waits for its bytes
         self.hidden = None  # None: it is visible; True: hidden now; False: visible now, to the process that copied it in
         self.log = ()       # changes of auxiliary files that are not durable
         self.base = {}      # name -> the versions (content, mode, mtime) of which one is durable
         self.links = {}     # of roots/ that wait for their rename: name -> (target, base)
         self.locks = {}     # process -> "ex" or "sh"
-        self.atoms = {}     # of ours: (segment, offset) -> (payload, durable)
+        self.atoms = {}     # written by the daemon: (segment, offset) -> (payload, durable)
         self.options = frozenset(options)
 
     def copy(self):
@@ -163,7 +163,7 @@ class State:
         self.log = ()
 
     def barrier(self):
-        """All that was written so far is durable."""
+        """Makes all earlier writes durable."""
         for key in self.files:
             self.flush(key)
         self.commit()
@@ -180,7 +180,7 @@ class State:
     # ---- Roots ----
 
     def is_whole(self, pointer):
-        """As far as its header says: a root that points between two frames is its publisher's."""
+        """Judges by the header at POINTER alone. The publisher is responsible for pointing at a frame boundary."""
         segment = self.segments.get(pointer[0])
         if segment is None:
             return pointer in self.atoms
@@ -188,19 +188,19 @@ class State:
         return len(rest) >= HEADER.size and HEADER.unpack_from(rest)[0] <= len(rest) - HEADER.size
 
     def is_between(self, pointer):
-        """Whether it is whole, but no atom: so it can be when two processes have appended at the same time."""
+        """Whether POINTER looks like a complete frame but is not an atom, which concurrent appends can cause."""
         segment = self.segments.get(pointer[0])
         return (segment is not None and self.is_whole(pointer)
                 and all(offset != pointer[1] for offset, _ in frames_of(segment.content)[0]))
 
-    def is_absurd(self, pointer):
-        """Whether a frame cannot begin there, as far as its bytes have come."""
+    def is_invalid(self, pointer):
+        """Whether the bytes at POINTER so far rule out a frame."""
         segment = self.segments.get(pointer[0])
         rest = segment.content[pointer[1]:] if segment else b""
         return len(rest) >= HEADER.size and HEADER.unpack_from(rest)[0] > FRAME_MAX
 
     def publish(self, root):
-        """False: it is held until its bytes come."""
+        """Returns False if the root is held until its bytes arrive."""
         if not self.is_whole(root.pointer) and wrong != "held":
             self.held = root
             self.hidden = False if self.is_unknown(root.pointer) else None
@@ -239,7 +239,7 @@ class State:
             states.append(self.copy())
             states[-1].hidden = not self.hidden
         is_whole = self.is_whole(self.held.pointer)
-        if is_whole or self.is_absurd(self.held.pointer) or not self.has_writer(self.held.pointer[0]):
+        if is_whole or self.is_invalid(self.held.pointer) or not self.has_writer(self.held.pointer[0]):
             states.append(self.copy())
             if is_whole:
                 states[-1].publish_held()
@@ -326,13 +326,13 @@ def replay(names, event):
 
 
 def fits(versions, seen):
-    """Content, mode and time may each be of another version."""
+    """Content, mode and time may each come from a different version."""
     contents, modes, times = zip(*versions)
     return seen[0] in contents and seen[1] in modes and (None in times or seen[2] in times)
 
 
 def compare_files(names, seen):
-    """None, or what does not fit."""
+    """Returns the first difference, or None."""
     if set(names) != set(seen.files):
         return f"auxiliary files are {sorted(seen.files)}, want {sorted(names)}"
     for name, versions in names.items():

@@ -1,4 +1,4 @@
-"""The processes that make the operations of a history: system calls on a mount, with their results and times."""
+"""Worker processes that execute the operations of a history as system calls, and record results and times."""
 import ctypes
 import errno
 import fcntl
@@ -47,7 +47,7 @@ def write_new(path, data, sync):
 
 
 def sums_fit(text, data, hash_of):
-    """Whether the lines of a .sum are true; a line may be about bytes that came behind DATA was read."""
+    """Verifies the lines of a .sum. A line may cover bytes that were appended after DATA was read."""
     at = 0
     for line in text.decode().splitlines():
         offset, length, value = line.split()
@@ -180,7 +180,7 @@ class Worker:
         return [n for n in os.listdir(f"{self.mnt}/space") if not n.startswith(HIDDEN)]
 
     def do_refused(self, what, name, segment):
-        """Hardly any of this is possible, and none of it changes anything."""
+        """Operations that are mostly refused, and never change anything."""
         path, segment_path = self.path(name), self.path(segment)
         root, lock = self.path("space_root"), self.path("space_root.lock")
         if what == "mkdir":
@@ -240,7 +240,7 @@ class Worker:
         return read_all(self.path("space_root"))
 
     def do_roots(self):
-        """Again if one was published in between: a held root by the background."""
+        """Retries if the daemon published a held root meanwhile."""
         current = self.current_root()
         while True:
             kept, before = self.kept_roots(), current
@@ -304,7 +304,7 @@ class Worker:
     # ---- The loop ----
 
     def timed(self, number, kind, args):
-        """(number, ok, value or errno, began, ended); errno -1: the daemon was killed; text: it broke a rule at once."""
+        """Returns (number, ok, value or errno, began, ended). errno is -1 if the daemon was killed, or a text if a rule was violated."""
         began = time.monotonic_ns()
         try:
             value, ok = self.do(kind, args), True

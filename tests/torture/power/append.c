@@ -15,7 +15,7 @@ struct append {
 	struct tally *tally;
 	unsigned index; /* of the segment */
 	int fd;         /* -1: not open */
-	size_t rest;    /* of the frame that an earlier phase left cut off */
+	size_t rest;    /* bytes missing from the last frame of an earlier phase */
 	uint8_t frame[POWER_FRAME_MAX];
 };
 

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-/* LINE, TIMES times, in one write(2). */
+/* Writes LINE, repeated TIMES, in one write(2). */
 static int write_lines(int fd, const char *line, unsigned times)
 {
 	size_t length = strlen(line);

@@ -4,7 +4,7 @@
 #
 #   POWER_OUT     a directory of the host where results go
 #   POWER_FS      ext4 or xfs, which is on ubda already      POWER_OPTIONS  of its mount
-#   POWER_CASTS   for each life of the daemon its writers: "all/sync,dsync/root"      POWER_OPS  operations of all
+#   POWER_CASTS   for each session of the daemon its writers: "all/sync,dsync/root"      POWER_OPS  operations of all
 #   POWER_PHASE   number of the first life; if it is not 0 there is a store already   POWER_SEED
 #   POWER_TOOL    the program `power`      POWER_PROTOFS  the program
 #
@@ -37,7 +37,7 @@ load_modules() {
 		"$modules/drivers/md/dm-flakey.ko" "$modules/fs/fuse/fuse.ko" || die "no modules"
 }
 
-# A disk that can be cut: /dev/dm-0
+# Creates /dev/dm-0, the disk under test.
 make_disk() {
 	size=$(($(cat /sys/block/ubda/size)))
 	case $POWER_KIND in
@@ -74,7 +74,7 @@ work() {
 		--ack "$ack" --sent "$out/sent" "$@" || die "phase $phase: the clients met an error"
 }
 
-# Every second life of the daemon ends by kill -9 in the middle of the work.
+# Every second session of the daemon ends in kill -9 while the clients work.
 record() {
 	ack=dm:cut
 	phase=$POWER_PHASE

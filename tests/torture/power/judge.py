@@ -32,7 +32,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Lost(Exception):
-    """What was promised is not there, or what is there was never written."""
+    """Acknowledged data is missing, or the store has data that was never written."""
 
 
 class LowerDamaged(Exception):
@@ -81,7 +81,7 @@ def atom_content(number):
 
 
 class Sent:
-    """What was tried, from the file outside the disk."""
+    """The attempted writes, read from the file outside the disk under test."""
 
     def __init__(self, path):
         self.roots = {}  # (uuid, offset) -> payload
@@ -150,8 +150,8 @@ class Judge:
         self.mnt = mnt
         self.promised = promised
         self.sent = sent
-        self.lengths = {}  # of the segments that are there
-        self.versions = {}  # of the files that are there; of one that is not, the newest that removed it
+        self.lengths = {}  # of the surviving segments
+        self.versions = {}  # of each surviving file; for a missing file, the version of its newest removal
 
     def all(self):
         self.segments()
@@ -217,7 +217,7 @@ class Judge:
             need(current is None, f"space_root without a root: {current!r}")
 
     def root(self, name, uuid, offset):
-        """A root is whole: its atom, and all that had been written before it was."""
+        """Checks that the root's atom and everything written before it have survived."""
         want = self.sent.roots.get((uuid, offset))
         need(want is not None, f"roots/{name} is {uuid}/{offset}, which was never published")
         need(content(f"{self.mnt}/atoms/{uuid}/{offset}") == want, f"the atom of roots/{name} has other bytes")
@@ -324,7 +324,7 @@ def main():
     about = json.loads((case / "about").read_text(encoding="utf-8"))
     promised = Promised(json.loads((case / "promised.json").read_text(encoding="utf-8")))
     with lib.temporary_dir() as where:
-        # The case stays as it is.
+        # Work on a copy, so that the saved image does not change.
         subprocess.run(["cp", "--sparse=always", case / "image", f"{where}/image"], check=True)
         try:
             judge(f"{where}/image", about["fs"], where, promised, Sent(case / "sent"), about["first_fsck"])

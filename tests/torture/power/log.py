@@ -64,7 +64,7 @@ class Log:
 
 
 class Image:
-    """A file that is a disk. Zeros become holes, so that copies are cheap."""
+    """A disk image. Zeros become holes, so that copies are cheap."""
 
     def __init__(self, path, log):
         self.fd = os.open(path, os.O_RDWR)
@@ -74,7 +74,7 @@ class Image:
         os.close(self.fd)
 
     def apply(self, entry, sectors=None):
-        """Writes the entry; only SECTORS of it (numbers in it) if given."""
+        """Writes the entry, or only its SECTORS, which are relative to its start."""
         if sectors is None:
             self._write(entry, 0, entry.size)
             return
@@ -102,7 +102,7 @@ def may_be_lost(entry):
 
 
 def lives(log, epochs):
-    """For each epoch the number of the daemon's life that it belongs to, by the marks "life:N"; -1 before the first."""
+    """Maps each epoch to the daemon's session, by the marks "life:N"; -1 before the first."""
     found, life = [], -1
     for epoch in epochs:
         for entry in epoch:
@@ -125,7 +125,7 @@ def due(epochs, number):
 
 
 def choose(candidates, life_of, count, rng):
-    """COUNT of the epochs, as many from each life as there are; short lives would be missed otherwise."""
+    """Picks COUNT epochs evenly across the sessions, so that short sessions are covered too."""
     groups = {}
     for n in rng.sample(candidates, len(candidates)):
         groups.setdefault(life_of[n], []).append(n)
@@ -140,8 +140,8 @@ def choose(candidates, life_of, count, rng):
 
 def plan(log, epochs, first, flushes, between, rng):
     """
-    States after epoch FIRST: FLUSHES of "nothing of what came after a flush", in which promises count that were made upon that
-    flush, and BETWEEN where some of what came after it is there.
+    Chooses crash states after epoch FIRST. FLUSHES of them end exactly at a flush, and must keep what was acknowledged on that
+    flush. BETWEEN of them also have some later writes.
     """
     after, life_of = range(first, len(epochs) - 1), lives(log, epochs)
     losing = [n for n in after if any(may_be_lost(entry) for entry in epochs[n + 1])]
@@ -158,7 +158,7 @@ def plan(log, epochs, first, flushes, between, rng):
 
 
 def survivors(epoch, kind, rng):
-    """What of the epoch is on the disk: (entry, None for all or a list of sectors), in order."""
+    """Returns the surviving writes of the epoch in order, as (entry, sectors). None stands for all sectors."""
     loose = [entry for entry in epoch if may_be_lost(entry)]
     one = rng.randrange(len(loose)) if loose else 0
     keep = {
@@ -181,7 +181,7 @@ def survivors(epoch, kind, rng):
 
 
 def torn_sectors(entry, rng):
-    """Sectors of a write that did not arrive as a whole: from the front, from the back, or any."""
+    """Returns the surviving sectors of a torn write: a prefix, a suffix or a random subset."""
     count = entry.size // SECTOR
     how = rng.randrange(3)
     if how == 0:

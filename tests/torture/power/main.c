@@ -44,7 +44,7 @@ int main(int argc, char **argv)
 		return insmod(argc - 2, argv + 2);
 	if (argc == 4 && strcmp(argv[1], "mark") == 0)
 		return mark(argv[2], argv[3]);
-	if (argc == 2 && strcmp(argv[1], "off") == 0) /* of use in the guest only */
+	if (argc == 2 && strcmp(argv[1], "off") == 0) /* only for the guest */
 		return getpid() == 1 && reboot(RB_POWER_OFF) < 0;
 	fprintf(stderr, "usage: power insmod FILE... | mark DEVICE TEXT | off | work OPTION...\n");
 	return 2;

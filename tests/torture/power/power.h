@@ -70,7 +70,7 @@ size_t stream_next(struct stream *stream, uint8_t *frame);
 
 /* ---- work.c ---- */
 
-/* How much of each segment write(2) has taken. Entries are added, never removed. */
+/* The bytes that write(2) has accepted for a segment. Entries are never removed. */
 struct tally {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	_Atomic uint64_t written;
@@ -81,8 +81,8 @@ struct work {
 	uint64_t seed;
 	unsigned phase;
 	unsigned ops;        /* of all writers together */
-	const char *writers; /* names of those that take part; NULL: all */
-	const char *cut; /* a command that cuts something off, after two thirds of the operations */
+	const char *writers; /* the names of the active writers; NULL: all */
+	const char *cut; /* the command that injects the fault, after two thirds of the operations */
 	struct ack ack;
 	int sent_fd;
 	atomic_uint done;
@@ -104,8 +104,8 @@ struct writer {
 	void *own;
 };
 
-/* True while there is work left. Counts one operation, and cuts off when its time has come. */
-bool work_goes_on(struct writer *writer);
+/* Counts one operation, and injects the fault when it is due. False: no work is left. */
+bool work_continues(struct writer *writer);
 /* A number below LIMIT. */
 unsigned work_random(struct writer *writer, unsigned limit);
 /* The entry of this UUID, created if necessary. NULL: the table is full. */

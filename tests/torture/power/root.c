@@ -68,7 +68,7 @@ static int read_number(const struct work *work, const struct pointer *pointer, u
 		       : -EBADMSG;
 }
 
-/* The atom of root N: all that write(2) and rename(2) have taken by now, which the root makes durable. */
+/* Builds the atom of root N. It lists all completed writes and renames, which the root makes durable. */
 static size_t make_atom(struct writer *writer, uint64_t n, const struct pointer *previous)
 {
 	struct work *work = writer->work;

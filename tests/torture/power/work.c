@@ -4,7 +4,7 @@
  *   power work --mnt DIR --seed N --phase N --ops N --ack dm:DEVICE|file:PATH --sent FILE
  *              [--writers NAME,NAME...] [--cut COMMAND]
  *
- * Each phase is one life of the daemon; segments continue in the next one. After two thirds of the operations COMMAND
+ * Each phase is one session of the daemon; segments continue in the next one. After two thirds of the operations COMMAND
  * cuts something off: kills the daemon, or makes the disk fail. Before it no operation may fail; afterwards the writers continue, meet errors, and acknowledge what succeeds. Exit code 1: an operation failed that should not.
  *
  * One flush empties the cache of the whole disk, so that among many writers one that forgets its flush is not noticed:
@@ -21,7 +21,7 @@
 
 enum { ERRORS_MAX = 40 }; /* in a row; then a writer gives up */
 
-bool work_goes_on(struct writer *writer)
+bool work_continues(struct writer *writer)
 {
 	struct work *work = writer->work;
 	unsigned done = atomic_fetch_add(&work->done, 1);
@@ -107,7 +107,7 @@ static void *run_writer(void *context)
 	struct work *work = writer->work;
 	unsigned errors = 0;
 
-	while (errors < ERRORS_MAX && work_goes_on(writer)) {
+	while (errors < ERRORS_MAX && work_continues(writer)) {
 		int r = writer->run(writer);
 		errors = r < 0 ? errors + 1 : 0;
 		if (r < 0 && !work->is_cut) {
@@ -166,7 +166,7 @@ static int run_all(struct work *work)
 	return work->failed || count == 0 ? 1 : 0;
 }
 
-/* Returns false for what it does not know. */
+/* Returns false for an unknown option. */
 static bool option(struct work *work, const char *name, const char *value)
 {
 	int r = 0;

@@ -298,7 +298,7 @@ static int opened(struct engine_model_guest *guest, struct engine *engine, struc
 	return stats.read_only ? 0 : start_plan(cloud, &stats, err);
 }
 
-/* False: there is nothing to do. */
+/* Returns false if the uploader is idle. */
 static bool one_step(struct sim_cloud *cloud, struct sim_random *random)
 {
 	struct upload_step step;
@@ -324,7 +324,7 @@ static bool one_step(struct sim_cloud *cloud, struct sim_random *random)
 	return true;
 }
 
-/* Some of what is to be done, so that a crash finds it anywhere. */
+/* Does part of the pending work, so that crashes hit every stage of an upload. */
 static int step(struct engine_model_guest *guest, uint64_t seed, struct reterr *err)
 {
 	struct sim_cloud *cloud = of_guest(guest);
@@ -422,7 +422,7 @@ void sim_cloud_counts(const struct sim_cloud *cloud, uint64_t *ret_objects, uint
 
 /* ---- All of it ---- */
 
-/* The steps of a session until there are none, time passing. */
+/* Runs the uploader in virtual time until it is idle. */
 static bool drive(struct sim_cloud *cloud)
 {
 	struct sim_random random = {.state = cloud->session};

@@ -16,7 +16,7 @@
 
 struct sim_cloud;
 
-/* DISK_MAX: of its parts so much stays on the disk; 0: all. */
+/* DISK_MAX limits the size of the local parts; 0 is unlimited. */
 struct sim_cloud *sim_cloud_new(uint64_t seed, uint64_t disk_max);
 /* Copies the remote too. No engine may be open. */
 struct sim_cloud *sim_cloud_clone(const struct sim_cloud *cloud);

@@ -1,4 +1,4 @@
-/* One run: its work, its power cuts, and what each of them can leave. */
+/* Executes one run, and checks the states that each of its power cuts can leave. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +15,7 @@ enum {
 	DISK_MAX_EVERY = 2, /* runs: parts are evicted */
 };
 
-/* A run up to its cut: what is left of it. */
+/* The state of a run at its power cut. */
 struct run {
 	struct engine_model *model;
 	struct disk *disk;
@@ -52,7 +52,7 @@ static bool failed(const struct engine_model *model, const struct sim_crash *cra
 	return true;
 }
 
-/* Does the work, up to the cut. The caller ends RUN, also when it is false. */
+/* Executes the steps up to the cut. The caller releases RUN, also on failure. */
 static bool run_work(const struct sim_plan *plan, const struct sim_crash *crash, FILE *trace,
 		     struct run *run, struct sim_failure *ret)
 {
@@ -103,7 +103,7 @@ static struct disk *crash_disk(struct disk *disk, struct sim_crash *crash)
 				: sim_disk_crash_as(disk, &crash->choices);
 }
 
-/* The power fails again while the store recovers; what survives that must be as good. */
+/* Cuts the power again during recovery. The same invariants must hold afterwards. */
 static bool try_second_cut(const struct run *run, struct sim_crash *crash, unsigned number,
 			   struct sim_failure *ret)
 {
@@ -120,7 +120,7 @@ static bool try_second_cut(const struct run *run, struct sim_crash *crash, unsig
 	return good;
 }
 
-/* NUMBER: of the state. */
+/* NUMBER identifies the state. */
 static bool try_state(const struct run *run, struct sim_crash *crash, unsigned number,
 		      struct sim_counts *counts, struct sim_failure *ret)
 {
@@ -160,7 +160,7 @@ static bool try_by_chance(const struct run *run, struct sim_crash *crash, unsign
 	return true;
 }
 
-/* All states of one cut, if they are few enough; else some. */
+/* Checks all crash states of one cut, or a sample if there are too many. */
 static bool try_states(const struct run *run, struct sim_crash *crash,
 		       const struct sim_budget *budget, struct sim_counts *counts,
 		       struct sim_failure *ret)

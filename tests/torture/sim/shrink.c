@@ -5,7 +5,7 @@
 
 #include "tests/torture/sim/sim.h"
 
-enum { TRIES = 2 }; /* the engine's threads make some runs differ from one time to the next */
+enum { TRIES = 2 }; /* the engine's threads make some runs nondeterministic */
 
 static bool fails(const struct sim_plan *plan, const struct sim_budget *budget,
 		  struct sim_failure *ret)
@@ -18,7 +18,7 @@ static bool fails(const struct sim_plan *plan, const struct sim_budget *budget,
 	return false;
 }
 
-/* COUNT steps from AT on. */
+/* Returns PLAN without the COUNT steps that start at AT. */
 static struct sim_plan without(const struct sim_plan *plan, unsigned at, unsigned count)
 {
 	struct sim_plan less = *plan;

@@ -17,10 +17,10 @@
 
 enum { SIM_STEPS_MAX = 40, SIM_PROBLEM_SIZE = 1200 };
 
-/* What a run is made of. */
+/* The configuration of a run. */
 struct sim_world {
 	const char *name;
-	const char *what; /* is tried; of the report */
+	const char *what; /* its label in the report */
 	unsigned weights[MODEL_KINDS];
 	unsigned steps_min, steps_max;
 	bool cloud;
@@ -45,18 +45,18 @@ struct sim_crash {
 
 struct sim_failure {
 	struct sim_crash crash;
-	bool crashed; /* else it failed before that */
+	bool crashed; /* false if the run failed before the cut */
 	char problem[SIM_PROBLEM_SIZE];
 };
 
 struct sim_counts {
 	uint64_t runs, steps, operations, cuts, cuts_whole, states, restarts, faults;
-	uint64_t objects, evictions; /* of the cloud's */
+	uint64_t objects, evictions; /* counted by the simulated cloud */
 };
 
 /* How many states of a cut are tried at most. */
 struct sim_budget {
-	unsigned states;  /* all, if there are no more */
+	unsigned states;  /* with fewer states, the check is exhaustive */
 	unsigned sampled; /* else so many */
 	unsigned cuts;    /* of a run */
 };

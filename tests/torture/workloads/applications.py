@@ -107,7 +107,7 @@ class Git(Client):
 
 
 class Postgres(Client):
-    """It does not run as root. Its socket is an abstract one, which needs no port and no file."""
+    """PostgreSQL refuses to run as root. It listens on an abstract socket, which needs no port and no file."""
     USER = "nobody"
 
     def command(self, program, *args):
@@ -154,7 +154,7 @@ class Postgres(Client):
 
 
 class Files(Client):
-    """Random operations, each with an fsync. The same ones on a dictionary say what must be there."""
+    """Random operations, each with an fsync. Replaying them on a dictionary gives the expected files."""
 
     def __init__(self, directory):
         super().__init__(directory)
@@ -165,7 +165,7 @@ class Files(Client):
 
     @staticmethod
     def operations(chance, files):
-        """Each is done to FILES after it was yielded."""
+        """Yields operations, and applies each to FILES afterwards."""
         while True:
             name, other = (str(n) for n in chance.sample(range(12), 2))
             kind = chance.choice(["write", "write", "write", "truncate", "rename", "unlink"]) if name in files else "write"
@@ -198,10 +198,10 @@ class Files(Client):
 
     def check(self, lines, chance):
         operations, found = self.operations(chance, self.files), self.look()
-        kind, name, *_ = next(itertools.islice(operations, len(lines), None))  # the one that was under way
+        kind, name, *_ = next(itertools.islice(operations, len(lines), None))  # the interrupted operation
         before = dict(self.files)
         next(operations)
-        if kind == "write" and name in found:  # any of its bytes can be there
+        if kind == "write" and name in found:  # any of its bytes may have survived
             size = max(len(found[name]), len(self.files[name]))
             old, new, now = (text.ljust(size, b"\0") for text in (before.get(name, b""), self.files[name], found[name]))
             check(len(found[name]) >= len(before.get(name, b"")) and

@@ -25,7 +25,7 @@ MIB = 1 << 20
 
 
 def content(salt, number, size):
-    """SIZE bytes that nothing else but these numbers decides."""
+    """Returns SIZE bytes that depend only on the arguments."""
     start = (salt + number * 4099) % (len(POOL) - PAYLOAD_MAX)
     return POOL[start:start + size]
 
@@ -50,7 +50,7 @@ class Stream:
         return len(self._ends)
 
     def next(self, size):
-        """The bytes of one more frame; from now on they may be there."""
+        """Returns the next frame, and records that it may be stored from now on."""
         with self._lock:
             number, before = len(self._ends), self._ends[-1] if self._ends else 0
             self._ends.append(before + HEADER.size + size)
@@ -87,7 +87,7 @@ class Stream:
             return True
 
     def whole_frames(self):
-        """How many frames are acknowledged to their ends."""
+        """The number of fully acknowledged frames."""
         with self._lock:
             return bisect.bisect_right(self._ends, self.acked)
 
@@ -101,8 +101,8 @@ class World:
         self.up = threading.Event()
         self.stop = threading.Event()
         self.generation = 0       # grows before each kill
-        self.may_fill = False     # ENOSPC has a reason
-        self.cloud_bad = False    # so has EIO for data that is not local
+        self.may_fill = False     # ENOSPC is expected
+        self.cloud_bad = False    # EIO is expected for data that is not local
         self.streams = {}         # uuid -> Stream
         self.roots = []           # pointers in the order of their publication; the last one may have failed
         self.roots_acked = 0
@@ -138,7 +138,7 @@ class World:
         self.generation += 1
 
     def finish(self, patience=10):
-        """Ends the clients. True: all are at their end, after PATIENCE seconds at most."""
+        """Stops the clients. Returns True if all have stopped within PATIENCE seconds."""
         self.stop.set()
         deadline = time.monotonic() + patience
         for client in self.clients:
@@ -152,10 +152,10 @@ class World:
             self.problem(f"hanging: {', '.join(client.name for client in self.clients)}")
 
     def newest_root(self):
-        """The pointers that the newest root may be."""
+        """The candidates for the newest root."""
         return self.roots[max(0, self.roots_acked - 1):]
 
-    def excuse(self, error, generation):
+    def is_expected(self, error, generation):
         """Whether an injected fault explains this error."""
         if error.errno in GONE or generation != self.generation or not self.up.is_set():
             return True
@@ -163,7 +163,7 @@ class World:
 
 
 class Client(threading.Thread):
-    """Makes steps while the mount is there."""
+    """Repeats its step while the mount is up."""
 
     pause = 0.0
 
@@ -176,7 +176,7 @@ class Client(threading.Thread):
         raise NotImplementedError
 
     def look(self, mnt):
-        """After a step that failed: what is there?"""
+        """Finds out whether a failed step took effect."""
 
     def close(self):
         """Closes the client's open files."""
@@ -202,11 +202,11 @@ class Client(threading.Thread):
                 world.count(type(self).__name__)
             except OSError as error:
                 self.unsure = True
-                if not world.excuse(error, generation) and not (bad and error.errno == errno.EIO):
+                if not world.is_expected(error, generation) and not (bad and error.errno == errno.EIO):
                     world.problem(f"{self.name}: {error!r}{self.reasons(mnt)}")
                 world.count(f"{type(self).__name__}: {errno.errorcode.get(error.errno, error.errno)}")
                 world.stop.wait(0.02)
-            except Exception as error:  # an assertion, or the client itself
+            except Exception as error:  # a failed check, or a bug in the client
                 if generation == world.generation:
                     world.problem(f"{self.name}: {error!r}")
                 else:
@@ -249,7 +249,7 @@ class Writer(Client):
             try:
                 os.close(fd)
             except OSError:
-                pass  # of a daemon that is gone
+                pass  # the daemon is gone
 
     def step(self, mnt):
         fd = self.stream_fd(mnt)
@@ -296,7 +296,7 @@ class Publisher(Writer):
 
     def step(self, mnt):
         world = self.world
-        # All of a publication happens in one mount: a path would lead into the next one.
+        # Use one descriptor for the whole publication, since a path could lead into the next mount.
         space = os.open(f"{mnt}/space", os.O_RDONLY | os.O_DIRECTORY)
         try:
             fd = self.stream_fd(mnt)
@@ -347,7 +347,7 @@ class SmallFile:
 
 
 class SmallWriter(Client):
-    """Replaces auxiliary files as editors do, and waits."""
+    """Replaces auxiliary files as editors do, and syncs them."""
 
     names = 6
     pause = 0.02
@@ -389,7 +389,7 @@ def check_small(mnt, name, known):
 
 
 class AtomWriter(Client):
-    """Atoms by file copy."""
+    """Creates atoms by copying files."""
 
     pause = 0.03
     number = 0
@@ -417,7 +417,7 @@ def check_atom(mnt, atom):
 
 
 class Reader(Client):
-    """Reads whatever was acknowledged, anywhere."""
+    """Reads acknowledged data at random."""
 
     pause = 0.01
 
@@ -464,7 +464,7 @@ class Reader(Client):
 # ---- In the end ----------------------------------------------------------------------------------
 
 def check_stream(mnt, stream, exact=True):
-    """All of it. EXACT: this mount is the one that acknowledged it."""
+    """Verifies the whole segment. EXACT: this mount acknowledged it."""
     path = f"{mnt}/wal/{stream.uuid}"
     if not os.path.exists(path):
         check(stream.acked == 0 or not exact, f"{stream.uuid} is not there, {stream.acked} bytes were acknowledged")
@@ -485,7 +485,7 @@ def check_stream(mnt, stream, exact=True):
 
 
 def check_everything(mnt, world):
-    """What was acknowledged is there. Returns the bytes that were read."""
+    """Verifies all acknowledged data. Returns the number of bytes read."""
     size = sum(check_stream(mnt, stream) for stream in list(world.streams.values()))
     for atom in world.atoms:
         check_atom(mnt, atom)
@@ -499,7 +499,7 @@ def check_everything(mnt, world):
 
 
 def check_sums(mnt, stream):
-    """What wal/<uuid>.sum says of the segment."""
+    """Verifies wal/<uuid>.sum against the segment."""
     for line in read_text(f"{mnt}/wal/{stream.uuid}.sum").splitlines():
         words = line.split()
         if len(words) == 3 and words[0].isdigit():

@@ -39,7 +39,7 @@ class Hostile:
         return "".join(words).replace("\0", "")
 
     def path(self):
-        """Dots may lead anywhere on the mount, but not out of it: what lies around it is not ours."""
+        """A path may contain dots, but never leaves the mount."""
         top = os.path.realpath(self.mnt.path)
         while True:
             path = self.any_path()
@@ -50,7 +50,7 @@ class Hostile:
         view = self.rng.choice(VIEWS)
         if view == "atoms" and self.rng.random() < 0.6:
             view += f"/{self.name}"
-        if self.rng.random() < 0.4:  # something that is there
+        if self.rng.random() < 0.4:  # an existing path
             there = sorted(os.listdir(os.path.join(self.mnt.path, view)))
             if there:
                 return os.path.join(self.mnt.path, view, self.rng.choice(there))
@@ -104,13 +104,13 @@ class Hostile:
         try:
             call()
         except OSError as error:
-            # A text that calls itself JSON and is none is damaged.
+            # An atom that is marked as JSON but does not parse counts as corrupt.
             allowed = error.errno != errno.EIO or path.endswith((".json", ".sum"))  # their content is judged
             check(allowed and error.errno not in NEVER, f"call {self.calls} on {path!r}: {error}")
 
 
 def round_of(seed, calls):
-    """CALLS calls on a new store. Returns how many there were."""
+    """Makes CALLS calls on a new store, and returns their number."""
     with Store() as store, store.mount() as mnt:
         hostile = Hostile(mnt, seed)
         for _ in range(calls):

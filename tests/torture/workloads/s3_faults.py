@@ -41,42 +41,42 @@ REFUSAL = {"kind": "status", "status": 403, "code": "AccessDenied"}
 
 
 def label(fault):
-    """What a report calls it."""
+    """The fault's name in the report."""
     text = str(fault.get("code") or fault.get("status") or "") if fault["kind"] == "status" else ""
     more = [text, "took effect" if fault.get("effect") else ""]
     return "S3 " + ", ".join([fault["kind"], *(m for m in more if m)])
 
 
-class Weather:
-    """Random faults on one fault server. .struck counts the faults that fired; .aways has the times of outages."""
+class S3Faults:
+    """Random faults on one fault server. .fired counts the faults that fired; .outages has the times of outages."""
 
     def __init__(self, server, rng, refusals=False):
         self.server, self.rng, self.refusals = server, rng, refusals
-        self.raging, self.struck, self.aways = [], {}, []
+        self.active, self.fired, self.outages = [], {}, []
 
     def redraw(self):
         """Draws a new set of faults. If that stops the server, returns the function that restarts it."""
-        self.calm()
+        self.heal()
         rng = self.rng
         drawn = rng.sample(kinds(rng), rng.randrange(1, 7))
         if self.refusals and rng.random() < 0.1:
             drawn.append(REFUSAL)
         for fault in drawn:
             chance = rng.choice((0.02, 0.05, 0.2, 0.6))
-            self.raging.append((label(fault), self.server.fault(**fault, times=None, chance=chance)))
+            self.active.append((label(fault), self.server.fault(**fault, times=None, chance=chance)))
         self.server.clock_offset_s = rng.choice(SKEWS_S)
         self.server.page_max = rng.choice((1000, 1000, 3))
         if rng.random() < 0.15:
             port = self.server.port
             self.server.stop()
-            self.aways.append(time.monotonic())
+            self.outages.append(time.monotonic())
             return lambda: self.server.start(port)
         return None
 
-    def calm(self):
+    def heal(self):
         self.server.clear()
-        for name, fault in self.raging:
+        for name, fault in self.active:
             if fault.hits:
-                self.struck[name] = self.struck.get(name, 0) + fault.hits
-        self.raging = []
+                self.fired[name] = self.fired.get(name, 0) + fault.hits
+        self.active = []
         self.server.clock_offset_s, self.server.page_max = 0, 1000
