@@ -172,7 +172,7 @@ START_TEST(buckets)
 }
 END_TEST
 
-START_TEST(what_is_no_cloud)
+START_TEST(invalid_urls)
 {
 	static const struct {
 		const char *url, *says;
@@ -254,7 +254,7 @@ int main(void)
 	tcase_add_test(tcase, a_directory_that_is_awaited);
 	tcase_add_test(tcase, a_directory_that_vanished_and_came_back);
 	tcase_add_test(tcase, buckets);
-	tcase_add_test(tcase, what_is_no_cloud);
+	tcase_add_test(tcase, invalid_urls);
 	tcase_add_test(tcase, no_memory);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -344,7 +344,7 @@ START_TEST(a_removed_segment_is_not_waited_for)
 }
 END_TEST
 
-START_TEST(three_members_have_the_same)
+START_TEST(three_members_converge)
 {
 	struct world *world = begin(3, ANYBODY);
 	struct node *leader = writer_besides(world, NULL);
@@ -511,7 +511,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 END_TEST
 
 /* A stalled follower and one with a full disk delay no other member, and catch up later. */
-START_TEST(a_member_that_hangs_keeps_nobody_waiting)
+START_TEST(a_hung_member_blocks_no_other)
 {
 	struct world *world = begin(3, 1);
 	struct node *leader = writer_besides(world, NULL);
@@ -603,7 +603,7 @@ static void cut(struct node *node, bool is_cut)
 	}
 }
 
-START_TEST(waits_end_when_nothing_can_come)
+START_TEST(waits_end_when_they_cannot_succeed)
 {
 	struct world *world = begin(3, 1);
 	struct node *leader = writer_besides(world, NULL);
@@ -729,17 +729,17 @@ int main(void)
 	TCase *tcase = tcase_create("cluster");
 	tcase_add_test(tcase, one_member_writes_at_once);
 	tcase_add_test(tcase, a_removed_segment_is_not_waited_for);
-	tcase_add_test(tcase, three_members_have_the_same);
+	tcase_add_test(tcase, three_members_converge);
 	tcase_add_test(tcase, another_member_takes_over);
 	tcase_add_test(tcase, a_cluster_grows_and_shrinks);
-	tcase_add_test(tcase, waits_end_when_nothing_can_come);
+	tcase_add_test(tcase, waits_end_when_they_cannot_succeed);
 	tcase_add_test(tcase, a_wait_ends_when_the_store_is_closed);
 	tcase_add_test(tcase, a_repair_read_skips_no_peer);
 	tcase_add_test(tcase, saving_the_machine_table_blocks_no_other_thread);
 	Suite *suite = suite_create("cluster/cluster");
 	suite_add_tcase(suite, tcase);
 	TCase *hang = tcase_create("hang");
-	tcase_add_test(hang, a_member_that_hangs_keeps_nobody_waiting);
+	tcase_add_test(hang, a_hung_member_blocks_no_other);
 	suite_add_tcase(suite, hang);
 	memory_lingers = true; /* a removed member is told so just before it is disconnected */
 	SRunner *runner = srunner_create(suite);

@@ -125,7 +125,7 @@ START_TEST(the_list_that_only_a_backup_has)
 }
 END_TEST
 
-START_TEST(what_is_no_root_is_refused)
+START_TEST(an_invalid_root_is_refused)
 {
 	static const char *const roots[] = {
 		"null",
@@ -170,7 +170,7 @@ int main(void)
 	tcase_add_test(tcase, every_prefix_of_a_root_is_refused);
 	tcase_add_test(tcase, the_payload_that_only_a_backup_has);
 	tcase_add_test(tcase, the_list_that_only_a_backup_has);
-	tcase_add_test(tcase, what_is_no_root_is_refused);
+	tcase_add_test(tcase, an_invalid_root_is_refused);
 	tcase_add_test(tcase, a_huge_root_is_refused);
 	Suite *suite = suite_create("cmd/root_parse");
 	suite_add_tcase(suite, tcase);

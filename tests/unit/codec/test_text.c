@@ -102,7 +102,7 @@ START_TEST(times_are_written_and_read_back)
 }
 END_TEST
 
-START_TEST(what_is_no_time_is_refused)
+START_TEST(an_invalid_time_is_refused)
 {
 	static const char *const texts[] = {
 		"",
@@ -128,7 +128,7 @@ int main(void)
 	tcase_add_test(tcase, every_prefix_of_a_pointer_is_refused);
 	tcase_add_test(tcase, sizes_are_written_with_one_decimal);
 	tcase_add_test(tcase, times_are_written_and_read_back);
-	tcase_add_test(tcase, what_is_no_time_is_refused);
+	tcase_add_test(tcase, an_invalid_time_is_refused);
 	Suite *suite = suite_create("cmd/text");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -171,7 +171,7 @@ static void bad_part(uint64_t offset, uint32_t times)
 }
 
 /* A copy of the commit table, and the block after the end, which was never acknowledged. */
-START_TEST(what_a_part_does_not_need_costs_nothing)
+START_TEST(bad_sectors_in_unused_areas_are_harmless)
 {
 	const struct part_geometry geometry = part_geometry_of(BLOCK);
 	const uint64_t offsets[] = {part_table_offset(&geometry, 0),
@@ -249,7 +249,7 @@ END_TEST
 /* ---- Catalogue and roots -------------------------------------------------------------------- */
 
 /* The header, the records, and the space behind them. */
-START_TEST(a_catalogue_that_cannot_be_read_is_made_again)
+START_TEST(an_unreadable_catalogue_is_rebuilt)
 {
 	bad_sector_make(disk, CATALOGUE_PATH, (uint64_t)_i * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
 	open_engine();
@@ -325,7 +325,7 @@ END_TEST
 
 /* ---- What else a store has ------------------------------------------------------------------ */
 
-START_TEST(a_table_or_index_that_cannot_be_read_is_made_again)
+START_TEST(an_unreadable_table_or_index_is_rebuilt)
 {
 	char path[DISK_PATH_MAX];
 
@@ -398,7 +398,7 @@ END_TEST
 /* ---- Errors that pass ----------------------------------------------------------------------- */
 
 /* _i: how often the block fails before it is readable again. */
-START_TEST(a_part_that_fails_for_a_moment_is_whole)
+START_TEST(a_part_survives_a_transient_error)
 {
 	const struct part_geometry geometry = part_geometry_of(BLOCK);
 	const uint64_t offsets[] = {0, PIECE, PIECES * PIECE, part_table_offset(&geometry, 0),
@@ -416,7 +416,7 @@ START_TEST(a_part_that_fails_for_a_moment_is_whole)
 END_TEST
 
 /* Each of the first blocks of each file of metadata. */
-START_TEST(metadata_that_fail_for_a_moment_are_whole)
+START_TEST(metadata_survives_a_transient_error)
 {
 	static const char *const paths[] = {SUPERBLOCK_PATH, CATALOGUE_PATH, "rootlog/kept",
 					    "rootlog/00000000000000000001"};
@@ -446,7 +446,7 @@ static void pass_when_told(void *arg, const struct reterr *finding, bool fixed)
  * The block becomes readable between the check and the repair. By _i: an open part, or the
  * catalogue.
  */
-START_TEST(what_can_be_read_again_is_not_repaired)
+START_TEST(a_transient_error_causes_no_repair)
 {
 	const struct engine_fsck_options options = {.repair = true, .found = pass_when_told};
 	struct engine_fsck_result result;
@@ -517,7 +517,7 @@ static int read_until_gone(struct disk_file *file, void *data, size_t size, uint
  * From the Nth read on, all reads fail although writes would succeed: a repair must discard
  * nothing.
  */
-START_TEST(a_disk_that_gives_nothing_has_no_damage)
+START_TEST(a_dead_disk_is_not_reported_as_corruption)
 {
 	const struct engine_fsck_options options = {.deep = true, .repair = true};
 	bool gone = true;
@@ -548,20 +548,20 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, one_copy_of_the_superblock_is_enough, 0, 2);
 	tcase_add_test(tcase, without_a_copy_the_error_says_why);
-	tcase_add_loop_test(tcase, what_a_part_does_not_need_costs_nothing, 0, 3);
+	tcase_add_loop_test(tcase, bad_sectors_in_unused_areas_are_harmless, 0, 3);
 	tcase_add_loop_test(tcase, acknowledged_bytes_that_cannot_be_read_are_damage, 0, PIECES);
-	tcase_add_loop_test(tcase, a_part_that_fails_for_a_moment_is_whole, 1, 3);
-	tcase_add_loop_test(tcase, metadata_that_fail_for_a_moment_are_whole, 0, 4);
-	tcase_add_loop_test(tcase, what_can_be_read_again_is_not_repaired, 0, 2);
-	tcase_add_loop_test(tcase, a_table_or_index_that_cannot_be_read_is_made_again, 0, 2);
+	tcase_add_loop_test(tcase, a_part_survives_a_transient_error, 1, 3);
+	tcase_add_loop_test(tcase, metadata_survives_a_transient_error, 0, 4);
+	tcase_add_loop_test(tcase, a_transient_error_causes_no_repair, 0, 2);
+	tcase_add_loop_test(tcase, an_unreadable_table_or_index_is_rebuilt, 0, 2);
 	tcase_add_test(tcase, a_sealed_part_lacks_one_page);
 	tcase_add_test(tcase, a_bad_area_is_not_read_through);
 	tcase_add_loop_test(tcase, a_journal_that_cannot_be_read_is_cut, 0, 3);
-	tcase_add_loop_test(tcase, a_catalogue_that_cannot_be_read_is_made_again, 0, 3);
+	tcase_add_loop_test(tcase, an_unreadable_catalogue_is_rebuilt, 0, 3);
 	tcase_add_loop_test(tcase, roots_that_cannot_be_read_are_damage, 0, 5);
 	tcase_add_test(tcase, roots_that_can_be_read_at_last_are_kept);
 	tcase_add_test(tcase, the_first_root_that_is_kept_can_be_found_again);
-	tcase_add_test(tcase, a_disk_that_gives_nothing_has_no_damage);
+	tcase_add_test(tcase, a_dead_disk_is_not_reported_as_corruption);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -116,7 +116,7 @@ START_TEST(the_barrier_is_notified_before_the_disk_flushes)
 }
 END_TEST
 
-START_TEST(what_is_durable_here_already_is_waited_for_as_well)
+START_TEST(locally_durable_bytes_still_wait_for_the_barrier)
 {
 	struct engine_pointer pointer = append("x");
 	struct engine_segment_info info;
@@ -249,7 +249,7 @@ START_TEST(stop_ends_the_wait_and_says_that_nothing_was_published)
 }
 END_TEST
 
-START_TEST(a_failed_barrier_says_how_far_a_root_came)
+START_TEST(a_failed_barrier_reports_the_state_of_the_root)
 {
 	struct engine_pointer pointer = append("x");
 	struct engine_root root = {.seq = 77};
@@ -426,7 +426,7 @@ int main(void)
 	tcase_add_test(tcase, the_wait_of_a_departed_caller_ends);
 	tcase_add_test(tcase, a_stalled_barrier_delays_only_the_root);
 	tcase_add_test(tcase, stop_ends_the_wait_and_says_that_nothing_was_published);
-	tcase_add_test(tcase, a_failed_barrier_says_how_far_a_root_came);
+	tcase_add_test(tcase, a_failed_barrier_reports_the_state_of_the_root);
 	tcase_add_test(tcase, no_caller_waits_for_a_dangling_root);
 	tcase_add_test(tcase, removed_segments_and_empty_ones_are_not_waited_for);
 	tcase_add_test(tcase, a_listener_is_notified_of_bytes_roots_and_segments_until_removed);
@@ -437,7 +437,7 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, a_commit_waits_for_the_barrier_with_the_requested_lengths);
 	tcase_add_test(tcase, the_barrier_is_notified_before_the_disk_flushes);
-	tcase_add_test(tcase, what_is_durable_here_already_is_waited_for_as_well);
+	tcase_add_test(tcase, locally_durable_bytes_still_wait_for_the_barrier);
 	tcase_add_test(tcase, a_root_goes_out_between_its_bytes_and_itself);
 	suite_add_tcase(suite, tcase);
 

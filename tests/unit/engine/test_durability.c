@@ -192,7 +192,7 @@ START_TEST(a_commit_survives)
 }
 END_TEST
 
-START_TEST(half_a_commit_is_none)
+START_TEST(a_torn_commit_is_discarded)
 {
 	for (uint64_t cut = 0; cut < 8; cut++) {
 		if (cut) {
@@ -265,7 +265,7 @@ static void forge_entry(uint32_t epoch)
 }
 
 /* A late write of a replaced owner, made after its successor's, is ignored. */
-START_TEST(an_older_epoch_is_not_believed)
+START_TEST(an_older_epoch_is_ignored)
 {
 	struct engine_segment *segment = create();
 	struct engine_segment_info info;
@@ -305,7 +305,7 @@ END_TEST
  * After a failed commit the pages may look clean without being on disk, so the data is rewritten to
  * a new part.
  */
-START_TEST(a_failed_commit_is_made_elsewhere)
+START_TEST(a_failed_commit_is_retried_elsewhere)
 {
 	struct engine_segment *segment = create();
 	char path[DISK_PATH_MAX];
@@ -325,7 +325,7 @@ END_TEST
 
 /* ---- Sealing -------------------------------------------------------------------------------- */
 
-START_TEST(a_part_is_there_at_each_step_of_sealing)
+START_TEST(a_part_survives_each_step_of_sealing)
 {
 	bool done = false;
 
@@ -373,7 +373,7 @@ END_TEST
  * A file that starts inside a part is left over from a failed attempt to replace a failed part. It
  * was removed without a directory sync, and the next start seals what it finds.
  */
-START_TEST(a_part_that_was_removed_stays_so)
+START_TEST(a_removed_part_stays_removed)
 {
 	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
 	struct disk_file *file;
@@ -399,7 +399,7 @@ START_TEST(a_part_that_was_removed_stays_so)
 END_TEST
 
 /* The table was renamed without a directory sync, and the next start relies on it. */
-START_TEST(a_table_that_is_found_is_made_to_stay)
+START_TEST(a_recovered_table_is_made_durable)
 {
 	bool done = false;
 
@@ -473,7 +473,7 @@ static void find_a_tail(void)
 	check_crashes((unsigned)(info.durable / SIZE), 0);
 }
 
-START_TEST(what_is_found_is_written_again)
+START_TEST(recovered_data_is_rewritten)
 {
 	for (disk_seed = 1; disk_seed <= 8; disk_seed++) {
 		teardown();
@@ -498,7 +498,7 @@ static void find_a_root(void)
 	check_crashes(0, root.seq);
 }
 
-START_TEST(a_root_that_is_found_is_written_again)
+START_TEST(a_recovered_root_is_rewritten)
 {
 	for (disk_seed = 1; disk_seed <= 16; disk_seed++) {
 		teardown();
@@ -525,7 +525,7 @@ START_TEST(a_root_survives_with_all_before_it)
 END_TEST
 
 /* The record may be there before its bytes: then it is none. */
-START_TEST(half_a_publication_is_none)
+START_TEST(a_torn_publication_is_discarded)
 {
 	bool done = false;
 
@@ -780,7 +780,7 @@ END_TEST
  * A failed removal must not take effect after more bytes were acknowledged. _i == 1: the disk fails
  * once more.
  */
-START_TEST(a_removal_that_failed_takes_nothing_later)
+START_TEST(a_failed_removal_has_no_later_effect)
 {
 	struct engine_segment *segment = create();
 	char bytes[SIZE];
@@ -828,7 +828,7 @@ static int read_until_cut(void *arg, void *data, size_t size, uint64_t offset)
 	return -ECANCELED;
 }
 
-START_TEST(half_an_import_is_never_a_segment)
+START_TEST(a_partial_import_is_never_a_segment)
 {
 	struct disk *after = NULL;
 	struct disk_space space;
@@ -872,7 +872,7 @@ static void check_evicted(void)
 	}
 }
 
-START_TEST(an_eviction_is_written_down_first)
+START_TEST(an_eviction_is_recorded_first)
 {
 	static char bytes[2 << 20];
 	bool done = false;
@@ -899,7 +899,7 @@ END_TEST
 /* ---- The catalogue and the journal ---------------------------------------------------------- */
 
 /* After a failure the file's content is unknown, so a new file replaces it. */
-START_TEST(a_failed_file_is_left)
+START_TEST(a_failed_file_is_abandoned)
 {
 	struct reterr err = {0};
 
@@ -946,7 +946,7 @@ static void find_a_record(int before)
 	check_crashes(1, 0);
 }
 
-START_TEST(a_record_that_is_found_is_written_again)
+START_TEST(a_recovered_record_is_rewritten)
 {
 	for (disk_seed = 1; disk_seed <= 6; disk_seed++) {
 		teardown();
@@ -1005,20 +1005,20 @@ int main(void)
 	Suite *suite = suite_create("engine: durability");
 
 	ADD(a_commit_survives, 1);
-	ADD(half_a_commit_is_none, 1);
+	ADD(a_torn_commit_is_discarded, 1);
 	ADD(either_copy_of_the_table_will_do, PART_TABLE_COPIES);
-	ADD(an_older_epoch_is_not_believed, 2);
+	ADD(an_older_epoch_is_ignored, 2);
 	ADD(each_run_has_its_epoch, 1);
-	ADD(a_failed_commit_is_made_elsewhere, 1);
-	ADD(a_part_is_there_at_each_step_of_sealing, 1);
+	ADD(a_failed_commit_is_retried_elsewhere, 1);
+	ADD(a_part_survives_each_step_of_sealing, 1);
 	ADD(a_table_never_comes_without_its_index, 1);
 	ADD(a_sealed_part_is_cut_by_the_next_start, 1);
-	ADD(a_part_that_was_removed_stays_so, 1);
-	ADD(a_table_that_is_found_is_made_to_stay, 1);
-	ADD(what_is_found_is_written_again, 1);
-	ADD(a_root_that_is_found_is_written_again, 1);
+	ADD(a_removed_part_stays_removed, 1);
+	ADD(a_recovered_table_is_made_durable, 1);
+	ADD(recovered_data_is_rewritten, 1);
+	ADD(a_recovered_root_is_rewritten, 1);
 	ADD(a_root_survives_with_all_before_it, 1);
-	ADD(half_a_publication_is_none, 1);
+	ADD(a_torn_publication_is_discarded, 1);
 	ADD(a_root_whose_commit_failed_is_not_published, 3);
 	ADD(a_root_waits_until_a_failed_part_is_replaced, 1);
 	ADD(a_root_that_failed_is_not_found_later, 2);
@@ -1029,11 +1029,11 @@ int main(void)
 	ADD(damage_of_a_sealed_part_is_found, 3);
 	ADD(damage_is_not_sealed, 1);
 	ADD(a_removal_is_recorded_first, 1);
-	ADD(a_removal_that_failed_takes_nothing_later, 2);
-	ADD(half_an_import_is_never_a_segment, 1);
-	ADD(an_eviction_is_written_down_first, 1);
-	ADD(a_failed_file_is_left, 2);
-	ADD(a_record_that_is_found_is_written_again, 4);
+	ADD(a_failed_removal_has_no_later_effect, 2);
+	ADD(a_partial_import_is_never_a_segment, 1);
+	ADD(an_eviction_is_recorded_first, 1);
+	ADD(a_failed_file_is_abandoned, 2);
+	ADD(a_recovered_record_is_rewritten, 4);
 	ADD(a_torn_record_of_the_journal_is_cut, 1);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

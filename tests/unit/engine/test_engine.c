@@ -432,7 +432,7 @@ static void *race(void *arg)
 	return NULL;
 }
 
-START_TEST(a_frame_that_is_not_whole_survives_seal_and_crash)
+START_TEST(a_partial_frame_survives_seal_and_crash)
 {
 	/* The flusher must not commit the second part, however slow this thread is. */
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
@@ -652,7 +652,7 @@ int main(void)
 	tcase_add_test(tc, a_dangling_root_is_held_until_its_bytes_come);
 	tcase_add_test(tc, a_dangling_root_is_dropped_unless_its_bytes_are_there);
 	tcase_add_test(tc, strict_root_refuses_a_dangling_one);
-	tcase_add_test(tc, a_frame_that_is_not_whole_survives_seal_and_crash);
+	tcase_add_test(tc, a_partial_frame_survives_seal_and_crash);
 	tcase_add_test(tc, one_publisher_wins_each_race);
 	tcase_add_test(tc, concurrent_committers_all_return);
 	tcase_add_test(tc, unsynced_bytes_become_durable);

@@ -208,7 +208,7 @@ static struct engine_segment *new_segment(void)
 }
 
 /* Of the parts that failed to seal, the oldest can be sealed again; the 300 newer ones cannot. */
-START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
+START_TEST(unsealable_parts_do_not_block_sealing)
 {
 	struct engine_segment_info info = {.state = ENGINE_SEGMENT_OPEN};
 	char text[UUID_TEXT_LENGTH + 1];
@@ -365,7 +365,7 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_set_timeout(tcase, 30);
 	tcase_add_test(tcase, more_readers_of_parts_than_open_files);
-	tcase_add_test(tcase, a_part_is_sealed_behind_many_that_cannot_be);
+	tcase_add_test(tcase, unsealable_parts_do_not_block_sealing);
 	tcase_add_test(tcase, open_parts_stay_few_when_sealing_is_slow);
 	tcase_add_test(tcase, small_files_roll_when_all_before_is_durable);
 	tcase_add_test(tcase, an_append_needs_no_more_memory_than_it_has);

@@ -229,7 +229,7 @@ static int seal_and_die(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-START_TEST(a_copy_that_a_crash_cut_short_is_no_segment)
+START_TEST(an_interrupted_copy_is_not_a_segment)
 {
 	struct reterr err = {0};
 
@@ -349,7 +349,7 @@ int main(void)
 	tcase_add_test(tcase, missing_parts_are_damage_even_when_no_part_is_left);
 	tcase_add_test(tcase, an_open_part_that_cannot_be_read_is_damage_of_its_segment);
 	tcase_add_test(tcase, an_open_part_that_was_cut_is_damage);
-	tcase_add_test(tcase, a_copy_that_a_crash_cut_short_is_no_segment);
+	tcase_add_test(tcase, an_interrupted_copy_is_not_a_segment);
 	tcase_add_loop_test(tcase, a_table_that_contradicts_itself_is_damage, 0, 3);
 	tcase_add_test(tcase, damage_is_reported_to_a_reader_too);
 	tcase_add_test(tcase, a_record_that_contradicts_its_segment_is_damage);

@@ -291,7 +291,7 @@ START_TEST(a_seal_under_way_leaves_no_table_of_a_removed_segment)
 END_TEST
 
 /* A deleted file takes its space until the last descriptor is closed. */
-START_TEST(removal_gives_the_space_of_files_that_were_read_back)
+START_TEST(removal_frees_the_space_of_recently_read_files)
 {
 	struct engine_stats before, after;
 	struct engine_segment *segment = create('o', NEW_SIZE);
@@ -366,7 +366,7 @@ START_TEST(an_import_whose_segment_is_removed_ends)
 }
 END_TEST
 
-START_TEST(a_root_outlives_a_segment_that_was_removed_and_made_again)
+START_TEST(a_root_outlives_a_recreated_segment)
 {
 	struct engine_root root, current;
 	struct engine_pointer pointer;
@@ -399,7 +399,7 @@ static void *publish_it(void *arg)
 }
 
 /* The root speaks of the old segment, and is the newest one only when the new one has begun. */
-START_TEST(a_root_on_its_way_needs_nothing_of_a_segment_that_was_made_again)
+START_TEST(a_root_in_flight_does_not_depend_on_a_recreated_segment)
 {
 	uint8_t frame[ENGINE_FRAME_HEADER_SIZE + 255] = {255};
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
@@ -426,7 +426,7 @@ START_TEST(a_root_on_its_way_needs_nothing_of_a_segment_that_was_made_again)
 END_TEST
 
 /* Removed segments stay in the table of names, which is rebuilt as it grows. */
-START_TEST(a_segment_that_was_made_again_is_found_among_many)
+START_TEST(a_recreated_segment_is_found_among_many)
 {
 	enum { MANY = 600 };
 	struct engine_segment *old;
@@ -456,12 +456,12 @@ int main(void)
 	tcase_add_test(tcase, nothing_is_appended_while_old_files_stay);
 	tcase_add_test(tcase, a_slow_removal_does_not_hit_the_new_segment);
 	tcase_add_test(tcase, a_seal_under_way_leaves_no_table_of_a_removed_segment);
-	tcase_add_test(tcase, removal_gives_the_space_of_files_that_were_read_back);
+	tcase_add_test(tcase, removal_frees_the_space_of_recently_read_files);
 	tcase_add_loop_test(tcase, a_first_part_that_could_not_be_made_leaves_no_record, 0, 2);
 	tcase_add_test(tcase, an_import_whose_segment_is_removed_ends);
-	tcase_add_test(tcase, a_root_outlives_a_segment_that_was_removed_and_made_again);
-	tcase_add_test(tcase, a_root_on_its_way_needs_nothing_of_a_segment_that_was_made_again);
-	tcase_add_test(tcase, a_segment_that_was_made_again_is_found_among_many);
+	tcase_add_test(tcase, a_root_outlives_a_recreated_segment);
+	tcase_add_test(tcase, a_root_in_flight_does_not_depend_on_a_recreated_segment);
+	tcase_add_test(tcase, a_recreated_segment_is_found_among_many);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

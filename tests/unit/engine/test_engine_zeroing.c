@@ -260,7 +260,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 END_TEST
 
 /* They are flushed, too, and their failure costs nothing but speed. */
-START_TEST(zeros_ahead_never_take_the_error_of_a_commit)
+START_TEST(zeroing_never_consumes_the_error_of_a_commit)
 {
 	struct engine_stats stats;
 
@@ -283,7 +283,7 @@ static void *remove_it(void *arg)
 }
 
 /* They find the part by its name, which the next segment of the same UUID has, too. */
-START_TEST(zeros_ahead_are_not_on_their_way_to_a_removed_part)
+START_TEST(no_zeroing_is_in_flight_for_a_removed_part)
 {
 	pthread_t remover;
 
@@ -307,8 +307,8 @@ int main(void)
 	tcase_set_timeout(tcase, 30);
 	tcase_add_test(tcase, zeros_ahead_of_the_table_never_land_behind_a_sealed_part);
 	tcase_add_test(tcase, zeros_ahead_of_the_table_never_hide_a_commit);
-	tcase_add_test(tcase, zeros_ahead_never_take_the_error_of_a_commit);
-	tcase_add_test(tcase, zeros_ahead_are_not_on_their_way_to_a_removed_part);
+	tcase_add_test(tcase, zeroing_never_consumes_the_error_of_a_commit);
+	tcase_add_test(tcase, no_zeroing_is_in_flight_for_a_removed_part);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

@@ -252,7 +252,7 @@ START_TEST(long_reads_are_few_and_short_ones_are_cached)
 }
 END_TEST
 
-START_TEST(a_reader_may_bring_little_at_once)
+START_TEST(a_reader_may_return_short_reads)
 {
 	struct engine_segment *segment = make_final();
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
@@ -261,7 +261,7 @@ START_TEST(a_reader_may_bring_little_at_once)
 }
 END_TEST
 
-START_TEST(what_comes_back_wrong_or_not_at_all_is_an_error)
+START_TEST(wrong_or_missing_remote_data_is_an_error)
 {
 	struct engine_segment *segment = make_final();
 	struct reterr err = {0};
@@ -306,7 +306,7 @@ static void flip(struct engine_segment *segment, uint64_t start, uint64_t at)
  * A read that asks for the disk's own bytes gets the error; all other reads get the data that was
  * written.
  */
-START_TEST(what_is_damaged_here_is_read_from_elsewhere)
+START_TEST(locally_corrupt_data_is_read_remotely)
 {
 	struct engine_segment *segment = make_final();
 	struct engine_stats stats;
@@ -387,7 +387,7 @@ START_TEST(atoms_and_sums_of_an_evicted_part_are_local)
 }
 END_TEST
 
-START_TEST(what_is_open_or_needed_stays)
+START_TEST(open_or_needed_parts_are_not_evicted)
 {
 	struct engine_segment *segment = make_foreign(PART + (300 << 10));
 	struct reterr err = {0};
@@ -519,7 +519,7 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 END_TEST
 
 /* The caller vouches only that the bytes below part.away are in the remote. */
-START_TEST(no_more_leaves_than_was_asked_for)
+START_TEST(no_more_is_evicted_than_requested)
 {
 	struct engine_part part;
 	struct engine_segment *segment = make_foreign(PART - 5);
@@ -556,7 +556,7 @@ START_TEST(many_open_parts_take_little_of_a_small_disk_max)
 }
 END_TEST
 
-START_TEST(only_large_open_parts_are_sealed_to_leave)
+START_TEST(only_large_open_parts_are_sealed_for_eviction)
 {
 	struct engine_segment *large = make_foreign(3 << 20), *small = append_atoms(1, ATOM);
 	struct engine_segment_info info;
@@ -614,7 +614,7 @@ static int unlink_of(struct engine_segment *segment, uint64_t start)
 	return disk_unlink(disk, path);
 }
 
-START_TEST(a_missing_part_without_a_note_is_damage)
+START_TEST(a_missing_part_without_a_marker_is_damage)
 {
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
@@ -657,7 +657,7 @@ END_TEST
 
 /* ---- Which parts, and what is used ---- */
 
-START_TEST(parts_come_by_the_time_of_their_last_use)
+START_TEST(parts_are_listed_in_lru_order)
 {
 	struct engine_segment *segment = make_final();
 	struct engine_part parts[8];
@@ -686,7 +686,7 @@ START_TEST(parts_come_by_the_time_of_their_last_use)
 }
 END_TEST
 
-START_TEST(what_was_just_sealed_goes_last)
+START_TEST(a_newly_sealed_part_is_evicted_last)
 {
 	struct engine_segment *old = make_final();
 	struct engine_part parts[4];
@@ -730,7 +730,7 @@ static int add_usage(void *arg, const char *name, bool is_dir)
 	return 0;
 }
 
-START_TEST(what_is_used_is_about_what_the_disk_says)
+START_TEST(reported_usage_approximates_the_disk)
 {
 	struct engine_segment *segment = make_final();
 	background_stop(
@@ -750,7 +750,7 @@ END_TEST
 
 /* ---- Removal, check, repair ---- */
 
-START_TEST(a_removed_segment_leaves_no_note)
+START_TEST(a_removed_segment_leaves_no_marker)
 {
 	struct engine_segment *segment = make_final();
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
@@ -781,7 +781,7 @@ static struct engine_fsck_result check(bool deep, bool repair, bool with_reader)
 	return result;
 }
 
-START_TEST(fsck_knows_what_is_elsewhere)
+START_TEST(fsck_recognizes_evicted_parts)
 {
 	struct engine_segment *segment = make_final();
 	struct engine_segment_info info;
@@ -875,7 +875,7 @@ START_TEST(repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one)
 }
 END_TEST
 
-START_TEST(a_note_of_a_wrong_size_is_damage)
+START_TEST(a_marker_of_the_wrong_size_is_damage)
 {
 	struct engine_segment *segment = make_foreign(3 * PART / 2);
 	char text[UUID_TEXT_LENGTH + 1], path[DISK_PATH_MAX];
@@ -915,7 +915,7 @@ static void *read_main(void *arg)
 	return NULL;
 }
 
-START_TEST(parts_go_while_they_are_read)
+START_TEST(eviction_during_reads)
 {
 	struct engine_segment *segments[4];
 	pthread_t threads[4];
@@ -939,7 +939,7 @@ START_TEST(parts_go_while_they_are_read)
 END_TEST
 
 /* Eviction works on a full disk. */
-START_TEST(parts_go_when_the_disk_is_full)
+START_TEST(eviction_on_a_full_disk)
 {
 	struct disk_space space;
 	teardown();
@@ -958,7 +958,7 @@ START_TEST(parts_go_when_the_disk_is_full)
 }
 END_TEST
 
-START_TEST(no_memory_gives_nothing_up_by_half)
+START_TEST(eviction_is_atomic_under_enomem)
 {
 	struct engine_segment *segment = make_final();
 	bool failed = true;
@@ -1001,7 +1001,7 @@ static void *grow_main(void *arg)
 	return NULL;
 }
 
-START_TEST(parts_go_while_their_segment_grows)
+START_TEST(eviction_during_appends)
 {
 	struct engine_segment *segment = make_foreign(PART);
 	pthread_t thread;
@@ -1081,7 +1081,7 @@ static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_
 /* Each power cut costs three starts and a read of every byte. */
 enum { CUT_STEP = THOROUGH ? 1 : 60 };
 
-START_TEST(a_power_cut_leaves_every_part_here_or_noted)
+START_TEST(a_power_cut_leaves_every_part_or_its_marker)
 {
 	struct uuid own = {{0}};
 	uint64_t own_length = 0;
@@ -1191,7 +1191,7 @@ static int read_import(void *arg, void *data, size_t size, uint64_t offset)
  * The remote may hold other bytes under this UUID, which are not compared yet; so the import cannot
  * wait for eviction either.
  */
-START_TEST(nothing_leaves_of_what_is_still_copied_in)
+START_TEST(a_segment_being_imported_is_not_evicted)
 {
 	disk_max = PART;
 	close_engine();
@@ -1238,36 +1238,36 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, an_evicted_part_is_gone_and_reads_as_before);
 	tcase_add_test(tcase, long_reads_are_few_and_short_ones_are_cached);
-	tcase_add_test(tcase, a_reader_may_bring_little_at_once);
-	tcase_add_test(tcase, what_comes_back_wrong_or_not_at_all_is_an_error);
-	tcase_add_test(tcase, what_is_damaged_here_is_read_from_elsewhere);
+	tcase_add_test(tcase, a_reader_may_return_short_reads);
+	tcase_add_test(tcase, wrong_or_missing_remote_data_is_an_error);
+	tcase_add_test(tcase, locally_corrupt_data_is_read_remotely);
 	tcase_add_test(tcase, without_a_reader_the_error_names_the_cloud);
 	tcase_add_test(tcase, atoms_and_sums_of_an_evicted_part_are_local);
-	tcase_add_test(tcase, what_is_open_or_needed_stays);
+	tcase_add_test(tcase, open_or_needed_parts_are_not_evicted);
 	tcase_add_test(tcase, an_evicted_foreign_segment_grows_without_the_cloud);
 	tcase_add_test(tcase, the_unfinished_block_of_an_evicted_part_stays);
-	tcase_add_test(tcase, no_more_leaves_than_was_asked_for);
+	tcase_add_test(tcase, no_more_is_evicted_than_requested);
 	tcase_add_test(tcase, many_open_parts_take_little_of_a_small_disk_max);
-	tcase_add_test(tcase, only_large_open_parts_are_sealed_to_leave);
+	tcase_add_test(tcase, only_large_open_parts_are_sealed_for_eviction);
 	tcase_add_test(tcase, a_frame_header_across_the_end_of_an_evicted_part);
-	tcase_add_test(tcase, a_missing_part_without_a_note_is_damage);
+	tcase_add_test(tcase, a_missing_part_without_a_marker_is_damage);
 	tcase_add_test(tcase, a_part_with_a_damaged_table_is_not_evicted);
-	tcase_add_test(tcase, parts_come_by_the_time_of_their_last_use);
-	tcase_add_test(tcase, what_was_just_sealed_goes_last);
-	tcase_add_test(tcase, what_is_used_is_about_what_the_disk_says);
-	tcase_add_test(tcase, a_removed_segment_leaves_no_note);
-	tcase_add_test(tcase, fsck_knows_what_is_elsewhere);
+	tcase_add_test(tcase, parts_are_listed_in_lru_order);
+	tcase_add_test(tcase, a_newly_sealed_part_is_evicted_last);
+	tcase_add_test(tcase, reported_usage_approximates_the_disk);
+	tcase_add_test(tcase, a_removed_segment_leaves_no_marker);
+	tcase_add_test(tcase, fsck_recognizes_evicted_parts);
 	tcase_add_test(tcase, repair_of_the_catalogue_finds_evicted_parts);
 	tcase_add_test(tcase, repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one);
-	tcase_add_test(tcase, a_note_of_a_wrong_size_is_damage);
-	tcase_add_test(tcase, parts_go_while_they_are_read);
-	tcase_add_test(tcase, parts_go_when_the_disk_is_full);
-	tcase_add_test(tcase, no_memory_gives_nothing_up_by_half);
-	tcase_add_test(tcase, parts_go_while_their_segment_grows);
+	tcase_add_test(tcase, a_marker_of_the_wrong_size_is_damage);
+	tcase_add_test(tcase, eviction_during_reads);
+	tcase_add_test(tcase, eviction_on_a_full_disk);
+	tcase_add_test(tcase, eviction_is_atomic_under_enomem);
+	tcase_add_test(tcase, eviction_during_appends);
 	tcase_add_loop_test(tcase, waiting_for_space_blocks_nothing_else, 0, 2);
-	tcase_add_test(tcase, nothing_leaves_of_what_is_still_copied_in);
+	tcase_add_test(tcase, a_segment_being_imported_is_not_evicted);
 	tcase_add_test(tcase, a_final_segment_gets_no_atom_that_waited_for_space);
-	tcase_add_test(tcase, a_power_cut_leaves_every_part_here_or_noted);
+	tcase_add_test(tcase, a_power_cut_leaves_every_part_or_its_marker);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -237,7 +237,7 @@ START_TEST(the_engine_resumes_when_there_is_space_again)
 END_TEST
 
 /* No caller asks to commit these bytes again. */
-START_TEST(what_waits_becomes_durable_by_itself)
+START_TEST(pending_bytes_become_durable_without_a_sync)
 {
 	struct engine_segment_info info = {0};
 
@@ -263,7 +263,7 @@ END_TEST
  * Many segments' bytes wait for a full disk. An append that needs more memory must fail, not wait
  * with them.
  */
-START_TEST(memory_that_is_full_of_waiting_bytes_is_a_full_disk)
+START_TEST(full_write_buffers_count_as_a_full_disk)
 {
 	static uint8_t data[700 << 10];
 	struct iovec iov = {.iov_base = data, .iov_len = sizeof(data)};
@@ -330,8 +330,8 @@ int main(void)
 
 	tcase_set_timeout(tcase, 300);
 	tcase_add_loop_test(tcase, the_engine_resumes_when_there_is_space_again, 0, 4);
-	tcase_add_test(tcase, what_waits_becomes_durable_by_itself);
-	tcase_add_test(tcase, memory_that_is_full_of_waiting_bytes_is_a_full_disk);
+	tcase_add_test(tcase, pending_bytes_become_durable_without_a_sync);
+	tcase_add_test(tcase, full_write_buffers_count_as_a_full_disk);
 	tcase_add_test(tcase, many_small_segments_fit_on_a_small_disk);
 	tcase_add_test(tcase, a_quota_that_is_used_up_is_a_full_disk);
 	suite_add_tcase(suite, tcase);

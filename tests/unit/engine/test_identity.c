@@ -102,7 +102,7 @@ START_TEST(without_a_journal_a_store_may_be_anywhere)
 }
 END_TEST
 
-START_TEST(one_that_uploads_is_read_only_elsewhere_until_it_is_taken_over)
+START_TEST(a_moved_uploading_store_is_read_only_until_take_over)
 {
 	static const struct {
 		uint64_t inode;
@@ -135,7 +135,7 @@ START_TEST(one_that_uploads_is_read_only_elsewhere_until_it_is_taken_over)
 }
 END_TEST
 
-START_TEST(what_has_no_number_is_not_different)
+START_TEST(an_unknown_id_is_not_a_mismatch)
 {
 	start_uploading();
 	close_engine();
@@ -158,7 +158,7 @@ START_TEST(what_has_no_number_is_not_different)
 END_TEST
 
 /* Files that were copied one after the other, while the store changed, do not fit together. */
-START_TEST(a_copy_that_is_damaged_says_how_that_may_have_come)
+START_TEST(a_damaged_copy_names_the_likely_cause)
 {
 	struct engine_pointer pointer;
 	struct disk_file *file;
@@ -232,7 +232,7 @@ START_TEST(a_container_without_a_machine_id_has_no_hardware)
 }
 END_TEST
 
-START_TEST(a_store_that_moved_before_it_uploads_is_at_home_where_it_begins)
+START_TEST(the_first_upload_fixes_the_location_of_a_store)
 {
 	close_engine();
 	move_to(11, 2);
@@ -303,7 +303,7 @@ START_TEST(a_power_cut_during_the_takeover)
 }
 END_TEST
 
-START_TEST(programs_that_do_not_know_of_clones_or_remote_parts_keep_off)
+START_TEST(older_versions_refuse_clones_and_evicted_parts)
 {
 	struct engine_inherited inherited = {.uuid = {{1}}, .length = 10};
 	struct superblock sb;
@@ -332,15 +332,15 @@ int main(void)
 
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, without_a_journal_a_store_may_be_anywhere);
-	tcase_add_test(tcase, one_that_uploads_is_read_only_elsewhere_until_it_is_taken_over);
-	tcase_add_test(tcase, what_has_no_number_is_not_different);
-	tcase_add_test(tcase, a_copy_that_is_damaged_says_how_that_may_have_come);
+	tcase_add_test(tcase, a_moved_uploading_store_is_read_only_until_take_over);
+	tcase_add_test(tcase, an_unknown_id_is_not_a_mismatch);
+	tcase_add_test(tcase, a_damaged_copy_names_the_likely_cause);
 	tcase_add_test(tcase, a_snapshot_and_a_clone_of_the_disk_are_copies);
 	tcase_add_test(tcase, a_container_without_a_machine_id_has_no_hardware);
-	tcase_add_test(tcase, a_store_that_moved_before_it_uploads_is_at_home_where_it_begins);
+	tcase_add_test(tcase, the_first_upload_fixes_the_location_of_a_store);
 	tcase_add_test(tcase, a_reader_takes_nothing_over);
 	tcase_add_test(tcase, a_power_cut_during_the_takeover);
-	tcase_add_test(tcase, programs_that_do_not_know_of_clones_or_remote_parts_keep_off);
+	tcase_add_test(tcase, older_versions_refuse_clones_and_evicted_parts);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -322,7 +322,7 @@ START_TEST(a_reader_that_lies_or_fails_is_an_error_not_a_wild_read)
 }
 END_TEST
 
-START_TEST(bytes_that_are_no_frames_show_none)
+START_TEST(unframed_bytes_list_no_atoms)
 {
 	struct engine_frame frames[3];
 	size_t n;
@@ -364,7 +364,7 @@ START_TEST(sums_are_those_of_the_bytes)
 }
 END_TEST
 
-START_TEST(what_cannot_be_inherited_is_refused)
+START_TEST(invalid_inheritance_is_refused)
 {
 	struct engine_inherited wrong = {.uuid = {{1}}, .length = 1};
 	ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_LOG), -EEXIST);
@@ -384,7 +384,7 @@ START_TEST(what_cannot_be_inherited_is_refused)
 }
 END_TEST
 
-START_TEST(no_memory_inherits_nothing_by_half)
+START_TEST(inheritance_is_atomic_under_enomem)
 {
 	bool failed = true;
 	for (unsigned n = 1; failed; n++) {
@@ -480,7 +480,7 @@ static struct engine_fsck_result check(bool repair)
 	return result;
 }
 
-START_TEST(fsck_has_nothing_against_a_clone)
+START_TEST(fsck_accepts_a_clone)
 {
 	struct engine_stats stats;
 	engine_stats(e, &stats);
@@ -637,14 +637,14 @@ int main(void)
 	tcase_add_test(tcase, a_single_frame_needs_little_where_the_reader_knows_more);
 	tcase_add_test(tcase, an_enumeration_asks_for_no_hints);
 	tcase_add_test(tcase, a_reader_that_lies_or_fails_is_an_error_not_a_wild_read);
-	tcase_add_test(tcase, bytes_that_are_no_frames_show_none);
+	tcase_add_test(tcase, unframed_bytes_list_no_atoms);
 	tcase_add_test(tcase, a_segment_that_ends_in_the_middle_of_a_frame);
 	tcase_add_test(tcase, sums_are_those_of_the_bytes);
-	tcase_add_test(tcase, what_cannot_be_inherited_is_refused);
-	tcase_add_test(tcase, no_memory_inherits_nothing_by_half);
+	tcase_add_test(tcase, invalid_inheritance_is_refused);
+	tcase_add_test(tcase, inheritance_is_atomic_under_enomem);
 	tcase_add_test(tcase, only_an_empty_store_becomes_a_clone);
 	tcase_add_test(tcase, a_clone_without_a_root_and_one_with_a_late_one);
-	tcase_add_test(tcase, fsck_has_nothing_against_a_clone);
+	tcase_add_test(tcase, fsck_accepts_a_clone);
 	tcase_add_loop_test(tcase, fsck_does_not_call_a_clone_with_lost_records_repaired, 1, 4);
 	tcase_add_test(tcase, fsck_remembers_that_a_store_began_as_a_clone);
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);

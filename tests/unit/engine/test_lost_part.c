@@ -125,7 +125,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 END_TEST
 
 /* Indistinguishable from a crash between the catalogue's record and the creation of the file. */
-START_TEST(a_part_that_was_never_made_is_none)
+START_TEST(a_part_that_was_never_created_is_not_lost)
 {
 	struct engine_stats stats;
 
@@ -246,7 +246,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_lost_part_that_held_bytes_is_damage, 0, 2);
 	tcase_add_loop_test(tcase, a_sealed_part_that_is_gone_is_damage, 0, 2);
 	tcase_add_test(tcase, no_segment_is_younger_than_a_repaired_log_of_roots);
-	tcase_add_test(tcase, a_part_that_was_never_made_is_none);
+	tcase_add_test(tcase, a_part_that_was_never_created_is_not_lost);
 	tcase_add_test(tcase, a_store_that_is_read_only_from_the_start_seals_nothing);
 	suite_add_tcase(suite, tcase);
 

@@ -367,7 +367,7 @@ END_TEST
 /*
  * The leader has lost power, and with it bytes that were not durable yet. Another member has them.
  */
-START_TEST(a_writer_gets_back_what_it_has_lost)
+START_TEST(a_leader_recovers_lost_data)
 {
 	make_original();
 	struct engine_segment *segment = client_segment(9, 3000);
@@ -391,7 +391,7 @@ START_TEST(a_writer_gets_back_what_it_has_lost)
 }
 END_TEST
 
-START_TEST(what_does_not_fit_is_refused)
+START_TEST(mismatched_input_is_refused)
 {
 	make_original();
 	struct engine_segment *segment = engine_segment_find(original, &(struct uuid){{1}});
@@ -793,7 +793,7 @@ END_TEST
  * Replication reads each byte just after its commit. A disk check must still get the bytes from the
  * disk.
  */
-START_TEST(what_was_just_committed_is_read_from_memory)
+START_TEST(recent_commits_are_read_from_memory)
 {
 	enum { SIZE = 1 << 20, RECENT = SIZE - (200 << 10) };
 	struct engine_segment *segment = client_segment(0x77, SIZE);
@@ -825,8 +825,8 @@ int main(void)
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_add_loop_test(tests, a_copy_opens_as_a_store_like_the_original, 0, 3);
 	tcase_add_test(tests, a_copy_resumes_after_a_restart);
-	tcase_add_test(tests, a_writer_gets_back_what_it_has_lost);
-	tcase_add_test(tests, what_does_not_fit_is_refused);
+	tcase_add_test(tests, a_leader_recovers_lost_data);
+	tcase_add_test(tests, mismatched_input_is_refused);
 	tcase_add_test(tests, one_thread_copies_and_others_commit_and_read);
 	tcase_add_test(tests, a_follower_writes_nothing_by_itself);
 	tcase_add_test(tests, a_follower_keeps_parts_open_for_longer);
@@ -840,7 +840,7 @@ int main(void)
 	tcase_add_checked_fixture(writer, setup, teardown);
 	tcase_add_test(writer, a_writer_appends_to_no_old_segment);
 	tcase_add_test(writer, without_that_rule_a_segment_grows_in_two_stores);
-	tcase_add_test(writer, what_was_just_committed_is_read_from_memory);
+	tcase_add_test(writer, recent_commits_are_read_from_memory);
 	suite_add_tcase(suite, writer);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

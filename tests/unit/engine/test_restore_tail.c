@@ -210,7 +210,7 @@ static void check_restored(const struct uuid *uuid, uint64_t length)
 
 /* ---- What comes back ---- */
 
-START_TEST(a_foreign_tail_comes_back)
+START_TEST(a_foreign_tail_is_restored)
 {
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
@@ -239,7 +239,7 @@ START_TEST(a_foreign_tail_comes_back)
 }
 END_TEST
 
-START_TEST(a_tail_within_a_frame_comes_back)
+START_TEST(a_tail_within_a_frame_is_restored)
 {
 	make_foreign(3);
 	append_foreign(3 * FRAME, 3 * FRAME + 4);
@@ -254,7 +254,7 @@ START_TEST(a_tail_within_a_frame_comes_back)
 }
 END_TEST
 
-START_TEST(an_own_tail_comes_back_and_is_final)
+START_TEST(an_own_tail_is_restored_and_final)
 {
 	struct uuid uuid = {{0}};
 	for (unsigned i = 0; i < FRAMES; i++)
@@ -281,7 +281,7 @@ START_TEST(an_own_tail_comes_back_and_is_final)
 END_TEST
 
 /* Far more than a commit: of several parts. */
-START_TEST(a_tail_of_many_parts_comes_back)
+START_TEST(a_tail_of_many_parts_is_restored)
 {
 	const uint64_t length = 1300 * (uint64_t)FRAME;
 	ck_assert_uint_gt(length, 2 * PART);
@@ -305,7 +305,7 @@ START_TEST(a_tail_of_many_parts_comes_back)
 END_TEST
 
 /* Nothing of it was left: recovery keeps it until no witness is left. */
-START_TEST(a_segment_of_which_nothing_was_left_comes_back)
+START_TEST(a_completely_lost_segment_is_restored)
 {
 	make_foreign(1);
 	die_and_tear(&foreign_uuid, 100);
@@ -342,7 +342,7 @@ START_TEST(an_empty_segment_without_a_witness_is_removed)
 }
 END_TEST
 
-START_TEST(what_is_whole_or_gone_is_left_alone)
+START_TEST(complete_and_removed_segments_are_untouched)
 {
 	const struct uuid unknown = {{1}};
 	const struct engine_inherited inherited = {
@@ -363,7 +363,7 @@ START_TEST(what_is_whole_or_gone_is_left_alone)
 END_TEST
 
 /* The limit of the disk is for what is new. */
-START_TEST(disk_max_does_not_keep_it_out)
+START_TEST(disk_max_does_not_block_a_restore)
 {
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
@@ -381,7 +381,7 @@ static struct engine_root root_of(void)
 }
 
 /* The root was committed together with its bytes, so tearing them made it a torn publication. */
-START_TEST(a_root_comes_back_when_its_bytes_have)
+START_TEST(a_root_is_restored_after_its_bytes)
 {
 	struct engine_root published, root;
 	struct engine_segment *segment;
@@ -440,7 +440,7 @@ static void check_gap(uint64_t seq, unsigned before)
 }
 
 /* The disk lost the last roots, and the newest of them is known: those between are written off. */
-START_TEST(a_root_comes_back_behind_lost_ones)
+START_TEST(a_root_is_restored_after_lost_ones)
 {
 	for (unsigned before = 0; before < 7; before++) {
 		for (uint64_t seq = before + 2; seq < before + 12; seq++) {
@@ -580,7 +580,7 @@ static void check_whole_again(void)
 	check_frames(&foreign_uuid, FRAMES + 1);
 }
 
-START_TEST(what_a_root_needs_comes_back_before_it_is_judged)
+START_TEST(the_data_of_a_root_is_restored_before_validation)
 {
 	lose_what_a_root_needs();
 	check_whole_again();
@@ -589,7 +589,7 @@ START_TEST(what_a_root_needs_comes_back_before_it_is_judged)
 }
 END_TEST
 
-START_TEST(the_newest_root_has_its_bytes_brought_back)
+START_TEST(the_bytes_of_the_newest_root_are_restored)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid, .offset = 0};
 	struct engine_root root;
@@ -607,7 +607,7 @@ END_TEST
  * The root was committed together with its bytes, but is known to have been acknowledged, so it is
  * not torn.
  */
-START_TEST(an_acknowledged_root_has_its_barrier_brought_back)
+START_TEST(the_barrier_of_an_acknowledged_root_is_restored)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid};
 	struct engine_root root;
@@ -645,7 +645,7 @@ static void check_not_now(int error, bool damaged, const char *why)
 	model.read_error = 0;
 }
 
-START_TEST(what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is)
+START_TEST(unavailable_data_of_a_root_leaves_the_store_unchanged)
 {
 	lose_what_a_root_needs();
 	check_not_now(-ETIMEDOUT, false, "mount it again");
@@ -752,7 +752,7 @@ static void check_refused(int code, bool damaged, const char *why)
 	engine_abandon(e);
 }
 
-START_TEST(what_cannot_be_had_leaves_the_store_read_only)
+START_TEST(unavailable_data_leaves_the_store_read_only)
 {
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
@@ -782,7 +782,7 @@ START_TEST(what_cannot_be_had_leaves_the_store_read_only)
 }
 END_TEST
 
-START_TEST(what_can_be_had_comes_back_and_the_rest_is_refused)
+START_TEST(available_data_is_restored_and_the_rest_refused)
 {
 	for (uint64_t length = WHOLE - FRAME + 1; length < WHOLE; length += FRAME / 3) {
 		for (unsigned repair = 0; repair < 2; repair++) {
@@ -844,7 +844,7 @@ START_TEST(a_full_disk_leaves_the_store_read_only)
 }
 END_TEST
 
-START_TEST(no_segment_is_as_long_as_a_journal_can_say)
+START_TEST(an_impossible_length_in_the_journal)
 {
 	make_foreign(FRAMES);
 	ck_assert_int_eq(restore(&foreign_uuid, UINT64_MAX, NULL), -EBADMSG);
@@ -920,29 +920,29 @@ int main(void)
 
 	tcase_set_timeout(tcase, 120);
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, a_foreign_tail_comes_back);
-	tcase_add_test(tcase, a_tail_within_a_frame_comes_back);
-	tcase_add_test(tcase, an_own_tail_comes_back_and_is_final);
-	tcase_add_test(tcase, a_tail_of_many_parts_comes_back);
-	tcase_add_test(tcase, a_segment_of_which_nothing_was_left_comes_back);
+	tcase_add_test(tcase, a_foreign_tail_is_restored);
+	tcase_add_test(tcase, a_tail_within_a_frame_is_restored);
+	tcase_add_test(tcase, an_own_tail_is_restored_and_final);
+	tcase_add_test(tcase, a_tail_of_many_parts_is_restored);
+	tcase_add_test(tcase, a_completely_lost_segment_is_restored);
 	tcase_add_test(tcase, an_empty_segment_without_a_witness_is_removed);
-	tcase_add_test(tcase, what_is_whole_or_gone_is_left_alone);
-	tcase_add_test(tcase, disk_max_does_not_keep_it_out);
-	tcase_add_test(tcase, a_root_comes_back_when_its_bytes_have);
-	tcase_add_test(tcase, a_root_comes_back_behind_lost_ones);
+	tcase_add_test(tcase, complete_and_removed_segments_are_untouched);
+	tcase_add_test(tcase, disk_max_does_not_block_a_restore);
+	tcase_add_test(tcase, a_root_is_restored_after_its_bytes);
+	tcase_add_test(tcase, a_root_is_restored_after_lost_ones);
 	tcase_add_test(tcase, recovers_from_a_power_cut_before_a_real_root_follows_lost_ones);
 	tcase_add_test(tcase, a_root_that_cannot_be_written_leaves_the_store_read_only);
-	tcase_add_test(tcase, what_a_root_needs_comes_back_before_it_is_judged);
-	tcase_add_test(tcase, the_newest_root_has_its_bytes_brought_back);
-	tcase_add_test(tcase, an_acknowledged_root_has_its_barrier_brought_back);
-	tcase_add_test(tcase, what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is);
+	tcase_add_test(tcase, the_data_of_a_root_is_restored_before_validation);
+	tcase_add_test(tcase, the_bytes_of_the_newest_root_are_restored);
+	tcase_add_test(tcase, the_barrier_of_an_acknowledged_root_is_restored);
+	tcase_add_test(tcase, unavailable_data_of_a_root_leaves_the_store_unchanged);
 	tcase_add_test(tcase, recovers_from_a_power_cut_while_a_root_gets_its_bytes);
 	tcase_add_test(tcase, recovers_from_no_memory_while_a_root_gets_its_bytes);
-	tcase_add_test(tcase, what_cannot_be_had_leaves_the_store_read_only);
-	tcase_add_test(tcase, what_can_be_had_comes_back_and_the_rest_is_refused);
+	tcase_add_test(tcase, unavailable_data_leaves_the_store_read_only);
+	tcase_add_test(tcase, available_data_is_restored_and_the_rest_refused);
 	tcase_add_test(tcase, a_read_only_store_knows_of_each_segment_that_is_short);
 	tcase_add_test(tcase, a_full_disk_leaves_the_store_read_only);
-	tcase_add_test(tcase, no_segment_is_as_long_as_a_journal_can_say);
+	tcase_add_test(tcase, an_impossible_length_in_the_journal);
 	tcase_add_test(tcase, the_next_start_recovers_from_a_power_cut_in_the_middle);
 	tcase_add_test(tcase, no_memory_is_an_error_and_the_next_start_recovers);
 	suite_add_tcase(suite, tcase);

@@ -252,7 +252,7 @@ START_TEST(a_late_write_of_a_killed_process_hits_no_root)
 }
 END_TEST
 
-START_TEST(a_segment_stays_that_a_root_on_its_way_needs)
+START_TEST(a_root_in_flight_protects_its_segment)
 {
 	struct engine_segment *segment = create();
 	void *result;
@@ -326,7 +326,7 @@ int main(void)
 	tcase_add_test(tcase, a_held_root_is_tried_again_after_a_failure);
 	tcase_add_test(tcase, a_held_root_whose_bytes_have_come_is_published_by_a_close);
 	tcase_add_loop_test(tcase, a_late_write_of_a_killed_process_hits_no_root, 0, 3);
-	tcase_add_test(tcase, a_segment_stays_that_a_root_on_its_way_needs);
+	tcase_add_test(tcase, a_root_in_flight_protects_its_segment);
 	tcase_add_test(tcase, a_publication_outlasts_an_earlier_removal);
 	tcase_add_loop_test(tcase, readers_have_a_root_while_roots_are_skipped, 0, 2);
 	suite_add_tcase(suite, tcase);

@@ -177,7 +177,7 @@ static unsigned end_commit(uint64_t durable)
 	return count;
 }
 
-START_TEST(a_commit_wakes_those_whom_it_has_served_and_one_more)
+START_TEST(a_commit_wakes_its_group_and_the_next_leader)
 {
 	struct committer committers[5];
 
@@ -231,7 +231,7 @@ int main(void)
 	tcase_add_test(tcase, the_second_open_part_in_a_row_that_fails_ends_the_segment);
 	tcase_add_test(tcase, a_full_disk_never_ends_a_segment);
 	tcase_add_test(tcase, claims_are_taken_when_all_of_them_are_free);
-	tcase_add_test(tcase, a_commit_wakes_those_whom_it_has_served_and_one_more);
+	tcase_add_test(tcase, a_commit_wakes_its_group_and_the_next_leader);
 	tcase_add_test(tcase, a_commit_that_fails_wakes_all);
 	tcase_add_loop_test(tcase, a_thread_woken_to_lead_that_cannot_wakes_the_others, 0, 2);
 	suite_add_tcase(suite, tcase);

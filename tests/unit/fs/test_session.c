@@ -30,7 +30,7 @@ static dev_t device_of(const char *path)
 }
 
 /* libfuse leaves the mount point behind in that case, and any access to it gets ENOTCONN. */
-START_TEST(test_an_aborted_mount_goes)
+START_TEST(test_an_aborted_mount_is_detached)
 {
 	char mountpoint[] = "/tmp/protofs-session-XXXXXX";
 	const struct fs_options options = {.mountpoint = mountpoint, .store = "test"};
@@ -64,7 +64,7 @@ int main(void)
 	}
 	Suite *suite = suite_create("session");
 	TCase *tests = tcase_create("all");
-	tcase_add_test(tests, test_an_aborted_mount_goes);
+	tcase_add_test(tests, test_an_aborted_mount_is_detached);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -68,7 +68,7 @@ START_TEST(a_path_finds_the_topmost_mount_and_a_device_its_first)
 }
 END_TEST
 
-START_TEST(lines_are_taken_apart)
+START_TEST(lines_are_parsed)
 {
 	struct mountinfo mount = {0};
 	char *line = strdup(lines[_i].line);
@@ -125,7 +125,7 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("mountinfo");
-	tcase_add_loop_test(tcase, lines_are_taken_apart, 0, (int)ARRAY_SIZE(lines));
+	tcase_add_loop_test(tcase, lines_are_parsed, 0, (int)ARRAY_SIZE(lines));
 	tcase_add_test(tcase, every_prefix_of_a_line_is_refused_or_whole);
 	tcase_add_test(tcase, a_path_finds_the_topmost_mount_and_a_device_its_first);
 	tcase_add_test(tcase, paths_are_made_absolute);

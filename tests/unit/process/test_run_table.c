@@ -133,7 +133,7 @@ START_TEST(a_killed_supervisor_counts_as_a_failure)
 }
 END_TEST
 
-START_TEST(each_failed_turn_doubles_the_rest)
+START_TEST(each_failed_turn_doubles_the_backoff)
 {
 	static const uint64_t minutes[] = {1, 2, 4, 8, 16, 32, 32};
 	char names[RUN_OFFER_SIZE];
@@ -205,7 +205,7 @@ int main(void)
 	tcase_add_test(tcase, a_finished_or_unreported_command_stays);
 	tcase_add_test(tcase, only_short_runs_count_and_a_longer_one_recovers);
 	tcase_add_test(tcase, a_killed_supervisor_counts_as_a_failure);
-	tcase_add_test(tcase, each_failed_turn_doubles_the_rest);
+	tcase_add_test(tcase, each_failed_turn_doubles_the_backoff);
 	tcase_add_test(tcase, input_is_bounded);
 	tcase_add_test(tcase, a_lease_covers_its_time_only);
 	Suite *suite = suite_create("process/run_table");

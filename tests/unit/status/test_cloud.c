@@ -45,7 +45,7 @@ static void has(const char *text, const char *part)
 	ck_assert_msg(strstr(text, part) != NULL, "\"%s\" is not in:\n%s", part, text);
 }
 
-START_TEST(a_lag_is_said_in_bytes_and_seconds)
+START_TEST(lag_is_shown_in_bytes_and_seconds)
 {
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
@@ -105,7 +105,7 @@ START_TEST(an_unresponsive_remote_shows_as_waiting)
 }
 END_TEST
 
-START_TEST(trouble_says_why_and_when_it_is_tried_again)
+START_TEST(an_error_shows_its_cause_and_next_retry)
 {
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
@@ -141,7 +141,7 @@ START_TEST(trouble_says_why_and_when_it_is_tried_again)
 }
 END_TEST
 
-START_TEST(a_read_only_mount_is_behind_nothing)
+START_TEST(a_read_only_mount_has_no_lag)
 {
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
@@ -163,7 +163,7 @@ START_TEST(a_read_only_mount_is_behind_nothing)
 END_TEST
 
 /* As a part of stats.json, which must stay JSON whatever the strings hold. */
-START_TEST(the_json_is_json)
+START_TEST(the_json_is_valid)
 {
 	struct engine_stats stats = {.disk_path = "io_uring"};
 	struct status_growth growth = {0};
@@ -199,7 +199,7 @@ START_TEST(the_json_is_json)
 }
 END_TEST
 
-START_TEST(the_metrics_have_one_head_each)
+START_TEST(each_metric_has_one_header)
 {
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
@@ -223,12 +223,12 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("all");
-	tcase_add_test(tcase, a_lag_is_said_in_bytes_and_seconds);
+	tcase_add_test(tcase, lag_is_shown_in_bytes_and_seconds);
 	tcase_add_test(tcase, an_unresponsive_remote_shows_as_waiting);
-	tcase_add_test(tcase, trouble_says_why_and_when_it_is_tried_again);
-	tcase_add_test(tcase, a_read_only_mount_is_behind_nothing);
-	tcase_add_test(tcase, the_json_is_json);
-	tcase_add_test(tcase, the_metrics_have_one_head_each);
+	tcase_add_test(tcase, an_error_shows_its_cause_and_next_retry);
+	tcase_add_test(tcase, a_read_only_mount_has_no_lag);
+	tcase_add_test(tcase, the_json_is_valid);
+	tcase_add_test(tcase, each_metric_has_one_header);
 	Suite *suite = suite_create("fs/cloud_status");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -46,7 +46,7 @@ static const char *text_of(struct buf *buf)
 	return (const char *)buf->data;
 }
 
-START_TEST(test_text_of_the_writer)
+START_TEST(test_text_of_the_leader)
 {
 	struct members_status status = sample();
 	struct buf out = {.max = TEXT_MAX};
@@ -146,7 +146,7 @@ int main(void)
 {
 	Suite *suite = suite_create("members_status");
 	TCase *tests = tcase_create("all");
-	tcase_add_test(tests, test_text_of_the_writer);
+	tcase_add_test(tests, test_text_of_the_leader);
 	tcase_add_test(tests, test_text_of_a_follower);
 	tcase_add_test(tests, test_json_and_metrics);
 	tcase_add_test(tests, test_every_size_of_buffer);

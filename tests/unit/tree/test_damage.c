@@ -371,7 +371,7 @@ END_TEST
 
 /* ---- Heads that cannot be written ---- */
 
-START_TEST(a_checkpoint_tells_of_each_file_that_it_cannot_make)
+START_TEST(a_checkpoint_reports_each_file_that_it_cannot_create)
 {
 	unsigned told = 0;
 
@@ -395,7 +395,7 @@ START_TEST(a_checkpoint_tells_of_each_file_that_it_cannot_make)
 }
 END_TEST
 
-START_TEST(a_new_writer_tells_that_it_cannot_begin_its_log)
+START_TEST(a_new_leader_reports_that_it_cannot_start_its_log)
 {
 	const struct tree_options options = {.no_flusher = true, .member = true, .report = report};
 
@@ -449,7 +449,7 @@ static unsigned count_unreadable(uint64_t inode)
 	return count;
 }
 
-START_TEST(data_that_rots_before_its_seal_costs_one_page)
+START_TEST(corruption_before_the_seal_costs_one_page)
 {
 	open_store();
 	const uint64_t inode = make("long");
@@ -507,15 +507,15 @@ int main(void)
 	tcase_add_test(tcase, any_page_of_a_run_may_be_damaged);
 	tcase_add_test(tcase, a_sweep_replaces_a_damaged_run);
 	tcase_add_test(tcase, no_state_is_shown_that_is_older_than_the_checkpoint);
-	tcase_add_loop_test(tcase, data_that_rots_before_its_seal_costs_one_page, 0, 2);
+	tcase_add_loop_test(tcase, corruption_before_the_seal_costs_one_page, 0, 2);
 	tcase_add_test(tcase, changes_count_though_their_file_has_lost_bytes);
 	tcase_add_loop_test(tcase, a_sweep_saves_what_only_the_memory_has_of_a_damaged_log, 0, 2);
 	tcase_add_test(tcase, many_unmounts_leave_few_segments);
 	tcase_add_test(tcase, the_power_fails_during_an_unmount);
 	tcase_add_test(tcase, changes_before_a_damaged_page_count);
 	tcase_add_test(tcase, the_power_fails_while_a_loss_is_accepted);
-	tcase_add_test(tcase, a_checkpoint_tells_of_each_file_that_it_cannot_make);
-	tcase_add_test(tcase, a_new_writer_tells_that_it_cannot_begin_its_log);
+	tcase_add_test(tcase, a_checkpoint_reports_each_file_that_it_cannot_create);
+	tcase_add_test(tcase, a_new_leader_reports_that_it_cannot_start_its_log);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -281,7 +281,7 @@ static void step(struct history *history)
 	check_follower(history);
 }
 
-START_TEST(a_follower_shows_what_the_writer_had)
+START_TEST(a_follower_shows_the_leaders_state)
 {
 	struct history *history = calloc(1, sizeof(*history));
 	ck_assert_ptr_nonnull(history);
@@ -308,7 +308,7 @@ END_TEST
 enum lost { LOST_CHANGE, LOST_NAME_OF_SEGMENT, LOST_WHOLE_LOG, LOST_KINDS };
 
 /* The follower has uncommitted transactions, and must converge on the new leader's state. */
-START_TEST(what_a_lost_writer_had_alone_goes)
+START_TEST(unreplicated_changes_of_a_lost_leader_are_discarded)
 {
 	static const uint8_t bytes[SIZE_MAX_];
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
@@ -531,8 +531,9 @@ int main(void)
 	Suite *suite = suite_create("follow");
 	TCase *tests = tcase_create("follow");
 	tcase_set_timeout(tests, 120);
-	tcase_add_loop_test(tests, a_follower_shows_what_the_writer_had, 1, THOROUGH ? 40 : 4);
-	tcase_add_loop_test(tests, what_a_lost_writer_had_alone_goes, 0, LOST_KINDS);
+	tcase_add_loop_test(tests, a_follower_shows_the_leaders_state, 1, THOROUGH ? 40 : 4);
+	tcase_add_loop_test(tests, unreplicated_changes_of_a_lost_leader_are_discarded, 0,
+			    LOST_KINDS);
 	tcase_add_test(tests, a_merge_reaches_followers_without_a_change);
 	tcase_add_test(tests, a_follower_keeps_a_whole_state_between_two_points);
 	tcase_add_test(tests, a_follower_that_has_dropped_its_state_says_so);

@@ -72,7 +72,7 @@ START_TEST(only_what_is_overwritten_or_deleted_counts)
 }
 END_TEST
 
-START_TEST(bytes_count_that_never_had_a_map)
+START_TEST(bytes_that_were_never_mapped_are_garbage)
 {
 	fill(new_file("file"));
 	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "file"), 0);
@@ -80,7 +80,7 @@ START_TEST(bytes_count_that_never_had_a_map)
 }
 END_TEST
 
-START_TEST(bytes_count_that_a_copy_replaces)
+START_TEST(bytes_replaced_by_a_copy_are_garbage)
 {
 	const uint64_t from = new_file("from"), to = new_file("to");
 	uint64_t copied;
@@ -110,8 +110,8 @@ int main(void)
 	TCase *tcase = tcase_create("garbage");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, only_what_is_overwritten_or_deleted_counts);
-	tcase_add_test(tcase, bytes_count_that_never_had_a_map);
-	tcase_add_test(tcase, bytes_count_that_a_copy_replaces);
+	tcase_add_test(tcase, bytes_that_were_never_mapped_are_garbage);
+	tcase_add_test(tcase, bytes_replaced_by_a_copy_are_garbage);
 	tcase_add_test(tcase, the_next_mount_knows_what_was_overwritten);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -191,7 +191,7 @@ static struct uuid first_data_segment(struct engine *engine)
 }
 
 /* As a database does, which never pauses. */
-START_TEST(space_comes_back_while_a_file_is_overwritten)
+START_TEST(space_is_reclaimed_during_overwrites)
 {
 	const struct tree_options large = {.no_flusher = true, .data_size = 64 << 20};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "0", .mode = S_IFREG | 0600};
@@ -297,7 +297,7 @@ int main(void)
 	TCase *tests = tcase_create("meanwhile");
 	tcase_set_timeout(tests, 120);
 	tcase_add_loop_test(tests, changes_go_on_during_checkpoints, 1, THOROUGH ? 4 : 2);
-	tcase_add_test(tests, space_comes_back_while_a_file_is_overwritten);
+	tcase_add_test(tests, space_is_reclaimed_during_overwrites);
 	tcase_add_test(tests, a_change_during_a_sweep_counts_after_a_cut);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

@@ -31,7 +31,7 @@ static void *look(void *arg)
 	return (void *)wrong;
 }
 
-START_TEST(a_size_never_goes_back)
+START_TEST(a_size_never_decreases)
 {
 	const struct tree_options options = {.no_flusher = true};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "log", .mode = S_IFREG | 0600};
@@ -69,7 +69,7 @@ int main(void)
 {
 	Suite *suite = suite_create("tree");
 	TCase *threads = tcase_create("threads");
-	tcase_add_test(threads, a_size_never_goes_back);
+	tcase_add_test(threads, a_size_never_decreases);
 	tcase_set_timeout(threads, 120);
 	suite_add_tcase(suite, threads);
 	SRunner *runner = srunner_create(suite);

@@ -171,7 +171,7 @@ START_TEST(a_block_is_stored_once)
 }
 END_TEST
 
-START_TEST(a_block_is_got_whole_or_not)
+START_TEST(a_get_returns_the_whole_block_or_fails)
 {
 	setup_kind(_i);
 	const char *key = "wal/" U1 "/" P5;
@@ -293,7 +293,7 @@ START_TEST(an_empty_block)
 }
 END_TEST
 
-START_TEST(what_is_not_there)
+START_TEST(missing_objects)
 {
 	setup_kind(_i);
 	char data[4];
@@ -524,7 +524,7 @@ static void *race(void *arg)
 	return NULL;
 }
 
-START_TEST(of_many_puts_one_wins)
+START_TEST(one_concurrent_put_wins)
 {
 	setup_kind(_i);
 	struct racer racers[THREADS] = {{0}};
@@ -611,7 +611,7 @@ START_TEST(a_directory_keeps_plain_bytes)
 }
 END_TEST
 
-START_TEST(a_directory_with_strange_things_in_it)
+START_TEST(a_directory_with_foreign_entries)
 {
 	char path[256], target[256];
 	struct block_head head;
@@ -637,7 +637,7 @@ START_TEST(a_directory_with_strange_things_in_it)
 }
 END_TEST
 
-START_TEST(leftovers_go_at_open_unless_in_use)
+START_TEST(open_removes_unused_temporary_files)
 {
 	char path[256];
 	setup_kind(DIRECTORY);
@@ -659,23 +659,23 @@ int main(void)
 	TCase *tcase = tcase_create("block_store");
 	tcase_set_timeout(tcase, 60);
 	tcase_add_loop_test(tcase, a_block_is_stored_once, 0, KINDS);
-	tcase_add_loop_test(tcase, a_block_is_got_whole_or_not, 0, KINDS);
+	tcase_add_loop_test(tcase, a_get_returns_the_whole_block_or_fails, 0, KINDS);
 	tcase_add_loop_test(tcase, the_first_frame_is_kept, 0, KINDS);
 	tcase_add_loop_test(tcase, only_the_owner_is_replaced, 0, KINDS);
 	tcase_add_loop_test(tcase, stop_ends_every_call, 0, KINDS);
 	tcase_add_loop_test(tcase, ranges, 0, KINDS);
 	tcase_add_loop_test(tcase, an_empty_block, 0, KINDS);
-	tcase_add_loop_test(tcase, what_is_not_there, 0, KINDS);
+	tcase_add_loop_test(tcase, missing_objects, 0, KINDS);
 	tcase_add_loop_test(tcase, no_path_from_a_hostile_key, 0, KINDS);
 	tcase_add_loop_test(tcase, listings_are_sorted_and_bounded, 0, KINDS);
 	tcase_add_loop_test(tcase, a_listing_can_be_ended_and_can_delete, 0, KINDS);
 	tcase_add_loop_test(tcase, too_large, 0, KINDS);
-	tcase_add_loop_test(tcase, of_many_puts_one_wins, 0, KINDS);
+	tcase_add_loop_test(tcase, one_concurrent_put_wins, 0, KINDS);
 	tcase_add_test(tcase, keys_have_one_spelling);
 	tcase_add_test(tcase, memory_has_a_limit);
 	tcase_add_loop_test(tcase, a_directory_keeps_plain_bytes, 0, 2);
-	tcase_add_test(tcase, a_directory_with_strange_things_in_it);
-	tcase_add_test(tcase, leftovers_go_at_open_unless_in_use);
+	tcase_add_test(tcase, a_directory_with_foreign_entries);
+	tcase_add_test(tcase, open_removes_unused_temporary_files);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

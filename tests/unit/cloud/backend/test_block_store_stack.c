@@ -198,7 +198,7 @@ static int put(const char *text, struct reterr *err)
 
 /* ---- Retrying ---- */
 
-START_TEST(what_may_work_later_is_tried_again)
+START_TEST(transient_errors_are_retried)
 {
 	setup_retrying(1, 0);
 	say(-EAGAIN, false, 0);
@@ -217,7 +217,7 @@ START_TEST(what_may_work_later_is_tried_again)
 }
 END_TEST
 
-START_TEST(an_answer_is_not_tried_again)
+START_TEST(permanent_errors_are_not_retried)
 {
 	static const int answers[] = {-EACCES, -EIO,    -ENOENT, -EBADMSG,  -EINVAL,
 				      -ENOSPC, -ENOMEM, -EEXIST, -ECANCELED};
@@ -299,7 +299,7 @@ START_TEST(the_deadline_is_kept)
 }
 END_TEST
 
-START_TEST(an_own_put_that_took_effect_is_done)
+START_TEST(a_failed_put_that_took_effect_succeeds)
 {
 	setup_retrying(1, 0);
 	say(-EAGAIN, true, 0); /* it is stored, but the answer was lost */
@@ -310,7 +310,7 @@ START_TEST(an_own_put_that_took_effect_is_done)
 }
 END_TEST
 
-START_TEST(the_put_of_another_is_not_ours)
+START_TEST(another_clients_put_is_a_conflict)
 {
 	static const char *const others[] = {"yours", "mind"}; /* another size; another checksum */
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++) {
@@ -331,7 +331,7 @@ START_TEST(the_put_of_another_is_not_ours)
 }
 END_TEST
 
-START_TEST(without_tokens_it_knocks_rarely)
+START_TEST(retries_slow_down_without_tokens)
 {
 	setup_retrying(1, UINT64_MAX / 2);
 	/* 500 tokens are 100 retries. */
@@ -404,7 +404,7 @@ START_TEST(a_listing_resumes_where_it_failed)
 }
 END_TEST
 
-START_TEST(every_call_is_tried_again)
+START_TEST(every_call_is_retried)
 {
 	char data[8];
 	size_t size;
@@ -551,7 +551,7 @@ START_TEST(a_flipped_bit_is_found)
 }
 END_TEST
 
-START_TEST(what_was_damaged_on_the_way_is_got_again)
+START_TEST(data_corrupted_in_transit_is_refetched)
 {
 	/* One in four comes corrupt or cut: both attempts of a get are rarely so. */
 	const struct faulty_options options = {.seed = 5, .corrupt = 125, .cut = 125};
@@ -659,7 +659,7 @@ static int retrying_new(struct block_store *below, struct block_store **ret)
 	return block_store_retrying_new(below, &options, ret);
 }
 
-START_TEST(without_memory_the_one_below_is_freed)
+START_TEST(enomem_frees_the_wrapped_store)
 {
 	static constructor *const constructors[] = {block_store_counting_new, retrying_new,
 						    block_store_verifying_new};
@@ -681,24 +681,24 @@ int main(void)
 {
 	Suite *suite = suite_create("block_store_stack");
 	TCase *tcase = tcase_create("block_store_stack");
-	tcase_add_test(tcase, what_may_work_later_is_tried_again);
-	tcase_add_loop_test(tcase, an_answer_is_not_tried_again, 0, 9);
+	tcase_add_test(tcase, transient_errors_are_retried);
+	tcase_add_loop_test(tcase, permanent_errors_are_not_retried, 0, 9);
 	tcase_add_test(tcase, the_delays_are_full_jitter);
 	tcase_add_test(tcase, the_remote_may_ask_for_a_retry_delay);
 	tcase_add_test(tcase, the_deadline_is_kept);
-	tcase_add_test(tcase, an_own_put_that_took_effect_is_done);
-	tcase_add_test(tcase, the_put_of_another_is_not_ours);
-	tcase_add_test(tcase, without_tokens_it_knocks_rarely);
+	tcase_add_test(tcase, a_failed_put_that_took_effect_succeeds);
+	tcase_add_test(tcase, another_clients_put_is_a_conflict);
+	tcase_add_test(tcase, retries_slow_down_without_tokens);
 	tcase_add_test(tcase, a_listing_resumes_where_it_failed);
-	tcase_add_test(tcase, every_call_is_tried_again);
+	tcase_add_test(tcase, every_call_is_retried);
 	tcase_add_test(tcase, stop_ends_a_sleep);
 	tcase_add_test(tcase, requests_are_counted);
 	tcase_add_loop_test(tcase, a_flipped_bit_is_found, 0, 20);
-	tcase_add_test(tcase, what_was_damaged_on_the_way_is_got_again);
+	tcase_add_test(tcase, data_corrupted_in_transit_is_refetched);
 	tcase_add_test(tcase, a_missing_checksum_is_computed_from_the_bytes);
 	tcase_add_loop_test(tcase, a_retried_put_is_done_once, 0, 20);
 	tcase_add_test(tcase, down_and_cut_off);
-	tcase_add_test(tcase, without_memory_the_one_below_is_freed);
+	tcase_add_test(tcase, enomem_frees_the_wrapped_store);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

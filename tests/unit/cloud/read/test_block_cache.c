@@ -222,7 +222,7 @@ START_TEST(modes_are_private)
 }
 END_TEST
 
-START_TEST(what_is_not_there)
+START_TEST(missing_objects)
 {
 	char data[4];
 	size_t got = 7;
@@ -317,7 +317,7 @@ START_TEST(reads_work_without_cache_space)
 END_TEST
 
 /* Simulates a full disk with RLIMIT_FSIZE. */
-START_TEST(a_full_disk_is_no_error)
+START_TEST(a_full_disk_does_not_fail_reads)
 {
 	open_cache(20);
 	check_read(0, 0, 100);
@@ -350,7 +350,7 @@ static void spoil(const char *path, off_t at)
 	(void)close(fd);
 }
 
-START_TEST(damage_is_fetched_again)
+START_TEST(corrupt_blocks_are_refetched)
 {
 	static const off_t places[] = {0, 9, 17, 41, 135, 300, 4085, 4096, 40000, DISK - 1};
 	char path[512];
@@ -372,7 +372,7 @@ START_TEST(damage_is_fetched_again)
 END_TEST
 
 /* Not only at its first use after a start: at the first since it was written, and at each later one. */
-START_TEST(damage_that_comes_while_it_runs_is_noticed)
+START_TEST(corruption_at_run_time_is_detected)
 {
 	static const off_t places[] = {4096, 40000, DISK - 1};
 	char path[512];
@@ -397,7 +397,7 @@ START_TEST(damage_that_comes_while_it_runs_is_noticed)
 END_TEST
 
 /* Whose cache is lent finds every file in it again, the corrupt one, too. */
-START_TEST(what_is_lent_is_only_read)
+START_TEST(a_borrowed_cache_is_read_only)
 {
 	char own[TEMP_DIR_SIZE], spoiled[512], gone[512];
 	unsigned files;
@@ -456,7 +456,7 @@ START_TEST(a_temporary_cache_has_no_names)
 }
 END_TEST
 
-START_TEST(a_file_that_goes_is_fetched_again)
+START_TEST(a_deleted_file_is_refetched)
 {
 	char path[512];
 	open_cache(10);
@@ -604,7 +604,7 @@ START_TEST(mappings_are_exported)
 }
 END_TEST
 
-START_TEST(mappings_come_while_it_runs)
+START_TEST(mappings_are_added_at_run_time)
 {
 	open_cache(10);
 	check_read(2, 0, 10);
@@ -630,7 +630,7 @@ static bool ten_are_there(void)
 	return status_now().blocks == 10;
 }
 
-START_TEST(what_is_wanted_comes)
+START_TEST(prefetched_blocks_arrive)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	open_cache(20);
@@ -649,7 +649,7 @@ START_TEST(what_is_wanted_comes)
 END_TEST
 
 /* If the prefetch queue overflows, some blocks are just not fetched. */
-START_TEST(too_much_is_wanted)
+START_TEST(excessive_prefetch)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	open_cache(5);
@@ -733,7 +733,7 @@ static void *read_together(void *arg)
 	return NULL;
 }
 
-START_TEST(many_readers_are_one_fetch)
+START_TEST(concurrent_readers_share_one_fetch)
 {
 	open_cache(50);
 	ck_assert_int_eq(pthread_barrier_init(&barrier, NULL, THREADS), 0);
@@ -827,7 +827,7 @@ static void hang_for_late_blocks(void *arg, enum block_request kind, const char 
 		(void)usleep(1000);
 }
 
-START_TEST(what_is_asked_for_does_not_wait_for_what_is_not)
+START_TEST(reads_do_not_wait_for_prefetch)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	block_store_free(store);
@@ -1020,7 +1020,7 @@ START_TEST(large_blocks)
 END_TEST
 
 /* Its beginning is on the disk, whole, and nothing was written to be pushed out by what came next. */
-START_TEST(a_scan_of_more_than_it_holds)
+START_TEST(a_scan_larger_than_the_cache)
 {
 	char path[512];
 	put_large(31);
@@ -1231,33 +1231,33 @@ int main(void)
 	tcase_add_test(tcase, a_block_is_fetched_once);
 	tcase_add_test(tcase, it_survives_a_restart);
 	tcase_add_test(tcase, modes_are_private);
-	tcase_add_test(tcase, what_is_not_there);
+	tcase_add_test(tcase, missing_objects);
 	tcase_add_test(tcase, errors_pass);
 	tcase_add_test(tcase, an_object_larger_than_a_block);
 	tcase_add_test(tcase, the_limit_holds);
 	tcase_add_test(tcase, reads_work_without_cache_space);
-	tcase_add_test(tcase, a_full_disk_is_no_error);
-	tcase_add_test(tcase, damage_is_fetched_again);
-	tcase_add_test(tcase, damage_that_comes_while_it_runs_is_noticed);
-	tcase_add_test(tcase, what_is_lent_is_only_read);
+	tcase_add_test(tcase, a_full_disk_does_not_fail_reads);
+	tcase_add_test(tcase, corrupt_blocks_are_refetched);
+	tcase_add_test(tcase, corruption_at_run_time_is_detected);
+	tcase_add_test(tcase, a_borrowed_cache_is_read_only);
 	tcase_add_loop_test(tcase, a_temporary_cache_has_no_names, 0, 2);
-	tcase_add_test(tcase, a_file_that_goes_is_fetched_again);
+	tcase_add_test(tcase, a_deleted_file_is_refetched);
 	tcase_add_test(tcase, a_strange_directory);
 	tcase_add_test(tcase, no_directory);
 	tcase_add_test(tcase, a_killed_process);
 	tcase_add_test(tcase, mappings_are_exported);
-	tcase_add_test(tcase, mappings_come_while_it_runs);
-	tcase_add_test(tcase, what_is_wanted_comes);
-	tcase_add_test(tcase, too_much_is_wanted);
+	tcase_add_test(tcase, mappings_are_added_at_run_time);
+	tcase_add_test(tcase, prefetched_blocks_arrive);
+	tcase_add_test(tcase, excessive_prefetch);
 	tcase_add_test(tcase, the_limit_holds_under_races);
-	tcase_add_test(tcase, many_readers_are_one_fetch);
+	tcase_add_test(tcase, concurrent_readers_share_one_fetch);
 	tcase_add_test(tcase, damage_under_races);
 	tcase_add_test(tcase, files_vanish_under_races);
-	tcase_add_test(tcase, what_is_asked_for_does_not_wait_for_what_is_not);
+	tcase_add_test(tcase, reads_do_not_wait_for_prefetch);
 	tcase_add_test(tcase, large_blocks);
 	tcase_add_test(tcase, what_was_to_be_kept_and_was_not);
 	tcase_add_test(tcase, any_number_is_kept);
-	tcase_add_test(tcase, a_scan_of_more_than_it_holds);
+	tcase_add_test(tcase, a_scan_larger_than_the_cache);
 	tcase_add_test(tcase, a_reader_does_not_wait_for_the_disk);
 	tcase_add_loop_test(tcase, large_blocks_under_races, 0, 2);
 	tcase_add_test(tcase, stop_ends_every_wait);

@@ -54,7 +54,7 @@ static void check_same(const struct cache_file *a, const struct cache_file *b)
 	ck_assert(a->head.recorded == b->head.recorded);
 }
 
-START_TEST(a_header_comes_back)
+START_TEST(a_header_round_trips)
 {
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
 	struct cache_file file = sample("0123456789", 10), back;
@@ -125,7 +125,7 @@ START_TEST(a_hostile_header_is_refused)
 }
 END_TEST
 
-START_TEST(a_file_comes_back)
+START_TEST(a_file_round_trips)
 {
 	static const size_t sizes[] = {0, 1, 10, 4095, 4096, 4097, 300000};
 	for (size_t i = 0; i < ARRAY_SIZE(sizes); i++) {
@@ -165,7 +165,7 @@ START_TEST(a_file_comes_back)
 END_TEST
 
 /* A large, page-aligned object bypasses the page cache, and gives the same file. */
-START_TEST(a_large_file_comes_back)
+START_TEST(a_large_file_round_trips)
 {
 	static const size_t sizes[] = {CACHE_FILE_DIRECT_MIN, CACHE_FILE_DIRECT_MIN + 5,
 				       CACHE_FILE_DIRECT_MIN + 4095};
@@ -268,7 +268,7 @@ START_TEST(a_damaged_file_is_found)
 }
 END_TEST
 
-START_TEST(what_is_not_ours)
+START_TEST(foreign_files)
 {
 	char name[CACHE_FILE_NAME_SIZE], other[CACHE_FILE_NAME_SIZE];
 	char x[] = "x";
@@ -301,14 +301,14 @@ int main(void)
 	TCase *tcase = tcase_create("block_cache_file");
 	tcase_set_timeout(tcase, 20);
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, a_header_comes_back);
+	tcase_add_test(tcase, a_header_round_trips);
 	tcase_add_test(tcase, a_damaged_header_is_refused);
 	tcase_add_test(tcase, a_hostile_header_is_refused);
-	tcase_add_test(tcase, a_file_comes_back);
-	tcase_add_test(tcase, a_large_file_comes_back);
+	tcase_add_test(tcase, a_file_round_trips);
+	tcase_add_test(tcase, a_large_file_round_trips);
 	tcase_add_test(tcase, pages_are_compared);
 	tcase_add_test(tcase, a_damaged_file_is_found);
-	tcase_add_test(tcase, what_is_not_ours);
+	tcase_add_test(tcase, foreign_files);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

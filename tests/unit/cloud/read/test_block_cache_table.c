@@ -75,7 +75,7 @@ static void scan(unsigned number)
 	now_ms += 10;
 }
 
-START_TEST(the_oldest_goes_first)
+START_TEST(the_oldest_block_is_evicted_first)
 {
 	for (unsigned i = 0; i < 2 * ROOM; i++)
 		scan(i);
@@ -86,7 +86,7 @@ START_TEST(the_oldest_goes_first)
 }
 END_TEST
 
-START_TEST(a_scan_does_not_flush_what_is_used_again)
+START_TEST(a_scan_does_not_evict_hot_blocks)
 {
 	/* Scans three quarters of the capacity twice, with time in between. */
 	for (unsigned round = 0; round < 2; round++) {
@@ -103,7 +103,7 @@ START_TEST(a_scan_does_not_flush_what_is_used_again)
 }
 END_TEST
 
-START_TEST(what_is_read_twice_as_a_whole_stays)
+START_TEST(a_block_read_fully_twice_stays_cached)
 {
 	for (unsigned i = 0; i < 10; i++) {
 		scan(i);
@@ -116,7 +116,7 @@ START_TEST(what_is_read_twice_as_a_whole_stays)
 }
 END_TEST
 
-START_TEST(what_comes_back_soon_stays)
+START_TEST(a_quickly_refetched_block_stays_cached)
 {
 	for (unsigned i = 0; i < ROOM + 5; i++)
 		scan(i);
@@ -137,7 +137,7 @@ static bool is_worth(unsigned number)
 	return cache_table_is_worth(&table, &id, now_ms);
 }
 
-START_TEST(what_passes_is_not_worth_what_came_as_lately)
+START_TEST(scanned_blocks_do_not_displace_recent_ones)
 {
 	const struct hash seen = id_of(1001);
 	for (unsigned i = 0; i < ROOM; i++)
@@ -153,7 +153,7 @@ START_TEST(what_passes_is_not_worth_what_came_as_lately)
 }
 END_TEST
 
-START_TEST(what_is_pinned_or_busy_stays)
+START_TEST(pinned_and_busy_blocks_are_not_evicted)
 {
 	for (unsigned i = 0; i < ROOM; i++)
 		scan(i);
@@ -212,12 +212,12 @@ int main(void)
 	Suite *suite = suite_create("block_cache_table");
 	TCase *tcase = tcase_create("block_cache_table");
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, the_oldest_goes_first);
-	tcase_add_test(tcase, a_scan_does_not_flush_what_is_used_again);
-	tcase_add_test(tcase, what_is_read_twice_as_a_whole_stays);
-	tcase_add_test(tcase, what_comes_back_soon_stays);
-	tcase_add_test(tcase, what_passes_is_not_worth_what_came_as_lately);
-	tcase_add_test(tcase, what_is_pinned_or_busy_stays);
+	tcase_add_test(tcase, the_oldest_block_is_evicted_first);
+	tcase_add_test(tcase, a_scan_does_not_evict_hot_blocks);
+	tcase_add_test(tcase, a_block_read_fully_twice_stays_cached);
+	tcase_add_test(tcase, a_quickly_refetched_block_stays_cached);
+	tcase_add_test(tcase, scanned_blocks_do_not_displace_recent_ones);
+	tcase_add_test(tcase, pinned_and_busy_blocks_are_not_evicted);
 	tcase_add_test(tcase, a_hot_set_among_random_reads);
 	tcase_add_test(tcase, no_memory);
 	suite_add_tcase(suite, tcase);

@@ -242,7 +242,7 @@ START_TEST(deltas_stand_in_for_a_block)
 }
 END_TEST
 
-START_TEST(a_gap_between_deltas_is_not_there)
+START_TEST(a_gap_between_deltas_is_missing_data)
 {
 	put_delta(0, 0, 100, 0);
 	put_delta(0, 101, 200, 0);
@@ -342,7 +342,7 @@ static void finish_block(void *arg, enum block_request kind, const char *key, bo
 	delete_key(delta_key(0, 100, 200, own));
 }
 
-START_TEST(a_tail_becomes_a_block_under_our_eyes)
+START_TEST(a_tail_becomes_a_block_during_a_read)
 {
 	const struct faulty_options options = {.seed = 1, .step = finish_block};
 	put_delta(0, 0, 100, 0);
@@ -365,7 +365,7 @@ START_TEST(a_tail_grows)
 }
 END_TEST
 
-START_TEST(a_delta_that_is_gone_for_good)
+START_TEST(a_permanently_missing_delta)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	put_delta(0, 0, 100, 0);
@@ -379,7 +379,7 @@ START_TEST(a_delta_that_is_gone_for_good)
 }
 END_TEST
 
-START_TEST(a_tail_is_not_asked_for_again_and_again)
+START_TEST(a_tail_is_not_requested_repeatedly)
 {
 	for (unsigned i = 0; i < 1000; i++)
 		put_delta(0, i * 10, i * 10 + 10, 0);
@@ -469,7 +469,7 @@ START_TEST(a_long_tail_in_the_cache_costs_no_request)
 }
 END_TEST
 
-START_TEST(half_a_tail_in_the_cache_is_asked_for)
+START_TEST(a_partly_cached_tail_is_requested)
 {
 	put_delta(0, 0, 100, 0);
 	put_delta(0, 100, 200, 3);
@@ -575,7 +575,7 @@ static void read_in_order(void)
 	}
 }
 
-START_TEST(a_sequential_reader_is_read_ahead_of)
+START_TEST(sequential_reads_trigger_readahead)
 {
 	put_segment();
 	read_in_order();
@@ -585,7 +585,7 @@ START_TEST(a_sequential_reader_is_read_ahead_of)
 }
 END_TEST
 
-START_TEST(behind_a_known_end_nothing_is_asked_for)
+START_TEST(nothing_is_requested_past_a_known_end)
 {
 	known_length = SEGMENT_MAX;
 	put_segment();
@@ -594,7 +594,7 @@ START_TEST(behind_a_known_end_nothing_is_asked_for)
 }
 END_TEST
 
-START_TEST(a_random_reader_is_not)
+START_TEST(random_reads_trigger_no_readahead)
 {
 	put_segment();
 	uint64_t random = 3;
@@ -755,23 +755,23 @@ int main(void)
 	tcase_add_test(tcase, a_block_that_is_too_large);
 	tcase_add_test(tcase, errors_say_what_to_do);
 	tcase_add_test(tcase, deltas_stand_in_for_a_block);
-	tcase_add_test(tcase, a_gap_between_deltas_is_not_there);
+	tcase_add_test(tcase, a_gap_between_deltas_is_missing_data);
 	tcase_add_test(tcase, overlapping_deltas_must_be_equal);
 	tcase_add_test(tcase, many_deltas_that_another_one_contains);
 	tcase_add_test(tcase, a_delta_of_another_size);
 	tcase_add_test(tcase, a_tail_becomes_a_block);
-	tcase_add_test(tcase, a_tail_becomes_a_block_under_our_eyes);
+	tcase_add_test(tcase, a_tail_becomes_a_block_during_a_read);
 	tcase_add_test(tcase, a_tail_grows);
-	tcase_add_test(tcase, a_delta_that_is_gone_for_good);
-	tcase_add_test(tcase, a_tail_is_not_asked_for_again_and_again);
+	tcase_add_test(tcase, a_permanently_missing_delta);
+	tcase_add_test(tcase, a_tail_is_not_requested_repeatedly);
 	tcase_add_test(tcase, a_tail_in_the_cache_costs_no_request);
 	tcase_add_test(tcase, a_long_tail_in_the_cache_costs_no_request);
-	tcase_add_test(tcase, half_a_tail_in_the_cache_is_asked_for);
+	tcase_add_test(tcase, a_partly_cached_tail_is_requested);
 	tcase_add_test(tcase, frames);
 	tcase_add_test(tcase, frames_that_a_remote_has_lost);
-	tcase_add_test(tcase, a_sequential_reader_is_read_ahead_of);
-	tcase_add_test(tcase, behind_a_known_end_nothing_is_asked_for);
-	tcase_add_test(tcase, a_random_reader_is_not);
+	tcase_add_test(tcase, sequential_reads_trigger_readahead);
+	tcase_add_test(tcase, nothing_is_requested_past_a_known_end);
+	tcase_add_test(tcase, random_reads_trigger_no_readahead);
 	tcase_add_loop_test(tcase, many_readers, 1, 3);
 	tcase_add_loop_test(tcase, many_readers, 30, 32);
 	tcase_add_test(tcase, a_reader_and_an_uploader);

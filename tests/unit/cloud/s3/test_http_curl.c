@@ -283,7 +283,7 @@ START_TEST(a_request)
 }
 END_TEST
 
-START_TEST(connections_are_used_again)
+START_TEST(connections_are_reused)
 {
 	START({OK("1\r\n\r\n3"), KEEP});
 	for (unsigned i = 0; i < 20; i++)
@@ -352,7 +352,7 @@ static int put(size_t size)
 	return r;
 }
 
-START_TEST(a_refusal_before_the_body_is_heard)
+START_TEST(a_refusal_before_the_body_is_received)
 {
 	START({"HTTP/1.1 403 Forbidden\r\nContent-Length: 1\r\nConnection: close\r\n\r\n4",
 	       CLOSE_EARLY});
@@ -362,7 +362,7 @@ START_TEST(a_refusal_before_the_body_is_heard)
 }
 END_TEST
 
-START_TEST(small_bodies_ask_after_one_has_broken_off)
+START_TEST(small_bodies_use_expect_after_an_aborted_upload)
 {
 	START({OK("1\r\n\r\n1"), KEEP}, {"", RESET}, {OK("1\r\n\r\n3"), KEEP},
 	      {OK("1\r\n\r\n4"), KEEP});
@@ -377,7 +377,7 @@ START_TEST(small_bodies_ask_after_one_has_broken_off)
 }
 END_TEST
 
-START_TEST(a_server_that_is_not_to_be_asked)
+START_TEST(a_server_that_ignores_expect)
 {
 	continue_ms =
 		1000; /* By itself, libcurl waits a second for the answer that does not come. */
@@ -390,7 +390,7 @@ START_TEST(a_server_that_is_not_to_be_asked)
 }
 END_TEST
 
-START_TEST(a_server_that_refuses_to_be_asked)
+START_TEST(a_server_that_rejects_expect)
 {
 	static const char refusal[] =
 		"HTTP/1.1 417 Expectation Failed\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -663,13 +663,13 @@ int main(void)
 	TCase *tcase = tcase_create("http_curl");
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, a_request);
-	tcase_add_test(tcase, connections_are_used_again);
+	tcase_add_test(tcase, connections_are_reused);
 	tcase_add_test(tcase, methods);
 	tcase_add_test(tcase, uploads);
-	tcase_add_test(tcase, a_refusal_before_the_body_is_heard);
-	tcase_add_test(tcase, small_bodies_ask_after_one_has_broken_off);
-	tcase_add_test(tcase, a_server_that_is_not_to_be_asked);
-	tcase_add_test(tcase, a_server_that_refuses_to_be_asked);
+	tcase_add_test(tcase, a_refusal_before_the_body_is_received);
+	tcase_add_test(tcase, small_bodies_use_expect_after_an_aborted_upload);
+	tcase_add_test(tcase, a_server_that_ignores_expect);
+	tcase_add_test(tcase, a_server_that_rejects_expect);
 	tcase_add_test(tcase, a_proxy_that_refuses);
 	tcase_add_test(tcase, a_ca_bundle_replaces_the_system_cas);
 	tcase_add_test(tcase, a_body_cut_short);

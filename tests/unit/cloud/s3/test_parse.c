@@ -66,7 +66,7 @@ START_TEST(a_status_line_starts_a_new_response)
 }
 END_TEST
 
-START_TEST(lines_without_sense)
+START_TEST(malformed_lines)
 {
 	struct s3_headers h =
 		headers_of("HTTP/1.1 200 OK\nContent-Length: -1\nContent-Range: bytes 5-4/9\n"
@@ -94,7 +94,7 @@ START_TEST(lines_without_sense)
 }
 END_TEST
 
-START_TEST(how_long_to_wait)
+START_TEST(retry_delays)
 {
 	struct s3_headers h = headers_of("Retry-After: 120\n");
 	ck_assert_uint_eq(s3_headers_retry_after_ms(&h, 0), 120000);
@@ -393,7 +393,7 @@ static const struct {
 	{600, "", -EIO},
 };
 
-START_TEST(what_errors_mean)
+START_TEST(error_classification)
 {
 	struct s3_error error = {.status = meanings[_i].status};
 	struct reterr err = {0};
@@ -418,7 +418,7 @@ START_TEST(one_write_a_second)
 }
 END_TEST
 
-START_TEST(a_page_that_is_not_s3s)
+START_TEST(a_page_from_a_non_s3_server)
 {
 	struct s3_headers h = headers_of("HTTP/1.1 404 Not Found\nx-amz-request-id: tx1\n");
 	struct s3_error error;
@@ -431,7 +431,7 @@ START_TEST(a_page_that_is_not_s3s)
 }
 END_TEST
 
-START_TEST(what_the_user_reads)
+START_TEST(error_messages)
 {
 	struct s3_error error = {
 		.status = 403,
@@ -464,8 +464,8 @@ int main(void)
 	TCase *tcase = tcase_create("s3_parse");
 	tcase_add_test(tcase, a_header);
 	tcase_add_test(tcase, a_status_line_starts_a_new_response);
-	tcase_add_test(tcase, lines_without_sense);
-	tcase_add_test(tcase, how_long_to_wait);
+	tcase_add_test(tcase, malformed_lines);
+	tcase_add_test(tcase, retry_delays);
 	tcase_add_test(tcase, etags_that_are_md5);
 	tcase_add_test(tcase, an_error_document);
 	tcase_add_test(tcase, documents_that_are_refused);
@@ -473,10 +473,10 @@ int main(void)
 	tcase_add_test(tcase, a_page);
 	tcase_add_test(tcase, pages_that_are_refused);
 	tcase_add_test(tcase, without_memory);
-	tcase_add_loop_test(tcase, what_errors_mean, 0, (int)ARRAY_SIZE(meanings));
+	tcase_add_loop_test(tcase, error_classification, 0, (int)ARRAY_SIZE(meanings));
 	tcase_add_test(tcase, one_write_a_second);
-	tcase_add_test(tcase, a_page_that_is_not_s3s);
-	tcase_add_test(tcase, what_the_user_reads);
+	tcase_add_test(tcase, a_page_from_a_non_s3_server);
+	tcase_add_test(tcase, error_messages);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

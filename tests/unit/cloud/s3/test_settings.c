@@ -140,7 +140,7 @@ START_TEST(the_environment)
 }
 END_TEST
 
-START_TEST(the_files_of_awss_tools)
+START_TEST(aws_config_files)
 {
 	write_file(".aws/credentials",
 		   "# comment\n[default]\n" KEYS("D") "[other]\n" KEYS(
@@ -206,7 +206,7 @@ static const char *const endpoint_forms[] = {
 	"[default]\ns3 =\n  signature_version = s3v4\nregion = r-1\nendpoint_url = https://e.example\n",
 };
 
-START_TEST(an_endpoint_is_never_passed_over)
+START_TEST(an_endpoint_is_never_ignored)
 {
 	write_file(".aws/credentials",
 		   "\xef\xbb\xbf[default]\r\n  AWS_ACCESS_KEY_ID = \"D\" # mine\r\n"
@@ -237,7 +237,7 @@ START_TEST(the_credentials_file_overrides_and_refers_to_the_config)
 }
 END_TEST
 
-START_TEST(what_may_hide_an_endpoint_is_refused)
+START_TEST(input_that_may_hide_an_endpoint_is_refused)
 {
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
@@ -428,7 +428,7 @@ START_TEST(a_private_file)
 }
 END_TEST
 
-START_TEST(a_relative_path_stays_what_it_was)
+START_TEST(a_relative_path_keeps_its_target)
 {
 	struct s3_credentials *again = NULL;
 	write_file("private", KEYS("F"), 0600);
@@ -559,7 +559,7 @@ START_TEST(endpoint_urls)
 }
 END_TEST
 
-START_TEST(what_is_before_the_host_stays_out_of_messages)
+START_TEST(userinfo_stays_out_of_messages)
 {
 	static const char *const urls[] = {
 		"https://user:HUSH@a.example",
@@ -654,22 +654,22 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, nothing_at_all);
 	tcase_add_test(tcase, the_environment);
-	tcase_add_test(tcase, the_files_of_awss_tools);
-	tcase_add_loop_test(tcase, an_endpoint_is_never_passed_over, 0,
+	tcase_add_test(tcase, aws_config_files);
+	tcase_add_loop_test(tcase, an_endpoint_is_never_ignored, 0,
 			    (int)ARRAY_SIZE(endpoint_forms));
 	tcase_add_test(tcase, the_credentials_file_overrides_and_refers_to_the_config);
-	tcase_add_test(tcase, what_may_hide_an_endpoint_is_refused);
+	tcase_add_test(tcase, input_that_may_hide_an_endpoint_is_refused);
 	tcase_add_test(tcase, configured_endpoints_can_be_ignored);
 	tcase_add_test(tcase, other_hosts_of_aws);
 	tcase_add_test(tcase, a_role_comes_before_keys);
 	tcase_add_test(tcase, files_elsewhere);
 	tcase_add_test(tcase, a_private_file);
-	tcase_add_test(tcase, a_relative_path_stays_what_it_was);
+	tcase_add_test(tcase, a_relative_path_keeps_its_target);
 	tcase_add_test(tcase, long_lines);
 	tcase_add_test(tcase, large_files);
 	tcase_add_test(tcase, buckets_and_prefixes);
 	tcase_add_loop_test(tcase, endpoint_urls, 0, (int)ARRAY_SIZE(endpoints));
-	tcase_add_test(tcase, what_is_before_the_host_stays_out_of_messages);
+	tcase_add_test(tcase, userinfo_stays_out_of_messages);
 	tcase_add_test(tcase, http_only_where_it_is_allowed);
 	tcase_add_test(tcase, hosts);
 	tcase_add_test(tcase, without_memory);

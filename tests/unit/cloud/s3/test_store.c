@@ -150,7 +150,7 @@ START_TEST(virtual_hosts)
 }
 END_TEST
 
-START_TEST(of_two_puts_one_wins)
+START_TEST(one_of_two_puts_wins)
 {
 	OPEN({.head = "HTTP/1.1 412 Precondition Failed\n",
 	      .body = ERROR_XML("PreconditionFailed", "")},
@@ -163,7 +163,7 @@ START_TEST(of_two_puts_one_wins)
 }
 END_TEST
 
-START_TEST(a_server_that_cannot_refuse)
+START_TEST(a_server_without_conditional_puts)
 {
 	OPEN({.head = "HTTP/1.1 501 Not Implemented\n", .body = ERROR_XML("NotImplemented", "")},
 	     {.head = "HTTP/1.1 404 Not Found\n"},
@@ -407,7 +407,7 @@ static int range(char *data, size_t size, uint64_t offset, size_t *got)
 }
 
 /* Any web server says 200. */
-START_TEST(replies_of_no_s3)
+START_TEST(replies_of_a_non_s3_server)
 {
 	OPEN({.head = "HTTP/1.1 200 OK\nContent-Length: 5\n", .body = "<html"},
 	     {.head = "HTTP/1.1 206 P\nContent-Length: 3\nContent-Range: bytes 0-2/5\n",
@@ -451,7 +451,7 @@ START_TEST(ranges)
 }
 END_TEST
 
-START_TEST(ranges_of_a_server_that_knows_none)
+START_TEST(a_server_without_range_support)
 {
 	OPEN({.head = "HTTP/1.1 200 OK\n" ETAG_ANY "Content-Length: 5\n",
 	      .body = "hello",
@@ -476,7 +476,7 @@ START_TEST(ranges_of_a_server_that_knows_none)
 }
 END_TEST
 
-START_TEST(ranges_that_are_not_what_was_asked_for)
+START_TEST(mismatched_ranges)
 {
 	OPEN({.head = "HTTP/1.1 206 P\nContent-Length: 3\nContent-Range: bytes 0-2/5\n",
 	      .body = "hel"},
@@ -499,7 +499,7 @@ START_TEST(ranges_that_are_not_what_was_asked_for)
 }
 END_TEST
 
-START_TEST(ranges_of_no_bytes)
+START_TEST(empty_ranges)
 {
 	OPEN({.head = "HTTP/1.1 200 OK\nContent-Length: 5\nx-amz-meta-xxh3: " HASH_HELLO "\n"},
 	     {.head = "HTTP/1.1 200 OK\nContent-Length: 5\nx-amz-meta-xxh3: " HASH_HELLO "\n"});
@@ -542,7 +542,7 @@ START_TEST(a_head)
 }
 END_TEST
 
-START_TEST(a_bucket_that_is_missing_is_no_missing_block)
+START_TEST(a_missing_bucket_is_not_a_missing_block)
 {
 	OPEN({.head = "HTTP/1.1 404 Not Found\n"},
 	     {.head = "HTTP/1.1 404 Not Found\n", .body = ERROR_XML("NoSuchBucket", "")},
@@ -644,7 +644,7 @@ END_TEST
 
 /* ---- Errors that the reply says how to correct ---- */
 
-START_TEST(a_clock_that_is_off)
+START_TEST(clock_skew)
 {
 	OPEN({.head = "HTTP/1.1 403 Forbidden\nDate: Wed, 15 Nov 2023 00:13:20 GMT\n",
 	      .body = ERROR_XML("RequestTimeTooSkewed", "")},
@@ -858,7 +858,7 @@ START_TEST(a_wrong_key)
 }
 END_TEST
 
-START_TEST(what_the_transport_says)
+START_TEST(transport_errors)
 {
 	OPEN({.result = -EAGAIN}, {.result = -EACCES}, {.head = "", .result = 0},
 	     {.head = "HTTP/1.1 200 OK\n", .result = -EAGAIN});
@@ -996,7 +996,7 @@ START_TEST(listings_that_are_refused)
 }
 END_TEST
 
-START_TEST(a_listing_that_goes_round)
+START_TEST(a_listing_that_loops)
 {
 	OPEN({.head = LIST_HEAD, .body = PAGE(MORE("one"), "")},
 	     {.head = LIST_HEAD, .body = PAGE(MORE("one"), "")},
@@ -1074,8 +1074,8 @@ int main(void)
 	tcase_add_test(tcase, a_put);
 	tcase_add_test(tcase, odd_characters_are_encoded);
 	tcase_add_test(tcase, virtual_hosts);
-	tcase_add_test(tcase, of_two_puts_one_wins);
-	tcase_add_test(tcase, a_server_that_cannot_refuse);
+	tcase_add_test(tcase, one_of_two_puts_wins);
+	tcase_add_test(tcase, a_server_without_conditional_puts);
 	tcase_add_test(tcase, a_server_that_ignores_the_condition);
 	tcase_add_test(tcase, a_server_that_keeps_the_condition);
 	tcase_add_test(tcase, a_server_that_takes_a_key_once_a_second);
@@ -1087,29 +1087,29 @@ int main(void)
 	tcase_add_test(tcase, bodies_that_are_too_long_or_too_short);
 	tcase_add_test(tcase, an_error_page_is_never_data);
 	tcase_add_test(tcase, an_endless_error_page);
-	tcase_add_test(tcase, replies_of_no_s3);
+	tcase_add_test(tcase, replies_of_a_non_s3_server);
 	tcase_add_test(tcase, ranges);
-	tcase_add_test(tcase, ranges_of_a_server_that_knows_none);
-	tcase_add_test(tcase, ranges_that_are_not_what_was_asked_for);
-	tcase_add_test(tcase, ranges_of_no_bytes);
+	tcase_add_test(tcase, a_server_without_range_support);
+	tcase_add_test(tcase, mismatched_ranges);
+	tcase_add_test(tcase, empty_ranges);
 	tcase_add_test(tcase, a_head);
-	tcase_add_test(tcase, a_bucket_that_is_missing_is_no_missing_block);
+	tcase_add_test(tcase, a_missing_bucket_is_not_a_missing_block);
 	tcase_add_test(tcase, deletes);
 	tcase_add_test(tcase, deletes_several_at_once);
 	tcase_add_test(tcase, deletes_several_one_by_one);
-	tcase_add_test(tcase, a_clock_that_is_off);
+	tcase_add_test(tcase, clock_skew);
 	tcase_add_test(tcase, another_region);
 	tcase_add_test(tcase, amazon_itself);
 	tcase_add_test(tcase, a_session_that_expires);
 	tcase_add_test(tcase, a_session_of_the_environment_that_expires);
 	tcase_add_test(tcase, encryption_by_the_server);
 	tcase_add_test(tcase, a_wrong_key);
-	tcase_add_test(tcase, what_the_transport_says);
+	tcase_add_test(tcase, transport_errors);
 	tcase_add_test(tcase, a_listing);
 	tcase_add_test(tcase, a_listing_of_a_part);
 	tcase_add_test(tcase, a_prefix_with_a_space);
 	tcase_add_test(tcase, listings_that_are_refused);
-	tcase_add_test(tcase, a_listing_that_goes_round);
+	tcase_add_test(tcase, a_listing_that_loops);
 	tcase_add_test(tcase, without_memory);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

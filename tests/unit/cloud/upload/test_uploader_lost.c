@@ -117,7 +117,7 @@ static uint64_t told_of(const struct uuid *uuid)
 	return length;
 }
 
-START_TEST(the_journal_tells_what_was_put)
+START_TEST(the_journal_records_completed_puts)
 {
 	ck_assert_uint_eq(ask().count, 0);
 	source_model_append(&source, log_number, 3 * BLOCK + 100);
@@ -144,7 +144,7 @@ START_TEST(the_journal_tells_what_was_put)
 END_TEST
 
 /* A delta that may be there, of which the remote has not said yes. */
-START_TEST(the_journal_tells_what_was_about_to_be_put)
+START_TEST(the_journal_records_intended_puts)
 {
 	source_model_append(&source, foreign_number, 1000);
 	start();
@@ -170,7 +170,7 @@ START_TEST(the_journal_tells_what_was_about_to_be_put)
 }
 END_TEST
 
-START_TEST(a_damaged_or_strange_journal_is_no_witness)
+START_TEST(a_corrupt_or_foreign_journal_proves_nothing)
 {
 	struct told told = {0};
 	struct reterr err = {0};
@@ -250,7 +250,7 @@ static void check_lost(const struct uuid *uuid, const char *at)
 	ck_assert(!status.held_up); /* other segments are still uploaded, and parts are evicted */
 }
 
-START_TEST(nothing_is_put_behind_what_was_lost_here)
+START_TEST(nothing_is_uploaded_past_a_local_loss)
 {
 	source_model_append(&source, foreign_number, 40045);
 	source_model_append(&source, log_number, 100);
@@ -309,7 +309,7 @@ static uint32_t copy_in(uint64_t salt, uint64_t size)
 	return number;
 }
 
-START_TEST(a_segment_that_comes_back_is_compared)
+START_TEST(a_restored_segment_is_compared)
 {
 	enum { SIZE = 3 * BLOCK + 100 };
 	char text[UUID_TEXT_LENGTH + 1];
@@ -352,7 +352,7 @@ START_TEST(a_segment_that_comes_back_is_compared)
 END_TEST
 
 /* Killed before the journal could know that it came back: the same, and other bytes. */
-START_TEST(one_that_came_back_unnoted_is_compared)
+START_TEST(a_silently_restored_segment_is_compared)
 {
 	enum { SIZE = 4 * BLOCK };
 	struct reterr err = {0};
@@ -378,7 +378,7 @@ START_TEST(one_that_came_back_unnoted_is_compared)
 END_TEST
 
 /* The same when the journal is lost, too: the remote says what it has. */
-START_TEST(what_only_the_remote_knows_is_not_overwritten)
+START_TEST(remote_only_data_is_not_overwritten)
 {
 	source_model_append(&source, log_number, 5 * BLOCK);
 	source_model_finish(&source, log_number);
@@ -407,7 +407,7 @@ static void cut_journal(size_t count)
 	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "", 0, NULL), 0);
 }
 
-START_TEST(a_journal_that_was_cut_makes_no_stranger)
+START_TEST(a_truncated_journal_keeps_ownership)
 {
 	source_model_append(&source, foreign_number, 40045);
 	start();
@@ -533,7 +533,7 @@ START_TEST(a_truncated_journal_learns_from_the_remote)
 END_TEST
 
 /* A segment whose tail was discarded is uploaded to a remote that has nothing of it. */
-START_TEST(an_empty_remote_gets_all_of_it)
+START_TEST(an_empty_remote_gets_a_full_upload)
 {
 	source_model_append(&source, foreign_number, 40045);
 	start();
@@ -756,17 +756,17 @@ int main(void)
 	TCase *tcase = tcase_create("uploader lost");
 	tcase_set_timeout(tcase, 60);
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, the_journal_tells_what_was_put);
-	tcase_add_test(tcase, the_journal_tells_what_was_about_to_be_put);
-	tcase_add_test(tcase, a_damaged_or_strange_journal_is_no_witness);
-	tcase_add_test(tcase, nothing_is_put_behind_what_was_lost_here);
-	tcase_add_test(tcase, a_segment_that_comes_back_is_compared);
-	tcase_add_loop_test(tcase, one_that_came_back_unnoted_is_compared, 0, 3);
-	tcase_add_test(tcase, what_only_the_remote_knows_is_not_overwritten);
-	tcase_add_test(tcase, a_journal_that_was_cut_makes_no_stranger);
+	tcase_add_test(tcase, the_journal_records_completed_puts);
+	tcase_add_test(tcase, the_journal_records_intended_puts);
+	tcase_add_test(tcase, a_corrupt_or_foreign_journal_proves_nothing);
+	tcase_add_test(tcase, nothing_is_uploaded_past_a_local_loss);
+	tcase_add_test(tcase, a_restored_segment_is_compared);
+	tcase_add_loop_test(tcase, a_silently_restored_segment_is_compared, 0, 3);
+	tcase_add_test(tcase, remote_only_data_is_not_overwritten);
+	tcase_add_test(tcase, a_truncated_journal_keeps_ownership);
 	tcase_add_loop_test(tcase, after_a_cut_of_the_journal_a_loss_stops_one_segment, 0, 2);
 	tcase_add_loop_test(tcase, a_truncated_journal_learns_from_the_remote, 0, 3);
-	tcase_add_test(tcase, an_empty_remote_gets_all_of_it);
+	tcase_add_test(tcase, an_empty_remote_gets_a_full_upload);
 	tcase_add_test(tcase, a_repair_keeps_in_the_remote_what_was_lost_locally);
 	tcase_add_test(tcase, a_repair_keeps_in_the_remote_what_was_removed_locally);
 	tcase_add_loop_test(tcase, a_lost_manifest_is_uploaded_again, 0, 6);

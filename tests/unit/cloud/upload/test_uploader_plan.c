@@ -523,7 +523,7 @@ START_TEST(test_strange_block)
 END_TEST
 
 /* A part may be evicted once its blocks are uploaded and a manifest lists them. */
-START_TEST(test_parts_that_may_go)
+START_TEST(test_evictable_parts)
 {
 	struct rig rig;
 	struct upload_segment *s;
@@ -919,7 +919,7 @@ int main(void)
 	suite_add_tcase(suite, tcase);
 	tcase = tcase_create("strange");
 	tcase_add_test(tcase, test_strange_block);
-	tcase_add_test(tcase, test_parts_that_may_go);
+	tcase_add_test(tcase, test_evictable_parts);
 	tcase_add_test(tcase, test_an_uploaded_segment_keeps_its_class);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

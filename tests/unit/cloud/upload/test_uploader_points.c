@@ -212,7 +212,7 @@ START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
 }
 END_TEST
 
-START_TEST(a_new_leader_goes_on_with_the_stump_of_a_collected_segment)
+START_TEST(a_new_leader_continues_with_a_partly_collected_segment)
 {
 	replicated = DATA_SIZE;
 	elect();
@@ -298,7 +298,7 @@ int main(void)
 	tcase_add_test(tcase, a_restart_keeps_the_time_of_the_point_and_the_lag);
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
-	tcase_add_test(tcase, a_new_leader_goes_on_with_the_stump_of_a_collected_segment);
+	tcase_add_test(tcase, a_new_leader_continues_with_a_partly_collected_segment);
 	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -78,7 +78,7 @@ START_TEST(the_majority_and_the_leader_are_lost)
 }
 END_TEST
 
-START_TEST(a_short_trouble_is_not_logged)
+START_TEST(a_brief_fault_is_not_logged)
 {
 	status.members[1].connected = status.majority = false;
 	expect(CHANGES_LOST_MS - 1, NULL);
@@ -93,7 +93,7 @@ int main(void)
 	tcase_add_checked_fixture(tcase, begin, NULL);
 	tcase_add_test(tcase, a_member_is_lost_and_catches_up);
 	tcase_add_test(tcase, the_majority_and_the_leader_are_lost);
-	tcase_add_test(tcase, a_short_trouble_is_not_logged);
+	tcase_add_test(tcase, a_brief_fault_is_not_logged);
 	Suite *suite = suite_create("cluster/changes");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

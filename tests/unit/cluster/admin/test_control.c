@@ -196,7 +196,7 @@ static int join(const struct join_token *token, struct membership *ret, struct r
 	return membership_join(token, &(struct uuid){{9}}, ret, err);
 }
 
-START_TEST(every_member_tells_its_status)
+START_TEST(every_member_reports_its_status)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct cluster_status status;
@@ -278,7 +278,7 @@ START_TEST(only_the_secret_replaces_a_member)
 }
 END_TEST
 
-START_TEST(a_word_makes_one_member)
+START_TEST(a_token_admits_one_member)
 {
 	CLEANUP(membership_done) struct membership joined = {0};
 	CLEANUP(membership_done) struct membership second = {0};
@@ -331,7 +331,7 @@ START_TEST(another_member_answers)
 }
 END_TEST
 
-START_TEST(a_word_ends)
+START_TEST(a_token_expires)
 {
 	CLEANUP(membership_done) struct membership joining = {0};
 	struct reterr err = {0};
@@ -343,7 +343,7 @@ START_TEST(a_word_ends)
 }
 END_TEST
 
-START_TEST(a_word_that_could_not_be_used_stays_good)
+START_TEST(a_token_stays_valid_after_a_failed_join)
 {
 	CLEANUP(membership_done) struct membership failed = {0};
 	CLEANUP(membership_done) struct membership joining = {0};
@@ -359,7 +359,7 @@ START_TEST(a_word_that_could_not_be_used_stays_good)
 }
 END_TEST
 
-START_TEST(the_oldest_of_many_words_goes)
+START_TEST(the_oldest_of_many_tokens_is_dropped)
 {
 	CLEANUP(membership_done) struct membership refused = {0};
 	CLEANUP(membership_done) struct membership joining = {0};
@@ -375,7 +375,7 @@ START_TEST(the_oldest_of_many_words_goes)
 }
 END_TEST
 
-START_TEST(the_writer_removes)
+START_TEST(the_leader_removes_members)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct control_request request = {.type = CONTROL_REMOVE, .node = 7};
@@ -399,7 +399,7 @@ START_TEST(the_writer_removes)
 }
 END_TEST
 
-START_TEST(strangers_can_only_show_a_word)
+START_TEST(non_members_can_only_present_a_token)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct reterr err = {0};
@@ -433,7 +433,7 @@ static const char *const bad_words[] = {
 	"a:1/00000000000000000000000000000000000000000000000000000000000000000",
 };
 
-START_TEST(half_a_word_is_none)
+START_TEST(a_truncated_token_is_refused)
 {
 	struct reterr err = {0};
 	struct join_token token_text;
@@ -447,18 +447,18 @@ int main(void)
 {
 	TCase *tcase = tcase_create("control");
 	tcase_add_checked_fixture(tcase, begin, end);
-	tcase_add_test(tcase, every_member_tells_its_status);
+	tcase_add_test(tcase, every_member_reports_its_status);
 	tcase_add_test(tcase, a_status_of_an_older_or_newer_version_is_understood);
-	tcase_add_test(tcase, a_word_makes_one_member);
+	tcase_add_test(tcase, a_token_admits_one_member);
 	tcase_add_test(tcase, only_the_secret_replaces_a_member);
 	tcase_add_test(tcase, another_member_answers);
-	tcase_add_test(tcase, a_word_ends);
-	tcase_add_test(tcase, a_word_that_could_not_be_used_stays_good);
-	tcase_add_test(tcase, the_oldest_of_many_words_goes);
-	tcase_add_test(tcase, the_writer_removes);
-	tcase_add_test(tcase, strangers_can_only_show_a_word);
+	tcase_add_test(tcase, a_token_expires);
+	tcase_add_test(tcase, a_token_stays_valid_after_a_failed_join);
+	tcase_add_test(tcase, the_oldest_of_many_tokens_is_dropped);
+	tcase_add_test(tcase, the_leader_removes_members);
+	tcase_add_test(tcase, non_members_can_only_present_a_token);
 	TCase *text = tcase_create("words");
-	tcase_add_loop_test(text, half_a_word_is_none, 0, (int)ARRAY_SIZE(bad_words));
+	tcase_add_loop_test(text, a_truncated_token_is_refused, 0, (int)ARRAY_SIZE(bad_words));
 	Suite *suite = suite_create("cluster/control");
 	suite_add_tcase(suite, tcase);
 	suite_add_tcase(suite, text);

@@ -35,7 +35,7 @@ static const struct {
 	{"127.0.0.1:x", NULL, NULL, NULL},
 };
 
-START_TEST(a_place_can_be_reached)
+START_TEST(an_address_must_be_reachable)
 {
 	struct identity identity = {0};
 	struct reterr err = {0};
@@ -52,7 +52,7 @@ START_TEST(a_place_can_be_reached)
 }
 END_TEST
 
-START_TEST(one_that_is_alone_can_move)
+START_TEST(a_sole_member_can_move)
 {
 	CLEANUP(membership_done) struct membership membership = {0};
 	const struct identity place = {.listen = "127.0.0.1:2", .address = "b:2"};
@@ -86,8 +86,8 @@ int main(void)
 {
 	TCase *tcase = tcase_create("membership");
 	tcase_add_checked_fixture(tcase, begin, end);
-	tcase_add_loop_test(tcase, a_place_can_be_reached, 0, (int)ARRAY_SIZE(places));
-	tcase_add_test(tcase, one_that_is_alone_can_move);
+	tcase_add_loop_test(tcase, an_address_must_be_reachable, 0, (int)ARRAY_SIZE(places));
+	tcase_add_test(tcase, a_sole_member_can_move);
 	Suite *suite = suite_create("cluster/membership");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

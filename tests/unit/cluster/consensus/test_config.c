@@ -35,7 +35,7 @@ static int decode(const struct buf *bytes, struct cluster_config *ret)
 	return cluster_config_take(&in, ret);
 }
 
-START_TEST(comes_back_as_it_was)
+START_TEST(survives_a_round_trip)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
 	struct cluster_config config = three(), back;
@@ -59,7 +59,7 @@ START_TEST(comes_back_as_it_was)
 }
 END_TEST
 
-START_TEST(etcd_and_the_leases_come_back_and_no_prefix_of_them)
+START_TEST(etcd_and_leases_round_trip_and_truncation_is_refused)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
 	struct cluster_config config = three(), back;
@@ -82,7 +82,7 @@ START_TEST(etcd_and_the_leases_come_back_and_no_prefix_of_them)
 }
 END_TEST
 
-START_TEST(no_prefix_is_a_list)
+START_TEST(a_truncated_list_is_refused)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
 	struct cluster_config config = three(), back;
@@ -96,7 +96,7 @@ START_TEST(no_prefix_is_a_list)
 }
 END_TEST
 
-START_TEST(what_cannot_be_is_refused)
+START_TEST(invalid_configurations_are_refused)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
 	struct cluster_config config, back;
@@ -148,7 +148,7 @@ START_TEST(majorities_count_voters)
 }
 END_TEST
 
-START_TEST(the_term_counts_before_the_number)
+START_TEST(the_term_outranks_the_number)
 {
 	const struct cluster_config old = {.term = 1, .number = 9}, new = {.term = 2, .number = 1};
 	const struct cluster_config newer = {.term = 2, .number = 2};
@@ -171,12 +171,12 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("list");
-	tcase_add_test(tcase, comes_back_as_it_was);
-	tcase_add_loop_test(tcase, etcd_and_the_leases_come_back_and_no_prefix_of_them, 0, 2);
-	tcase_add_test(tcase, no_prefix_is_a_list);
-	tcase_add_test(tcase, what_cannot_be_is_refused);
+	tcase_add_test(tcase, survives_a_round_trip);
+	tcase_add_loop_test(tcase, etcd_and_leases_round_trip_and_truncation_is_refused, 0, 2);
+	tcase_add_test(tcase, a_truncated_list_is_refused);
+	tcase_add_test(tcase, invalid_configurations_are_refused);
 	tcase_add_test(tcase, majorities_count_voters);
-	tcase_add_test(tcase, the_term_counts_before_the_number);
+	tcase_add_test(tcase, the_term_outranks_the_number);
 	tcase_add_test(tcase, members_are_found_by_node);
 	Suite *suite = suite_create("cluster/list");
 	suite_add_tcase(suite, tcase);

@@ -65,7 +65,7 @@ START_TEST(nothing_acknowledged_is_lost)
 END_TEST
 
 /* Voters elect the transfer target although they have just heard the leader. */
-START_TEST(an_heir_writes_before_any_timeout)
+START_TEST(a_successor_leads_before_any_timeout)
 {
 	static struct program p;
 
@@ -169,7 +169,7 @@ static void want_byte(struct program *p, struct sim_member *m, struct source_seg
 	m->core.changed = false; /* prevent a scan from finding it */
 }
 
-START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment)
+START_TEST(urgent_bytes_are_batched_until_a_reply_or_a_timeout)
 {
 	static struct program p;
 	size_t size = 0;
@@ -292,11 +292,10 @@ int main(void)
 	TCase *tcase = tcase_create("core");
 	tcase_add_loop_test(tcase, a_new_generation_is_committed_only_with_the_next_point, 0, 2);
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
-	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
+	tcase_add_test(tcase, a_successor_leads_before_any_timeout);
 	tcase_add_test(tcase, a_full_follower_drops_its_point_only_once_a_newer_one_is_committed);
 	tcase_add_test(tcase, followers_advance_under_constant_collection);
-	tcase_add_test(tcase,
-		       urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment);
+	tcase_add_test(tcase, urgent_bytes_are_batched_until_a_reply_or_a_timeout);
 	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);

@@ -254,7 +254,7 @@ START_TEST(three_of_five_elect_though_the_old_leader_reaches_one_of_them)
 END_TEST
 
 /* Of three members (0), the followers stall briefly. Of two (1), nobody could replace the leader. */
-START_TEST(a_leader_stays_unless_it_is_in_the_way)
+START_TEST(a_leader_stays_unless_it_blocks_progress)
 {
 	struct sim_member *leader = begin_healthy(1, _i == 0 ? 3 : 2);
 	const uint64_t term = leader->disk.term, stall_ms = _i == 0 ? 4000 : QUIET_MS;
@@ -562,7 +562,7 @@ int main(void)
 	TCase *tcase = tcase_create("faults");
 	tcase_add_loop_test(tcase, three_of_five_elect_though_the_old_leader_reaches_one_of_them, 0,
 			    10);
-	tcase_add_loop_test(tcase, a_leader_stays_unless_it_is_in_the_way, 0, 2);
+	tcase_add_loop_test(tcase, a_leader_stays_unless_it_blocks_progress, 0, 2);
 	tcase_add_test(tcase, followers_with_full_disks_are_no_quorum);
 	tcase_add_test(tcase, an_elected_member_whose_store_does_not_open_gives_way);
 	tcase_add_test(tcase, an_elected_member_whose_disk_fills_gives_way_at_once);

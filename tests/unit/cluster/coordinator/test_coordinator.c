@@ -287,7 +287,7 @@ START_TEST(a_full_leader_hands_over_to_its_partner)
 END_TEST
 
 /* Neither is the leader, and both keep their leases. */
-START_TEST(of_two_separated_followers_one_goes_on)
+START_TEST(one_of_two_partitioned_followers_continues)
 {
 	struct sim_member *leader = begin(1, 2);
 
@@ -401,7 +401,7 @@ START_TEST(a_member_that_goes_on_alone_takes_no_term_from_etcd)
 END_TEST
 
 /* P1. The follower is dropped while it is frozen, and wakes to an etcd that has its lease again. */
-START_TEST(a_dropped_member_does_not_believe_a_restored_etcd)
+START_TEST(a_dropped_member_distrusts_a_restored_etcd)
 {
 	struct sim_member *leader = begin(1, 2), *stale = next_of(leader);
 	const uint64_t lease = agent_of(&world, leader)->coordinator.lease.id;
@@ -420,7 +420,7 @@ START_TEST(a_dropped_member_does_not_believe_a_restored_etcd)
 END_TEST
 
 /* P1. Each member misses the lease of the other, but also its own. */
-START_TEST(neither_of_two_separated_members_believes_an_emptied_etcd)
+START_TEST(two_partitioned_members_distrust_an_emptied_etcd)
 {
 	struct sim_member *leader = begin(1, 2);
 
@@ -497,15 +497,15 @@ int main(void)
 	tcase_add_loop_test(directed, commits_go_on_after_any_one_failure, 0, FAILURES);
 	tcase_add_test(directed, a_full_partner_is_dropped);
 	tcase_add_test(directed, a_full_leader_hands_over_to_its_partner);
-	tcase_add_test(directed, of_two_separated_followers_one_goes_on);
+	tcase_add_test(directed, one_of_two_partitioned_followers_continues);
 	tcase_add_loop_test(directed, a_leader_with_its_quorum_outlasts_every_fault_of_etcd, 2, 4);
 	tcase_add_test(directed, without_etcd_there_is_no_election_and_no_membership_change);
 	tcase_add_test(directed, an_idle_cluster_notices_that_etcd_takes_no_writes);
 	tcase_add_loop_test(directed, a_pair_survives_a_reboot_without_etcd, 0, 6);
 	tcase_add_loop_test(directed, a_pair_outlasts_a_slow_election_in_etcd, 2, 6);
 	tcase_add_test(directed, a_member_that_goes_on_alone_takes_no_term_from_etcd);
-	tcase_add_test(directed, a_dropped_member_does_not_believe_a_restored_etcd);
-	tcase_add_test(directed, neither_of_two_separated_members_believes_an_emptied_etcd);
+	tcase_add_test(directed, a_dropped_member_distrusts_a_restored_etcd);
+	tcase_add_test(directed, two_partitioned_members_distrust_an_emptied_etcd);
 	tcase_add_test(directed, a_pairing_counts_only_once_the_partner_has_it);
 	tcase_add_test(directed, a_read_from_before_the_pairing_proves_nothing);
 	tcase_add_test(directed, a_paired_member_is_not_removed_behind_its_back);

@@ -23,7 +23,7 @@ static void end(void)
 	temp_dir_remove(top);
 }
 
-START_TEST(comes_back_as_it_was)
+START_TEST(survives_a_round_trip)
 {
 	struct identity written, found;
 	struct reterr err = {0};
@@ -108,7 +108,7 @@ int main(void)
 {
 	TCase *tcase = tcase_create("identity");
 	tcase_add_checked_fixture(tcase, begin, end);
-	tcase_add_test(tcase, comes_back_as_it_was);
+	tcase_add_test(tcase, survives_a_round_trip);
 	tcase_add_test(tcase, a_failed_lookup_does_not_make_a_member_standalone);
 	tcase_add_loop_test(tcase, says_what_is_damaged, 0, (int)ARRAY_SIZE(files));
 	Suite *suite = suite_create("cluster/identity");

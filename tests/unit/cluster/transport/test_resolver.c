@@ -112,7 +112,7 @@ START_TEST(the_address_that_worked_stays_first)
 }
 END_TEST
 
-START_TEST(more_names_than_places)
+START_TEST(more_names_than_slots)
 {
 	char host[32];
 
@@ -131,7 +131,7 @@ int main(void)
 	tcase_add_test(tcase, a_known_name_never_waits_and_follows_a_change);
 	tcase_add_test(tcase, a_failed_lookup_keeps_the_answer);
 	tcase_add_test(tcase, the_address_that_worked_stays_first);
-	tcase_add_test(tcase, more_names_than_places);
+	tcase_add_test(tcase, more_names_than_slots);
 	Suite *suite = suite_create("cluster/resolver");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

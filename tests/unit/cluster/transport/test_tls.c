@@ -113,7 +113,7 @@ static void expect(struct link *link, uint8_t type, const void *data, size_t siz
 
 /* ---- Authentication -------------------------------------------------------------------------- */
 
-START_TEST(members_know_each_other)
+START_TEST(members_authenticate_each_other)
 {
 	struct link *a, *b;
 
@@ -178,7 +178,7 @@ START_TEST(an_expired_certificate_is_refused)
 }
 END_TEST
 
-START_TEST(another_member_than_the_wanted_one_is_refused)
+START_TEST(an_unexpected_member_is_refused)
 {
 	struct reterr err = {0};
 	struct answer answer;
@@ -191,7 +191,7 @@ START_TEST(another_member_than_the_wanted_one_is_refused)
 }
 END_TEST
 
-START_TEST(a_stranger_is_bounded)
+START_TEST(an_unauthenticated_peer_is_limited)
 {
 	static const uint8_t large[16384];
 	uint8_t fingerprint[CA_FINGERPRINT_SIZE];
@@ -224,7 +224,7 @@ END_TEST
 
 /* ---- Peers that do not speak TLS ------------------------------------------------------------- */
 
-START_TEST(silence_and_garbage_keep_nobody_waiting)
+START_TEST(silence_and_garbage_block_no_other_peer)
 {
 	enum { SILENT = 40 }; /* more than the pending handshakes */
 	struct reterr err = {0};
@@ -460,12 +460,12 @@ int main(void)
 {
 	TCase *tcase = tcase_create("tls");
 	tcase_add_checked_fixture(tcase, begin, end);
-	tcase_add_test(tcase, members_know_each_other);
+	tcase_add_test(tcase, members_authenticate_each_other);
 	tcase_add_test(tcase, another_authority_is_refused);
 	tcase_add_test(tcase, an_expired_certificate_is_refused);
-	tcase_add_test(tcase, another_member_than_the_wanted_one_is_refused);
-	tcase_add_test(tcase, a_stranger_is_bounded);
-	tcase_add_test(tcase, silence_and_garbage_keep_nobody_waiting);
+	tcase_add_test(tcase, an_unexpected_member_is_refused);
+	tcase_add_test(tcase, an_unauthenticated_peer_is_limited);
+	tcase_add_test(tcase, silence_and_garbage_block_no_other_peer);
 	tcase_add_test(tcase, another_service_on_the_port_is_named);
 	tcase_add_test(tcase, a_port_that_is_taken);
 	tcase_add_test(tcase, large_frames_go_both_ways_at_once);

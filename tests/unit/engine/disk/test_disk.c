@@ -383,7 +383,7 @@ START_TEST(test_read_once)
 }
 END_TEST
 
-START_TEST(test_direct_wants_alignment)
+START_TEST(test_direct_io_requires_alignment)
 {
 	begin(_i);
 	struct disk_file *file = create_direct("part");
@@ -720,7 +720,7 @@ static void add_tests(TCase *tests, int i)
 		test_reserve,
 		test_direct_commit,
 		test_read_once,
-		test_direct_wants_alignment,
+		test_direct_io_requires_alignment,
 		test_many_jobs,
 		test_flush_only_and_nothing,
 		test_one_job_fails,

@@ -243,7 +243,7 @@ static void assert_whole(const char *after)
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 }
 
-START_TEST(all_of_it_comes_back)
+START_TEST(all_data_is_restored)
 {
 	const struct harm *harm = &harms[_i / 2];
 	struct engine_fsck_result result;
@@ -260,7 +260,7 @@ START_TEST(all_of_it_comes_back)
 END_TEST
 
 /* The power fails after each operation of the repair that changes something, or after some of many. */
-START_TEST(a_repair_that_was_cut_short_is_finished_by_the_next)
+START_TEST(an_interrupted_repair_resumes)
 {
 	const struct harm *harm = &harms[_i / 2];
 	struct engine_fsck_result result;
@@ -329,7 +329,7 @@ START_TEST(nothing_is_discarded_while_the_copy_is_unreachable)
 END_TEST
 
 /* The copy restores as much as it has; the rest is reported as lost. */
-START_TEST(what_no_copy_has_is_discarded)
+START_TEST(data_without_a_copy_is_discarded)
 {
 	struct engine_fsck_result result;
 	struct engine_segment_info info;
@@ -446,10 +446,10 @@ int main(void)
 	TCase *tcase = tcase_create("all");
 
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_loop_test(tcase, all_of_it_comes_back, 0, cases);
-	tcase_add_loop_test(tcase, a_repair_that_was_cut_short_is_finished_by_the_next, 0, cases);
+	tcase_add_loop_test(tcase, all_data_is_restored, 0, cases);
+	tcase_add_loop_test(tcase, an_interrupted_repair_resumes, 0, cases);
 	tcase_add_loop_test(tcase, nothing_is_discarded_while_the_copy_is_unreachable, 0, cases);
-	tcase_add_test(tcase, what_no_copy_has_is_discarded);
+	tcase_add_test(tcase, data_without_a_copy_is_discarded);
 	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
 	tcase_add_loop_test(tcase, a_cut_warns_of_no_more_than_it_may_do, 0,
 			    (int)ARRAY_SIZE(warnings));

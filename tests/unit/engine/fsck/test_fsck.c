@@ -71,7 +71,7 @@ static bool opens_damaged(void)
 	return stats.damaged;
 }
 
-START_TEST(an_open_record_above_what_is_there_is_a_problem)
+START_TEST(an_open_record_beyond_the_data_is_reported)
 {
 	struct superblock sb;
 	struct catalogue *catalogue;
@@ -286,7 +286,7 @@ int main(void)
 	TCase *tcase = tcase_create("fsck");
 
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, an_open_record_above_what_is_there_is_a_problem);
+	tcase_add_test(tcase, an_open_record_beyond_the_data_is_reported);
 	tcase_add_test(tcase, files_without_a_record_are_damage);
 	tcase_add_test(tcase, a_record_that_was_never_begun_gives_way);
 	tcase_add_test(tcase, torn_bytes_are_bytes);

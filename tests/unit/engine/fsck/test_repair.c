@@ -282,7 +282,7 @@ static void unlink_part(enum part_file file, const struct uuid *of)
  * another segment; 1: it has lost a record, and the removal had begun; 2: the lost record might
  * have re-created the segment, and all files are there.
  */
-START_TEST(a_removed_segment_stays_so)
+START_TEST(a_removed_segment_stays_removed)
 {
 	struct uuid store;
 
@@ -510,7 +510,7 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 END_TEST
 
 /* The bytes where the next frame's header begins are lost: by _i, corrupt or truncated. */
-START_TEST(an_unreadable_page_keeps_no_store_from_opening)
+START_TEST(an_unreadable_page_does_not_prevent_opening)
 {
 	struct iovec iov = {.iov_base = (char[]){0, 0, 0, 0}, .iov_len = 4};
 
@@ -580,7 +580,7 @@ START_TEST(a_second_cut_keeps_what_the_first_one_did)
 END_TEST
 
 /* The file ends within its table: no entry shows how much data followed the first one. */
-START_TEST(a_cut_keeps_what_no_entry_speaks_of)
+START_TEST(a_cut_keeps_bytes_that_no_entry_covers)
 {
 	char path[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
 	void *bytes;
@@ -639,7 +639,7 @@ END_TEST
  * was killed. The root must not be taken for a torn one. _i == 1: the previous root has lost bytes
  * too.
  */
-START_TEST(damage_makes_no_root_a_torn_one)
+START_TEST(a_damaged_root_is_not_treated_as_torn)
 {
 	append(&other, 0);
 	if (_i)
@@ -700,7 +700,7 @@ START_TEST(a_torn_root_is_not_taken_for_a_whole_one)
 END_TEST
 
 /* The record before it is lost, and so is what an older one needs: the newest whole one lies behind both. */
-START_TEST(a_torn_root_is_passed_over_with_all_that_is_lost_before_it)
+START_TEST(a_torn_root_is_skipped_with_the_lost_ones_before_it)
 {
 	char path[ROOT_LOG_PATH_SIZE];
 
@@ -791,7 +791,7 @@ END_TEST
  * The newest root points into a segment whose record is lost, and an older one has lost its bytes.
  * _i == 0: the store was closed; 1: killed.
  */
-START_TEST(a_segment_that_is_taken_in_counts_for_the_roots)
+START_TEST(an_adopted_segment_counts_for_the_roots)
 {
 	append(&other, 0);
 	publish(&other, 0);
@@ -825,7 +825,7 @@ static int refuse_to_open(struct disk *d, const char *path, unsigned flags, stru
 }
 
 /* The disk refuses to give the newest root's segment, for as long as the repair takes. */
-START_TEST(no_root_is_discarded_for_what_cannot_be_read)
+START_TEST(read_errors_discard_no_root)
 {
 	append(&other, 0);
 	publish(&other, 0);
@@ -860,23 +860,23 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, an_import_outlives_its_record);
 	tcase_add_loop_test(tcase, a_segment_outgrows_its_record, 0, 3);
-	tcase_add_loop_test(tcase, a_removed_segment_stays_so, 0, 3);
+	tcase_add_loop_test(tcase, a_removed_segment_stays_removed, 0, 3);
 	tcase_add_loop_test(tcase, the_later_owner_wins, 0, 3);
 	tcase_add_loop_test(tcase, an_unrepairable_part_costs_no_root, 0, 3);
 	tcase_add_test(tcase, a_part_that_was_just_sealed_stays);
-	tcase_add_loop_test(tcase, an_unreadable_page_keeps_no_store_from_opening, 0, 2);
+	tcase_add_loop_test(tcase, an_unreadable_page_does_not_prevent_opening, 0, 2);
 	tcase_add_loop_test(tcase, a_sealed_part_without_a_table_is_repaired, 0, 3);
 	tcase_add_loop_test(tcase, a_part_that_has_lost_its_table_stays, 0, 2);
-	tcase_add_test(tcase, a_cut_keeps_what_no_entry_speaks_of);
+	tcase_add_test(tcase, a_cut_keeps_bytes_that_no_entry_covers);
 	tcase_add_test(tcase, a_second_cut_keeps_what_the_first_one_did);
 	tcase_add_loop_test(tcase, an_acknowledged_root_whose_bytes_are_lost_is_repaired, 0, 2);
-	tcase_add_loop_test(tcase, damage_makes_no_root_a_torn_one, 0, 2);
+	tcase_add_loop_test(tcase, a_damaged_root_is_not_treated_as_torn, 0, 2);
 	tcase_add_loop_test(tcase, a_torn_root_is_not_taken_for_a_whole_one, 0, 2);
-	tcase_add_test(tcase, a_torn_root_is_passed_over_with_all_that_is_lost_before_it);
+	tcase_add_test(tcase, a_torn_root_is_skipped_with_the_lost_ones_before_it);
 	tcase_add_loop_test(tcase, a_cut_root_tells_of_the_one_before, 0, 2);
 	tcase_add_test(tcase, a_full_disk_costs_no_root);
-	tcase_add_loop_test(tcase, a_segment_that_is_taken_in_counts_for_the_roots, 0, 2);
-	tcase_add_loop_test(tcase, no_root_is_discarded_for_what_cannot_be_read, 0, 2);
+	tcase_add_loop_test(tcase, an_adopted_segment_counts_for_the_roots, 0, 2);
+	tcase_add_loop_test(tcase, read_errors_discard_no_root, 0, 2);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -226,7 +226,7 @@ static int refuse(void *arg, const struct catalogue_record *record)
 	return -ECANCELED;
 }
 
-START_TEST(each_can_end_the_open)
+START_TEST(the_callback_can_abort_the_open)
 {
 	struct catalogue *c = open_ok();
 	put(c, 1, CATALOGUE_OPEN, 0);
@@ -378,7 +378,7 @@ START_TEST(a_group_with_a_witness_is_damage)
 }
 END_TEST
 
-START_TEST(a_record_in_another_slot_is_none)
+START_TEST(a_record_in_the_wrong_slot_is_invalid)
 {
 	struct catalogue *c = open_ok();
 	put(c, 1, CATALOGUE_SEALED, 10);
@@ -444,7 +444,7 @@ START_TEST(it_is_compacted)
 }
 END_TEST
 
-START_TEST(marks_are_not_piled_up)
+START_TEST(marks_do_not_accumulate)
 {
 	struct catalogue *c = open_ok();
 	uint64_t records, live;
@@ -584,7 +584,7 @@ static void *put_many(void *arg)
 	return NULL;
 }
 
-START_TEST(concurrent_puts_all_last)
+START_TEST(concurrent_puts_all_persist)
 {
 	struct catalogue *c = open_ok();
 	pthread_t threads[THREADS];
@@ -661,7 +661,7 @@ static TCase *format_case(void)
 	tcase_add_test(tcase, a_torn_last_record_is_cut);
 	tcase_add_test(tcase, a_torn_group_is_cut_and_stays_dead);
 	tcase_add_test(tcase, a_group_with_a_witness_is_damage);
-	tcase_add_test(tcase, a_record_in_another_slot_is_none);
+	tcase_add_test(tcase, a_record_in_the_wrong_slot_is_invalid);
 	tcase_add_test(tcase, every_truncation_opens);
 	tcase_add_test(tcase, one_uuid_with_two_numbers_is_damage);
 	tcase_add_test(tcase, every_prefix_of_the_codecs_is_short);
@@ -677,14 +677,14 @@ static TCase *use_case(void)
 	tcase_add_test(tcase, a_forgotten_number_is_free_again);
 	tcase_add_test(tcase, bad_records_are_refused);
 	tcase_add_test(tcase, only_one_and_only_its_own_store);
-	tcase_add_test(tcase, each_can_end_the_open);
+	tcase_add_test(tcase, the_callback_can_abort_the_open);
 	tcase_add_test(tcase, read_only_writes_nothing);
 	tcase_add_test(tcase, it_is_compacted);
-	tcase_add_test(tcase, marks_are_not_piled_up);
+	tcase_add_test(tcase, marks_do_not_accumulate);
 	tcase_add_test(tcase, a_mark_that_was_cut_is_written_again);
 	tcase_add_test(tcase, rebuild_replaces_all);
 	tcase_add_test(tcase, a_full_disk_still_seals);
-	tcase_add_test(tcase, concurrent_puts_all_last);
+	tcase_add_test(tcase, concurrent_puts_all_persist);
 	tcase_add_test(tcase, ten_thousand_segments_open_fast);
 	return tcase;
 }

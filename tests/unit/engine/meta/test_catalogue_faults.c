@@ -221,7 +221,7 @@ START_TEST(every_call_fails_in_turn)
 }
 END_TEST
 
-START_TEST(every_call_fails_and_the_process_with_it)
+START_TEST(every_call_fails_and_the_process_crashes)
 {
 	fail_everywhere(true);
 }
@@ -340,7 +340,7 @@ int main(void)
 	tcase_add_test(tcase, power_cut_after_every_operation);
 	tcase_add_test(tcase, power_cut_around_a_compaction);
 	tcase_add_test(tcase, every_call_fails_in_turn);
-	tcase_add_test(tcase, every_call_fails_and_the_process_with_it);
+	tcase_add_test(tcase, every_call_fails_and_the_process_crashes);
 	tcase_add_test(tcase, a_failed_flush_is_never_built_upon);
 	tcase_add_test(tcase, a_mark_leaves_nothing_of_a_failed_record);
 	tcase_add_test(tcase, every_allocation_fails_in_turn);

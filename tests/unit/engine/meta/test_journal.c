@@ -88,7 +88,7 @@ static int replace(const char *a, const char *b)
 	return journal_replace(journal, records, sizes, 2, NULL);
 }
 
-START_TEST(records_come_back_in_order)
+START_TEST(records_load_in_order)
 {
 	ck_assert_int_eq(journal_exists(disk), 0);
 	check_loaded("");
@@ -151,7 +151,7 @@ START_TEST(a_negative_return_ends_the_load)
 }
 END_TEST
 
-START_TEST(records_have_a_size_at_most)
+START_TEST(record_size_is_limited)
 {
 	uint8_t *large = calloc(1, ENGINE_JOURNAL_RECORD_MAX + 1);
 	const void *records[] = {large};
@@ -179,7 +179,7 @@ static void cut_at(uint64_t size)
 	disk_close(file);
 }
 
-START_TEST(a_last_record_that_is_cut_at_any_byte_is_none)
+START_TEST(a_truncated_last_record_is_ignored)
 {
 	uint64_t two = JOURNAL_HEADER_SIZE + 2 * journal_record_span(3);
 	for (uint64_t size = two - journal_record_span(3); size < two - 5; size++) {
@@ -456,7 +456,7 @@ START_TEST(a_power_cut_after_any_operation_loses_nothing_acknowledged)
 }
 END_TEST
 
-START_TEST(no_memory_is_an_error_and_nothing_else)
+START_TEST(enomem_has_no_side_effects)
 {
 	ck_assert_int_eq(append("one"), 0);
 	for (unsigned n = 1; n < 30; n++) {
@@ -516,12 +516,12 @@ int main(void)
 
 	tcase_set_timeout(tcase, 60);
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, records_come_back_in_order);
+	tcase_add_test(tcase, records_load_in_order);
 	tcase_add_test(tcase, an_append_needs_no_load_before);
 	tcase_add_test(tcase, replace_supersedes_all_records);
 	tcase_add_test(tcase, a_negative_return_ends_the_load);
-	tcase_add_test(tcase, records_have_a_size_at_most);
-	tcase_add_test(tcase, a_last_record_that_is_cut_at_any_byte_is_none);
+	tcase_add_test(tcase, record_size_is_limited);
+	tcase_add_test(tcase, a_truncated_last_record_is_ignored);
 	tcase_add_test(tcase, a_flipped_bit_anywhere_before_the_last_record_is_damage);
 	tcase_add_test(tcase, after_a_clean_stop_the_last_record_is_not_torn_but_damaged);
 	tcase_add_test(tcase, marks_between_records_are_not_reported);
@@ -532,7 +532,7 @@ int main(void)
 	tcase_add_test(tcase, after_a_failure_nothing_is_appended_behind_unknown_bytes);
 	tcase_add_test(tcase, a_full_disk_changes_nothing);
 	tcase_add_test(tcase, a_power_cut_after_any_operation_loses_nothing_acknowledged);
-	tcase_add_test(tcase, no_memory_is_an_error_and_nothing_else);
+	tcase_add_test(tcase, enomem_has_no_side_effects);
 	tcase_add_test(tcase, the_engine_keeps_a_journal);
 	suite_add_tcase(suite, tcase);
 

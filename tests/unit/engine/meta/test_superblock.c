@@ -81,7 +81,7 @@ START_TEST(two_stores_differ)
 }
 END_TEST
 
-START_TEST(no_store_names_init)
+START_TEST(a_missing_store_suggests_init)
 {
 	struct reterr err = {0};
 	struct superblock sb;
@@ -167,7 +167,7 @@ START_TEST(a_newer_version_is_refused_by_name)
 END_TEST
 
 /* A rotted version word must read as a bad copy, not as a newer store. */
-START_TEST(a_rotted_version_is_not_a_newer_one)
+START_TEST(a_corrupt_version_is_not_taken_for_a_newer_one)
 {
 	uint8_t two[4] = {2, 0, 0, 0};
 	struct superblock sb;
@@ -296,12 +296,12 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, reads_what_was_written);
 	tcase_add_test(tcase, two_stores_differ);
-	tcase_add_test(tcase, no_store_names_init);
+	tcase_add_test(tcase, a_missing_store_suggests_init);
 	tcase_add_test(tcase, every_byte_of_one_copy_is_checked);
 	tcase_add_test(tcase, two_bad_copies_are_damage);
 	tcase_add_test(tcase, every_shorter_file_is_damage_or_whole);
 	tcase_add_test(tcase, a_newer_version_is_refused_by_name);
-	tcase_add_test(tcase, a_rotted_version_is_not_a_newer_one);
+	tcase_add_test(tcase, a_corrupt_version_is_not_taken_for_a_newer_one);
 	tcase_add_test(tcase, feature_words);
 	tcase_add_test(tcase, every_prefix_is_short);
 	tcase_add_test(tcase, the_twin_is_readable_and_has_no_secret);

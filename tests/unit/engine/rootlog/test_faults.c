@@ -290,7 +290,7 @@ START_TEST(every_call_fails_in_turn)
 }
 END_TEST
 
-START_TEST(every_call_fails_and_the_process_with_it)
+START_TEST(every_call_fails_and_the_process_crashes)
 {
 	fail_everywhere(true);
 }
@@ -375,7 +375,7 @@ int main(void)
 	tcase_add_loop_test(tcase, power_cuts_around_a_gap, 3, 11);
 	tcase_add_test(tcase, power_cut_during_create);
 	tcase_add_test(tcase, every_call_fails_in_turn);
-	tcase_add_test(tcase, every_call_fails_and_the_process_with_it);
+	tcase_add_test(tcase, every_call_fails_and_the_process_crashes);
 	tcase_add_test(tcase, a_full_disk_refuses_in_time);
 	tcase_add_test(tcase, a_spare_file_outlives_a_full_disk);
 	tcase_add_test(tcase, every_allocation_fails_in_turn);

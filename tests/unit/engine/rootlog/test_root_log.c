@@ -171,7 +171,7 @@ START_TEST(an_empty_log)
 }
 END_TEST
 
-START_TEST(what_is_published_is_read)
+START_TEST(published_roots_are_readable)
 {
 	struct root_record record;
 	for (uint64_t last = 1; last <= 40; last++) {
@@ -342,7 +342,7 @@ START_TEST(every_byte_of_kept_is_checked)
 }
 END_TEST
 
-START_TEST(pruned_roots_may_rot)
+START_TEST(corruption_of_pruned_roots_is_harmless)
 {
 	publish_to(6);
 	ck_assert_int_eq(root_log_prune(root_log, 6, NULL), 0);
@@ -488,7 +488,7 @@ END_TEST
 
 /* ---- Cutting ---- */
 
-START_TEST(cut_takes_the_last_record_for_good)
+START_TEST(cut_removes_the_last_record_durably)
 {
 	for (uint64_t last = 1; last <= 9; last++) {
 		teardown();
@@ -506,7 +506,7 @@ START_TEST(cut_takes_the_last_record_for_good)
 }
 END_TEST
 
-START_TEST(what_was_marked_is_not_cut)
+START_TEST(a_marked_record_is_not_cut)
 {
 	struct reterr err = {0};
 	publish_to(5);
@@ -1089,7 +1089,7 @@ static int refuse_some(struct disk_file *file, void *data, size_t size, uint64_t
  * Next to a damaged record, _i reads in a row fail from the Nth on: no other record may be lost
  * because of that.
  */
-START_TEST(a_read_that_fails_for_a_while_costs_no_root)
+START_TEST(a_transient_read_error_loses_no_root)
 {
 	const uint64_t lost = 30, last = 70;
 	const unsigned refusals = (unsigned)_i;
@@ -1241,12 +1241,12 @@ static TCase *use_case(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, an_empty_log);
-	tcase_add_test(tcase, what_is_published_is_read);
+	tcase_add_test(tcase, published_roots_are_readable);
 	tcase_add_test(tcase, nothing_is_seen_before_done);
 	tcase_add_test(tcase, since_finds_the_first);
 	tcase_add_test(tcase, read_only_writes_nothing);
-	tcase_add_test(tcase, cut_takes_the_last_record_for_good);
-	tcase_add_test(tcase, what_was_marked_is_not_cut);
+	tcase_add_test(tcase, cut_removes_the_last_record_durably);
+	tcase_add_test(tcase, a_marked_record_is_not_cut);
 	tcase_add_test(tcase, a_mark_makes_a_lost_end_damage);
 	tcase_add_test(tcase, threads);
 	tcase_add_test(tcase, a_million_roots_open_fast);
@@ -1262,7 +1262,7 @@ static TCase *damage_case(void)
 	tcase_add_test(tcase, every_flipped_byte_behind_the_end_is_harmless);
 	tcase_add_test(tcase, a_damaged_block_at_the_end_is_no_torn_record);
 	tcase_add_test(tcase, every_byte_of_kept_is_checked);
-	tcase_add_test(tcase, pruned_roots_may_rot);
+	tcase_add_test(tcase, corruption_of_pruned_roots_is_harmless);
 	tcase_add_test(tcase, torn_at_every_sector);
 	tcase_add_test(tcase, torn_front);
 	tcase_add_loop_test(tcase, torn_behind_a_gap, 0, 2);
@@ -1283,7 +1283,7 @@ static TCase *repair_case(void)
 	tcase_add_test(tcase, neighbours_far_records_and_forgeries_are_repaired);
 	tcase_add_test(tcase, lost_files_are_repaired);
 	tcase_add_test(tcase, a_lost_end_is_repaired);
-	tcase_add_loop_test(tcase, a_read_that_fails_for_a_while_costs_no_root, 1, 4);
+	tcase_add_loop_test(tcase, a_transient_read_error_loses_no_root, 1, 4);
 	tcase_add_test(tcase, traces_behind_the_end_are_cleared);
 	tcase_add_test(tcase, a_sound_log_is_left_alone);
 	return tcase;

@@ -228,7 +228,7 @@ START_TEST(a_call_that_fails_costs_no_later_root)
 END_TEST
 
 /* A read-only open sees the result of an interrupted truncation, and changes nothing. */
-START_TEST(half_a_cut_can_be_read)
+START_TEST(an_interrupted_cut_is_readable)
 {
 	begin(1);
 	sim_disk_fail(disk, SIM_CREATE, 2, -EIO, true); /* the first one is of "kept" */
@@ -250,7 +250,7 @@ int main(void)
 	tcase_add_test(tests, power_cuts_around_a_late_begin);
 	tcase_add_loop_test(tests, a_call_that_fails_costs_no_later_root, 0, 3);
 	tcase_add_test(tests, power_cuts_around_a_new_beginning);
-	tcase_add_test(tests, half_a_cut_can_be_read);
+	tcase_add_test(tests, an_interrupted_cut_is_readable);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

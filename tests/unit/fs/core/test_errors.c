@@ -47,7 +47,7 @@ START_TEST(test_order)
 END_TEST
 
 /* A full disk answers thousands of requests; why it is full must stay to be read. */
-START_TEST(test_some_that_alternate)
+START_TEST(test_alternating_errors)
 {
 	ck_assert(add(-ENOSPC, "the cause", 1));
 	ck_assert(add(-ENOSPC, "node 1", 1));
@@ -64,7 +64,7 @@ START_TEST(test_some_that_alternate)
 }
 END_TEST
 
-START_TEST(test_what_comes_back_is_news)
+START_TEST(test_a_recurring_error_is_reported_again)
 {
 	uint64_t quiet_ns = FS_ERRORS_QUIET_NS, now_ns = quiet_ns;
 	ck_assert(add(-EIO, "again", now_ns));
@@ -100,7 +100,7 @@ START_TEST(test_bound)
 END_TEST
 
 /* Repeated refusals of ever new names must not displace the message about the full disk. */
-START_TEST(test_one_kind_is_no_flood)
+START_TEST(test_one_kind_of_error_cannot_flood_the_list)
 {
 	char what[64];
 	ck_assert(add(-ENOSPC, "the cause", 1));
@@ -124,10 +124,10 @@ int main(void)
 	TCase *tests = tcase_create("all");
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_add_test(tests, test_order);
-	tcase_add_test(tests, test_some_that_alternate);
-	tcase_add_test(tests, test_what_comes_back_is_news);
+	tcase_add_test(tests, test_alternating_errors);
+	tcase_add_test(tests, test_a_recurring_error_is_reported_again);
 	tcase_add_test(tests, test_bound);
-	tcase_add_test(tests, test_one_kind_is_no_flood);
+	tcase_add_test(tests, test_one_kind_of_error_cannot_flood_the_list);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

@@ -193,7 +193,7 @@ static int accept_loss(struct reterr *ret)
 
 /* ---- Changes -------------------------------------------------------------------------------- */
 
-START_TEST(changes_count_in_their_order)
+START_TEST(changes_apply_in_order)
 {
 	append("set", 1, "a", "one");
 	append("set", 2, "b", "two");
@@ -223,7 +223,7 @@ END_TEST
  * Records before a reset that are not copied after it are void, even if the frame that removed them
  * is lost.
  */
-START_TEST(a_reset_ends_what_was_before)
+START_TEST(a_reset_discards_earlier_changes)
 {
 	append("set", 1, "zombie", "old");
 	append("set", 2, "kept", "old");
@@ -674,8 +674,8 @@ int main(void)
 	Suite *suite = suite_create("space_import");
 	TCase *tests = tcase_create("all");
 	tcase_add_checked_fixture(tests, setup, teardown);
-	tcase_add_test(tests, changes_count_in_their_order);
-	tcase_add_test(tests, a_reset_ends_what_was_before);
+	tcase_add_test(tests, changes_apply_in_order);
+	tcase_add_test(tests, a_reset_discards_earlier_changes);
 	tcase_add_test(tests, a_store_without_small_files_stays_as_it_is);
 	tcase_add_test(tests, damage_waits_to_be_accepted);
 	tcase_add_test(tests, a_lost_catalogue_is_damage);

@@ -119,7 +119,7 @@ START_TEST(test_like_an_array)
 }
 END_TEST
 
-START_TEST(test_memory_of_all_is_bounded)
+START_TEST(test_total_memory_is_bounded)
 {
 	enum { COUNT = BLOB_MEMORY_TOTAL_MAX / BLOB_MEMORY_MAX + 10 };
 	static struct blob blobs[COUNT];
@@ -180,7 +180,7 @@ int main(void)
 	tcase_add_test(tests, test_small_stays_in_memory);
 	tcase_add_test(tests, test_limits);
 	tcase_add_test(tests, test_like_an_array);
-	tcase_add_test(tests, test_memory_of_all_is_bounded);
+	tcase_add_test(tests, test_total_memory_is_bounded);
 	tcase_add_test(tests, test_to_stage);
 	tcase_add_test(tests, test_allocations_fail);
 	suite_add_tcase(suite, tests);

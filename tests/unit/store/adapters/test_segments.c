@@ -118,7 +118,7 @@ static int read_frame(void *arg, void *data, size_t size, uint64_t offset)
 }
 
 /* A clone that cannot read such a segment knows that no auxiliary file is affected. */
-START_TEST(what_is_copied_in_says_whether_it_has_small_files)
+START_TEST(an_imported_segment_reports_auxiliary_files)
 {
 	uint8_t format = _i ? ENGINE_FORMAT_SMALL_FILE : ENGINE_FORMAT_JSON;
 	struct source_segment seen;
@@ -255,7 +255,7 @@ static void check_model(void)
 	sink_model_done(&copy);
 }
 
-START_TEST(a_follower_does_what_the_model_does)
+START_TEST(a_follower_matches_the_model)
 {
 	random_state = (uint64_t)_i;
 	sink_model_init(&model);
@@ -278,7 +278,7 @@ static void count_change(void *arg)
 }
 
 /* Uploader and cluster do not take the calls from each other. */
-START_TEST(both_hear_of_changes)
+START_TEST(both_listeners_are_notified)
 {
 	struct store_segments cluster;
 	atomic_uint here = 0, there = 0;
@@ -305,9 +305,9 @@ int main(void)
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_add_test(tests, an_empty_segment_is_listed);
 	tcase_add_test(tests, a_segment_is_listed_once_fully_imported);
-	tcase_add_loop_test(tests, what_is_copied_in_says_whether_it_has_small_files, 0, 2);
-	tcase_add_loop_test(tests, a_follower_does_what_the_model_does, 0, 4);
-	tcase_add_test(tests, both_hear_of_changes);
+	tcase_add_loop_test(tests, an_imported_segment_reports_auxiliary_files, 0, 2);
+	tcase_add_loop_test(tests, a_follower_matches_the_model, 0, 4);
+	tcase_add_test(tests, both_listeners_are_notified);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -51,7 +51,7 @@ START_TEST(a_plain_interval_is_in_milliseconds)
 }
 END_TEST
 
-START_TEST(a_flag_may_have_an_answer)
+START_TEST(a_flag_may_have_a_value)
 {
 	ck_assert_int_eq(options_parse(&options, "ro=true,strict_root=0,virtual_host=No", &err), 0);
 	ck_assert(options.read_only && !options.strict_root);
@@ -66,7 +66,7 @@ START_TEST(users_and_groups_have_names_too)
 }
 END_TEST
 
-START_TEST(what_mount_and_fstab_add_is_taken_and_means_nothing)
+START_TEST(options_of_mount_and_fstab_are_ignored)
 {
 	ck_assert_int_eq(options_parse(&options,
 				       "rw,dev,suid,noauto,user,_netdev,x-systemd.automount,nofail,"
@@ -183,7 +183,7 @@ static const struct {
 	{"an-option-whose-name-is-longer-than-any-that-there-is", "longer"},
 };
 
-START_TEST(what_is_no_option_is_refused_by_name)
+START_TEST(an_unknown_option_is_refused_by_name)
 {
 	ck_assert_int_eq(options_parse(&options, refused[_i].list, &err), -EINVAL);
 	ck_assert_int_eq(err.code, -EINVAL);
@@ -191,7 +191,7 @@ START_TEST(what_is_no_option_is_refused_by_name)
 }
 END_TEST
 
-START_TEST(the_list_for_fuse_has_an_end)
+START_TEST(the_list_for_fuse_is_bounded)
 {
 	char list[] = "noatime";
 	int r = 0;
@@ -219,16 +219,16 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, a_list_sets_what_it_names);
 	tcase_add_test(tcase, a_plain_interval_is_in_milliseconds);
-	tcase_add_test(tcase, a_flag_may_have_an_answer);
+	tcase_add_test(tcase, a_flag_may_have_a_value);
 	tcase_add_test(tcase, users_and_groups_have_names_too);
-	tcase_add_test(tcase, what_mount_and_fstab_add_is_taken_and_means_nothing);
+	tcase_add_test(tcase, options_of_mount_and_fstab_are_ignored);
 	tcase_add_test(tcase, the_options_of_fuse_are_passed_on);
 	tcase_add_test(tcase, a_backslash_keeps_a_comma);
 	tcase_add_test(tcase, empty_items_are_harmless);
 	tcase_add_test(tcase, the_cloud_has_its_options);
-	tcase_add_loop_test(tcase, what_is_no_option_is_refused_by_name, 0,
+	tcase_add_loop_test(tcase, an_unknown_option_is_refused_by_name, 0,
 			    (int)ARRAY_SIZE(refused));
-	tcase_add_test(tcase, the_list_for_fuse_has_an_end);
+	tcase_add_test(tcase, the_list_for_fuse_is_bounded);
 	tcase_add_test(tcase, every_option_is_described_and_can_be_set_by_its_name);
 	Suite *suite = suite_create("cmd/options");
 	suite_add_tcase(suite, tcase);

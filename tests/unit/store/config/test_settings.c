@@ -53,7 +53,7 @@ static void write_file(const char *text)
 	ck_assert_int_eq(fclose(file), 0);
 }
 
-START_TEST(what_is_saved_is_loaded)
+START_TEST(settings_round_trip)
 {
 	struct stat st;
 	char path[128];
@@ -134,7 +134,7 @@ START_TEST(every_setting_survives_the_file)
 }
 END_TEST
 
-START_TEST(a_value_is_as_long_as_it_may_be)
+START_TEST(a_value_of_maximum_length)
 {
 	char value[OPTION_LINE_MAX + 2] = "file:///";
 	memset(value + 8, 'x', sizeof(value) - 9);
@@ -204,7 +204,7 @@ static const char *const typed[] = {
 	"region = eu-west-1\t# Ireland\nvirtual_host = on\ndisk_max = 51200M\n",
 };
 
-START_TEST(what_people_type_is_read_as_they_mean_it)
+START_TEST(common_spellings_are_accepted)
 {
 	write_file(typed[_i]);
 	ck_assert_msg(settings_load(store, &settings, &err) == 0, "%s", err.text);
@@ -216,7 +216,7 @@ START_TEST(what_people_type_is_read_as_they_mean_it)
 }
 END_TEST
 
-START_TEST(a_file_of_before_keeps_its_meaning)
+START_TEST(an_older_file_keeps_its_meaning)
 {
 	char text[256], dir[128];
 
@@ -286,7 +286,7 @@ START_TEST(every_character_survives_the_file)
 }
 END_TEST
 
-START_TEST(a_no_counts_before_a_remembered_yes)
+START_TEST(an_explicit_no_overrides_a_saved_yes)
 {
 	set(&settings, "virtual_host", NULL);
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
@@ -308,7 +308,7 @@ START_TEST(a_line_that_would_be_cut_is_refused)
 }
 END_TEST
 
-START_TEST(what_a_mount_says_counts_before_what_is_remembered)
+START_TEST(mount_options_override_saved_settings)
 {
 	set(&settings, "cloud", "file:///a");
 	set(&settings, "transfers", "3");
@@ -358,7 +358,7 @@ START_TEST(an_emptied_file_is_no_decision)
 }
 END_TEST
 
-START_TEST(another_cloud_is_refused_once_something_is_in_the_first)
+START_TEST(another_cloud_is_refused_after_an_upload)
 {
 	ck_assert_int_eq(store_format(store, &(struct engine_format_options){0}, &err), 0);
 	set(&settings, "cloud", "file:///a");
@@ -376,7 +376,7 @@ START_TEST(another_cloud_is_refused_once_something_is_in_the_first)
 }
 END_TEST
 
-START_TEST(some_things_need_a_cloud)
+START_TEST(some_settings_need_a_cloud)
 {
 	set(&given, "durability", "cloud");
 	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
@@ -387,7 +387,7 @@ START_TEST(some_things_need_a_cloud)
 }
 END_TEST
 
-START_TEST(memory_is_no_cloud_for_what_lasts)
+START_TEST(a_memory_cloud_is_refused_for_durable_data)
 {
 	set(&given, "cloud", "mem:");
 	ck_assert_int_eq(settings_resolve(NULL, store_is_in_cloud, &given, &err), 0);
@@ -413,7 +413,7 @@ START_TEST(the_cloud_is_remembered_and_nothing_else)
 }
 END_TEST
 
-START_TEST(without_memory_nothing_is_half_done)
+START_TEST(enomem_leaves_no_partial_change)
 {
 	static const char text[] =
 		"cloud = file:///a\ncredentials = key\nprofile = p\ntransfers = 3\n";
@@ -441,27 +441,26 @@ int main(void)
 {
 	TCase *tcase = tcase_create("settings");
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, what_is_saved_is_loaded);
+	tcase_add_test(tcase, settings_round_trip);
 	tcase_add_test(tcase, every_setting_survives_the_file);
-	tcase_add_test(tcase, a_value_is_as_long_as_it_may_be);
+	tcase_add_test(tcase, a_value_of_maximum_length);
 	tcase_add_test(tcase, a_relative_path_is_made_absolute);
 	tcase_add_test(tcase, a_store_without_the_file_has_nothing_set);
 	tcase_add_loop_test(tcase, an_invalid_setting_is_reported_with_its_line, 0,
 			    (int)ARRAY_SIZE(damaged));
-	tcase_add_loop_test(tcase, what_people_type_is_read_as_they_mean_it, 0,
-			    (int)ARRAY_SIZE(typed));
-	tcase_add_test(tcase, a_file_of_before_keeps_its_meaning);
+	tcase_add_loop_test(tcase, common_spellings_are_accepted, 0, (int)ARRAY_SIZE(typed));
+	tcase_add_test(tcase, an_older_file_keeps_its_meaning);
 	tcase_add_loop_test(tcase, the_same_remote_has_one_url, 0, (int)ARRAY_SIZE(urls));
 	tcase_add_test(tcase, every_character_survives_the_file);
-	tcase_add_test(tcase, a_no_counts_before_a_remembered_yes);
+	tcase_add_test(tcase, an_explicit_no_overrides_a_saved_yes);
 	tcase_add_test(tcase, a_line_that_would_be_cut_is_refused);
-	tcase_add_test(tcase, what_a_mount_says_counts_before_what_is_remembered);
+	tcase_add_test(tcase, mount_options_override_saved_settings);
 	tcase_add_test(tcase, an_emptied_file_is_no_decision);
-	tcase_add_test(tcase, another_cloud_is_refused_once_something_is_in_the_first);
-	tcase_add_test(tcase, some_things_need_a_cloud);
-	tcase_add_test(tcase, memory_is_no_cloud_for_what_lasts);
+	tcase_add_test(tcase, another_cloud_is_refused_after_an_upload);
+	tcase_add_test(tcase, some_settings_need_a_cloud);
+	tcase_add_test(tcase, a_memory_cloud_is_refused_for_durable_data);
 	tcase_add_test(tcase, the_cloud_is_remembered_and_nothing_else);
-	tcase_add_test(tcase, without_memory_nothing_is_half_done);
+	tcase_add_test(tcase, enomem_leaves_no_partial_change);
 	Suite *suite = suite_create("cmd/settings");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -51,7 +51,7 @@ static const struct {
 	{VALUE_AGE, "6m", HOUR / 10},
 };
 
-START_TEST(a_value_is_what_was_meant)
+START_TEST(values_are_parsed)
 {
 	struct reterr err = {0};
 	uint64_t value = 77;
@@ -110,7 +110,7 @@ static const struct {
 	{VALUE_AGE, "6M", "such as 12h or 30d"},
 };
 
-START_TEST(a_refusal_says_what_is_taken)
+START_TEST(a_refusal_lists_the_valid_values)
 {
 	struct reterr err = {0};
 	uint64_t value = 77;
@@ -125,9 +125,9 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("value");
-	tcase_add_loop_test(tcase, a_value_is_what_was_meant, 0, (int)ARRAY_SIZE(taken));
+	tcase_add_loop_test(tcase, values_are_parsed, 0, (int)ARRAY_SIZE(taken));
 	tcase_add_test(tcase, a_time_without_its_unit_is_reported);
-	tcase_add_loop_test(tcase, a_refusal_says_what_is_taken, 0, (int)ARRAY_SIZE(refused));
+	tcase_add_loop_test(tcase, a_refusal_lists_the_valid_values, 0, (int)ARRAY_SIZE(refused));
 	Suite *suite = suite_create("cmd/value");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

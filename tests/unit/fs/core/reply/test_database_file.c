@@ -108,7 +108,7 @@ START_TEST(a_directory_and_a_lost_file_are_no_databases)
 }
 END_TEST
 
-START_TEST(what_cannot_be_read_counts_as_sqlite)
+START_TEST(an_unreadable_file_counts_as_sqlite)
 {
 	/* The bytes of a tiny file would be read with the log. */
 	const uint64_t inode = make_file("file", "a book", 1 << 20);
@@ -176,7 +176,7 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, first_bytes_size_and_flags_decide, 0, ARRAY_SIZE(files));
 	tcase_add_test(tcase, a_directory_and_a_lost_file_are_no_databases);
-	tcase_add_test(tcase, what_cannot_be_read_counts_as_sqlite);
+	tcase_add_test(tcase, an_unreadable_file_counts_as_sqlite);
 	tcase_add_test(tcase, side_files_are_found_by_their_names);
 	tcase_add_test(tcase, names_that_cannot_be_read_are_an_error);
 	suite_add_tcase(suite, tcase);
