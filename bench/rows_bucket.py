@@ -101,7 +101,7 @@ def first_read(b: Bench, prefix: str, content: bytes, with_open: bool, number: i
                 data = os.pread(file.fileno(), len(PAGE), offset)
                 seconds = time.monotonic() - (before_open if with_open else before_read)
     if data != content[offset:offset + len(PAGE)]:
-        raise BenchError(f"the clone has other bytes at offset {offset}")
+        raise BenchError(f"the clone differs at offset {offset}")
     return 1 / seconds
 
 

@@ -373,7 +373,7 @@ def clone(b):
                 data = (point / "atoms" / names[-1] / str(100 * MIB)).read_bytes()
                 times.append(time.monotonic() - start)
             if data != Segment.frame[9:]:
-                raise BenchError("the atom that was read is another")
+                raise BenchError("the atom that was read differs from the one written")
             mounts.run("rm", "-rf", store)
     return [report.figure("cloud-clone", f"clone and mount of {count} GiB, until the first atom is read", "s", times, 2)]
 

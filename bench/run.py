@@ -39,7 +39,7 @@ def named_path(text: str) -> tuple[str, Path]:
     if not path:
         raise argparse.ArgumentTypeError(f"'{text}' is not NAME=PATH")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,31}", name):
-        raise argparse.ArgumentTypeError(f"'{name}' is no name: use up to 32 letters, digits, '.', '_' and '-'")
+        raise argparse.ArgumentTypeError(f"'{name}' is not a valid name: use up to 32 letters, digits, '.', '_' and '-'")
     if name in sides.RESERVED:
         raise argparse.ArgumentTypeError(f"the benchmark's own sides are named {', '.join(sides.RESERVED)}; choose another name")
     return name, Path(os.path.realpath(os.path.expanduser(path)))
@@ -48,7 +48,7 @@ def named_path(text: str) -> tuple[str, Path]:
 def named_directory(text: str) -> tuple[str, Path]:
     name, path = named_path(text)
     if not os.path.isdir(path) or not os.access(path, os.W_OK | os.X_OK):
-        raise argparse.ArgumentTypeError(f"{path} is not a directory in which this user can write")
+        raise argparse.ArgumentTypeError(f"{path} is not a writable directory")
     return name, path
 
 
@@ -75,7 +75,7 @@ def make_parser() -> argparse.ArgumentParser:
     parser.add_argument("--beside-protofs", metavar="NAME=PROGRAM", type=named_program, action="append", default=[],
                         help="the same, and distant, on new stores of another protofs; repeatable")
     parser.add_argument("--check", action="store_true",
-                        help="exit 1 if a row misses what is wanted of it")
+                        help="exit 1 if a row misses its target")
     parser.add_argument("rows", metavar="ROW", nargs="*",
                         help="only these groups (default: local): "
                              f"{', '.join(GROUPS)}; or the sets {', '.join(SETS)}")
@@ -88,7 +88,7 @@ def parse_args() -> argparse.Namespace:
     args.rows = list(dict.fromkeys(row for name in args.rows or ["local"] for row in SETS.get(name, [name])))
     unknown = [name for name in args.rows if name not in GROUPS]
     if unknown:
-        parser.error(f"no such row: {', '.join(unknown)} (there are {', '.join([*SETS, *GROUPS])})")
+        parser.error(f"no such row: {', '.join(unknown)} (choose from {', '.join([*SETS, *GROUPS])})")
     names = [name for name, _ in args.beside + args.beside_protofs]
     for name in names:
         if names.count(name) > 1:
@@ -182,8 +182,8 @@ def main() -> int:
         bench = make_bench(args)
         kind = host.file_system(bench.dir).kind
         if kind in host.IN_MEMORY and bench.scale != "tiny":
-            print(f"bench: {bench.dir} is on {kind}: a flush costs nothing there, so that "
-                  "no row means anything; choose a directory on a disk with --dir", file=sys.stderr)
+            print(f"bench: {bench.dir} is on {kind}: a flush costs nothing there, so "
+                  "the results are meaningless; choose a directory on a disk with --dir", file=sys.stderr)
             return 2
         with contextlib.ExitStack() as stack:
             if args.ext4:

@@ -82,10 +82,9 @@ static void progress(struct check *c, uint64_t bytes)
 
 static int leave_lost(struct reterr *why)
 {
-	return reterr_set(
-		why, -EPERM,
-		"this disk has lost bytes of the segment, or has another one of its name: "
-		"it stays as it is there");
+	return reterr_set(why, -EPERM,
+			  "the local segment has lost data, or is a different segment with the "
+			  "same UUID: the bucket's copy is left unchanged");
 }
 
 /*
@@ -151,14 +150,14 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 	struct reterr finding;
 	bool gone = !fixed && is_gone(c, from, to);
 
-	(void)reterr_set(&finding, -ENOENT,
-			 "%s or its deltas: bytes %" PRIu64 " to %" PRIu64
-			 " of the segment are missing%s%s%.200s",
-			 text, from, to,
-			 gone ? ", and are not on this disk either: only a copy of the cloud can "
-				"have them"
-			      : "",
-			 why->code ? ", and cannot be put: " : "", why->code ? why->text : "");
+	(void)reterr_set(
+		&finding, -ENOENT,
+		"%s or its deltas: bytes %" PRIu64 " to %" PRIu64
+		" of the segment are missing%s%s%.200s",
+		text, from, to,
+		gone ? ", and are not on this disk either: only a copy of the bucket can have them"
+		     : "",
+		why->code ? ", and cannot be uploaded: " : "", why->code ? why->text : "");
 	if (gone) {
 		c->result.gone += (to < c->local_start ? to : c->local_start) - from;
 		if (c->options->gone)
@@ -226,14 +225,13 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 	if (!c->owns)
 		return reterr_set(
 			why, -EPERM,
-			"it is uploaded again only by the store that owns the remote, when "
-			"it is not mounted");
+			"only the store that owns the bucket can upload it again, while unmounted");
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
-		return reterr_set(why, -ENODATA, "its bytes are not here");
+		return reterr_set(why, -ENODATA, "its data is not on this disk");
 	if (!c->source->ops->here(c->source, &c->uuid, from, to))
-		return reterr_set(why, -ENODATA,
-				  "it stays, since its bytes are not on this disk: it may be their "
-				  "only copy");
+		return reterr_set(
+			why, -ENODATA,
+			"it is kept, since its data is not on this disk: it may be the only copy");
 	int r = upload_read(c->source, &c->uuid, from, to, c->mine, why);
 	if (r < 0)
 		return r;
@@ -287,7 +285,7 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	if (r == -ENOENT)
 		return 0; /* a delta that its block has replaced */
 	if (r == -EBADMSG)
-		return reported(c, text, "is corrupt: its bytes are not those of its checksum");
+		return reported(c, text, "is corrupt: its checksum does not match");
 	if (r < 0)
 		return r;
 	if (head.size != size)
@@ -308,7 +306,7 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	}
 	struct hash mine = hash_of(c->mine, (size_t)size);
 	if (!hash_equal(&mine, &head.hash))
-		return reported(c, text, "holds other bytes than this store");
+		return reported(c, text, "differs from this store's data");
 	return 0;
 }
 
@@ -337,7 +335,7 @@ static int check_object(struct check *c, const struct block_object *object)
 	uint64_t known = c->here && c->segment.durable > c->listed ? c->segment.durable : c->listed;
 	if (!block_object_is_possible(object, c->block_size)) {
 		uint64_t to;
-		if (!damaged(c, text, "has a size or a position that none can have") ||
+		if (!damaged(c, text, "has an invalid size or offset") ||
 		    !should_have(c, key, &from, &to))
 			return 0;
 		size = to - from; /* after the repair */
@@ -487,7 +485,7 @@ static int make_lists(struct check *c)
 		c->last_number = segment.number;
 	c->visited = calloc(c->chain.count + 1, sizeof(*c->visited));
 	c->seen = calloc((size_t)c->last_number + 1, sizeof(*c->seen));
-	return c->visited && c->seen ? 0 : reterr_set(c->err, -ENOMEM, "no memory for a list");
+	return c->visited && c->seen ? 0 : reterr_set(c->err, -ENOMEM, "out of memory for a list");
 }
 
 /* A broken manifest chain is a finding, not an error. */
@@ -507,8 +505,8 @@ static int read_chain(struct check *c)
 		return reterr_set(c->err, r, "%s", why.text);
 	if (c->chain.newest.block_size != c->block_size)
 		return reterr_set(c->err, -EINVAL,
-				  "the remote has blocks of %" PRIu64
-				  " bytes, this store of %" PRIu64,
+				  "the bucket's block size is %" PRIu64
+				  " bytes, but this store's is %" PRIu64,
 				  c->chain.newest.block_size, c->block_size);
 	for (size_t i = 0; i < c->chain.count; i++)
 		c->total += c->chain.segments[i].segment.length;
@@ -522,16 +520,15 @@ static void check_newest(struct check *c)
 	const uint64_t mine = c->plan.chain.n;
 	if (c->options->in_cloud && c->newest == 0) {
 		(void)reterr_set(&finding, -ENOENT,
-				 "there is no manifest, though something of this store was there: "
-				 "`protofs fsck --cloud` lists what is missing, when it is not "
-				 "mounted");
+				 "there is no manifest, although this store was uploaded: unmount "
+				 "it, and run `protofs fsck --cloud` to list what is missing");
 		found(c, &finding, false);
 	}
 	if (c->plan.backoff.state == UPLOADER_FENCED || c->newest >= mine)
 		return;
 	(void)reterr_set(&finding, -ENOENT,
 			 "manifest %" PRIu64 ", the newest of this store, is missing; %s", mine,
-			 c->newest ? "older ones are there" : "there is none at all");
+			 c->newest ? "older manifests exist" : "the bucket has no manifests");
 	found(c, &finding, false);
 }
 
@@ -553,7 +550,7 @@ static int read_journal(struct check *c)
 	if (r == 0)
 		check_newest(c);
 	/* A corrupt journal is treated as empty. */
-	return r == -ENOMEM ? reterr_set(c->err, r, "no memory for the uploader's journal") : 0;
+	return r == -ENOMEM ? reterr_set(c->err, r, "out of memory for the uploader's journal") : 0;
 }
 
 int cloud_check(struct segment_source *source, struct block_store *store, uint64_t block_size,
@@ -569,7 +566,7 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 			  .theirs = options->deep ? malloc((size_t)block_size) : NULL};
 	int r = c.mine && (c.theirs || !options->deep)
 			? read_chain(&c)
-			: reterr_set(err, -ENOMEM, "no memory for two blocks");
+			: reterr_set(err, -ENOMEM, "out of memory for two blocks");
 	if (r == 0)
 		r = read_journal(&c);
 	/* Never repair into an empty bucket that may be the wrong one. */

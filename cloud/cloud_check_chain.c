@@ -67,7 +67,8 @@ bool cloud_is_removed(struct block_store *remote, const struct uuid *segment)
 
 static int not_ours(uint64_t n, struct reterr *err)
 {
-	return reterr_set(err, -EROFS, "manifest %" PRIu64 " there is not this store's", n);
+	return reterr_set(err, -EROFS,
+			  "manifest %" PRIu64 " in the bucket was not written by this store", n);
 }
 
 /*
@@ -118,12 +119,11 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 	for (uint32_t after = 0; source->ops->next(source, after, &s); after = s.number)
 		if (s.durable > 0 &&
 		    (s.inherited || !source->ops->here(source, &s.uuid, 0, s.durable)))
-			return reterr_set(
-				err, -ENODATA,
-				"no manifest is left there, and bytes of segment %s are not on "
-				"this disk: put a copy of it back; if there is none, a mount "
-				"uploads the rest",
-				uuid_format(&s.uuid, uuid));
+			return reterr_set(err, -ENODATA,
+					  "no manifest is left in the bucket, and data of segment "
+					  "%s is not on this disk: restore the bucket from a copy, "
+					  "or mount the store to upload the rest",
+					  uuid_format(&s.uuid, uuid));
 	return 0;
 }
 
@@ -166,10 +166,9 @@ static int check_capacity(const struct upload_plan *plan, struct reterr *err)
 		count += plan->table.segments[i].listed_n > 0;
 	return count <= MANIFEST_SEGMENTS_MAX
 		       ? 0
-		       : reterr_set(
-				 err, -E2BIG,
-				 "one manifest cannot list all segments of this store: upload to "
-				 "another, empty remote");
+		       : reterr_set(err, -E2BIG,
+				    "one manifest cannot list all segments of this store: upload "
+				    "to a new, empty bucket");
 }
 
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
@@ -177,7 +176,7 @@ static int replace_journal(struct segment_source *source, struct upload_plan *pl
 {
 	upload_chain_want_full(&plan->chain);
 	int r = upload_compact_prepare(plan);
-	return r < 0 ? reterr_set(err, -ENOMEM, "no memory for the uploader's journal")
+	return r < 0 ? reterr_set(err, -ENOMEM, "out of memory for the uploader's journal")
 		     : upload_replace_journal(source, plan, err);
 }
 
@@ -188,7 +187,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	if (r == 0 && (plan.backoff.state == UPLOADER_FENCED || plan.chain.n == 0))
-		r = reterr_set(err, -EROFS, "this store does not own the remote");
+		r = reterr_set(err, -EROFS, "this store does not own the bucket");
 	if (r == 0)
 		r = find_end(&plan, source, remote, err);
 	if (r == 0)

@@ -32,10 +32,10 @@ static int open_memory(const char *rest, const struct cloud_options *options, st
 		       struct block_store **ret)
 {
 	if (*rest)
-		return reterr_set(err, -EINVAL, "mem:%.100s: nothing can follow \"mem:\"", rest);
+		return reterr_set(err, -EINVAL, "mem:%.100s: unexpected text after \"mem:\"", rest);
 	uint64_t size = options->memory_size_max ? options->memory_size_max : MEMORY_SIZE_DEFAULT;
 	int r = block_store_memory_new(size, ret);
-	return r < 0 ? reterr_set(err, r, "no memory for the cloud") : 0;
+	return r < 0 ? reterr_set(err, r, "out of memory for the bucket") : 0;
 }
 
 /* ---- file:///directory ---- */
@@ -45,7 +45,7 @@ static int make_dirs(const char *dir, struct reterr *err)
 {
 	char *path = strdup(dir);
 	if (!path)
-		return reterr_set(err, -ENOMEM, "no memory to make %s", dir);
+		return reterr_set(err, -ENOMEM, "cannot create %s: out of memory", dir);
 	int r = 0;
 	for (char *at = path + 1; r == 0; at++) {
 		if (*at && *at != '/')
@@ -53,7 +53,7 @@ static int make_dirs(const char *dir, struct reterr *err)
 		char end = *at;
 		*at = '\0';
 		if (mkdir(path, 0700) < 0 && errno != EEXIST && errno != EISDIR)
-			r = reterr_set(err, -errno, "cannot make the directory %s: %s", path,
+			r = reterr_set(err, -errno, "cannot create the directory %s: %s", path,
 				       strerror(errno));
 		*at = end;
 		if (!end)
@@ -68,7 +68,7 @@ static int make_remote(const char *dir, struct reterr *err)
 {
 	char *roots = NULL;
 	if (asprintf(&roots, "%s/roots", dir) < 0)
-		return reterr_set(err, -ENOMEM, "no memory to make %s", dir);
+		return reterr_set(err, -ENOMEM, "cannot create %s: out of memory", dir);
 	int r = make_dirs(roots, err);
 	free(roots);
 	return r;
@@ -78,10 +78,10 @@ static int open_directory(const char *dir, const struct cloud_options *options, 
 			  struct block_store **ret)
 {
 	if (*dir != '/')
-		return reterr_set(err, -EINVAL,
-				  "file://%.200s: the directory must be absolute, behind three "
-				  "slashes: file:///directory",
-				  dir);
+		return reterr_set(
+			err, -EINVAL,
+			"file://%.200s: the directory must be absolute, as in file:///directory",
+			dir);
 	if (options->await)
 		return block_store_dir_await(dir, err, ret);
 	int r = options->make ? make_remote(dir, err) : 0;
@@ -95,7 +95,7 @@ static int open_s3(const char *url, const char *rest, const struct cloud_options
 {
 	char *bucket = strdup(rest);
 	if (!bucket)
-		return reterr_set(err, -ENOMEM, "no memory for the cloud");
+		return reterr_set(err, -ENOMEM, "out of memory for the bucket");
 	char *prefix = strchr(bucket, '/');
 	if (prefix)
 		*prefix++ = '\0';
@@ -108,14 +108,13 @@ static int open_s3(const char *url, const char *rest, const struct cloud_options
 	int r;
 	if (!*bucket) {
 		r = reterr_set(err, -EINVAL,
-			       "%.200s has no bucket: it is s3://bucket or s3://bucket/prefix",
+			       "%.200s has no bucket name: use s3://bucket or s3://bucket/prefix",
 			       url);
 	} else if (strpbrk(prefix, "?#")) {
-		r = reterr_set(
-			err, -EINVAL,
-			"%.200s: nothing can follow the prefix, neither \"?\" nor \"#\": the "
-			"rest are options of their own",
-			url);
+		r = reterr_set(err, -EINVAL,
+			       "%.200s: the URL cannot contain \"?\" or \"#\": pass settings as "
+			       "separate options",
+			       url);
 	} else {
 		struct s3_options s3 = options->s3;
 		s3.bucket = bucket;
@@ -142,10 +141,10 @@ static int open_remote(const char *url, const struct cloud_options *options, str
 		return open_memory(rest, options, err, ret);
 	if (behind(url, "https://") || behind(url, "http://"))
 		return reterr_set(err, -EINVAL,
-				  "%.200s: a cloud is named by its bucket, s3://bucket/prefix, and "
-				  "the server by the option endpoint",
+				  "%.200s: specify the bucket as s3://bucket/prefix, and the "
+				  "server with the option endpoint",
 				  url);
-	return reterr_set(err, -EINVAL, "\"%.200s\" is no cloud: it is " FORMS, url);
+	return reterr_set(err, -EINVAL, "invalid bucket URL \"%.200s\": expected " FORMS, url);
 }
 
 int cloud_open(const char *url, const struct cloud_options *options, struct reterr *err,
@@ -165,7 +164,7 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 	if (r == 0)
 		r = block_store_carried_new(store, &store);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for the cloud");
+		return reterr_set(err, r, "out of memory for the bucket");
 	*ret = store;
 	return 0;
 }

@@ -53,11 +53,11 @@ static void note_stuck(struct evictor *evictor, bool stuck, const struct reterr 
 		return;
 	evictor->stuck_ms = UINT64_MAX;
 	(void)reterr_set(&event, -ENOSPC,
-			 "nothing can be evicted: segments take %" PRIu64
-			 " bytes of disk, and disk_max leaves them %" PRIu64 ": %.300s",
+			 "nothing can be evicted: segments use %" PRIu64
+			 " bytes of disk, and disk_max allows %" PRIu64 ": %.300s",
 			 evictor->used, evictor->options.disk_max,
 			 why->code ? why->text
-				   : "they hold metadata, or are not in the cloud yet; see "
+				   : "they hold metadata, or are not in the bucket yet; see "
 				     "`protofs status` on the leader");
 	if (evictor->options.report)
 		evictor->options.report(evictor->options.report_arg, &event);

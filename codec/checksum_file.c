@@ -103,14 +103,15 @@ MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_s
 	if (sum->offset != file->length)
 		return reterr_set(err, -EBADMSG,
 				  "line %zu begins at byte %" PRIu64
-				  ", the one before ends at %" PRIu64,
+				  ", but the previous line ends at %" PRIu64,
 				  line, sum->offset, file->length);
 	if (sum->length == 0 || sum->length > ENGINE_SUM_SIZE)
 		return reterr_set(err, -EBADMSG,
 				  "line %zu covers %" PRIu64 " bytes, not 1 to 1048576", line,
 				  sum->length);
 	if (sum->offset % ENGINE_SUM_SIZE != 0)
-		return reterr_set(err, -EBADMSG, "line %zu follows one of less than a MiB", line);
+		return reterr_set(err, -EBADMSG,
+				  "line %zu follows a line that covers less than 1 MiB", line);
 
 	file->sums[file->count++] = *sum;
 	file->length = sum->offset + sum->length;
@@ -148,13 +149,11 @@ int checksum_file_parse(struct slice text, struct checksum_file *ret, struct ret
 		lines_max = CHECKSUM_FILE_LINES_MAX;
 
 	if (text.size > 0 && memchr(text.data, '\0', text.size))
-		return reterr_set(err, -EBADMSG,
-				  "it is no text, or UTF-16, as Windows calls Unicode: save it as "
-				  "UTF-8");
+		return reterr_set(err, -EBADMSG, "it is binary or UTF-16: save it as UTF-8");
 	utf8_skip_mark(&text);
 	struct checksum_file file = {.sums = calloc(lines_max + 1, sizeof(*file.sums))};
 	if (!file.sums)
-		return reterr_set(err, -ENOMEM, "no memory for %zu lines", lines_max);
+		return reterr_set(err, -ENOMEM, "out of memory for %zu lines", lines_max);
 	int r = parse_lines(text, lines_max, &file, err);
 	if (r < 0) {
 		checksum_file_done(&file);

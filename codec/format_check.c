@@ -107,20 +107,16 @@ static bool ends_word(uint8_t c)
 static const char *why_no_string(uint8_t byte)
 {
 	if (byte >= 0x80)
-		return "it is no UTF-8, which JSON is: save the file as that";
+		return "it is not UTF-8: save the file as UTF-8";
 	return byte < ' ' ? "a control character in a string has to be escaped"
-			  : "no such escape, or a character that is cut off";
+			  : "invalid escape sequence or truncated character";
 }
 
 /* Handles a byte outside strings. */
 static int step_structure(struct json *json, uint8_t byte, uint64_t at, struct reterr *err)
 {
 	if (byte == 0 || byte >= 0xfe)
-		return refuse_json(
-			at,
-			"it is no UTF-8; if it is UTF-16, as Windows calls Unicode, save it "
-			"as UTF-8",
-			err);
+		return refuse_json(at, "it is not UTF-8; if it is UTF-16, save it as UTF-8", err);
 	if (byte == '"')
 		json->string = INSIDE;
 	if (byte == '{' || byte == '[')
@@ -159,7 +155,7 @@ static int feed_json(struct format_check *check, struct slice piece, struct rete
 		from = ++i;
 	}
 	if (i < piece.size && json->mark % MARK_SIZE != 0)
-		return refuse_json(0, "it begins with a part of a byte-order mark", err);
+		return refuse_json(0, "it begins with an incomplete byte-order mark", err);
 	for (; i < piece.size; i++) {
 		const uint8_t byte = piece.data[i];
 		const uint64_t at = check->at + i;
@@ -247,8 +243,7 @@ static int feed_msgpack(struct format_check *check, struct slice piece, struct r
 		const uint64_t at = check->at + (piece.size - rest.size);
 		if (is_whole(msgpack))
 			return reterr_set(err, -EBADMSG,
-					  "invalid MessagePack: the value ends before byte %" PRIu64
-					  ", and more follows",
+					  "invalid MessagePack: trailing data at byte %" PRIu64,
 					  at);
 		int r = take_header(msgpack, &rest, &item);
 		if (r > 0)

@@ -64,9 +64,10 @@ MUST_CHECK static int render_value(uint8_t format, struct slice payload, struct 
 int render_atom(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
 {
 	if (payload.size > RENDER_PAYLOAD_MAX)
-		return reterr_set(err, -EFBIG,
-				  "a payload of %zu bytes: only %zu are rendered as JSON",
-				  payload.size, RENDER_PAYLOAD_MAX);
+		return reterr_set(
+			err, -EFBIG,
+			"a payload of %zu bytes exceeds the limit of %zu for rendering as JSON",
+			payload.size, RENDER_PAYLOAD_MAX);
 
 	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
 	size_t size_before = out ? out->size : 0;
@@ -78,7 +79,7 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 	else if (r == -EFBIG)
 		reterr_set(err, r, "its JSON text would exceed %zu bytes", out ? out->max : 0);
 	else if (r == -ENOMEM)
-		reterr_set(err, r, "no memory to render it");
+		reterr_set(err, r, "cannot render it: out of memory");
 	if (r < 0 && out)
 		out->size = size_before;
 	return r;

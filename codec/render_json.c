@@ -124,7 +124,7 @@ static int syntax_error(struct indenter *in, size_t at, struct reterr *err)
 {
 	static const char prefix[] = "parse error: ";
 	unsigned char *message = yajl_get_error(in->yajl, 0, NULL, 0);
-	const char *text = message ? (const char *)message : "no JSON";
+	const char *text = message ? (const char *)message : "invalid JSON";
 	if (strncmp(text, prefix, sizeof(prefix) - 1) == 0)
 		text += sizeof(prefix) - 1;
 	int r = reterr_set(err, -EBADMSG, "byte %zu: %.*s", at, (int)strcspn(text, "\n"), text);

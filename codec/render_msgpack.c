@@ -35,8 +35,9 @@ MUST_CHECK static int take_item(struct decoder *d, struct msgpack_item *ret)
 	bool map = ret->kind == MSGPACK_KIND_MAP;
 	if ((uint64_t)ret->count * (map ? 2 : 1) > d->rest.size)
 		return reterr_set(d->err, -EBADMSG,
-				  "byte %zu: %s of %" PRIu32 " in the %zu bytes that follow", at,
-				  map ? "a map" : "an array", ret->count, d->rest.size);
+				  "byte %zu: %s of %" PRIu32
+				  " entries does not fit in the remaining %zu bytes",
+				  at, map ? "a map" : "an array", ret->count, d->rest.size);
 	return 0;
 }
 

@@ -183,7 +183,7 @@ static int pointer_of(struct document *doc, struct engine_pointer *ret)
 	else if (number(doc, OFFSET, &pointer.offset) < 0)
 		reject(doc, "\"offset\" is missing or not an unsigned integer");
 	else if (pointer.offset > ROOT_JSON_OFFSET_MAX)
-		reject(doc, "\"offset\" is beyond what a segment can hold");
+		reject(doc, "\"offset\" exceeds the maximum segment size");
 	else
 		*ret = pointer;
 	return doc->error;
@@ -194,8 +194,8 @@ int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr
 	CLEANUP(document_done) struct document doc = {0};
 
 	if (text.size > ROOT_JSON_SIZE_MAX)
-		return reterr_set(err, -EINVAL, "a root of %zu bytes: the limit is %d", text.size,
-				  ROOT_JSON_SIZE_MAX);
+		return reterr_set(err, -EINVAL, "a root of %zu bytes exceeds the limit of %d",
+				  text.size, ROOT_JSON_SIZE_MAX);
 	int r = document_parse(&doc, text);
 	if (r == 0)
 		r = pointer_of(&doc, ret);

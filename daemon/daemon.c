@@ -27,10 +27,10 @@ NORETURN static void wait_for_child(int fd, pid_t child)
 	if (n == 1)
 		_exit(code);
 	if (waitpid(child, &status, 0) == child && WIFSIGNALED(status))
-		log_error("the daemon was ended by signal %d (%s) before it had mounted",
+		log_error("the daemon was killed by signal %d (%s) before it had mounted",
 			  WTERMSIG(status), strsignal(WTERMSIG(status)));
 	else
-		log_error("the daemon ended before it had mounted");
+		log_error("the daemon exited before it had mounted");
 	_exit(EXIT_CODE_FAILED);
 }
 

@@ -242,9 +242,8 @@ static void wait_for_role(const struct self *self)
 	} while (notify_sleep(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!notify_sleep(0))
 		return;
-	log_warning("'%s' can only be read, as its cluster has no leader: mount the "
-		    "stores of the other members, or wait for their election. `protofs "
-		    "cluster status` says more",
+	log_warning("'%s' is read-only, as its cluster has no leader: mount the stores of the "
+		    "other members, or wait for their election. See `protofs cluster status`",
 		    self->serve->store);
 }
 
@@ -253,8 +252,8 @@ static void drain(const struct self *self, bool leaves)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
 	if (!cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
-		log_warning("'%s' is stopping, and a majority of its cluster does not have all of "
-			    "it: if another member is elected before this one is mounted again, "
+		log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
+			    "data: if another member is elected before this one is mounted again, "
 			    "unsynced writes are lost",
 			    self->serve->store);
 }
@@ -400,9 +399,9 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 	}
 	if (r == 0)
 		return code;
-	log_error("'%s' leaves its cluster to the other members, as it cannot write: "
-		  "%s. If its disk is bad, or the store corrupt, remove this member "
-		  "with `protofs cluster remove`, and let an empty store join",
+	log_error("'%s' withdraws from its cluster, as it cannot write: %s. If its disk is bad, or "
+		  "the store corrupt, remove this member with `protofs cluster remove`, and let an "
+		  "empty store join",
 		  self->serve->store, why.text);
 	return EXIT_CODE_FAILED;
 }

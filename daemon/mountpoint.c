@@ -25,7 +25,7 @@ int mountpoint_state(const char *mountpoint, struct reterr *err)
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
 	if (mountinfo_is_dead(&there))
 		return MOUNTPOINT_DEAD;
-	return reterr_set(err, -EBUSY, "'%.150s' is mounted at '%.150s' already; unmount it first",
+	return reterr_set(err, -EBUSY, "'%.150s' is already mounted at '%.150s'; unmount it first",
 			  there.source, there.mountpoint);
 }
 
@@ -37,10 +37,9 @@ int mountpoint_clear(const char *mountpoint, struct reterr *err)
 		return r;
 	r = mountinfo_unmount(mountpoint, true);
 	if (r < 0)
-		return reterr_set(
-			err, r, "'%.200s' is the mount of a dead daemon and cannot be removed: %s",
-			mountpoint, strerror(-r));
-	log_info("removed the mount that a dead daemon has left at '%s'", mountpoint);
+		return reterr_set(err, r, "'%.200s' is a stale mount and cannot be removed: %s",
+				  mountpoint, strerror(-r));
+	log_info("removed a stale mount at '%s'", mountpoint);
 	return 0;
 }
 

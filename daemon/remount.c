@@ -81,16 +81,13 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 	if (r < 0)
 		return r;
 	if (mount(NULL, mountpoint, NULL, flags_of(options), NULL) < 0)
-		return reterr_set(
-			err, -errno, "%s%s", strerror(errno),
-			errno == EPERM
-				? ": only root may; unmount it, and mount it again with the options "
-				  "that it is to have"
-				: "");
+		return reterr_set(err, -errno, "%s%s", strerror(errno),
+				  errno == EPERM ? ": only root can remount; unmount it, and mount "
+						   "it again with the new options"
+						 : "");
 	r = options->read_only ? make_durable(top, views) : 0;
-	return r < 0 ? reterr_set(
-			       err, r,
-			       "it is read-only now, but not all that was written is durable: %s",
-			       strerror(-r))
+	return r < 0 ? reterr_set(err, r,
+				  "it is read-only now, but some writes are not durable: %s",
+				  strerror(-r))
 		     : 0;
 }

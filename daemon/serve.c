@@ -63,18 +63,17 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 			return r;
 		if (mountinfo_serving(serve->store, serve->mountpoint, &mount) == 0) {
 			const struct reterr cause = *err;
-			(void)reterr_set(err, r, "it is mounted at '%.200s' already: %.200s",
+			(void)reterr_set(err, r, "it is already mounted at '%.200s': %.200s",
 					 mount.mountpoint, cause.text);
 			mountinfo_done(&mount);
 			return r;
 		}
 		if (clock_now_ms() - start_ms >= BUSY_WAIT_MS) {
 			const struct reterr cause = *err;
-			return reterr_set(
-				err, r,
-				"%.300s. No mount of it can be seen here: if a container has "
-				"one, `kill` ends that process cleanly",
-				cause.text);
+			return reterr_set(err, r,
+					  "%.300s. No mount of it is visible here: if a container "
+					  "has one, `kill` stops that process cleanly",
+					  cause.text);
 		}
 		if (!notify_sleep(BUSY_POLL_MS))
 			return r;
@@ -110,21 +109,19 @@ static void greet(const struct serve *serve, struct engine *engine)
 	struct reterr why;
 
 	if (isatty(STDERR_FILENO) && engine_check_writable(engine, &why) == 0)
-		log_warning(
-			"'%s' is mounted. Keep files in '%s' as in any directory; ProtoBase works in "
-			"'%s/space'; `man protofs` says more",
-			serve->store, mnt, mnt);
+		log_warning("'%s' is mounted. Keep files in '%s' as in any directory; ProtoBase "
+			    "works in '%s/space'; see `man protofs`",
+			    serve->store, mnt, mnt);
 }
 
 /* Called twice: for the terminal, and for an operator who later searches the log. */
 static void log_hidden(const struct serve *serve)
 {
 	if (serve->hidden[0] != '\0')
-		log_warning(
-			"'%s' is not empty, and this mount hides what lies in it: %s. They were "
-			"probably written while the store was not mounted. After `protofs umount` "
-			"they are there again: move them away, and mount",
-			serve->mountpoint, serve->hidden);
+		log_warning("'%s' is not empty, and this mount hides its contents: %s. They were "
+			    "probably written while the store was not mounted. Run `protofs "
+			    "umount`, move them away, and mount again",
+			    serve->mountpoint, serve->hidden);
 }
 
 /* Switches from the terminal to the log. */
@@ -204,7 +201,7 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 	log_info("'%s' is mounted at '%s'", serve->store, serve->mountpoint);
 	r = fs_run(fs, &err);
 	if (r < 0)
-		log_error("'%s' ends: %s", serve->mountpoint, store_why(&err, r));
+		log_error("'%s' has stopped: %s", serve->mountpoint, store_why(&err, r));
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
@@ -245,7 +242,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 static bool reload_metadata(void *fs)
 {
 	static const struct reterr news = {
-		.text = "the cloud answers again, and the metadata has been loaded"};
+		.text = "the bucket is reachable again, and the metadata has been loaded"};
 
 	if (!fs_reload_metadata(fs))
 		return false;
@@ -267,7 +264,7 @@ static bool yield_if_fenced(void *arg)
 		return false;
 	(void)reterr_set(&event, -EROFS,
 			 "this member hands over to member %u, as an earlier command of `protofs "
-			 "run` still has a process: resume or kill that process",
+			 "run` is still running: resume or kill that process",
 			 successor);
 	fs_report(serve->fs, &event);
 	return true;

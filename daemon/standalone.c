@@ -91,7 +91,7 @@ static int reopen_engine(const struct serve *serve, struct store *store, struct 
 	}
 	engine_skip_numbers(store->engine, number_last);
 	if (engine_check_writable(store->engine, NULL) == 0)
-		log_warning("'%s' has finished its recovery, and is not read-only any more",
+		log_warning("'%s' has finished its recovery, and is no longer read-only",
 			    serve->store);
 	return 0;
 }

@@ -197,9 +197,9 @@ static int refuse_at_disk_max(struct engine *e, uint64_t used, struct reterr *er
 
 	int r = reterr_set(
 		&why, -ENOSPC,
-		"disk_max is reached, and nothing more is written: segments take %" PRIu64
-		" bytes of disk, and may take %" PRIu64
-		" beside the cache. Data that is not uploaded yet, or is still being written, cannot be evicted",
+		"disk_max is reached, so writes fail: segments use %" PRIu64
+		" bytes of disk, and their limit, excluding the cache, is %" PRIu64
+		". Data that is not uploaded yet, or is still being written, cannot be evicted",
 		used, e->options.disk_max);
 	if (!atomic_exchange(&e->space.disk_max_reported, true))
 		engine_report(e, &why);
@@ -440,7 +440,7 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 	if (segment->state == SEGMENT_DAMAGED)
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
 	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
-		return reterr_set(err, -EROFS, "the segment is complete, and never changes");
+		return reterr_set(err, -EROFS, "the segment is complete and immutable");
 	if (e->options.member == ENGINE_WRITER && segment->number <= e->opened.number_last)
 		return reterr_set(
 			err, -EROFS,

@@ -250,7 +250,7 @@ static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_
 	r = wal_reserve(fresh, &space);
 	if (r < 0) {
 		discard_part(e->disk, fresh);
-		return reterr_set(err, r, "no space for the bytes of a part that failed: %s",
+		return reterr_set(err, r, "no space to relocate the data of a failed part: %s",
 				  strerror(-r));
 	}
 	wal_reserved(fresh, &space);
@@ -292,7 +292,7 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 	segment_unlock(segment);
 	if (r < 0) {
 		discard_part(e->disk, fresh);
-		return reterr_set(err, r, "the bytes of a part that failed cannot be moved: %s",
+		return reterr_set(err, r, "cannot relocate the data of a failed part: %s",
 				  strerror(-r));
 	}
 	segment_note_frames(segment, old->wal);

@@ -65,8 +65,7 @@ static int rewrite_recovered(const struct part *part, struct reterr *err)
 	if (!part->wal->recovered)
 		return 0;
 	int r = wal_rewrite_last(part->wal);
-	return r < 0 ? reterr_set(err, r, "a recovered part cannot be written: %s", strerror(-r))
-		     : 0;
+	return r < 0 ? reterr_set(err, r, "cannot write a recovered part: %s", strerror(-r)) : 0;
 }
 
 static void report_damage(struct engine *e, const struct reterr *damage)
@@ -244,7 +243,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 	bool failed = segment->open_part == OPEN_PART_FAILED;
 	segment_unlock(segment);
 	if (failed && r == 0)
-		r = reterr_set(err, -EIO, "the disk failed; what was not acknowledged is lost");
+		r = reterr_set(err, -EIO, "the disk failed; unacknowledged writes are lost");
 	if (r == 0)
 		r = segment_seal_ended(segment, true, err);
 	if (r < 0 || was_damaged)

@@ -67,7 +67,7 @@ static int check_unused(struct disk *disk, struct reterr *err)
 	if (r == 0)
 		r = found;
 	if (r == -EEXIST)
-		return reterr_set(err, r, "there is a store already");
+		return reterr_set(err, r, "a store already exists there");
 	if (r == -ENOTEMPTY)
 		return reterr_set(err, r, "the directory is not empty");
 	return r;
@@ -85,8 +85,8 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 	if (block < ENGINE_BLOCK_SIZE_MIN || block > ENGINE_BLOCK_SIZE_MAX ||
 	    block % ENGINE_BLOCK_SIZE_MIN)
 		return reterr_set(err, -EINVAL,
-				  "a block has 64 KiB to 64 MiB, in steps of 64 KiB, not %" PRIu64
-				  " bytes",
+				  "the block size must be a multiple of 64 KiB from 64 KiB to 64 "
+				  "MiB, not %" PRIu64 " bytes",
 				  block);
 	/* Check before locking, to leave no lock file in a foreign directory, and again after. */
 	int r = check_unused(disk, err);
@@ -112,7 +112,7 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 	if (r == 0)
 		r = disk_sync_dir(disk, "");
 	if (r < 0 && !(err && err->code))
-		(void)reterr_set(err, r, "the store cannot be made: %s", strerror(-r));
+		(void)reterr_set(err, r, "cannot create the store: %s", strerror(-r));
 	return r;
 }
 
@@ -339,7 +339,7 @@ static int load(struct engine *e, struct reterr *err)
 		return reterr_set(err, r, "%s", damage.text);
 	r = part_list_segments(e->disk, check_known, e);
 	if (r < 0)
-		return reterr_set(err, r, "segments: cannot be listed: %s", strerror(-r));
+		return reterr_set(err, r, "cannot list the segments: %s", strerror(-r));
 	r = root_log_open(e->disk, engine_is_read_only(e), &damage, &e->root_log);
 	if (r == -EBADMSG && e->root_log)
 		engine_note_damage(e, &damage);

@@ -17,7 +17,7 @@ static int check_first(struct engine *e, struct reterr *err)
 		return r;
 	r = journal_exists(e->disk);
 	if (r < 0)
-		return reterr_set(err, r, "the journal cannot be opened: %s", strerror(-r));
+		return reterr_set(err, r, "cannot open the journal: %s", strerror(-r));
 	return r > 0 ? 0 : identity_settle(e, err);
 }
 

@@ -162,7 +162,7 @@ static int write_marker(struct engine_segment *segment, const struct part *part,
 		reserve_restore(e);
 	}
 	free(bytes);
-	return r < 0 ? reterr_set(err, r, "%s: cannot be written: %s", path, strerror(-r)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", path, strerror(-r)) : 0;
 }
 
 static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t start,
@@ -174,7 +174,7 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 	part_dir(PART_DATA, segment, dir);
 	int r = disk_unlink(e->disk, path);
 	if (r < 0)
-		return reterr_set(err, r, "%s: cannot be removed: %s", path, strerror(-r));
+		return reterr_set(err, r, "cannot remove %s: %s", path, strerror(-r));
 	/* If a crash undoes the unlink, the part is simply local again. */
 	(void)!disk_sync_dir(e->disk, dir);
 	part_path(PART_BLOCK_SUMS, segment, start, path);

@@ -16,9 +16,9 @@ static int read_copy(struct remote_reader *copy, const struct uuid *segment, uin
 	for (size_t got = 0; *done < size; *done += got) {
 		int r = copy ? copy->ops->read(copy, segment, data + *done, size - *done,
 					       offset + *done, &got, err)
-			     : reterr_set(
-				       err, -EIO,
-				       "the store's cloud is not configured: put its cloud.conf back, or mount it with --cloud URL");
+			     : reterr_set(err, -EIO,
+					  "the store's bucket is not configured: restore its "
+					  "cloud.conf, or mount it with --cloud URL");
 		/* Callers would take -ENOENT for a removed segment. */
 		if (r < 0 || got == 0 || got > size - *done)
 			return r < 0 && r != -ENOENT ? r : -EBADMSG;
@@ -48,7 +48,7 @@ int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t off
 			(void)reterr_set(&cause, r, "%s", why.code ? why.text : "no data received");
 	}
 	return reterr_set(err, cause.code,
-			  "segment %s: the bytes at %" PRIu64
+			  "segment %s: cannot fetch the bytes at %" PRIu64
 			  ", which are not on this disk: %.300s",
 			  uuid_format(fetch->segment, text), offset + done, cause.text);
 }

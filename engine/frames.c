@@ -353,8 +353,9 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 		}
 		if (r == 0 && frame_scan_end(&scan) != last)
 			r = reterr_set(err, -EBADMSG,
-				       "the catalogue says that whole frames end at byte %" PRIu64
-				       ", the last part's table %" PRIu64,
+				       "the last complete frame ends at byte %" PRIu64
+				       " according to the catalogue, but at %" PRIu64
+				       " according to the last part's table",
 				       last, frame_scan_end(&scan));
 	}
 	part_unref(part);

@@ -113,8 +113,8 @@ static void explain_copy(const struct disk_identity *home, const struct disk_ide
 		(void)snprintf(where, sizeof(where),
 			       "on another disk, of which this may be a snapshot or a clone");
 	(void)reterr_set(ret, -EROFS,
-			 "it was copied or moved: the store was %s; if the original is not in "
-			 "use any more, --take-over makes this one its successor",
+			 "it was copied or moved: the store was %s; if the original is no longer "
+			 "in use, --take-over makes this copy writable",
 			 where);
 }
 

@@ -42,7 +42,7 @@ static int add(struct engine *e, const struct engine_inherited *inherited, struc
 		return r;
 	r = segment_add_inherited(e, inherited, &segment);
 	if (r == -EEXIST)
-		return reterr_set(err, r, "there is a segment %s already",
+		return reterr_set(err, r, "segment %s already exists",
 				  uuid_format(&inherited->uuid, text));
 	if (r == 0)
 		r = segment_record(segment, CATALOGUE_SEALED, err);
@@ -71,7 +71,7 @@ static int check_empty(struct engine *e, struct reterr *err)
 
 	engine_root_range(e, &first, &last);
 	if (last)
-		return reterr_set(err, -ENOTEMPTY, "the store has a root already");
+		return reterr_set(err, -ENOTEMPTY, "the store already has a root");
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
 	     number = segment->number) {
 		struct engine_segment_info info;
@@ -90,11 +90,11 @@ static int check_root(struct engine *e, const struct engine_root *root, struct r
 	(void)uuid_format(&root->pointer.segment, text);
 	if (!segment || !segment->inherited)
 		return reterr_set(err, -EINVAL,
-				  "the root points into segment %s, which is not there", text);
+				  "the root points into segment %s, which does not exist", text);
 	if (root->pointer.offset >= segment->length)
 		return reterr_set(err, -EINVAL,
 				  "the root points at byte %" PRIu64
-				  " of segment %s, which has %" PRIu64,
+				  " of segment %s, whose length is %" PRIu64,
 				  root->pointer.offset, text, segment->length);
 	if (root->seq == 0 || root->seq >= (uint64_t)1 << 62 ||
 	    root->payload_size > ENGINE_ROOT_PAYLOAD_MAX)
@@ -132,7 +132,7 @@ int engine_fix_clone(struct engine *e, struct reterr *err)
 static int check_follows(struct engine *e, struct reterr *err)
 {
 	if (!e->opened.clone || e->options.member != ENGINE_FOLLOWER)
-		return reterr_set(err, -EINVAL, "only a clone follows its remote");
+		return reterr_set(err, -EINVAL, "only a clone can follow a bucket");
 	return engine_check_running(e, err);
 }
 

@@ -157,10 +157,10 @@ static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 	if (!read_copy_of(e->options.reader, source, page, data, wanted))
 		return false;
 	if (!atomic_exchange(&source->part->copy_reported, true)) {
-		reterr_set(
-			&event, -EIO,
-			"%.350s: they were read from the cloud. Check the disk; `protofs fsck --deep --repair` of the unmounted store repairs the local copy",
-			why->text);
+		reterr_set(&event, -EIO,
+			   "%.350s: they were read from the bucket. Check the disk; `protofs fsck "
+			   "--deep --repair` of the unmounted store repairs the local copy",
+			   why->text);
 		engine_report(e, &event);
 	}
 	return true;

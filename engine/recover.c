@@ -83,7 +83,7 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 	segment_enter(segment, SEGMENT_DAMAGED);
 	(void)reterr_set(&damage, -EBADMSG,
 			 "segment %s: damage at byte %" PRIu64
-			 ": %s; `protofs fsck --repair` keeps a copy of what it cuts",
+			 ": %s; `protofs fsck --repair` keeps a copy of the data that it truncates",
 			 uuid_format(&segment->uuid, text), at, why);
 	engine_note_damage(segment->engine, &damage);
 	return 0;
@@ -280,8 +280,7 @@ static int finish_segments(struct engine *e, struct reterr *err)
 			r = seal_recovered(segment, err);
 		}
 		if (r < 0 && (half || segment->length == 0))
-			(void)reterr_set(err, r,
-					 "segment %s, which is empty, cannot be removed: %s",
+			(void)reterr_set(err, r, "cannot remove the empty segment %s: %s",
 					 uuid_format(&segment->uuid, text), strerror(-r));
 		/* On a full disk, the sealer finishes the part later. */
 		if (r < 0 && r != -ENOSPC)

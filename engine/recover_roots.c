@@ -179,7 +179,7 @@ static void audit_segment(struct audit *audit, struct engine_segment *segment)
 	else
 		(void)snprintf(what, sizeof(what), PART_LOST_TEXT, segment->durable);
 	(void)reterr_set(&reason, damaged ? -EBADMSG : r, "segment %s: %s%s%.220s%s", text, what,
-			 why.text[0] ? "; in the cloud: " : "", why.text,
+			 why.text[0] ? "; in the bucket: " : "", why.text,
 			 damaged ? "" : "; mount it again once that is resolved");
 	segment->needed = 0;
 	segment_lock(segment);

@@ -40,13 +40,14 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 	if (damaged)
 		return reterr_set(err, -EROFS, "segment %s is damaged", text);
 	if (!same)
-		return reterr_set(err, -ESTALE, "another segment %s is here", text);
+		return reterr_set(err, -ESTALE, "a different segment %s already exists", text);
 	if (length != offset)
 		return reterr_set(err, -ESTALE,
 				  "segment %s has %" PRIu64 " bytes here, not %" PRIu64, text,
 				  length, offset);
-	return segment->inherited ? reterr_set(err, -EROFS, "segment %s is another store's", text)
-				  : 0;
+	return segment->inherited
+		       ? reterr_set(err, -EROFS, "segment %s belongs to another store", text)
+		       : 0;
 }
 
 /* *RET is NULL, or an empty segment that a local client created. */
@@ -97,12 +98,11 @@ static int copy_to_end(struct engine *e, const struct engine_copied *copied, str
 
 	int r = check_follower(e, err);
 	if (r == 0 && !segment_class_is_known(copied->class))
-		r = reterr_set(err, -EINVAL, "there is no class %d of segments",
-			       (int)copied->class);
+		r = reterr_set(err, -EINVAL, "unknown segment class %d", (int)copied->class);
 	if (r < 0)
 		return r;
 	if (!segment && offset > 0)
-		return reterr_set(err, -ESTALE, "segment %s is not here",
+		return reterr_set(err, -ESTALE, "segment %s does not exist on this member",
 				  uuid_format(&copied->uuid, text));
 	if (segment)
 		r = check_end(segment, copied, offset, err);
@@ -166,7 +166,7 @@ static int check_reached(struct engine *e, const struct engine_root *root, struc
 		return 0;
 	return reterr_set(err, -ENODATA,
 			  "root %" PRIu64 " points at byte %" PRIu64
-			  " of segment %s, which has %" PRIu64 " here",
+			  " of segment %s, whose local length is %" PRIu64,
 			  root->seq, root->pointer.offset,
 			  uuid_format(&root->pointer.segment, text), length);
 }
@@ -175,7 +175,7 @@ int engine_copy_root(struct engine *e, const struct engine_root *root, struct re
 {
 	int r = check_follower(e, err);
 	if (r == 0 && root->payload_size > ENGINE_ROOT_PAYLOAD_MAX)
-		r = reterr_set(err, -EINVAL, "a root's payload has at most %d bytes",
+		r = reterr_set(err, -EINVAL, "a root's payload cannot exceed %d bytes",
 			       ENGINE_ROOT_PAYLOAD_MAX);
 	if (r == 0)
 		r = check_reached(e, root, err);

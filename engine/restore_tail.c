@@ -39,7 +39,7 @@ static int compare(struct engine_segment *segment, uint64_t from, size_t size, u
 	if (r == 0)
 		r = remote_read(e->options.reader, &segment->uuid, buffer + size, size, from, err);
 	if (r == 0 && memcmp(buffer, buffer + size, size) != 0)
-		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on differ in the cloud",
+		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on differ in the bucket",
 			       from);
 	return r;
 }
@@ -123,7 +123,7 @@ static void report_restored(struct engine_segment *segment, uint64_t from, uint6
 
 	(void)reterr_set(&event, 0,
 			 "segment %s: %" PRIu64 " bytes from byte %" PRIu64
-			 " on, which this disk had lost, were restored from the cloud",
+			 " on, which this disk had lost, were restored from the bucket",
 			 uuid_format(&segment->uuid, text), to - from, from);
 	engine_report(segment->engine, &event);
 }
@@ -150,13 +150,12 @@ static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, in
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr reason;
 
-	(void)reterr_set(
-		&reason, r,
-		"segment %s: bytes %" PRIu64 " to %" PRIu64
-		" are missing on this disk, but were in the cloud or on their way there, and "
-		"cannot be restored: %.250s; %s",
-		uuid_format(&segment->uuid, text), from, to, why->text,
-		r == -EBADMSG ? "`protofs fsck --repair` discards them" : remedy(r));
+	(void)reterr_set(&reason, r,
+			 "segment %s: bytes %" PRIu64 " to %" PRIu64
+			 " are missing on this disk, but were uploaded or being uploaded, and "
+			 "cannot be restored: %.250s; %s",
+			 uuid_format(&segment->uuid, text), from, to, why->text,
+			 r == -EBADMSG ? "`protofs fsck --repair` discards them" : remedy(r));
 	if (err)
 		*err = reason;
 	if (r == -EBADMSG && e->options.repair) {
@@ -216,16 +215,15 @@ int engine_restore_root(struct engine *e, const struct engine_root *root, struct
 	if (r == 1)
 		(void)reterr_set(&event, 0,
 				 "root %" PRIu64
-				 ", which this disk had lost, was restored from the cloud",
+				 ", which this disk had lost, was restored from the bucket",
 				 root->seq);
 	if (r == 1)
 		engine_report(e, &event);
 	if (r >= 0)
 		return 0;
 	(void)reterr_set(&event, r,
-			 "root %" PRIu64
-			 " is missing on this disk, but is in the cloud, and cannot be "
-			 "written again: %.300s; %s",
+			 "root %" PRIu64 " is missing on this disk, but is in the bucket, and "
+			 "cannot be written again: %.300s; %s",
 			 root->seq, why.code ? why.text : strerror(-r), remedy(r));
 	engine_turn_read_only(e, &event);
 	return reterr_set(err, r, "%s", event.text);

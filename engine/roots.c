@@ -235,7 +235,8 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 	if (expected != ENGINE_ROOT_EXPECT_ANY && expected != last.root.seq) {
 		*root = last.root;
 		return reterr_set(err, -ESTALE,
-				  "the root moved: it is number %" PRIu64 ", not %" PRIu64,
+				  "the root has changed: the newest is number %" PRIu64
+				  ", not %" PRIu64,
 				  last.root.seq, expected);
 	}
 	/* It may have been removed since it was known to be whole. */
@@ -254,7 +255,9 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 				"the root points at bytes that are not written yet, and %s",
 				e->options.member == ENGINE_ALONE
 					? "strict_root is set"
-					: "a cluster takes no such root. For ProtoBase, use the storage of the Python package `protofs`, which writes them first");
+					: "a cluster does not allow that. For ProtoBase, use the "
+					  "storage of the Python package `protofs`, which writes "
+					  "them first");
 		hold(e, root, last.root.seq);
 	}
 	return r;
@@ -344,7 +347,7 @@ static int publish_in_order(struct engine *e, uint64_t expected, struct remote_k
 		/* A completed dangling root was acknowledged earlier, so it goes first. */
 		int r = publish_held(e);
 		if (r == -ENOSPC)
-			(void)reterr_set(err, r, "no space for the root before this one");
+			(void)reterr_set(err, r, "no space for the previous root");
 		else
 			r = validate_root(e, expected, whole, root, err);
 		if (r == 0 && safe)
@@ -378,7 +381,7 @@ int engine_root_publish_for(struct engine *e, uint64_t expected,
 	if (r < 0)
 		return r;
 	if (payload_size > ENGINE_ROOT_PAYLOAD_MAX)
-		return reterr_set(err, -EINVAL, "a root's payload has at most %d bytes",
+		return reterr_set(err, -EINVAL, "a root's payload cannot exceed %d bytes",
 				  ENGINE_ROOT_PAYLOAD_MAX);
 	root.payload_size = (uint32_t)payload_size;
 	if (payload_size)

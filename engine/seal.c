@@ -124,11 +124,11 @@ static int sealing_init(struct sealing *s, struct reterr *err)
 	part_dir(PART_INDEX, &request->segment, path);
 	r = disk_mkdir(request->disk, path);
 	if (r < 0 && r != -EEXIST)
-		return reterr_set(err, r, "%s: cannot be made: %s", path, strerror(-r));
+		return reterr_set(err, r, "cannot create %s: %s", path, strerror(-r));
 	part_path(PART_INDEX, &request->segment, request->start, path);
 	r = disk_open(request->disk, path, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &s->index);
 	if (r < 0)
-		return reterr_set(err, r, "%s: cannot be made: %s", path, strerror(-r));
+		return reterr_set(err, r, "cannot create %s: %s", path, strerror(-r));
 
 	uint8_t header[INDEX_HEADER_SIZE] = SEALED_INDEX_MAGIC;
 	memcpy(header + 8, request->segment.bytes, sizeof(request->segment.bytes));
@@ -282,8 +282,7 @@ static int cut_data(struct disk_file *data, const struct uuid *segment, uint64_t
 		r = disk_flush(data);
 	if (r < 0)
 		return reterr_set(err, r,
-				  "segment %s: the sealed part at %" PRIu64
-				  " cannot be cut to its length: %s",
+				  "segment %s: cannot truncate the sealed part at %" PRIu64 ": %s",
 				  uuid_format(segment, text), start, strerror(-r));
 	return 0;
 }

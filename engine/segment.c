@@ -313,10 +313,10 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
 	segment_lock(segment);
 	segment_fail(segment);
 	segment_unlock(segment);
-	(void)reterr_set(
-		&reason, -EIO,
-		"segment %s: the outcome of its removal is unknown: %.300s; mount it again to see",
-		uuid_format(&segment->uuid, text), cause->text);
+	(void)reterr_set(&reason, -EIO,
+			 "segment %s: the outcome of its removal is unknown: %.300s; mount the "
+			 "store again to find out",
+			 uuid_format(&segment->uuid, text), cause->text);
 	engine_turn_read_only(segment->engine, &reason);
 }
 

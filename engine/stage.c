@@ -140,7 +140,7 @@ static int copy_in(struct engine_segment *segment, uint64_t size, engine_source_
 	}
 	free(piece);
 	if (r < 0)
-		return reterr_set(err, r, "the segment cannot be copied in: %s", strerror(-r));
+		return reterr_set(err, r, "cannot import the segment: %s", strerror(-r));
 	return 0;
 }
 
@@ -168,7 +168,7 @@ int engine_import_from(struct engine *e, const struct uuid *uuid, uint64_t size,
 				  uuid_format(uuid, text));
 	r = segment_add(e, uuid, 0, ENGINE_CLASS_RESTORED, &segment);
 	if (r == -EEXIST)
-		return reterr_set(err, r, "there is a segment %s already", uuid_format(uuid, text));
+		return reterr_set(err, r, "segment %s already exists", uuid_format(uuid, text));
 	if (r < 0)
 		return r;
 

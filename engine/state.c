@@ -109,7 +109,7 @@ int engine_check_writable(struct engine *e, struct reterr *err)
 	if (r == 0 && e->options.member == ENGINE_FOLLOWER)
 		r = reterr_set(err, -EROFS, "the store is read-only here: %s",
 			       e->opened.clone ? "it is a read replica of its bucket"
-					       : "another member of the cluster writes to it");
+					       : "another member of the cluster is the leader");
 	return r;
 }
 

@@ -256,7 +256,7 @@ static int commit_part(struct engine_segment *segment, uint64_t start, const cha
 	sealed_close(sealed);
 	if (r == 0)
 		return 0;
-	(void)reterr_set(&reason, -EIO, "%s: cannot be written: %s; mount the store again", path,
+	(void)reterr_set(&reason, -EIO, "cannot write %s: %s; mount the store again", path,
 			 strerror(-r));
 	engine_turn_read_only(e, &reason);
 	return r;

@@ -84,8 +84,8 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
 		return reterr_set(&request->err, -EROFS,
-				  "%s: nothing can be written there. Files go into the mount's top "
-				  "directory and those that are made in it",
+				  "%s: this view is read-only. Put files in the mount's top "
+				  "directory or in your own subdirectories",
 				  view->name);
 	return programs_check_fence(request->fs, &request->err);
 }
@@ -99,7 +99,9 @@ int dispatch_may_change(struct fs_request *request, const struct view *view)
 int dispatch_refusal(struct fs_request *request, const struct view *view, const char *what)
 {
 	int r = dispatch_may_change(request, view);
-	return r < 0 ? r : reterr_set(&request->err, -EPERM, "%s: no %s there", view->name, what);
+	return r < 0 ? r
+		     : reterr_set(&request->err, -EPERM, "%s: this view does not support %s",
+				  view->name, what);
 }
 
 int dispatch_sync(struct fs_request *request)
@@ -218,7 +220,7 @@ static int apply_setting(struct fs_request *request, const struct view *view,
 	if (r < 0)
 		return r;
 	return view->setattr ? view->setattr(request, handle, setting, ret)
-			     : dispatch_refusal(request, view, "change of attributes");
+			     : dispatch_refusal(request, view, "attribute changes");
 }
 
 static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int flags,

@@ -274,8 +274,8 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	int r = change_begin(&request, view, view->mkdir != NULL, "directories");
 	if (r == -EPERM)
 		reterr_set(&request.err, r,
-			   "directories can be made among the ordinary files only, not in space/, "
-			   "atoms/ or wal/");
+			   "directories can be created only among the ordinary files, not in "
+			   "space/, atoms/ or wal/");
 	if (r == 0)
 		r = view->mkdir(&request, name, masked(&request, view, mode), &entry);
 	reply_made(&request, r, parent, name, &entry);
@@ -300,7 +300,7 @@ void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	int r = change_begin(&request, view, view->rmdir != NULL, "removing of directories");
+	int r = change_begin(&request, view, view->rmdir != NULL, "removing directories");
 	reply_error(&request, r < 0 ? r : view->rmdir(&request, name));
 	dispatch_refresh_name(&request, parent, name);
 }

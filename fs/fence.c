@@ -34,8 +34,8 @@ static void report_unseen(struct fs *fs, int r)
 		return;
 	(void)reterr_set(
 		&event, r,
-		"fence_programs cannot see the working directory of a program (%s), and lets it change files. "
-		"If protofs runs in a container, that must see the processes of the machine",
+		"fence_programs cannot see the working directory of a program (%s), and lets it "
+		"change files. If protofs runs in a container, share the host's PID namespace",
 		strerror(-r));
 	fs_report(fs, &event);
 }
@@ -63,7 +63,7 @@ int fence_check(struct fs_request *request)
 		return 0;
 	return reterr_set(
 		&request->err, -ESTALE,
-		"process %d has its working directory from before this member stopped writing, or was mounted again, so "
-		"fence_programs lets it change no file: end it, or in a shell, cd \"$PWD\"",
+		"process %d entered its working directory before the last failover or remount, so "
+		"fence_programs blocks its writes: restart it, or in a shell, run cd \"$PWD\"",
 		(int)request->pid);
 }

@@ -148,8 +148,9 @@ static int mountpoint_check(const char *mountpoint, struct reterr *err)
 	if (lstat(mountpoint, &attr) < 0) {
 		int r = -errno;
 		const char *advice =
-			r == -ENOTCONN ? ": a dead mount is there, remove it with `fusermount3 -u`"
-				       : "";
+			r == -ENOTCONN
+				? ": a stale mount is in the way; remove it with `fusermount3 -u`"
+				: "";
 		return reterr_set(err, r, "cannot mount at %s: %s%s", mountpoint, strerror(-r),
 				  advice);
 	}
@@ -161,7 +162,7 @@ static int mountpoint_check(const char *mountpoint, struct reterr *err)
 				  "there is no /dev/fuse: load the kernel's fuse module, or give "
 				  "the container the device");
 	if (access("/dev/fuse", R_OK | W_OK) < 0)
-		return reterr_set(err, -EACCES, "you may not open /dev/fuse: %s", strerror(errno));
+		return reterr_set(err, -EACCES, "cannot open /dev/fuse: %s", strerror(errno));
 	return 0;
 }
 
@@ -250,12 +251,12 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		const char *options = r == -EINVAL ? fs->options.fuse_options : NULL;
 		return reterr_set(err, r, "cannot mount at %s: %s%s%s", fs->options.mountpoint,
 				  strerror(-r),
-				  options ? "; the kernel may not take one of the options " : "",
+				  options ? "; the kernel may not support one of the options " : "",
 				  options ? options : "");
 	}
 	static const struct fuse_custom_io io = {.read = read_request, .writev = write_reply};
 	if (fuse_session_custom_io(fs->session, &io, fuse_session_fd(fs->session)) < 0)
-		return reterr_set(err, -ENOMEM, "libfuse has no memory");
+		return reterr_set(err, -ENOMEM, "libfuse is out of memory");
 	fs->mounted = true;
 	fs->device = device_there(fs);
 	if (fs->opens && fcntl(fuse_session_fd(fs->session), F_SETFL, O_NONBLOCK) < 0)

@@ -41,7 +41,7 @@ static int collect(pid_t child, const struct outcome *outcome, struct reterr *er
 	if (outcome->returned)
 		return outcome->result;
 	if (WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM)
-		return reterr_set(err, -ETIME, "it took too long");
+		return reterr_set(err, -ETIME, "it timed out");
 	return reterr_set(err, -ECHILD, "a child process ended early: %s",
 			  WIFSIGNALED(status) ? strsignal(WTERMSIG(status)) : "it exited");
 }

@@ -272,7 +272,7 @@ void run_table_problems(struct run_table *table, uint64_t now_ms, struct reterr 
 					 shown(command->name), command->failures);
 		else
 			(void)reterr_set(ret_failing, -ECHILD,
-					 "%s kept failing while this member led",
+					 "%s kept failing while this member was the leader",
 					 shown(command->name));
 	}
 	*ret_missing = table->missing;

@@ -26,7 +26,7 @@ start_s3() {
 	echo "$!" >"$1/s3/pid"
 	local deadline=$((SECONDS + 600))
 	until [[ -n $(s3_value "$1" AWS_ENDPOINT_URL) ]]; do
-		kill -0 "$!" 2>/dev/null || die "the S3 server has ended: see $1/s3/log"
+		kill -0 "$!" 2>/dev/null || die "the S3 server has exited: see $1/s3/log"
 		((SECONDS < deadline)) || die "the S3 server has not started in ten minutes: see $1/s3/log. ./dev cluster --end $1 ends it"
 		sleep 0.2
 	done
@@ -51,7 +51,7 @@ end_cluster() {
 	! s3_runs "$dir" || kill "$(<"$dir/s3/pid")"
 	deadline=$((SECONDS + 600))
 	while s3_runs "$dir"; do
-		((SECONDS < deadline)) || die "the S3 server, process $(<"$dir/s3/pid"), has not ended in ten minutes"
+		((SECONDS < deadline)) || die "the S3 server, process $(<"$dir/s3/pid"), has not stopped in ten minutes"
 		sleep 0.2
 	done
 }

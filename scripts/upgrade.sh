@@ -3,7 +3,7 @@
 
 main() {
 	local commit other
-	commit=$(git rev-parse --verify --quiet "${1-}^{commit}") || die "upgrade: from which REVISION of git?"
+	commit=$(git rev-parse --verify --quiet "${1-}^{commit}") || die "upgrade: REVISION must name a git commit"
 	other=$root/build/upgrade/$commit
 	need build python
 	need_fuse

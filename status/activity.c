@@ -111,7 +111,8 @@ static void numbers_of(const struct activity *activity, struct metric ret[static
 		{"bytes_read", COUNTER, "Bytes that the kernel has read.", activity->bytes_read},
 		{"bytes_written", COUNTER, "Bytes that the kernel has written.",
 		 activity->bytes_written},
-		{"fsyncs", COUNTER, "Calls of fsync.", sum(activity->fsyncs, ACTIVITY_BUCKETS)},
+		{"fsyncs", COUNTER, "Number of fsync calls.",
+		 sum(activity->fsyncs, ACTIVITY_BUCKETS)},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }

@@ -19,13 +19,13 @@ static const char *const state_names[CLOUD_STATES] = {
 };
 
 static const char *const state_texts[CLOUD_STATES] = {
-	[CLOUD_IDLE] = "idle: all is there",
+	[CLOUD_IDLE] = "idle: everything is uploaded",
 	[CLOUD_BUSY] = "busy: uploading",
-	[CLOUD_WAITING] =
-		"WAITING: it cannot be reached; this mount goes on, and so will the upload",
-	[CLOUD_PAUSED] = "PAUSED: it refuses; this mount goes on",
-	[CLOUD_FENCED] = "FENCED: another owner writes there; this store is read-only",
-	[CLOUD_FAILED] = "FAILED: what is here cannot be uploaded",
+	[CLOUD_WAITING] = "WAITING: the bucket is unreachable; the mount keeps running, and the "
+			  "upload is retried",
+	[CLOUD_PAUSED] = "PAUSED: the bucket refuses requests; the mount keeps running",
+	[CLOUD_FENCED] = "FENCED: another owner writes to the bucket; this store is read-only",
+	[CLOUD_FAILED] = "FAILED: local data cannot be uploaded",
 	[CLOUD_READING] = "reading only: nothing is uploaded from a read-only mount",
 	[CLOUD_UNMOUNTED] = "not mounted: nothing is uploaded",
 	[CLOUD_FOLLOWING] = "following: this mount is a read replica",
@@ -40,10 +40,11 @@ static const char *const request_names[BLOCK_REQUESTS] = {
 static const char *state_text(const struct cloud_status *status)
 {
 	if (status->state == CLOUD_WAITING && status->error.answered)
-		return "WAITING: it answers with an error; this mount goes on, and so will the "
-		       "upload";
+		return "WAITING: the bucket returns an error; the mount keeps running, and the "
+		       "upload is retried";
 	if (status->state == CLOUD_PAUSED && status->error.code == -ENOMEDIUM)
-		return "PAUSED: it is empty, and perhaps another one; this mount goes on";
+		return "PAUSED: the bucket is empty, and may be the wrong one; the mount keeps "
+		       "running";
 	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";
 }
 
@@ -97,7 +98,7 @@ static void note_silence(struct cloud_status *ret, uint64_t now_ms)
 	if (uploads)
 		ret->state = CLOUD_WAITING;
 	(void)reterr_set(&ret->error, -EAGAIN,
-			 "it was asked, and nothing has come or gone for %" PRIu64 " s",
+			 "requests to the bucket have made no progress for %" PRIu64 " s",
 			 (now_ms - moved_ms) / 1000);
 }
 
@@ -241,15 +242,16 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 		r = text_removed(status, out);
 	if (r == 0)
 		r = buf_printf(out, "fsync      waits for %s\n",
-			       strcmp(status->durability, "cloud") == 0 ? "the cloud"
+			       strcmp(status->durability, "cloud") == 0 ? "the bucket"
 			       : strcmp(status->durability, "quorum") == 0
 				       ? "a majority of the cluster"
 				       : "the local disk");
 	if (r == 0)
-		r = buf_printf(out, "writers    a second one is %s\n",
-			       status->conditional
-				       ? "refused by the place itself"
-				       : "noticed before each round, but not refused by the place");
+		r = buf_printf(
+			out, "writers    a second one is %s\n",
+			status->conditional
+				? "refused by the bucket (conditional writes)"
+				: "detected before each upload, but not refused by the bucket");
 	if (r == 0)
 		r = text_format(status, "format     ", "\n", out);
 	if (r == 0)
@@ -314,26 +316,26 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		{"manifests", COUNTER, "Manifests uploaded.", s->manifests},
 		{"manifest", GAUGE, "Number of the newest manifest.", s->manifest},
 		{"root_seq", GAUGE, "The newest uploaded root.", s->root_seq},
-		{"in_flight", GAUGE, "Transfers now.", s->in_flight},
+		{"in_flight", GAUGE, "Transfers in progress.", s->in_flight},
 		{"segments_removed", GAUGE, "Removed segments awaiting deletion.",
 		 s->segments_removed},
-		{"bytes_removed", GAUGE, "Bytes of these segments.", s->bytes_removed},
-		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->remote.bytes_sent},
-		{"bytes_received", COUNTER, "Bytes of bodies received.", s->remote.bytes_received},
-		{"retries", COUNTER, "Attempts after the first.", s->remote.retries},
-		{"failures", COUNTER, "Attempts that failed.", s->remote.failures},
-		{"cache_hits", COUNTER, "Reads that the cache of blocks answered.", s->cache_hits},
-		{"cache_misses", COUNTER, "Reads that went to the cloud.", s->cache_misses},
-		{"cache_evictions", COUNTER, "Blocks that left the cache.", s->cache_evictions},
-		{"cache_damaged", COUNTER, "Blocks of the cache that were damaged.",
-		 s->cache_damaged},
+		{"bytes_removed", GAUGE, "Bytes of removed segments awaiting deletion.",
+		 s->bytes_removed},
+		{"bytes_sent", COUNTER, "Bytes sent in request bodies.", s->remote.bytes_sent},
+		{"bytes_received", COUNTER, "Bytes received in response bodies.",
+		 s->remote.bytes_received},
+		{"retries", COUNTER, "Request retries.", s->remote.retries},
+		{"failures", COUNTER, "Failed request attempts.", s->remote.failures},
+		{"cache_hits", COUNTER, "Block cache hits.", s->cache_hits},
+		{"cache_misses", COUNTER, "Block cache misses.", s->cache_misses},
+		{"cache_evictions", COUNTER, "Blocks evicted from the cache.", s->cache_evictions},
+		{"cache_damaged", COUNTER, "Corrupt blocks found in the cache.", s->cache_damaged},
 		{"cache_blocks", GAUGE, "Blocks in the cache.", s->cache_blocks},
-		{"cache_bytes", GAUGE, "Bytes of the cache.", s->cache_bytes},
-		{"cache_size_max", GAUGE, "What the cache may take.", s->cache_size_max},
-		{"cache_read_ahead", COUNTER, "Blocks fetched before they were asked for.",
-		 s->cache_read_ahead},
+		{"cache_bytes", GAUGE, "Cache size in bytes.", s->cache_bytes},
+		{"cache_size_max", GAUGE, "Cache size limit in bytes.", s->cache_size_max},
+		{"cache_read_ahead", COUNTER, "Blocks fetched by read-ahead.", s->cache_read_ahead},
 		{"cache_from_peers", COUNTER,
-		 "Blocks fetched from other members, not from the cloud.", s->cache_from_peers},
+		 "Blocks fetched from other members, not from the bucket.", s->cache_from_peers},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }
@@ -407,13 +409,13 @@ int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out)
 		r = metrics_as_text(metric_prefix, numbers, NUMBERS, out);
 	if (r == 0)
 		r = metric_head(metric_prefix, "requests", COUNTER,
-				"Requests by kind: they cost money.", out);
+				"Requests to the bucket, by kind.", out);
 	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
 		r = buf_printf(out, "protofs_cloud_requests_total{kind=\"%s\"} %" PRIu64 "\n",
 			       request_names[i], status->remote.requests[i]);
 	if (r == 0)
-		r = metric_head(metric_prefix, "state", GAUGE,
-				"1 for the state that the upload is in.", out);
+		r = metric_head(metric_prefix, "state", GAUGE, "1 for the current upload state.",
+				out);
 	for (size_t i = 0; r == 0 && i < CLOUD_STATES; i++)
 		r = buf_printf(out, "protofs_cloud_state{state=\"%s\"} %d\n", state_names[i],
 			       status->state == i);

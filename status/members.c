@@ -171,8 +171,9 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 		const char *name, *help;
 		uint64_t (*value)(const struct member_status *member);
 	} metrics[] = {
-		{"member_bytes_behind", "Bytes that the member lacks.", value_behind},
-		{"member_connected", "1 if the leader is connected to it.", value_connected},
+		{"member_bytes_behind", "Replication lag of the member in bytes.", value_behind},
+		{"member_connected", "1 if the leader is connected to the member.",
+		 value_connected},
 		{"member_level", "1 if the member is in sync.", value_in_sync},
 	};
 	int r = 0;
@@ -192,11 +193,12 @@ int members_status_as_metrics(const struct members_status *status, struct buf *o
 {
 	const struct metric metrics[] = {
 		{"writes", GAUGE, "1 if this member is the leader.", status->is_leader},
-		{"term", GAUGE, "The number of the last election.", status->term},
-		{"writer", GAUGE, "Member id of the leader; 0: none.", status->leader},
+		{"term", GAUGE, "Current election term.", status->term},
+		{"writer", GAUGE, "Member ID of the leader, or 0 if there is none.",
+		 status->leader},
 		{"majority", GAUGE, "1 if the leader is connected to a majority.",
 		 status->majority},
-		{"members", GAUGE, "How many members there are.", status->count},
+		{"members", GAUGE, "Number of members.", status->count},
 	};
 	int r = metrics_as_text(metric_prefix, metrics, ARRAY_SIZE(metrics), out);
 	return r < 0 || !status->is_leader ? r : metrics_members(status, out);

@@ -31,8 +31,7 @@ static struct engine_stats effective_stats(const struct status_report *report)
 	} else if (report->role == STATUS_FOLLOWER && !stats.read_only) {
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
-			       "ordinary files can be changed only on the member of the cluster "
-			       "that writes%s",
+			       "ordinary files can be changed only on the cluster's leader%s",
 			       stats.damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
 	}
 	return stats;
@@ -100,8 +99,7 @@ MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf
 		return 0;
 	return buf_printf(out, "disk_max   %s%s taken of %s\n",
 			  stats->disk_max_stops
-				  ? "REACHED: writes end with ENOSPC until parts can leave "
-				    "for the cloud; "
+				  ? "REACHED: writes fail with ENOSPC until parts can be evicted; "
 				  : "",
 			  text_size(stats->disk_used, used), text_size(stats->disk_max, max));
 }
@@ -137,7 +135,7 @@ MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now
 			       stats->segments, text_size(stats->bytes_stored, a),
 			       stats->open_parts);
 	if (r == 0 && stats->bytes_remote)
-		r = buf_printf(out, "elsewhere  %s are in the cloud only\n",
+		r = buf_printf(out, "elsewhere  %s are in the bucket only\n",
 			       text_size(stats->bytes_remote, a));
 	if (r == 0 && stats->roots_last == 0)
 		r = buf_append_text(out, "roots      none\n");
@@ -147,7 +145,7 @@ MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now
 	if (r == 0 && stats->roots_dropped)
 		r = buf_printf(out,
 			       "dropped    the root %s/%" PRIu64
-			       ": nobody has written its bytes (%" PRIu64 " so far)\n",
+			       ": its data was never written (%" PRIu64 " so far)\n",
 			       uuid_format(&stats->root_dropped.segment, uuid),
 			       stats->root_dropped.offset, stats->roots_dropped);
 	if (r == 0)
@@ -216,7 +214,7 @@ enum { NUMBERS = 31 };
 static void numbers_of(const struct engine_stats *s, struct metric ret[static NUMBERS])
 {
 	const struct metric numbers[NUMBERS] = {
-		{"block_size", GAUGE, "Bytes of a block.", s->block_size},
+		{"block_size", GAUGE, "Block size in bytes.", s->block_size},
 		{"segments", GAUGE, "Segments in the store.", s->segments},
 		{"open_parts", GAUGE, "Parts that are not sealed.", s->open_parts},
 		{"bytes_stored", GAUGE, "Bytes of all segments.", s->bytes_stored},
@@ -224,7 +222,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 		{"appends", COUNTER, "Appends.", s->appends},
 		{"bytes_appended", COUNTER, "Bytes appended.", s->bytes_appended},
 		{"commits", COUNTER, "Group commits that reached the disk.", s->commits},
-		{"commit_waiters", COUNTER, "Callers that commits served.", s->commit_waiters},
+		{"commit_waiters", COUNTER, "Requests served by group commits.", s->commit_waiters},
 		{"roots_published", COUNTER, "Roots published.", s->roots_published},
 		{"roots_dropped", COUNTER, "Roots whose bytes were never written.",
 		 s->roots_dropped},
@@ -233,23 +231,24 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 		{"parts_sealed", COUNTER, "Parts sealed.", s->parts_sealed},
 		{"parts_poisoned", COUNTER, "Parts abandoned after a disk error.",
 		 s->parts_poisoned},
-		{"cache_hits", COUNTER, "Reads that the cache answered.", s->cache_hits},
-		{"cache_misses", COUNTER, "Reads that went to the disk.", s->cache_misses},
-		{"cache_bytes", GAUGE, "Bytes of the cache.", s->cache_bytes},
-		{"buffer_bytes", GAUGE, "Memory of bytes that are not durable.", s->buffer_bytes},
+		{"cache_hits", COUNTER, "Read cache hits.", s->cache_hits},
+		{"cache_misses", COUNTER, "Read cache misses.", s->cache_misses},
+		{"cache_bytes", GAUGE, "Cache size in bytes.", s->cache_bytes},
+		{"buffer_bytes", GAUGE, "Memory used by write buffers, in bytes.", s->buffer_bytes},
 		{"errors", COUNTER, "Errors.", s->errors},
-		{"disk_total_bytes", GAUGE, "Size of the disk.", s->disk_total},
-		{"disk_available_bytes", GAUGE, "Free space of the disk.", s->disk_available},
-		{"read_only", FLAG, "1 if nothing can be written.", s->read_only},
-		{"damaged", FLAG, "1 if fsck has work to do.", s->damaged},
+		{"disk_total_bytes", GAUGE, "Disk size in bytes.", s->disk_total},
+		{"disk_available_bytes", GAUGE, "Free disk space in bytes.", s->disk_available},
+		{"read_only", FLAG, "1 if the store is read-only.", s->read_only},
+		{"damaged", FLAG, "1 if the store is damaged and needs fsck.", s->damaged},
 		{"clone", FLAG, "1 for a clone that has not taken over.", s->clone},
 		{"copied", FLAG, "1 if the store was copied or moved.", s->copied},
-		{"bytes_remote", GAUGE, "Bytes that are in the cloud only.", s->bytes_remote},
+		{"bytes_remote", GAUGE, "Bytes that are in the bucket only.", s->bytes_remote},
 		{"parts_evicted", COUNTER, "Parts evicted after their upload.", s->parts_evicted},
-		{"disk_used_bytes", GAUGE, "What disk_max counts; 0 without it.", s->disk_used},
-		{"disk_max_bytes", GAUGE, "What disk_max leaves for segments.", s->disk_max},
-		{"disk_max_stops", FLAG, "1 while writes end with ENOSPC for disk_max.",
-		 s->disk_max_stops},
+		{"disk_used_bytes", GAUGE, "Bytes counted against disk_max, or 0 if it is not set.",
+		 s->disk_used},
+		{"disk_max_bytes", GAUGE, "Bytes that disk_max allows for segments.", s->disk_max},
+		{"disk_max_stops", FLAG,
+		 "1 while writes fail with ENOSPC because disk_max is reached.", s->disk_max_stops},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }

@@ -69,7 +69,8 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 		if (r == 0)
 			r = engine_format(disk, &(struct engine_format_options){0}, err);
 		else
-			(void)reterr_set(err, r, "no memory for it: %s", strerror(-r));
+			(void)reterr_set(err, r, "cannot allocate the in-memory store: %s",
+					 strerror(-r));
 	} else {
 		r = chosen_disk_path(err, &disk_path);
 		if (r < 0)
@@ -93,7 +94,7 @@ int store_format(const char *path, const struct engine_format_options *options, 
 	r = engine_format(store.disk, options, &cause);
 	disk_free(store.disk);
 	if (r == -EEXIST)
-		return reterr_set(err, r, "it holds a store already");
+		return reterr_set(err, r, "it already holds a store");
 	if (r == -ENOTEMPTY)
 		return reterr_set(err, r, "%.300s; a store needs an empty directory, or a new one",
 				  store_why(&cause, r));
@@ -105,7 +106,7 @@ int store_make(const char *path, const struct engine_format_options *options, st
 	int r = mkdir(path, 0700) < 0 ? -errno : 0;
 
 	if (r == -EEXIST)
-		return reterr_set(err, r, "'%.300s' is there already", path);
+		return reterr_set(err, r, "'%.300s' already exists", path);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
 	r = io_sync_parent(path);
@@ -122,7 +123,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	const char *why = store_why(cause, r);
 	switch (-r) {
 	case ENOENT:
-		return reterr_set(err, r, "it is not a store; `protofs init` makes one");
+		return reterr_set(err, r, "it is not a store; create one with `protofs init`");
 	case EBUSY:
 		return reterr_set(err, r,
 				  "%.400s; unmount it first, or name the mountpoint instead", why);
@@ -208,8 +209,8 @@ static void warn_of_limit(struct engine *engine)
 	engine_stats(engine, &stats);
 	const uint64_t part_size = (PART_BLOCKS + 1) * stats.block_size; /* with its tables */
 	if (!stats.read_only && strcmp(stats.disk_path, "memory") != 0 && size_max < part_size)
-		log_warning("nothing can be written: no file may have more than %s here, and those "
-			    "of this store have up to %s; raise the limit (`ulimit -f`, as root)",
+		log_warning("nothing can be written: the file size limit is %s, and this store's "
+			    "files need up to %s; raise the limit (`ulimit -f`, as root)",
 			    text_size(size_max, limit), text_size(part_size, needed));
 }
 
@@ -259,12 +260,10 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret)
 {
 	char size[TEXT_SIZE_LENGTH];
 
-	(void)reterr_set(
-		ret, -EIO,
-		"%s of %" PRIu64
-		" segments are only in its cloud, and no cloud is configured: put its " SETTINGS_FILE
-		" back, or mount it with --cloud URL",
-		text_size(bytes, size), segments);
+	(void)reterr_set(ret, -EIO,
+			 "%s of %" PRIu64 " segments are only in its bucket, and no bucket is "
+			 "configured: restore its " SETTINGS_FILE ", or mount it with --cloud URL",
+			 text_size(bytes, size), segments);
 }
 
 static int open_without_cloud(struct store *store, const char *path,

@@ -188,8 +188,8 @@ static void localize_if_due(struct flusher *flusher)
 	if (!may_localize(flusher->tree) || flusher->localize_pause-- > 0)
 		return;
 	report_once(flusher, localize_run(gc), &flusher->localize_failed,
-		    "cannot copy the metadata from the cloud to this disk",
-		    "Until a retry succeeds, changes that are not uploaded depend on the cloud");
+		    "cannot copy the metadata from the bucket to this disk",
+		    "Until a retry succeeds, changes that are not uploaded depend on the bucket");
 	flusher->localize_pause = flusher->localize_failed ? RETRY_ROUNDS : 0;
 	if (atomic_load(&gc->locality) == METADATA_LOCAL)
 		flusher->localize_pause = PAUSE_S;

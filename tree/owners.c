@@ -229,11 +229,11 @@ MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *se
 			"until such snapshots are removed, and `protofs gc MNT` has run\n");
 	for (size_t at = 0; r == 0 && at < owners.size;
 	     at += strlen((const char *)owners.data + at) + 1)
-		r = buf_printf(
-			ret,
-			"bytes of a file are lost: %.300s. Remove it, or copy it from a backup. Then "
-			"`protofs gc MNT`; until then, clones and restores lack newer files\n",
-			(const char *)owners.data + at);
+		r = buf_printf(ret,
+			       "bytes of a file are lost: %.300s. Remove it, or copy it from a "
+			       "backup. Then run `protofs gc MNT`; until then, clones and restores "
+			       "lack newer files\n",
+			       (const char *)owners.data + at);
 	return r;
 }
 
@@ -247,9 +247,9 @@ int tree_lost(struct tree *tree, struct buf *ret)
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
 	/* A follower opens a run only when it has all referenced data, but drops it if full. */
 	if (tree->options.follows && log_is_between_points(tree->log))
-		return buf_append_text(
-			ret,
-			"this member is catching up, and has no whole state of the files; `protofs cluster wait MNT` waits for one\n");
+		return buf_append_text(ret,
+				       "this member is catching up, and has no consistent state of "
+				       "the files; `protofs cluster wait MNT` waits for one\n");
 	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
 	     i++) {
 		const struct tree_segment *segment = segment_by_number(tree->index, i);

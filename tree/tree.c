@@ -98,8 +98,9 @@ static void turn_read_only(struct tree *tree, int r, const char *why)
 	reterr_set(
 		&tree->damage, r, "%s: %s",
 		tree->log->state == TREE_UNREACHABLE
-			? "no file can be read until the metadata has been fetched from the cloud"
-			: "the files of this store are read-only, and may be older than they were, or missing",
+			? "no file can be read until the metadata has been fetched from the bucket"
+			: "the files of this store are read-only, and may be older than they were, "
+			  "or missing",
 		why);
 	report_event(tree->log, &tree->damage);
 }
@@ -228,7 +229,7 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 		flusher_localize(tree->flusher);
 	if (r < 0) {
 		tree_free(tree);
-		return reterr_set(err, r, "the tree of files cannot be opened: %s", strerror(-r));
+		return reterr_set(err, r, "cannot open the file metadata: %s", strerror(-r));
 	}
 	*ret = tree;
 	return 0;
@@ -243,13 +244,14 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	if (tree_log_is_unreachable(tree))
 		return reterr_set(
 			err, -EREMOTE,
-			"--allow-data-loss discards nothing: the metadata log is in the cloud, and may be intact. Mount the store while the cloud is reachable");
+			"--allow-data-loss discards nothing: the metadata log is in the bucket, "
+			"and may be intact. Mount the store while the bucket is reachable");
 	if (tree->damage.code != -EBADMSG && tree->damage.code != -EIO)
 		return reterr_set(err, tree->damage.code, "%s", tree->damage.text);
 	engine_stats(tree->engine, &stats);
 	if (stats.bytes_remote > 0)
 		return reterr_set(err, -EREMOTE,
-				  "what cannot be read here may be in its cloud: clone the cloud");
+				  "the unreadable data may be in its bucket: clone the bucket");
 	int r = engine_check_writable(tree->engine, err);
 	if (r < 0)
 		return r;

@@ -135,7 +135,7 @@ static int verify_lines(struct backup *backup, const struct uuid *segment,
 		struct hash hash = hash_of(backup->chunk, n);
 		if (n < length || !hash_equal(&hash, &sum->hash))
 			return mismatch(segment, sum->offset,
-					"the copy does not hold what was written to it", err);
+					"the copy differs from the data that was written", err);
 	}
 	return 0;
 }
@@ -211,7 +211,8 @@ static bool damaged_is_wanted(struct backup *backup, const struct target_segment
 	backup->damaged++;
 	log_error("segment %s is damaged at byte %" PRIu64 ": %s", uuid_format(&found->uuid, uuid),
 		  found->length,
-		  wanted ? "only what is before it is copied" : "its copy stays as it is");
+		  wanted ? "only the data before that offset is copied"
+			 : "its copy is left unchanged");
 	return wanted;
 }
 
@@ -235,8 +236,8 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 		clock_sleep_ms(PAUSE_MS);
 	}
 	return reterr_set(err, -EAGAIN,
-			  "wal/%s.sum is older than the segment: some process has kept it "
-			  "open; end that one and run it again",
+			  "wal/%s.sum is older than the segment: a process is holding it open; "
+			  "stop that process and try again",
 			  uuid_format(&found->uuid, uuid));
 }
 
@@ -398,7 +399,7 @@ static int check_root(struct backup *backup, const struct engine_root *root, str
 		return r;
 	if (root->pointer.offset >= sums.length)
 		r = reterr_set(err, -ENODATA,
-			       "root %" PRIu64 " points past what is durable of its segment",
+			       "root %" PRIu64 " points past the durable end of its segment",
 			       root->seq);
 	checksum_file_done(&sums);
 	return r;
@@ -493,7 +494,7 @@ static int check_older(struct backup *backup, struct reterr *err)
 
 	return r == -ENOENT ? 0
 			    : reterr_set(err, -EEXIST,
-					 "it holds a root, and the store has none: name another "
+					 "it holds a root, and the store has none: choose another "
 					 "directory");
 }
 
@@ -545,10 +546,10 @@ static int check_unread(struct backup *backup, struct reterr *err)
 	bool is_unreachable = cloud_is_unreachable(backup->target->path, &unreachable);
 	return reterr_set(err, -EIO,
 			  "%" PRIu64
-			  " segments cannot be read now, the first is %s; all others are "
-			  "copied, and the backup keeps the root that it had. %s%.250s%s",
+			  " segments cannot be read now, the first is %s; all others are copied, "
+			  "and the backup keeps its previous root. %s%.250s%s",
 			  backup->missed, backup->missed_first.text,
-			  is_unreachable ? "The cloud is unreachable:  " : "See `protofs scrub`",
+			  is_unreachable ? "The bucket is unreachable: " : "See `protofs scrub`",
 			  is_unreachable ? unreachable.text : "",
 			  is_unreachable ? ". Run it again when it is back" : "");
 }
@@ -567,11 +568,10 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 	if (r == 0)
 		r = check_unread(backup, err);
 	if (r == 0 && backup->damaged)
-		r = reterr_set(
-			err, -EIO,
-			"the store has lost a part of %" PRIu64
-			" segments; the backup keeps the root that it had. See `protofs fsck`",
-			backup->damaged);
+		r = reterr_set(err, -EIO,
+			       "the store has lost data in %" PRIu64
+			       " segments; the backup keeps its previous root. See `protofs fsck`",
+			       backup->damaged);
 	if (r == 0 && backup->point == POINT_WORSE)
 		r = reterr_set(err, -ENODATA,
 			       "the backup keeps its previous state, which may be better: %.420s",
@@ -590,8 +590,8 @@ static void settle(struct backup *backup)
 
 	if (r == 0)
 		return;
-	log_error("some writes are neither durable nor in the backup (%s): fix that and"
-		  " run it again; all else is copied",
+	log_error("some writes are neither durable nor in the backup (%s): fix that and run it "
+		  "again; everything else is copied",
 		  store_why(&cause, r));
 	backup->result.incomplete = true;
 }

@@ -109,7 +109,7 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 		qsort(dir->list.data, dir->list.size / sizeof(struct uuid), sizeof(struct uuid),
 		      compare_uuids);
 	if (r == -EINVAL)
-		return reterr_set(err, -EBADMSG, "roots/current: it is no root of a backup");
+		return reterr_set(err, -EBADMSG, "roots/current: not a valid backup root");
 	return r < 0 && r != -ENOENT && r != -ENOTDIR
 		       ? reterr_set(err, r, "roots/current: %s", strerror(-r))
 		       : 0;
@@ -181,11 +181,10 @@ static int check_names(int top, struct reterr *err)
 	for (errno = 0; r == 0 && (entry = readdir(directory)); errno = 0) {
 		const char *name = entry->d_name;
 		if (!is_expected(name))
-			r = reterr_set(
-				err, -ENOTEMPTY,
-				"it holds '%.200s', which no backup has; name an empty or a new "
-				"directory",
-				name);
+			r = reterr_set(err, -ENOTEMPTY,
+				       "it holds '%.200s', which is not part of a backup; specify "
+				       "an empty or new directory",
+				       name);
 	}
 	return r == 0 && errno ? reterr_set(err, -errno, "%s", strerror(errno)) : r;
 }
@@ -195,8 +194,8 @@ static int check_kind(const char *path, struct reterr *err)
 {
 	return backup_dir_is_bucket(path)
 		       ? reterr_set(err, -EEXIST,
-				    "it is the cloud of a store, whose manifests are in roots/: "
-				    "name another directory")
+				    "it is the bucket of a store, whose manifests are in roots/: "
+				    "choose another directory")
 		       : 0;
 }
 
@@ -206,10 +205,10 @@ static int lock_top(const struct backup_dir *dir, struct reterr *err)
 	if (flock(dir->top, LOCK_EX | LOCK_NB) == 0)
 		return 0;
 	if (errno == EWOULDBLOCK)
-		return reterr_set(err, -EBUSY, "another backup writes there");
+		return reterr_set(err, -EBUSY, "another backup is writing to it");
 	if (errno != ENOLCK && errno != EOPNOTSUPP && errno != ENOSYS)
 		return reterr_set(err, -errno, "it cannot be locked: %s", strerror(errno));
-	log_warning("'%s' cannot be locked (%s): let no other backup write there meanwhile",
+	log_warning("'%s' cannot be locked (%s): do not run another backup to it at the same time",
 		    dir->path, strerror(errno));
 	return 0;
 }
@@ -228,10 +227,10 @@ static int claim(struct backup_dir *dir, const struct uuid *store, struct reterr
 		r = io_replace_file(roots, "store", uuid, sizeof(uuid), 0644);
 	else if (r == 0 &&
 		 (text.size < UUID_TEXT_LENGTH || memcmp(text.data, uuid, UUID_TEXT_LENGTH) != 0))
-		return reterr_set(err, -EEXIST,
-				  "it is the backup of another store: name another directory, "
-				  "or, if this store goes on from that backup, remove roots/store "
-				  "there");
+		return reterr_set(
+			err, -EEXIST,
+			"it is the backup of another store: choose another directory, or, if this "
+			"store continues from that backup, remove roots/store there");
 	return r < 0 ? reterr_set(err, r, "roots/store: %s", strerror(-r)) : 0;
 }
 
@@ -373,7 +372,7 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 			r = -ENOENT;
 	}
 	if (r == -ENOENT)
-		return reterr_set(err, r, "it holds no root: no roots/current");
+		return reterr_set(err, r, "it holds no root: roots/current is missing");
 	const char *name = files[i - 1].name;
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", name, strerror(-r));
@@ -384,8 +383,8 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 	if (r == 0)
 		r = read_payload(text, files[i - 1].published, ret);
 	return r < 0 ? reterr_set(err, -EBADMSG,
-				  "%s: it is no root: "
-				  "{\"transaction_id\": UUID, \"offset\": N} is one",
+				  "%s: invalid root: expected {\"transaction_id\": UUID, "
+				  "\"offset\": N}",
 				  name)
 		     : 0;
 }

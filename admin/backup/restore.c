@@ -68,7 +68,7 @@ static void name_lost_files(const struct restore *restore)
 	if (tree_open(restore->engine, &options, NULL, &tree) < 0)
 		return;
 	if (tree_owners_of_missing(tree, &names) < 0)
-		log_warning("not all affected files can be named");
+		log_warning("cannot list all affected files");
 	(void)!tree_close(tree, NULL); /* it was only read */
 	for (size_t at = 0, size = 0; at < names.size; at += size + 1) {
 		const char *name = (const char *)names.data + at;
@@ -152,7 +152,7 @@ static int publish_root(struct engine *e, const struct engine_root *root, struct
 				    root->payload_size, NULL, &cause);
 	if (r > 0 || r == -ENODATA)
 		return reterr_set(err, -ENODATA,
-				  "its root points at %s, and the copy has no whole atom there",
+				  "its root points at %s, and the copy has no complete atom there",
 				  text_pointer(&root->pointer, pointer));
 	return r < 0 ? reterr_set(err, r, "its root: %s", store_why(&cause, r)) : 0;
 }

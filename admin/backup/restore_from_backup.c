@@ -113,8 +113,7 @@ static int read_copy(void *arg, void *data, size_t size, uint64_t offset)
 		}
 		size_t skip = (size_t)(offset - base);
 		if (copy->size <= skip)
-			return reterr_set(&copy->err, -ENODATA,
-					  "it became shorter while it was read");
+			return reterr_set(&copy->err, -ENODATA, "it shrank while being read");
 		size_t n = copy->size - skip < size ? copy->size - skip : size;
 		memcpy(to, copy->chunk + skip, n);
 		if (copy->by_point)
@@ -211,7 +210,7 @@ static int check_rest(const struct backup *backup, const struct uuid *segment,
 				  "backup` rewrites it, and --allow-data-loss restores the rest "
 				  "unverified",
 				  sums->length, *size);
-	log_warning("segment %s: %" PRIu64 " bytes without checksums are taken unverified", uuid,
+	log_warning("segment %s: %" PRIu64 " bytes without checksums are restored unverified", uuid,
 		    *size - sums->length);
 	return 0;
 }
@@ -235,7 +234,8 @@ static int open_copy(const struct backup *backup, const struct uuid *segment, st
 	int r = backup_dir_read_checksums(&backup->dir, segment, &copy->sums, &cause);
 	for (size_t i = 0; i < copy->sums.count; i++)
 		if (copy->sums.sums[i].length > ENGINE_SUM_SIZE)
-			return reterr_set(err, -EBADMSG, "its .sum has a line of more than a MiB");
+			return reterr_set(err, -EBADMSG,
+					  "a line of its .sum covers more than 1 MiB");
 	if (r == 0 && backup->dir.made && *ret_size > copy->sums.length)
 		return check_rest(backup, segment, &copy->sums, ret_size, err);
 	if (r == 0)
@@ -248,7 +248,7 @@ static int open_copy(const struct backup *backup, const struct uuid *segment, st
 			"%s, so it cannot be verified; --allow-data-loss restores it anyway",
 			cause.text);
 	if (r == -EBADMSG)
-		log_warning("%s; the segment is taken unverified", cause.text);
+		log_warning("%s; the segment is restored unverified", cause.text);
 	return 0;
 }
 
@@ -272,8 +272,8 @@ static int import_copy(const struct backup *backup, struct engine *e, const stru
 					  copy->err.text);
 		*size = copy->by_point ? 0 : copy->at;
 		*unverified = 0;
-		log_warning("segment %s is cut at byte %" PRIu64 ": %s", uuid_format(segment, uuid),
-			    *size, copy->err.text);
+		log_warning("segment %s is truncated at byte %" PRIu64 ": %s",
+			    uuid_format(segment, uuid), *size, copy->err.text);
 		copy->size = 0;
 		copy->err = cause = (struct reterr){0};
 		r = *size ? engine_import_from(e, segment, *size, read_copy, copy, &cause) : 0;
@@ -412,8 +412,8 @@ static int check_finished(const struct backup *backup, struct reterr *err)
 	if (!backup->from.options.accept)
 		return reterr_set(
 			err, -ENODATA,
-			"this backup was never finished, so segments may be missing; "
-			"`protofs backup` finishes it, --allow-data-loss takes what is there");
+			"this backup was never finished, so segments may be missing; `protofs "
+			"backup` finishes it, and --allow-data-loss restores what exists");
 	log_warning("'%s' was never finished: segments may be missing", backup->dir.path);
 	return 0;
 }

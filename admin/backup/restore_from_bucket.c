@@ -98,7 +98,7 @@ static int read_fetch(void *arg, void *data, size_t size, uint64_t offset)
 		int r = fetch->reader->ops->read(fetch->reader, &fetch->segment->uuid, to, size,
 						 offset, &n, &fetch->err);
 		if (r == 0 && n == 0)
-			r = reterr_set(&fetch->err, -ENODATA, "byte %" PRIu64 " is not there",
+			r = reterr_set(&fetch->err, -ENODATA, "byte %" PRIu64 " is missing",
 				       offset);
 		if (r == 0)
 			r = verify(fetch, to, n);
@@ -178,7 +178,7 @@ static void warn_lost(const struct restore_point *point)
 				"segment %s: the object with byte %" PRIu64
 				" is missing; the %" PRIu64 " bytes from there on are left out%s",
 				uuid_format(&segment->uuid, uuid), segment->length, segment->lost,
-				files ? ", and files may be missing or have an older content" : "");
+				files ? ", and files may be missing or outdated" : "");
 	}
 }
 

@@ -41,7 +41,7 @@ static void on_gaps(void *arg, const struct uuid *segment)
 	if (r == 0)
 		fsck->requeued++;
 	else
-		log_warning("the mount does not upload segment %s again: %s",
+		log_warning("the mount cannot upload segment %s again: %s",
 			    uuid_format(segment, uuid), store_why(&why, r));
 }
 
@@ -91,16 +91,17 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 			     result->outdated);
 	else if (result->removed)
 		(void)printf("cloud: %" PRIu64
-			     " objects are of removed segments, and will be deleted\n",
+			     " objects belong to removed segments, and will be deleted\n",
 			     result->removed);
 	if (result->behind)
-		(void)printf("cloud: %s of %" PRIu64 " segments are not there yet; %s\n",
-			     text_size(result->behind, bytes), result->segments_behind,
-			     result->fenced ? "this store uploads nothing more: another one "
-					      "owns the place"
-					    : "a mount uploads them");
+		(void)printf(
+			"cloud: %s of %" PRIu64 " segments are not uploaded yet; %s\n",
+			text_size(result->behind, bytes), result->segments_behind,
+			result->fenced
+				? "this store has stopped uploading: another store owns the bucket"
+				: "a mount uploads them");
 	if (result->gone)
-		(void)printf("cloud: %s are neither there nor on this disk\n",
+		(void)printf("cloud: %s are neither in the bucket nor on this disk\n",
 			     text_size(result->gone, bytes));
 	if (result->problems == 0)
 		(void)puts("cloud: clean");
@@ -143,7 +144,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 	};
 	struct cloud_check_result result = {0};
 
-	progress_begin("checking the cloud", 0);
+	progress_begin("checking the bucket", 0);
 	int r = cloud_check(source, remote, block_size, &options, &result, err);
 	progress_end();
 	if (r == 0 && !fsck->gone)
@@ -165,7 +166,7 @@ static int load_settings(const char *store, struct settings *ret, struct reterr 
 {
 	int r = settings_load(store, ret, err);
 	return r == 0 && !ret->cloud
-		       ? reterr_set(err, -EINVAL, "it has no cloud to check: there is none in %s",
+		       ? reterr_set(err, -EINVAL, "it has no bucket to check: none is set in %s",
 				    SETTINGS_FILE)
 		       : r;
 }
@@ -191,7 +192,7 @@ static int renew_chain(struct opened *in, struct reterr *err)
 		r = store_cloud_start(cloud, in->store->engine, false, false, err);
 	if (r < 0)
 		return r;
-	progress_begin("uploading what the cloud lacks", 0);
+	progress_begin("uploading what the bucket lacks", 0);
 	r = store_cloud_flush_all(cloud, err);
 	progress_end();
 	store_cloud_end_upload(cloud);
@@ -211,7 +212,7 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 		return r;
 	r = renew_chain(in, &why);
 	if (r < 0) { /* the check finds it again */
-		log_error("'%s', cloud: no new manifest was put: %s", fsck->store,
+		log_error("'%s', cloud: no new manifest was written: %s", fsck->store,
 			  store_why(&why, r));
 		return 0;
 	}

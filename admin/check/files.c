@@ -95,12 +95,12 @@ static void report_corruption(const struct open_tree *open)
 	if (identity_exists(open->path))
 		fsck_advise_member(open->path);
 	else if (open->tree && tree_is_damaged(open->tree))
-		log_error(
-			"'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` may repair that. "
-			"Otherwise restore the backup, clone the cloud, or mount the store and copy the files "
-			"that it shows to a new one. `protofs fsck --repair --allow-data-loss` keeps those "
-			"files and discards the rest for good",
-			open->path);
+		log_error("'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` "
+			  "may repair that. Otherwise restore the backup, clone the bucket, or "
+			  "mount the store and copy the files that it shows to a new one. `protofs "
+			  "fsck --repair --allow-data-loss` keeps those files and permanently "
+			  "discards the rest",
+			  open->path);
 }
 
 enum fsck_files fsck_files_check(struct store *store, const char *path, bool use_cloud)

@@ -130,7 +130,7 @@ static int note_lost(struct fsck_session *session, struct reterr *err)
 	int r = fsck_journal_record_loss(session->store.disk, &session->copies.geometry, lost,
 					 count, err);
 	for (size_t i = 0; i < count && r == 0 && session->gone.size == 0; i++)
-		log_error("'%s': segment %s: nothing of it is uploaded from now on",
+		log_error("'%s': segment %s: it will no longer be uploaded",
 			  session->options->store, uuid_format(&lost[i].segment, text));
 	buf_clear(&session->lost);
 	return r;
@@ -187,10 +187,10 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 	if (r == 0)
 		return session->error;
 	if (r == -EAGAIN && session->copies.geometry.in_cloud)
-		return reterr_set(
-			err, r,
-			"%.380s; to continue without data that only the cloud may have, remove `cloud` from its " SETTINGS_FILE,
-			store_why(&cause, r));
+		return reterr_set(err, r,
+				  "%.380s; to continue without data that only the bucket may have, "
+				  "remove `cloud` from its " SETTINGS_FILE,
+				  store_why(&cause, r));
 	return explain(r, &cause, err);
 }
 

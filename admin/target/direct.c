@@ -87,14 +87,14 @@ static int append_failed(struct direct *direct, const struct source *source, int
 	struct engine_stats stats;
 
 	if (r == -ENODATA)
-		return reterr_set(err, r, "it became shorter while it was read");
+		return reterr_set(err, r, "it shrank while being read");
 	if (r == -EFBIG && inherited_file_size_max() == UINT64_MAX)
-		return reterr_set(err, r, "an atom has at most %" PRIu64 " bytes",
+		return reterr_set(err, r, "an atom cannot exceed %" PRIu64 " bytes",
 				  ENGINE_FRAME_PAYLOAD_MAX);
 	engine_stats(direct->engine, &stats);
 	if (r == -EROFS && stats.read_only_reason[0])
 		return reterr_set(err, r, "the store is read-only: %.400s", stats.read_only_reason);
-	return reterr_set(err, r, "after %" PRIu64 " bytes read: %s", source->at, strerror(-r));
+	return reterr_set(err, r, "after reading %" PRIu64 " bytes: %s", source->at, strerror(-r));
 }
 
 /*
@@ -122,7 +122,7 @@ static int put_staged(struct direct *direct, struct source *source, struct engin
 		progress_add(n);
 	}
 	if (source->at == 0) {
-		r = reterr_set(err, -EINVAL, "it is empty, and an atom has at least one byte");
+		r = reterr_set(err, -EINVAL, "it is empty, and an atom needs at least one byte");
 		goto out;
 	}
 	r = engine_append_from(direct->engine, ENGINE_CLASS_LOG, source->format, source->at,
@@ -189,7 +189,7 @@ static int copy_range(struct direct *direct, struct engine_segment *segment, uin
 			return read_failed(r, engine_segment_uuid(segment), offset, err);
 		r = fd_write(fd, direct->chunk, n);
 		if (r < 0)
-			return reterr_set(err, r, "cannot write it out: %s", strerror(-r));
+			return reterr_set(err, r, "cannot write the output: %s", strerror(-r));
 		offset += n;
 		size -= n;
 	}
@@ -438,7 +438,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 		return r;
 	r = engine_frame_at(direct_of(target)->engine, segment, wanted->pointer.offset, &frame);
 	if (r == -ENOENT)
-		return reterr_set(err, -ENODATA, "no whole atom begins at %s",
+		return reterr_set(err, -ENODATA, "no complete atom begins at %s",
 				  text_pointer(&wanted->pointer, text));
 	if (r < 0)
 		return read_failed(r, &wanted->pointer.segment, wanted->pointer.offset, err);
@@ -448,7 +448,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 		return reterr_set(err, r, "the newest root is %" PRIu64 ", not %" PRIu64, ret->seq,
 				  expected);
 	if (r > 0 || r == -ENODATA)
-		return reterr_set(err, -ENODATA, "no whole atom begins at %s",
+		return reterr_set(err, -ENODATA, "no complete atom begins at %s",
 				  text_pointer(&wanted->pointer, text));
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
@@ -475,7 +475,7 @@ int target_direct_tree(struct target *target, struct tree **ret, struct reterr *
 
 	*ret = direct_of(target)->tree;
 	if (r == 0 && tree_log_is_unreachable(*ret))
-		return reterr_set(err, -EIO, "its metadata is in the cloud, which is unreachable");
+		return reterr_set(err, -EIO, "its metadata is in the bucket, which is unreachable");
 	if (r == 0 && tree_is_damaged(*ret))
 		return reterr_set(err, -EIO, "its metadata is damaged; `protofs fsck` has details");
 	if (r < 0 || engine_check_writable(direct_of(target)->engine, NULL) < 0)

@@ -87,8 +87,8 @@ static void show(struct flush *flush)
 	bool held_up = strcmp(state, "waiting") == 0 || strcmp(state, "paused") == 0 ||
 		       strcmp(state, "failed") == 0;
 	if (held_up && *why && !flush->warned) {
-		log_warning("'%s': the upload is held up: %s; waiting (interrupt it to go on "
-			    "without: the next mount uploads the rest)",
+		log_warning("'%s': the upload is stalled: %s; waiting (if you interrupt this, the "
+			    "next mount uploads the rest)",
 			    flush->mountpoint, why);
 		flush->warned = true;
 	}
@@ -106,7 +106,7 @@ static void log_failure(const struct flush *flush)
 		why = *reason                   ? reason
 		      : flush->result == -EROFS ? "the mount is read-only and uploads nothing"
 						: strerror(-flush->result);
-	log_error("cannot flush '%s' to its cloud: %s; it is still mounted", flush->mountpoint,
+	log_error("cannot flush '%s' to its bucket: %s; it is still mounted", flush->mountpoint,
 		  why);
 	yajl_tree_free(stats);
 }
@@ -129,7 +129,7 @@ static int flush_opened(struct flush *flush)
 	if (flush->result < 0)
 		log_failure(flush);
 	else
-		log_info("all of '%s' is in its cloud", flush->mountpoint);
+		log_info("all of '%s' is in its bucket", flush->mountpoint);
 	return flush->result < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
@@ -141,7 +141,7 @@ int flush_mount(const char *mountpoint)
 	int r = top < 0 ? top : fd < 0 ? -errno : 0;
 
 	if (top >= 0 && r == -ENOENT) {
-		log_error("cannot flush '%s': its store has no cloud to flush to", mountpoint);
+		log_error("cannot flush '%s': its store has no bucket to flush to", mountpoint);
 		return EXIT_CODE_USAGE;
 	}
 	if (r < 0) {

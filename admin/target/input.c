@@ -72,7 +72,7 @@ int source_next(struct source *source, void *data, size_t size, size_t *ret, str
 {
 	ssize_t n = read(source->fd, data, size);
 	if (n < 0)
-		return reterr_set(err, -errno, "cannot read its byte %" PRIu64 ": %s", source->at,
+		return reterr_set(err, -errno, "cannot read byte %" PRIu64 ": %s", source->at,
 				  strerror(errno));
 	source->at += (uint64_t)n;
 	int r = check(source, data, (size_t)n, err);
@@ -94,8 +94,7 @@ int source_check(struct source *source, struct reterr *err)
 		r = source_next(source, chunk, CHECK_CHUNK_SIZE, &n, err);
 	free(chunk);
 	if (r == 0 && lseek(source->fd, 0, SEEK_SET) < 0)
-		r = reterr_set(err, -errno, "cannot go back to its first byte: %s",
-			       strerror(errno));
+		r = reterr_set(err, -errno, "cannot rewind it: %s", strerror(errno));
 	source->at = 0;
 	source->checked = r == 0;
 	return r;

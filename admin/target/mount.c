@@ -282,7 +282,7 @@ static int mounted_uuid(struct target *target, struct uuid *ret, struct reterr *
 	if (lgetxattr(mounted->mountpoint, name, text, UUID_TEXT_LENGTH) < 0)
 		return target_mount_failed(mounted, -errno, name, err);
 	int r = uuid_parse(text, ret);
-	return r < 0 ? reterr_set(err, r, "%s: it is no UUID", name) : 0;
+	return r < 0 ? reterr_set(err, r, "%s: invalid UUID", name) : 0;
 }
 
 static const struct target_ops mounted_ops = {

@@ -33,7 +33,7 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 		progress_add(n);
 	}
 	if (source->at == 0)
-		return reterr_set(err, -EINVAL, "it is empty, and an atom has at least one byte");
+		return reterr_set(err, -EINVAL, "it is empty, and an atom needs at least one byte");
 	return 0;
 }
 
@@ -49,7 +49,7 @@ static int read_address(struct mounted *mounted, const char *path, struct engine
 	link_text[n] = '\0';
 	int r = text_parse_pointer(link_text, ret);
 	if (r < 0)
-		return reterr_set(err, -EIO, "the new atom's address '%s' is no pointer",
+		return reterr_set(err, -EIO, "the new atom's address '%s' is not a valid pointer",
 				  link_text);
 	return 0;
 }
@@ -138,7 +138,7 @@ int target_mount_cat(struct target *target, const struct engine_pointer *pointer
 			return target_mount_failed(mounted, r, path, err);
 		r = fd_write(out, mounted->chunk, n);
 		if (r < 0)
-			return reterr_set(err, r, "cannot write it out: %s", strerror(-r));
+			return reterr_set(err, r, "cannot write the output: %s", strerror(-r));
 	}
 	return 0;
 }

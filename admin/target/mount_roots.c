@@ -228,7 +228,7 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 	(void)snprintf(path, sizeof(path), "roots/%s", target_mount_name(mounted, name));
 	link_target(wanted, link_text, sizeof(link_text));
 	if (symlinkat(link_text, mounted->top, path) < 0)
-		return target_mount_failed(mounted, -errno, "cannot make a link in roots/", err);
+		return target_mount_failed(mounted, -errno, "cannot create a link in roots/", err);
 
 	/*
 	 * The rename fails if the root has changed since the link was created, so this check is

@@ -32,7 +32,7 @@ static int explain(struct target *target, int r, const char *name, struct reterr
 				  "there is no snapshot '%s'; `protofs snapshot list` shows them",
 				  name);
 	if (r == -EEXIST)
-		return reterr_set(err, r, "a snapshot '%s' exists already", name);
+		return reterr_set(err, r, "snapshot '%s' already exists", name);
 	if (r == -EMLINK)
 		return reterr_set(err, r, "a store has at most %d snapshots", TREE_SNAPSHOTS_MAX);
 	return target->ops->mounted ? target_mount_failed(target_mount_of(target), r, name, err)

@@ -146,7 +146,7 @@ static const char *check_lease(const void *arg)
 
 	if (!run_lease_has_expired(self->registration.lock, self->options->mountpoint, now_ms))
 		return NULL;
-	return "its lease has ended: the daemon is frozen or gone, or no longer leads";
+	return "its lease has expired: the daemon is frozen or gone, or is no longer the leader";
 }
 
 static void registration_done(struct registration *registration)
@@ -244,9 +244,9 @@ static const char *obstacle_of(const char *mountpoint, int result)
 	case -EPERM:
 		return NULL;
 	case RUN_ORDER_FENCED:
-		return "an earlier command still has a process";
+		return "an earlier command is still running";
 	default:
-		return result < 0 ? strerror(-result) : "it does not lead, or is read-only";
+		return result < 0 ? strerror(-result) : "it is not the leader, or is read-only";
 	}
 }
 
@@ -319,11 +319,11 @@ static void follow_order(struct supervisor *self)
 	if (order < 0)
 		kill_command(self, "the daemon is gone");
 	else if (order != RUN_ORDER_RUN && order != RUN_ORDER_STOP)
-		kill_command(self, "this member no longer leads");
+		kill_command(self, "this member is no longer the leader");
 	else if (self->state == RUNNING && order == RUN_ORDER_STOP)
-		stop(self, "the daemon hands over or unmounts");
+		stop(self, "the daemon is handing over or unmounting");
 	else if (self->state == RUNNING && self->exits)
-		stop(self, "`protofs run` was asked to end");
+		stop(self, "`protofs run` was asked to stop");
 	else if (self->state == STOPPING &&
 		 clock_now_ms() - self->since_ms >= self->options->stop_timeout_ms)
 		kill_command(self, "it has not stopped within --stop-timeout");
@@ -345,7 +345,7 @@ static void note_exit(struct supervisor *self, int status)
 	else if (self->restart_ms < RESTART_MAX_MS)
 		self->restart_ms *= 2;
 	self->start_after_ms = now_ms + self->restart_ms;
-	log_error("'%s' has failed with status %d: it starts again in %u s", self->options->argv[0],
+	log_error("'%s' has failed with status %d: restarting it in %u s", self->options->argv[0],
 		  status, (unsigned)(self->restart_ms / 1000));
 }
 

@@ -16,7 +16,7 @@ static int refuse_inside(const char *path, const char *mountpoint, struct reterr
 {
 	if (strcmp(path, mountpoint) == 0)
 		return 0;
-	return reterr_set(err, -EINVAL, "it lies inside a mounted store: name '%s' instead",
+	return reterr_set(err, -EINVAL, "it is inside a mounted store: name '%s' instead",
 			  mountpoint);
 }
 
@@ -48,7 +48,7 @@ static int open_mounted(const char *path, struct reterr *err, struct target **re
 	if (mountinfo_is_dead(&mount)) {
 		r = 1;
 	} else {
-		log_info("'%s' is mounted: going through '%s'", path, mount.mountpoint);
+		log_info("'%s' is mounted: using '%s'", path, mount.mountpoint);
 		r = target_mount_open(mount.mountpoint, err, ret);
 	}
 	mountinfo_done(&mount);
@@ -107,7 +107,7 @@ int target_store(const char *path, char **ret, struct reterr *err)
 	}
 	if (store_is_memory(real)) {
 		free(real);
-		return reterr_set(err, -EINVAL, "a mem: store remembers no cloud");
+		return reterr_set(err, -EINVAL, "a mem: store has no saved bucket");
 	}
 	*ret = real;
 	return 0;

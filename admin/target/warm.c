@@ -243,7 +243,7 @@ static void fetch_all(struct warming *w)
 		count++;
 	atomic_fetch_sub(&w->running, THREADS - count);
 	if (count == 0)
-		log_error("cannot warm: no thread can be started");
+		log_error("cannot warm: cannot start a thread");
 	progress_begin("fetching", w->bytes);
 	while (atomic_load(&w->running) > 0) {
 		progress_at(atomic_load(&w->done));
@@ -297,7 +297,7 @@ int warm_paths(char *const *paths)
 	if (w.count == 0)
 		(void)puts("nothing to fetch");
 	else
-		(void)printf("%s of %s from the cloud are in the cache\n", text_size(done, a),
+		(void)printf("%s of %s from the bucket are in the cache\n", text_size(done, a),
 			     text_size(w.bytes, b));
 	return w.failed || done < w.bytes ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

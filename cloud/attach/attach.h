@@ -112,8 +112,8 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 
 /* take_over does not work twice, or two stores could alternate forever. */
 #define ATTACH_FENCED_ADVICE                                                                       \
-	"This store uploads nothing more and is read-only. For a replica, mount a new clone "      \
-	"with follow. To write here again: `protofs mount URL MNT -o take_back`, with "            \
-	"--store DIR if you named the store"
+	"This store has stopped uploading and is read-only. For a replica, mount a new clone "     \
+	"with follow. To write here again: `protofs mount URL MNT -o take_back`, with --store "    \
+	"DIR if you named the store"
 
 #endif

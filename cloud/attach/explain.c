@@ -5,7 +5,8 @@
 #include "cloud/attach/attach.h"
 
 #define CLONE_ADVICE                                                                               \
-	"This clone keeps what it has. To accept the bucket as it is, delete the clone's store (`protofs fsck MNT` names it), and clone or mount the URL again"
+	"This clone keeps its current state. To accept the bucket as it is, delete the clone's "   \
+	"store (`protofs fsck MNT` names it), and clone or mount the URL again"
 
 /*
  * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
@@ -14,18 +15,19 @@
 static int explain_emptied(const struct attach_store *store, struct reterr *err)
 {
 	const char *text =
-		"the bucket is empty, though this store was uploaded: it may be one of the same name "
-		"on another server. Correct the endpoint, the region or the profile, or restore its "
-		"contents, and the upload resumes. Only if all is to be uploaded there again: `echo "
-		"cloud > MOUNTPOINT/.ctl/allow-data-loss`";
+		"the bucket is empty, though this store was uploaded: it may be a bucket of the "
+		"same name on another server. Correct the endpoint, the region or the profile, or "
+		"restore its contents, and the upload resumes. To upload everything again instead, "
+		"run `echo cloud > MOUNTPOINT/.ctl/allow-data-loss`";
 
 	if (store->role == ATTACH_CLONE)
-		text = "the bucket was emptied, or is one of the same name on another server. Correct "
-		       "the endpoint, or restore its contents";
+		text = "the bucket was emptied, or is a bucket of the same name on another server. "
+		       "Correct the endpoint, or restore its contents";
 	else if (!uuid_is_zero(&store->cluster))
-		text = "the cloud is empty, though members of this cluster may have uploaded: see that "
-		       "all of them name the same one, and can reach it. If it is new, or all is to be "
-		       "uploaded there again: `echo cloud > MOUNTPOINT/.ctl/allow-data-loss`";
+		text = "the bucket is empty, though members of this cluster may have uploaded: "
+		       "check that all members use the same bucket and can reach it. If it is new, "
+		       "or to upload everything again, run `echo cloud > "
+		       "MOUNTPOINT/.ctl/allow-data-loss`";
 	(void)reterr_set(err, -ENOMEDIUM, "%s", text);
 	if (err)
 		err->answered = true;
@@ -41,16 +43,17 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 				  ", which is older than this clone. " CLONE_ADVICE,
 				  newest->n);
 	if (uuid_is_zero(&store->cluster) && !uuid_equal(&newest->owner, &store->uuid))
-		return reterr_set(
-			err, -EBADMSG,
-			"the remote was rolled back to an older copy, which another store on host %s wrote last. Bring the newer state back. If it is lost, copy this store's files out; those that it inherited may be gone. Then clone the remote, take it over, and copy them in",
-			newest->host);
+		return reterr_set(err, -EBADMSG,
+				  "the bucket was rolled back to an older copy, which another "
+				  "store on host %s wrote last. Restore the newer state. If it is "
+				  "lost, copy this store's files out; those that it inherited may "
+				  "be gone. Then clone the bucket, take it over, and copy them in",
+				  newest->host);
 	return reterr_set(
 		err, -EBADMSG,
-		"the remote was rolled back to an older copy: manifest %" PRIu64
-		", the newest of this store, is missing there. Bring it back, run `protofs "
-		"fsck --cloud --repair`, or upload to another, empty remote (`cloud =` in "
-		"cloud.conf)",
+		"the bucket was rolled back to an older copy: manifest %" PRIu64
+		", the newest of this store, is missing there. Restore it, run `protofs fsck "
+		"--cloud --repair`, or upload to a new, empty bucket (`cloud =` in cloud.conf)",
 		store->position.n);
 }
 
@@ -63,27 +66,28 @@ static int explain_other_owner(const struct attach_store *store, const struct ma
 	if (!uuid_is_zero(&store->cluster))
 		return reterr_set(
 			err, -EROFS,
-			"another owner writes to this remote: store %s on host %s put manifest %" PRIu64
-			". This cluster uploads nothing more and is read-only. If the other owner is not in use any more, mount the leader once with take_back, or move all stores away and follow the advice of `protofs cluster start`",
+			"another owner writes to this bucket: store %s on host %s wrote manifest "
+			"%" PRIu64
+			". This cluster has stopped uploading and is read-only. If the other owner "
+			"is no longer in use, mount the leader once with take_back, or move all "
+			"stores away and follow the advice of `protofs cluster start`",
 			uuid, newest->host, newest->n);
 	if (store->role == ATTACH_NEW_STORE)
 		return reterr_set(
 			err, -EROFS,
-			"this remote belongs to another store, %s on host %s. Nothing of this "
-			"one is there or anywhere else: mount it with an empty remote of its "
-			"own (-o cloud=URL). To use the other store here, run `protofs clone "
-			"URL STORE`",
+			"this bucket belongs to another store, %s on host %s. None of this store's "
+			"data is uploaded: mount it with an empty bucket of its own (-o "
+			"cloud=URL). To use the other store here, run `protofs clone URL STORE`",
 			uuid, newest->host);
 	if (uuid_equal(&newest->owner, &store->uuid))
-		return reterr_set(
-			err, -EROFS,
-			"this store's directory was rolled back to an older copy, or a copy of "
-			"it writes to this remote: its manifest %" PRIu64
-			" from host %s came after ours. " ATTACH_FENCED_ADVICE,
-			newest->n, newest->host);
+		return reterr_set(err, -EROFS,
+				  "this store's directory was rolled back to an older copy, or a "
+				  "copy of it writes to this bucket: its manifest %" PRIu64
+				  " from host %s is newer than this store's. " ATTACH_FENCED_ADVICE,
+				  newest->n, newest->host);
 	return reterr_set(
 		err, -EROFS,
-		"another owner writes to this remote: store %s on host %s put manifest %" PRIu64
+		"another owner writes to this bucket: store %s on host %s wrote manifest %" PRIu64
 		". " ATTACH_FENCED_ADVICE,
 		uuid, newest->host, newest->n);
 }
@@ -101,8 +105,8 @@ static int explain_diverged(const struct attach_store *store, const struct manif
 		store->role == ATTACH_CLONE
 			? CLONE_ADVICE
 			: "This store is read-only, and may have files that the bucket lacks. "
-			  "Compare it with a new clone (`protofs clone URL NEW`), or upload it "
-			  "to another, empty remote (`cloud =` in cloud.conf)");
+			  "Compare it with a new clone (`protofs clone URL NEW`), or upload it to "
+			  "a new, empty bucket (`cloud =` in cloud.conf)");
 }
 
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
@@ -132,11 +136,10 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	case CASE_DIVERGED:
 		return explain_diverged(store, &bucket->newest, err);
 	case CASE_LATER_TERM:
-		return reterr_set(
-			err, -EROFS,
-			"this member uploads no more: the one on host %s was elected after "
-			"it, and is the leader",
-			bucket->newest.host);
+		return reterr_set(err, -EROFS,
+				  "this member has stopped uploading: the member on host %s is now "
+				  "the leader",
+				  bucket->newest.host);
 	case CASE_SUCCEEDED:
 	case CASE_FOREIGN:
 		return explain_other_owner(store, &bucket->newest, err);

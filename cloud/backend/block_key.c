@@ -125,12 +125,13 @@ int block_check_key(const char *key, struct reterr *err)
 {
 	if (block_key_parse(key, NULL) == 0)
 		return 0;
-	return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+	return reterr_set(err, -EINVAL, "invalid block key \"%.100s\"", key);
 }
 
 int block_check_size(const char *key, size_t size, struct reterr *err)
 {
 	if (size <= BLOCK_STORE_OBJECT_MAX)
 		return 0;
-	return reterr_set(err, -EFBIG, "%.100s: %zu bytes are too many for a block", key, size);
+	return reterr_set(err, -EFBIG, "%.100s: %zu bytes exceed the maximum block size", key,
+			  size);
 }

@@ -228,7 +228,7 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 	CLEANUP(way_done) struct way way;
 	r = way_open(store, key, true, &way);
 	if (r < 0)
-		return fail(store, err, r, "make the directory of", key);
+		return fail(store, err, r, "create the directory of", key);
 	struct temporary temporary;
 	r = temporary_new(store, way.fds[way.count - 1], &temporary);
 	if (r == 0)
@@ -240,7 +240,7 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 	if (synced < 0)
 		return fail(store, err, synced, "flush the directory of", key);
 	if (r == -EEXIST)
-		return reterr_set(err, r, "there is a block %s already", key);
+		return reterr_set(err, r, "block %s already exists", key);
 	return r < 0 ? fail(store, err, r, "store", key) : 0;
 }
 
@@ -252,7 +252,7 @@ static int dir_replace(struct block_store *base, const char *key, const void *da
 	if (r < 0)
 		return r;
 	if (strcmp(key, "owner") != 0)
-		return reterr_set(err, -EINVAL, "%s: only \"owner\" is ever replaced", key);
+		return reterr_set(err, -EINVAL, "%s: only \"owner\" can be replaced", key);
 	r = block_check_size(key, size, err);
 	if (r < 0)
 		return r;
@@ -380,8 +380,8 @@ static int dir_get(struct block_store *base, const char *key, void *data, size_t
 	if (r < 0)
 		return fail(block_dir_of(base), err, r, "read", key);
 	if (size < head.size)
-		return reterr_set(err, -EBADMSG, "%s: %zu bytes came of %" PRIu64, key, size,
-				  head.size);
+		return reterr_set(err, -EBADMSG, "%s: read only %zu of %" PRIu64 " bytes", key,
+				  size, head.size);
 	if (!head.recorded)
 		head.hash = hash_of(data, size);
 	*ret = head;
@@ -526,11 +526,10 @@ static int reopen(struct dir_store *store, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(
 			err, -EIO,
-			"nothing that was put to %.200s is there: is its filesystem "
-			"mounted? Mount it, or restore its contents, and the upload "
-			"resumes. Only if that is permanently lost and this store owns it, "
-			"create the directory \"roots\" in it: everything on this disk is "
-			"then uploaded again",
+			"all objects uploaded to %.200s are missing: is its filesystem mounted? "
+			"Mount it, or restore its contents, and the upload resumes. Only if it is "
+			"permanently lost and this store owns it, create the directory \"roots\" "
+			"in it: everything on this disk is then uploaded again",
 			store->path);
 	if (r < 0)
 		return fail(store, err, r, "open the directory", store->path);
@@ -547,7 +546,7 @@ static int reopen(struct dir_store *store, struct reterr *err)
 int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err)
 {
 	if (atomic_load(&store->stopped))
-		return reterr_set(err, -ECANCELED, "the cloud was stopped");
+		return reterr_set(err, -ECANCELED, "bucket access was stopped");
 	if (key && block_check_key(key, err) < 0)
 		return -EINVAL;
 	if (is_at_path(store) && !(store->awaited && atomic_load(&store->failed)))
@@ -568,7 +567,7 @@ static int store_new(const char *dir, int fd, struct reterr *err, struct block_s
 		free(store);
 		free(path);
 		fd_close(&fd);
-		return reterr_set(err, -ENOMEM, "no memory");
+		return reterr_set(err, -ENOMEM, "out of memory");
 	}
 	store->base.ops = &dir_ops;
 	store->dir_fd = fd;

@@ -69,13 +69,13 @@ static struct entry *find(struct memory_store *store, const char *key)
 static int admit(const struct memory_store *store, const char *key, struct reterr *err)
 {
 	if (atomic_load(&store->stopped))
-		return reterr_set(err, -ECANCELED, "the cloud was stopped");
+		return reterr_set(err, -ECANCELED, "bucket access was stopped");
 	return key ? block_check_key(key, err) : 0;
 }
 
 static int no_block(struct reterr *err, const char *key)
 {
-	return reterr_set(err, -ENOENT, "there is no block %s", key);
+	return reterr_set(err, -ENOENT, "block %s does not exist", key);
 }
 
 /* Takes over ENTRY on success. The lock is held. */
@@ -168,7 +168,7 @@ static int memory_replace(struct block_store *base, const char *key, const void 
 	if (r < 0)
 		return r;
 	if (strcmp(key, "owner") != 0)
-		return reterr_set(err, -EINVAL, "%s: only \"owner\" is ever replaced", key);
+		return reterr_set(err, -EINVAL, "%s: only \"owner\" can be replaced", key);
 	return store_entry(store_of(base), key, data, size, BLOCK_NO_FRAME, true, err);
 }
 

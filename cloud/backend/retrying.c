@@ -128,13 +128,13 @@ static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
 
 static int stopped(struct reterr *err)
 {
-	return reterr_set(err, -ECANCELED, "the cloud was stopped");
+	return reterr_set(err, -ECANCELED, "bucket access was stopped");
 }
 
 static int give_up(struct reterr *err, const struct reterr *cause, unsigned attempts, uint64_t ms)
 {
 	int r = reterr_set(err, -ETIMEDOUT, "%s (attempts: %u, in %" PRIu64 ".%" PRIu64 " s)",
-			   cause->text[0] ? cause->text : "the cloud does not answer", attempts,
+			   cause->text[0] ? cause->text : "the bucket does not answer", attempts,
 			   ms / 1000, ms % 1000 / 100);
 	if (err)
 		err->answered = cause->answered;
@@ -148,7 +148,7 @@ static int compare(struct block_store *below, const struct block_call *put, stru
 	struct reterr why = {0};
 	int r = block_store_head(below, put->key, &head, &why);
 	if (r == -ENOENT)
-		r = reterr_set(&why, -EAGAIN, "%s was there and is gone", put->key);
+		r = reterr_set(&why, -EAGAIN, "%s disappeared during its upload", put->key);
 	if (r < 0) {
 		*err = why;
 		return r;

@@ -16,7 +16,8 @@ static int verify(const char *key, const void *data, size_t size_max, struct blo
 		  struct reterr *err)
 {
 	if (head->size > size_max)
-		return reterr_set(err, -EBADMSG, "%s: %" PRIu64 " bytes came, but %zu fit", key,
+		return reterr_set(err, -EBADMSG,
+				  "%s: received %" PRIu64 " bytes, expected at most %zu", key,
 				  head->size, size_max);
 	struct hash hash = hash_of(data, (size_t)head->size);
 	if (!head->recorded) {
@@ -27,8 +28,7 @@ static int verify(const char *key, const void *data, size_t size_max, struct blo
 		return 0;
 	char want[HASH_TEXT_LENGTH + 1], have[HASH_TEXT_LENGTH + 1];
 	return reterr_set(err, -EBADMSG,
-			  "%s is corrupt: XXH3-128 of its %" PRIu64 " bytes is %s, that of the "
-			  "bytes that were stored was %s",
+			  "%s is corrupt: XXH3-128 of its %" PRIu64 " bytes is %s, expected %s",
 			  key, head->size, hash_format(&hash, have),
 			  hash_format(&head->hash, want));
 }

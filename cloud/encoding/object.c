@@ -304,7 +304,7 @@ static int refuse_key(const char *name, const uint8_t *theirs, const uint8_t *ou
 	(void)hex_format(theirs, CODEC_KEY_ID_SIZE, one);
 	if (!ours)
 		return reterr_set(err, -ENOKEY,
-				  "%s is encrypted (key ID %s), and no key was given: give the "
+				  "%s is encrypted (key ID %s), and no key was given: specify the "
 				  "bucket's key file or passphrase",
 				  name, one);
 	return reterr_set(err, -EKEYREJECTED,
@@ -333,7 +333,7 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 	if (compressed == options->compress)
 		return 0;
 	return reterr_set(err, -EMEDIUMTYPE,
-			  "%s is %scompressed, unlike this store's objects, and formats are never "
+			  "%s is %scompressed, unlike this store's objects, and formats cannot be "
 			  "mixed: check the URL",
 			  name, compressed ? "" : "not ");
 }
@@ -355,7 +355,7 @@ int object_refuse_encoded(const char *name, struct slice start, struct reterr *e
 static int fail(int r, const char *name, const char *what, struct reterr *err)
 {
 	if (r == -ENOMEM)
-		return reterr_set(err, r, "no memory to decode %s", name);
+		return reterr_set(err, r, "cannot decode %s: out of memory", name);
 	return reterr_set(err, -EBADMSG, "%s is corrupt: %s", name, what);
 }
 
@@ -473,7 +473,7 @@ int object_decode(struct object_coder *coder, const char *name, const struct obj
 		  uint8_t *stored, size_t size, void *out, struct reterr *err)
 {
 	if (size != header->stored_size)
-		return fail(-EBADMSG, name, "its length is not the one in its header", err);
+		return fail(-EBADMSG, name, "its length does not match its header", err);
 	int r = object_decode_range(coder, name, header, stored + header->offsets[0], 0,
 				    (size_t)header->size, out, err);
 	if (r < 0)

@@ -50,7 +50,7 @@ struct codec_store {
 
 static int no_memory(const char *key, struct reterr *err)
 {
-	return reterr_set(err, -ENOMEM, "no memory to encode or decode %s", key);
+	return reterr_set(err, -ENOMEM, "cannot encode or decode %s: out of memory", key);
 }
 
 /* ---- Workspaces ---- */
@@ -182,11 +182,10 @@ int codec_probe(struct block_store *store, struct reterr *err, struct codec_form
 		if (r == 0)
 			return 0;
 		if (r != -EBADMSG && r != -ENOENT)
-			return reterr_set(err, r, "%s",
-					  why.code
-						  ? why.text
-						  : "the remote has an unknown format: use a newer "
-						    "protofs");
+			return reterr_set(
+				err, r, "%s",
+				why.code ? why.text
+					 : "the bucket has an unknown format: use a newer protofs");
 		r = 0;
 	}
 	return r < 0 ? r : reterr_set(err, -ENOENT, "there is no manifest");
@@ -261,8 +260,8 @@ static int encode(struct codec_store *store, struct workspace *work, const struc
 	struct block_call stored = *call;
 
 	if (call->size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", call->key,
-				  call->size);
+		return reterr_set(err, -EFBIG, "%s: %zu bytes exceed the maximum block size",
+				  call->key, call->size);
 	int r = admit(store, work, err);
 	if (r < 0)
 		return r;
@@ -305,8 +304,7 @@ static int get(struct codec_store *store, struct workspace *work, const struct b
 	if (r < 0)
 		return r;
 	if (header.size > call->size)
-		return reterr_set(err, -EFBIG, "%s is larger than the block that is expected",
-				  call->key);
+		return reterr_set(err, -EFBIG, "%s is larger than expected", call->key);
 	if (too_long)
 		return reterr_set(err, -EBADMSG, "%s is corrupt: it is longer than its header says",
 				  call->key);

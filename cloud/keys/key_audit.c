@@ -60,8 +60,8 @@ static int diagnose(struct key_audit *audit)
 
 	audit->unverifiable = unknown && audit->record.generation == 0;
 	if (unknown && !audit->unverifiable)
-		return blame(audit, unknown->number, "is forged, or was put by an earlier protofs",
-			     BY_PASSWD);
+		return blame(audit, unknown->number,
+			     "is forged, or was written by an older protofs", BY_PASSWD);
 	if (forged)
 		return blame(audit, forged->number, "is forged", remedy);
 	if (retired)
@@ -71,7 +71,7 @@ static int diagnose(struct key_audit *audit)
 	if (audit->ring.truncated)
 		return reterr_set(&audit->problem, -E2BIG,
 				  "there are too many key objects: delete those in " BLOCK_KEY_KEYS
-				  " that protofs did not put");
+				  " that protofs did not write");
 	if (audit->ring.count == 0)
 		return reterr_set(
 			&audit->problem, -ENOKEY,

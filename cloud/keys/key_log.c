@@ -82,7 +82,8 @@ int key_log_append(struct block_store *remote, struct key_log *log, const struct
 	if (r < 0)
 		return r;
 	if (key_record_judge(&next.record, &record->object) != KEY_CURRENT)
-		return reterr_set(err, -EAGAIN, "another process has just put %s: try again", name);
+		return reterr_set(err, -EAGAIN, "another process has just written %s: try again",
+				  name);
 	*log = next;
 	return 0;
 }

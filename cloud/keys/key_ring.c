@@ -103,7 +103,8 @@ int key_ring_add(struct block_store *remote, const struct key_ring *ring,
 	if (r == 0 || r == -EEXIST)
 		r = fetch(remote, ring->number_last + 1, &entry, err);
 	if (r == 0 && !key_object_equal(&entry.object, object))
-		return reterr_set(err, -EAGAIN, "another process has just put %s: try again", name);
+		return reterr_set(err, -EAGAIN, "another process has just written %s: try again",
+				  name);
 	return r;
 }
 

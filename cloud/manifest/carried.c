@@ -28,7 +28,7 @@ static int compare(struct block_store *store, const struct manifest_delta *delta
 	int r = block_store_head(store, block_key_format(&delta->key, key), &head, err);
 	if (r < 0 || hash_equal(&head.hash, &hash))
 		return r;
-	return reterr_set(err, -EEXIST, "%s holds other bytes", key);
+	return reterr_set(err, -EEXIST, "%s differs", key);
 }
 
 int carried_put(struct block_store *store, const struct manifest_delta *delta, struct reterr *err)
@@ -67,8 +67,8 @@ static int for_each(struct block_store *store, const struct manifest *head, delt
 		r = fn(store, &manifest.carried[i], &why);
 	if (r == -EEXIST)
 		return reterr_set(err, -EBADMSG,
-				  "%.200s than manifest %" PRIu64
-				  " carries: it is corrupt, or two owners wrote here",
+				  "%.200s from its copy in manifest %" PRIu64
+				  ": it is corrupt, or two owners wrote to this bucket",
 				  why.text, head->n);
 	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }
@@ -116,7 +116,7 @@ static int note_manifest(struct carried_store *store, const struct block_call *c
 
 	/* The caller reports an invalid one. */
 	if (object_carries_deltas(text) && manifest_parse(text, &seen, NULL) == -ENOMEM)
-		return reterr_set(err, -ENOMEM, "no memory for %s", call->key);
+		return reterr_set(err, -ENOMEM, "out of memory for %s", call->key);
 	seen.n = n;
 	pthread_mutex_lock(&store->lock);
 	if (!read || n >= store->newest.n) {
@@ -141,8 +141,7 @@ static int answer(const struct manifest_delta *delta, const struct block_call *c
 		return 0;
 	}
 	if (call->method == BLOCK_GET && size > call->size)
-		return reterr_set(err, -EFBIG, "%s is larger than the block that is expected",
-				  call->key);
+		return reterr_set(err, -EFBIG, "%s is larger than expected", call->key);
 	if (call->method == BLOCK_GET)
 		memcpy(call->target, delta->bytes, size);
 	*call->ret_head = (struct block_head){.size = size,

@@ -107,7 +107,7 @@ static int find_after(struct block_store *store, uint64_t after, struct reterr *
 		}
 		after = listing.last;
 	}
-	return reterr_set(err, -E2BIG, "the numbers of the manifests have too many gaps");
+	return reterr_set(err, -E2BIG, "the manifest sequence has too many gaps");
 }
 
 int manifest_find_last(struct block_store *store, uint64_t hint, struct reterr *err, uint64_t *ret)
@@ -141,18 +141,18 @@ static int fetch(struct block_store *store, const char *key, struct buf *buffer,
 	if (r == 0)
 		r = block_store_get(store, key, buffer->data, FIRST_READ_SIZE, head, err);
 	if (r != -EFBIG)
-		return r == -ENOMEM ? reterr_set(err, r, "no memory for %s", key) : r;
+		return r == -ENOMEM ? reterr_set(err, r, "out of memory for %s", key) : r;
 
 	r = block_store_head(store, key, head, err);
 	if (r < 0)
 		return r;
 	if (head->size > MANIFEST_SIZE_MAX)
 		return reterr_set(err, -EBADMSG,
-				  "%s: %" PRIu64 " bytes are too many for a manifest", key,
+				  "%s: %" PRIu64 " bytes exceed the maximum manifest size", key,
 				  head->size);
 	r = buf_reserve(buffer, (size_t)head->size);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for %s", key);
+		return reterr_set(err, r, "out of memory for %s", key);
 	r = block_store_get(store, key, buffer->data, (size_t)head->size, head, err);
 	return r == -EFBIG ? reterr_set(err, -EBADMSG, "%s grew while it was read", key) : r;
 }
@@ -181,8 +181,8 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 		return reterr_set(err, r, "%s: %.300s", key, why.text);
 	if (ret->n != n) {
 		manifest_done(ret);
-		return reterr_set(err, -EBADMSG, "%s says that it is manifest %" PRIu64, key,
-				  ret->n);
+		return reterr_set(err, -EBADMSG, "%s contains the wrong manifest number, %" PRIu64,
+				  key, ret->n);
 	}
 	if (ret_head)
 		*ret_head = head;
@@ -233,7 +233,7 @@ static int reserve(struct manifest_chain *chain, size_t more, struct reterr *err
 		return 0;
 	void *segments = realloc(chain->segments, 2 * needed * sizeof(*chain->segments));
 	if (!segments)
-		return reterr_set(err, -ENOMEM, "no memory for a list of %zu segments", needed);
+		return reterr_set(err, -ENOMEM, "out of memory for a list of %zu segments", needed);
 	chain->segments = segments;
 	chain->capacity = 2 * needed;
 	return 0;
@@ -251,7 +251,7 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 	if (m->since != 0 && m->since == m->n - 1)
 		return 0;
 	if (chain->run_count == MANIFEST_RUNS_MAX)
-		return reterr_set(err, -E2BIG, "the list of segments lies in too many manifests");
+		return reterr_set(err, -E2BIG, "the segment list spans too many manifests");
 	chain->runs[chain->run_count++] =
 		(struct manifest_run){.n = m->n, .hash = *hash, .entries = m->segment_count};
 	return 0;
@@ -270,10 +270,11 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 		return r;
 	if (!hash_equal(&hash, wanted))
 		r = reterr_set(err, -EBADMSG,
-			       "manifest %" PRIu64 " is not the one that a later one was built on",
+			       "manifest %" PRIu64
+			       " does not match the reference to it in a later manifest",
 			       n);
 	else if (ret->block_size != chain->newest.block_size)
-		r = reterr_set(err, -EBADMSG, "manifest %" PRIu64 " has another block size", n);
+		r = reterr_set(err, -EBADMSG, "manifest %" PRIu64 " has a different block size", n);
 	else
 		r = absorb(chain, ret, &hash, err);
 	manifest_done(ret); /* frees only the lists */
@@ -296,7 +297,8 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 	for (unsigned steps = 1; r == 0 && since > known; steps++) {
 		struct manifest m;
 		if (steps == MANIFEST_STEPS_MAX)
-			return reterr_set(err, -E2BIG, "no manifest of the last %d has a full list",
+			return reterr_set(err, -E2BIG,
+					  "none of the last %d manifests has a full segment list",
 					  MANIFEST_STEPS_MAX);
 		r = step(store, chain, since, &wanted, err, &m);
 		if (r < 0)

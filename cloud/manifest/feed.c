@@ -47,7 +47,7 @@ static int ask_to_yield(struct block_store *store, struct manifest head, struct 
 	head.segment_count = head.carried_count = 0;
 	head.since = 0;
 	int r = manifest_print(&head, &text);
-	return r < 0 ? reterr_set(err, r, "no memory for a manifest")
+	return r < 0 ? reterr_set(err, r, "out of memory for a manifest")
 		     : block_store_replace(store, "owner", text.data, text.size, err);
 }
 

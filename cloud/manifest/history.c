@@ -125,10 +125,9 @@ static int find_range(const struct dating *dating, struct history_range *ret)
 	int r;
 
 	if (newest->time_ns == 0)
-		return reterr_set(
-			dating->err, -ERANGE,
-			"its manifests record no time, which uploads do since version 0.3.0: "
-			"only the newest state can be restored, without --at");
+		return reterr_set(dating->err, -ERANGE,
+				  "its manifests predate version 0.3.0 and record no time: only "
+				  "the newest state can be restored, without --at");
 	for (; n >= dating->first && (r = probe_state(dating, n)) != STATE_LOST; n--) {
 		if (r > 0)
 			r = start_of_run(dating, r, &n);
@@ -163,10 +162,11 @@ static int refuse(const struct dating *dating, uint64_t at_ns)
 	int r = find_range(dating, &range);
 	if (r < 0)
 		return r;
-	return reterr_set(dating->err, -ERANGE,
-			  "it has no whole state of %s: that has expired (see bucket_keep), or was "
-			  "never uploaded; the earliest time that can be restored is %s",
-			  utc_format(at_ns, at), utc_format(range.oldest_ns, oldest));
+	return reterr_set(
+		dating->err, -ERANGE,
+		"it has no complete state for %s: that state has expired (see bucket_keep), or was "
+		"never uploaded; the earliest time that can be restored is %s",
+		utc_format(at_ns, at), utc_format(range.oldest_ns, oldest));
 }
 
 /* Spans overlap if the remote cannot tell which clock was wrong. The closest point then wins. */

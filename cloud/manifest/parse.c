@@ -149,13 +149,13 @@ struct parse {
 /* Records PROBLEM, and returns 0 to stop yajl. */
 static int bad(struct parse *p, const char *problem)
 {
-	p->error = reterr_set(p->err, -EBADMSG, "it is no manifest: %s", problem);
+	p->error = reterr_set(p->err, -EBADMSG, "invalid manifest: %s", problem);
 	return 0;
 }
 
 static int bad_member(struct parse *p, const char *problem)
 {
-	p->error = reterr_set(p->err, -EBADMSG, "it is no manifest: \"%s\" %s",
+	p->error = reterr_set(p->err, -EBADMSG, "invalid manifest: \"%s\" %s",
 			      rules[p->member].name, problem);
 	return 0;
 }
@@ -172,7 +172,7 @@ static struct manifest_delta *last_delta(struct parse *p)
 
 static int no_memory(struct parse *p)
 {
-	p->error = reterr_set(p->err, -ENOMEM, "no memory for a manifest");
+	p->error = reterr_set(p->err, -ENOMEM, "out of memory for a manifest");
 	return 0;
 }
 
@@ -183,13 +183,13 @@ static int expect(struct parse *p, enum kind kind)
 		return 0;
 	if (p->where == AT_START || p->where == AT_LIST || p->where == AT_GONE ||
 	    p->where == AT_CARRIED || p->where == AT_END) {
-		(void)bad(p, "a value stands where none may");
+		(void)bad(p, "unexpected value");
 		return -1;
 	}
 	if (p->member == MEMBER_UNKNOWN)
 		return 0;
 	if (rules[p->member].kind != kind) {
-		(void)bad_member(p, "has another type");
+		(void)bad_member(p, "has the wrong type");
 		return -1;
 	}
 	return 1;
@@ -271,7 +271,7 @@ static int on_number(void *arg, const char *text, size_t size)
 	uint64_t value = 0;
 	for (size_t i = 0; i < size; i++) {
 		if (text[i] < '0' || text[i] > '9')
-			return bad_member(p, "is no whole number");
+			return bad_member(p, "is not an unsigned integer");
 		uint64_t digit = (uint64_t)(text[i] - '0');
 		if (digit > max || value > (max - digit) / 10)
 			return bad_member(p, "is too large");
@@ -280,10 +280,9 @@ static int on_number(void *arg, const char *text, size_t size)
 	uint64_t other;
 	*number_of(p, &other) = value;
 	if (p->member == MEMBER_VERSION && (value == 0 || value > VERSION_MAX)) {
-		p->error = reterr_set(p->err, -EPROTONOSUPPORT,
-				      "it has version %" PRIu64 ", which this one does not know: "
-				      "use a newer protofs",
-				      value);
+		p->error = reterr_set(
+			p->err, -EPROTONOSUPPORT,
+			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);
 		return 0;
 	}
 	if (p->member == MEMBER_ROOT_NODE)
@@ -420,25 +419,24 @@ static int on_gone(struct parse *p, const unsigned char *text, size_t size)
 	if (!add_segment(p))
 		return 0;
 	last_segment(p)->gone = true;
-	return take_uuid(text, size, &last_segment(p)->uuid) ? 1
-							     : bad_member(p, "is not of its form");
+	return take_uuid(text, size, &last_segment(p)->uuid) ? 1 : bad_member(p, "is malformed");
 }
 
 static int on_bytes(struct parse *p, const unsigned char *text, size_t size)
 {
 	if (size == 0 || size % 4 != 0)
-		return bad_member(p, "is not of its form");
+		return bad_member(p, "is malformed");
 	const size_t padded = size / 4 * 3;
 	p->decoded = padded - (text[size - 1] == '=') - (text[size - 2] == '=');
 	p->carried += p->decoded;
 	if (p->carried > MANIFEST_CARRIED_SIZE_MAX)
-		return bad(p, "it carries too many bytes");
+		return bad(p, "it has too much inline data");
 	last_delta(p)->bytes = malloc(padded);
 	if (!last_delta(p)->bytes)
 		return no_memory(p);
 	return EVP_DecodeBlock(last_delta(p)->bytes, text, (int)size) == (int)padded
 		       ? 1
-		       : bad_member(p, "is not of its form");
+		       : bad_member(p, "is malformed");
 }
 
 static int on_string(void *arg, const unsigned char *text, size_t size)
@@ -451,7 +449,7 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 		return r == 0;
 	if (p->member == MEMBER_DELTA_BYTES)
 		return on_bytes(p, text, size);
-	return take_string(p, text, size) ? 1 : bad_member(p, "is not of its form");
+	return take_string(p, text, size) ? 1 : bad_member(p, "is malformed");
 }
 
 static int on_key(void *arg, const unsigned char *text, size_t size)
@@ -467,7 +465,7 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 	if (p->member == MEMBER_UNKNOWN)
 		return 1;
 	if (p->seen >> p->member & 1)
-		return bad_member(p, "is there twice");
+		return bad_member(p, "occurs twice");
 	p->seen |= UINT64_C(1) << p->member;
 	return 1;
 }
@@ -500,7 +498,7 @@ static int begin_delta(struct parse *p)
 {
 	struct manifest *m = p->m;
 	if (m->carried_count == MANIFEST_CARRIED_MAX)
-		return bad(p, "it carries too many deltas");
+		return bad(p, "it has too many inline deltas");
 	if (!m->carried)
 		m->carried = calloc(MANIFEST_CARRIED_MAX, sizeof(*m->carried));
 	if (!m->carried)
@@ -518,17 +516,17 @@ static int end_delta(struct parse *p)
 		return 0;
 	if (p->decoded != manifest_delta_size(delta) ||
 	    (delta->first_frame != BLOCK_NO_FRAME && delta->first_frame >= p->decoded))
-		return bad(p, "a carried delta contradicts its key");
+		return bad(p, "an inline delta does not match its key");
 	if (p->m->carried_count > 1 &&
 	    memcmp(&delta[-1].key.segment, &delta->key.segment, sizeof(struct uuid)) >= 0)
-		return bad(p, "its carried deltas are not in order");
+		return bad(p, "its inline deltas are not in order");
 	return 1;
 }
 
 static int skip_deeper(struct parse *p)
 {
 	if (++p->skipping > MANIFEST_DEPTH_MAX)
-		return bad(p, "it is nested too deep");
+		return bad(p, "it is nested too deeply");
 	return 1;
 }
 
@@ -624,7 +622,7 @@ static int unite_lists(struct parse *p)
 		qsort(all, count, sizeof(*all), compare);
 	for (size_t i = 1; i < count; i++)
 		if (compare(&all[i - 1], &all[i]) == 0)
-			return bad(p, "a segment is there and gone");
+			return bad(p, "a segment is listed as both present and removed");
 	return 1;
 }
 
@@ -636,22 +634,23 @@ static int judge(struct parse *p)
 	bool since = p->seen >> MEMBER_SINCE & 1;
 
 	if (p->where != AT_END)
-		return bad(p, "it is no object");
+		return bad(p, "it is not an object");
 	if (m->n == 0)
 		return bad(p, "its number is 0");
 	if (m->block_size == 0 || m->block_size % 65536 != 0)
-		return bad(p, "its block size is no multiple of 64 KiB");
+		return bad(p, "its block size is not a multiple of 64 KiB");
 	if (since != (p->seen >> MEMBER_SINCE_HASH & 1) || (full && since))
 		return bad(p, "\"full\", \"since\" and \"since_hash\" contradict each other");
 	if (since && (m->since == 0 || m->since >= m->n))
-		return bad(p, "\"since\" names no earlier one");
+		return bad(p, "\"since\" does not refer to an earlier manifest");
 	if (m->last_claim.n >= m->n ||
 	    (m->last_claim.n > 0 && m->is_claim) != (p->seen >> MEMBER_LAST_SESSION & 1))
-		return bad(p, "\"last_claim\" and \"last_session\" name no earlier claim");
+		return bad(p,
+			   "\"last_claim\" and \"last_session\" do not refer to an earlier claim");
 	if (m->last_claim.n > 0 && !m->is_claim)
 		m->last_claim.session = m->session;
 	if (!full && m->n == 1)
-		return bad(p, "the first one must be full");
+		return bad(p, "the first manifest must be full");
 	if (!full && !since) {
 		m->since = m->n - 1;
 		m->since_hash = m->previous;
@@ -664,18 +663,18 @@ int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err)
 	struct manifest m = {.n = 0};
 	struct parse p = {.m = &m, .err = err, .where = AT_START, .member = MEMBER_UNKNOWN};
 	if (text.size > MANIFEST_SIZE_MAX)
-		return reterr_set(err, -EBADMSG, "it is no manifest: it has too many bytes");
+		return reterr_set(err, -EBADMSG, "invalid manifest: it is too large");
 
 	yajl_handle handle = yajl_alloc(&callbacks, NULL, &p);
 	if (!handle)
-		return reterr_set(err, -ENOMEM, "no memory for a manifest");
+		return reterr_set(err, -ENOMEM, "out of memory for a manifest");
 	yajl_status status = yajl_parse(handle, text.data, text.size);
 	if (status == yajl_status_ok)
 		status = yajl_complete_parse(handle);
 	yajl_free(handle);
 
 	if (p.error == 0 && status != yajl_status_ok)
-		(void)bad(&p, "it is no JSON");
+		(void)bad(&p, "it is not JSON");
 	if (p.error == 0)
 		(void)judge(&p);
 	if (p.error < 0) {

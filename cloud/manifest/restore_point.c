@@ -33,7 +33,7 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 {
 	char one[BLOCK_KEY_MAX + 1], two[BLOCK_KEY_MAX + 1];
 	uint8_t *bytes = malloc(2 * (size_t)COMPARE_SIZE);
-	int r = bytes ? 0 : reterr_set(c->err, -ENOMEM, "no memory to compare deltas");
+	int r = bytes ? 0 : reterr_set(c->err, -ENOMEM, "cannot compare deltas: out of memory");
 	(void)block_key_format(a, one);
 	(void)block_key_format(b, two);
 	while (r == 0 && from < to) {
@@ -46,9 +46,10 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 						  from - b->from, &got[1], c->err);
 		if (r == 0 && (got[0] != size || got[1] != size ||
 			       memcmp(bytes, bytes + COMPARE_SIZE, size) != 0))
-			r = reterr_set(c->err, -EBADMSG,
-				       "%s and %s overlap and differ: two owners wrote here", one,
-				       two);
+			r = reterr_set(
+				c->err, -EBADMSG,
+				"%s and %s overlap and differ: two owners wrote to this bucket",
+				one, two);
 		from += size;
 	}
 	free(bytes);
@@ -88,7 +89,7 @@ static int check_head(struct cover *c, const char *text, uint64_t size)
 		return 0; /* a delta that its block has replaced */
 	if (r == 0 && head.size != size)
 		return reterr_set(c->err, -EBADMSG,
-				  "%s has %" PRIu64 " bytes, and %" PRIu64 " in the listing", text,
+				  "%s has %" PRIu64 " bytes, but is listed with %" PRIu64, text,
 				  head.size, size);
 	return r;
 }
@@ -127,8 +128,7 @@ static int take_object(void *arg, const struct block_object *object)
 	int r = 0;
 
 	if (!block_object_is_possible(object, c->block_size))
-		return reterr_set(c->err, -EBADMSG,
-				  "%s has %" PRIu64 " bytes, which no object of it has",
+		return reterr_set(c->err, -EBADMSG, "%s has an invalid size of %" PRIu64 " bytes",
 				  object->text, object->size);
 	if (object->key.kind == BLOCK_KEY_BLOCK)
 		take_block(c, object);
@@ -147,8 +147,8 @@ static int missing(const struct cover *c)
 	char text[BLOCK_KEY_MAX + 1];
 	const uint64_t position = c->coverage.length - c->coverage.length % c->block_size;
 	(void)reterr_set(c->err, -EBADMSG,
-			 "%s is missing, or its deltas: the manifests count %" PRIu64
-			 " bytes of the segment, the objects reach to %" PRIu64,
+			 "%s is missing, or its deltas: the manifests record %" PRIu64
+			 " bytes of the segment, but the objects end at %" PRIu64,
 			 block_key_of_block(&c->said->uuid, position, text), c->said->length,
 			 c->coverage.length);
 	return 1;
@@ -224,7 +224,7 @@ static int cover_all(struct block_store *store, const struct manifest_chain *cha
 		.current = chain->count,
 	};
 	if (!w.coverage)
-		return reterr_set(err, -ENOMEM, "no memory for a list of segments");
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; i < chain->count; i++)
 		w.coverage[i].deltas = UINT64_MAX;
 	int r = chain->count > 0 ? block_list_segment(store, NULL, "", walk_object, &w, err) : 0;
@@ -262,7 +262,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 {
 	struct restore_segment *segments = calloc(chain->count + 1, sizeof(*segments));
 	if (!segments)
-		return reterr_set(err, -ENOMEM, "no memory for a list of segments");
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; i < chain->count; i++) {
 		const struct manifest_segment *said = &chain->segments[i].segment;
 		uint64_t there = coverage[i].length;
@@ -310,7 +310,7 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 			return 0;
 	return reterr_set(err, -EBADMSG,
 			  "manifest %" PRIu64 " has root %s/%" PRIu64
-			  ", but the manifests do not count that byte",
+			  ", which is outside the recorded segments",
 			  point->manifest, uuid_format(&root->segment, uuid), root->offset);
 }
 
@@ -318,15 +318,14 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 static void add_advice(struct reterr *err, bool missing_object)
 {
 	const struct reterr why = *err;
-	(void)reterr_set(err, why.code,
-			 "%.280s; `protofs fsck --cloud --repair` of the store that uploads "
-			 "there repairs what it has%s",
-			 why.text,
-			 missing_object
-				 ? "; if that store is gone, `protofs clone URL STORE "
-				   "--allow-data-loss` takes what is left, or `protofs restore DIR "
-				   "STORE --allow-data-loss` of a copy of it"
-				 : "");
+	(void)reterr_set(
+		err, why.code,
+		"%.280s; run `protofs fsck --cloud --repair` on the store that owns the bucket%s",
+		why.text,
+		missing_object ? "; if that store is gone, `protofs clone URL STORE "
+				 "--allow-data-loss` recovers what is left, as does `protofs "
+				 "restore DIR STORE --allow-data-loss` from a copy"
+			       : "");
 }
 
 /* N is the manifest, or 0 for the newest one and the objects uploaded after it. */

@@ -89,7 +89,7 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 	}
 	int r = uuid_random(&random);
 	if (r < 0)
-		return reterr_set(err, r, "no random numbers for a session");
+		return reterr_set(err, r, "cannot generate a random session ID");
 	claim.session = hash64_of(&random, sizeof(random));
 	claim.segment_count = claim.carried_count = 0;
 	claim.n = last->n + 1;
@@ -103,7 +103,7 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 	(void)snprintf(claim.host, sizeof(claim.host), "%s", writer->host);
 	r = manifest_print(&claim, &text);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for a manifest");
+		return reterr_set(err, r, "out of memory for a manifest");
 	r = block_store_put(store, block_key_of_manifest(claim.n, key), text.data, text.size,
 			    BLOCK_NO_FRAME, err);
 	return r < 0 ? r : timeline_check_end(store, claim.n, err);

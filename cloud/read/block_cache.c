@@ -165,7 +165,8 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 		}
 		fetch = cache_fetch_new(cache, &request->id, request->key, request->chunk);
 		if (!fetch)
-			return reterr_set(err, -ENOMEM, "no memory to fetch %s", request->key);
+			return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory",
+					  request->key);
 		cache->misses++;
 		fetch->refs++;
 		cache_fetch_run(cache, fetch);
@@ -360,7 +361,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	struct block_store_status remote;
 	struct block_cache *cache = calloc(1, sizeof(*cache));
 	if (!cache)
-		return reterr_set(err, -ENOMEM, "no memory for the cache");
+		return reterr_set(err, -ENOMEM, "out of memory for the cache");
 	uint64_t buffers = options->block_size ? CACHE_BUFFERS_SIZE / options->block_size : 0;
 	if (buffers < CACHE_BUFFERS_MIN)
 		buffers = CACHE_BUFFERS_MIN;
@@ -384,7 +385,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 		size_max = cache_make_temporary(cache, options->dir, size_max);
 	int r = cache_table_init(&cache->table, size_max, options->block_size);
 	if (r < 0)
-		(void)reterr_set(err, r, "no memory for the cache");
+		(void)reterr_set(err, r, "out of memory for the cache");
 	else
 		r = cache_load(cache, options->dir, options->lent, err);
 	if (r < 0) {

@@ -257,7 +257,7 @@ void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 	} else {
 		r = reterr_set(&fetch->err, cache->stopped ? -ECANCELED : -ENOMEM,
 			       cache->stopped ? "the cache was stopped"
-					      : "no memory to fetch a block");
+					      : "cannot fetch a block: out of memory");
 	}
 	fetch->r = r;
 	fetch->state = FETCH_DONE;

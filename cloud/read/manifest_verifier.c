@@ -95,7 +95,7 @@ static int scan_segment(struct verifier *verifier, const struct manifest_segment
 	int r = s.block && segment_checksum_init(&s.checksum, segment->length) == 0
 			? block_list_segment(verifier->wrapper.below, &segment->uuid, "",
 					     scan_object, &s, err)
-			: reterr_set(err, -ENOMEM, "out of memory to verify a segment");
+			: reterr_set(err, -ENOMEM, "cannot verify a segment: out of memory");
 	const bool incomplete = s.checksum.offset < segment->length && s.checksum.offset < length;
 	const bool refused = r == 0 &&
 			     (incomplete || segment_checksum_differs(&s.checksum, &segment->sum));

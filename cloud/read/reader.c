@@ -24,7 +24,7 @@ static struct cloud_reader *reader_of(struct remote_reader *base)
 static int reader_stopped(const struct cloud_reader *reader, struct reterr *err)
 {
 	return atomic_load(&reader->stopped)
-		       ? reterr_set(err, -ECANCELED, "reading from the cloud was stopped")
+		       ? reterr_set(err, -ECANCELED, "reading from the bucket was stopped")
 		       : 0;
 }
 
@@ -61,8 +61,8 @@ static int read_block(struct cloud_reader *reader, const struct location *locati
 		return reader_fail(err, r);
 	if (got == 0)
 		return reterr_set(err, -ENOENT,
-				  "%s ends at byte %" PRIu64 ", byte %" PRIu64 " is nowhere", key,
-				  head.size, location->offset);
+				  "%s ends at byte %" PRIu64 ", so byte %" PRIu64 " is missing",
+				  key, head.size, location->offset);
 	*ret = got;
 	return 0;
 }
@@ -70,11 +70,9 @@ static int read_block(struct cloud_reader *reader, const struct location *locati
 static int report_missing(const struct location *location, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	return reterr_set(err, -ENOENT,
-			  "missing data: there is neither a block %s nor a delta of it that "
-			  "holds byte %" PRIu64,
-			  block_key_of_block(location->segment, location->position, key),
-			  location->offset);
+	return reterr_set(
+		err, -ENOENT, "missing data: neither block %s nor its deltas contain byte %" PRIu64,
+		block_key_of_block(location->segment, location->position, key), location->offset);
 }
 
 /* Reads within one block. The read is short only at the end of the uploaded bytes. */
@@ -128,7 +126,8 @@ static int read_segment(struct cloud_reader *reader, enum read_access access,
 {
 	size_t done = 0;
 	if (offset > BLOCK_KEY_POSITION_MAX || size > BLOCK_KEY_POSITION_MAX - offset)
-		return reterr_set(err, -ENOENT, "no segment has a byte %" PRIu64, offset);
+		return reterr_set(err, -ENOENT,
+				  "offset %" PRIu64 " exceeds the maximum segment size", offset);
 
 	if (reader_ahead(reader, segment, offset, size))
 		access = READ_WHOLE;
@@ -244,7 +243,8 @@ static int reader_frame_before(struct remote_reader *base, const struct uuid *se
 {
 	struct cloud_reader *reader = reader_of(base);
 	if (offset > BLOCK_KEY_POSITION_MAX)
-		return reterr_set(err, -ENOENT, "no segment has a byte %" PRIu64, offset);
+		return reterr_set(err, -ENOENT,
+				  "offset %" PRIu64 " exceeds the maximum segment size", offset);
 	struct location location = location_of(reader, segment, offset);
 	for (;;) {
 		uint64_t frame = 0;

@@ -136,8 +136,8 @@ static int add(void *arg, const char *text, uint64_t size)
 		return 0;
 	if (key.to > listing->block_size || size != key.to - key.from)
 		return reterr_set(listing->err, -EBADMSG,
-				  "%s has %" PRIu64 " bytes, and a block %" PRIu64
-				  ": that is no delta of this store",
+				  "%s is not a delta of this store: it has %" PRIu64
+				  " bytes, and the block size is %" PRIu64,
 				  text, size, listing->block_size);
 	if (tail->count == listing->capacity && tail->count >= CROWDED)
 		drop_contained(tail);
@@ -146,7 +146,7 @@ static int add(void *arg, const char *text, uint64_t size)
 				  text, READER_DELTAS_MAX);
 	if (array_reserve(&tail->deltas, &listing->capacity, tail->count + 1,
 			  sizeof(*tail->deltas)) < 0)
-		return reterr_set(listing->err, -ENOMEM, "no memory to list deltas");
+		return reterr_set(listing->err, -ENOMEM, "cannot list deltas: out of memory");
 	tail->deltas[tail->count++] =
 		(struct delta){.from = (uint32_t)key.from, .to = (uint32_t)key.to};
 	return 0;
@@ -182,7 +182,7 @@ static int list_once(struct cloud_reader *reader, const struct location *locatio
 	char prefix[BLOCK_KEY_MAX + 1];
 	struct tail *tail = tail_new(location, prefix);
 	if (!tail)
-		return reterr_set(err, -ENOMEM, "no memory to list deltas");
+		return reterr_set(err, -ENOMEM, "cannot list deltas: out of memory");
 
 	struct listing listing = {.tail = tail, .block_size = reader->block_size, .err = err};
 	int r = block_store_list(reader->store, prefix, "", add, &listing, err);
@@ -287,8 +287,9 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 	if (r < 0)
 		return reader_fail(err, r);
 	if (head.size != delta->to - delta->from || got != to - from)
-		return reterr_set(err, -EBADMSG, "%s has %" PRIu64 " bytes: its name says another",
-				  key, head.size);
+		return reterr_set(err, -EBADMSG,
+				  "%s has %" PRIu64 " bytes, which does not match its name", key,
+				  head.size);
 	return 0;
 }
 
@@ -298,14 +299,13 @@ static int compare(struct cloud_reader *reader, const struct tail *tail, const s
 		   struct reterr *err)
 {
 	uint8_t *chunk = malloc(COMPARE_SIZE);
-	int r = chunk ? 0 : reterr_set(err, -ENOMEM, "no memory to compare deltas");
+	int r = chunk ? 0 : reterr_set(err, -ENOMEM, "cannot compare deltas: out of memory");
 	for (uint64_t at = from; r == 0 && at < to;) {
 		uint64_t end = to - at < COMPARE_SIZE ? to : at + COMPARE_SIZE;
 		r = read_delta(reader, tail, delta, access, chunk, at, end, err);
 		if (r == 0 && memcmp(chunk, have + (at - from), (size_t)(end - at)) != 0) {
 			char key[BLOCK_KEY_MAX + 1];
-			r = reterr_set(err, -EBADMSG,
-				       "%s disagrees with another delta of these bytes",
+			r = reterr_set(err, -EBADMSG, "%s differs from an overlapping delta",
 				       delta_key(tail, delta, key));
 		}
 		at = end;

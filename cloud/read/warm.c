@@ -20,7 +20,7 @@ static int fetch_and_keep(struct block_cache *cache, const struct hash *id, cons
 	if (!fetch)
 		fetch = cache_fetch_new(cache, id, key, NULL);
 	if (!fetch)
-		return reterr_set(err, -ENOMEM, "no memory to fetch %s", key);
+		return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory", key);
 	fetch->refs++;
 	fetch->warm = true;
 	if (run)
@@ -54,7 +54,7 @@ static int warm_object(struct block_cache *cache, const char *key, struct reterr
 	if (r == 0 && entry)
 		cache_table_promote(&cache->table, entry);
 	else if (r == 0)
-		r = reterr_set(err, -ENOSPC, "the cache cannot keep %s: %s", key,
+		r = reterr_set(err, -ENOSPC, "cannot cache %s: %s", key,
 			       strerror(cache->unwritten < 0 ? -cache->unwritten : ENOSPC));
 	pthread_mutex_unlock(&cache->lock);
 	return r;
@@ -99,6 +99,6 @@ int cloud_reader_warm(struct remote_reader *base, const struct uuid *segment, ui
 			r = warm_tail(reader, tail, err);
 	}
 	if (r == -ENOENT)
-		return reterr_set(err, r, "there is neither a block %s nor a delta of it", key);
+		return reterr_set(err, r, "block %s and its deltas are missing", key);
 	return r < 0 ? reader_fail(err, r) : 0;
 }

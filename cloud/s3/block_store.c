@@ -64,9 +64,7 @@ int s3_request_check(const struct s3_request *request, struct reterr *err)
 {
 	if (request->headers.etag[0] || request->headers.has_hash)
 		return 0;
-	return s3_request_refuse(request, -EIO,
-				 "the reply has no ETag, as S3's would have: check the endpoint",
-				 err);
+	return s3_request_refuse(request, -EIO, "the reply has no ETag: check the endpoint", err);
 }
 
 /* ---- put, replace ---- */
@@ -140,7 +138,7 @@ static int put_if_absent(struct s3_store *store, const char *key, const void *da
 	struct s3_error error;
 	int r = s3_store_head(&store->base, key, &head, err);
 	if (r == 0)
-		return reterr_set(err, -EEXIST, "PUT %s: there is one already", key);
+		return reterr_set(err, -EEXIST, "PUT %s: the object already exists", key);
 	if (r != -ENOENT)
 		return r;
 	s3_forget(err);
@@ -205,7 +203,7 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
 	struct s3_error error;
 
 	if (strcmp(key, "owner") != 0)
-		return reterr_set(err, -EINVAL, "%.100s: only \"owner\" is ever replaced", key);
+		return reterr_set(err, -EINVAL, "%.100s: only \"owner\" can be replaced", key);
 	int r = block_check_size(key, size, err);
 	return r < 0 ? r
 		     : put_object(s3_store_of(base), key, data, size, BLOCK_NO_FRAME, false, &error,

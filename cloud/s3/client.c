@@ -296,7 +296,7 @@ static int perform(struct attempt *attempt, struct reterr *err)
 
 	int r = make_message(attempt, &message);
 	if (r < 0)
-		return reterr_set(err, r, "cannot make the request: %s", strerror(-r));
+		return reterr_set(err, r, "cannot build the request: %s", strerror(-r));
 	if (call->begin)
 		call->begin(call->arg);
 	s3_headers_init(&attempt->headers);
@@ -306,7 +306,7 @@ static int perform(struct attempt *attempt, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (attempt->headers.status == 0)
-		return reterr_set(err, -EIO, "what answers does not speak HTTP");
+		return reterr_set(err, -EIO, "the server's reply is not HTTP");
 	if (!is_success(attempt->headers.status))
 		return 0;
 	(void)atomic_fetch_add(&client->bytes_sent, call->body_size);
@@ -470,8 +470,8 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 	if (s3_error_is(error, "NoSuchKey"))
 		bucket_seen(attempt->client);
 	if (s3_error_is(error, "NoSuchBucket"))
-		(void)snprintf(error->message, sizeof(error->message), "there is no bucket \"%s\"",
-			       attempt->client->settings.bucket);
+		(void)snprintf(error->message, sizeof(error->message),
+			       "bucket \"%s\" does not exist", attempt->client->settings.bucket);
 	return 1;
 }
 

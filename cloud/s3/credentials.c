@@ -306,13 +306,13 @@ static int check_private(int fd, const char *path, struct reterr *err)
 {
 	struct stat st;
 	if (fstat(fd, &st) < 0)
-		return reterr_set(err, -EACCES, "cannot look at %s: %s", path, strerror(errno));
+		return reterr_set(err, -EACCES, "cannot stat %s: %s", path, strerror(errno));
 	if (!S_ISREG(st.st_mode))
-		return reterr_set(err, -EACCES, "%s is no file", path);
+		return reterr_set(err, -EACCES, "%s is not a regular file", path);
 	if (st.st_uid != geteuid() && st.st_uid != 0)
 		return reterr_set(
 			err, -EACCES,
-			"%s belongs to user %u, not to the one that runs protofs: chown it", path,
+			"%s belongs to user %u, not to the user running protofs: chown it", path,
 			(unsigned)st.st_uid);
 	if (st.st_mode & (S_IRWXG | S_IRWXO))
 		return reterr_set(err, -EACCES, "%s has mode %04o and holds secrets: chmod 600 %s",
@@ -380,15 +380,15 @@ int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 	r = read_all(fd, path, text, room - 1, &size, err);
 	/* Probably UTF-16, which Windows calls "Unicode". */
 	if (r == 0 && size > 0 && memchr(text, '\0', size))
-		r = reterr_set(err, -EINVAL, "%s is no plain text: save it as UTF-8", path);
+		r = reterr_set(err, -EINVAL, "%s is not plain text: save it as UTF-8", path);
 	if (r == 0) {
 		r = s3_ini_parse((struct slice){.data = text, .size = size}, kind, name,
 				 credentials, ret, &line);
 		if (r == -EINVAL)
-			(void)reterr_set(
-				err, r,
-				"%s, line %u: neither a [section] nor name = value, or too long",
-				path, line);
+			(void)reterr_set(err, r,
+					 "%s, line %u: the line is too long, or is neither "
+					 "[section] nor name = value",
+					 path, line);
 		else if (r < 0)
 			(void)reterr_set(err, r, "%s: %s", path, strerror(-r));
 	}

@@ -65,7 +65,7 @@ static int make_body(const struct s3_store *store, const char *const *keys, size
 	}
 	if (r == 0)
 		r = buf_append_text(body, "</Delete>");
-	return r < 0 ? reterr_set(err, r, "no memory to delete %zu objects", count) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot delete %zu objects: out of memory", count) : 0;
 }
 
 static void begin_reply(void *arg)
@@ -86,8 +86,8 @@ static int check_reply(struct s3_store *store, const struct buf *reply, const ch
 	struct s3_xml_deleted deleted;
 	int r = s3_xml_deleted_parse(reply->data, reply->size, &deleted);
 	if (r < 0)
-		return reterr_set(err, r == -ENOMEM ? r : -EIO,
-				  "DELETE %s...: this is no answer of S3", what);
+		return reterr_set(err, r == -ENOMEM ? r : -EIO, "DELETE %s...: invalid S3 reply",
+				  what);
 	note_versions(store, deleted.versions);
 	if (deleted.failed == 0)
 		return 0;
@@ -110,7 +110,8 @@ static int delete_at_once(struct s3_store *store, const char *const *keys, size_
 	if (r < 0)
 		return r;
 	if (!sigv4_md5(body.data, body.size, md5))
-		return reterr_set(err, -EIO, "this machine makes no MD5, which the request needs");
+		return reterr_set(err, -EIO,
+				  "the request needs MD5, which is unavailable on this machine");
 	const struct sigv4_pair content = {"Content-MD5", md5};
 	const struct s3_call call = {
 		.kind = BLOCK_REQUEST_DELETE,

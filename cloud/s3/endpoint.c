@@ -115,9 +115,9 @@ static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *er
 	memcpy(text, at, length);
 	text[length] = '\0';
 	if (strpbrk(text, "/?#@"))
-		return bad(err, url, "a host and a port, and neither a path nor a user");
+		return bad(err, url, "expected HOST[:PORT], without a path or user name");
 	if (!split_host(text, host, &port) || !(is_v6(host) || is_v4(host) || is_name(host)))
-		return bad(err, url, "no host that can be used, or no port");
+		return bad(err, url, "invalid host or port");
 
 	/* The Host header omits the default port. */
 	bool plain = port == 0 || port == (ret->tls ? 443 : 80);
@@ -148,7 +148,7 @@ int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bo
 			   "acceptable");
 	(void)split_host(endpoint.host, host, &port);
 	if (virtual_host && (!is_name(host) || is_v4(host)))
-		return bad(err, url, "an address cannot have the bucket's name in front of it");
+		return bad(err, url, "virtual-hosted style needs a host name, not an IP address");
 	if (virtual_host && !bucket_is_label(bucket))
 		return reterr_set(err, -EINVAL,
 				  "bucket \"%s\" cannot be part of a host name: use path style",
@@ -205,8 +205,9 @@ int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
 
 	/* Such a path is the same in the URL and in the signature. */
 	if (path[strspn(path, LOWER UPPER "/-._~")] || strlen(path) >= sizeof(ret->path))
-		return bad(err, url,
-			   "its path may have 255 letters, digits and characters of \"/-._~\"");
+		return bad(
+			err, url,
+			"its path is limited to 255 letters, digits and the characters \"/-._~\"");
 	(void)snprintf(server, sizeof(server), "%.*s", (int)(path - url), url);
 	int r = s3_endpoint_parse(server, "", false, allow_http, err, ret);
 	if (r == 0)

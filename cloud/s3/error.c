@@ -50,9 +50,9 @@ static const struct meaning by_code[] = {
 	{"ConditionalRequestConflict", 0, -EAGAIN, ""},
 	{"OperationAborted", 0, -EAGAIN, ""},
 	{"RequestTimeout", 0, -EAGAIN, ""},
-	{"IncompleteBody", 0, -EAGAIN, "the bytes were cut off on their way"},
-	{"BadDigest", 0, -EAGAIN, "the bytes changed on their way"},
-	{"XAmzContentSHA256Mismatch", 0, -EAGAIN, "the bytes changed on their way"},
+	{"IncompleteBody", 0, -EAGAIN, "the data was truncated in transit"},
+	{"BadDigest", 0, -EAGAIN, "the data was corrupted in transit"},
+	{"XAmzContentSHA256Mismatch", 0, -EAGAIN, "the data was corrupted in transit"},
 	{"SlowDown", 0, -EAGAIN, ADVICE_BUSY},
 	{"ServiceUnavailable", 0, -EAGAIN, ADVICE_BUSY},
 	{"InternalError", 0, -EAGAIN, ADVICE_BUSY},
@@ -72,7 +72,7 @@ static const struct meaning by_status[] = {
 	{NULL, 307, -EAGAIN, ADVICE_REGION},
 	{NULL, 308, -EACCES, "check the endpoint"},
 	{NULL, 401, -EACCES, ADVICE_KEYS},
-	{NULL, 403, -EACCES, "check the credentials and what they may do"},
+	{NULL, 403, -EACCES, "check the credentials and their permissions"},
 	{NULL, 404, -ENOENT, ""},
 	{NULL, 407, -EACCES, HTTP_PROXY_ADVICE},
 	{NULL, 408, -EAGAIN, ADVICE_BUSY},
@@ -92,9 +92,9 @@ static const struct meaning passing = {NULL, 0, -EAGAIN, ADVICE_BUSY};
 static const struct meaning refused = {NULL, 0, -EACCES, ""};
 static const struct meaning outlived = {
 	NULL, 0, -EACCES,
-	"the keys came from the environment, which does not change: mount it again with new ones, or "
-	"use credentials=FILE, which is read again"};
-static const struct meaning no_s3 = {NULL, 0, -EIO, "this is no answer of S3: check the endpoint"};
+	"credentials from the environment cannot be renewed: mount again with new ones, or use "
+	"credentials=FILE, which is reloaded"};
+static const struct meaning no_s3 = {NULL, 0, -EIO, "invalid S3 reply: check the endpoint"};
 static const struct meaning unknown = {NULL, 0, -EIO, ""};
 
 static bool is_expired(const struct s3_error *error)
@@ -183,7 +183,7 @@ int s3_error_render(const struct s3_error *error, const char *method, const char
 		(void)snprintf(region, sizeof(region), "; the bucket's region is %s",
 			       error->region);
 	else if (error->location[0])
-		(void)snprintf(location, sizeof(location), "; it points to %.100s",
+		(void)snprintf(location, sizeof(location), "; redirected to %.100s",
 			       error->location);
 	if (error->request_id[0])
 		(void)snprintf(id, sizeof(id), " (request id %.64s)", error->request_id);

@@ -324,7 +324,7 @@ static int check_proxy(const struct http_connection *connection, struct reterr *
 	    status < 300)
 		return 0;
 	int r = reterr_set(err, status >= 500 ? -EAGAIN : -EACCES,
-			   "the proxy answers %ld and does not connect to the server%s", status,
+			   "the proxy refused to connect to the server (HTTP %ld)%s", status,
 			   status == 407 ? "; " HTTP_PROXY_ADVICE : "");
 	if (err)
 		err->answered = true;
@@ -355,11 +355,11 @@ static int check_reply(const struct exchange *exchange, const struct http_connec
 		       CURLcode code, struct reterr *err)
 {
 	if (refuses_question(exchange))
-		return reterr_set(err, -EAGAIN, "the server does not want to be asked first");
+		return reterr_set(err, -EAGAIN, "the server does not support Expect: 100-continue");
 	if (exchange->result == 1)
 		return 0;
 	if (exchange->result < 0)
-		return reterr_set(err, exchange->result, "the reply was refused");
+		return reterr_set(err, exchange->result, "cannot process the reply");
 	int r = code == CURLE_OK ? 0 : check_proxy(connection, err);
 	if (r < 0 || code == CURLE_OK)
 		return r;

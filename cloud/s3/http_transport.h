@@ -20,8 +20,8 @@ enum {
 };
 
 #define HTTP_PROXY_ADVICE                                                                          \
-	"the proxy wants a name and a password: the variable https_proxy (or http_proxy) takes "   \
-	"them as http://NAME:PASSWORD@HOST:PORT"
+	"the proxy requires authentication: set https_proxy (or http_proxy) to "                   \
+	"http://NAME:PASSWORD@HOST:PORT"
 
 struct http_request {
 	const char *method;                    /* GET, HEAD, PUT, POST, DELETE */

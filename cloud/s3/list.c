@@ -184,10 +184,10 @@ static int read_page(struct listing *listing, struct reterr *err)
 	if (listing->unordered)
 		return refuse(
 			listing, -EIO,
-			"the names do not come in order: protofs needs a bucket with sorted listings",
+			"the keys are out of order: protofs needs a bucket with sorted listings",
 			err);
 	if (r == -EBADMSG)
-		return refuse(listing, -EIO, "this is no listing of S3: check the endpoint", err);
+		return refuse(listing, -EIO, "invalid S3 listing: check the endpoint", err);
 	return r;
 }
 
@@ -195,9 +195,9 @@ static int next_page(struct listing *listing, struct reterr *err)
 {
 	if (!listing->page.token[0])
 		return refuse(listing, -EIO,
-			      "there is more, but the server does not say how to get it", err);
+			      "the listing is truncated, but has no continuation token", err);
 	if (strcmp(listing->page.token, listing->token) == 0)
-		return refuse(listing, -EIO, "the server goes round in circles", err);
+		return refuse(listing, -EIO, "the server repeats a page of the listing", err);
 	memcpy(listing->token, listing->page.token, sizeof(listing->token));
 	return 1;
 }
@@ -221,7 +221,8 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 	const char *ours = store->client.settings.prefix;
 	/* No key is longer than that, so none begins with it, or comes after it with such a start. */
 	if (strlen(prefix) > BLOCK_KEY_MAX || strlen(after) > BLOCK_KEY_MAX)
-		return reterr_set(err, -EINVAL, "LIST %.100s: longer than a key", prefix);
+		return reterr_set(err, -EINVAL, "LIST %.100s: the prefix or start key is too long",
+				  prefix);
 
 	struct listing *listing = calloc(1, sizeof(*listing));
 	if (!listing)
@@ -240,8 +241,9 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 			       after);
 	int r = 1;
 	for (unsigned pages = 0; r == 1; pages++)
-		r = pages < PAGES_MAX ? list_page(listing, fn, arg, err)
-				      : refuse(listing, -E2BIG, "more names than can be", err);
+		r = pages < PAGES_MAX
+			    ? list_page(listing, fn, arg, err)
+			    : refuse(listing, -E2BIG, "the listing has too many pages", err);
 	buf_done(&listing->entries);
 	free(listing);
 	return r;

@@ -45,7 +45,7 @@ int s3_keys_check_pair(const struct s3_credentials *keys, const char *place, str
 {
 	if (keys->secret[0])
 		return 0;
-	return reterr_set(err, -EACCES, "%s has an access key and no secret", place);
+	return reterr_set(err, -EACCES, "%s has an access key but no secret key", place);
 }
 
 /* Replaces $NAME and ${NAME} where NAME is set. False if the result is too long. */
@@ -170,7 +170,7 @@ int s3_profile_load(const struct s3_files *files, const char *name, bool have_ke
 			files->paths[0], files->paths[1], name);
 	if (profile->services[0] && !profile->services_found)
 		return reterr_set(err, -EINVAL,
-				  "%s has no section [services %s], which profile \"%s\" asks for",
+				  "%s has no section [services %s], which profile \"%s\" refers to",
 				  files->paths[1], profile->services, name);
 	return 0;
 }
@@ -184,7 +184,7 @@ int s3_source_read(const struct s3_source *source, struct reterr *err, struct s3
 		return r;
 	r = s3_ini_read(source->path, source->kind, source->profile, keys, &profile, err);
 	if (r == 0 && !(keys->key_id[0] && keys->secret[0]))
-		r = reterr_set(err, -EACCES, "%s has no keys any more", source->path);
+		r = reterr_set(err, -EACCES, "%s no longer contains credentials", source->path);
 	if (r < 0) {
 		s3_credentials_unref(keys);
 		return r;

@@ -81,11 +81,11 @@ static int take_whole(void *arg, const struct s3_headers *headers, const void *d
 	struct body *body = arg;
 	bool too_large = headers->has_length && headers->length > body->size_max;
 	if (headers->status != 200) {
-		body->refused = "the reply has a part of the block, which was not asked for";
+		body->refused = "the server returned a partial object, but no range was requested";
 		return -EIO;
 	}
 	if (too_large || size > body->size_max - body->size) {
-		body->refused = "the object is larger than the block that is expected";
+		body->refused = "the object is larger than expected";
 		return -EFBIG;
 	}
 	memcpy(body->data + body->size, data, size);
@@ -160,7 +160,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 	bool whole = headers->status == 200; /* the server does not know ranges */
 	if (!whole && (!headers->has_range || headers->range_first != body->offset ||
 		       headers->range_last - headers->range_first >= body->size_max)) {
-		body->refused = "the reply has another range than was asked for";
+		body->refused = "the server returned a different range than requested";
 		return -EIO;
 	}
 	if (whole && body->skipped < body->offset) {
@@ -173,7 +173,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 	}
 	size_t room = body->size_max - body->size;
 	if (size > room && !whole) {
-		body->refused = "the reply has more bytes than it says";
+		body->refused = "the reply is longer than its headers state";
 		return -EIO;
 	}
 	size_t taken = size < room ? size : room;
@@ -188,12 +188,12 @@ static const char *check_part(const struct s3_headers *headers, const struct bod
 	if (headers->status == 200)
 		return NULL;
 	if (!headers->has_range)
-		return "the reply does not say which bytes it has";
+		return "the reply has no valid Content-Range";
 	if (body->size != headers->range_last - headers->range_first + 1)
-		return "the reply has fewer bytes than it says";
+		return "the reply is shorter than its headers state";
 	if (body->size < body->size_max && headers->range_total != UINT64_MAX &&
 	    headers->range_total != headers->range_last + 1)
-		return "the reply ends before the range does";
+		return "the reply is shorter than the requested range";
 	return NULL;
 }
 
@@ -269,7 +269,8 @@ static int confirm_absence(struct s3_store *store, const char *key, struct reter
 	size_t got;
 	int r = s3_store_get_range(&store->base, key, &byte, 1, 0, &got, err);
 	if (r == 0)
-		return reterr_set(err, -EAGAIN, "HEAD %s: it came just now", key);
+		return reterr_set(err, -EAGAIN, "HEAD %s: the object was created concurrently",
+				  key);
 	return r;
 }
 
@@ -327,7 +328,7 @@ int s3_store_head(struct block_store *base, const char *key, struct block_head *
 		return r;
 	if (!request.headers.has_length)
 		return s3_request_refuse(&request, -EIO,
-					 "the reply does not say how large the object is", err);
+					 "the reply does not state the object's size", err);
 	fill_head(&request.headers, request.headers.length, &head);
 	r = head.recorded ? 0 : read_hash(store, key, &head, err);
 	if (r == 0)

@@ -66,8 +66,8 @@ static int take_place(struct loading *loading)
 
 	if (!options->bucket || !s3_bucket_valid(options->bucket))
 		return reterr_set(loading->err, -EINVAL,
-				  "\"%.80s\" is no name of a bucket: 3 to 63 letters, digits, dots "
-				  "and dashes",
+				  "invalid bucket name \"%.80s\": use 3 to 63 letters, digits, "
+				  "dots and dashes",
 				  options->bucket ? options->bucket : "");
 	if (s3_check_bucket_kind(options->bucket, loading->err) < 0)
 		return -EINVAL;
@@ -76,8 +76,8 @@ static int take_place(struct loading *loading)
 		return 0;
 	if (!prefix_valid(prefix))
 		return reterr_set(loading->err, -EINVAL,
-				  "prefix \"%.200s\": components without names, \".\", \"..\", "
-				  "percent signs and control characters are not taken",
+				  "prefix \"%.200s\": empty components, \".\", \"..\", percent "
+				  "signs and control characters are not allowed",
 				  prefix);
 	int r = s3_copy_setting(loading->err, settings->prefix, sizeof(settings->prefix) - 1,
 				prefix, "the prefix");
@@ -107,7 +107,7 @@ static int take_encryption(struct loading *loading)
 	const char *sse = kind ? s3_sse_find(kind) : "";
 	if (!sse)
 		return reterr_set(loading->err, -EINVAL,
-				  "sse is \"%.40s\": it can be AES256, aws:kms or aws:kms:dsse",
+				  "sse is \"%.40s\": it must be AES256, aws:kms or aws:kms:dsse",
 				  kind);
 	(void)snprintf(storage->sse, sizeof(storage->sse), "%s", sse);
 	if (!key)
@@ -167,7 +167,7 @@ static int take_region(struct loading *loading)
 	for (; r == 0 && *to; to++)
 		*to = (char)tolower((unsigned char)*to);
 	if (r == 0 && !s3_region_valid(loading->settings->region))
-		r = reterr_set(loading->err, -EINVAL, "\"%.80s\" is no region", region);
+		r = reterr_set(loading->err, -EINVAL, "invalid region \"%.80s\"", region);
 	return r;
 }
 
@@ -181,7 +181,7 @@ static int take_switch(const struct loading *loading, const char *variable, cons
 		return 0;
 	return reterr_set(
 		loading->err, -EINVAL,
-		"%s, or what the profile says of it, is \"%.40s\": it can be true or false",
+		"%s, or its equivalent in the profile, is \"%.40s\": it must be true or false",
 		variable, text);
 }
 
@@ -238,12 +238,11 @@ static int take_endpoint(struct loading *loading)
 		r = take_switch(loading, "AWS_USE_DUALSTACK_ENDPOINT", loading->profile.dual_stack,
 				&dual_stack);
 	if (r == 0 && url && (fips || dual_stack))
-		r = reterr_set(
-			loading->err, -EINVAL,
-			"%s choose an endpoint of AWS's, but another endpoint is given: unset one "
-			"of them",
-			fips ? "AWS_USE_FIPS_ENDPOINT and use_fips_endpoint"
-			     : "AWS_USE_DUALSTACK_ENDPOINT and use_dualstack_endpoint");
+		r = reterr_set(loading->err, -EINVAL,
+			       "%s select an AWS endpoint, but another endpoint is given: unset "
+			       "one of them",
+			       fips ? "AWS_USE_FIPS_ENDPOINT and use_fips_endpoint"
+				    : "AWS_USE_DUALSTACK_ENDPOINT and use_dualstack_endpoint");
 	if (r == 0 && fips && strncmp(loading->settings->region, "cn-", 3) == 0)
 		r = reterr_set(loading->err, -EINVAL, "AWS has no FIPS endpoints in China");
 	if (r == 0)

@@ -17,7 +17,7 @@ int upload_explain(struct reterr *err, int r)
 	if (r == -E2BIG)
 		return reterr_set(
 			err, r,
-			"the store has more than %zu segments, and no cloud takes more: nothing is "
+			"the store has more than %zu segments, the limit for a bucket: nothing is "
 			"uploaded. `rm MOUNTPOINT/space/UUID` removes those that no root needs",
 			UPLOAD_SEGMENTS_MAX);
 	return reterr_set(err, r, "%s", strerror(-r));
@@ -180,20 +180,19 @@ void upload_note_lost(struct upload_backoff *backoff, struct upload_segment *s)
 	s->broken = true;
 	s->broken_until_ms = UINT64_MAX;
 	uint64_t there = upload_covered(s) > s->listed ? upload_covered(s) : s->listed;
-	(void)reterr_set(&backoff->damage.broken_why, -EBADMSG,
-			 "segment %s: this disk has lost bytes of it from byte %" PRIu64
-			 " on, the cloud has %" PRIu64
-			 ": nothing of it is uploaded any more; remove it, or upload to "
-			 "another, empty remote",
-			 uuid_format(&s->uuid, uuid), s->lost_at, there);
+	(void)reterr_set(
+		&backoff->damage.broken_why, -EBADMSG,
+		"segment %s: this disk has lost its data from byte %" PRIu64
+		" on, but the bucket has %" PRIu64
+		" bytes, so its upload has stopped; remove it, or upload to a new, empty bucket",
+		uuid_format(&s->uuid, uuid), s->lost_at, there);
 	backoff->notice = backoff->damage.broken_why;
 }
 
 void upload_note_weak(struct upload_backoff *backoff)
 {
 	upload_notify(backoff, -EOPNOTSUPP,
-		      "the remote does not support conditional writes: an object "
-		      "\"owner\" is checked before each round, but two stores that write "
-		      "at the same moment can still overwrite each other's bytes there. "
-		      "Never let two write to it");
+		      "the bucket does not support conditional writes: the object \"owner\" is "
+		      "checked before each upload, but two stores that write at the same moment "
+		      "can still overwrite each other's data. Never let two stores write to it");
 }

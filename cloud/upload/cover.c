@@ -10,7 +10,7 @@ static int refuse(struct upload_result *ret, const char *format, const struct uu
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	return reterr_set(&ret->err, -EROFS,
-			  "segment %s has %" PRIu64 " bytes in the remote and %" PRIu64 " here: %s",
+			  "segment %s has %" PRIu64 " bytes in the bucket and %" PRIu64 " here: %s",
 			  uuid_format(segment, uuid), there, here, format);
 }
 
@@ -29,8 +29,8 @@ static int same_bytes(struct upload_io *io, const struct manifest_segment *entry
 	}
 	if (hash_equal(&sum, &entry->sum))
 		return 0;
-	return refuse(ret, "they differ. The remote is of another history of this store",
-		      &entry->uuid, entry->length, entry->length);
+	return refuse(ret, "they differ. The bucket has diverged from this store", &entry->uuid,
+		      entry->length, entry->length);
 }
 
 /*
@@ -83,8 +83,8 @@ static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_
 		return 0;
 	}
 	return refuse(ret,
-		      mine ? "this directory is an older copy of the store. Clone the remote"
-			   : "another owner has added it. Clone the remote",
+		      mine ? "this directory is an older copy of the store. Clone the bucket"
+			   : "another owner has added it. Clone the bucket",
 		      &entry->uuid, entry->length, 0);
 }
 
@@ -109,13 +109,13 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (here.durable < entry->length)
 		return refuse(
 			ret,
-			mine ? "this directory is an older copy of the store. Clone the remote"
-			     : "another owner has extended it. Clone the remote",
+			mine ? "this directory is an older copy of the store. Clone the bucket"
+			     : "another owner has extended it. Clone the bucket",
 			&entry->uuid, entry->length, here.durable);
 	/* A successor ends what it inherits, and nothing can follow a segment's last block. */
 	if (here.durable > entry->length && entry->ended && !here.inherited && !elected)
-		return refuse(ret, "another owner has ended it there. Clone the remote",
-			      &entry->uuid, entry->length, here.durable);
+		return refuse(ret, "another owner has completed it. Clone the bucket", &entry->uuid,
+			      entry->length, here.durable);
 	/* A member has compared what it evicted. The checksum would cost a download per segment. */
 	if (upload_is_member(plan) && entry->length > 0 &&
 	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))
@@ -127,9 +127,10 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 
 	/* The previous owner may have uploaded more, even after it was fenced. */
 	if (here.durable > coverage->length)
-		return reterr_set(&ret->err, -EBADMSG,
-				  "segment %s: the remote has lost bytes that this clone counts on",
-				  uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
+		return reterr_set(
+			&ret->err, -EBADMSG,
+			"segment %s: the bucket has lost bytes that this clone depends on",
+			uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
 	coverage->length = here.durable;
 	if (coverage->blocks > here.durable)
 		coverage->blocks = here.durable - here.durable % io->block_size;
@@ -166,7 +167,7 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 	for (size_t i = 0; i < chain->gone; i++) {
 		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
 		if (io->source->ops->find(io->source, uuid, &here))
-			return refuse(ret, "another owner has removed it. Clone the remote", uuid,
+			return refuse(ret, "another owner has removed it. Clone the bucket", uuid,
 				      0, here.durable);
 	}
 	return 0;
@@ -188,8 +189,8 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 	io->source->ops->root(io->source, &root);
 	if (chain->newest.root.seq > root.seq)
 		return reterr_set(&ret->err, -EROFS,
-				  "the remote has root %" PRIu64 ", this store only %" PRIu64
-				  ": it is an older copy. Clone the remote",
+				  "the bucket has root %" PRIu64 ", this store only %" PRIu64
+				  ": it is an older copy. Clone the bucket",
 				  chain->newest.root.seq, root.seq);
 	r = title == TITLE_SUCCESSOR ? refuse_gone(io, chain, ret) : 0;
 	return r < 0 ? r : compare_segments(io, plan, title, ret);

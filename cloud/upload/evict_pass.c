@@ -110,8 +110,8 @@ static int fill_gaps(struct cover *cover, const struct source_part *part, struct
 		lost++;
 	}
 	(void)reterr_set(why, -ENODATA,
-			 "the cloud had lost %u blocks of it. They were put again; `protofs fsck "
-			 "--cloud --repair` looks for more",
+			 "the bucket had lost %u blocks of it. They were uploaded again; `protofs "
+			 "fsck --cloud --repair` looks for more",
 			 lost);
 	return REPAIRED;
 }
@@ -180,8 +180,9 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 			return fill_gaps(cover, part, why);
 		if (pass->role == EVICT_LEADER) {
 			(void)pass->note_gaps(pass->uploader, &part->segment, NULL);
-			(void)reterr_set(why, -ENODATA,
-					 "the cloud has lost blocks, which are put again");
+			(void)reterr_set(
+				why, -ENODATA,
+				"the bucket has lost blocks, which are being uploaded again");
 			return UNPROVEN;
 		}
 		/* A former leader has tails that are never uploaded. The marker keeps a short one. */
@@ -205,7 +206,7 @@ static void explain(struct evict_pass *pass, const struct source_part *part, int
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)reterr_set(&pass->why, code,
-			 "segment %s: the part at byte %" PRIu64 " cannot leave this disk: %.250s",
+			 "segment %s: the part at byte %" PRIu64 " cannot be evicted: %.250s",
 			 uuid_format(&part->segment, uuid), part->start,
 			 why->code ? why->text : strerror(-code));
 }

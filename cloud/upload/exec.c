@@ -109,10 +109,11 @@ static int is_ours(struct upload_io *io, const struct upload_step *step, const c
 static void collision(const char *key, const struct block_head *head, struct upload_result *ret)
 {
 	ret->fenced = true;
-	ret->r = reterr_set(&ret->err, -EROFS,
-			    "another owner writes to this remote: %s holds %" PRIu64
-			    " other bytes. " ATTACH_FENCED_ADVICE,
-			    key, head->size);
+	ret->r = reterr_set(
+		&ret->err, -EROFS,
+		"another owner writes to this bucket: %s has different contents (%" PRIu64
+		" bytes). " ATTACH_FENCED_ADVICE,
+		key, head->size);
 }
 
 /* Uploads the buffer. An identical existing object counts as success. */
@@ -156,7 +157,7 @@ static bool has_buffer(struct upload_io *io, struct upload_result *ret)
 		return true;
 	io->buffer = aligned_alloc(HUGE_PAGE_SIZE, pages * HUGE_PAGE_SIZE);
 	if (!io->buffer) {
-		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory for a block");
+		ret->r = reterr_set(&ret->err, -ENOMEM, "out of memory for a block");
 		ret->local = true;
 		return false;
 	}
@@ -231,7 +232,7 @@ static struct victims *new_victims(const struct upload_step *step, struct upload
 {
 	struct victims *victims = malloc(sizeof(*victims));
 	if (!victims)
-		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory to delete objects");
+		ret->r = reterr_set(&ret->err, -ENOMEM, "cannot delete objects: out of memory");
 	else
 		victims->to = step->to;
 	return victims;
@@ -295,7 +296,7 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 		r = block_store_head(io->store, block_key_of_manifest(step->n + 2, text), &head,
 				     &ret->err);
 	if (r != -ENOENT) {
-		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s is there", text);
+		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s already exists", text);
 		return;
 	}
 	struct victims *victims = new_victims(step, ret);
@@ -331,12 +332,11 @@ static void report_left(struct repair *m, const struct upload_step *sub)
 	    !(result->local || result->remote_read))
 		return;
 	result->local = true;
-	result->r =
-		reterr_set(&result->err, -EBADMSG,
-			   "segment %s: the cloud has lost its bytes %" PRIu64 " to %" PRIu64
-			   ", which this disk does not have either: only a copy of the cloud can "
-			   "have them",
-			   uuid_format(&sub->segment, uuid), sub->from, sub->to);
+	result->r = reterr_set(
+		&result->err, -EBADMSG,
+		"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
+		", which this disk does not have either: only a copy of the bucket can have them",
+		uuid_format(&sub->segment, uuid), sub->from, sub->to);
 }
 
 /* Uploads the bytes up to TO: as blocks where the remote had blocks, otherwise as deltas. */
@@ -425,9 +425,9 @@ static int compare_object(void *arg, const struct block_object *object)
 		return 0;
 	c->result->local = true;
 	return reterr_set(err, -EBADMSG,
-			  "segment %s: it has other bytes here than the cloud has of it (%s), "
-			  "where nothing is overwritten: nothing of it is uploaded; remove "
-			  "it, or upload to another, empty remote",
+			  "segment %s: the local data differs from the bucket's (%s), which is "
+			  "never overwritten, so its upload has stopped; remove it, or upload to a "
+			  "new, empty bucket",
 			  uuid_format(&c->step->segment, uuid), object->text);
 }
 

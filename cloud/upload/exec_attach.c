@@ -69,11 +69,11 @@ int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
 	if (ret->fenced)
 		return reterr_set(
 			&ret->err, -EROFS,
-			"another owner writes to this remote, from host %s. " ATTACH_FENCED_ADVICE,
+			"another owner writes to this bucket, from host %s. " ATTACH_FENCED_ADVICE,
 			bucket.newest.host);
 	return reterr_set(&ret->err, -EAGAIN,
-			  "the remote contradicts itself about manifest %" PRIu64
-			  ". If that lasts, run `protofs fsck --cloud --repair`",
+			  "the bucket gives inconsistent replies about manifest %" PRIu64
+			  ". If that persists, run `protofs fsck --cloud --repair`",
 			  plan->chain.n);
 }
 

@@ -210,7 +210,7 @@ static int judge_put(const struct request *request, struct upload_result *ret)
 		return request->r;
 	ret->fenced = true;
 	return reterr_set(&ret->err, -EROFS,
-			  "another owner writes to this remote: %.200s. " ATTACH_FENCED_ADVICE,
+			  "another owner writes to this bucket: %.200s. " ATTACH_FENCED_ADVICE,
 			  request->err.text);
 }
 
@@ -265,5 +265,5 @@ void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 		return;
 	ret->r = upload_reconsider(io, plan, step, ret);
 	if (ret->r == 0) /* the verification after this failure begins to fill it */
-		ret->r = reterr_set(&ret->err, -EAGAIN, "the remote has lost everything");
+		ret->r = reterr_set(&ret->err, -EAGAIN, "the bucket has lost everything");
 }

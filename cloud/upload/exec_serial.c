@@ -133,9 +133,9 @@ static void evict(struct upload_io *io, struct upload_eviction *eviction, struct
 	if (eviction->over)
 		(void)reterr_set(
 			&ret->err, -ENOSPC,
-			"the store takes %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
-			"): what could go is gone, the rest is still open or not known to be in "
-			"the cloud%s%.300s",
+			"the store uses %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
+			"): the remaining parts are still open or not known to be in the "
+			"bucket%s%.300s",
 			pass.used, eviction->disk_max, pass.why.code ? "; " : "", pass.why.text);
 	else if (eviction->stuck)
 		ret->err = pass.why;

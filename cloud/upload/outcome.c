@@ -16,10 +16,10 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 	if (plan->verify_alone)
 		return;
 	if (result->empty && plan->chain.n > 0) {
-		upload_notify(&plan->backoff, -ENOENT, "%s: all is uploaded again",
+		upload_notify(&plan->backoff, -ENOENT, "%s: uploading everything again",
 			      plan->emptiness == EMPTY_CONFIRMED
-				      ? "the empty remote was accepted"
-				      : "the remote has lost everything");
+				      ? "the empty bucket was accepted"
+				      : "the bucket has lost everything");
 		upload_forget_remote(plan);
 		plan->session =
 			hash64_of(&plan->session, sizeof(plan->session)); /* a new timeline */
@@ -218,7 +218,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 	if (result->fenced && upload_is_member(plan) && !s && step->kind != UPLOAD_RECOVER) {
 		struct upload_result again = {.r = -EAGAIN};
 		(void)reterr_set(&again.err, again.r,
-				 "another member has written to the cloud meanwhile");
+				 "another member has written to the bucket meanwhile");
 		plan->overtaken = true;
 		try_later(plan, now_ms, &again);
 	} else if (result->fenced)

@@ -50,8 +50,8 @@ static void refuse(const struct manifest *owner, struct upload_result *ret)
 	char uuid[UUID_TEXT_LENGTH + 1];
 	ret->fenced = true;
 	ret->r = reterr_set(&ret->err, -EROFS,
-			    "another owner writes to this remote: store %s on host %s, says its "
-			    "object \"owner\". " ATTACH_FENCED_ADVICE,
+			    "another owner writes to this bucket: store %s on host %s, according "
+			    "to the object \"owner\". " ATTACH_FENCED_ADVICE,
 			    uuid_format(&owner->owner, uuid), owner->host);
 }
 

@@ -85,12 +85,11 @@ static bool issue(struct upload_plan *plan, uint64_t now_ms, int prepared, enum 
 {
 	if (prepared < 0) {
 		struct upload_result failed = {.r = prepared, .local = true};
-		(void)reterr_set(
-			&failed.err, prepared,
-			prepared == -E2BIG
-				? "more segments change all the time than the manifests of one remote "
-				  "can list: upload to another, empty remote"
-				: "the uploader has no memory");
+		(void)reterr_set(&failed.err, prepared,
+				 prepared == -E2BIG
+					 ? "too many segments keep changing for the manifests to "
+					   "list them: upload to a new, empty bucket"
+					 : "the uploader is out of memory");
 		upload_retry_later(&plan->backoff, now_ms, &failed);
 		return false;
 	}

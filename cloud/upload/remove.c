@@ -214,8 +214,7 @@ static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
 	if (refused && !removals->told)
 		upload_notify(&plan->backoff, result->r,
-			      "what was removed here stays in the remote, which refuses to "
-			      "delete: %.300s",
+			      "cannot delete removed segments from the bucket: %.300s",
 			      result->err.text);
 	removals->told |= refused;
 }
@@ -226,8 +225,8 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 		return;
 	plan->removals.told = true;
 	upload_notify(&plan->backoff, -EOPNOTSUPP,
-		      "the bucket keeps old versions of what is deleted there: it shrinks only if "
-		      "a lifecycle rule of the bucket removes noncurrent versions");
+		      "the bucket keeps old versions of deleted objects: it shrinks only if a "
+		      "lifecycle rule removes noncurrent versions");
 }
 
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
@@ -262,8 +261,7 @@ void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 {
 	if (plan->removals.deltas_after_ms == 0)
 		upload_notify(&plan->backoff, result->r,
-			      "superfluous deltas stay in the remote, which refuses to delete: "
-			      "%.300s",
+			      "cannot delete obsolete deltas from the bucket: %.300s",
 			      result->err.text);
 	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
 }

@@ -23,8 +23,8 @@ int upload_read(struct segment_source *source, const struct uuid *segment, uint6
 			return r;
 		if (got == 0)
 			return reterr_set(err, -EIO,
-					  "%s: the bytes from %" PRIu64
-					  " on are not here, though they are durable",
+					  "%s: the durable bytes from %" PRIu64
+					  " on are missing on this disk",
 					  uuid_format(segment, uuid), at);
 		at += got;
 	}
@@ -195,7 +195,7 @@ int upload_open_journal(struct segment_source *source, const struct uuid *store,
 						    .trust_truncated = trust_truncated};
 
 	int r = upload_plan_init(plan, &options);
-	return r < 0 ? reterr_set(err, r, "no memory for the uploader's journal")
+	return r < 0 ? reterr_set(err, r, "out of memory for the uploader's journal")
 		     : upload_load_journal(source, plan, err);
 }
 

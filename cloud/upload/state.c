@@ -25,7 +25,7 @@ static int load_chain(void *arg, const struct upload_chain *chain)
 	struct upload_plan *plan = load->plan;
 	if (chain->block_size != plan->table.block_size)
 		return reterr_set(load->err, -EBADMSG,
-				  "the uploader's journal is of blocks of %" PRIu64
+				  "the uploader's journal has a block size of %" PRIu64
 				  " bytes, not %" PRIu64,
 				  chain->block_size, plan->table.block_size);
 	upload_chain_loaded(plan, chain);
@@ -90,7 +90,7 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 	plan->journal.bytes += record.size;
 	if (r < 0 && why.code == 0)
 		(void)reterr_set(&why, r,
-				 r == -ENOMEM ? "no memory for the uploader's journal"
+				 r == -ENOMEM ? "out of memory for the uploader's journal"
 					      : "the uploader's journal is corrupt");
 	if (r < 0 && err)
 		*err = why;

@@ -406,11 +406,11 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 		   struct uploader **ret)
 {
 	if (!possible(options))
-		return reterr_set(err, -EINVAL, "the uploader cannot work with these options");
+		return reterr_set(err, -EINVAL, "invalid uploader options");
 	struct uploader *u = calloc(1, sizeof(*u));
 	unsigned transfers = options->transfers > 0 ? options->transfers : default_transfers(store);
 	if (!u)
-		return reterr_set(err, -ENOMEM, "no memory for the uploader");
+		return reterr_set(err, -ENOMEM, "out of memory for the uploader");
 	u->clock = options->clock ? options->clock : clock_system();
 	u->io = (struct upload_io){
 		.source = source, .store = store, .block_size = options->block_size};

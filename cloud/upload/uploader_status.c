@@ -44,13 +44,13 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
-		return reterr_set(err, -EINTR, "the wait for the cloud was interrupted");
+		return reterr_set(err, -EINTR, "the wait for the bucket was interrupted");
 	if (round_ended(u, w) && plan->backoff.damage.broken > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.broken_why.text);
 	if (round_closed(u, w) && plan->backoff.damage.gaps_left > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.gaps_why.text);
 	if (uploader_now_ms(u) >= w->until_ms)
-		return reterr_set(err, -ETIMEDOUT, "not all is uploaded yet");
+		return reterr_set(err, -ETIMEDOUT, "the upload has not finished");
 	return -EAGAIN;
 }
 
@@ -132,7 +132,7 @@ int uploader_accept_empty(struct uploader *u, struct reterr *err)
 	int r = upload_plan_accept_empty(&u->plan, uploader_now_ms(u));
 	(void)pthread_cond_signal(&u->planner_work);
 	pthread_mutex_unlock(&u->lock);
-	return r < 0 ? reterr_set(err, r, "the cloud is not waiting for that") : 0;
+	return r < 0 ? reterr_set(err, r, "the upload is not paused on an empty bucket") : 0;
 }
 
 int uploader_note_gaps(struct uploader *u, const struct uuid *segment, struct reterr *err)
@@ -142,7 +142,7 @@ int uploader_note_gaps(struct uploader *u, const struct uuid *segment, struct re
 	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->work);
 	pthread_mutex_unlock(&u->lock);
-	return r < 0 ? reterr_set(err, r, "nothing of that segment was uploaded from here") : 0;
+	return r < 0 ? reterr_set(err, r, "this store has not uploaded that segment") : 0;
 }
 
 bool uploader_knows(struct uploader *u, const struct uuid *segment)

@@ -195,7 +195,7 @@ static int check_blank(const struct bootstrap *bootstrap, const char *address,
 		}
 	}
 	return reterr_set(err, -EINVAL,
-			  "it has another list of peers, or takes itself for another one");
+			  "its peer list, or its own place in that list, is different");
 }
 
 /* True if a member has admitted this peer, and RET is its membership. */
@@ -212,10 +212,12 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 			continue;
 		int r = discovery_ask(options->secret, address, &peer, &why);
 		if (r == 0 && peer.is_member && options->survivor) {
-			(void)reterr_set(
-				&round->refusal, -EAGAIN,
-				"peer %.100s is a running member, so nothing is recovered. If it is of this store's cluster, leave out --recover, or move one of the two stores away. If the cluster was recovered there, move this store away",
-				address);
+			(void)reterr_set(&round->refusal, -EAGAIN,
+					 "peer %.100s is a running member, so nothing is "
+					 "recovered. If it belongs to this store's cluster, omit "
+					 "--recover, or move one of the two stores away. If the "
+					 "cluster was recovered there, move this store away",
+					 address);
 			continue;
 		}
 		if (r == 0 && peer.is_member) {
@@ -262,26 +264,27 @@ static int check_traits(const struct bootstrap *bootstrap, const struct round *r
 		bootstrap->traits & SAW_MEMBER ? self : find_peer(bootstrap, round, SAW_MEMBER);
 
 	if (survivor && options->survivor)
-		return reterr_set(
-			err, -EAGAIN,
-			"peer %s has a store of the cluster too. If a majority has one, leave out --recover. Otherwise keep the store with the most data, and move the others away",
-			survivor);
+		return reterr_set(err, -EAGAIN,
+				  "peer %s has a store of the cluster too. If a majority has one, "
+				  "omit --recover. Otherwise keep the store with the most data, "
+				  "and move the others away",
+				  survivor);
 	if (survivor)
-		return reterr_set(err, -EAGAIN, "%s recovers the cluster", survivor);
+		return reterr_set(err, -EAGAIN, "%s is recovering the cluster", survivor);
 	if (!options->survivor && strcmp(first, self) != 0)
-		return reterr_set(err, -EAGAIN, "all peers are blank, and %s founds the cluster%s",
+		return reterr_set(err, -EAGAIN, "all peers are blank, and %s creates the cluster%s",
 				  first,
 				  options->recovers ? ", so that peer needs --recover too" : "");
 	if (recovers && !options->recovers)
-		return reterr_set(
-			err, -EAGAIN,
-			"peer %s has --recover, so no empty cluster is founded: give this peer the same option",
-			recovers);
+		return reterr_set(err, -EAGAIN,
+				  "peer %s has --recover, so no empty cluster is created: give "
+				  "this peer the same option",
+				  recovers);
 	if (witness && !options->recovers)
-		return reterr_set(
-			err, -EAGAIN,
-			"there was a cluster, and now all peers are blank. To go on without its members, start %s again",
-			witness);
+		return reterr_set(err, -EAGAIN,
+				  "a cluster existed, but all peers are blank now. To continue "
+				  "without its members, restart %s",
+				  witness);
 	if (encrypts && !options->encrypts)
 		return reterr_set(
 			err, -EAGAIN,

@@ -37,12 +37,12 @@ static void observe_cluster(struct changes *changes, const struct cluster_status
 	if (now == TROUBLE_NO_LEADER)
 		(void)reterr_set(
 			&line, -ENOTCONN,
-			"this member hears no leader and has not been elected, so it "
-			"accepts no writes: `protofs cluster status` shows who is missing");
+			"this member has no contact with a leader and has not been elected, so it "
+			"accepts no writes: `protofs cluster status` shows the missing members");
 	else if (now == TROUBLE_NO_QUORUM)
 		(void)reterr_set(&line, -ENOTCONN,
 				 "this leader has lost its majority, so fsync waits: `protofs "
-				 "cluster status` shows who is missing");
+				 "cluster status` shows the missing members");
 	else
 		(void)reterr_set(&line, 0,
 				 "the cluster has a majority again, and member %" PRIu32

@@ -336,7 +336,7 @@ static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, stru
 	    type == CONTROL_ENROLL)
 		return 0;
 	if (peer == 0)
-		return reterr_set(err, -EACCES, "only members can ask for that");
+		return reterr_set(err, -EACCES, "only members can make this request");
 	cluster_status(cluster, &status);
 	for (unsigned i = 0; i < status.count; i++)
 		if (status.members[i].member.node == peer)
@@ -388,7 +388,7 @@ int control_authorize(struct cluster *cluster, const struct link *link, uint8_t 
 {
 	int r = check_peer(cluster, link->peer, type, err);
 	if (r == 0 && control_read_request(type, payload, ret) < 0)
-		r = reterr_set(err, -EBADMSG, "the request cannot be understood");
+		r = reterr_set(err, -EBADMSG, "malformed request");
 	return r;
 }
 

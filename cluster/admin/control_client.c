@@ -18,9 +18,8 @@ static int take_failure(struct slice payload, struct control_failure *ret, struc
 {
 	int r = control_read_failure(payload, ret);
 	if (r < 0)
-		return reterr_set(err, r,
-				  "its answer cannot be understood: are the versions too "
-				  "different?");
+		return reterr_set(
+			err, r, "malformed reply: check that the protofs versions are compatible");
 	return reterr_set(err, ret->code, "%s", ret->text);
 }
 
@@ -43,9 +42,9 @@ static int exchange(struct link *link, const struct control_request *request, un
 	if (r < 0 || type == CONTROL_DONE)
 		return r;
 	if (type != CONTROL_FAILED)
-		return reterr_set(err, -EBADMSG,
-				  "it answers something else: are the versions too "
-				  "different?");
+		return reterr_set(
+			err, -EBADMSG,
+			"unexpected reply: check that the protofs versions are compatible");
 	return take_failure(buf_slice(ret), failure, err);
 }
 

@@ -68,8 +68,9 @@ int discovery_check(const struct secret *secret, enum secret_purpose purpose,
 				  "it is a member without a secret: run it with `protofs cluster "
 				  "start` instead of `protofs mount`");
 	if (!secret_verify(secret, purpose, store_of(request), request->secret))
-		return reterr_set(err, -EACCES,
-				  "it has another secret: give all members the same --secret-file");
+		return reterr_set(
+			err, -EACCES,
+			"it has a different secret: give all members the same --secret-file");
 	return 0;
 }
 

@@ -134,7 +134,7 @@ int join_token_issue(const struct identity *identity, uint32_t valid_s,
 	if (r < 0)
 		return r;
 	if (getrandom(issued.secret, sizeof(issued.secret), 0) != (ssize_t)sizeof(issued.secret))
-		return reterr_set(err, -EIO, "the kernel gives no random numbers");
+		return reterr_set(err, -EIO, "cannot generate random numbers");
 	r = keep_token(identity, &issued, err);
 	if (r < 0)
 		return r;

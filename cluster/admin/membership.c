@@ -121,7 +121,7 @@ int membership_found(const struct uuid *store, uint32_t node, uint64_t block_siz
 
 	int r = uuid_random(&identity->cluster);
 	if (r < 0)
-		return reterr_set(err, r, "the kernel gives no random numbers: %s", strerror(-r));
+		return reterr_set(err, r, "cannot generate random numbers: %s", strerror(-r));
 	identity->node = node;
 	identity->block_size = block_size;
 	*config = (struct cluster_config){.number = 1, .node_last = node, .count = 1};
@@ -141,7 +141,7 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 
 	int r = control_read_joined(buf_slice(answer), &joined);
 	if (r < 0)
-		return reterr_set(err, r, "the answer of the cluster cannot be understood");
+		return reterr_set(err, r, "malformed reply from the cluster");
 	membership->identity.cluster = joined.cluster;
 	membership->identity.node = joined.node;
 	membership->identity.block_size = joined.block_size;
@@ -317,12 +317,10 @@ int membership_retire(const struct identity *identity, const uint8_t *fingerprin
 		(void)hash_format(&hash, next);
 	}
 	if (fingerprint && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
-		return reterr_set(
-			err, -EKEYREVOKED,
-			"member %" PRIu32
-			" has retired the CA %s, and never returns to it. Use the current "
-			"CA, or a new one",
-			identity->node, next);
+		return reterr_set(err, -EKEYREVOKED,
+				  "member %" PRIu32 " has retired the CA %s, which cannot be used "
+				  "again. Use the current CA, or a new one",
+				  identity->node, next);
 	if (!membership_ca(identity, own) || strcmp(own, next) == 0)
 		return 0;
 	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* drop the oldest line */
@@ -366,7 +364,7 @@ static int set_member(struct cluster_config *config, const struct moved_member *
 	if (r == 0)
 		r = address_join(&address, member->address, err);
 	if (r == 0 && (!can_advertise(&address) || !member_address_is_valid(member->address)))
-		r = reterr_set(err, -EINVAL, "no member can be reached at '%.255s'",
+		r = reterr_set(err, -EINVAL, "'%.255s' is not a usable member address",
 			       moved->address);
 	return r;
 }
@@ -400,7 +398,7 @@ int membership_move(const char *store, const struct identity *addresses, bool al
 	if (r < 0)
 		return r;
 	if (alone && state.config.count != 1)
-		return reterr_set(err, -EBUSY, "it is a member of a cluster already");
+		return reterr_set(err, -EBUSY, "it is already a member of a cluster");
 	memcpy(identity.listen, addresses->listen, sizeof(identity.listen));
 	memcpy(identity.address, addresses->address, sizeof(identity.address));
 	return membership_set_members(&identity, NULL, 0, err);

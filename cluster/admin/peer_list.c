@@ -18,7 +18,7 @@ static int normalize(const char *text, char ret[static MEMBER_ADDRESS_MAX + 1], 
 	if (r < 0)
 		return r;
 	if (strspn(address.host, "0.:") == strlen(address.host) || strcmp(address.port, "0") == 0)
-		return reterr_set(err, -EINVAL, "no member can be reached at '%.255s'", text);
+		return reterr_set(err, -EINVAL, "'%.255s' is not a usable member address", text);
 	return address_join(&address, ret, err);
 }
 
@@ -106,8 +106,8 @@ int peer_list_find_local(const struct peer_list *list, struct reterr *err)
 			continue;
 		if (found >= 0)
 			return reterr_set(err, -EINVAL,
-					  "both %.150s and %.150s are on this machine: say with "
-					  "--address which one this member is",
+					  "both %.150s and %.150s are on this machine: select this "
+					  "member's with --address",
 					  list->addresses[found], list->addresses[i]);
 		found = (int)i;
 	}
@@ -116,6 +116,6 @@ int peer_list_find_local(const struct peer_list *list, struct reterr *err)
 	if (unresolved.code)
 		return reterr_set(err, -EAGAIN, "%s", unresolved.text);
 	return reterr_set(err, -EINVAL,
-			  "no peer has an address of this machine: say with --address which one "
-			  "this member is, and with --listen where it listens");
+			  "no peer has an address of this machine: select this member's with "
+			  "--address, and its local address with --listen");
 }

@@ -66,8 +66,8 @@ static int unusable(const struct peer_registry *registry, const struct reterr *w
 	char name[UUID_TEXT_LENGTH + 1];
 
 	return reterr_set(err, -EBADMSG,
-			  "the key /protofs/%s/" KEY " in etcd cannot take this member: %.250s. "
-			  "Remove the addresses that are out of use from it",
+			  "cannot add this member to the etcd key /protofs/%s/" KEY
+			  ": %.250s. Remove unused addresses from that key",
 			  uuid_format(&registry->name, name), why->text);
 }
 

@@ -36,7 +36,7 @@ static int read_step(struct slice in, struct rotation_step *ret, struct reterr *
 	for (size_t i = 0; i < ARRAY_SIZE(parts); i++)
 		if (slice_take_le32(&in, &size) < 0 || size > CA_PEM_MAX ||
 		    slice_take(&in, size, parts[i]) < 0)
-			return reterr_set(err, -EBADMSG, "the request cannot be understood");
+			return reterr_set(err, -EBADMSG, "malformed request");
 	return 0;
 }
 
@@ -56,7 +56,7 @@ static int check_latest(const struct identity *identity, const char *name, struc
 
 	int r = identity_read_file(identity, name, &text, err);
 	if (r == -ENOENT || (r == 0 && !ends_with(&text, ca)))
-		return reterr_set(err, -ESTALE, "another rotation has overtaken this one");
+		return reterr_set(err, -ESTALE, "another rotation has superseded this one");
 	return r;
 }
 

@@ -33,7 +33,7 @@ static int ask_status(const struct rotation *rotation, const struct member *memb
 	int r = call(rotation, member, &(struct control_request){.type = CONTROL_STATUS}, &answer,
 		     err);
 	if (r == 0 && control_read_status(buf_slice(&answer), ret) < 0)
-		r = reterr_set(err, -EBADMSG, "the answer cannot be understood");
+		r = reterr_set(err, -EBADMSG, "malformed reply");
 	return r;
 }
 

@@ -40,8 +40,8 @@ int secret_read(const char *path, struct secret *ret, struct reterr *err)
 	const struct slice text = trim(buf_slice(&file));
 	if (text.size < SECRET_LENGTH_MIN)
 		return reterr_set(err, -EINVAL,
-				  "the secret in '%.300s' has fewer than %d characters: `openssl "
-				  "rand -hex 32` makes one",
+				  "the secret in '%.300s' has fewer than %d characters: generate "
+				  "one with `openssl rand -hex 32`",
 				  path, (int)SECRET_LENGTH_MIN);
 	return SHA256(text.data, text.size, ret->key) ? 0
 						      : reterr_set(err, -ENOMEM, "out of memory");

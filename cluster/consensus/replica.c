@@ -119,7 +119,7 @@ static int apply_bytes(struct segment_source *source, struct segment_sink *sink,
 	if (offset > length)
 		return reterr_set(err, -ESTALE,
 				  "a segment has %" PRIu64
-				  " bytes here, and more came from %" PRIu64 " on",
+				  " bytes here, but the received data starts at byte %" PRIu64,
 				  length, offset);
 	uint64_t skip = length - offset;
 	if (skip >= message->tail.size)

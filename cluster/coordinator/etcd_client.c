@@ -67,14 +67,14 @@ static int check_url(const char *url, bool has_files, struct reterr *err)
 	const size_t length = url_length(url), scheme = strlen(tls ? "https://" : "http://");
 
 	if (memchr(url, '@', length))
-		return reterr_set(
-			err, -EINVAL,
-			"a URL of etcd takes no password: use --etcd-user and --etcd-password-file");
+		return reterr_set(err, -EINVAL,
+				  "an etcd URL cannot contain a password: use --etcd-user and "
+				  "--etcd-password-file");
 	const size_t host =
 		tls || starts_with(url, "http://") ? strspn(url + scheme, host_characters) : 0;
 	if (host == 0 || scheme + host + (url[scheme + host] == '/') != length)
 		return reterr_set(err, -EINVAL,
-				  "'%.*s' is not a URL of etcd, such as https://etcd1:2379",
+				  "'%.*s' is not an etcd URL, such as https://etcd1:2379",
 				  (int)length, url);
 	if (has_files && !tls)
 		return reterr_set(err, -EINVAL, "certificates need https://, not '%.*s'",
@@ -87,10 +87,10 @@ int etcd_settings_check(const struct etcd_settings *settings, struct reterr *err
 	int r = 0;
 
 	if (!settings->cert[0] != !settings->key[0])
-		return reterr_set(err, -EINVAL, "--etcd-cert and --etcd-key need each other");
+		return reterr_set(err, -EINVAL, "--etcd-cert and --etcd-key must be used together");
 	if (!settings->user[0] != !settings->password_file[0])
 		return reterr_set(err, -EINVAL,
-				  "--etcd-user and --etcd-password-file need each other");
+				  "--etcd-user and --etcd-password-file must be used together");
 	for (const char *url = settings->urls; r == 0 && url; url = next_url(url))
 		r = check_url(url, settings->cacert[0] || settings->cert[0], err);
 	return r;
@@ -103,8 +103,10 @@ static int check_files(const struct etcd_settings *settings, struct reterr *err)
 
 	for (size_t i = 0; i < ARRAY_SIZE(paths); i++)
 		if (paths[i][0] && access(paths[i], R_OK) < 0)
-			return reterr_set(err, -EACCES, "%s, which etcd's clients need: %s",
-					  paths[i], strerror(errno));
+			return reterr_set(
+				err, -EACCES,
+				"cannot access %s, which is needed to connect to etcd: %s",
+				paths[i], strerror(errno));
 	return 0;
 }
 
@@ -118,7 +120,7 @@ static int read_password(const char *path, struct buf *file, struct slice *ret, 
 	if (r == 0)
 		r = io_read_file(AT_FDCWD, path, file);
 	if (r < 0)
-		return reterr_set(err, -EACCES, "cannot read the file of --etcd-password-file: %s",
+		return reterr_set(err, -EACCES, "cannot read --etcd-password-file: %s",
 				  strerror(-r));
 	struct slice text = buf_slice(file);
 	utf8_skip_mark(&text);
@@ -126,8 +128,7 @@ static int read_password(const char *path, struct buf *file, struct slice *ret, 
 	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
 		text.size--;
 	if (text.size == 0 || memchr(text.data, '\n', text.size) || !utf8_valid(text, NULL))
-		return reterr_set(err, -EACCES,
-				  "the file of --etcd-password-file must hold one line of UTF-8");
+		return reterr_set(err, -EACCES, "--etcd-password-file must hold one line of UTF-8");
 	*ret = text;
 	return 0;
 }

@@ -22,7 +22,7 @@ enum {
 	QUOTED_MAX = 120,
 };
 
-#define NOT_ETCD "the reply is not that of etcd 3.4 or later with its JSON gateway"
+#define NOT_ETCD "unexpected reply: etcd 3.4 or later with its JSON gateway is required"
 
 const char *etcd_json_path(enum etcd_call call)
 {
@@ -352,7 +352,7 @@ int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE], str
 	if (token && token[0] && token[printable_length(token, ETCD_TOKEN_SIZE - 1)] == '\0')
 		(void)snprintf(ret, ETCD_TOKEN_SIZE, "%s", token);
 	else
-		r = reterr_set(err, -EBADMSG, "the reply has no token that fits into a header");
+		r = reterr_set(err, -EBADMSG, "the reply has no usable authentication token");
 	yajl_tree_free(top);
 	return r;
 }

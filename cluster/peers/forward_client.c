@@ -78,8 +78,8 @@ static int find_leader(struct forwarding *a, uint64_t until_ms)
 		if (clock_now_ms() >= until_ms)
 			return reterr_set(
 				a->err, -EROFS,
-				"this member has no contact with a leader of its cluster, or is still catching up: "
-				"`protofs cluster status` says more");
+				"this member has no contact with a leader of its cluster, or is "
+				"still catching up: see `protofs cluster status`");
 		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	}
 	a->leader = *leader;

@@ -60,9 +60,8 @@ static void compare_clouds(struct cluster *cluster, struct link *link, struct sl
 		return;
 	}
 	(void)reterr_set(&why, -EINVAL,
-			 "member %u and this one do not name the same cloud, so the upload "
-			 "stops after a failover: give all members the same `cloud =` in "
-			 "cloud.conf",
+			 "member %u and this one use different buckets, so the upload stops after "
+			 "a failover: give all members the same `cloud =` in cloud.conf",
 			 link->peer);
 	cluster_report(cluster, &why);
 }
@@ -117,11 +116,10 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 	if (hello->type != MESSAGE_HELLO || !uuid_equal(&hello->uuid, &cluster->identity.cluster))
 		return reterr_set(err, -EPROTO, "member %u belongs to another cluster", link->peer);
 	if (hello->from > MESSAGE_VERSION || hello->to <= MESSAGE_VERSION_OLDEST)
-		return reterr_set(
-			err, -EPROTO,
-			"member %u runs a version of protofs that does not understand this one. "
-			"Install the same version on all members",
-			link->peer);
+		return reterr_set(err, -EPROTO,
+				  "member %u runs an incompatible version of protofs. Install the "
+				  "same version on all members",
+				  link->peer);
 	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
 	struct slice tail = hello->tail;
 	int r = check_key(cluster, link, &tail, err);

@@ -85,7 +85,8 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 	if (r < 0)
 		return r;
 	if (message.type != MESSAGE_MACHINES)
-		return reterr_set(err, -EPROTO, "member %u has not named its machine", link->peer);
+		return reterr_set(err, -EPROTO, "member %u has not reported its machine identity",
+				  link->peer);
 	(void)pthread_mutex_lock(&cluster->lock);
 	r = learn(cluster, link, message.tail, err);
 	(void)pthread_mutex_unlock(&cluster->lock);

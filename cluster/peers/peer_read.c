@@ -158,7 +158,7 @@ static int read_peers(struct remote_reader *base, const struct uuid *segment, vo
 			return 0;
 		}
 	}
-	return reterr_set(err, -ENOENT, "no member that can be reached has them");
+	return reterr_set(err, -ENOENT, "no reachable member has the data");
 }
 
 void peer_read_init(struct cluster *cluster)

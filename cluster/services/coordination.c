@@ -52,7 +52,7 @@ static void note_outcome(struct cluster *cluster, int r, const struct reterr *ca
 	} else if (r < 0 && c->error.code != 0 && now_ms >= c->report_ms) {
 		c->report_ms = UINT64_MAX;
 		(void)reterr_set(&err, r,
-				 "%.340s. A leader goes on without etcd, but failover and "
+				 "%.340s. A leader continues without etcd, but failover and "
 				 "membership changes wait for it",
 				 c->error.text);
 		cluster_report(cluster, &err);
@@ -81,8 +81,8 @@ static void step(struct cluster *cluster, struct etcd_client *client,
 	if (partner != 0 && !core_is_voter(&cluster->core, partner) &&
 	    cluster_config_find(&cluster->core.state.config, partner)) {
 		(void)reterr_set(&err, -EHOSTDOWN,
-				 "this member goes on without member %u, and holds the only copy "
-				 "of new data until that one has caught up",
+				 "this member continues without member %u, and holds the only copy "
+				 "of new data until that member has caught up",
 				 partner);
 		cluster_report(cluster, &err);
 	}
@@ -152,9 +152,8 @@ void coordination_describe(const struct cluster *cluster, struct cluster_status 
 	if (!ret->etcd || readiness == COORDINATOR_READY)
 		return;
 	if (readiness == COORDINATOR_UNPAIRED)
-		problem =
-			"the two voters must both reach etcd, and each other, before one can go on "
-			"alone";
+		problem = "the two voters must both reach etcd, and each other, before one can "
+			  "continue alone";
 	(void)snprintf(ret->no_failover, sizeof(ret->no_failover), "%s", problem);
 }
 

@@ -15,17 +15,16 @@ static int check_force(struct cluster *cluster, uint32_t node, struct reterr *er
 
 	core_set_time(core, clock_now_ms());
 	if (node != core->node)
-		return reterr_set(err, -EINVAL,
-				  "--force works only on the member that is to lead, while it is "
-				  "mounted");
+		return reterr_set(
+			err, -EINVAL,
+			"--force must be run on the mounted member that should become the leader");
 	if (core_partner(core) == 0)
 		return reterr_set(
 			err, -EINVAL,
-			"--force is for one of exactly two voters. To continue with the data of "
-			"any other member, unmount it and run `protofs cluster create --leave`");
+			"--force requires exactly two voters. To continue with the data of any "
+			"other member, unmount it and run `protofs cluster create --leave`");
 	if (core_hears_leader(core))
-		return reterr_set(err, -EBUSY,
-				  "member %u answers, so --force is not needed. Leave it out",
+		return reterr_set(err, -EBUSY, "member %u is reachable, so --force is not needed",
 				  core_partner(core));
 	if (core->phase != CORE_LEADER && !core_may_run(core))
 		return reterr_set(err, -EAGAIN, "this member cannot lead now. Try again");

@@ -105,12 +105,11 @@ static int explain_no_leader(const struct cluster *cluster, struct reterr *err)
 			"promote --force`: it may hold newer commits, which are then lost",
 			core_partner(core));
 	if (core_uses_etcd(core) && cause->code != 0)
-		return reterr_set(
-			err, -EAGAIN,
-			"the cluster has no leader now, and etcd cannot appoint one (%.280s). "
-			"Mount a majority of the members, and run `protofs cluster promote` on "
-			"the one that is to lead",
-			cause->text);
+		return reterr_set(err, -EAGAIN,
+				  "the cluster has no leader now, and etcd cannot appoint one "
+				  "(%.280s). Mount a majority of the members, and run `protofs "
+				  "cluster promote` on the one that should lead",
+				  cause->text);
 	return reterr_set(err, -EAGAIN,
 			  "the cluster has no leader now, and only the leader can do that. Try "
 			  "again when `protofs cluster status` shows one");
@@ -145,8 +144,8 @@ static int wait_committed(struct cluster *cluster, struct reterr *err)
 		if (clock_now_ms() >= until_ms || cluster->closing)
 			return reterr_set(
 				err, -EAGAIN,
-				"the last membership change has not reached a majority yet. `protofs "
-				"cluster status` shows who is missing");
+				"the last membership change has not reached a majority yet. "
+				"`protofs cluster status` shows the missing members");
 		wait_until(&cluster->progress, &cluster->lock, until_ms);
 		r = cluster_check_leader(cluster, err);
 	}
@@ -206,8 +205,8 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 	cluster_wake_all_clients(cluster);
 	if (wait_committed(cluster, NULL) < 0 || cluster->core.state.term != term)
 		return reterr_set(err, -EAGAIN,
-				  "the change was begun, but no majority has confirmed it. See in "
-				  "`protofs cluster status` whether the membership has changed");
+				  "the change has started, but no majority has confirmed it. Check "
+				  "the membership with `protofs cluster status`");
 	return 0;
 }
 
@@ -231,7 +230,7 @@ static int add(struct cluster *cluster, const struct member *member, struct clus
 		if (uuid_equal(&config->members[i].store, &member->store) ||
 		    strcmp(config->members[i].address, member->address) == 0)
 			return reterr_set(err, -EEXIST,
-					  "member %u has this store or this address already: %s",
+					  "member %u already has this store or address: %s",
 					  config->members[i].node, config->members[i].address);
 	if (config->count == MEMBERS_MAX)
 		return reterr_set(err, -ENOSPC, "a cluster has at most %d members",
@@ -380,13 +379,13 @@ static int check_members_know(struct core *core, const struct etcd_settings *etc
 		const struct peer *peer = &core->peers[i];
 		if (peer->node != 0 && !core_peer_is_live(core, peer))
 			return reterr_set(err, -EAGAIN,
-					  "the leader does not reach member %u. Mount or remove it",
+					  "the leader cannot reach member %u. Mount or remove it",
 					  peer->node);
 		if (peer->node != 0 && peer->version < version_for(etcd))
-			return reterr_set(
-				err, -EAGAIN,
-				"member %u runs a version of protofs without etcd%s. Upgrade it",
-				peer->node, etcd->user[0] ? "'s users" : "");
+			return reterr_set(err, -EAGAIN,
+					  "member %u runs a version of protofs that does not "
+					  "support etcd%s. Upgrade it",
+					  peer->node, etcd->user[0] ? " authentication" : "");
 	}
 	return 0;
 }

@@ -26,7 +26,7 @@ static void check_removed(struct cluster *cluster)
 static void check_resigned(struct cluster *cluster)
 {
 	static const char *const reasons[] = {
-		[CORE_NO_QUORUM] = "it does not reach a majority. Check the network and the other "
+		[CORE_NO_QUORUM] = "it cannot reach a majority. Check the network and the other "
 				   "members with `protofs cluster status`",
 		[CORE_STALLED] = "fetching the data of the other members makes no progress. Check "
 				 "their disks and the network",
@@ -51,23 +51,21 @@ static void check_diverged(struct cluster *cluster)
 	struct reterr err;
 
 	if (core->commit.diverged) {
-		(void)reterr_set(
-			&err, -ESTALE,
-			"this member holds acknowledged data that the cluster has lost, probably "
-			"because another member's disk went back to an older state. It keeps that "
-			"data, and no longer follows. Copy what you need from this mount, then "
-			"replace this member");
+		(void)reterr_set(&err, -ESTALE,
+				 "this member holds acknowledged data that the cluster has lost, "
+				 "probably because another member's disk was rolled back to an "
+				 "older state. It keeps that data, and no longer follows. Copy "
+				 "what you need from this mount, then replace this member");
 		cluster_report(cluster, &err);
 	}
 	for (unsigned i = 0; core->phase == CORE_LEADER && i < MEMBERS_MAX; i++) {
 		if (core->peers[i].phase != PEER_DIVERGED)
 			continue;
-		(void)reterr_set(
-			&err, -ESTALE,
-			"member %u holds acknowledged data that the cluster has lost, probably "
-			"because a disk went back to an older state. Copy what you need from its "
-			"mount, then replace it",
-			core->peers[i].node);
+		(void)reterr_set(&err, -ESTALE,
+				 "member %u holds acknowledged data that the cluster has lost, "
+				 "probably because a disk was rolled back to an older state. Copy "
+				 "what you need from its mount, then replace it",
+				 core->peers[i].node);
 		cluster_report(cluster, &err);
 	}
 }

@@ -95,12 +95,11 @@ int recorder_load(struct cluster *cluster, struct reterr *err)
 
 	int r = commit_file_read(&cluster->identity, &core->commit, err);
 	if (r > 0 && core->state.config.count > 1)
-		return reterr_set(
-			err, -ESTALE,
-			"its files were restored from a copy, so it may lack data that it "
-			"has acknowledged: remove it with `protofs cluster remove`, and let "
-			"an empty store join. If the other members are lost too, "
-			"`protofs cluster create --leave` founds a new cluster from it");
+		return reterr_set(err, -ESTALE,
+				  "its files were restored from a copy, so it may lack data that "
+				  "it has acknowledged: remove it with `protofs cluster remove`, "
+				  "and let an empty store join. If the other members are lost too, "
+				  "`protofs cluster create --leave` creates a new cluster from it");
 	if (r == 0)
 		cluster->recorder.saved = core->commit;
 	return r < 0 ? r : 0;

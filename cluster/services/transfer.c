@@ -34,7 +34,7 @@ static void pause_briefly(struct cluster *cluster)
 static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
 	if (!core_peer_is_live(core, peer) || peer->heard_ms < since_ms)
-		return "the leader does not reach it. Mount its store";
+		return "the leader cannot reach it. Mount its store";
 	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
 		return "its version of protofs is too old for that. Upgrade it";
 	if (peer->phase == PEER_DIVERGED)

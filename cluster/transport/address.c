@@ -254,13 +254,14 @@ static int cannot_listen(int r, const char *text, struct reterr *err)
 	switch (r) {
 	case -EADDRINUSE:
 		return reterr_set(
-			err, r, "another program listens at '%.255s' already: `ss -ltnp` names it",
+			err, r,
+			"another program already listens at '%.255s': find it with `ss -ltnp`",
 			text);
 	case -EADDRNOTAVAIL:
 		return reterr_set(err, r, "'%.255s' is not an address of this machine", text);
 	case -EACCES:
-		return reterr_set(err, r,
-				  "only root can listen at '%.255s': take a port above 1023", text);
+		return reterr_set(err, r, "only root can listen at '%.255s': use a port above 1023",
+				  text);
 	default:
 		return reterr_set(err, r, "cannot listen at '%.255s': %s", text, strerror(-r));
 	}

@@ -30,7 +30,7 @@ static void request_done(X509_REQ **request)
 static int cannot_make(const char *what, struct reterr *err)
 {
 	const char *reason = ERR_reason_error_string(ERR_peek_last_error());
-	return reterr_set(err, -ENOMEM, "OpenSSL cannot make %s: %s", what,
+	return reterr_set(err, -ENOMEM, "OpenSSL cannot create %s: %s", what,
 			  reason ? reason : "no reason given");
 }
 
@@ -248,12 +248,13 @@ int ca_check_member(struct slice ca, struct slice certificate, struct slice key,
 	if (!issuer || !member || !member_key || X509_check_private_key(member, member_key) != 1 ||
 	    certificate_node(member) != node || !certificate_is_of(member, cluster))
 		return reterr_set(err, -EBADMSG,
-				  "the certificate is not one for the key of member %" PRIu32,
+				  "the certificate does not match the key of member %" PRIu32,
 				  node);
 	const int result = certificate_verify_with(member, issuer);
-	return result == X509_V_OK ? 0
-				   : reterr_set(err, -EBADMSG, "the CA cannot certify members: %s",
-						X509_verify_cert_error_string(result));
+	return result == X509_V_OK
+		       ? 0
+		       : reterr_set(err, -EBADMSG, "the CA cannot sign member certificates: %s",
+				    X509_verify_cert_error_string(result));
 }
 
 /* A trial finds a CA that has expired, is none, or is restricted to other purposes. */

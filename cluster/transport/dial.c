@@ -49,7 +49,7 @@ static int authenticate(const struct identity *identity, int fd, const char *add
 			       address);
 	else if (public->peer != node)
 		r = reterr_set(err, -EACCES,
-			       "member %u answers at '%.255s', where member %u should be",
+			       "member %u answers at '%.255s', but member %u was expected",
 			       public->peer, address, node);
 	if (r < 0)
 	public->ops->free(public);

@@ -173,7 +173,8 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(err, r, "'%.300s' is not a member of a cluster", store);
 	if (r == -EACCES)
-		return reterr_set(err, r, "'%.300s' belongs to another user, who has to do this",
+		return reterr_set(err, r,
+				  "'%.300s' belongs to another user: run the command as that user",
 				  identity.directory);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read '%.300s/" MEMBER_CONF "': %s",
@@ -223,7 +224,7 @@ int identity_prepare(const char *store, struct identity *identity, struct reterr
 	int made = r < 0 ? -1 : openat(fd, CLUSTER_DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (r == 0)
 		r = made < 0 ? -errno : fd_give_to_owner(made, fd);
-	return r < 0 ? reterr_set(err, r, "cannot make the directory '%.300s': %s",
+	return r < 0 ? reterr_set(err, r, "cannot create the directory '%.300s': %s",
 				  identity->directory, strerror(-r))
 		     : 0;
 }

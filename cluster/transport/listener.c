@@ -54,7 +54,7 @@ int listener_open(const struct identity *identity, struct listener **ret, struct
 	listener->identity = *identity;
 	listener->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	int r = listener->wake < 0
-			? reterr_set(err, -errno, "cannot make an eventfd: %s", strerror(errno))
+			? reterr_set(err, -errno, "cannot create an eventfd: %s", strerror(errno))
 			: tls_context(identity, &listener->context, err);
 	if (r == 0)
 		r = address_listen(identity->listen, listener->sockets, err);
@@ -215,7 +215,7 @@ int listener_accept(struct listener *listener, struct link **ret, struct reterr 
 		if (r < 0)
 			continue;
 		if (waits[0].revents)
-			return reterr_set(err, -ECANCELED, "the listener was shut");
+			return reterr_set(err, -ECANCELED, "the listener was shut down");
 		uint64_t now_ms = clock_now_ms();
 		int handshakes = listener->handshake_count;
 		listener->paused = false;

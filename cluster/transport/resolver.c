@@ -51,10 +51,9 @@ static void lock_table(void)
 
 int resolver_error(const char *host, int code, struct reterr *err)
 {
-	return reterr_set(
-		err, code == EAI_MEMORY ? -ENOMEM : -ENOENT,
-		"this machine cannot find '%.255s' (%s): check the name, DNS or /etc/hosts", host,
-		gai_strerror(code));
+	return reterr_set(err, code == EAI_MEMORY ? -ENOMEM : -ENOENT,
+			  "cannot resolve '%.255s' (%s): check the name, DNS or /etc/hosts", host,
+			  gai_strerror(code));
 }
 
 /* ---- Lookups ---------------------------------------------------------------------------------- */

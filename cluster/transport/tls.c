@@ -60,7 +60,7 @@ static struct tls_link *tls_of(struct link *link)
 
 static int gone(struct reterr *err)
 {
-	return reterr_set(err, -EPIPE, "the connection has ended");
+	return reterr_set(err, -EPIPE, "the connection was closed");
 }
 
 /* Under LOCK. Translates a failed SSL call's RESULT into poll events or an error. */
@@ -86,8 +86,8 @@ static int translate_error(struct tls_link *link, int result, struct reterr *err
 	const char *reason = ERR_reason_error_string(code);
 	/* Above this number are alerts that the other end has sent. */
 	if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET)
-		return reterr_set(err, -EPIPE, "the other end refuses this connection: %s",
-				  reason ? reason : "it does not say why");
+		return reterr_set(err, -EPIPE, "the peer refused the connection: %s",
+				  reason ? reason : "no reason given");
 	return reterr_set(err, -EPROTO, "the peer does not speak TLS 1.3: %s",
 			  reason ? reason : "garbage");
 }
@@ -258,7 +258,7 @@ static int begin_payload(struct tls_link *link, const struct buf *ret, struct re
 		max = ret->max;
 	if (size > max)
 		return broken(link, reterr_set(err, -EBADMSG,
-					       "a message of %zu bytes came, and %zu are allowed",
+					       "a message of %zu bytes exceeds the limit of %zu",
 					       size, max));
 	link->payload.max = LINK_FRAME_MAX;
 	if (buf_reserve(&link->payload, size) < 0)
@@ -405,12 +405,11 @@ static int why_not_trusted(const struct tls_link *link, int r, struct reterr *er
 	if (r != -EPROTO || verified == X509_V_OK)
 		return r;
 	if (claims_to_be_blank(link))
-		return reterr_set(err, -ENOMEDIUM,
-				  "the other end is a blank peer, which waits to join");
-	return reterr_set(
-		err, -EACCES,
-		"the other end has no certificate of this cluster: %s. If only one of the two has new certificates, the other needs `protofs cluster renew`",
-		X509_verify_cert_error_string(verified));
+		return reterr_set(err, -ENOMEDIUM, "it is a blank peer that is waiting to join");
+	return reterr_set(err, -EACCES,
+			  "the peer has no certificate of this cluster: %s. If only one of the two "
+			  "has new certificates, the other needs `protofs cluster renew`",
+			  X509_verify_cert_error_string(verified));
 }
 
 int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err)
@@ -427,7 +426,7 @@ int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr 
 		return 0;
 	link->link.peer = certificate_node(certificate);
 	if (link->link.peer == 0)
-		return reterr_set(err, -EACCES, "the certificate of the other end names no member");
+		return reterr_set(err, -EACCES, "the peer's certificate names no member");
 	return 0;
 }
 
@@ -438,8 +437,7 @@ int tls_link_handshake_until(struct tls_link *link, enum tls_side side, uint64_t
 	while ((r = tls_link_handshake(link, side, err)) > 0) {
 		r = wait_for(link, r, until_ms);
 		if (r < 0)
-			return reterr_set(err, r, "the other end does not answer: %s",
-					  strerror(-r));
+			return reterr_set(err, r, "the peer does not answer: %s", strerror(-r));
 	}
 	return r;
 }
@@ -479,6 +477,6 @@ int tls_link_check(struct tls_link *link, const uint8_t fingerprint[static CA_FI
 	X509 *ca = find_ca(SSL_get_peer_cert_chain(link->ssl), fingerprint);
 
 	if (!certificate || !ca || certificate_verify_with(certificate, ca) != X509_V_OK)
-		return reterr_set(err, -EACCES, "what answers there belongs to another cluster");
+		return reterr_set(err, -EACCES, "the peer belongs to another cluster");
 	return 0;
 }

@@ -122,7 +122,7 @@ int ls_cloud(const char *where, struct print *print)
 	if (r == 0)
 		r = settings_load(store, &settings, &err);
 	if (r == 0 && !settings.cloud)
-		r = reterr_set(&err, -EINVAL, "the store has no cloud");
+		r = reterr_set(&err, -EINVAL, "the store has no bucket");
 	if (r == 0)
 		r = list(store, &settings, &listing, &err);
 	if (r < 0)

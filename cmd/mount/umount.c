@@ -139,14 +139,14 @@ static int report_closed(const struct umount *umount, const char *store,
 		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	}
 	if (*daemon->backlog.size && umount->flush) {
-		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
+		log_error("'%s' is unmounted, but %s of it is not in its bucket: that was written "
 			  "during the upload; mount it, and unmount it with --flush again%s%s",
 			  store, daemon->backlog.size, label, cause);
 		return EXIT_CODE_FAILED;
 	}
 	if (*daemon->backlog.size)
 		log_warning(
-			"'%s' is unmounted, but %s of it is not in its cloud yet. The next mount "
+			"'%s' is unmounted, but %s of it is not in its bucket yet. The next mount "
 			"uploads it; `protofs umount --flush` waits for the upload%s%s",
 			store, daemon->backlog.size, label, cause);
 	return EXIT_CODE_DONE;

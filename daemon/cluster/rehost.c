@@ -56,7 +56,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 	const struct settings *settings = &self->options->settings;
 
 	if (!settings->cloud && store_is_in_cloud(self->path))
-		return reterr_set(err, -ESTALE, "this mount does not name the store's bucket");
+		return reterr_set(err, -ESTALE, "this mount does not use the store's bucket");
 	if (!settings->cloud) /* a copy could disturb no other store */
 		return 0;
 	if (!self->closed)
@@ -332,7 +332,7 @@ void rehost_store(const char *path, const struct options *options)
 	}
 	const int r = child_call(open_and_decide, &self, TIMEOUT_S, &err);
 	if (r < 0)
-		log_warning(
-			"'%s' is on new hardware. If this machine is no clone, mount it once with -o same_machine. That could not be proved: %s",
-			path, store_why(&err, r));
+		log_warning("'%s' is on new hardware. If this machine is not a clone, mount it "
+			    "once with -o same_machine. The automatic check failed: %s",
+			    path, store_why(&err, r));
 }

@@ -143,7 +143,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	(void)upload_size;
 	(void)state;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
-		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET");
+		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET is supported");
 	if (!http->is_public && !has_literal_host(connection))
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
 			      "the Host must be an IP or localhost");

@@ -93,7 +93,7 @@ static int add_headline(struct fs *fs, struct buf *out)
 
 	fs_health(fs, &health);
 	if (health.state == HEALTH_OK)
-		return buf_append_text(out, "All is well.");
+		return buf_append_text(out, "Nothing needs attention.");
 	int r = health_as_text(&health, true, &text);
 	return r < 0 ? r : add_escaped(out, buf_slice(&text));
 }
@@ -107,7 +107,7 @@ static int add_text(struct fs *fs, struct buf *out)
 		r = buf_append_text(out, "</strong>\n");
 	if (r == 0)
 		r = add_section(fs, "State", "status", out);
-	return r < 0 ? r : add_section(fs, "Last errors", "errors", out);
+	return r < 0 ? r : add_section(fs, "Recent errors", "errors", out);
 }
 
 int page_html(struct fs *fs, struct buf *out)

@@ -92,7 +92,7 @@ bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes)
 	if (notify_signalled_again())
 		abandon(upload, "a second signal has ended the upload");
 	else if (now_ms - upload->began_ms >= upload->timeout_ms)
-		abandon(upload, "stop_timeout is over");
+		abandon(upload, "stop_timeout has expired");
 	else
 		show_progress(upload, bytes, now_ms);
 	return upload->state == FINAL_UPLOAD_RUNNING;
@@ -141,7 +141,7 @@ static bool start_watchdog(void *arg)
 	upload->watchdog = (struct retry){
 		.attempt = watch, .arg = upload, .pause_ms = SHOW_MS, .pause_max_ms = SHOW_MS};
 	if (retry_start(&upload->watchdog) < 0)
-		abandon(upload, "no thread can be started");
+		abandon(upload, "cannot start a thread");
 	return upload->watchdog.running;
 }
 
@@ -185,7 +185,8 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 			return;
 		if (is_stranded && idle_ms >= (is_stranded(arg) ? BRIEF_MS : STALL_MS)) {
 			(void)reterr_set(&upload->why, -EAGAIN,
-					 "only what a majority of the cluster has can be uploaded");
+					 "only data replicated to a majority of the cluster can be "
+					 "uploaded");
 			return;
 		}
 		clock_sleep_ms(POLL_MS);
@@ -213,10 +214,10 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
 	(void)snprintf(ret->cause, sizeof(ret->cause), "%s", upload->why.text);
 	if (ret->fenced)
 		log_warning("'%s' is stopping, and %s of it stays only in this store: another "
-			    "store owns its cloud",
+			    "store owns its bucket",
 			    upload->path, ret->size);
 	else
-		log_warning("'%s' is stopping, and %s of it is not in its cloud yet: the next "
+		log_warning("'%s' is stopping, and %s of it is not in its bucket yet: the next "
 			    "mount uploads it (`protofs umount --flush` waits for it)%s%s",
 			    upload->path, ret->size, upload->why.code ? ". The cause: " : "",
 			    upload->why.text);

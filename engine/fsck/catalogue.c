@@ -250,7 +250,7 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 						    .class = (uint8_t) class,
 						    .state = CATALOGUE_OPEN};
 	fsck_fixed(f, "segment %s: found %s, adopted as %s", uuid_format(uuid, text),
-		   removed ? "whole, though one of that name was removed" : "without a record",
+		   removed ? "intact, although it is recorded as removed" : "without a record",
 		   segment->record.class == ENGINE_CLASS_META ? "a segment of auxiliary files"
 							      : "a client segment");
 	return 0;
@@ -262,12 +262,12 @@ static void report_half_imports(struct fsck *f)
 
 	for (size_t i = 0; i < f->segment_count; i++)
 		if (f->segments[i].half_import)
-			fsck_fixed(
-				f,
-				"segment %s: is kept with %" PRIu64
-				" bytes; its import may have been interrupted: compare it with its source",
-				uuid_format(&f->segments[i].record.uuid, text),
-				f->segments[i].length);
+			fsck_fixed(f,
+				   "segment %s: keeping %" PRIu64
+				   " bytes; its import may have been interrupted: compare it with "
+				   "its source",
+				   uuid_format(&f->segments[i].record.uuid, text),
+				   f->segments[i].length);
 }
 
 static bool has_evicted(const struct fsck *f)
@@ -305,9 +305,8 @@ static void report_inherited(struct fsck *f)
 	if (!inherits(f))
 		return;
 	f->result.unmended++;
-	fsck_damage(
-		f,
-		"catalogue: segments that this clone has inherited may be missing now, and only the cloud lists them: clone it again");
+	fsck_damage(f, "catalogue: segments that this clone has inherited may be missing now, and "
+		       "only the bucket lists them: clone it again");
 }
 
 static int by_number(const void *a, const void *b)

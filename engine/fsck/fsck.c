@@ -112,7 +112,7 @@ static int repair_superblock(struct fsck *f, struct reterr *err)
 		return 0;
 	int r = superblock_write(f->disk, &f->superblock, err);
 	if (r == 0)
-		fsck_fixed(f, "superblock: both copies are good again");
+		fsck_fixed(f, "superblock: both copies are valid again");
 	return r;
 }
 

@@ -45,14 +45,15 @@ static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t a
 	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
 		    uuid_format(&h->segment, text), from, from + size,
 		    read ? "do not match their checksum" : "cannot be read",
-		    sealed->data ? "" : " in the cloud",
+		    sealed->data ? "" : " in the bucket",
 		    restored < 0 ? "; a copy has them, but they cannot be written here: " : "",
 		    restored < 0 ? strerror(-restored) : "");
 	f->result.pages_damaged += sealed->data != NULL;
 	if (restored <= 0 && sealed->data && f->options.damaged)
 		f->options.damaged(f->options.arg, &h->segment, from, from + size);
 	if (restored > 0)
-		fsck_fixed(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " were taken from a copy",
+		fsck_fixed(f,
+			   "segment %s: bytes %" PRIu64 " to %" PRIu64 " were restored from a copy",
 			   text, from, from + size);
 }
 

@@ -189,14 +189,13 @@ static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t st
 		r = drop_table(&reseal);
 	*ret |= r == 0;
 	if (r == 0)
-		fsck_fixed(
-			f,
-			"segment %s: the part at byte %" PRIu64
-			" is sealed again at the next open%s",
-			uuid_format(&reseal.segment, text), start,
-			has_table || is_open
-				? ""
-				: "; its bytes could not be verified and were taken as they are");
+		fsck_fixed(f,
+			   "segment %s: the part at byte %" PRIu64
+			   " is sealed again at the next open%s",
+			   uuid_format(&reseal.segment, text), start,
+			   has_table || is_open
+				   ? ""
+				   : "; its bytes could not be verified and were kept unchanged");
 	free(reseal.piece);
 	disk_close(reseal.file);
 	/* The corrupt chunk was reported. Keep the table, which is what detects it. */

@@ -155,7 +155,7 @@ static void report_gone(struct fsck *f, const struct fsck_segment *segment, uint
 	f->result.problems++;
 	fsck_fixed(f,
 		   "segment %s: bytes from %" PRIu64
-		   " on, which only the cloud had, are lost there, and discarded",
+		   " on are discarded: the bucket has lost the only copy",
 		   uuid_format(&segment->record.uuid, text), from);
 }
 
@@ -237,7 +237,7 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 
 	(void)reterr_set(&finding, -EBADMSG,
 			 "segment %s: bytes %" PRIu64 " to %" PRIu64
-			 ", which were in the cloud or on their way there, are missing here%s",
+			 ", which were uploaded or being uploaded, are missing here%s",
 			 uuid_format(&segment->record.uuid, text), segment->length, known,
 			 f->options.repair ? ", and no copy has them"
 					   : "; the next mount tries to restore them");

@@ -140,8 +140,8 @@ int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from)
 		if (r == 0)
 			fsck_fixed(f, "segment %s: the part at byte %" PRIu64 " %s%s",
 				   uuid_format(&segment->record.uuid, text), list.items[i].start,
-				   list.items[i].data ? "is in " LOST_FOUND " now"
-						      : "is discarded: its file is not here",
+				   list.items[i].data ? "was moved to " LOST_FOUND
+						      : "is discarded: its file is missing",
 				   consequence(segment));
 	}
 	part_list_done(&list);

@@ -120,13 +120,13 @@ int catalogue_rebuild(struct disk *disk, const struct uuid *store,
 	CLEANUP(catalogue_table_done) struct catalogue_table table = {0};
 	int r = catalogue_table_reserve(&table, count);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for %zu records", count);
+		return reterr_set(err, r, "out of memory for %zu records", count);
 	for (size_t i = 0; i < count; i++) {
 		r = catalogue_check(&records[i], err);
 		if (r < 0)
 			return r;
 		if (catalogue_table_find(&table, records[i].number))
-			return reterr_set(err, -EINVAL, "the number %" PRIu32 " occurs twice",
+			return reterr_set(err, -EINVAL, "duplicate segment number %" PRIu32,
 					  records[i].number);
 		catalogue_table_apply(&table, &records[i]);
 	}
@@ -134,7 +134,7 @@ int catalogue_rebuild(struct disk *disk, const struct uuid *store,
 	const struct catalogue_record *twice;
 	r = catalogue_table_check_uuids(&table, &twice);
 	if (r == -EEXIST)
-		return reterr_set(err, -EINVAL, "the UUID of number %" PRIu32 " occurs twice",
+		return reterr_set(err, -EINVAL, "segment number %" PRIu32 " has a duplicate UUID",
 				  twice->number);
 	if (r == 0)
 		r = write_table(disk, store, &table);
@@ -291,7 +291,7 @@ static int put(struct catalogue *c, const struct catalogue_record *record, struc
 	const struct catalogue_record *other = catalogue_table_find(&c->table, record->number);
 	if (other && !uuid_equal(&other->uuid, &record->uuid)) {
 		pthread_mutex_unlock(&c->lock);
-		return reterr_set(err, -EINVAL, "the number %" PRIu32 " is another segment's",
+		return reterr_set(err, -EINVAL, "number %" PRIu32 " belongs to another segment",
 				  record->number);
 	}
 	*c->last = &mine;
@@ -407,14 +407,14 @@ static int load(struct catalogue *c, struct reterr *err)
 	r = catalogue_table_check_uuids(&c->table, &twice);
 	if (r == -EEXIST)
 		return reterr_set(err, -EBADMSG,
-				  "%s gives number %" PRIu32 " to a segment that has one",
+				  "%s assigns number %" PRIu32 " to a segment that already has one",
 				  CATALOGUE_PATH, twice->number);
 	if (r < 0)
 		return r;
 	if (scan.damaged)
 		return -EBADMSG; /* catalogue_scan said why */
 	if (loading.number_twice)
-		return reterr_set(err, -EBADMSG, "%s gives one number to two segments",
+		return reterr_set(err, -EBADMSG, "%s assigns the same number to two segments",
 				  CATALOGUE_PATH);
 	r = c->log.read_only ? 0 : settle(c, &scan);
 	return r < 0 ? log_file_error(&c->log, err, r, "write") : 0;
@@ -434,7 +434,7 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 	*ret = NULL;
 	struct catalogue *c = calloc(1, sizeof(*c));
 	if (!c)
-		return reterr_set(err, -ENOMEM, "no memory for the catalogue");
+		return reterr_set(err, -ENOMEM, "out of memory for the catalogue");
 	c->store = *store;
 	c->log = (struct log_file){.disk = disk, .path = CATALOGUE_PATH, .read_only = read_only};
 	c->last = &c->first;

@@ -289,8 +289,7 @@ static int scan_header(struct scanner *s, struct reterr *err)
 	struct catalogue_header header = {.base_count = 0};
 	r = catalogue_decode_header((struct slice){.data = block.data, .size = size}, &header);
 	if (r == -ENOTSUP)
-		return reterr_set(err, r, "%s has a version that this program does not know",
-				  CATALOGUE_PATH);
+		return reterr_set(err, r, "%s has an unsupported format version", CATALOGUE_PATH);
 	s->base_count = header.base_count;
 	s->header_damaged = r < 0 || !uuid_equal(&header.store, s->store);
 	return 0;
@@ -337,11 +336,11 @@ int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_v
 	} else if (lost) {
 		(void)reterr_set(err, -EBADMSG,
 				 "%s: the record at byte %" PRIu64
-				 " does not verify, though later ones do",
+				 " is corrupt, although later records are valid",
 				 CATALOGUE_PATH, catalogue_slot_offset(s.scan.end));
 	} else if (s.header_damaged) {
 		(void)reterr_set(err, -EBADMSG,
-				 "%s: the header at byte 0 does not verify, or is another store's",
+				 "%s: the header at byte 0 is corrupt, or belongs to another store",
 				 CATALOGUE_PATH);
 	}
 	*ret = s.scan;

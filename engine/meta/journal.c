@@ -273,7 +273,7 @@ static int append_behind(struct journal *j, enum journal_kind kind, const void *
 int journal_append(struct journal *j, const void *record, size_t size, struct reterr *err)
 {
 	if (size > ENGINE_JOURNAL_RECORD_MAX)
-		return reterr_set(err, -EFBIG, "a record of the journal has at most %zu bytes",
+		return reterr_set(err, -EFBIG, "a journal record cannot exceed %zu bytes",
 				  ENGINE_JOURNAL_RECORD_MAX);
 	int r = inspect(j, err);
 	if (r < 0)

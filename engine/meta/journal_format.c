@@ -138,8 +138,7 @@ static int read_header(struct reader *reader, const struct uuid *store, bool *re
 		return r;
 	r = journal_decode_header((struct slice){.data = bytes, .size = got}, &reader->scan.header);
 	if (r == -ENOTSUP)
-		return reterr_set(err, r, "%s has a version that this program does not know",
-				  JOURNAL_PATH);
+		return reterr_set(err, r, "%s has an unsupported format version", JOURNAL_PATH);
 	*ret_good = r == 0 && uuid_equal(&reader->scan.header.store, store);
 	return 0;
 }
@@ -250,8 +249,8 @@ int journal_scan(struct disk_file *file, const struct uuid *store, engine_journa
 	if (scan->damaged)
 		(void)reterr_set(err, -EBADMSG, "%s: damage at byte %" PRIu64 ": %s", JOURNAL_PATH,
 				 good ? scan->end : 0,
-				 good ? "a record that was acknowledged does not verify"
-				      : "the header does not verify, or is another store's");
+				 good ? "an acknowledged record is corrupt"
+				      : "the header is corrupt, or belongs to another store");
 	*ret = *scan;
 	return 0;
 }

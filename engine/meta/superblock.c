@@ -89,7 +89,7 @@ static int check_copy(struct slice in, struct slice *ret, struct reterr *err)
 	struct slice copy;
 	int r = slice_take(&in, SUPERBLOCK_COPY_SIZE, &copy);
 	if (r < 0)
-		return reterr_set(err, r, "it is short: %zu bytes", in.size);
+		return reterr_set(err, r, "it is too short: %zu bytes", in.size);
 	if (disk_is_refused(copy.data, copy.size))
 		return reterr_set(err, -EIO, "the disk cannot read it");
 	if (memcmp(copy.data, magic, MAGIC_SIZE) != 0)
@@ -107,14 +107,14 @@ static int check_features(const struct superblock *sb, struct reterr *err)
 	if (sb->version == 0 || sb->version > SUPERBLOCK_VERSION)
 		return reterr_set(err, -ENOTSUP,
 				  "the store has format version %" PRIu32
-				  ", this program knows version %d only: use a newer protofs",
+				  ", but only version %d is supported: use a newer protofs",
 				  sb->version, SUPERBLOCK_VERSION);
 
 	uint64_t unknown = sb->incompat & ~SUPERBLOCK_INCOMPAT_KNOWN;
 	if (unknown)
 		return reterr_set(err, -ENOTSUP,
-				  "the store uses features that this program does not know "
-				  "(incompat bits 0x%" PRIx64 "): use a newer protofs",
+				  "the store uses unsupported features (incompat bits 0x%" PRIx64
+				  "): use a newer protofs",
 				  unknown);
 
 	if (sb->block_size < ENGINE_BLOCK_SIZE_MIN || sb->block_size > ENGINE_BLOCK_SIZE_MAX ||
@@ -260,8 +260,8 @@ static int read_bytes(struct disk *disk, uint8_t bytes[static FILE_SIZE], size_t
 	int r = disk_open(disk, SUPERBLOCK_PATH, DISK_READ, &file);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
-				  "there is no file %s here, so this is not a protofs store: "
-				  "`protofs init` makes one",
+				  "the file %s is missing, so this is not a protofs store: create "
+				  "one with `protofs init`",
 				  SUPERBLOCK_PATH);
 	if (r < 0)
 		return reterr_set(err, r, "cannot open %s: %s", SUPERBLOCK_PATH, strerror(-r));

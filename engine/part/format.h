@@ -39,7 +39,7 @@ enum {
 };
 
 /* The diagnostic for a part whose file is missing; takes its start offset. */
-#define PART_LOST_TEXT "the part at byte %" PRIu64 " is missing or empty, but has held bytes"
+#define PART_LOST_TEXT "the part at byte %" PRIu64 " is missing or empty, but once held data"
 
 struct part_geometry {
 	uint64_t data_size;

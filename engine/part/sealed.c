@@ -75,7 +75,7 @@ int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t st
 	if (r == -ENOENT)
 		return r;
 	if (r < 0)
-		return reterr_set(err, r, "%s: cannot be read: %s", path, strerror(-r));
+		return reterr_set(err, r, "cannot read %s: %s", path, strerror(-r));
 	r = sealed_header_load(table, size, &header);
 	if (r == 0 && (!uuid_equal(&header.segment, segment) || header.start != start))
 		r = -EBADMSG;
@@ -101,7 +101,7 @@ static int open_table(struct sealed *sealed, struct disk *disk, const struct uui
 	free(table);
 	part_path(PART_TABLE, segment, start, path);
 	r = disk_open(disk, path, DISK_READ, &sealed->table);
-	return r < 0 ? reterr_set(err, r, "%s: cannot be opened: %s", path, strerror(-r)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot open %s: %s", path, strerror(-r)) : 0;
 }
 
 static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *err)
@@ -168,7 +168,7 @@ static int open_marker(struct sealed *sealed, struct disk *disk, struct reterr *
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
 	if (size > h->length || (size && (h->length - size) % PART_PAGE_SIZE))
-		return reterr_set(err, -EBADMSG, "%s: is damaged: it cannot have %llu bytes", path,
+		return reterr_set(err, -EBADMSG, "%s is damaged: invalid size of %llu bytes", path,
 				  (unsigned long long)size);
 	sealed->local_from = h->length - size;
 	return 0;

@@ -118,7 +118,7 @@ int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *orig
 		part_path(PART_DATA, segment, start, path);
 		(void)!disk_unlink(disk, path);
 		return reterr_set(err, r,
-				  "segment %s: a new part at byte %" PRIu64 " cannot be made: %s",
+				  "segment %s: cannot create a new part at byte %" PRIu64 ": %s",
 				  uuid_format(segment, text), start, strerror(-r));
 	}
 	*ret = wal;

@@ -79,7 +79,7 @@ static int load_files(struct root_log *log, struct reterr *err)
 	if (r < 0)
 		return reterr_set(err, r, "cannot list %s: %s", ROOT_LOG_DIR, strerror(-r));
 	if (log->file_count == 0)
-		return reterr_set(err, -EBADMSG, "%s holds no file of roots", ROOT_LOG_DIR);
+		return reterr_set(err, -EBADMSG, "%s contains no root log file", ROOT_LOG_DIR);
 	qsort(log->firsts, log->file_count, sizeof(*log->firsts), compare_firsts);
 	return 0;
 }
@@ -300,7 +300,7 @@ static int damage(struct root_log *log, uint64_t seq, int cause, struct reterr *
 	return reterr_set(err, -EBADMSG, "%s: root %" PRIu64 " at byte %" PRIu64 " %s",
 			  root_log_path(first, path), seq, (seq - first) * ROOT_LOG_RECORD_SIZE,
 			  cause == -EIO ? "cannot be read from the disk"
-					: "does not verify, though it was published");
+					: "is corrupt, although it was published");
 }
 
 /* Verifies the hash chain backwards from the last record. */
@@ -541,7 +541,7 @@ int root_log_open(struct disk *disk, bool read_only, struct reterr *err, struct 
 	*ret = NULL;
 	int r = root_log_new(disk, read_only, &log);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for the root log");
+		return reterr_set(err, r, "out of memory for the root log");
 	r = load(log, err);
 	if (r < 0 && r != -EBADMSG) {
 		root_log_close(log);

@@ -208,7 +208,7 @@ static void check_entry(struct checker *c, uint64_t first, uint64_t seq, struct 
 		      r == -ENOENT ? "is missing: its bytes are zero"
 		      : disk_is_refused(bytes.data, bytes.size)
 			      ? "cannot be read from the disk"
-			      : "does not verify: its bytes are damaged");
+			      : "is damaged: it fails verification");
 		c->before.record.root.seq = 0;
 		return;
 	}
@@ -216,7 +216,7 @@ static void check_entry(struct checker *c, uint64_t first, uint64_t seq, struct 
 		c->result.records++;
 	if (before->record.root.seq + 1 == seq && before->record.root.seq != 0) {
 		if (!hash_equal(&entry.previous, &before->self))
-			found(c, first, seq, "does not continue the root before it");
+			found(c, first, seq, "does not chain to the previous root");
 		else if (entry.record.root.time_ns < before->record.root.time_ns)
 			found(c, first, seq, "is older than the root before it");
 	}

@@ -281,7 +281,7 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 	uint64_t seq = log->last.record.root.seq;
 	invariant(!log->prepared);
 	if (seq == 0)
-		return reterr_set(err, -ENOENT, "there is no root to cut");
+		return reterr_set(err, -ENOENT, "there is no root to discard");
 	if (root_log_last_is_acknowledged(log)) {
 		log->read_only = true;
 		return reterr_set(err, -EBADMSG,
@@ -307,7 +307,7 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 	if (r == 0 && !log->read_only)
 		r = cut_slot(log);
 	if (r < 0)
-		return reterr_set(err, r, "cannot cut root %" PRIu64 ": %s", seq, strerror(-r));
+		return reterr_set(err, r, "cannot discard root %" PRIu64 ": %s", seq, strerror(-r));
 
 	pthread_mutex_lock(&log->lock);
 	log->last = previous;

@@ -15,7 +15,7 @@ int atom_json(struct fs_request *request, struct engine_segment *segment,
 	if (frame->size > RENDER_PAYLOAD_MAX)
 		return reterr_set(&request->err, -EFBIG,
 				  "the atom at byte %" PRIu64 " has %" PRIu64
-				  " bytes; only %zu are shown as JSON",
+				  " bytes; the limit for JSON is %zu",
 				  frame->offset, frame->size, RENDER_PAYLOAD_MAX);
 	CLEANUP(buf_done) struct buf payload = {.max = RENDER_PAYLOAD_MAX};
 	int r = buf_reserve(&payload, (size_t)frame->size);

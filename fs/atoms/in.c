@@ -417,7 +417,7 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	struct staging *dir;
 	int r = staging_new(fs, &options, &dir);
 	if (r < 0)
-		return reterr_set(err, r, "cannot make atoms/in");
+		return reterr_set(err, r, "cannot create atoms/in");
 	*ret_state = dir;
 	return 0;
 }

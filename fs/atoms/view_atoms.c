@@ -167,7 +167,7 @@ static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 	struct atom atom;
 	if (open_changes(flags))
 		return reterr_set(&request->err, -EROFS,
-				  "an atom never changes: to write to a name in atoms/in again, "
+				  "atoms are immutable: to write to a name in atoms/in again, "
 				  "remove the name first");
 	int r = atom_of(request, &atom);
 	if (r < 0)

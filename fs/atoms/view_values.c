@@ -183,7 +183,7 @@ int values_entry(struct fs_request *request, struct engine_segment *segment,
 
 	if (atom.end > NODE_OFFSET_MAX - NODE_SUBTYPE_VALUES)
 		return reterr_set(&request->err, -EFBIG,
-				  "atoms behind byte %" PRIu64
+				  "atoms beyond byte %" PRIu64
 				  " of a segment are not shown as directories",
 				  NODE_OFFSET_MAX - NODE_SUBTYPE_VALUES);
 	value_entry(request, &(struct found){.segment = segment, .atom = &atom, .value = &top},
@@ -267,8 +267,7 @@ static int values_open(struct fs_request *request, int flags, struct opened *ret
 	struct found found;
 
 	if (open_changes(flags))
-		return reterr_set(&request->err, -EROFS,
-				  "an atom never changes, nor do its values");
+		return reterr_set(&request->err, -EROFS, "atoms and their values are immutable");
 	int r = value_get(request, &found);
 	if (r < 0)
 		return r;

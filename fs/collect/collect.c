@@ -42,8 +42,7 @@ int collect_run(struct collection *run, struct reterr *err)
 	r = collect_files(run);
 	if (r == -EROFS && run->member)
 		return reterr_set(err, r, "in a cluster, run this on the leader");
-	return r < 0 ? reterr_set(err, r,
-				  "%s. No file has changed; `protofs status` says what is wrong",
+	return r < 0 ? reterr_set(err, r, "%s. No file has changed; see `protofs status`",
 				  strerror(-r))
 		     : 0;
 }

@@ -78,8 +78,8 @@ int programs_check_fence(struct fs *fs, struct reterr *err)
 		return 0;
 	return reterr_set(
 		err, -EROFS,
-		"a program that `protofs run` started before the last failover or mount still has a "
-		"process, so nothing can be changed: resume or kill that process");
+		"a program that `protofs run` started before the last failover or mount is still "
+		"running, so nothing can be changed: resume or kill that process");
 }
 
 /* ---- Orders ---------------------------------------------------------------------------------- */

@@ -22,9 +22,8 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 	if (cloud)
 		cloud->status(cloud->arg, &status);
 	if (r == 0 && status.error.code == -ENOMEDIUM)
-		r = buf_append_text(
-			out, "cloud: upload to the empty remote; data that only the previous "
-			     "remote had stays missing\n");
+		r = buf_append_text(out, "cloud: upload to the empty bucket; data that only the "
+					 "previous bucket had stays missing\n");
 	if (r == 0 && staged > 0)
 		r = buf_printf(out,
 			       "UUID: import that segment without checksums, although it may be "

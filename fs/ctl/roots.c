@@ -1,6 +1,6 @@
 /* Reads of .ctl/roots. Lines have a fixed size, so an offset maps directly to a root number. */
-#include "fs/core/cluster/visible_roots.h"
 #include "fs/ctl/roots.h"
+#include "fs/core/cluster/visible_roots.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +17,7 @@ int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 	uint64_t last;
 
 	if ((flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&request->err, -EACCES, ".ctl/roots can only be read");
+		return reterr_set(&request->err, -EACCES, ".ctl/roots is read-only");
 	visible_root_range(request, &ret->handle, &last);
 	ret->direct_io = true;
 	ret->flushless = true;

@@ -201,10 +201,10 @@ static int do_collect(struct fs_request *request, const char *text)
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
 	int r = view_tree_collect(request->fs);
-	return r < 0 ? reterr_set(
-			       &request->err, r,
-			       "garbage collection failed: %s. No file has changed; `protofs status` says what is wrong",
-			       strerror(-r))
+	return r < 0 ? reterr_set(&request->err, r,
+				  "garbage collection failed: %s. No file has changed; see "
+				  "`protofs status`",
+				  strerror(-r))
 		     : 0;
 }
 
@@ -342,7 +342,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 
 	/* The mode bits do not stop root. */
 	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
+		return reterr_set(&request->err, -EACCES, ".ctl/%s is read-only", file->name);
 	request_block(request);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);
@@ -400,8 +400,7 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 		r = file->command(request, text);
 	}
 	if (r == -EINVAL && request->err.code == 0)
-		reterr_set(&request->err, r, ".ctl/%s takes %s, and nothing else", file->name,
-			   file->takes);
+		reterr_set(&request->err, r, ".ctl/%s accepts only %s", file->name, file->takes);
 	else if (r < 0 && r != -EINTR && request->err.code == 0)
 		reterr_set(&request->err, r, ".ctl/%s failed: %s", file->name, strerror(-r));
 	return r;
@@ -490,7 +489,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct engine_stats stats;
 	struct ctl *ctl = calloc(1, sizeof(*ctl));
 	if (!ctl)
-		return reterr_set(err, -ENOMEM, "no memory for .ctl/");
+		return reterr_set(err, -ENOMEM, "out of memory for .ctl/");
 	pthread_mutex_init(&ctl->lock, NULL);
 	pthread_mutex_init(&ctl->gc.lock, NULL);
 	engine_stats(fs_engine(fs), &stats);

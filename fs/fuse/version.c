@@ -11,10 +11,10 @@ int version_check(struct reterr *err)
 {
 	/* Symbol versioning rejects most older libraries, but not all. */
 	if (fuse_version() < FUSE_MAKE_VERSION(3, 14) || fuse_version() >= FUSE_MAKE_VERSION(4, 0))
-		return reterr_set(err, -ENOTSUP,
-				  "protofs needs libfuse 3.14 or later of the 3 series, "
-				  "this is %s",
-				  fuse_pkgversion());
+		return reterr_set(
+			err, -ENOTSUP,
+			"protofs needs libfuse 3.14 or later of the 3 series, but found %s",
+			fuse_pkgversion());
 	return 0;
 }
 

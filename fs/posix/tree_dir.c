@@ -271,7 +271,7 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 		   unsigned flags)
 {
 	if (is_reserved(request, request->id, from) || is_reserved(request, directory, to))
-		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
+		return reterr_set(&request->err, -EBUSY, "this name is reserved by protofs");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
 	request_block_unrepeatable(request);

@@ -160,10 +160,10 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 {
 	if (!tree_log_is_unreachable(fs->states[FS_MODULE_TREE]))
 		return 0;
-	return reterr_set(
-		err, -EIO,
-		"no file can be read, since the metadata has not been fetched from the cloud. %s.ctl/errors has the cause",
-		fs->options.cloud ? "The mount retries automatically; " : "");
+	return reterr_set(err, -EIO,
+			  "no file can be read, since the metadata has not been fetched from the "
+			  "bucket. %s.ctl/errors has the cause",
+			  fs->options.cloud ? "The mount retries automatically; " : "");
 }
 
 int view_tree_follow(struct fs *fs, struct reterr *err)

@@ -83,9 +83,10 @@ MUST_CHECK static int root_spec_resolve(struct fs_request *request,
 			: -ENOENT;
 	if (r == -ENOENT) {
 		char uuid[UUID_TEXT_LENGTH + 1];
-		reterr_set(
-			&request->err, r, "atoms/%s/%" PRIu64 " is no atom: it cannot be the root",
-			uuid_format(&root_spec->pointer.segment, uuid), root_spec->pointer.offset);
+		reterr_set(&request->err, r,
+			   "atoms/%s/%" PRIu64 " is not an atom, so it cannot be the root",
+			   uuid_format(&root_spec->pointer.segment, uuid),
+			   root_spec->pointer.offset);
 	}
 	*ret = (struct engine_root){.pointer = root_spec->pointer};
 	return r;
@@ -110,8 +111,8 @@ MUST_CHECK static int publish(struct fs_request *request, const struct root_spec
 		newest.seq = 0;
 	if (r == -ESTALE)
 		return reterr_set(&request->err, -EBUSY,
-				  "the link to become roots/current was made when root %" PRIu64
-				  " was the newest; now it is %" PRIu64 ": make it again",
+				  "the link for roots/current was created when root %" PRIu64
+				  " was the newest; now it is %" PRIu64 ": create it again",
 				  base, newest.seq);
 	return r < 0 ? r : 0;
 }
@@ -209,8 +210,8 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 		return r;
 	if (root_spec_parse(target, &root_spec) < 0)
 		return reterr_set(&request->err, -EINVAL,
-				  "a link in roots/ leads to <seq> or to ../atoms/<uuid>/<offset>, "
-				  "not to '%.80s'",
+				  "a link in roots/ must point to <seq> or to "
+				  "../atoms/<uuid>/<offset>, not to '%.80s'",
 				  target);
 	r = visible_root_current(request, &newest);
 	if (r < 0 && r != -ENOENT)
@@ -296,7 +297,7 @@ static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_stat
 	struct pending_table *pending_table;
 	int r = pending_table_new(fs, &pending_table);
 	if (r < 0)
-		return reterr_set(err, r, "no memory for roots/");
+		return reterr_set(err, r, "out of memory for roots/");
 	fs_set_view(fs, NODE_ROOT, &view_root);
 	fs_add_fixed(fs, NODE_ROOTS, &view_roots);
 	fs_add_fixed(fs, NODE_ROOTS_BY_TIME, &view_roots_by_time);

@@ -89,8 +89,7 @@ static int draft_resize(struct space_draft *draft, uint64_t size)
 
 static int explain_size(struct fs_request *request, int r)
 {
-	return r == -EFBIG ? reterr_set(&request->err, r,
-					"a root has %d bytes at most: it is a pointer",
+	return r == -EFBIG ? reterr_set(&request->err, r, "a root cannot exceed %d bytes",
 					ROOT_JSON_SIZE_MAX)
 			   : r;
 }

@@ -77,7 +77,7 @@ MUST_CHECK static int read_change(struct import *import, struct engine_segment *
 	uint64_t begin = offset + ENGINE_FRAME_HEADER_SIZE;
 	r = engine_read(e, segment, import->payload, (size_t)frame.size, begin, 0, &count, err);
 	if (r == 0 && count != frame.size)
-		r = reterr_set(err, -EBADMSG, "its frame is cut short");
+		r = reterr_set(err, -EBADMSG, "its frame is truncated");
 	if (r == 0)
 		r = small_file_decode((struct slice){.data = import->payload, .size = count}, ret,
 				      err);
@@ -282,10 +282,9 @@ int space_import_check(struct fs_request *request)
 	if (import == SPACE_COMPLETE)
 		return 0;
 	if (import == SPACE_UNREACHABLE)
-		return reterr_set(
-			&request->err, -EIO,
-			"the auxiliary files of space/ have not been fetched from the cloud "
-			"yet; the mount retries automatically");
+		return reterr_set(&request->err, -EIO,
+				  "the auxiliary files of space/ have not been fetched from the "
+				  "bucket yet; the mount retries automatically");
 	return reterr_set(&request->err, -EIO,
 			  "the log of the auxiliary files in space/ is corrupt, and any of them"
 			  " may be affected; repair the store, or keep what is readable: `echo "
@@ -304,7 +303,7 @@ int space_accept_loss(struct fs_request *request)
 		r = reterr_set(&request->err, -EINVAL, "no auxiliary file of space/ has lost data");
 	else if (import == SPACE_UNREACHABLE)
 		r = reterr_set(&request->err, -ETIMEDOUT,
-			       "the auxiliary files of space/ are not lost: the cloud is "
+			       "the auxiliary files of space/ are not lost: the bucket is "
 			       "unreachable, and the mount retries automatically");
 	if (r == 0 && tree_has_space(space_tree(space)))
 		atomic_store(&space->import, SPACE_COMPLETE);

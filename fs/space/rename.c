@@ -78,8 +78,8 @@ static int rename_copied(struct fs_request *request, const char *from, const cha
 	struct uuid target;
 
 	if (uuid_parse_typed(to, &target) < 0 || !uuid_equal(&target, uuid))
-		return reterr_set(&request->err, -EPERM,
-				  "space/%s is the copy of another segment than %s", from, to);
+		return reterr_set(&request->err, -EPERM, "space/%s is not a copy of segment %s",
+				  from, to);
 	space_copying_end(space_of(request), from);
 	return 0;
 }
@@ -116,7 +116,7 @@ int space_names_rename(struct fs_request *request, const char *from, const char 
 		return rename_copied(request, from, to, &uuid);
 	if (kind != SPACE_NAME_FILE && kind != SPACE_NAME_TEMPORARY)
 		return reterr_set(&request->err, -EPERM,
-				  "segments, space_root and space_root.lock keep their names");
+				  "segments, space_root and space_root.lock cannot be renamed");
 	enum space_name target = space_name_of(space_of(request), to, &uuid);
 	if (target == SPACE_NAME_ROOT)
 		return space_publish(request, kind, from, flags);

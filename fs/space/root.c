@@ -131,7 +131,7 @@ static int root_fence(struct fs_request *request)
 		return 0;
 	return reterr_set(&request->err, -EPERM,
 			  "process %d publishes a root without holding space_root.lock, which "
-			  "fence_root asks for",
+			  "fence_root requires",
 			  (int)request->pid);
 }
 

@@ -111,7 +111,7 @@ static int segment_setattr(struct fs_request *request, const uint64_t *handle,
 	if (!segment_is_writable(&info))
 		return -EROFS;
 	if ((setting->valid & SET_SIZE) && (uint64_t)setting->attr.st_size < info.length)
-		return reterr_set(&request->err, -EPERM, "a segment only grows");
+		return reterr_set(&request->err, -EPERM, "segments are append-only");
 	r = space_check_mode(request, setting, SEGMENT_MODE);
 	if (r == 0 && (setting->valid & SET_SIZE))
 		r = segment_grow(request, segment, (uint64_t)setting->attr.st_size);
@@ -172,8 +172,8 @@ static int rewrite_check(struct fs_request *request, const struct rewrite *rewri
 	if (!rewrite || written >= rewrite->length)
 		return 0;
 	return reterr_set(&request->err, -EPERM,
-			  "a segment only grows: one of %" PRIu64
-			  " bytes was to be replaced by %" PRIu64,
+			  "segments are append-only: cannot replace %" PRIu64
+			  " bytes with %" PRIu64,
 			  rewrite->length, written);
 }
 
@@ -211,11 +211,10 @@ static int check_name(struct fs_request *request, const struct uuid *uuid)
 
 	if (!cloud || engine_segment_find(request->engine, uuid) || !cloud->knows(cloud->arg, uuid))
 		return 0;
-	return reterr_set(
-		&request->err, -EEXIST,
-		"space/%s was removed here, but its bytes are in the cloud, where nothing is "
-		"overwritten: a new segment needs a new UUID",
-		uuid_format(uuid, text));
+	return reterr_set(&request->err, -EEXIST,
+			  "space/%s was removed here, but its bytes are in the bucket, where "
+			  "nothing is overwritten: a new segment needs a new UUID",
+			  uuid_format(uuid, text));
 }
 
 int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
@@ -258,12 +257,10 @@ static int check_repeated(struct fs_request *request, struct engine_segment *seg
 		if (r == 0 && count == 0)
 			r = -EIO;
 		if (r == 0 && memcmp(there, data + done, count) != 0)
-			r = reterr_set(
-				&request->err, -EPERM,
-				"a segment only grows: the write of %zu bytes at offset %" PRIu64
-				" differs "
-				"from the existing data",
-				count, offset + done);
+			r = reterr_set(&request->err, -EPERM,
+				       "segments are append-only: the write of %zu bytes at offset "
+				       "%" PRIu64 " differs from the existing data",
+				       count, offset + done);
 	}
 	free(there);
 	return r;

@@ -110,9 +110,10 @@ static int resize(struct fs_request *request, struct space_text *text, uint64_t 
 		return reterr_set(&request->err, -EPERM,
 				  "a published root is immutable: write a new one to space_root");
 	if (size > SPACE_TEXT_SIZE_MAX)
-		return reterr_set(&request->err, -EFBIG,
-				  "space_root.*.tmp are for roots, and have %d MiB at most",
-				  SPACE_TEXT_SIZE_MAX >> 20);
+		return reterr_set(
+			&request->err, -EFBIG,
+			"space_root.*.tmp files are reserved for roots, and cannot exceed %d MiB",
+			SPACE_TEXT_SIZE_MAX >> 20);
 	if (size <= before) {
 		text->bytes.size = (size_t)size;
 		return 0;

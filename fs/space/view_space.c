@@ -162,7 +162,7 @@ static int root_create(struct fs_request *request, int flags, struct entry *ret,
 {
 	if (!ret_opened)
 		return reterr_set(&request->err, -EPERM,
-				  "space_root is never empty: open it and write a root to it");
+				  "space_root cannot be empty: write a root to it");
 	int r = fs_entry_of(request, NODE_ROOT_DRAFT, ret);
 	ret->entry_timeout = FS_NEVER;
 	return r < 0 ? r : space_draft_open(request, NULL, flags, ret_opened);

@@ -262,7 +262,7 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	file->mtime_ns = clock_wall_ns();
 	pthread_mutex_unlock(&file->dir->lock);
 	if (r == -EFBIG)
-		reterr_set(&request->err, r, "a file of more than %llu bytes",
+		reterr_set(&request->err, r, "the file exceeds the limit of %llu bytes",
 			   (unsigned long long)file->content.size_max);
 	else if (r < 0)
 		reterr_set(&request->err, r, "%zu bytes for %s cannot be staged: %s", size,

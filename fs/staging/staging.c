@@ -369,7 +369,7 @@ int staging_create(struct fs_request *request, const char *text, mode_t mode, in
 		r = open_existing(request, there, flags, ret, ret_opened);
 		node_unref(fs_nodes(request->fs), there, 1);
 	} else if (r == -ENOSPC) {
-		reterr_set(&request->err, r, "there are %zu names already: remove some",
+		reterr_set(&request->err, r, "the limit of %zu names is reached: remove some",
 			   dir->options.names_max);
 	}
 	node_unref(fs_nodes(request->fs), &file->node, 1);

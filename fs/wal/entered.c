@@ -30,10 +30,10 @@ MUST_CHECK static int refuse(struct fs_request *request)
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment = request_segment(request);
 
-	return !segment ? -ESTALE
-			: reterr_set(&request->err, -EEXIST,
-				     "wal/in/%s: the segment is there already",
-				     uuid_format(engine_segment_uuid(segment), text));
+	return !segment
+		       ? -ESTALE
+		       : reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment already exists",
+				    uuid_format(engine_segment_uuid(segment), text));
 }
 
 static int file_setattr(struct fs_request *request, const uint64_t *handle,
@@ -60,7 +60,7 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 }
 
 static const struct view view_entered = {
-	.name = "a segment that has entered",
+	.name = "an imported segment",
 	.getattr = file_getattr,
 	.setattr = file_setattr,
 	.open = file_open,

@@ -97,7 +97,7 @@ static int allow(struct fs_request *request, const char *name)
 			name);
 	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
 	    engine_segment_find(request->engine, &uuid))
-		return reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment is there already",
+		return reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment already exists",
 				  name);
 	return 0;
 }
@@ -138,12 +138,12 @@ MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *
 		}
 		r = check_line(copy, sum, data);
 		if (r == -EBADMSG)
-			reterr_set(&request->err, r,
-				   "wal/in/%s: bytes %" PRIu64 " to %" PRIu64
-				   " are not those of line %zu of its .sum: not"
-				   " restored; copy it again",
-				   uuid_format(uuid, text), sum->offset,
-				   sum->offset + sum->length - 1, i + 1);
+			reterr_set(
+				&request->err, r,
+				"wal/in/%s: bytes %" PRIu64 " to %" PRIu64
+				" do not match line %zu of its .sum: not restored; copy it again",
+				uuid_format(uuid, text), sum->offset, sum->offset + sum->length - 1,
+				i + 1);
 		ret->checked = sum->offset + sum->length;
 	}
 	free(data);
@@ -159,7 +159,8 @@ MUST_CHECK static int read_sums(struct fs_request *request, const struct uuid *u
 	size_t n = 0;
 
 	if (content->size > CHECKSUM_FILE_SIZE_MAX)
-		return reterr_set(&request->err, -EFBIG, "wal/in/%s is no .sum: %" PRIu64 " bytes",
+		return reterr_set(&request->err, -EFBIG,
+				  "wal/in/%s is not a valid .sum file: it has %" PRIu64 " bytes",
 				  sum_name(uuid, name), content->size);
 	uint8_t *text = malloc((size_t)content->size + 1);
 	int r = text ? blob_read(content, text, (size_t)content->size, 0, &n) : -ENOMEM;
@@ -181,15 +182,14 @@ static void report_unverified(struct fs_request *request, const struct uuid *uui
 	struct reterr event;
 
 	if (verdict->unchecked > 0)
-		reterr_set(
-			&event, -ENODATA,
-			"wal/in/%s is restored, but is shorter than its .sum: it ends at byte %" PRIu64
-			", %" PRIu64 " lines reach beyond and were not checked",
-			uuid_format(uuid, text), length, verdict->unchecked);
+		reterr_set(&event, -ENODATA,
+			   "wal/in/%s is restored, but is shorter than its .sum: it ends at byte "
+			   "%" PRIu64 "; %" PRIu64 " lines beyond that were not checked",
+			   uuid_format(uuid, text), length, verdict->unchecked);
 	else if (verdict->checked < length)
 		reterr_set(&event, -ENODATA,
-			   "wal/in/%s is restored; its .sum covers %" PRIu64 " bytes, the %" PRIu64
-			   " behind them were not checked",
+			   "wal/in/%s is restored; its .sum covers %" PRIu64
+			   " bytes, and the remaining %" PRIu64 " were not checked",
 			   uuid_format(uuid, text), verdict->checked, length - verdict->checked);
 	else
 		return;
@@ -607,7 +607,7 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 	int r = in ? staging_new(fs, &options, &in->dir) : -ENOMEM;
 	if (r < 0) {
 		free(in);
-		return reterr_set(err, r, "cannot make wal/in");
+		return reterr_set(err, r, "cannot create wal/in");
 	}
 	pthread_mutex_init(&in->import_lock, NULL);
 	wal_entered_start(fs);

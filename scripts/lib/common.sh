@@ -55,7 +55,7 @@ build() {
 fuse_obstacle() {
 	local helper
 	if [[ ! -c /dev/fuse ]] || ! (: <>/dev/fuse) 2>/dev/null; then
-		echo "/dev/fuse is missing or closed to this user. On a machine of your own: modprobe fuse." \
+		echo "/dev/fuse is missing or inaccessible. On a machine of your own: modprobe fuse." \
 			"In a container: start it with --device /dev/fuse --cap-add SYS_ADMIN."
 	elif ((EUID != 0)) && helper=$(command -v fusermount3) && [[ ! -u $helper ]]; then
 		echo "$helper lacks the setuid bit, so only root can mount. To restore it: sudo chmod u+s $helper"

@@ -73,14 +73,15 @@ static int try_passphrase(const struct bucket_survey *found, struct slice passph
 	if (r == -EKEYREJECTED && ring->truncated)
 		return reterr_set(
 			err, -E2BIG,
-			"the bucket has too many key objects to try them all: pass the recovery key, or delete those in keys/ that protofs did not put");
+			"the bucket has too many key objects to try them all: pass the recovery "
+			"key, or delete those in keys/ that protofs did not write");
 	if (ring->count == 0)
 		return reterr_set(
 			err, -ENOKEY,
 			"the bucket's key object (keys/) is %s, so no passphrase opens it: "
 			"pass the recovery key with --key-file, or run `protofs key "
 			"passwd` on a store that has the key",
-			ring->unusable ? "damaged, or of a newer protofs" : "missing");
+			ring->unusable ? "damaged, or from a newer protofs" : "missing");
 	if (r == -EKEYREJECTED)
 		return reterr_set(err, r,
 				  "wrong passphrase: try again, or pass the recovery key with "
@@ -97,9 +98,10 @@ static int check_recovery_key(const struct bucket_format *format, struct reterr 
 
 	int r = master_key_id(&format->key, &id);
 	if (r == 0 && !key_id_equal(&id, &format->id))
-		return reterr_set(err, -EKEYREJECTED,
-				  "wrong recovery key: it is mistyped, or not that of key %s",
-				  key_id_format(&format->id, text));
+		return reterr_set(
+			err, -EKEYREJECTED,
+			"wrong recovery key: it is mistyped, or does not belong to key %s",
+			key_id_format(&format->id, text));
 	return r;
 }
 

@@ -53,12 +53,12 @@ int destination_check(const char *name, struct destination *ret, struct reterr *
 	if (lstat(ret->partial, &st) == 0)
 		return reterr_set(
 			err, -EEXIST,
-			"'%.300s' is there, which an earlier attempt may have left: remove it",
+			"'%.300s' already exists, possibly from an earlier attempt: remove it",
 			ret->partial);
 	r = io_dir_is_empty(name); /* rename(2) replaces an empty directory */
 	if (r == -ENOENT || r > 0)
 		return 0;
-	return reterr_set(err, r ? r : -ENOTEMPTY, "the destination is taken: %s",
+	return reterr_set(err, r ? r : -ENOTEMPTY, "cannot use the destination: %s",
 			  strerror(r ? -r : ENOTEMPTY));
 }
 

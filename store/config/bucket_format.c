@@ -79,7 +79,8 @@ static void load_key(const char *store, int directory, const char *name,
 			"the store's bucket is encrypted, and its key is not in %.180s (%s). "
 			"`protofs key import STORE` restores it from the passphrase or the "
 			"recovery key",
-			name, r == -EKEYREJECTED ? "that holds something else" : strerror(-r));
+			name,
+			r == -EKEYREJECTED ? "the file does not contain this key" : strerror(-r));
 }
 
 void bucket_format_load(const char *store, const char *key_path, struct bucket_format *ret)
@@ -102,10 +103,11 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
 	if (ret->encrypted)
 		load_key(store, directory, key_path ? key_path : KEY_FILE, ret);
 	else if (key_path || faccessat(directory, KEY_FILE, F_OK, 0) == 0)
-		(void)reterr_set(&ret->unusable, -EKEYREJECTED,
-				 "the store has %s, but was not made with --encrypt, or that was "
-				 "interrupted. Make it again, or remove that to upload plaintext",
-				 key_path ? "the option key_path" : "a file " KEY_FILE);
+		(void)reterr_set(
+			&ret->unusable, -EKEYREJECTED,
+			"the store has %s, but was not created with --encrypt, or that was "
+			"interrupted. Create it again, or remove that to upload plaintext",
+			key_path ? "the option key_path" : "a file " KEY_FILE);
 }
 
 /* ---- Writing ---------------------------------------------------------------------------------- */

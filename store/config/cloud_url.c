@@ -98,10 +98,10 @@ static int read_file(const char *typed, char **ret, struct reterr *err)
 	const char *path = path_of(typed + strlen(file_scheme));
 
 	if (!path)
-		return reterr_set(err, -EINVAL,
-				  "option cloud: a directory is absolute, behind three slashes: "
-				  "file:///DIR, not '%s'",
-				  typed);
+		return reterr_set(
+			err, -EINVAL,
+			"option cloud: the directory must be absolute, as in file:///DIR, not '%s'",
+			typed);
 	char *plain = strdup(path);
 	if (!plain)
 		return reterr_set(err, -ENOMEM, "out of memory");
@@ -131,9 +131,10 @@ int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 	if (begins(typed, file_scheme))
 		return read_file(typed, ret, err);
 	if (strcmp(typed, "mem:") != 0)
-		return reterr_set(err, -EINVAL,
-				  "option cloud: s3://BUCKET/PREFIX, file:///DIR or mem:, not '%s'",
-				  typed);
+		return reterr_set(
+			err, -EINVAL,
+			"option cloud: expected s3://BUCKET/PREFIX, file:///DIR or mem:, not '%s'",
+			typed);
 	*ret = strdup(typed);
 	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
 }

@@ -78,7 +78,7 @@ int effective_check(const struct settings *settings, const struct property_set *
 	    *effective_value(settings, values, PROPERTY_SSE_KMS_KEY) &&
 	    !*effective_kms_key(settings, values))
 		return reterr_set(err, -EINVAL,
-				  "sse=AES256 and sse_kms_key exclude each other: set both at "
+				  "sse=AES256 and sse_kms_key are mutually exclusive: set both at "
 				  "once, one of them to the empty value");
 	return check_durability(settings,
 				option_durability_find(changes->of[PROPERTY_DURABILITY].value),

@@ -117,9 +117,8 @@ static int pass_on(struct options *options, const char *name, const char *value,
 	const int r = options_add_fuse(options, name, value);
 	if (r == 0 && !fs_takes_option((const char *)options->fuse.data + begin))
 		return reterr_set(err, -EINVAL,
-				  "option %s: the libfuse that is installed (%s) does "
-				  "not take it",
-				  name, version_text());
+				  "option %s: the installed libfuse (%s) does not support it", name,
+				  version_text());
 	return r < 0 ? reterr_set(err, r, "too many options: %s", strerror(-r)) : 1;
 }
 
@@ -145,7 +144,7 @@ int options_set(struct options *options, const char *name, const char *value, st
 		return 0;
 	int r = pass_on(options, name, value, err);
 	if (r == 0)
-		return reterr_set(err, -EINVAL, "there is no option '%.100s'", name);
+		return reterr_set(err, -EINVAL, "unknown option '%.100s'", name);
 	return r < 0 ? r : 0;
 }
 

@@ -72,11 +72,11 @@ static int refuse_name(const char *name, struct reterr *err)
 	    strcmp(name, "compression") == 0)
 		return reterr_set(err, -EINVAL, "%s is fixed when a filesystem is created", name);
 	if (option_find(option_table, name))
-		return reterr_set(err, -EINVAL, "%s is a setting of one machine: %s", name,
+		return reterr_set(err, -EINVAL, "%s is a per-machine setting: %s", name,
 				  option_find(option_table_cloud(), name)
 					  ? "edit cloud.conf in the store, and mount again"
 					  : "give it as a mount option");
-	return reterr_set(err, -EINVAL, "there is no setting '%s'; `protofs config get` lists them",
+	return reterr_set(err, -EINVAL, "unknown setting '%s'; `protofs config get` lists them",
 			  name);
 }
 

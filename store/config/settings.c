@@ -48,7 +48,7 @@ int settings_set(struct settings *settings, const char *name, const char *value,
 	const struct option_row *option = option_find(option_table_cloud(), name);
 
 	if (!option)
-		return reterr_set(err, -EINVAL, "there is no setting '%.100s'", name);
+		return reterr_set(err, -EINVAL, "unknown setting '%.100s'", name);
 	int r = option_set(option, settings, value, err);
 	if (option->unit == VALUE_TIME)
 		settings->unit_missing = r > 0 ? option->name : NULL;
@@ -177,15 +177,15 @@ int settings_check(const struct settings *settings, struct reterr *err)
 int settings_check_member(const struct settings *settings, bool is, struct reterr *err)
 {
 	if (!is && settings->durability == DURABILITY_QUORUM)
-		return reterr_set(
-			err, -EINVAL,
-			"durability=quorum needs peers, and this store is in no cluster: see `protofs cluster create`");
+		return reterr_set(err, -EINVAL,
+				  "durability=quorum needs peers, and this store is not in a "
+				  "cluster: see `protofs cluster create`");
 	/* The cloud would learn that a segment is gone before a majority has what replaces it. */
 	if (is && settings->cloud && settings->durability == DURABILITY_LOCAL)
-		return reterr_set(
-			err, -EINVAL,
-			"a member of a cluster that has a cloud needs durability=quorum, "
-			"the default, or cloud: take `local` out of the options and of " SETTINGS_FILE);
+		return reterr_set(err, -EINVAL,
+				  "a cluster member with a bucket needs durability=quorum (the "
+				  "default) or durability=cloud: remove `local` from the options "
+				  "and from " SETTINGS_FILE);
 	return 0;
 }
 

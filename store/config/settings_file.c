@@ -122,8 +122,8 @@ static int on_value(void *arg, const char *section, const char *name, const char
 	if (reading->err.code)
 		return 0; /* inih continues after an error; keep the first */
 	if (*section) {
-		(void)reterr_set(&reading->err, -EINVAL, "it has no sections such as [%.100s]",
-				 section);
+		(void)reterr_set(&reading->err, -EINVAL,
+				 "sections such as [%.100s] are not supported", section);
 		return 0;
 	}
 	(void)snprintf(text, sizeof(text), "%s", value);
@@ -150,11 +150,8 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 	struct reading reading = {.settings = &settings, .rest = text};
 
 	if (text.size && memchr(text.data, '\0', text.size))
-		return reterr_set(
-			err, -EINVAL,
-			"%s is no text, or is UTF-16, as Windows calls Unicode: save it as "
-			"UTF-8",
-			SETTINGS_FILE);
+		return reterr_set(err, -EINVAL, "%s is binary or UTF-16: save it as UTF-8",
+				  SETTINGS_FILE);
 	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
 	if (line == 0 && !reading.too_long) {
 		mark_as_lines(&settings);
@@ -168,7 +165,7 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 		return reterr_set(err, -EINVAL, "%s has a line of more than %d bytes",
 				  SETTINGS_FILE, LINE_MAX_SIZE - 1);
 	return reterr_set(err, -EINVAL, "%s, line %d: %.300s", SETTINGS_FILE, line,
-			  reading.err.code ? reading.err.text : "it is not `name = value`");
+			  reading.err.code ? reading.err.text : "expected `name = value`");
 }
 
 /* The ctime, since tools that install a file often keep its mtime. */
@@ -288,23 +285,23 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 		     strcmp(stored->cloud, given->cloud) != 0;
 	if (moved && has_uploaded(store))
 		return reterr_set(err, -EINVAL,
-				  "its cloud is '%s', and what was uploaded there is not at '%s': "
-				  "copy all objects there, then change the line in %s",
+				  "its bucket is '%s', and its uploaded data is not at '%s': copy "
+				  "all objects there, then change the line in %s",
 				  stored->cloud, given->cloud, SETTINGS_FILE);
 	const char *cloud = given->cloud ? given->cloud : stored->cloud;
 	if (!cloud && store && has_file(store) && !settings_exist(store) && has_uploaded(store))
 		return reterr_set(
 			err, -EINVAL,
 			"its %s is empty, perhaps after a failed save, but it was uploaded to a "
-			"cloud: write `cloud = URL` into it again, or mount it with --cloud URL; to"
-			" continue without a cloud, write the line `# none`",
+			"bucket: write `cloud = URL` into it again, or mount it with --cloud URL; "
+			"to continue without a bucket, write the line `# none`",
 			SETTINGS_FILE);
 	if (given->cloud && !stored->cloud)
 		cloud_url_warn_of_escapes(given->cloud);
 	if (store && cloud && strcmp(cloud, "mem:") == 0)
-		return reterr_set(
-			err, -EINVAL,
-			"data uploaded to mem: is lost at unmount: only a mem: store can have such a cloud");
+		return reterr_set(err, -EINVAL,
+				  "data uploaded to mem: is lost at unmount: only a mem: store can "
+				  "use such a bucket");
 	return 0;
 }
 

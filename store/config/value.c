@@ -163,15 +163,15 @@ const char *value_print(enum value_unit unit, uint64_t value, char text[static V
 static int refuse_form(enum value_unit unit, const char *text, struct reterr *err)
 {
 	static const char *const forms[] = {
-		[VALUE_SIZE] = "size: a size is a number with K, M, G or T, such as 500M or 1.5G",
-		[VALUE_RATE] = "rate: a rate is in bytes a second, such as 500K or 10M",
-		[VALUE_TIME] = "time: a time is a number with ms, s, min, h, d or w, such as 500ms "
-			       "or 30s",
-		[VALUE_TIMEOUT] = "time: a time is a number with ms, s, min, h, d or w, such as "
-				  "30s or 5min",
-		[VALUE_AGE] = "age: an age is a number with min, h, d or w, such as 12h or 30d",
+		[VALUE_SIZE] = "size: use a number with K, M, G or T, such as 500M or 1.5G",
+		[VALUE_RATE] = "rate: use bytes per second, such as 500K or 10M",
+		[VALUE_TIME] =
+			"time: use a number with ms, s, min, h, d or w, such as 500ms or 30s",
+		[VALUE_TIMEOUT] =
+			"time: use a number with ms, s, min, h, d or w, such as 30s or 5min",
+		[VALUE_AGE] = "age: use a number with min, h, d or w, such as 12h or 30d",
 	};
-	return reterr_set(err, -EINVAL, "'%.100s' is no %s", text, forms[unit]);
+	return reterr_set(err, -EINVAL, "'%.100s' is not a valid %s", text, forms[unit]);
 }
 
 static int refuse_range(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
@@ -182,15 +182,15 @@ static int refuse_range(enum value_unit unit, const char *text, uint64_t min, ui
 	value_print(unit, min, from);
 	if (unit == VALUE_COUNT)
 		return max == UINT64_MAX
-			       ? reterr_set(err, -EINVAL, "'%.100s' is no number from %s on", text,
-					    from)
-			       : reterr_set(err, -EINVAL, "'%.100s' is no number from %s to %s",
+			       ? reterr_set(err, -EINVAL, "'%.100s' is not a number of at least %s",
+					    text, from)
+			       : reterr_set(err, -EINVAL, "'%.100s' is not a number from %s to %s",
 					    text, from, value_print(unit, max, to));
 	if (max == UINT64_MAX)
-		return reterr_set(err, -EINVAL, "'%.100s' is out of range: %s is the least", text,
+		return reterr_set(err, -EINVAL, "'%.100s' is out of range: the minimum is %s", text,
 				  from);
-	return reterr_set(err, -EINVAL, "'%.100s' is out of range: from %s to %s", text, from,
-			  value_print(unit, max, to));
+	return reterr_set(err, -EINVAL, "'%.100s' is out of range: it must be from %s to %s", text,
+			  from, value_print(unit, max, to));
 }
 
 int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max, uint64_t *ret,

@@ -19,7 +19,7 @@ int catch_up_describe(const struct manifest_segment *entry, uint32_t node, uint6
 
 	if (entry->class > ENGINE_CLASS_RESTORED && !fileless &&
 	    !engine_class_is_tree((enum engine_class)entry->class))
-		return reterr_set(err, -EBADMSG, "segment %s is of the unknown class %u",
+		return reterr_set(err, -EBADMSG, "segment %s has the unknown class %u",
 				  uuid_format(&entry->uuid, uuid), entry->class);
 	*ret = (struct engine_inherited){
 		.uuid = entry->uuid,

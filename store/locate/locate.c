@@ -54,8 +54,8 @@ static int find_mounted(const char *url, char **ret, struct reterr *err)
 		return reterr_set(
 			err, r,
 			"you have no store for this URL on this machine: `protofs mount URL MNT` "
-			"makes one. If another user mounted it, or its store was made by --store, "
-			"`init` or `clone`, name the store's directory");
+			"creates one. If another user mounted it, or its store was created by "
+			"--store, `init` or `clone`, name the store's directory");
 	if (r < 0)
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
 	wanted.except = first.source;
@@ -74,7 +74,7 @@ int locate_path(const char *name, char **ret, struct reterr *err)
 		return resolve(name, ret, err);
 	int r = cloud_url_read(name, &url, err);
 	if (r == -EINVAL)
-		return reterr_set(err, r, "a URL is s3://BUCKET/PREFIX or file:///DIR");
+		return reterr_set(err, r, "the URL must be s3://BUCKET/PREFIX or file:///DIR");
 	if (r < 0)
 		return r;
 	r = state_dir_path(url, &store, err);

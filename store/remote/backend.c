@@ -27,8 +27,8 @@ static int refuse_backup(const char *url, struct reterr *err)
 	if (strncmp(url, scheme, length) != 0 || !store_cloud_is_backup(url + length))
 		return 0;
 	return reterr_set(err, -EEXIST,
-			  "the cloud '%s': it is the backup of a store; name another directory, as "
-			  "`cloud =` in the cloud.conf of this one",
+			  "the bucket '%s' is the backup of a store; set `cloud =` in cloud.conf "
+			  "to another directory",
 			  url);
 }
 
@@ -82,7 +82,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 	if (r < 0)
 		return r;
 	r = cloud_open(settings->cloud, &options, &cause, ret);
-	return r < 0 ? reterr_set(err, r, "the cloud '%s': %.280s", settings->cloud,
+	return r < 0 ? reterr_set(err, r, "the bucket '%s': %.280s", settings->cloud,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
 }

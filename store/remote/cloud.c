@@ -162,7 +162,9 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 	if (r < 0) {
 		cloud->blocks = NULL;
 		(void)disconnect(cloud);
-		return err && err->code ? r : reterr_set(err, r, "the cloud: %s", strerror(-r));
+		return err && err->code
+			       ? r
+			       : reterr_set(err, r, "cannot open the bucket: %s", strerror(-r));
 	}
 	return 0;
 }
@@ -350,7 +352,8 @@ int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *a
 					       .arg = cloud->options.report_arg};
 
 	const int r = poller_start(&options, &cloud->poller);
-	return r < 0 ? reterr_set(err, r, "cannot start to follow: %s", strerror(-r)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot start following the bucket: %s", strerror(-r))
+		     : 0;
 }
 
 int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
@@ -370,7 +373,7 @@ int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peer
 		store_segments_init(&cloud->source, cloud->engine);
 	const int r = evictor_start(&cloud->source.source, cloud->remote, &options, &evictor);
 	atomic_store(&cloud->evictor, evictor);
-	return r < 0 ? reterr_set(err, r, "cannot start to evict: %s", strerror(-r)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot start eviction: %s", strerror(-r)) : 0;
 }
 
 int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment, void *data,

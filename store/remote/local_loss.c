@@ -77,12 +77,11 @@ int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud, struct
 	if (r == 0 || r == -EBADMSG || r == -E2BIG)
 		return 0;
 	if (r == -ENOMEM)
-		return reterr_set(err, r, "out of memory for the cloud's manifests");
-	(void)reterr_set(
-		&reason, r,
-		"its journal was repaired, and what else this disk may have lost cannot be "
-		"learnt from the cloud: %.250s; mount it again when that is fixed",
-		why.code ? why.text : strerror(-r));
+		return reterr_set(err, r, "out of memory for the bucket's manifests");
+	(void)reterr_set(&reason, r,
+			 "its journal was repaired, and the bucket cannot be checked for other "
+			 "lost data: %.250s; mount it again when that is fixed",
+			 why.code ? why.text : strerror(-r));
 	engine_fence(engine, &reason);
 	return 0;
 }

@@ -145,7 +145,7 @@ static int unreachable(struct reterr *err)
 {
 	return reterr_set(err, -EIO,
 			  "the settings are stored with the metadata, which cannot be fetched from "
-			  "the cloud; nothing is uploaded without them");
+			  "the bucket; nothing is uploaded without them");
 }
 
 /* Damage, which the tree reports itself, leaves the other copies to go by. */

@@ -19,10 +19,9 @@ int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *s
 	if (cloud_check_remote(cloud->remote, &why) == -ENOMEDIUM)
 		return reterr_set(err, -EIO, "%s", why.text);
 	if (cloud_is_removed(cloud->remote, segment))
-		return reterr_set(
-			err, -EIO,
-			"the store that uploads there has removed these bytes since this "
-			"clone was made or updated: `protofs mount -o follow` keeps it up to date");
+		return reterr_set(err, -EIO,
+				  "the bucket's owner has removed these bytes since this clone was "
+				  "made or updated: `protofs mount -o follow` keeps it up to date");
 	return r;
 }
 

@@ -597,8 +597,10 @@ MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, 
 				log,
 				&(struct reterr){
 					.code = -ENODATA,
-					.text = "this copy lacks bytes that its newest checkpoint needs, so its files may be much older "
-						"than those of the original. Let `protofs scrub` check the original, and copy it again"});
+					.text = "this copy lacks bytes that its newest checkpoint "
+						"needs, so its files may be much older than those "
+						"of the original. Run `protofs scrub` on the "
+						"original, and copy it again"});
 		last = ret->uuid;
 		below = &last;
 		free(chain->headers);

@@ -39,7 +39,7 @@ def objects(where: str | os.PathLike[str], *, program: str = "protofs") -> Itera
                                    stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     except FileNotFoundError as error:
         raise ProtofsError(errno.ENOENT, f"cannot run {program}", path,
-                           "install protofs, or say where it is: objects(..., program=PATH)") from error
+                           "install protofs, or pass its path: objects(..., program=PATH)") from error
     with listing:
         assert listing.stdout and listing.stderr
         try:
@@ -52,7 +52,7 @@ def objects(where: str | os.PathLike[str], *, program: str = "protofs") -> Itera
         message = listing.stderr.read().strip()
     if listing.returncode != 0:
         code = errno.EINVAL if listing.returncode == USAGE else errno.EIO
-        raise ProtofsError(code, f"cannot list the cloud of {path}", path, message.removeprefix("protofs: "))
+        raise ProtofsError(code, f"cannot list the bucket of {path}", path, message.removeprefix("protofs: "))
 
 
 def _parse(found: dict[str, object]) -> CloudObject:

@@ -19,7 +19,7 @@ _STORE = "user.protofs.store"  # an extended attribute of a mount's top director
 _VIEWS = ".protofs"
 _FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
 _DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
-_ENDED = "its daemon has ended; `protofs mount STORE {path}` starts it again"
+_ENDED = "its daemon has exited; restart it with `protofs mount STORE {path}`"
 
 
 class Mount:
@@ -64,14 +64,14 @@ class Mount:
         if code != errno.ENODEV:
             return "name the directory that a store is mounted on"
         if os.path.exists(os.path.join(self.path, "superblock")):
-            return f"this is a store that is not mounted; `protofs mount {self.path} MNT` does it"
+            return f"this is a store that is not mounted; run `protofs mount {self.path} MNT`"
         above = self.path
         while above != "/":
             above = os.path.dirname(above)
             with contextlib.suppress(OSError):
                 os.getxattr(above, _STORE)
                 return f"the store is mounted at {above}; name that directory"
-        return f"no store is mounted there; `protofs mount STORE {self.path}` does it"
+        return f"no store is mounted there; run `protofs mount STORE {self.path}`"
 
     @contextlib.contextmanager
     def opened_space(self) -> Iterator[int]:
@@ -84,7 +84,7 @@ class Mount:
         try:
             store = self._read_store(top)
             if store != self.store:
-                raise ProtofsError(errno.ESTALE, f"cannot go on in {self.path}", self.path,
+                raise ProtofsError(errno.ESTALE, f"cannot keep using {self.path}", self.path,
                                    f"another store is mounted there now: {store}, not {self.store}")
             space = os.open(self._space_from_top, os.O_RDONLY | os.O_DIRECTORY, dir_fd=top)
         finally:

@@ -68,7 +68,7 @@ class Names:
         nodes = self._nodes(history) if history.get("className") == "List" else iter(())
         newest = next(nodes, history).get("value")
         if newest is None or not is_reference(newest) or newest["className"] != "RootObject":
-            raise self._missing("the root is none of ProtoBase's; `protofs cat` prints atoms of any kind")
+            raise self._missing("the root was not written by ProtoBase; `protofs cat` prints atoms of any kind")
         databases: Atom = self.load(newest)["object_root"]
         return databases
 
@@ -165,4 +165,4 @@ class Names:
         return None
 
     def _missing(self, reason: str) -> ProtofsError:
-        return ProtofsError(errno.ENOENT, f"cannot find that in {self._mount.path}", self._mount.path, reason)
+        return ProtofsError(errno.ENOENT, f"cannot find the object in {self._mount.path}", self._mount.path, reason)

@@ -164,7 +164,7 @@ class Segment:
         if there == 0:
             return 0
         if not 0 < there <= len(data) or _read(file, self.durable, there) != data[:there]:
-            raise ProtofsError(errno.ESTALE, f"cannot go on in segment {self.id}", self._mount.path,
+            raise ProtofsError(errno.ESTALE, f"cannot keep using segment {self.id}", self._mount.path,
                                f"it has {self.durable + there} bytes, of which {self.durable} are known; "
                                "open a new storage")
         return there

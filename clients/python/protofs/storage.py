@@ -47,7 +47,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
             elif format_type == FORMAT_MSGPACK:
                 payload = msgpack.packb(atom)
             else:
-                raise ValueError(f"an atom is JSON (1) or MessagePack (2), not {format_type}")
+                raise ValueError(f"the format must be JSON (1) or MessagePack (2), not {format_type}")
             return AtomPointer(*self._append(payload, format_type, atom))
         return self._run(push, OSError)
 
@@ -64,14 +64,14 @@ class Storage(SharedStorage):  # type: ignore[misc]
             elif format_type == FORMAT_MSGPACK:
                 atom = msgpack.unpackb(payload)
             else:
-                raise self._broken(pointer, "there are bytes, no atom")
+                raise self._broken(pointer, "it holds raw bytes, not an object")
             return atom  # type: ignore[no-any-return]
         return self._run(get)
 
     def push_bytes(self, data: bytes, format_type: int = FORMAT_RAW) -> Future[tuple[uuid.UUID, int]]:
         """Appends bytes and returns (segment, offset), as StandaloneFileStorage does."""
         if format_type not in (FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK):
-            raise ValueError(f"the format is 0, 1 or 2, not {format_type}")
+            raise ValueError(f"the format must be 0, 1 or 2, not {format_type}")
         return self._run(lambda: self._append(data, format_type), OSError)
 
     def push_bytes_msgpack(self, data: dict[str, Any]) -> Future[tuple[uuid.UUID, int]]:
@@ -117,14 +117,14 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def _append(self, payload: bytes, format_type: int, atom: Any = None) -> tuple[uuid.UUID, int]:
         self._check_open()
         if not 0 < len(payload) <= self.blob_max:
-            raise ValueError(f"{len(payload)} bytes: from 1 to {self.blob_max} can be stored at once")
+            raise ValueError(f"the size must be from 1 to {self.blob_max} bytes, not {len(payload)}")
         return self.block_provider.append(_HEADER.pack(len(payload), format_type) + payload, atom)
 
     def _read(self, pointer: AtomPointer) -> tuple[bytes, int]:
         self._check_open()
         header = self.block_provider.read(pointer.transaction_id, pointer.offset, _HEADER.size)
         if len(header) < _HEADER.size:
-            raise self._broken(pointer, "the segment ends before it")
+            raise self._broken(pointer, "it is past the end of the segment")
         size, format_type = _HEADER.unpack(header)
         payload = self.block_provider.read(pointer.transaction_id, pointer.offset + _HEADER.size, size)
         if len(payload) < size:

@@ -47,7 +47,7 @@ class ReasonTest(unittest.TestCase):
             self.assertIn(f"only user {os.geteuid()} may write", self.failure(errno.EACCES).reason)
 
     def test_no_store_is_mounted(self):
-        with self.assertRaisesRegex(ProtofsError, "`protofs mount STORE .*` does it"):
+        with self.assertRaisesRegex(ProtofsError, "run `protofs mount STORE .*`"):
             Mount(self.mount.path)
         with self.assertRaisesRegex(ProtofsError, "No such file or directory"):
             Mount("/nowhere")

@@ -65,10 +65,10 @@ static int add_role(struct walk *walk, const struct s3_role *role)
 	struct s3_chain *chain = walk->chain;
 	uint64_t seconds = 0;
 	if (chain->role_count == S3_ROLES_MAX)
-		return refuse(walk, "makes the chain of roles longer than 8");
+		return refuse(walk, "chains more than 8 roles");
 	if (role->duration[0] && (decimal_parse_digits(role->duration, &seconds) < 0 ||
 				  seconds < DURATION_MIN_S || seconds > DURATION_MAX_S))
-		return refuse(walk, "has a duration_seconds that is not from 900 to 43200");
+		return refuse(walk, "has a duration_seconds outside the range 900 to 43200");
 	chain->roles[chain->role_count++] = *role;
 	return 0;
 }
@@ -179,13 +179,12 @@ static int take_machine(struct walk *walk, const struct s3_profile *profile)
 		return r < 0 ? r : 0;
 	if (walk->options->instance_role)
 		return s3_instance_locate(walk->chain, profile, walk->err);
-	return reterr_set(
-		walk->err, -EACCES,
-		"there are no S3 credentials: set AWS_ACCESS_KEY_ID and "
-		"AWS_SECRET_ACCESS_KEY, or write them into %s for profile \"%s\", or name "
-		"a file by -o credentials=FILE; on EC2, use -o instance_role",
-		walk->files.paths[0][0] ? walk->files.paths[0] : "~/.aws/credentials",
-		current_name(walk));
+	return reterr_set(walk->err, -EACCES,
+			  "there are no S3 credentials: set AWS_ACCESS_KEY_ID and "
+			  "AWS_SECRET_ACCESS_KEY, or write them into %s for profile \"%s\", or use "
+			  "-o credentials=FILE; on EC2, use -o instance_role",
+			  walk->files.paths[0][0] ? walk->files.paths[0] : "~/.aws/credentials",
+			  current_name(walk));
 }
 
 /* Returns 0 at the origin, or 1 if the walk continues with another profile. */

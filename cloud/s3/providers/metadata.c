@@ -53,8 +53,8 @@ static int ask(const struct s3_fetch *fetch, const char *method, const char *pat
 		advice = ": attach an IAM role to the instance";
 	else if (!instance && (ret->headers.status == 401 || ret->headers.status == 403))
 		advice = ": check AWS_CONTAINER_AUTHORIZATION_TOKEN or its file";
-	return reterr_set(err, s3_fetch_status_error(ret->headers.status), "%s answers %u%s", who,
-			  ret->headers.status, advice);
+	return reterr_set(err, s3_fetch_status_error(ret->headers.status), "%s returned HTTP %u%s",
+			  who, ret->headers.status, advice);
 }
 
 static int take_reply(const struct s3_reply *reply, const char *who, struct reterr *err,
@@ -62,7 +62,7 @@ static int take_reply(const struct s3_reply *reply, const char *who, struct rete
 {
 	const char *why = NULL;
 	int r = s3_document_parse(buf_slice(&reply->body), false, ret, &why);
-	return r < 0 ? reterr_set(err, r, "the reply of %s %s", who, why) : 0;
+	return r < 0 ? reterr_set(err, r, "the reply from %s %s", who, why) : 0;
 }
 
 /* ---- Containers ---- */

@@ -163,8 +163,9 @@ int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3
 
 	memcpy(command, fetch->chain->command, sizeof(command));
 	if (s3_command_split(command, words) < 0)
-		return reterr_set(err, -EACCES,
-				  "credential_process has an open quote, or more than 64 words");
+		return reterr_set(
+			err, -EACCES,
+			"credential_process has an unterminated quote, or more than 64 words");
 	int r = s3_secret_buf_init(&output, S3_DOCUMENT_SIZE_MAX + 1);
 	if (r == 0)
 		r = run(fetch, words, &output, &status);

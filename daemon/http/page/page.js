@@ -37,12 +37,12 @@ function showVerdict(state, verdict, summary, reasons = []) {
 const CLOUD_TROUBLES = {
   waiting: "the upload is retrying",
   paused: "the upload is paused",
-  fenced: "another owner writes there",
+  fenced: "another owner writes to the bucket",
   failed: "the upload has failed",
 };
 
 function cloudTile({cloud, cluster, health}, live) {
-  const label = cloud?.state === "following" ? "Replica lag" : "Cloud copy";
+  const label = cloud?.state === "following" ? "Replica lag" : "Upload";
 
   if (!cloud)
     return [label, "None", "no bucket is configured"];
@@ -54,7 +54,7 @@ function cloudTile({cloud, cluster, health}, live) {
   if (cloud.state === "following")
     return [label, behind, `at manifest ${cloud.manifest}`, tone];
   if (cloud.state === "reading")
-    return [label, "Not known here", cluster ? "the leader uploads" : "this mount only reads", tone];
+    return [label, "Not known here", cluster ? "the leader uploads" : "this mount is read-only", tone];
   if (cloud.state in CLOUD_TROUBLES)
     return [label, seconds ? behind : capital(cloud.state), CLOUD_TROUBLES[cloud.state], "degraded"];
   if (cloud.state === "idle")
@@ -111,7 +111,7 @@ function meter(label, used, total) {
 
 function composition(status) {
   if (status.live_bytes === null)
-    return [none("The files cannot be counted while their metadata is damaged or only in the cloud.")];
+    return [none("The files cannot be counted while their metadata is damaged or only in the bucket.")];
   const parts = [
     {label: "Files", colour: "blue", bytes: status.live_bytes - status.snapshot_bytes},
     {label: "Snapshots", colour: "purple", bytes: status.snapshot_bytes},
@@ -128,7 +128,7 @@ function composition(status) {
 
 function showSpace(status) {
   fill($("space"), ...composition(status),
-    status.bytes_remote > 0 && none(`${size(status.bytes_remote)} of this is only in the cloud.`),
+    status.bytes_remote > 0 && none(`${size(status.bytes_remote)} of this is only in the bucket.`),
     meter("disk_max", status.disk_used_bytes, status.disk_max_bytes),
     meter("Whole disk", status.disk_total_bytes - status.disk_available_bytes, status.disk_total_bytes));
 }

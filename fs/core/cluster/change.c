@@ -73,9 +73,9 @@ int change_append(struct fs_request *request, struct engine_segment *segment, ui
 		forwarded.at.length = offset;
 	int r = forward(request, &forwarded, NULL);
 	if (r == -ESTALE)
-		return reterr_set(
-			&request->err, -EPERM,
-			"a program on another member of the cluster appends to this segment, too");
+		return reterr_set(&request->err, -EPERM,
+				  "a program on another member of the cluster is also appending to "
+				  "this segment");
 	return r;
 }
 

@@ -475,7 +475,7 @@ def full_inboxes_block_nothing_else(mnt):
             os.close(os.open(mnt / f"{directory}/{name_of(i)}", os.O_WRONLY | os.O_CREAT))
     for directory, name_of in (("atoms/in", "unfinished-{}".format), ("wal/in", lambda i: new_uuid())):
         check_errno(errno.ENOSPC, f"more files than there may be in {directory}", fill, directory, name_of)
-    check_eq(errors_text(mnt).count("names already: remove some"), 2, "reasons in .ctl/errors")
+    check_eq(errors_text(mnt).count("names is reached: remove some"), 2, "reasons in .ctl/errors")
     protofs("root", mnt, "set", pointer)
     publish(mnt, pointer)
     write(mnt / "space/small", b"x")

@@ -114,7 +114,7 @@ def test_two_processes_contend_for_the_lock():
 def check_dropped(mnt, pointer):
     """The dropped root is reported in .ctl/errors and .ctl/status."""
     wait_for(lambda: f"the root {pointer} was dropped" in read(mnt / ".ctl/errors").decode(), "a line in .ctl/errors", 60)
-    check_in(f"the root {pointer}: nobody has written its bytes", read(mnt / ".ctl/status").decode(), ".ctl/status")
+    check_in(f"the root {pointer}: its data was never written", read(mnt / ".ctl/status").decode(), ".ctl/status")
 
 
 def read_root(mnt):

@@ -129,7 +129,7 @@ def test_names_lead_to_objects():
         for wrong in ([], ["ls"], ["rm", mnt], ["cat", mnt, "a", "b"]):
             check_in("usage: python -m protofs", names(*wrong, ok=2).err, f"python -m protofs {wrong}")
         protofs("root", mnt, "set", protofs("put", mnt, "-", input="bytes").out.strip())
-        check_in("none of ProtoBase's", names("ls", mnt, ok=1).err, "the error for a root that is not ProtoBase's")
+        check_in("not written by ProtoBase", names("ls", mnt, ok=1).err, "the error for a root that is not ProtoBase's")
 
 
 def test_a_directory_without_a_mount_is_refused():
@@ -141,7 +141,7 @@ def test_a_directory_without_a_mount_is_refused():
         with store.mount() as mnt:
             check_in(f"mounted at {mnt}; name that", names("ls", mnt / "wal", ok=1).err, "a directory in a mount")
             mnt.kill9(clean=False)
-            check_in("its daemon has ended", names("ls", mnt, ok=1).err, "a mount whose daemon has died")
+            check_in("its daemon has exited", names("ls", mnt, ok=1).err, "a mount whose daemon has died")
             mnt.clean()
 
 

@@ -144,7 +144,7 @@ def test_compare_and_swap():
         publish(mnt, b)
         check_errno(errno.EBUSY, "a root came between", os.rename, mnt / "roots/mine", mnt / "roots/current")
         check_eq(Pointer.of_json(read(mnt / "roots/current")), b, "the root of the other")
-        check_in("roots/current was made when root 0 was the newest; now it is 1", errors_text(mnt), ".ctl/errors")
+        check_in("roots/current was created when root 0 was the newest; now it is 1", errors_text(mnt), ".ctl/errors")
         check_eq(os.readlink(mnt / "roots/mine"), f"../atoms/{a}", "the link is still there")
         check_errno(errno.EBUSY, "again", os.rename, mnt / "roots/mine", mnt / "roots/current")
         os.unlink(mnt / "roots/mine")
@@ -196,8 +196,8 @@ def test_bad_targets():
         for target in bad:
             check_errno((errno.EINVAL, errno.ENOENT) if not target else errno.EINVAL, f"target {target[:60]!r}",
                         os.symlink, target, mnt / "roots/new")
-        for target, why in (("2", "is not kept"), (f"../atoms/{a.segment}/1", "is no atom"),
-                            (f"../atoms/{new_uuid()}/0", "is no atom"), (f"../atoms/{a.segment}/99999", "is no atom")):
+        for target, why in (("2", "is not kept"), (f"../atoms/{a.segment}/1", "is not an atom"),
+                            (f"../atoms/{new_uuid()}/0", "is not an atom"), (f"../atoms/{a.segment}/99999", "is not an atom")):
             os.symlink(target, mnt / "roots/new")
             check_errno(errno.ENOENT, f"publishing {target}", os.rename, mnt / "roots/new", mnt / "roots/current")
             check_in(why, errors_text(mnt), ".ctl/errors")

@@ -110,7 +110,7 @@ def test_damage_stays_out():
             check(not is_there(mnt, segment), "it is in")
             line = where // MIB
             end = min((line + 1) * MIB, len(data)) - 1
-            check_in(f"wal/in/{segment}: bytes {line * MIB} to {end} are not those of line {line + 1}", errors_text(mnt),
+            check_in(f"wal/in/{segment}: bytes {line * MIB} to {end} do not match line {line + 1}", errors_text(mnt),
                      ".ctl/errors names the bytes")
             check_in("EBADMSG", errors_text(mnt), "the code")
             check_eq(waiting(mnt), [segment, segment + ".sum"], "both are still staged")
@@ -164,7 +164,7 @@ def test_a_torn_last_frame_is_kept():
         frames, end = parse_frames(torn)
         check(end < len(torn), "the last frame is torn")
         check_eq(len(os.listdir(mnt / f"atoms/{segment}")), len(frames), "whole atoms")
-        check_in("1 lines reach beyond and were not checked", errors_text(mnt), ".ctl/errors")
+        check_in("1 lines beyond that were not checked", errors_text(mnt), ".ctl/errors")
         mnt.remount()
         check_eq(read(mnt / f"wal/{segment}"), torn, "after a remount")
 
@@ -177,7 +177,7 @@ def test_a_copy_that_grew():
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))
         write(mnt / f"wal/in/{segment}", more)
         check_eq(read(mnt / f"wal/{segment}"), more, "all of it")
-        check_in(f"its .sum covers {len(data)} bytes, the {len(more) - len(data)} behind them were not checked",
+        check_in(f"its .sum covers {len(data)} bytes, and the remaining {len(more) - len(data)} were not checked",
                  errors_text(mnt), ".ctl/errors")
 
 

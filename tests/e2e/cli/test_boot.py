@@ -159,7 +159,7 @@ def test_a_second_mount_does_not_wait_for_a_frozen_daemon():
         os.mkdir(f"{store.base}/second")
         pause(mnt.pid)
         try:
-            refused("mount", "-f", store, f"{store.base}/second", says=["is mounted at"], timeout=30)
+            refused("mount", "-f", store, f"{store.base}/second", says=["is already mounted at"], timeout=30)
         finally:
             os.kill(mnt.pid, signal.SIGCONT)
 

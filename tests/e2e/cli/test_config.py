@@ -78,7 +78,7 @@ def test_a_mistake_changes_nothing():
         def refuses(*words, says):
             refused("config", "set", store, "snapshot_keep=9d", *words, code=2, says=[says])
 
-        for word, says in (("colour=red", "no setting"), ("sse", "NAME=VALUE"), ("bucket_keep=6m", "months"),
+        for word, says in (("colour=red", "unknown setting"), ("sse", "NAME=VALUE"), ("bucket_keep=6m", "months"),
                            ("upload_interval=5", "unit"), ("encryption=on", "fixed"), ("disk_max=1G", "cloud.conf"),
                            ("storage_class=GLACIER", "GLACIER_IR"), ("sse_kms_key=a\nsse=", "sse_kms_key"),
                            ("durability=cloud", "bucket")):
@@ -87,7 +87,7 @@ def test_a_mistake_changes_nothing():
         with store.mount("snapshot_keep=6m") as mnt:
             check_in("minutes, not months", read_text(mnt.logs[-1]), "the log")
             refuses("durability=quorum", says="peers")
-            refuses("sse=aes256", "sse_kms_key=k", says="exclude")
+            refuses("sse=aes256", "sse_kms_key=k", says="mutually exclusive")
         with store.mount("ro"):
             refused("config", "set", store, "sse=", says=["read-only"])
         check_eq(get(store)["snapshot_keep"], ("30d", "default"), "after all refusals")

@@ -149,7 +149,7 @@ def test_errors_say_why():
         check_errno(errno.EINVAL, "a bad root link", os.symlink, "nowhere", mnt / "roots/x")
         lines = errors_text(mnt).splitlines()
         check_eq(len(lines), 1, "lines")
-        check(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z EINVAL: a link in roots/ leads to .* not to 'nowhere'", lines[0]),
+        check(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z EINVAL: a link in roots/ must point to .* not to 'nowhere'", lines[0]),
               f"the line: {lines[0]}")
         for _ in range(5):
             check_errno(errno.EINVAL, "again", os.symlink, "nowhere", mnt / "roots/x")
@@ -168,13 +168,13 @@ def test_what_is_refused_has_a_reason():
         publish(mnt, put(mnt, b"x"))
         fifo = stat.S_IFIFO | 0o600
         for want, where, change in (
-                (errno.EROFS, "wal/: nothing can be written", lambda: write(mnt / "wal/x", b"hi")),
+                (errno.EROFS, "wal/: this view is read-only", lambda: write(mnt / "wal/x", b"hi")),
                 (errno.EPERM, "space/: no symbolic links", lambda: os.symlink("a", mnt / "space/b")),
                 (errno.EPERM, "space/: no pipes", lambda: os.mknod(mnt / "space/pipe", fifo)),
-                (errno.EPERM, "among the ordinary files only", lambda: os.mkdir(mnt / "space/folder")),
+                (errno.EPERM, "only among the ordinary files", lambda: os.mkdir(mnt / "space/folder")),
                 (errno.EPERM, "roots/77: numeric names", lambda: os.symlink("1", mnt / "roots/77")),
                 (errno.EROFS, "roots/1 is immutable", lambda: os.unlink(mnt / "roots/1")),
-                (errno.EACCES, ".ctl/status can only be read", lambda: os.open(mnt / ".ctl/status", os.O_WRONLY)),
+                (errno.EACCES, ".ctl/status is read-only", lambda: os.open(mnt / ".ctl/status", os.O_WRONLY)),
                 (errno.ENOTSUP, "extended attributes", lambda: os.setxattr(mnt / "atoms/in", "user.mine", b"x"))):
             known = len(errors_text(mnt))
             if check_errno(want, where, change) == errno.EACCES and not is_root():

@@ -39,7 +39,7 @@ def test_three_pages():
         check_eq(ask("/healthz"), (200, "text/plain; charset=utf-8", "ok\n"), "/healthz")
         code, kind, text = ask("/")
         check_eq((code, kind), (200, "text/html; charset=utf-8"), "/")
-        check_in("All is well.", text, "the page")
+        check_in("Nothing needs attention.", text, "the page")
         check_in("read-write", text, "the page")
         check_eq(ask("/", method="HEAD")[::2], (200, ""), "HEAD")
         check_eq(ask("/none")[0], 404, "another page")

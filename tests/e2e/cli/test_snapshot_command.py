@@ -23,7 +23,7 @@ def test_mounted_and_unmounted_stores_answer_alike():
         check_eq(snapshot("diff", where, "two", "one")[0], {"change": "added", "path": "big"}, "the reverse")
         name = snapshot("create", where)["name"]
         check_eq(snapshot("diff", where, "two", name), [], "equal snapshots")
-        refused("snapshot", "create", where, name, says=["exists already"])
+        refused("snapshot", "create", where, name, says=["already exists"])
         check_eq(snapshot("delete", where, name), [{"name": name}], "what was deleted")
         for action in ("delete", "diff"):
             refused("snapshot", action, where, name, says=["no snapshot"])

@@ -115,7 +115,7 @@ def test_a_dead_mount_is_cleaned_by_the_next():
         pointer = put(mnt, b"before")
         mnt.kill9(clean=False)
         check(is_mounted(mnt.path), "the mount of a dead daemon is gone by itself")
-        check_errno((errno.ENOTCONN, errno.ECONNABORTED), "a dead mount", os.listdir, mnt.path)
+        check_errno((errno.ENOTCONN, errno.ECONNABORTED), "a stale mount", os.listdir, mnt.path)
         done = start_background(store, mnt.path)
         try:
             check_eq(read(mnt / f"atoms/{pointer}"), b"before", "the atom in the new mount")
@@ -203,7 +203,7 @@ def test_umount_does_not_wait_for_the_next_holder():
 def test_umount_flush_is_refused():
     with Store() as store, store.mount() as mnt:
         done = protofs("umount", mnt.path, "--flush", ok=2)
-        check_in("cloud", done.err.lower(), "the message names what is missing")
+        check_in("bucket", done.err.lower(), "the message names what is missing")
         check(is_mounted(mnt.path), "unmounted nevertheless")
 
 

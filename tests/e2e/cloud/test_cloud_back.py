@@ -48,7 +48,7 @@ def check_files_are_unavailable(mnt):
 
 
 def wait_until_back(mnt):
-    wait_for(lambda: "the cloud answers again" in mnt.daemon.output(), "the line in the log")
+    wait_for(lambda: "the bucket is reachable again" in mnt.daemon.output(), "the line in the log")
 
 
 def check_files_are_back(mnt):
@@ -74,7 +74,7 @@ def test_nothing_looks_deleted():
 def test_fsck_says_what_it_cannot_know_and_gives_nothing_up():
     with clone_without_its_bucket("--take-over") as (clone, bucket, away):
         check_in("the files were not checked", clone.fsck().err, "what fsck says of a clone")
-        refused("fsck", "--repair", "--accept", clone, says=["discards nothing", "the cloud is reachable"])
+        refused("fsck", "--repair", "--accept", clone, says=["discards nothing", "the bucket is reachable"])
         os.rename(away, bucket)
         with clone.mount() as mnt:
             check_eq(read(mnt / "file"), FILES["file"], "the file")

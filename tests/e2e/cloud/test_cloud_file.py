@@ -70,7 +70,7 @@ def test_a_store_without_a_cloud_says_nothing_of_one():
         check("protofs_cloud" not in read_text(mnt / ".ctl/metrics"), "metrics speak of a cloud")
         pointer = put(mnt, b"x")
         check_eq(durable(mnt / f"wal/{pointer.segment}")["cloud"], 0, "bytes in the cloud")
-        refused("umount", mnt, "--flush", code=2, says=["no cloud"])
+        refused("umount", mnt, "--flush", code=2, says=["no bucket"])
         check(is_mounted(str(mnt)), "umount --flush has unmounted it nevertheless")
 
 
@@ -94,7 +94,7 @@ def test_umount_flush_leaves_nothing_behind():
             data = read(f"{mnt}/wal/{pointer.segment}")
         finally:
             done = protofs("umount", mnt, "--flush", "-v")
-        check_in("in its cloud", done.err, "what umount --flush -v says")
+        check_in("in its bucket", done.err, "what umount --flush -v says")
         check("yet" not in done.err, f"something was left: {done.err}")
         check_eq(store.cloud.assemble(pointer.segment), data, "the segment in the bucket")
 
@@ -123,7 +123,7 @@ def test_umount_flush_fails_if_something_was_written_too_late():
             os.close(fd)
         _, said = umount.communicate(timeout=PATIENCE)
         check_eq(umount.returncode, 1, f"exit code of umount, which said {said!r}")
-        check_in("3.9 KiB of it is not in its cloud", said, "the message of umount")
+        check_in("3.9 KiB of it is not in its bucket", said, "the message of umount")
         mnt.daemon.wait()
         mnt.ended()
         mnt.start()
@@ -261,7 +261,7 @@ def test_kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
 
 def test_durability_cloud_waits_for_the_cloud():
     with clouded("--durability", "cloud") as store, store.mount() as mnt:
-        check_in("waits for the cloud", upload_text(mnt), ".ctl/upload")
+        check_in("waits for the bucket", upload_text(mnt), ".ctl/upload")
         pointer = put(mnt, random_bytes(1000))
         length = os.stat(mnt / f"wal/{pointer.segment}").st_size
         check(len(store.cloud.assemble(pointer.segment)) >= length, "put returned before the bytes were there")
@@ -285,7 +285,7 @@ def test_a_directory_is_a_cloud_or_a_backup():
         protofs("root", other, "set", str(put(other, b"of the backup")))
         before = store.cloud.keys()
         for where in (other, mnt):
-            refused("backup", where, bucket, says=["cloud of a store", "another directory"])
+            refused("backup", where, bucket, says=["bucket of a store", "another directory"])
         check_eq(store.cloud.keys(), before, "the files of the cloud")
         protofs("backup", other, backup)
         with Store(base=store.base, init=False) as third:

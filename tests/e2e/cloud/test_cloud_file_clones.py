@@ -120,7 +120,7 @@ def test_clone_refuses_what_it_cannot_do():
         refused("clone", store.cloud.url, code=2)
         refused("clone", store.cloud.url, "mem:", code=2, says=["mem:"])
         fill(mnt)
-        refused("clone", store.cloud.url, store.dir, says=["taken"])
+        refused("clone", store.cloud.url, store.dir, says=["cannot use the destination"])
         # A hostile bucket: what it lists as its newest manifest is none.
         newest = os.path.join(store.cloud.dir, store.cloud.manifests()[-1])
         data = read(newest)

@@ -47,7 +47,7 @@ def test_what_the_remote_has_lost_is_not_evicted():
             wait_for(lambda: not os.listdir(store / f"segments/{pointer.segment}"), "the part to leave")
             check_eq(store.cloud.assemble(pointer.segment)[pointer.offset + 9:][:len(data)], data, "what was put again")
             check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
-            check_in("the cloud had lost", errors_text(mnt), ".ctl/errors")
+            check_in("the bucket had lost", errors_text(mnt), ".ctl/errors")
 
 
 def test_what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():

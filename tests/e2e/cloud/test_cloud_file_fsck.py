@@ -89,12 +89,12 @@ def test_fsck_cloud_finds_and_repairs():
         check_in(pointer.segment, done.err, "fsck --cloud --deep of a damaged block")
         check_in("--repair", done.err, "fsck --cloud --deep of a damaged block")
         with cloned(store) as other:  # it is not the owner
-            check_in("owns the remote", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
+            check_in("owns the bucket", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
         check_in("(repaired)", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
         store.fsck("--cloud", "--deep")
         check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
     with Store() as store:
-        check_in("no cloud", store.fsck("--cloud", ok=2).err, "fsck --cloud without a cloud")
+        check_in("no bucket", store.fsck("--cloud", ok=2).err, "fsck --cloud without a cloud")
 
 
 def empty_bucket(store):
@@ -111,12 +111,12 @@ def test_fsck_cloud_looks_for_what_the_store_has():
         append(mnt / f"space/{name}", frame(random_bytes(2000)))
         mnt.umount()
         done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
-        check_in("of 2 segments are not there yet; a mount uploads them", done.out, "fsck --cloud before the upload")
+        check_in("of 2 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
         check_in("cloud: clean", done.out, "fsck --cloud before the upload")
         empty_bucket(store)
         for how in ("--deep", "--json"):
             done = store.fsck("--cloud", how, ok=1)
-            check_in("there is none at all", done.err, "fsck --cloud of an emptied remote")
+            check_in("the bucket has no manifests", done.err, "fsck --cloud of an emptied remote")
             check("clean" not in done.out.partition("cloud:")[2], "an emptied remote is reported as clean")
 
 
@@ -132,9 +132,9 @@ def test_fsck_cloud_tells_what_is_nowhere():
         empty_bucket(store)
         done = store.fsck("--cloud", ok=1)
         check_in("not on this disk either", done.err, "fsck --cloud without the only copy")
-        check_in("are neither there nor on this disk", done.out, "fsck --cloud without the only copy")
+        check_in("are neither in the bucket nor on this disk", done.out, "fsck --cloud without the only copy")
         done = store.fsck("--cloud", "--repair", ok=1)  # a copy of the remote can still be put back
-        check_in("put a copy of it back", done.err, "fsck --cloud --repair without the only copy")
+        check_in("restore the bucket from a copy", done.err, "fsck --cloud --repair without the only copy")
         check_eq(store.cloud.manifests(), [], "manifests after that")
 
 
@@ -146,7 +146,7 @@ def test_what_a_cloud_has_lost_for_good_can_be_discarded():
         told = where.store.fsck("--cloud", "--repair", ok=(0, 1))
         check_in("--allow-data-loss", told.err, "what fsck says of bytes that are nowhere")
         told = where.store.fsck("--cloud", "--repair", "--give-up")
-        check_in("which only the cloud had, are lost there, and discarded", told.err, "fsck --give-up")
+        check_in("are discarded: the bucket has lost the only copy", told.err, "fsck --give-up")
         check_in("cloud: clean", where.store.fsck("--cloud", "--deep").out, "fsck after that")
         where.start()
         root = set_root(where, put(where, b"it goes on"))
@@ -247,11 +247,11 @@ def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
             os.unlink(key)
             refused("scrub", there, "--cloud", "--quick", says=[f"{BLOCK:020}"])
             wait_for(lambda: cloud_of(there)["state"] == "failed", "a failure report about bytes that exist nowhere")
-            check_in("only a copy of the cloud", upload_text(there), ".ctl/upload")
+            check_in("only a copy of the bucket", upload_text(there), ".ctl/upload")
             check_errno(errno.EROFS, "a flush", flush, there)
             put(there, b"new")
             wait_for(lambda: cloud_of(there)["bytes_behind"] == 0, "the upload of what is new")
-            refused("umount", there, "--flush", says=["only a copy of the cloud"])
+            refused("umount", there, "--flush", says=["only a copy of the bucket"])
 
 
 def test_a_backup_of_a_clone_fetches_each_segment_once():
@@ -296,7 +296,7 @@ def test_scrub_cloud_reads_every_object_also_while_mounted():
         empty_bucket(store)
         refused("scrub", mnt, "--cloud", says=["there is no manifest"])
     with Store() as store:
-        refused("scrub", store.dir, "--cloud", code=2, says=["no cloud"])
+        refused("scrub", store.dir, "--cloud", code=2, says=["no bucket"])
 
 
 def test_ls_cloud_shows_the_objects():
@@ -319,7 +319,7 @@ def test_ls_cloud_shows_the_objects():
             for entry in cached:
                 check(os.path.exists(entry["cache_path"]), f"{entry['cache_path']} is not there")
     with Store() as store:
-        refused("ls", store.dir, "cloud", code=2, says=["no cloud"])
+        refused("ls", store.dir, "cloud", code=2, says=["no bucket"])
 
 
 def test_a_bucket_directory_is_restored():

@@ -89,7 +89,7 @@ def test_the_mount_works_while_the_remote_refuses_and_then_recovers():
         check(waiting.wait(PATIENCE) != 0, "an interrupted umount --flush succeeded")
         with prompt("the unmount"):
             mnt.umount()
-        check_in("not in its cloud yet", mnt.output(), "what the daemon says at its end")
+        check_in("not in its bucket yet", mnt.output(), "what the daemon says at its end")
         run(["mount", "-o", "remount,size=64m", store.cloud.dir])
         mnt.start()
         check_bucket(mnt, store.cloud)
@@ -137,7 +137,7 @@ def test_new_data_is_backed_up_while_the_cloud_is_unreachable():
                 done = protofs("backup", where, whole)
                 check_in("cannot be read now", done.err, f"what a backup of {where} says of what it did not compare")
                 for target in (half, fresh):
-                    refused("backup", where, target, says=[evicted, "cloud", "mounted?"])
+                    refused("backup", where, target, says=[evicted, "bucket", "mounted?"])
                     check_in(b"the only copy", read(f"{target}/wal/{pointer.segment}"), f"the new segment in {target}")
                 check_eq(read(f"{half}/roots/current"), before, "the root of a backup that lacks a segment")
                 check(not os.path.exists(f"{fresh}/roots/current"), "half a backup has a root")

@@ -16,7 +16,7 @@ def test_local_damage_is_read_and_repaired_from_the_cloud():
         mnt.start()
         check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
         # Pages are read concurrently, and only the first corrupt one is reported.
-        wait_for(lambda: "they were read from the cloud" in read_text(mnt / ".ctl/errors"), ".ctl/errors")
+        wait_for(lambda: "they were read from the bucket" in read_text(mnt / ".ctl/errors"), ".ctl/errors")
         check_in(pointer.segment, protofs("scrub", mnt, ok=1).err, "what scrub says of the disk")
         mnt.umount()
         store.fsck("--deep", ok=1)
@@ -285,7 +285,7 @@ def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
         # Nothing is discarded while the remote is unreachable.
         os.rename(store.cloud.dir, f"{store.base}/away")
         write(store.cloud.dir, b"no directory")
-        refused("fsck", store.dir, "--repair", says=["the cloud"])
+        refused("fsck", store.dir, "--repair", says=["the bucket"])
         os.unlink(store.cloud.dir)
         os.rename(f"{store.base}/away", store.cloud.dir)
         for key in [k for k in store.cloud.keys() if k.startswith(f"wal/{name}/")]:
@@ -294,7 +294,7 @@ def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
         mnt.start()
         check_eq(stats(mnt)["read_only"], True, "whether the store is read-only")
         mnt.umount(code=None)
-        check_in("nothing of it is uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+        check_in("it will no longer be uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
         protofs("fsck", store.dir, "--deep")
 
         # The store continues without those bytes, and reports what it does not upload.
@@ -342,7 +342,7 @@ def test_fsck_gives_up_only_what_cannot_be_had():
 
 
 def test_fsck_continues_without_a_cloud_that_was_removed():
-    for begin, says in (uploaded_tail, "cloud is not configured"), (root_below_the_tail, "put its cloud.conf back"):
+    for begin, says in (uploaded_tail, "bucket is not configured"), (root_below_the_tail, "restore its cloud.conf"):
         with clouded() as store, store.mount() as mnt:
             name, data, *_ = begin(store, mnt)
             tear(store, name, 35000)
@@ -351,7 +351,7 @@ def test_fsck_continues_without_a_cloud_that_was_removed():
             refused("fsck", store.dir, "--repair", says=[says])
             check(not os.path.exists(store / "lost+found"), "something was cut")
             write(store / "cloud.conf", b"# no cloud\n")
-            check_in("nothing of it is uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+            check_in("it will no longer be uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
             mnt.start()
             check_in("nothing is uploaded any more", read_text(mnt.logs[-1]), "what the mount says")
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
@@ -416,4 +416,4 @@ def test_other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
         os.rename(f"{store.base}/away", store.cloud.dir)
         mnt.start()
         check_errno(errno.EROFS, "waiting for the cloud", flush, mnt)
-        check_in("other bytes", upload_text(mnt), ".ctl/upload")
+        check_in("local data differs", upload_text(mnt), ".ctl/upload")

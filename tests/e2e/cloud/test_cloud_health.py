@@ -98,9 +98,9 @@ def test_every_report_agrees_on_a_failing_upload():
 def test_pages_in_memory_are_not_in_the_cloud():
     with with_directory() as store, store.mount(*NEVER) as mnt, open(mnt / "file", "wb", buffering=0) as file:
         protofs("flush", mnt)
-        wait_for(lambda: "all is there" in upload_text(mnt), "an idle upload")
+        wait_for(lambda: "everything is uploaded" in upload_text(mnt), "an idle upload")
         file.write(b"only in memory")
-        check("all is there" not in upload_text(mnt), "all is said to be there")
+        check("everything is uploaded" not in upload_text(mnt), "all is said to be there")
         check(cloud_of(mnt)["bytes_behind"] > 0, "nothing is behind")
         protofs("flush", store)
         run(["grep", "-rq", "only in memory", f"{store.base}/bucket"])
@@ -121,7 +121,7 @@ def test_flush_shows_progress_and_needs_a_mount_with_a_cloud():
     with Store() as store:
         refused("flush", store, says=["no store is mounted"])
         with store.mount() as mnt:
-            refused("flush", mnt, code=2, says=["cannot flush", "no cloud"])
+            refused("flush", mnt, code=2, says=["cannot flush", "no bucket"])
 
 
 def test_umount_and_status_report_what_the_cloud_lacks():
@@ -130,7 +130,7 @@ def test_umount_and_status_report_what_the_cloud_lacks():
         protofs("flush", mnt)
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         write(mnt / "left", random_bytes(BLOCK))
-        check_in("not in its cloud", protofs("umount", mnt).err, "the warning of umount")
+        check_in("not in its bucket", protofs("umount", mnt).err, "the warning of umount")
         mnt.daemon.wait()
         mnt.ended()
         check(BLOCK <= status(store)["cloud"]["bytes_behind"] < MIB, f"the backlog: {status(store)}")

@@ -79,7 +79,7 @@ def test_a_bucket_that_refuses_deletes_is_reported_once():
         flush(mnt)
         server.fault("status", method="DELETE", times=None, status=403, code="AccessDenied")
         os.unlink(f"{mnt}/space/{name}")
-        wait_for(lambda: "refuses to delete" in read_text(mnt.logs[-1]), "a message about it")
+        wait_for(lambda: "cannot delete removed segments" in read_text(mnt.logs[-1]), "a message about it")
         put(mnt, b"uploading goes on")
         flush(mnt)
         # A flush returns once the bytes are uploaded, while the uploader may still be busy.

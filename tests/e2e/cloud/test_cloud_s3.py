@@ -96,7 +96,7 @@ def test_rgw_over_tls():
 
 def test_swift_for_a_whole_life_with_a_warning():
     with S3Store(swift()) as store:
-        whole_life(store, says="noticed before each round, but not refused by the place", log_says="does not support conditional writes")
+        whole_life(store, says="detected before each upload, but not refused by the bucket", log_says="does not support conditional writes")
         check_in(f"{PREFIX}/owner", [e.key for e in store.server.client().list(store.bucket)], "keys")
 
 
@@ -193,12 +193,12 @@ def test_a_refusal_is_distinguished_from_an_unreachable_server():
         refuses = server.fault("status", status=400, code="InvalidRequest", message="no such thing here", times=None)
         put(mnt, b"x")
         wait_for(state_is(mnt, "paused"), "a paused upload")
-        check_in("PAUSED: it refuses", upload_text(mnt), ".ctl/upload")
+        check_in("PAUSED: the bucket refuses", upload_text(mnt), ".ctl/upload")
         check_in("no such thing here", upload_text(mnt), ".ctl/upload")
         refuses.times = 0
         busy = server.fault("status", status=522, times=None)
         mnt.remount()
-        wait_for(lambda: "WAITING: it answers with an error" in upload_text(mnt), "a server that is busy")
+        wait_for(lambda: "WAITING: the bucket returns an error" in upload_text(mnt), "a server that is busy")
         check_in("522", upload_text(mnt), ".ctl/upload")
         busy.times = 0
         wait_for(state_is(mnt, "idle"), "the upload to resume")
@@ -213,7 +213,7 @@ def test_an_empty_bucket_on_another_server_gets_nothing_unasked():
         mnt.remount(QUICK, f"endpoint={other.endpoint}")
         put(mnt, b"more")
         wait_for(state_is(mnt, "paused"), "a paused upload")
-        check_in("PAUSED: it is empty", upload_text(mnt), ".ctl/upload")
+        check_in("PAUSED: the bucket is empty", upload_text(mnt), ".ctl/upload")
         check_in("endpoint", upload_text(mnt), ".ctl/upload")
         check_eq(other.buckets["bucket"], {}, "what went to the other server")
         mnt.remount(QUICK, f"endpoint={server.endpoint}")
@@ -327,7 +327,7 @@ def test_a_server_that_hangs_takes_no_memory():
             append(name, b"y" * MIB)
         wait_for(state_is(mnt, "waiting"), "a report of a server that hangs")
         check_eq(cloud_of(mnt)["failures"], 0, "requests that had failed by then")
-        check_in("nothing has come or gone", upload_text(mnt), ".ctl/upload")
+        check_in("have made no progress", upload_text(mnt), ".ctl/upload")
         grown = mnt.daemon.memory()[1] - before
         check(grown < 64 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
         check(cloud_of(mnt)["bytes_behind"] >= 200 * MIB, "what is behind")

@@ -202,7 +202,7 @@ def test_a_failed_renewal_shows_in_health_until_one_succeeds():
             flush(mnt)
             w.mock.reply = 500, "HUSH"
             found = wait_for(lambda: [r for r in health(mnt)["reasons"] if r["reason"] == "cloud_credentials"], "the reason")
-            check_in("credentials endpoint answers 500", found[0]["cause"], "the cause")
+            check_in("credentials endpoint returned HTTP 500", found[0]["cause"], "the cause")
             w.mock.reply, w.mock.life_s = None, 3600
             wait_for(lambda: "cloud_credentials" not in column(health(mnt)["reasons"], "reason"), "a renewal")
             write(mnt / "file", b"more")

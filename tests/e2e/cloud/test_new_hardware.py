@@ -101,7 +101,7 @@ def test_a_clone_yields_to_an_original_that_was_mounted_since():
         run(["rsync", "-aI", "--delete", f"{store.base}/image/", store])
         set_hardware(2)
         check(is_read_only(mnt.start()), "the clone is writable")
-        check_in("could not be proved", mnt.output(), "the warning")
+        check_in("automatic check failed", mnt.output(), "the warning")
 
 
 def test_members_are_resized_one_at_a_time():

@@ -33,7 +33,7 @@ def test_every_kind_of_stop_completes_the_bucket():
         with behind() as (server, store, mnt):
             server.fault("status", status=503, code="SlowDown", method="PUT")
             stop(mnt)
-            check("not in its cloud" not in mnt.output(), mnt.tail())
+            check("not in its bucket" not in mnt.output(), mnt.tail())
             check_complete(store)
 
 
@@ -41,7 +41,7 @@ def test_a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
     with behind() as (server, store, mnt):
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         with prompt("the unmount"):
-            check_in("AccessDenied", by_command(mnt).partition("not in its cloud yet")[2], "the warning")
+            check_in("AccessDenied", by_command(mnt).partition("not in its bucket yet")[2], "the warning")
         check_in("AccessDenied", mnt.output().partition("The cause")[2], "the log")
         mnt.start()
         wait_for(state_is(mnt, "paused"), "the backoff of a minute")
@@ -103,7 +103,7 @@ def test_a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
         write(segment, random_bytes(BLOCK), sync=True)
         flush(mnt)
         append(segment, b"new")
-        check("not in its cloud" not in by_command(mnt), mnt.tail())
+        check("not in its bucket" not in by_command(mnt), mnt.tail())
 
 
 def test_a_kill_during_the_upload_loses_nothing():

@@ -189,7 +189,7 @@ def test_a_writer_that_is_cut_off_acknowledges_nothing():
         check(not alone.is_alive(), "an fsync goes on waiting on a member that is cut off")
         check_eq(answers, [], "what was acknowledged without a majority")
         wait_for(lambda: old.role() == "follower", "the old writer steps down")
-        check_in("does not reach a majority", errors_text(old) + old.mount.output(), "what it says")
+        check_in("cannot reach a majority", errors_text(old) + old.mount.output(), "what it says")
         cluster.network.away = set()
         wait_same(cluster.members)
         check_eq(read(old / "after"), b"after", "what was written meanwhile")

@@ -26,7 +26,7 @@ def test_one_member_moves_and_tells_the_others():
         member.mount.umount()
         refused("cluster", "create", member.store, says=["cluster move", "--leave"])
         refused("cluster", "move", member.store, "9=a:1", says=["no member 9"])
-        refused("cluster", "move", member.store, "1=*:1", code=2, says=["no member can be reached"])
+        refused("cluster", "move", member.store, "1=*:1", code=2, says=["not a usable member address"])
         refused("cluster", "move", member.store, "a:1", code=2, says=["MEMBER=HOST:PORT"])
         protofs("cluster", "move", member.store, "--listen", new_address(member))
         member.start()
@@ -62,7 +62,7 @@ def test_the_log_and_the_status_tell_of_lost_members():
         shows("AWAY")
         logs(f"at {two.address} is unreachable")
         one.kill9()
-        logs("shows who is missing")
+        logs("shows the missing members")
         one.start()
         logs("has a majority again")
 

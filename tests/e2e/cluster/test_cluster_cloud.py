@@ -129,7 +129,7 @@ def test_one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
         before = store.objects()
         with behind.store.mount("take_over", env=store.env) as mnt:
             wait_for(state_is(mnt, "fenced"), "the upload stops")
-            check_in("Clone the remote", upload_text(mnt), "the advice")
+            check_in("Clone the bucket", upload_text(mnt), "the advice")
         check_eq(store.objects(), before, "the bucket, after a member that is behind has tried")
         with level.store.mount("take_over", env=store.env) as mnt:
             save(mnt, files, "alone")
@@ -194,7 +194,7 @@ def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload()
         leader.mount.umount()
         leader.mount = leader.store.mount(QUICK, "take_back").start()
         cluster.elect(leader)
-        wait_for(lambda: "has ended it" in upload_text(leader), "take_back is refused")
+        wait_for(lambda: "has completed it" in upload_text(leader), "take_back is refused")
         check_files(leader, files)
 
 
@@ -207,7 +207,7 @@ def test_a_cloud_is_added_to_a_cluster():
             member.mount = member.store.mount(f"cloud={store.url}", env=store.env).start()
         cluster.wait_level()
         save(cluster.writer(), files, "with it")
-        check_in("do not name the same cloud", cluster.members[0].mount.output(), "the log while only one had it")
+        check_in("use different buckets", cluster.members[0].mount.output(), "the log while only one had it")
         wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.writer()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
         write(cluster.writer() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
@@ -271,7 +271,7 @@ def test_an_unmounted_leader_reports_what_the_cloud_lacks():
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         save(leader, {}, "not uploaded")
         leader.mount.umount()
-        check_in("not in its cloud yet", leader.mount.output(), "the daemon's log")
+        check_in("not in its bucket yet", leader.mount.output(), "the daemon's log")
 
 
 def test_what_a_member_with_a_cloud_cannot_do():

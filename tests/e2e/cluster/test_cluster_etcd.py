@@ -184,7 +184,7 @@ def test_a_running_cluster_switches_to_etcd_and_back():
         away = cluster.followers()[0]
         away.mount.umount()
         wait_for(lambda: not all(member["connected"] for member in cluster.writer().state()["members"]), "the leader misses it")
-        refused("cluster", "coordinator", cluster.writer(), etcd.urls, says=["does not reach member"])
+        refused("cluster", "coordinator", cluster.writer(), etcd.urls, says=["cannot reach member"])
         away.start()
         cluster.wait_level(votes_only=True)
         wait_for(lambda: protofs("cluster", "coordinator", away, etcd.urls, ok=None).code == 0, "the switch to etcd")
@@ -213,15 +213,15 @@ def test_wrong_settings_are_refused_before_anything_is_made():
         make_certificate(f"{top}/stranger", f"{top}/ca")
         ca, cert, key = (etcd.tls_options[at:at + 2] for at in (0, 2, 4))
         for code, says, options in (
-            (2, "not a URL of etcd", ["--etcd", "127.0.0.1:2379"]),
-            (2, "not a URL of etcd", ["--etcd", f"{etcd.urls},"]),
-            (2, "not a URL of etcd", ["--etcd", f"{etcd.urls}/v3"]),
-            (2, "takes no password", ["--etcd", etcd.urls.replace("//", "//root:secret@")]),
-            (2, "need each other", ["--etcd", etcd.urls, *cert]),
+            (2, "not an etcd URL", ["--etcd", "127.0.0.1:2379"]),
+            (2, "not an etcd URL", ["--etcd", f"{etcd.urls},"]),
+            (2, "not an etcd URL", ["--etcd", f"{etcd.urls}/v3"]),
+            (2, "cannot contain a password", ["--etcd", etcd.urls.replace("//", "//root:secret@")]),
+            (2, "must be used together", ["--etcd", etcd.urls, *cert]),
             (2, "need https://", ["--etcd", etcd.urls.replace("https", "http"), *ca]),
             (2, "need its URLs", ca),
-            (2, "takes no password", [*etcd.options, "--etcd-user", "root:secret"]),
-            (2, "need each other", [*etcd.options, "--etcd-user", "root"]),
+            (2, "cannot contain a password", [*etcd.options, "--etcd-user", "root:secret"]),
+            (2, "must be used together", [*etcd.options, "--etcd-user", "root"]),
             (1, "No such file", [*etcd.options, "--etcd-user", "root", "--etcd-password", "secret"]),
             (1, "one line", [*etcd.options, "--etcd-user", "root", "--etcd-password-file", f"{top}/ca.key"]),
             (1, "etcd at http://127.0.0.1:", ["--etcd", f"http://127.0.0.1:{free_port()}"]),

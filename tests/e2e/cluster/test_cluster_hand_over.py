@@ -88,14 +88,14 @@ def test_who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
             pause(away.mount.pid)
             try:
                 time.sleep(1)  # for its last answer to arrive; the leader still counts it for a minute
-                check_in("does not reach it", promote(writer, node, ok=1).err, "a member that hangs")
+                check_in("cannot reach it", promote(writer, node, ok=1).err, "a member that hangs")
             finally:
                 os.kill(away.mount.pid, signal.SIGCONT)
             os.fsync(file.fileno())
         away.mount.umount()
         wait_for(lambda: not all(member["connected"] for member in writer.state()["members"]), "the writer misses it")
         with open(writer / "open", "wb", buffering=0) as file:
-            check_in("the leader does not reach it. Mount its store", promote(away.store, ok=1).err, "a member that is away")
+            check_in("the leader cannot reach it. Mount its store", promote(away.store, ok=1).err, "a member that is away")
             check_in("has no member 9", promote(writer, 9, ok=1).err, "a number of nobody")
             promote(writer, "two", ok=2)
             promote(ok=2)

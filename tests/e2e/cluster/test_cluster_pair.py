@@ -102,7 +102,7 @@ def test_a_member_that_restarts_alone_waits_for_force():
         refused("cluster", "promote", follower, says=["no leader", "promote --force", "newer commits"])
         advice = protofs("cluster", "status", follower).out
         check("--force" in advice and "newer commits" in advice and "--leave" not in advice, advice)
-        refused("cluster", "promote", leader.store, "--force", code=2, says=["only on the member that is to lead"])
+        refused("cluster", "promote", leader.store, "--force", code=2, says=["on the mounted member that should become the leader"])
         forced = wait_for(lambda: (done := protofs("cluster", "promote", follower, "--force", ok=None)).code == 0 and [done.err],
                           "the forced promotion")
         check_in("are lost", forced[0], "its warning")

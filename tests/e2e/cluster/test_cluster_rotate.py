@@ -87,7 +87,7 @@ def test_no_member_has_the_key_of_an_own_ca():
         writer, (follower,) = cluster.writer(), cluster.followers()
         refused("cluster", "rotate", writer, *own[:2], code=2, says=["go together"])
         refused("cluster", "rotate", writer, *own[:2], *root[2:], says=["do not belong together"])
-        refused("cluster", "rotate", writer, *leaf, says=["cannot certify"])
+        refused("cluster", "rotate", writer, *leaf, says=["cannot sign member certificates"])
         protofs("cluster", "rotate", writer, *own)
         refused("cluster", "rotate", writer, code=2, says=["--generate"])
 

@@ -46,7 +46,7 @@ def reasons(mnt):
 
 def check_fenced(mnt):
     check_errno(errno.EROFS, "a change while an old process exists", write, mnt / "new", b"")
-    check_in("still has a process", errors_text(mnt), ".ctl/errors")
+    check_in("is still running", errors_text(mnt), ".ctl/errors")
     check_in("old_program", reasons(mnt), "the health")
 
 
@@ -134,7 +134,7 @@ def test_a_survivor_of_supervisor_keeper_and_daemon_fences_the_next_daemon():
             mnt.kill9()
             mnt.start()
             supervisor.start()
-            supervisor.wait_says("an earlier command still has a process")
+            supervisor.wait_says("an earlier command is still running")
             check_fenced(mnt)
         finally:
             os.kill(survivor, signal.SIGKILL)
@@ -163,7 +163,7 @@ def test_from_a_container_that_shares_only_the_directory_of_the_mount():
                 signal_all(pids, signal.SIGCONT)
                 wait_started(supervisor, mnt, ["start"], 2)
                 mnt.terminate()
-                supervisor.wait_says("the daemon hands over or unmounts")
+                supervisor.wait_says("the daemon is handing over or unmounting")
                 check("cannot see a lock" not in supervisor.output(), "the daemon does not see the lock")
 
 
@@ -238,7 +238,8 @@ def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
         wait_for(hands_over, "the fenced leader hands over", interval=0.1)
         check(all(map(is_alive, pids)), "the old server has ended by itself")
         old.supervisor.process.send_signal(signal.SIGCONT)
-        wait_for(lambda: "waiting for" in old.supervisor.output().partition("killing 'sh': this member no longer leads")[2], "the kill")
+        killed = "killing 'sh': this member is no longer the leader"
+        wait_for(lambda: "waiting for" in old.supervisor.output().partition(killed)[2], "the kill")
         wait_ended(pids)
         cluster.elect(old)
         old.supervisor.wait_says("started\n", 2)
@@ -272,7 +273,7 @@ def test_the_command_of_a_frozen_daemon_ends():
             check("killing" not in supervisor.output() and "lease" not in supervisor.output(), supervisor.output())
             pause(leader.mount.pid)
             try:
-                supervisor.wait_says("its lease has ended")
+                supervisor.wait_says("its lease has expired")
                 children = re.findall(r"child (\d+)\.", supervisor.output())
                 wait_ended(children)
             finally:

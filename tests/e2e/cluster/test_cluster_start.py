@@ -206,7 +206,7 @@ def test_a_blank_peer_is_not_taken_for_a_member_with_another_ca():
         write(f"{peers.base}/other", b"x" * 32)
         os.chmod(f"{peers.base}/other", 0o444)
         b.start(secret=f"{peers.base}/other")
-        b.waits("another secret")
+        b.waits("a different secret")
         check_in("world-readable", b.said(), "the log of a peer with a public secret")
         check("world-readable" not in a.said(), "a warning of a private secret")
         text = wait_for(lambda: (out := protofs("cluster", "status", a.mnt).out).count("is blank") and out, "status shows it")
@@ -242,18 +242,18 @@ def test_a_peer_with_another_secret_or_list_is_told_so():
         write(f"{peers.base}/other", b"x" * 32)
         a.start()
         b.start(secret=f"{peers.base}/other")
-        a.waits("another secret")
-        b.waits("another secret")
+        a.waits("a different secret")
+        b.waits("a different secret")
         b.stop()
         b.start(finds=["--peers", f"{a.address},{b.address},127.0.0.1:{free_port()}"])
-        a.waits("another list of peers")
+        a.waits("its peer list")
         b.stop()
         a.stop()
 
         a.start(finds=["--peers", a.address])
         wait_for(a.state, "the sole peer founds a cluster")
         b.start(secret=f"{peers.base}/other")
-        b.waits("another secret")
+        b.waits("a different secret")
         check_eq(len(a.state()["members"]), 1, "members")
 
 
@@ -464,7 +464,7 @@ def test_wrong_use_makes_no_store():
                 (peers.finds, 2, "--secret-file"),
                 ([*secret, *peers.finds, "--recover", "yes"], 2, "needs the ID"),
                 ([*secret, "--peers", f"{a.address},{a.address}"], 2, "twice"),
-                ([*secret, "--peers", f"{a.address},"], 2, "no member can be reached"),
+                ([*secret, "--peers", f"{a.address},"], 2, "not a usable member address"),
                 ([*secret, "--peers", ",".join(f"127.0.0.1:{n}" for n in range(1, 9))], 2, "at most 7"),
                 ([*secret, "--peers", b.address, *own], 2, "not one of"),
                 ([*secret, *peers.finds], 2, "--address"),

@@ -65,7 +65,7 @@ def test_what_is_no_member_says_so():
         cluster("create", f"{base}/full", ok=1, says=["not empty"])
         cluster("create", f"{base}/new", "--listen", "nonsense:x", ok=2, says=["HOST:PORT"])
         cluster("create", f"{base}/new", "--listen", "*:0", ok=2, says=["--address"])
-        cluster("create", f"{base}/new", "--listen", f"{'x' * 70}:1", ok=1, says=["cannot find"])
+        cluster("create", f"{base}/new", "--listen", f"{'x' * 70}:1", ok=1, says=["cannot resolve"])
         check_eq(sorted(os.listdir(base)), ["full"], "what the refused ones have left")
 
 

@@ -111,7 +111,7 @@ def test_a_mount_says_what_it_hides():
             write(f"{mnt}/{name}", b"written while nothing was mounted")
         said = protofs("mount", store, mnt, "--log", log).err
         for text in (said, read_text(log)):
-            check_in("hides what lies in it: 4 files ('a?', 'b', 'c', ...)", text, "the warning")
+            check_in("hides its contents: 4 files ('a?', 'b', 'c', ...)", text, "the warning")
         protofs("umount", mnt)
         check_eq(len(os.listdir(mnt)), 4, "files that are there again")
 

@@ -517,7 +517,7 @@ def test_a_sealed_part_that_is_gone_keeps_the_store_from_being_written():
             mnt.umount()
             (part,) = store.parts(lost)
             os.rename(part, f"{store.base}/away")
-            said = f"segment {lost}: the part at byte 0 is missing or empty, but has held bytes"
+            said = f"segment {lost}: the part at byte 0 is missing or empty, but once held data"
             check_in(said, store.fsck(ok=1).err, "fsck")
             mnt.start()
             check(is_read_only(mnt), "a store that has lost a part is writable")

@@ -156,5 +156,5 @@ def test_a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
                 with store.mount() as mnt:
                     check_errno(errno.EIO, "a listing of space/", os.listdir, mnt / "space")
                     os.rename(f"{top}/away", bucket)
-                    wait_for(lambda: "the cloud answers again" in mnt.daemon.output(), "the line in the log")
+                    wait_for(lambda: "the bucket is reachable again" in mnt.daemon.output(), "the line in the log")
                     check_contents(mnt, expected["stopped"], roots=False)

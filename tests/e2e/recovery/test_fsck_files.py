@@ -73,7 +73,7 @@ def test_a_loss_in_the_cloud_is_listed_first():
         clone.fsck("--cloud", "--repair", "--accept", ok=1)
         check_eq(protofs("ls", clone).out, before, "segments after a dry run and the narrower --accept")
         said = clone.fsck("--cloud", "--repair", "--allow-data-loss", ok=(0, 1)).err
-        check_order(said, "data loss: 'a/link'", "which only the cloud had")
+        check_order(said, "data loss: 'a/link'", "the bucket has lost the only copy")
 
 
 def test_a_loss_in_the_log_is_listed_first():

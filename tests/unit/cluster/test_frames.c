@@ -51,7 +51,8 @@ START_TEST(versions_with_nothing_in_common_are_named)
 
 	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_OLDEST - 1, NULL), -EPROTO);
 	ck_assert_int_eq(greet(ours, MESSAGE_VERSION + 1, MESSAGE_VERSION + 2, &err), -EPROTO);
-	ck_assert_msg(strstr(err.text, "member 2 runs a version") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "member 2 runs an incompatible version") != NULL, "%s",
+		      err.text);
 }
 END_TEST
 

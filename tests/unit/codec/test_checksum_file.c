@@ -175,7 +175,7 @@ START_TEST(test_refused)
 		{"000000000000 5 " HEX "\n", "line 1"},
 		{"18446744073709551616 5 " HEX "\n", "line 1"},
 		{"1048576 5 " HEX "\n", "line 1 begins at byte 1048576"},
-		{"0 5 " HEX "\n5 5 " HEX "\n", "line 2 follows one of less than a MiB"},
+		{"0 5 " HEX "\n5 5 " HEX "\n", "line 2 follows a line that covers less than 1 MiB"},
 		{"0 5 " HEX "\n0 5 " HEX "\n", "line 2 begins at byte 0"},
 		{"0 1048576 " HEX "\n2097152 5 " HEX "\n", "line 2 begins at byte 2097152"},
 		{"0 5 g0112233445566778899aabbccddeeff\n", "line 1"},

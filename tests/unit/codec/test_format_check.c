@@ -97,7 +97,7 @@ static const struct {
 	PACKED("", "at byte 0"),
 	PACKED("\xc1", "at byte 0"),
 	PACKED("\x92\x01\xc1", "at byte 2"),
-	PACKED("\x01\x02", "before byte 1"),
+	PACKED("\x01\x02", "trailing data at byte 1"),
 	PACKED("\xdb\xff\xff\xff\xffx", "ends within"),
 	PACKED("\xdd\xff\xff\xff\xff\x01", "ends within"), /* impossibly large counts */
 	PACKED("\xdf\xff\xff\xff\xff\x01\x01", "ends within"),

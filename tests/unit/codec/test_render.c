@@ -193,10 +193,11 @@ START_TEST(test_msgpack_refused)
 	expect_error(MSGPACK("\xc1"), -EBADMSG, "byte 0: no MessagePack");
 	expect_error(MSGPACK("\x92\x01\xc1"), -EBADMSG, "byte 2: no MessagePack");
 	expect_error(MSGPACK("\x01\x02\x03"), -EBADMSG, "byte 1: 2 bytes follow");
-	expect_error(MSGPACK("\xdd\xff\xff\xff\xff\x01"), -EBADMSG,
-		     "byte 0: an array of 4294967295 in the 1 bytes");
+	expect_error(
+		MSGPACK("\xdd\xff\xff\xff\xff\x01"), -EBADMSG,
+		"byte 0: an array of 4294967295 entries does not fit in the remaining 1 bytes");
 	expect_error(MSGPACK("\xdf\xff\xff\xff\xff\x01"), -EBADMSG,
-		     "byte 0: a map of 4294967295 in the 1 bytes");
+		     "byte 0: a map of 4294967295 entries does not fit in the remaining 1 bytes");
 	expect_error(MSGPACK("\xdf\x00\x00\x00\x01\x01"), -EBADMSG, "byte 0: a map of 1");
 	expect_error(MSGPACK("\xc6\xff\xff\xff\xffx"), -EBADMSG, "byte 0: the payload ends");
 	expect_error(MSGPACK("\xdb\xff\xff\xff\xffx"), -EBADMSG, "byte 0: the payload ends");

@@ -112,7 +112,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 		engine_stats(e, &stats);
 		ck_assert(stats.read_only && stats.damaged);
 		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, uuid_format(&uuid, text)));
-		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "has held bytes"));
+		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "once held data"));
 		ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EIO);
 		engine_abandon(e);
 	}
@@ -173,7 +173,7 @@ START_TEST(a_sealed_part_that_is_gone_is_damage)
 	ck_assert_uint_eq(fsck(false).problems, 1 + (unsigned)_i);
 	struct engine_stats stats = reopened();
 	ck_assert(stats.read_only && stats.damaged);
-	ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "has held bytes"));
+	ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "once held data"));
 	engine_abandon(e);
 	ck_assert_uint_eq(fsck(true).fixed, 1 + (unsigned)_i);
 	ck_assert_uint_eq(fsck(false).problems, 0);

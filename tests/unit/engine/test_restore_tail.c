@@ -649,9 +649,9 @@ START_TEST(unavailable_data_of_a_root_leaves_the_store_unchanged)
 {
 	lose_what_a_root_needs();
 	check_not_now(-ETIMEDOUT, false, "mount it again");
-	check_not_now(-ENOENT, true, "in the cloud");
+	check_not_now(-ENOENT, true, "in the bucket");
 	model.flip_at = 20;
-	check_not_now(0, true, "differ in the cloud");
+	check_not_now(0, true, "differ in the bucket");
 	model.flip_at = UINT64_MAX;
 	options.reader = NULL;
 	check_not_now(0, true, "missing");
@@ -769,7 +769,7 @@ START_TEST(unavailable_data_leaves_the_store_read_only)
 	/* Another segment that had its name. */
 	for (unsigned i = 0; i < 2; i++) {
 		model.flip_at = i ? WHOLE - FRAME - 1 : 20;
-		check_refused(-EBADMSG, true, "differ in the cloud");
+		check_refused(-EBADMSG, true, "differ in the bucket");
 	}
 	model.flip_at = UINT64_MAX;
 	options.reader = NULL;

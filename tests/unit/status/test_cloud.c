@@ -58,7 +58,7 @@ START_TEST(lag_is_shown_in_bytes_and_seconds)
 	has(text, "3.0 GiB in 600 blocks and 4 deltas, 12 manifests");
 	has(text, "newest     manifest 40, root 17\n");
 	has(text, "fsync      waits for the local disk\n");
-	has(text, "refused by the place itself");
+	has(text, "refused by the bucket (conditional writes)");
 	has(text, "requests   616 put, 0 get, 0 head, 1 list, 0 delete;");
 	has(text, "cache      75.0 % of 100 reads");
 	has(text, "error      none\n");
@@ -78,8 +78,8 @@ START_TEST(an_unresponsive_remote_shows_as_waiting)
 	cloud_status_detect_outage(&status, 107000);
 	ck_assert_int_eq(status.state, CLOUD_WAITING);
 	ck_assert_int_eq(cloud_status_as_text(&status, &out), 0);
-	has(text_of(&out), "WAITING: it cannot be reached");
-	has((const char *)out.data, "nothing has come or gone for 7 s");
+	has(text_of(&out), "WAITING: the bucket is unreachable");
+	has((const char *)out.data, "have made no progress for 7 s");
 
 	/* A remote that is briefly busy, as R2 is for a second after each write of a key. */
 	status = sample();
@@ -97,7 +97,7 @@ START_TEST(an_unresponsive_remote_shows_as_waiting)
 	ck_assert_uint_eq(later.retry_ms, 500);
 	buf_clear(&out);
 	ck_assert_int_eq(cloud_status_as_text(&later, &out), 0);
-	has(text_of(&out), "WAITING: it answers with an error");
+	has(text_of(&out), "WAITING: the bucket returns an error");
 	buf_clear(&out);
 	ck_assert_int_eq(cloud_status_as_summary(&later, &out), 0);
 	has(text_of(&out), "trouble    EAGAIN: 429 Too Many Requests; next attempt in 0.5 s\n");
@@ -121,8 +121,8 @@ START_TEST(an_error_shows_its_cause_and_next_retry)
 	ck_assert_int_eq(cloud_status_as_text(&status, &out), 0);
 	const char *text = text_of(&out);
 	has(text, "state      PAUSED");
-	has(text, "fsync      waits for the cloud\n");
-	has(text, "noticed before each round, but not refused");
+	has(text, "fsync      waits for the bucket\n");
+	has(text, "detected before each upload, but not refused");
 	has(text, "error      EACCES: 403 AccessDenied for \"wal/x\"; next attempt in 12.5 s\n");
 
 	buf_clear(&out);

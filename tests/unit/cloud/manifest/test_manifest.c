@@ -175,25 +175,26 @@ END_TEST
 static const struct {
 	const char *text, *why;
 } refused[] = {
-	{"[]", "where none may"},
-	{CARRIED("1"), "where none may"},
+	{"[]", "unexpected value"},
+	{CARRIED("1"), "unexpected value"},
 	{CARRIED("{}"), "\"key\" is missing"},
 	{CARRIED("{\"key\":\"owner\"}"), "form"},
 	{CARRIED(DELTA(U1, "")), "form"},
 	{CARRIED(DELTA(U1, "a!k=")), "form"},
-	{CARRIED(DELTA(U1, "aGkh")), "contradicts its key"},
+	{CARRIED(DELTA(U1, "aGkh")), "does not match its key"},
 	{CARRIED(DELTA(U2, "aGk=") "," DELTA(U1, "aGk=")), "order"},
 	{"{}", "\"version\" is missing"},
 	{"{" HEAD "}", "\"segments\" is missing"},
-	{"{" HEAD ",\"segments\":{}}", "another type"},
+	{"{" HEAD ",\"segments\":{}}", "wrong type"},
 	{"{" HEAD ",\"n\":10,\"segments\":[]}", "twice"},
-	{"{" HEAD ",\"segments\":[1]}", "where none may"},
+	{"{" HEAD ",\"segments\":[1]}", "unexpected value"},
 	{"{" HEAD ",\"segments\":[{}]}", "\"uuid\" is missing"},
 	{"{" HEAD ",\"segments\":[" SEGMENT(U2) "," SEGMENT(U1) "]}", "order"},
 	{"{" HEAD ",\"segments\":[" SEGMENT(U1) "," SEGMENT(U1) "]}", "order"},
 	{"{" HEAD ",\"segments\":[],\"gone\":[\"" U2 "\",\"" U1 "\"]}", "order"},
-	{"{" HEAD ",\"segments\":[" SEGMENT(U1) "],\"gone\":[\"" U1 "\"]}", "there and gone"},
-	{"{" HEAD ",\"segments\":[],\"gone\":[{}]}", "where none may"},
+	{"{" HEAD ",\"segments\":[" SEGMENT(U1) "],\"gone\":[\"" U1 "\"]}",
+	 "both present and removed"},
+	{"{" HEAD ",\"segments\":[],\"gone\":[{}]}", "unexpected value"},
 	{"{" HEAD ",\"segments\":[],\"gone\":[\"x\"]}", "form"},
 	{"{" HEAD ",\"segments\":[{\"uuid\":\"../../etc/passwd\"}]}", "form"},
 	{"{" HEAD
@@ -202,10 +203,10 @@ static const struct {
 	{"{" HEAD ",\"segments\":[],\"since\":3}", "contradict"},
 	{"{" HEAD ",\"segments\":[],\"full\":1}", "type"},
 	{"{" HEAD ",\"segments\":[],\"root\":{\"seq\":1}}", "\"transaction_id\" is missing"},
-	{"{" HEAD ",\"segments\":[],\"root\":{\"seq\":-1}}", "whole number"},
+	{"{" HEAD ",\"segments\":[],\"root\":{\"seq\":-1}}", "unsigned integer"},
 	{"{" HEAD ",\"segments\":[],\"root\":{\"seq\":18446744073709551616}}", "too large"},
 	{"{" HEAD ",\"segments\":[],\"x\":[[[[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]]]]}", "deep"},
-	{"{" HEAD ",\"segments\":[]} x", "no JSON"},
+	{"{" HEAD ",\"segments\":[]} x", "not JSON"},
 };
 
 START_TEST(test_newer)

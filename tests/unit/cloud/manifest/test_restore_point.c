@@ -129,7 +129,7 @@ START_TEST(test_block_of_another)
 	put_object(P1, BLOCK, 'c');
 	put_object(P1 "+0000000000-0000000010", 10, 'b');
 	ck_assert_int_eq(find(P1 " and "), -EBADMSG);
-	ck_assert_int_eq(find("two owners wrote here"), -EBADMSG);
+	ck_assert_int_eq(find("two owners wrote to this bucket"), -EBADMSG);
 	/* The block is counted: what deltas say does not count any more. */
 	put_round(3, 2 * BLOCK);
 	ck_assert_int_eq(find(NULL), 2 * BLOCK);
@@ -213,7 +213,7 @@ START_TEST(test_sizes)
 {
 	put_round(1, BLOCK);
 	put_object(P0, BLOCK + 1, 'a');
-	ck_assert_int_eq(find("no object of it has"), -EBADMSG);
+	ck_assert_int_eq(find("has an invalid size"), -EBADMSG);
 }
 END_TEST
 
@@ -221,7 +221,7 @@ START_TEST(test_delta_size)
 {
 	put_round(1, 10);
 	put_object(P0 "+0000000000-0000000010", 9, 'a');
-	ck_assert_int_eq(find("no object of it has"), -EBADMSG);
+	ck_assert_int_eq(find("has an invalid size"), -EBADMSG);
 }
 END_TEST
 
@@ -229,7 +229,7 @@ START_TEST(test_odd_position)
 {
 	put_round(1, 10);
 	put_object("00000000000000000001", 9, 'a');
-	ck_assert_int_eq(find("no object of it has"), -EBADMSG);
+	ck_assert_int_eq(find("has an invalid size"), -EBADMSG);
 }
 END_TEST
 
@@ -291,7 +291,7 @@ START_TEST(test_exchanged)
 	delete_manifest(2);
 	put_manifest((struct manifest){.since = 1, .epoch = 77}, 2, 0, false);
 	ck_assert(!hash_equal(&real, &hashes[2]));
-	ck_assert_int_eq(find("not the one that a later one"), -EBADMSG);
+	ck_assert_int_eq(find("does not match the reference"), -EBADMSG);
 }
 END_TEST
 
@@ -299,7 +299,7 @@ START_TEST(test_block_size)
 {
 	put_round(1, 0);
 	put_manifest((struct manifest){.since = 1, .block_size = 2 * BLOCK}, 2, 0, false);
-	ck_assert_int_eq(find("another block size"), -EBADMSG);
+	ck_assert_int_eq(find("different block size"), -EBADMSG);
 }
 END_TEST
 
@@ -308,7 +308,7 @@ START_TEST(test_uncounted_root)
 	struct manifest m = {.root = {.seq = 1, .segment = segment, .offset = 10}};
 	put_manifest(m, 1, 10, false);
 	put_object(P0 "+0000000000-0000000010", 10, 'a');
-	ck_assert_int_eq(find("do not count that byte"), -EBADMSG);
+	ck_assert_int_eq(find("outside the recorded segments"), -EBADMSG);
 }
 END_TEST
 
@@ -317,10 +317,10 @@ START_TEST(test_no_manifest)
 	static char junk[7 << 20];
 	const char *key = "roots/00000000000000000001";
 	ck_assert_int_eq(block_store_put(store, key, "hello", 5, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(find("no JSON"), -EBADMSG);
+	ck_assert_int_eq(find("not JSON"), -EBADMSG);
 	ck_assert_int_eq(block_store_delete(store, key, NULL), 0);
 	ck_assert_int_eq(block_store_put(store, key, junk, sizeof(junk), BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(find("too many"), -EBADMSG);
+	ck_assert_int_eq(find("exceed the maximum"), -EBADMSG);
 }
 END_TEST
 
@@ -333,7 +333,7 @@ START_TEST(test_number)
 	ck_assert_int_eq(block_store_put(store, "roots/00000000000000000001", text.data, text.size,
 					 BLOCK_NO_FRAME, NULL),
 			 0);
-	ck_assert_int_eq(find("says that it is manifest 7"), -EBADMSG);
+	ck_assert_int_eq(find("wrong manifest number, 7"), -EBADMSG);
 	buf_done(&text);
 }
 END_TEST
@@ -343,7 +343,7 @@ START_TEST(test_endless)
 {
 	for (uint64_t n = 1; n <= 1100; n++)
 		put_round(n, 0);
-	ck_assert_int_eq(find("full list"), -E2BIG);
+	ck_assert_int_eq(find("full segment list"), -E2BIG);
 }
 END_TEST
 

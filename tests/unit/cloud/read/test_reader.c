@@ -248,7 +248,7 @@ START_TEST(a_gap_between_deltas_is_missing_data)
 	put_delta(0, 101, 200, 0);
 	ck_assert_uint_eq(check_read(0, 1000), 100);
 	ck_assert_int_eq(read_fails(100), -ENOENT);
-	ck_assert_ptr_nonnull(strstr(last.text, "holds byte 100"));
+	ck_assert_ptr_nonnull(strstr(last.text, "contain byte 100"));
 	ck_assert_uint_eq(check_read(101, 1000), 99);
 }
 END_TEST
@@ -278,7 +278,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	size_t got;
 	struct reterr err = {0};
 	ck_assert_int_eq(reader->ops->read(reader, &uuid, data, 400, 0, &got, &err), -EBADMSG);
-	ck_assert_ptr_nonnull(strstr(err.text, "disagrees"));
+	ck_assert_ptr_nonnull(strstr(err.text, "overlapping delta"));
 	ck_assert_uint_eq(check_read(0, 299), 299);
 	ck_assert_uint_eq(check_read(300, 10), 10);
 }

@@ -90,7 +90,7 @@ static const struct {
 	{.config = LINK("default", "a") KEYS LINK("a", "default"), .refusal = "loop"},
 	{.config = LINK("default", "1") LINK("1", "2") LINK("2", "3") LINK("3", "4") LINK("4", "5")
 		 LINK("5", "6") LINK("6", "7") LINK("7", "8") LINK("8", "9"),
-	 .refusal = "longer than 8"},
+	 .refusal = "more than 8 roles"},
 	{.config = LINK("default", "gone"), .refusal = "no profile \"gone\""},
 	{.config = LINK("default", "a") "[profile a]\nregion = r\n",
 	 .refusal = "has no credentials"},

@@ -89,7 +89,7 @@ START_TEST(nothing_at_all)
 	ck_text("credentials=FILE");
 	set("AWS_ACCESS_KEY_ID", "K");
 	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
-	ck_text("the environment has an access key and no secret");
+	ck_text("the environment has an access key but no secret");
 	set("AWS_SECRET_ACCESS_KEY", "");
 	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
 }

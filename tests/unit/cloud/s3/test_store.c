@@ -1006,7 +1006,7 @@ START_TEST(a_listing_that_loops)
 	     {.head = LIST_HEAD, .body = PAGE("", ITEM(PRE KEY)), .result = -EAGAIN});
 	struct names names = {0};
 	ck_assert_int_eq(list("", "", &names), -EIO);
-	ck_text("circles");
+	ck_text("repeats a page");
 	ck_assert_int_eq(list("", "", &names), -EACCES);
 	ck_assert_int_eq(list("", "", &names), -EACCES);
 	ck_assert_int_eq(list("", "", &names), -EACCES);

@@ -587,7 +587,7 @@ START_TEST(test_evict_fails)
 	 * The cause is reported once: alone, or with the message that too much is not uploaded yet.
 	 */
 	ck_assert_int_eq(why_kept.code, strstr(why_kept.text, "disk_max") ? -ENOSPC : -EIO);
-	ck_assert_ptr_nonnull(strstr(why_kept.text, "cannot leave this disk"));
+	ck_assert_ptr_nonnull(strstr(why_kept.text, "cannot be evicted"));
 	pthread_mutex_unlock(&report_lock);
 }
 END_TEST
@@ -643,7 +643,7 @@ START_TEST(test_evict_keeps_the_last_copy)
 		(void)usleep(1000);
 	ck_assert_uint_eq(source.evictions, 0);
 	pthread_mutex_lock(&report_lock);
-	ck_assert_msg(strstr(last_report.text, "cannot be put again"), "%s", last_report.text);
+	ck_assert_msg(strstr(last_report.text, "cannot be uploaded again"), "%s", last_report.text);
 	pthread_mutex_unlock(&report_lock);
 }
 END_TEST
@@ -833,7 +833,7 @@ START_TEST(test_bad_journal)
 	struct uploader_options other = options;
 	other.block_size = 2 * BLOCK;
 	ck_assert_int_eq(uploader_start(&source.source, net, &other, &err, &uploader), -EBADMSG);
-	ck_assert_ptr_nonnull(strstr(err.text, "blocks of"));
+	ck_assert_ptr_nonnull(strstr(err.text, "block size of"));
 	uploader = NULL;
 }
 END_TEST
@@ -914,7 +914,7 @@ START_TEST(test_check)
 	(void)check(false, true);
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_uint_eq(fixes, 0);
-	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the remote"));
+	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the bucket"));
 	/* An orphaned object. */
 	ck_assert_int_eq(block_store_put(below,
 					 "wal/00000000-0000-0000-0000-000000000001/"

@@ -286,7 +286,7 @@ START_TEST(nothing_is_uploaded_past_a_local_loss)
 	source_model_publish(&source, log_number);
 	struct reterr err = {0};
 	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
-	ck_assert_msg(strstr(err.text, "lost bytes"), "%s", err.text);
+	ck_assert_msg(strstr(err.text, "lost its data"), "%s", err.text);
 	struct uploader_status status;
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.root_seq, 0);
@@ -373,7 +373,7 @@ START_TEST(a_silently_restored_segment_is_compared)
 		(void)usleep(1000);
 	ck_assert_uint_eq(source.evictions, _i == 0 ? 2 : 0);
 	ck_assert_int_eq(r, _i == 0 ? 0 : -EROFS);
-	ck_assert_msg(_i == 0 || strstr(err.text, "other bytes"), "%s", err.text);
+	ck_assert_msg(_i == 0 || strstr(err.text, "local data differs"), "%s", err.text);
 }
 END_TEST
 
@@ -465,14 +465,14 @@ START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
 		model_of(foreign_number)->fork_salt = 77;
 	}
 	start();
-	check_lost(&foreign_uuid, _i == 0 ? "32036" : "other bytes");
+	check_lost(&foreign_uuid, _i == 0 ? "32036" : "local data differs");
 	source_model_append(&source, foreign_number, 3 * BLOCK);
 	source_model_append(&source, log_number, 5000);
 	wait_safe(&log_uuid, 5100);
 	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
 	stop();
 	start();
-	check_lost(&foreign_uuid, _i == 0 ? "32036" : "other bytes");
+	check_lost(&foreign_uuid, _i == 0 ? "32036" : "local data differs");
 }
 END_TEST
 
@@ -591,7 +591,7 @@ START_TEST(a_repair_keeps_in_the_remote_what_was_lost_locally)
 		(void)snprintf(keys[i], sizeof(keys[i]), "wal/%s/%020u", text, (i + 1) * BLOCK);
 	ck_assert_int_eq(block_store_get(remote, keys[0], before, BLOCK, &head, NULL), 0);
 	repair_remote();
-	ck_assert_ptr_nonnull(strstr(last_finding.text, "stays as it is there"));
+	ck_assert_ptr_nonnull(strstr(last_finding.text, "is left unchanged"));
 	ck_assert_int_eq(block_store_get(remote, keys[0], after, BLOCK, &head, NULL), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 
@@ -744,7 +744,7 @@ START_TEST(a_remote_that_has_advanced_is_left_alone)
 	uint64_t newest = upload_some(), writes = copy.journal_writes;
 	remove_manifests(newest - 1, newest - 1);
 	ck_assert_int_eq(cloud_chain_renew(&copy.source, remote, &store, BLOCK, &err), -EROFS);
-	ck_assert_ptr_nonnull(strstr(err.text, "not this store's"));
+	ck_assert_ptr_nonnull(strstr(err.text, "not written by this store"));
 	ck_assert_uint_eq(copy.journal_writes, writes);
 	source_model_done(&copy);
 }

@@ -350,8 +350,8 @@ START_TEST(test_old_manifests)
 	source_model_append(&copy, number, 1);
 	writer_settle(&rolled_back, &world.random);
 	ck_assert(writer_fenced(&rolled_back));
-	ck_assert_msg(strstr(rolled_back.plan->backoff.error.text, "came after ours"), "%s",
-		      rolled_back.plan->backoff.error.text);
+	ck_assert_msg(strstr(rolled_back.plan->backoff.error.text, "is newer than this store's"),
+		      "%s", rolled_back.plan->backoff.error.text);
 	writer_kill(&rolled_back);
 	source_model_done(&copy);
 	end();

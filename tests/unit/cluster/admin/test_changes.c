@@ -70,7 +70,7 @@ START_TEST(the_majority_and_the_leader_are_lost)
 	status.role = CLUSTER_FOLLOWER;
 	status.leader = 0;
 	status.members[0].in_sync = status.members[2].connected = false;
-	expect(60000, "hears no leader");
+	expect(60000, "has no contact with a leader");
 	status.leader = 2;
 	status.majority = true;
 	expect(0, "member 2 leads it in term 4");

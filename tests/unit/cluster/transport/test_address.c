@@ -60,7 +60,7 @@ START_TEST(a_name_that_cannot_be_found)
 	memset(text, 'x', 70);
 	memcpy(text + 70, ":7420", sizeof(":7420"));
 	ck_assert_int_eq(address_listen(text, sockets, &err), -ENOENT);
-	ck_assert_msg(strstr(err.text, "cannot find 'xxx"), "%s", err.text);
+	ck_assert_msg(strstr(err.text, "cannot resolve 'xxx"), "%s", err.text);
 }
 END_TEST
 

@@ -500,7 +500,7 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 
 	ck_assert_uint_eq(fsck(false).problems, 1);
 	ck_assert_uint_eq(fsck(true).fixed, 1);
-	ck_assert_int_eq(!strstr(fsck_told, "taken as they are"), _i < 2);
+	ck_assert_int_eq(!strstr(fsck_told, "kept unchanged"), _i < 2);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	open_engine();
 	ck_assert(is_writable());

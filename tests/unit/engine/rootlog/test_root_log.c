@@ -447,7 +447,7 @@ START_TEST(a_forged_record_breaks_the_chain)
 	ck_assert_int_eq(root_log_check(root_log, true, note, &err, &checked), 0);
 	ck_assert_uint_eq(checked.problems, 1);
 	ck_assert_uint_eq(checked.records, 200);
-	ck_assert_ptr_nonnull(strstr(err.text, "root 101 at byte 102400 does not continue"));
+	ck_assert_ptr_nonnull(strstr(err.text, "root 101 at byte 102400 does not chain"));
 
 	publish_to(201);
 	access_bytes(1, bytes, sizeof(bytes), 199 * ROOT_LOG_RECORD_SIZE, false);

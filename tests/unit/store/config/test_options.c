@@ -167,7 +167,7 @@ static const struct {
 	{"region= x", "space"},
 	{"transfers=0", "transfers"},
 	{"transfers=65",
-	 "transfers: '65' is no number from 1 to 64"}, /* the uploader's own limit */
+	 "transfers: '65' is not a number from 1 to 64"}, /* the uploader's own limit */
 	{"bandwidth=1", "bandwidth"},
 	{"disk_max=1M", "disk_max"},
 	{"virtual_host=2", "yes or no"},
@@ -207,7 +207,7 @@ START_TEST(every_option_is_described_and_can_be_set_by_its_name)
 	for (const struct option_row *row = option_table; row->name; row++, count++) {
 		ck_assert_ptr_nonnull(row->help);
 		int r = options_set(&options, row->name, row->argument ? "?" : NULL, &err);
-		ck_assert_msg(r == 0 || !strstr(err.text, "there is no option"), "%s", row->name);
+		ck_assert_msg(r == 0 || !strstr(err.text, "unknown option"), "%s", row->name);
 	}
 	ck_assert_uint_ge(count, 30);
 }

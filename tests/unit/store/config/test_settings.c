@@ -171,7 +171,7 @@ static const struct {
 	const char *text;
 	const char *says;
 } damaged[] = {
-	{"colour = red\n", "line 1: there is no setting 'colour'"},
+	{"colour = red\n", "line 1: unknown setting 'colour'"},
 	{"# fine\ncloud = file:///x\ntransfers = many\n", "line 3"},
 	{"transfers = many\ncolour = red\n", "many"}, /* the first counts */
 	{"cloud\n", "line 1"},

@@ -75,10 +75,10 @@ static const struct {
 	const char *text;
 	const char *says; /* the form that is taken */
 } refused[] = {
-	{VALUE_COUNT, "", "no number from 10 to 20971520"},
-	{VALUE_COUNT, "9", "no number from 10 to 20971520"},
-	{VALUE_COUNT, "0x10", "no number"},
-	{VALUE_COUNT, "1e3", "no number"},
+	{VALUE_COUNT, "", "not a number from 10 to 20971520"},
+	{VALUE_COUNT, "9", "not a number from 10 to 20971520"},
+	{VALUE_COUNT, "0x10", "not a number"},
+	{VALUE_COUNT, "1e3", "not a number"},
 
 	{VALUE_SIZE, "", "such as 500M or 1.5G"},
 	{VALUE_SIZE, "M", "such as 500M"},
@@ -96,8 +96,8 @@ static const struct {
 	{VALUE_SIZE, "16777216T", "from 10 to 20M"},
 	{VALUE_SIZE, "18446744073709551616", "from 10 to 20M"},
 
-	{VALUE_RATE, "10Mb", "bytes a second"}, /* bits, to most */
-	{VALUE_RATE, "10Mbit/s", "bytes a second"},
+	{VALUE_RATE, "10Mb", "bytes per second"}, /* bits, to most */
+	{VALUE_RATE, "10Mbit/s", "bytes per second"},
 
 	{VALUE_TIME, "soon", "such as 500ms or 30s"},
 	{VALUE_TIME, "s", "such as 500ms"},
