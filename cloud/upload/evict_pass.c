@@ -101,10 +101,10 @@ static int fill_gaps(struct cover *cover, const struct source_part *part, struct
 			continue;
 		const int r = reupload(cover, part, at, &err);
 		if (r < 0) {
-			(void)reterr_set(
-				why, -ENODATA,
-				"the cloud has lost bytes of it, which cannot be put again: %.200s",
-				err.code ? err.text : strerror(-r));
+			(void)reterr_set(why, -ENODATA,
+					 "the bucket has lost some of its data, which cannot be "
+					 "uploaded again: %.200s",
+					 err.code ? err.text : strerror(-r));
 			return r == -ECANCELED ? r : UNPROVEN;
 		}
 		lost++;
