@@ -114,7 +114,7 @@ def failed_upload_names():
 
 def cluster_names():
     with Cluster(2) as cluster:
-        write(cluster.writer() / "file", b"contents", sync=True)
+        write(cluster.leader() / "file", b"contents", sync=True)
         return {name for member in cluster.members
                 for name in mount_names(member) | printed("cluster-status", "cluster", "status", member)}
 

@@ -57,7 +57,7 @@ class Client(threading.Thread):
         try:
             data = os.pread(fd, 1 << 30, 0)
             os.fsync(fd)  # what is there, too, was perhaps never acknowledged
-            # A read is short if the writer ends in the middle of it. Then the fsync has failed, and the next writer is checked.
+            # A read is short if the leader ends in the middle of it. Then the fsync has failed, and the next leader is checked.
             number, written = self.check(data, member)
             while not self.ends:
                 self.begun = max(self.begun, number + 1)
@@ -150,13 +150,13 @@ class Garbage(threading.Thread):
 def disturb(report, cluster):
     """Injects one fault, and heals it."""
     chance = report.random
-    kind = chance.choice(["kill the writer", "kill the writer", "kill one", "kill all", "stop the writer", "stop one",
-                          "stop two", "cut off the writer", "cut off the writer", "cut off one", "unmount the writer",
-                          "silence the writer", "deafen the writer", "split two", "burn one", "promote one"])
+    kind = chance.choice(["kill the leader", "kill the leader", "kill one", "kill all", "stop the leader", "stop one",
+                          "stop two", "cut off the leader", "cut off the leader", "cut off one", "unmount the leader",
+                          "silence the leader", "deafen the leader", "split two", "burn one", "promote one"])
     members = list(cluster.members)
     chance.shuffle(members)
-    if "the writer" in kind:
-        members = [cluster.writer()]
+    if "the leader" in kind:
+        members = [cluster.leader()]
     victims = members if "all" in kind else members[:2 if "two" in kind else 1]
     report.injected(kind)
     print(f"{kind}: {', '.join(member.name for member in victims)}", flush=True)
@@ -166,7 +166,7 @@ def disturb(report, cluster):
         elif kind.startswith("stop"):
             os.kill(member.mount.pid, signal.SIGSTOP)
         elif kind.startswith("cut"):
-            cluster.network.away = set(victims)
+            cluster.network.isolated = set(victims)
         elif kind.startswith("silence"):
             cluster.network.blocked = {(member, other) for other in cluster.members}
         elif kind.startswith("deafen"):
@@ -176,9 +176,9 @@ def disturb(report, cluster):
         elif kind.startswith("promote"):
             cluster.elect(member)
         elif kind.startswith("burn"):
-            cluster.wait_level(votes_only=True)  # a majority must be left
+            cluster.wait_in_sync(votes_only=True)  # a majority must be left
             cluster.replace(member)
-            cluster.wait_level(votes_only=True)
+            cluster.wait_in_sync(votes_only=True)
             return
         else:
             member.mount.terminate()
@@ -186,7 +186,7 @@ def disturb(report, cluster):
     for member in victims:
         if kind.startswith("stop"):
             os.kill(member.mount.pid, signal.SIGCONT)
-    cluster.network.away, cluster.network.blocked = set(), set()
+    cluster.network.isolated, cluster.network.blocked = set(), set()
     # A member mounts after a few seconds even without a majority.
     for member in victims:
         if not member.alive():
@@ -203,13 +203,13 @@ def check_roots(mnt, acknowledged):
 
 
 def check_cloud(cluster, url):
-    writer = cluster.writer()
-    cluster_lib.write(writer / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    leader = cluster.leader()
+    cluster_lib.write(leader / ".ctl/flush", b"1", flags=os.O_WRONLY)
     with cluster_lib.Store(init=False) as clone:
         cluster_lib.protofs("clone", url, clone)
         with clone.mount() as mnt:
-            cluster_lib.check_eq(cluster_lib.picture(mnt), cluster_lib.picture(writer), "the files in the cloud")
-            cluster_lib.check_eq(cluster_lib.read(mnt / "space/space_root"), cluster_lib.read(writer / "space/space_root"),
+            cluster_lib.check_eq(cluster_lib.picture(mnt), cluster_lib.picture(leader), "the files in the cloud")
+            cluster_lib.check_eq(cluster_lib.read(mnt / "space/space_root"), cluster_lib.read(leader / "space/space_root"),
                                  "the root in the cloud")
 
 
@@ -223,8 +223,8 @@ def random_troubles(report, cluster):
 def work(report, cluster, troubles):
     """Calls each of TROUBLES while the clients write, and checks what was acknowledged."""
     counted = {0}
-    cluster_lib.publish(cluster.writer(), cluster_lib.put(cluster.writer(), b"%08d" % 0))
-    cluster_lib.write(cluster.writer() / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    cluster_lib.publish(cluster.leader(), cluster_lib.put(cluster.leader(), b"%08d" % 0))
+    cluster_lib.write(cluster.leader() / ".ctl/flush", b"1", flags=os.O_WRONLY)
     clients = [Client(cluster, n) for n in range(CLIENTS)]
     threads = [*clients, Counter(cluster, counted), Counter(cluster, counted), Garbage(cluster)]
     for thread in threads:
@@ -242,15 +242,15 @@ def work(report, cluster, troubles):
         thread.ends = True
     for thread in threads:
         thread.join(WRITER_WAIT_S)
-    cluster.wait_level()
+    cluster.wait_in_sync()
     cluster_lib.wait_same(cluster.members)
     for client in clients:
-        client.check(cluster_lib.read(cluster.writer() / client.name), cluster.writer())
+        client.check(cluster_lib.read(cluster.leader() / client.name), cluster.leader())
         report.tried("lines with an fsync each", client.acknowledged)
     for text in (text for thread in threads for text in thread.lost):
         report.lost()
         report.fail(f"{text}; --seed {report.seed}")
-    check_roots(cluster.writer(), counted)
+    check_roots(cluster.leader(), counted)
     report.tried("roots", len(counted))
     report.tried("troubles", rounds)
 

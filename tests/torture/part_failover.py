@@ -196,7 +196,7 @@ def longest_gap(start, times, end):
 
 def settle(cluster, observers):
     """Waits until all members are in sync, and one server runs and commits. Returns its member."""
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
     since = time.monotonic()
 
     def only_server():
@@ -263,7 +263,7 @@ def fault_names(report, coordinator):
 
 
 def start_servers(cluster, stack):
-    programs, leader = unpacked.postgres_bin(), cluster.writer()
+    programs, leader = unpacked.postgres_bin(), cluster.leader()
     run_lib.prepare_for_postgres(cluster)
     run(["install", "-d", "-o", "nobody", "-m", "700", leader / "pg"])
     as_nobody = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]

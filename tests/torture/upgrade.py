@@ -30,38 +30,38 @@ def check_status(cluster):
         cluster_lib.wait_for(names_ours, f"{asked.name} shows the versions")
 
 
-def install(report, cluster, program, writer_first):
+def install(report, cluster, program, leader_first):
     """Installs PROGRAM on one more member."""
-    writer = cluster.writer()
+    leader = cluster.leader()
     left = [member for member in cluster.members if member.program != program]
-    member = min(left, key=lambda one: (one is writer) != writer_first)
-    what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the leader' if member is writer else 'a follower'}"
+    member = min(left, key=lambda one: (one is leader) != leader_first)
+    what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the leader' if member is leader else 'a follower'}"
     print(f"{what}: {member.name}", flush=True)
     report.injected(what)
     member.mount.terminate()
     member.program = program
     member.start()
     cluster_lib.protofs("cluster", "wait", member)
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
     check_status(cluster)
 
 
-def kill_writer(report, cluster):
-    killed = cluster.writer()
+def kill_leader(report, cluster):
+    killed = cluster.leader()
     killed.kill9()
     names = {OURS: "this version", OTHER: "the other version"}
-    report.injected(f"kill of a leader of {names[killed.program]}, and {names[cluster.writer().program]} takes over")
+    report.injected(f"kill of a leader of {names[killed.program]}, and {names[cluster.leader().program]} takes over")
     killed.start()
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
 
 
 def steps(report, cluster):
-    for writer_first in False, True:
+    for leader_first in False, True:
         for program in OURS, OTHER:
             for _ in cluster.members:
-                yield functools.partial(install, report, cluster, program, writer_first)
+                yield functools.partial(install, report, cluster, program, leader_first)
                 if len({member.program for member in cluster.members}) > 1:
-                    yield functools.partial(kill_writer, report, cluster)
+                    yield functools.partial(kill_leader, report, cluster)
     yield lambda: None  # the clients write once more
 
 

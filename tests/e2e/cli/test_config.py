@@ -207,7 +207,7 @@ def test_every_put_of_a_new_owner_has_the_storage_headers():
 
 def test_settings_survive_a_failover():
     with faulty("--bucket-keep", "2d") as (server, store), Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         follower = next(member for member in cluster.members if member is not leader)
         refused("config", "set", follower, "sse=", says=["leader"])
         refused("config", "set", leader, "durability=local", code=2, says=["quorum"])
@@ -215,7 +215,7 @@ def test_settings_survive_a_failover():
         wait_for(lambda: all(cloud_of(member)["durability"] == "cloud" for member in cluster.members), "the followers to apply it")
         leader.kill9()
         since = server.mark()
-        leader = cluster.writer()
+        leader = cluster.leader()
         write(leader / "f", random_bytes(2 * BLOCK), sync=True)
         check_stored(leader, "the next leader", **ALL)
         check_headers(server, since, "aws:kms", "STANDARD_IA")

@@ -149,7 +149,7 @@ def test_the_bucket_follows_an_unmounted_collection():
 
 def test_members_follow_the_leaders_collection():
     with Cluster() as cluster:
-        leader, (follower, absent) = cluster.writer(), cluster.followers()
+        leader, (follower, absent) = cluster.leader(), cluster.followers()
         absent.kill9()
         dead, live = history(follower)
         prune(leader)
@@ -159,7 +159,7 @@ def test_members_follow_the_leaders_collection():
         wait_for(lambda: segments(follower) == live, "the removal on the follower")
         leader.kill9()
         absent.start()
-        cluster.writer()
+        cluster.leader()
         wait_for(lambda: segments(absent) == live and stats(absent)["roots_last"] == 3, "the returning member")
-        prune(cluster.writer())
-        check_eq(gc(cluster.writer(), "--atoms")["reachable_atoms"], len(live), "atoms after a failover")
+        prune(cluster.leader())
+        check_eq(gc(cluster.leader(), "--atoms")["reachable_atoms"], len(live), "atoms after a failover")

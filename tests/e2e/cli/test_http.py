@@ -72,12 +72,12 @@ def test_what_is_wrong_is_503():
             check_in("protofs fsck", ask("/")[2], "the page")
 
 
-def test_a_member_is_ill_without_a_writer():
+def test_a_member_is_ill_without_a_leader():
     with Store(init=False) as one, Store(init=False) as two:
         protofs("cluster", "create", one, *listening())
         with asked(one) as (first, ask_first):
-            word = protofs("cluster", "invite", first, "--quiet").out
-            protofs("cluster", "join", two, "-", *listening(), input=word)
+            token = protofs("cluster", "invite", first, "--quiet").out
+            protofs("cluster", "join", two, "-", *listening(), input=token)
             with asked(two) as (second, ask_second):
 
                 def both_vote():
@@ -102,7 +102,7 @@ def test_a_member_is_ill_without_a_writer():
 
 def test_a_new_member_is_ill_until_it_has_everything():
     with Cluster(1, network=True) as cluster:
-        write(cluster.writer() / "file", os.urandom(32 * MIB), sync=True)
+        write(cluster.leader() / "file", os.urandom(32 * MIB), sync=True)
         port = free_port()
 
         def health():
@@ -112,7 +112,7 @@ def test_a_new_member_is_ill_until_it_has_everything():
                 return reply.status, reply.read().decode()
 
         cluster.options = (f"http=127.0.0.1:{port}",)
-        cluster.network.slow[cluster.writer()] = 0.5
+        cluster.network.slow[cluster.leader()] = 0.5
         new = cluster.add()
         code, _ = wait_for(lambda: "this member is new" in (answer := health())[1] and answer, "the reason")
         check_eq(code, 503, "the status while it copies")
@@ -231,7 +231,7 @@ def test_a_browser_shows_a_read_replica_and_a_member_through_its_roles():
             wait_text("#members", "unreachable|no leader")
             wait_text("#verdict", "Failed")
             cluster.members[0].start()
-            cluster.wait_level()
+            cluster.wait_in_sync()
         check_eq(tab.complaints(), [], "errors in the browser")
 
 

@@ -107,10 +107,10 @@ def test_the_schedule_deletes_only_its_own_snapshots():
 
 def test_the_schedule_moves_with_the_leader():
     with Cluster(3, "snapshot_interval=1s") as cluster:
-        leader, follower = cluster.writer(), cluster.followers()[0]
+        leader, follower = cluster.leader(), cluster.followers()[0]
         write(leader / "file", b"x", sync=True)
         wait_for(lambda: os.listdir(follower / "snap"), "a scheduled snapshot on a follower")
         leader.kill9()
-        successor = cluster.writer()
+        successor = cluster.leader()
         before = set(os.listdir(successor / "snap"))
         wait_for(lambda: set(os.listdir(successor / "snap")) - before, "a snapshot by the next leader")

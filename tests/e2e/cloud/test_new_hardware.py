@@ -107,15 +107,15 @@ def test_a_clone_yields_to_an_original_that_was_mounted_since():
 def test_members_are_resized_one_at_a_time():
     for count in (1, 2, 3):
         with virtual_machine(), Cluster(count) as cluster:
-            member = cluster.writer()
+            member = cluster.leader()
             write(member / "before", b"1", sync=True)
             member.mount.umount()
             if count == 3:
-                cluster.writer()
+                cluster.leader()
             with hardware(2):
                 member.start()
-            cluster.wait_level()
-            write(cluster.writer() / "after", b"2", sync=True)
+            cluster.wait_in_sync()
+            write(cluster.leader() / "after", b"2", sync=True)
             wait_for(lambda: os.path.exists(member / "after"), "the write on the resized member")
 
 
@@ -126,14 +126,14 @@ def put_back(image, store):
 
 def test_an_original_cannot_vote_once_its_clone_was_accepted():
     with virtual_machine() as base, Cluster(3) as cluster:
-        leader, (twin, lagging) = cluster.writer(), cluster.followers()
+        leader, (twin, lagging) = cluster.leader(), cluster.followers()
         twin.mount.umount()
         run(["cp", "-a", twin.store, f"{base}/image"])
         with hardware(2):
             twin.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         lagging.kill9()
-        write(cluster.writer() / "file", b"acknowledged", sync=True)
+        write(cluster.leader() / "file", b"acknowledged", sync=True)
         leader.kill9()
         twin.kill9()
         put_back(f"{base}/image", twin.store)
@@ -144,7 +144,7 @@ def test_an_original_cannot_vote_once_its_clone_was_accepted():
         check_eq((twin.role(), lagging.role()), ("follower", "follower"), "the members that lack the file")
         twin.mount.umount()
         leader.start()
-        check_eq(read(cluster.writer() / "file"), b"acknowledged", "the file")
+        check_eq(read(cluster.leader() / "file"), b"acknowledged", "the file")
         with hardware(3):
             refused("mount", twin.store, twin, says=["another copy of it is refused"])
 
@@ -157,4 +157,4 @@ def test_a_member_without_a_witness_needs_the_operator():
         refused("mount", member.store, member, says=["no leader", "same_machine"])
         for member in cluster.members:
             member.mount.remount("same_machine")
-        write(cluster.writer() / "after", b"2", sync=True)
+        write(cluster.leader() / "after", b"2", sync=True)

@@ -6,28 +6,28 @@ from cluster_lib import *
 from failing_disk import WRITE, FailingDisk
 
 
-def test_followers_show_what_the_writer_writes():
+def test_followers_show_what_the_leader_writes():
     with Cluster() as cluster:
-        writer, followers = cluster.writer(), cluster.followers()
+        leader, followers = cluster.leader(), cluster.followers()
         check_eq(len(followers), 2, "members that follow")
-        os.mkdir(writer / "folder")
-        write(writer / "folder/large", random_bytes(3 * MIB), sync=True)
-        write(writer / "folder/small", b"first", sync=True)
-        os.symlink("small", writer / "folder/link")
-        wait_same([writer, *followers])
+        os.mkdir(leader / "folder")
+        write(leader / "folder/large", random_bytes(3 * MIB), sync=True)
+        write(leader / "folder/small", b"first", sync=True)
+        os.symlink("small", leader / "folder/link")
+        wait_same([leader, *followers])
 
         # A follower's caches expire quickly.
         for n in range(8):
-            write(writer / "folder/small", b"%d" % n * (n + 1))
-            append(writer / "folder/log", b"line %d\n" % n)
-            os.rename(writer / "folder/large", writer / f"folder/large{n}")
-            os.rename(writer / f"folder/large{n}", writer / "folder/large")
-            wait_same([writer, *followers])
-        os.unlink(writer / "folder/link")
+            write(leader / "folder/small", b"%d" % n * (n + 1))
+            append(leader / "folder/log", b"line %d\n" % n)
+            os.rename(leader / "folder/large", leader / f"folder/large{n}")
+            os.rename(leader / f"folder/large{n}", leader / "folder/large")
+            wait_same([leader, *followers])
+        os.unlink(leader / "folder/link")
 
-        write(writer / "space/settings", b"a small file", sync=True)
-        pointer = put(writer, b'{"answer": 42}', "json")
-        publish(writer, pointer)
+        write(leader / "space/settings", b"a small file", sync=True)
+        pointer = put(leader, b'{"answer": 42}', "json")
+        publish(leader, pointer)
         for follower in followers:
             current = follower / "roots/current"    # is not there before the first root
             wait_for(lambda: os.path.exists(current) and json.loads(read(current))["offset"] == pointer.offset,
@@ -35,14 +35,14 @@ def test_followers_show_what_the_writer_writes():
             wait_for(lambda: "settings" in os.listdir(follower / "space"), f"{follower.name} shows the small file")
             wait_for(lambda: read(follower / "space/settings") == b"a small file", f"{follower.name} shows its bytes")
             check_eq(Pointer.of_json(read(follower / "space/space_root")), pointer, "space_root")
-        wait_same([writer, *followers])
+        wait_same([leader, *followers])
 
 
 def sweep(cluster):
     """Triggers compaction and garbage collection, and waits until all members have deleted the old segments."""
-    write(cluster.writer() / "garbage", bytes(range(256)) * (100 * MIB // 256), sync=True)
-    cluster.wait_level()
-    os.unlink(cluster.writer() / "garbage")
+    write(cluster.leader() / "garbage", bytes(range(256)) * (100 * MIB // 256), sync=True)
+    cluster.wait_in_sync()
+    os.unlink(cluster.leader() / "garbage")
     for member in cluster.members:
         wait_for(lambda: int(run(["du", "-sm", member.store.dir], ok=(0, 1)).out.split()[0]) < 60, "a sweep", interval=0.5)
 
@@ -50,13 +50,13 @@ def sweep(cluster):
 def test_followers_show_snapshots():
     """Snapshots survive compaction and garbage collection, and deleted ones stay deleted."""
     with Cluster() as cluster:
-        writer, follower, kept = cluster.writer(), cluster.followers()[0], {}
+        leader, follower, kept = cluster.leader(), cluster.followers()[0], {}
         for name in ("monday", "tuesday"):
-            write(writer / "file", random_bytes(2 * MIB))
-            write(writer / f"of {name}", name.encode())
-            os.setxattr(writer / "file", "user.day", name.encode() * 3000)
-            os.mkdir(writer / f"snap/{name}")
-            kept[name] = picture(writer / f"snap/{name}")
+            write(leader / "file", random_bytes(2 * MIB))
+            write(leader / f"of {name}", name.encode())
+            os.setxattr(leader / "file", "user.day", name.encode() * 3000)
+            os.mkdir(leader / f"snap/{name}")
+            kept[name] = picture(leader / f"snap/{name}")
         wait_for(lambda: sorted(os.listdir(follower / "snap")) == sorted(kept), "the follower lists the snapshots")
         check_errno(errno.EROFS, "a snapshot on a follower", lambda: os.mkdir(follower / "snap/sunday"))
         check_errno(errno.EROFS, "giving one up there", lambda: os.rmdir(follower / "snap/monday"))
@@ -64,14 +64,14 @@ def test_followers_show_snapshots():
             for name, files in kept.items():
                 check_eq(picture(follower / f"snap/{name}"), files, f"{name} on the follower")
                 check_eq(os.getxattr(follower / f"snap/{name}/file", "user.day"), name.encode() * 3000, "an attribute")
-            write(writer / "file", random_bytes(2 * MIB), sync=True)
+            write(leader / "file", random_bytes(2 * MIB), sync=True)
             sweep(cluster)
 
         held = os.open(follower / "snap/monday/file", os.O_RDONLY | os.O_DIRECT)
         try:
-            os.rmdir(writer / "snap/monday")
+            os.rmdir(leader / "snap/monday")
             sweep(cluster)
-            os.mkdir(writer / "snap/wednesday")
+            os.mkdir(leader / "snap/wednesday")
             wait_for(lambda: os.path.exists(follower / "snap/wednesday"), "the follower has seen all that")
             check_errno(errno.ESTALE, "reading what was given up", lambda: os.pread(held, 4096, 0))
         finally:
@@ -79,47 +79,47 @@ def test_followers_show_snapshots():
         check_eq(sorted(os.listdir(follower / "snap")), ["tuesday", "wednesday"], "the snapshots that are left")
         check_eq(picture(follower / "snap/tuesday"), kept["tuesday"], "the one that was kept")
 
-        os.rmdir(writer / "snap/tuesday")
-        os.mkdir(writer / "snap/thursday")
-        writer.kill9()
-        check_eq(sorted(os.listdir(cluster.writer() / "snap")), ["thursday", "wednesday"], "the snapshots of the next writer")
+        os.rmdir(leader / "snap/tuesday")
+        os.mkdir(leader / "snap/thursday")
+        leader.kill9()
+        check_eq(sorted(os.listdir(cluster.leader() / "snap")), ["thursday", "wednesday"], "the snapshots of the next leader")
 
 
 def test_a_follower_refuses_changes_and_says_who_writes():
     with Cluster(2) as cluster:
-        writer, (follower,) = cluster.writer(), cluster.followers()
-        write(writer / "file", b"x", sync=True)
-        wait_same([writer, follower])
+        leader, (follower,) = cluster.leader(), cluster.followers()
+        write(leader / "file", b"x", sync=True)
+        wait_same([leader, follower])
         check_errno(errno.EROFS, "a new file", write, follower / "new", b"x")
         check_errno(errno.EROFS, "a write", append, follower / "file", b"x")
         check_errno(errno.EROFS, "a removal", os.unlink, follower / "file")
         check_errno(errno.EROFS, "a small file", write, follower / "space/new", b"x")
-        check_in(f"at {writer.address} is the leader", errors_text(follower), "the reason")
+        check_in(f"at {leader.address} is the leader", errors_text(follower), "the reason")
         check_in("follows node", protofs("status", follower).out, "its status")
-        check_in(writer.address, protofs("status", follower).out, "its status")
-        check_in("protofs_cluster_writes 1", read_text(writer / ".ctl/metrics"), "the writer's metrics")
+        check_in(leader.address, protofs("status", follower).out, "its status")
+        check_in("protofs_cluster_writes 1", read_text(leader / ".ctl/metrics"), "the leader's metrics")
 
 
-def test_when_the_writer_dies_another_one_goes_on():
-    with Cluster() as cluster, Work(cluster) as work:
+def test_when_the_leader_dies_another_one_goes_on():
+    with Cluster() as cluster, Workload(cluster) as work:
         for _ in range(2):
             work.wait(30)
-            killed = cluster.writer()
+            killed = cluster.leader()
             killed.kill9()
             start = time.monotonic()
-            writer = cluster.writer()
-            print(f"      {writer.name} writes {time.monotonic() - start:.1f} s after {killed.name} was killed")
-            check(writer is not killed, "another member writes")
+            leader = cluster.leader()
+            print(f"      {leader.name} writes {time.monotonic() - start:.1f} s after {killed.name} was killed")
+            check(leader is not killed, "another member writes")
             work.wait(30)
-            work.check(writer)
+            work.check(leader)
             killed.start()
-            cluster.wait_level()
+            cluster.wait_in_sync()
             check_eq(killed.role(), "follower", "the role of a member that comes back")
         work.stop()
         wait_same(cluster.members)
         for member in cluster.members:
             work.check(member)
-        for member in cluster.followers() + [cluster.writer()]:
+        for member in cluster.followers() + [cluster.leader()]:
             member.mount.umount()
         for member in cluster.members:
             member.store.fsck("--deep")
@@ -128,29 +128,29 @@ def test_when_the_writer_dies_another_one_goes_on():
 def test_without_a_majority_fsync_waits_and_reading_goes_on():
     """The leader of two members cannot be replaced, so it does not step down."""
     with Cluster(2) as cluster:
-        writer, followers = cluster.writer(), cluster.followers()
-        write(writer / "before", b"before", sync=True)
-        wait_same([writer, *followers])
+        leader, followers = cluster.leader(), cluster.followers()
+        write(leader / "before", b"before", sync=True)
+        wait_same([leader, *followers])
         for follower in followers:
             pause(follower.mount.pid)
-        waiting = threading.Thread(target=write, args=(writer / "after", b"after"), kwargs={"sync": True}, daemon=True)
+        waiting = threading.Thread(target=write, args=(leader / "after", b"after"), kwargs={"sync": True}, daemon=True)
         waiting.start()
-        wait_for(lambda: (writer.state() or {"majority": True})["majority"] is False, "the writer misses its majority")
+        wait_for(lambda: (leader.state() or {"majority": True})["majority"] is False, "the leader misses its majority")
         check(waiting.is_alive(), "an fsync returned without a majority")
-        check_eq(read(writer / "before"), b"before", "what is read meanwhile")
-        check_in("NO MAJORITY", protofs("status", writer).out, "the status")
+        check_eq(read(leader / "before"), b"before", "what is read meanwhile")
+        check_in("NO MAJORITY", protofs("status", leader).out, "the status")
         for follower in followers:
             os.kill(follower.mount.pid, signal.SIGCONT)
         waiting.join(PATIENCE)
         check(not waiting.is_alive(), "an fsync goes on waiting though the majority is back")
         wait_same(cluster.members)
-        check_eq(read(writer / "after"), b"after", "what was written without a majority")
+        check_eq(read(leader / "after"), b"after", "what was written without a majority")
 
 
 def test_an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
     with Cluster(3, "flush_interval=10ms", patient=True) as cluster:
-        writer, followers = cluster.writer(), cluster.followers()
-        path = writer / f"space/{new_uuid()}"
+        leader, followers = cluster.leader(), cluster.followers()
+        path = leader / f"space/{new_uuid()}"
         with open(path, "ab", buffering=0) as file:
             for follower in followers:
                 pause(follower.mount.pid)
@@ -166,11 +166,11 @@ def test_an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
             check(not waiting.is_alive(), "an fsync goes on waiting though the majority is back")
 
 
-def test_a_writer_that_is_cut_off_acknowledges_nothing():
+def test_a_leader_that_is_cut_off_acknowledges_nothing():
     with Cluster(network=True) as cluster:
-        old = cluster.writer()
+        old = cluster.leader()
         write(old / "before", b"before", sync=True)
-        cluster.network.away = {old}
+        cluster.network.isolated = {old}
         answers = []
 
         def try_to_write():
@@ -188,14 +188,14 @@ def test_a_writer_that_is_cut_off_acknowledges_nothing():
         alone.join(PATIENCE)
         check(not alone.is_alive(), "an fsync goes on waiting on a member that is cut off")
         check_eq(answers, [], "what was acknowledged without a majority")
-        wait_for(lambda: old.role() == "follower", "the old writer steps down")
+        wait_for(lambda: old.role() == "follower", "the old leader steps down")
         check_in("cannot reach a majority", errors_text(old) + old.mount.output(), "what it says")
-        cluster.network.away = set()
+        cluster.network.isolated = set()
         wait_same(cluster.members)
         check_eq(read(old / "after"), b"after", "what was written meanwhile")
 
 
-def test_a_writer_whose_disk_fails_gives_way():
+def test_a_leader_whose_disk_fails_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
         failing = cluster.elect(cluster.members[0])
         write(failing / "before", b"before", sync=True)
@@ -207,7 +207,7 @@ def test_a_writer_whose_disk_fails_gives_way():
         check(not is_mounted(str(failing)), "its mount is gone")
         failing.mount.ended()
         disk.heal()
-        new = cluster.writer()
+        new = cluster.leader()
         check_eq(read(new / "before"), b"before", "what was acknowledged")
         write(new / "after", b"after", sync=True)
 
@@ -231,12 +231,12 @@ def test_a_copy_of_a_member_takes_no_part():
 
 
 def test_a_member_joins_while_somebody_writes():
-    with Cluster(1) as cluster, Work(cluster) as work:
+    with Cluster(1) as cluster, Workload(cluster) as work:
         work.wait(50)
         cluster.add()
         work.wait(20)
         cluster.add()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         work.wait(20)
         work.stop()
         wait_same(cluster.members)

@@ -11,8 +11,8 @@ def new_address(member):
 
 
 def check_all_agree(cluster):
-    write(cluster.writer() / "after", random_bytes(100), sync=True)
-    wait_same([cluster.writer(), *cluster.members])
+    write(cluster.leader() / "after", random_bytes(100), sync=True)
+    wait_same([cluster.leader(), *cluster.members])
     wanted = [member.address for member in cluster.members]
     for member in cluster.members:
         wait_for(lambda: [one["address"] for one in (member.state() or {"members": []})["members"]] == wanted,
@@ -36,7 +36,7 @@ def test_one_member_moves_and_tells_the_others():
 @pytest.mark.full("an election")
 def test_all_members_move_at_once():
     with Cluster() as cluster:
-        write(cluster.writer() / "before", b"kept", sync=True)
+        write(cluster.leader() / "before", b"kept", sync=True)
         for member in cluster.members:
             member.kill9()
         moved = [f"{number}={new_address(member)}" for number, member in enumerate(cluster.members, 1)]
@@ -44,16 +44,16 @@ def test_all_members_move_at_once():
             protofs("cluster", "move", member.store, "--listen", member.address, *moved)
             member.start()
         check_all_agree(cluster)
-        check_eq(read(cluster.writer() / "before"), b"kept", "the file")
+        check_eq(read(cluster.leader() / "before"), b"kept", "the file")
 
 
 @pytest.mark.full("members that stay away")
 def test_the_log_and_the_status_tell_of_lost_members():
     with Cluster(3, "election_timeout=1m") as cluster:
-        writer, (one, two) = cluster.writer(), cluster.followers()
+        leader, (one, two) = cluster.leader(), cluster.followers()
 
         def logs(text):
-            wait_for(lambda: any(text in member.mount.output() for member in (writer, one)), f"the log says {text!r}")
+            wait_for(lambda: any(text in member.mount.output() for member in (leader, one)), f"the log says {text!r}")
 
         def shows(text):
             wait_for(lambda: f"{two.address}  {text}" in protofs("status", one, ok=None).out, f"a follower says {text!r}")
@@ -121,11 +121,11 @@ def test_neither_an_election_nor_the_status_needs_a_name_server():
     names = Names()
     names.cluster = Cluster(network=names)
     with names.cluster as cluster:
-        writer, (one, two) = cluster.writer(), cluster.followers()
+        leader, (one, two) = cluster.leader(), cluster.followers()
         wait_for(lambda: {(one, two.address[:2]), (two, one.address[:2])} <= names.asked, "the followers resolve each other's names")
         names.answers = False
         state = json.loads(protofs("cluster", "status", one, "--json").out)
         check_eq((state["mounted"], len(state["members"])), (True, 3), "the status without names")
         names.hangs = True
-        writer.kill9()
-        write(cluster.writer() / "file", b"x", sync=True)
+        leader.kill9()
+        write(cluster.leader() / "file", b"x", sync=True)

@@ -62,28 +62,28 @@ def test_all_members_count_under_one_lock():
 
 def test_a_follower_takes_atoms_and_roots_as_any_mount():
     with Cluster(2) as cluster:
-        writer, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         payloads = [random_bytes(size) for size in (1, MIB - 9, MIB - 8, 5 * MIB)]
         pointers = [put(follower, payload) for payload in payloads]
         for member in cluster.members:
             check_eq([read(member / f"atoms/{pointer}") for pointer in pointers], payloads, f"the atoms on {member.name}")
         protofs("root", follower, "set", pointers[0])
-        check_eq(root_of(writer), pointers[0], "the root that the command has set")
+        check_eq(root_of(leader), pointers[0], "the root that the command has set")
         write(follower / "space/space_root", pointers[1].json())
-        check_eq(root_of(writer), pointers[1], "the root that was written")
+        check_eq(root_of(leader), pointers[1], "the root that was written")
         os.symlink(f"../atoms/{pointers[2]}", follower / "roots/next")
-        protofs("root", writer, "set", pointers[3])
+        protofs("root", leader, "set", pointers[3])
         check_errno(errno.EBUSY, "a root on top of an older one", os.rename, follower / "roots/next", follower / "roots/current")
         check_eq(root_of(follower), pointers[3], "the root that it has lost against")
 
         name, data = new_uuid(), frame(random_bytes(3 * MIB))
         write(follower / f"space/{name}", data[:100])
-        check_eq(os.stat(writer / f"space/{name}").st_size, 100, "its size on the writer")
+        check_eq(os.stat(leader / f"space/{name}").st_size, 100, "its size on the leader")
         write(follower / f"space/{name}", data)  # as cp does it again
-        check_eq((read(writer / f"space/{name}"), os.stat(writer / f"space/{name}").st_size), (data, len(data)), "the copy")
+        check_eq((read(leader / f"space/{name}"), os.stat(leader / f"space/{name}").st_size), (data, len(data)), "the copy")
         check_errno(errno.EROFS, "the removal of a segment", os.unlink, follower / f"space/{name}")
         with open(follower / f"space/{name}", "ab", buffering=0) as file:
-            os.unlink(writer / f"space/{name}")
+            os.unlink(leader / f"space/{name}")
             wait_for(lambda: not os.path.exists(follower / f"space/{name}"), "the segment goes, though it is open")
             check_errno(errno.ESTALE, "a write to it", file.write, b"x")
 
@@ -98,8 +98,8 @@ def test_a_root_before_its_bytes_is_refused():
 
 def test_the_lock_is_that_of_flock():
     with Cluster() as cluster:
-        writer, (one, two) = cluster.writer(), cluster.followers()
-        for holder in (writer, one):
+        leader, (one, two) = cluster.leader(), cluster.followers()
+        for holder in (leader, one):
             with locked(holder):
                 check_eq([is_free(member) for member in cluster.members], 3 * [False], "who can have the lock")
                 for member in cluster.members:
@@ -117,12 +117,12 @@ def test_the_lock_is_that_of_flock():
             wait_for(lambda: is_free(two), "a member that is killed frees the lock")
         one.start()
 
-        write(writer / "file", b"")
-        with locked(writer, fcntl.LOCK_SH, "file") as file:
-            check(is_free(writer, fcntl.LOCK_SH, name="file") and not is_free(writer, name="file"), "a shared lock")
+        write(leader / "file", b"")
+        with locked(leader, fcntl.LOCK_SH, "file") as file:
+            check(is_free(leader, fcntl.LOCK_SH, name="file") and not is_free(leader, name="file"), "a shared lock")
             fcntl.flock(file, fcntl.LOCK_EX)
-            check(not is_free(writer, fcntl.LOCK_SH, name="file"), "a lock that has become exclusive")
-        check(is_free(writer, name="file"), "a lock that was given up")
+            check(not is_free(leader, fcntl.LOCK_SH, name="file"), "a lock that has become exclusive")
+        check(is_free(leader, name="file"), "a lock that was given up")
 
 
 def lock_once(member):
@@ -139,28 +139,28 @@ def test_a_member_that_has_lost_the_lock_publishes_nothing():
             pause(one.mount.pid)
             count_up(two, 1)
             os.kill(one.mount.pid, signal.SIGCONT)
-            cluster.wait_level()
+            cluster.wait_in_sync()
             check_errno(errno.ENOLCK, "the root", publish, one, stale)
             check_in("take the lock again", errors_text(one), "the reason")
         count_up(one, 1)
         check_eq(read(one / f"atoms/{root_of(one)}"), b"2", "the count")
 
 
-def test_without_a_writer_readers_go_on_and_writers_are_told():
+def test_without_a_leader_readers_go_on_and_writers_are_told():
     with Cluster() as cluster:
-        writer, (one, two) = cluster.writer(), cluster.followers()
+        leader, (one, two) = cluster.leader(), cluster.followers()
         pointer = new_atom(one, b"0")
         publish(one, pointer)
-        for member in (writer, two):
+        for member in (leader, two):
             member.kill9()
         with locked(one):
             check_eq(root_of(one), pointer, "the root")
         check_errno(errno.EROFS, "new bytes", new_atom, one, b"1")
         check_in("leader of its cluster", errors_text(one), "the reason")
-        for member in (writer, two):
+        for member in (leader, two):
             member.start()
-        cluster.wait_level()
-        check_errno(errno.EROFS, "more bytes in a segment of the last writer", new_atom, one, b"1", pointer.segment)
+        cluster.wait_in_sync()
+        check_errno(errno.EROFS, "more bytes in a segment of the last leader", new_atom, one, b"1", pointer.segment)
         check_in("open a new segment", errors_text(one), "the reason")
         count_up(one, 1)
 
@@ -169,11 +169,11 @@ def test_protobase_commits_on_all_members_while_they_are_killed():
     with Cluster() as cluster:
         clients = protobase.Clients(cluster.members[0].store, str(cluster.followers()[0]), cluster.members)
         clients.start()
-        for victim in (cluster.writer, lambda: cluster.followers()[0], cluster.writer):
+        for victim in (cluster.leader, lambda: cluster.followers()[0], cluster.leader):
             clients.wait_for_commits(5)
             member = victim()
             member.kill9()
-            cluster.writer()
+            cluster.leader()
             member.start()
         clients.wait_for_commits(5)
         clients.kill9()
@@ -185,7 +185,7 @@ def test_protobase_commits_on_all_members_while_they_are_killed():
 
 def test_a_commit_on_a_follower_is_whole_or_fails_whatever_the_leader_removes():
     with Cluster(2) as cluster:
-        protobase.check_commits_while_removing(cluster.followers()[0], cluster.writer())
+        protobase.check_commits_while_removing(cluster.followers()[0], cluster.leader())
 
 
 @pytest.mark.full("a transfer of leadership")
@@ -214,16 +214,16 @@ for storage in storages:
     storage.close()
 """
     with Cluster(3, "election_timeout=1m") as cluster:
-        members = [cluster.writer(), *cluster.followers()]
+        members = [cluster.leader(), *cluster.followers()]
         with subprocess.Popen(["/usr/bin/python3", "-c", script, PROTOFS, *map(str, members)], env=protobase.ENVIRONMENT, text=True,
                               stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
             wait_for(lambda: [member.role() for member in members] == ["follower", "follower", "writer"], "the promotion")
-            cluster.wait_level()
+            cluster.wait_in_sync()
             check_eq(client.communicate()[0], "committed\n" * 3 + "failed committed\n" * 3, "the commits")
         check_eq(client.returncode, 0, "the exit code")
 
 
-def test_a_storage_that_was_idle_goes_on_under_the_next_writer():
+def test_a_storage_that_was_idle_goes_on_under_the_next_leader():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         script = """
 import sys
@@ -241,8 +241,8 @@ for line in sys.stdin:
             for client in clients:
                 client.stdin.write(b"commit\n")
                 check_eq(client.stdout.readline(), b"committed\n", "the answer")
-            writer = cluster.writer()
-            writer.kill9()
-            cluster.writer()
-            writer.start()
-            cluster.wait_level()
+            leader = cluster.leader()
+            leader.kill9()
+            cluster.leader()
+            leader.start()
+            cluster.wait_in_sync()

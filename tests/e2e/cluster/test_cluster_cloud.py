@@ -27,7 +27,7 @@ def check_files(mnt, files):
 
 def test_a_founder_uploads_although_a_learner_has_joined_first():
     with temporary_dir() as bucket, Cluster(1) as cluster:
-        founder = cluster.writer()
+        founder = cluster.leader()
         token = protofs("cluster", "invite", "-q", founder).out.strip()
         protofs("cluster", "join", f"{cluster.base}/learner", token, "--listen", f"127.0.0.1:{free_port()}")
         founder.mount.remount(f"cloud=file://{bucket}")
@@ -44,21 +44,21 @@ def test_the_bucket_outlives_all_members_and_founds_the_next_cluster():
             flush_and_stop(mnt)
         with cluster_of(store) as cluster:
             for turn in range(3):
-                writer = cluster.writer()
-                save(writer, files, f"turn {turn}")
-                pointer = put(writer, b"root %d" % turn)
-                set_root(writer, pointer)
-                flush(writer)
-                save(writer, files, f"only on a majority {turn}")
-                writer.kill9()
-                cluster.writer()
-                writer.start()
-                cluster.wait_level()
-            writer = cluster.writer()
-            check_uploaded(store, writer)
-            check_eq(cloud_of(writer)["durability"], "quorum", "what fsync waits for")
-            size = os.stat(writer / f"wal/{pointer.segment}").st_size
-            check_eq(os.getxattr(writer / f"wal/{pointer.segment}", "user.protofs.durable").decode(),
+                leader = cluster.leader()
+                save(leader, files, f"turn {turn}")
+                pointer = put(leader, b"root %d" % turn)
+                set_root(leader, pointer)
+                flush(leader)
+                save(leader, files, f"only on a majority {turn}")
+                leader.kill9()
+                cluster.leader()
+                leader.start()
+                cluster.wait_in_sync()
+            leader = cluster.leader()
+            check_uploaded(store, leader)
+            check_eq(cloud_of(leader)["durability"], "quorum", "what fsync waits for")
+            size = os.stat(leader / f"wal/{pointer.segment}").st_size
+            check_eq(os.getxattr(leader / f"wal/{pointer.segment}", "user.protofs.durable").decode(),
                      f"local={size} quorum={size} cloud={size}", "where a segment is")
             for member in cluster.alive():
                 member.kill9()
@@ -71,8 +71,8 @@ def test_the_bucket_outlives_all_members_and_founds_the_next_cluster():
                 wait_for(lambda: os.path.exists(member / "only on a majority 2"), "the new member shows the files")
                 check_files(member, files)
                 check_eq(Pointer.of_json(read(member / "space/space_root")), pointer, "the root")
-            save(cluster.writer(), files, "in the next cluster")
-            flush(cluster.writer())
+            save(cluster.leader(), files, "in the next cluster")
+            flush(cluster.leader())
         with store.clone() as other, other.mount() as mnt:
             check_files(mnt, files)
 
@@ -81,33 +81,33 @@ def test_fsync_can_wait_for_a_majority_and_the_cloud():
     files = {}
     with faulty("--durability", "cloud") as (_, store), cluster_of(store) as cluster:
         for turn in range(2):
-            writer = cluster.writer()
-            check_eq(cloud_of(writer)["durability"], "cloud", "what fsync waits for")
-            save(writer, files, f"turn {turn}")
-            writer.kill9()
+            leader = cluster.leader()
+            check_eq(cloud_of(leader)["durability"], "cloud", "what fsync waits for")
+            save(leader, files, f"turn {turn}")
+            leader.kill9()
             with store.clone() as other, other.mount() as mnt:
                 check_files(mnt, files)
-            check_files(cluster.writer(), files)
-            writer.start()
+            check_files(cluster.leader(), files)
+            leader.start()
 
 
-def test_a_writer_that_is_cut_off_uploads_nothing_new():
+def test_a_leader_that_is_cut_off_uploads_nothing_new():
     files = {}
     with faulty() as (_, store), cluster_of(store, network=True) as cluster:
-        old = cluster.writer()
+        old = cluster.leader()
         save(old, files, "acknowledged")
         flush(old)
-        cluster.network.away.add(old)
+        cluster.network.isolated.add(old)
         name = new_uuid()
         with contextlib.suppress(OSError):
             append(old / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=False)
-        new = wait_for(lambda: next((m for m in cluster.members if m is not old and m.role() == "writer"), None), "a new writer")
-        save(new, files, "by the next writer")
+        new = wait_for(lambda: next((m for m in cluster.members if m is not old and m.role() == "writer"), None), "a new leader")
+        save(new, files, "by the next leader")
         flush(new)
         check_eq([key for key in store.objects() if name in key], [], "objects of bytes that no majority had")
-        cluster.network.away.clear()
-        cluster.wait_level()
-        check_uploaded(store, cluster.writer())
+        cluster.network.isolated.clear()
+        cluster.wait_in_sync()
+        check_uploaded(store, cluster.leader())
         with store.clone() as other, other.mount() as mnt:
             check_files(mnt, files)
 
@@ -115,15 +115,15 @@ def test_a_writer_that_is_cut_off_uploads_nothing_new():
 def test_one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
     files = {}
     with faulty() as (_, store), cluster_of(store) as cluster:
-        writer, (behind, level) = cluster.writer(), cluster.followers()
-        save(writer, files, "all have this")
-        cluster.wait_level()
+        leader, (behind, in_sync) = cluster.leader(), cluster.followers()
+        save(leader, files, "all have this")
+        cluster.wait_in_sync()
         behind.kill9()
-        save(writer, files, "two have this")
-        flush(writer)
-        for member in (level, writer):
+        save(leader, files, "two have this")
+        flush(leader)
+        for member in (in_sync, leader):
             member.kill9()
-        for member in (behind, level):
+        for member in (behind, in_sync):
             member.mount.abandon()
             protofs("cluster", "create", member.store, "--leave", env=store.env)
         before = store.objects()
@@ -131,7 +131,7 @@ def test_one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
             wait_for(state_is(mnt, "fenced"), "the upload stops")
             check_in("Clone the bucket", upload_text(mnt), "the advice")
         check_eq(store.objects(), before, "the bucket, after a member that is behind has tried")
-        with level.store.mount("take_over", env=store.env) as mnt:
+        with in_sync.store.mount("take_over", env=store.env) as mnt:
             save(mnt, files, "alone")
             flush(mnt)
         with store.clone() as other, other.mount() as mnt:
@@ -149,13 +149,13 @@ def test_a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back(
 
     files = {}
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
-        first = cluster.writer()
+        first = cluster.leader()
         save(first, files, "before")
         flush(first)
         protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
         cluster.elect(cluster.followers()[0])
         wait_for(lambda: all(map(is_fenced, cluster.members)), "all members know")
-        check_read_only(cluster.writer())
+        check_read_only(cluster.leader())
 
         os.rename(f"{top}/bucket", f"{top}/away")
         second = next(member for member in cluster.followers() if member is not first)
@@ -163,7 +163,7 @@ def test_a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back(
             member.kill9()
         for member in cluster.members:
             member.start()
-        check_read_only(cluster.writer())
+        check_read_only(cluster.leader())
         cluster.elect(second)
         check_read_only(second)
 
@@ -182,7 +182,7 @@ def test_a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back(
 def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload():
     files = {}
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(2, QUICK, first_at=store.dir) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         save(leader, files, "before")
         flush(leader)
         protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
@@ -201,36 +201,36 @@ def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload()
 def test_a_cloud_is_added_to_a_cluster():
     files = {}
     with faulty() as (_, store), Cluster(env=store.env) as cluster:
-        save(cluster.writer(), files, "without a cloud")
+        save(cluster.leader(), files, "without a cloud")
         for member in cluster.members:
             member.mount.umount()
             member.mount = member.store.mount(f"cloud={store.url}", env=store.env).start()
-        cluster.wait_level()
-        save(cluster.writer(), files, "with it")
+        cluster.wait_in_sync()
+        save(cluster.leader(), files, "with it")
         check_in("use different buckets", cluster.members[0].mount.output(), "the log while only one had it")
-        wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.writer()), "the question")
+        wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.leader()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
-        write(cluster.writer() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
-        wait_for(state_is(cluster.writer(), "idle"), "the upload")
-        flush(cluster.writer())
+        write(cluster.leader() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
+        wait_for(state_is(cluster.leader(), "idle"), "the upload")
+        flush(cluster.leader())
         with store.clone() as other, other.mount() as mnt:
             check_files(mnt, files)
 
 
-def test_a_new_writer_makes_no_directory_that_is_not_mounted():
+def test_a_new_leader_makes_no_directory_that_is_not_mounted():
     files = {}
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
-        writer = cluster.writer()
-        save(writer, files, "before")
-        flush(writer)
+        leader = cluster.leader()
+        save(leader, files, "before")
+        flush(leader)
         os.rename(f"{top}/bucket", f"{top}/away")
-        writer.kill9()
-        writer = cluster.writer()
-        save(writer, files, "meanwhile")
-        wait_for(lambda: "is its filesystem mounted" in upload_text(writer), "the reason")
+        leader.kill9()
+        leader = cluster.leader()
+        save(leader, files, "meanwhile")
+        wait_for(lambda: "is its filesystem mounted" in upload_text(leader), "the reason")
         check_eq(os.listdir(top), ["away"], "the directories")
         os.rename(f"{top}/away", f"{top}/bucket")
-        flush(writer)
+        flush(leader)
         protofs("clone", f"file://{top}/bucket", f"{top}/clone")
         with Store(init=False, at=f"{top}/clone") as clone, clone.mount() as mnt:
             check_files(mnt, files)
@@ -245,7 +245,7 @@ def test_a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role(
             flush_and_stop(mnt)
         with store.clone("--take-over") as other, cluster_of(other) as cluster:
             first, second, _ = cluster.members
-            protofs("flush", cluster.writer())
+            protofs("flush", cluster.leader())
             wait_same(cluster.members)
             for promoted in second, first:
                 cluster.elect(second)
@@ -258,7 +258,7 @@ def test_a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role(
                 check_eq(os.path.getsize(first / "space/small"), 100, "the size of an auxiliary file")
                 refusal.times = 0
                 check_files(first, files)
-                save(cluster.writer(), files, "new")
+                save(cluster.leader(), files, "new")
                 wait_same(cluster.members)
                 for member in cluster.members:
                     wait_for(lambda: os.path.exists(member / "new") and read(member / "new") == files["new"], "the new file")
@@ -266,7 +266,7 @@ def test_a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role(
 
 def test_an_unmounted_leader_reports_what_the_cloud_lacks():
     with faulty() as (server, store), cluster_of(store, count=1) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         flush(leader)
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         save(leader, {}, "not uploaded")

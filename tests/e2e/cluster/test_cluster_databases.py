@@ -21,7 +21,7 @@ def is_locked(stack, path):
 
 
 def there_and_back(cluster):
-    old = cluster.writer()
+    old = cluster.leader()
     cluster.elect(cluster.followers()[0])
     cluster.elect(old)
 
@@ -29,7 +29,7 @@ def there_and_back(cluster):
 def test_only_what_is_open_like_a_database_becomes_stale():
     files = {"database": (4096, os.O_RDWR), "pid": (4095, os.O_RDWR), "log": (4096, os.O_RDWR | os.O_APPEND), "read": (4096, os.O_RDONLY)}
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, fds = cluster.writer(), {}
+        old, fds = cluster.leader(), {}
         for name, (size, flags) in files.items():
             write(old / name, b"x" * size, sync=True)
             fds[name] = opened(stack, old / name, flags)
@@ -45,7 +45,7 @@ def test_only_what_is_open_like_a_database_becomes_stale():
 
 def test_a_fence_stops_whoever_was_there_before_and_nobody_else():
     with Cluster(3, "fence_programs") as cluster, contextlib.ExitStack() as stack:
-        old, bystander = cluster.writer(), cluster.followers()[1]
+        old, bystander = cluster.leader(), cluster.followers()[1]
         os.mkdir(old / "folder")
         for name in "folder/file", "space/small":
             write(old / name, b"0", sync=True)
@@ -74,7 +74,7 @@ def test_a_process_in_a_stale_directory_changes_nothing_by_any_path():
                'setfattr -n user.a "$M/file"', 'ln "$M/file" "$M/link"', 'ln -s file "$M/symlink"', 'mkdir "$M/new"', 'rmdir "$M/empty"',
                'touch "$M/folder/new"', 'mv "$M/file" "$M/moved"', 'rm -f "$M/other"')
     with Cluster(3, "fence_programs") as cluster:
-        old = cluster.writer()
+        old = cluster.leader()
         check_in("fence_programs is on", read_text(old / ".ctl/status"), "the status")
         for name in "folder", "empty":
             os.mkdir(old / name)
@@ -100,7 +100,7 @@ def test_a_process_in_a_stale_directory_changes_nothing_by_any_path():
 @pytest.mark.root("to drop a capability")
 def test_a_fence_that_could_not_see_programs_is_refused():
     with Cluster(1) as cluster:
-        member = cluster.writer()
+        member = cluster.leader()
         member.kill9()
         said = run(["setpriv", "--bounding-set=-sys_ptrace", PROTOFS, "mount", "-o", "fence_programs", member.store, member], ok=1).err
         check_in("CAP_SYS_PTRACE", said, "what it says")
@@ -137,7 +137,7 @@ def test_an_idle_process_of_lmdb_leads_no_new_one_astray():
     if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
         pytest.skip("not installed: python3-lmdb")
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, other, keys = cluster.writer(), cluster.followers()[0], set()
+        old, other, keys = cluster.leader(), cluster.followers()[0], set()
 
         def commit_some(commit, count):
             for _ in range(count):
@@ -184,14 +184,14 @@ def postgres_server(member):
                 server.send_signal(signal.SIGQUIT)
 
 
-def check_old_server_undoes_nothing(end_writer):
+def check_old_server_undoes_nothing(end_leader):
     """It is idle when the leader changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     need_full_run("PostgreSQL")
     need_root("to run PostgreSQL as another user")
     if not unpacked.postgres_bin():
         pytest.skip("not installed: PostgreSQL")
     with Cluster(3, "allow_other", "fence_programs") as cluster:
-        old, other = cluster.writer(), cluster.followers()[0]
+        old, other = cluster.leader(), cluster.followers()[0]
         for directory in cluster.base, old.store.base, other.store.base:
             os.chmod(directory, 0o755)
         os.mkdir(old / "pg")
@@ -200,7 +200,7 @@ def check_old_server_undoes_nothing(end_writer):
         with postgres_server(old) as ask_old:
             ask_old("create table t (n int); insert into t values (0)")
             ask_old("checkpoint")
-            end_writer(old)
+            end_leader(old)
             cluster.elect(other)
             with postgres_server(other) as ask:
                 ask("insert into t select generate_series(1, 100)")

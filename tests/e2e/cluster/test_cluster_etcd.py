@@ -6,7 +6,7 @@ from etcd_server import make_certificate
 def wait_recorded(cluster, etcd):
     """Until etcd's keys are what the leader says."""
     def recorded():
-        state, keys = cluster.writer().state(), etcd.keys()
+        state, keys = cluster.leader().state(), etcd.keys()
         if not state:
             return False
         members = "".join(f"{m['node']} {'voter' if m['votes'] else 'learner'} {m['address']}\n" for m in state["members"])
@@ -17,17 +17,17 @@ def wait_recorded(cluster, etcd):
 
 
 def fail_over(cluster, work):
-    old = cluster.writer()
+    old = cluster.leader()
     old.kill9()
     work.wait(10)
     old.start()
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
 
 
 def check_all(cluster, work):
     work.stop()
-    cluster.wait_level()
-    work.check(cluster.writer())
+    cluster.wait_in_sync()
+    work.check(cluster.leader())
 
 
 def wait_coordinator(cluster, name):
@@ -46,23 +46,23 @@ def test_etcd_gives_out_the_term_and_records_the_members():
     """Over mutual TLS. The first endpoint is dead."""
     with Etcd(tls=True) as etcd:
         etcd.urls = f"https://127.0.0.1:{free_port()},{etcd.urls}/"
-        with Cluster(etcd=etcd) as cluster, Work(cluster) as work:
+        with Cluster(etcd=etcd) as cluster, Workload(cluster) as work:
             wait_recorded(cluster, etcd)
             cluster.wait_failover_ready()
             check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[2]).out, "what a member has inherited")
-            old = cluster.writer()
+            old = cluster.leader()
             prefix = etcd.prefix()
             pause(old.mount.pid)  # or it would write its own term back
             etcd.call("kv/put", key=prefix + b"term", value=b"term=1000")
             old.kill9()
             work.wait(10)
-            check(cluster.writer().state()["term"] > 1000, "the term is not the one that etcd has given out")
+            check(cluster.leader().state()["term"] > 1000, "the term is not the one that etcd has given out")
             old.start()
-            cluster.wait_level(votes_only=True)
+            cluster.wait_in_sync(votes_only=True)
             wait_recorded(cluster, etcd)
             check_all(cluster, work)
             removed = cluster.followers()[0]
-            protofs("cluster", "remove", cluster.writer(), removed.state()["node"])
+            protofs("cluster", "remove", cluster.leader(), removed.state()["node"])
             check_eq(len(etcd.keys()["config"].splitlines()), 2, "the members in etcd, as soon as the command has returned")
             wait_for(lambda: "removed" in errors_text(removed), "the removed member learns of it")
             wait_for(lambda: "this member was REMOVED" in protofs("status", removed, ok=None).out, "its status says so")
@@ -70,13 +70,13 @@ def test_etcd_gives_out_the_term_and_records_the_members():
 
 def test_while_etcd_is_down_the_leader_goes_on_and_failover_waits():
     """etcd returns with a new CA, which the members use without a restart."""
-    with Etcd(tls=True) as etcd, Cluster(etcd=etcd) as cluster, Work(cluster) as work:
+    with Etcd(tls=True) as etcd, Cluster(etcd=etcd) as cluster, Workload(cluster) as work:
         wait_recorded(cluster, etcd)
         etcd.stop()
         wait_for(lambda: all("failover and membership changes wait" in errors_text(member) for member in cluster.members),
                  "each member reports the outage")
         wait_for(lambda: all("NO FAILOVER" in read_text(member / ".ctl/status") for member in cluster.members), "their leases end")
-        check(re.search(r'"no_failover"} 1', read_text(cluster.writer() / ".ctl/metrics")), "the health has no such reason")
+        check(re.search(r'"no_failover"} 1', read_text(cluster.leader() / ".ctl/metrics")), "the health has no such reason")
         check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[0]).out.split("no failover")[1], "the cause")
         work.wait(50)
 
@@ -122,7 +122,7 @@ def test_members_log_in_and_renew_their_tokens():
     """Authentication is enabled while the cluster runs. A new password ends the user's tokens, as their expiry does."""
     password = 'sesame "\\ \u00e9 '
     with Etcd(tls=True, flags=["--bcrypt-cost", "4"]) as etcd, Cluster(1, etcd=etcd) as cluster:
-        first, file = cluster.writer(), f"{cluster.base}/password"
+        first, file = cluster.leader(), f"{cluster.base}/password"
         login = ["--etcd-user", "app", "--etcd-password-file", file]
         switch = ["cluster", "coordinator", first, etcd.urls, *etcd.tls_options]
         etcd.enable_auth("app", password)
@@ -142,7 +142,7 @@ def test_members_log_in_and_renew_their_tokens():
         protofs(*switch)
         check_in(file, protofs("cluster", "coordinator", first).out, "the saved password file")
         cluster.add()
-        cluster.wait_level()
+        cluster.wait_in_sync()
 
         etcd.auth("user/changepw", name="app", password="new sesame")
         for member in cluster.members:
@@ -157,18 +157,18 @@ def test_members_log_in_and_renew_their_tokens():
 
 def test_a_restored_or_emptied_etcd_loses_nothing():
     """The backup has an earlier leader, with its lease, an earlier term and fewer members."""
-    with Cluster(2, etcd=True) as cluster, Work(cluster) as work:
+    with Cluster(2, etcd=True) as cluster, Workload(cluster) as work:
         etcd = cluster.etcd
         wait_recorded(cluster, etcd)
         backup = etcd.backup()
         cluster.add()
-        cluster.wait_level(votes_only=True)
+        cluster.wait_in_sync(votes_only=True)
         fail_over(cluster, work)
         etcd.wipe()
         wait_recorded(cluster, etcd)
         work.wait(10)
 
-        old = cluster.writer()
+        old = cluster.leader()
         etcd.stop()
         old.kill9()
         etcd.restore(backup)
@@ -179,30 +179,30 @@ def test_a_restored_or_emptied_etcd_loses_nothing():
 
 
 def test_a_running_cluster_switches_to_etcd_and_back():
-    with Etcd() as etcd, Cluster(etcd=False) as cluster, Work(cluster) as work:
+    with Etcd() as etcd, Cluster(etcd=False) as cluster, Workload(cluster) as work:
         check_in("embedded", protofs("cluster", "coordinator", cluster.members[0]).out, "the coordinator at first")
-        away = cluster.followers()[0]
-        away.mount.umount()
-        wait_for(lambda: not all(member["connected"] for member in cluster.writer().state()["members"]), "the leader misses it")
-        refused("cluster", "coordinator", cluster.writer(), etcd.urls, says=["cannot reach member"])
-        away.start()
-        cluster.wait_level(votes_only=True)
-        wait_for(lambda: protofs("cluster", "coordinator", away, etcd.urls, ok=None).code == 0, "the switch to etcd")
+        absent = cluster.followers()[0]
+        absent.mount.umount()
+        wait_for(lambda: not all(member["connected"] for member in cluster.leader().state()["members"]), "the leader misses it")
+        refused("cluster", "coordinator", cluster.leader(), etcd.urls, says=["cannot reach member"])
+        absent.start()
+        cluster.wait_in_sync(votes_only=True)
+        wait_for(lambda: protofs("cluster", "coordinator", absent, etcd.urls, ok=None).code == 0, "the switch to etcd")
         wait_recorded(cluster, etcd)
         wait_coordinator(cluster, "etcd")
         work.wait(10)
-        protofs("cluster", "coordinator", away, f"{etcd.urls}/")
-        wait_for(lambda: f"{etcd.urls}/" in protofs("cluster", "coordinator", away).out, "the new URLs")
-        cluster.wait_level(votes_only=True)
+        protofs("cluster", "coordinator", absent, f"{etcd.urls}/")
+        wait_for(lambda: f"{etcd.urls}/" in protofs("cluster", "coordinator", absent).out, "the new URLs")
+        cluster.wait_in_sync(votes_only=True)
 
         # With neither etcd nor a leader, the members still switch back.
-        old = cluster.writer()
+        old = cluster.leader()
         etcd.stop()
         old.kill9()
         wait_for(lambda: protofs("cluster", "coordinator", cluster.alive()[0], "embedded", ok=None).code == 0, "the switch back")
         old.start()
         wait_coordinator(cluster, "embedded")
-        cluster.wait_level(votes_only=True)
+        cluster.wait_in_sync(votes_only=True)
         fail_over(cluster, work)
         check_all(cluster, work)
 

@@ -28,11 +28,11 @@ def damage(member):
 
 def write_marked(cluster):
     """A file and an atom that hold MARK: their paths and their bytes."""
-    writer = cluster.writer()
+    leader = cluster.leader()
     content = random_bytes(MIB) + MARK + random_bytes(MIB)
-    write(writer / "file", content, sync=True)
-    pointer = put(writer, content)
-    cluster.wait_level()
+    write(leader / "file", content, sync=True)
+    pointer = put(leader, content)
+    cluster.wait_in_sync()
     return ["file", f"atoms/{pointer.segment}/{pointer.offset}"], content
 
 
@@ -40,16 +40,16 @@ def test_damaged_bytes_are_read_from_another_member():
     """Any member may hold the only intact copy. A learner gets intact data even from a corrupt leader."""
     with Cluster() as cluster:
         names, content = write_marked(cluster)
-        whole, *damaged = cluster.followers() + [cluster.writer()]
+        whole, *damaged = cluster.followers() + [cluster.leader()]
         for member in damaged:
             damage(member)
-            cluster.wait_level()
-        while cluster.writer() is whole:
+            cluster.wait_in_sync()
+        while cluster.leader() is whole:
             whole.mount.umount()
-            cluster.writer()
+            cluster.leader()
             whole.start()
-            cluster.wait_level()
-        term = cluster.writer().state()["term"]
+            cluster.wait_in_sync()
+        term = cluster.leader().state()["term"]
         for member in damaged:
             for name in names:
                 check_eq(read(member / name), content, f"{name} on {member.name}")
@@ -57,10 +57,10 @@ def test_damaged_bytes_are_read_from_another_member():
             check_in("protofs_damaged 1", read_text(member / ".ctl/metrics"), "its metrics")
             check_in("DAMAGED", read_text(member / ".ctl/status"), "its status")
             check_in("do not match their checksum", protofs("scrub", member, ok=1).err, "what scrub says")
-        check_eq(cluster.writer().state()["term"], term, "the term, as damage is no reason for an election")
+        check_eq(cluster.leader().state()["term"], term, "the term, as damage is no reason for an election")
         protofs("scrub", whole)
         new = cluster.add()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         protofs("scrub", new)
         for member in cluster.members[:]:
             member.mount.umount()
@@ -84,7 +84,7 @@ def test_a_member_whose_files_are_broken_shows_the_right_bytes():
         for member in cluster.members:  # so that the segments are sealed on all members
             member.mount.umount()
             member.start()
-            cluster.wait_level()
+            cluster.wait_in_sync()
         member = cluster.followers()[0]
         for pattern, spoil in (("segments/*/*", shorten), ("segments/*/*", flip_middle), ("sealed/*/*.table", flip_middle),
                                ("sealed/*/*.index", flip_middle), ("sealed/*/*.index", os.unlink)):
@@ -113,16 +113,16 @@ def test_a_member_that_has_lost_data_takes_no_part():
         said = protofs("mount", member.store, member, ok=1).err
         check_in("this member is corrupt", said, "why it is not mounted")
         check_in("cluster remove", said, "what to do")
-        write(cluster.writer() / "after", b"the others go on", sync=True)
+        write(cluster.leader() / "after", b"the others go on", sync=True)
 
 
 def test_what_is_damaged_on_all_members_is_an_error():
     with Cluster() as cluster:
         names, _ = write_marked(cluster)
-        write(cluster.writer() / "other", b"whole", sync=True)
+        write(cluster.leader() / "other", b"whole", sync=True)
         for member in cluster.members:
             damage(member)
-            cluster.wait_level()
+            cluster.wait_in_sync()
         for member in cluster.members:
             for name in names:
                 check_errno(errno.EIO, f"{name} on {member.name}", lambda: read(member / name))
@@ -146,23 +146,23 @@ def fetch(member, pointer, size, asker):
 
 def test_only_members_get_bytes():
     with Cluster() as cluster:
-        writer, (stays, goes) = cluster.writer(), cluster.followers()
-        pointer = put(writer, MARK)
+        leader, (stays, goes) = cluster.leader(), cluster.followers()
+        pointer = put(leader, MARK)
         size = len(frame(MARK))
-        protofs("cluster", "remove", writer, goes.state()["node"])
-        check_in(MARK, fetch(writer, pointer, size, stays), "what a member gets")
-        check_eq(fetch(writer, pointer, size, goes), b"", "what a member gets that was removed")
-        check_eq(fetch(writer, pointer, size, None), b"", "what a stranger gets")
+        protofs("cluster", "remove", leader, goes.state()["node"])
+        check_in(MARK, fetch(leader, pointer, size, stays), "what a member gets")
+        check_eq(fetch(leader, pointer, size, goes), b"", "what a member gets that was removed")
+        check_eq(fetch(leader, pointer, size, None), b"", "what a stranger gets")
 
 
 def test_a_slow_link_holds_up_no_fsync():
-    with Cluster(network=True) as cluster, Work(cluster) as work:
+    with Cluster(network=True) as cluster, Workload(cluster) as work:
         slow, files = cluster.followers()[0], 200
         cluster.network.slow[slow] = PATIENCE / files * 4  # were it waited for, the files would not be done in time
         work.wait(files)
         cluster.network.slow.clear()
         work.stop()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         work.check(slow)
 
@@ -170,40 +170,40 @@ def test_a_slow_link_holds_up_no_fsync():
 def test_a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
     """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
     with Cluster(2, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
-        writer, (late,) = cluster.writer(), cluster.followers()
-        cluster.network.blocked = {(late, writer)}
+        leader, (late,) = cluster.leader(), cluster.followers()
+        cluster.network.blocked = {(late, leader)}
         name = new_uuid()
-        append(writer / f"space/{name}", frame(random_bytes(3 * MIB)), sync=False)
-        pool.submit(write, writer / ".ctl/sync", b"1", os.O_WRONLY)
-        wait_for(lambda: (writer.state() or {"majority": True})["majority"] is False, "the writer misses its majority")
+        append(leader / f"space/{name}", frame(random_bytes(3 * MIB)), sync=False)
+        pool.submit(write, leader / ".ctl/sync", b"1", os.O_WRONLY)
+        wait_for(lambda: (leader.state() or {"majority": True})["majority"] is False, "the leader misses its majority")
         wait_for(lambda: os.path.exists(late.store / f"segments/{name}"), "the late member has begun the segment")
-        pool.submit(os.unlink, writer / f"space/{name}")
+        pool.submit(os.unlink, leader / f"space/{name}")
         wait_for(lambda: not os.path.exists(late.store / f"segments/{name}"), "it has been told of the removal")
         cluster.network.blocked = set()
-        write(writer / "later", b"later", sync=True)
+        write(leader / "later", b"later", sync=True)
         cluster.add()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
 
 
 def test_a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
     with FailingDisk() as disk, Cluster(2) as cluster:
         hanging = cluster.add(f"{disk.path}/store")
-        cluster.wait_level()
-        with Work(cluster) as work:
+        cluster.wait_in_sync()
+        with Workload(cluster) as work:
             with disk.hanging():
                 work.wait(100)
-                check(any(member["bytes_behind"] > 0 or not member["level"] for member in cluster.writer().state()["members"]
-                          if member["address"] == hanging.shown), "the writer says who is behind")
+                check(any(member["bytes_behind"] > 0 or not member["level"] for member in cluster.leader().state()["members"]
+                          if member["address"] == hanging.shown), "the leader says who is behind")
             work.wait(10)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         work.check(hanging)
 
 
-def test_a_burnt_member_is_replaced_while_the_others_restart():
-    with Cluster(network=True) as cluster, Work(cluster) as work:
-        write(cluster.writer() / "large", random_bytes(MIB) * 32, sync=True)
+def test_a_lost_member_is_replaced_while_the_others_restart():
+    with Cluster(network=True) as cluster, Workload(cluster) as work:
+        write(cluster.leader() / "large", random_bytes(MIB) * 32, sync=True)
         work.wait(20)
         new = cluster.replace(cluster.followers()[0], slow=0.2)
         for old in [member for member in cluster.members if member is not new]:
@@ -212,7 +212,7 @@ def test_a_burnt_member_is_replaced_while_the_others_restart():
             work.wait(20)
         cluster.network.slow = {}
         work.stop()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         cluster.elect(new)
         work.check(new)
         wait_same(cluster.members)
@@ -225,36 +225,36 @@ def test_clocks_that_jump_lose_nothing():
         for member, clock in clocks.items():
             member.mount.umount()
             member.mount = member.store.mount(env=clock.env).start()
-            cluster.wait_level()
-        with Work(cluster) as work:
+            cluster.wait_in_sync()
+        with Workload(cluster) as work:
             for years in (5, -5, 0):
-                writer = cluster.writer()
-                clocks[writer].set(years * 365 * 86400)
+                leader = cluster.leader()
+                clocks[leader].set(years * 365 * 86400)
                 work.wait(20)
-                write(writer / "now", b"%d" % years, sync=True)
-                check(abs(os.stat(writer / "now").st_mtime - time.time() - years * 365 * 86400) < 86400, "the clock has jumped")
-                publish(writer, pointer := put(writer, b"%d" % years))
-                writer.kill9()
+                write(leader / "now", b"%d" % years, sync=True)
+                check(abs(os.stat(leader / "now").st_mtime - time.time() - years * 365 * 86400) < 86400, "the clock has jumped")
+                publish(leader, pointer := put(leader, b"%d" % years))
+                leader.kill9()
                 work.wait(20)
-                check_eq(read(cluster.writer() / "now"), b"%d" % years, "the newest content")
-                check_eq(Pointer.of_json(read(cluster.writer() / "space/space_root")), pointer, "the newest root")
-                writer.start()
-                cluster.wait_level(votes_only=True)
-        cluster.wait_level()
+                check_eq(read(cluster.leader() / "now"), b"%d" % years, "the newest content")
+                check_eq(Pointer.of_json(read(cluster.leader() / "space/space_root")), pointer, "the newest root")
+                leader.start()
+                cluster.wait_in_sync(votes_only=True)
+        cluster.wait_in_sync()
         wait_same(cluster.members)
-        work.check(cluster.writer())
+        work.check(cluster.leader())
 
 
-def test_a_longer_election_timeout_lets_a_writer_outlast_a_pause():
+def test_a_longer_election_timeout_lets_a_leader_outlast_a_pause():
     with Cluster(3, "election_timeout=1m") as cluster:
-        writer, term = cluster.writer(), cluster.writer().state()["term"]
-        with open(writer / "file", "wb", buffering=0) as file:
-            pause(writer.mount.pid)
+        leader, term = cluster.leader(), cluster.leader().state()["term"]
+        with open(leader / "file", "wb", buffering=0) as file:
+            pause(leader.mount.pid)
             try:
                 time.sleep(5)  # by default, the others would have begun an election after 3 s at the latest
             finally:
-                os.kill(writer.mount.pid, signal.SIGCONT)
-            file.write(b"still the writer")
+                os.kill(leader.mount.pid, signal.SIGCONT)
+            file.write(b"still the leader")
             os.fsync(file.fileno())
         check_eq([member.state()["term"] for member in cluster.members], [term] * 3, "the terms")
 
@@ -271,14 +271,14 @@ def test_status_says_that_an_election_is_to_come():
         check("will elect a writer" in text or "writes" in text, f"it says nothing of the election: {text}")
 
 
-def test_status_says_that_a_writer_does_not_answer_before_it_is_replaced():
+def test_status_says_that_a_leader_does_not_answer_before_it_is_replaced():
     with Cluster(2) as cluster:
-        writer, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         follower.mount.umount()
         follower.mount = follower.store.mount("election_timeout=1m")
         follower.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         check("not answer" not in protofs("cluster", "status", follower).out, "all answer")
-        pause(writer.mount.pid)
+        pause(leader.mount.pid)
         text = protofs("cluster", "status", follower).out
         check(re.search(r"writes +but does not answer now", text) and "ask again" in text, f"it does not say so: {text}")

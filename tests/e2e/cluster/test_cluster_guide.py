@@ -83,7 +83,7 @@ def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
     visits_program, = blocks("python")
     with Cluster(3, settings(mount_conf)["OPTIONS"], network=Lan()) as cluster, contextlib.ExitStack() as stack:
         prepare_for_postgres(cluster)
-        first = cluster.writer()
+        first = cluster.leader()
         run(["sh", "-ec", on(first, create_postgres + create_visits)], input=f"{PASSWORD}\n" * 2, cwd="/", start_new_session=True)
         for member in cluster.members:
             for name, text in ("start-postgres", start_postgres), ("visits", visits_program):

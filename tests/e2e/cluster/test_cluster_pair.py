@@ -3,7 +3,7 @@ from cluster_lib import *
 
 
 def wait_paired(cluster):
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
     cluster.wait_failover_ready()
 
 
@@ -17,16 +17,16 @@ def wait_alone(member, work):
 
 def check_all(cluster, work):
     work.stop()
-    cluster.wait_level()
+    cluster.wait_in_sync()
     wait_same(cluster.members)
-    work.check(cluster.writer())
+    work.check(cluster.leader())
 
 
 def test_the_follower_takes_over_although_the_leader_of_etcd_dies_too():
     """Two machines and a witness: each runs a server of etcd. A lease of 10 s leaves a busy machine time for etcd's election."""
-    with Etcd(3) as etcd, Cluster(2, "election_timeout=3s", etcd=etcd) as cluster, Work(cluster) as work:
+    with Etcd(3) as etcd, Cluster(2, "election_timeout=3s", etcd=etcd) as cluster, Workload(cluster) as work:
         wait_paired(cluster)
-        leader, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         work.wait(10)
         etcd.stop(etcd.leader())
         leader.kill9()
@@ -43,16 +43,16 @@ def test_the_follower_takes_over_although_the_leader_of_etcd_dies_too():
 
 
 def test_the_leader_drops_a_follower_that_only_etcd_reaches():
-    with Cluster(2, "election_timeout=3s", network=True, etcd=True) as cluster, Work(cluster) as work:
+    with Cluster(2, "election_timeout=3s", network=True, etcd=True) as cluster, Workload(cluster) as work:
         wait_paired(cluster)
-        leader, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         with open(leader / "open", "wb", buffering=0) as file:
-            cluster.network.away = {follower}
+            cluster.network.isolated = {follower}
             file.write(b"no failover")
             os.fsync(file.fileno())
         wait_alone(leader, work)
         check_eq(follower.role(), "follower", "the role of the other member")
-        cluster.network.away = set()
+        cluster.network.isolated = set()
         wait_paired(cluster)
         check_all(cluster, work)
 
@@ -61,7 +61,7 @@ def test_a_dropped_member_does_not_believe_a_restored_etcd():
     """The backup has the follower's lease. The leader commits alone, and dies."""
     with Cluster(2, etcd=True) as cluster:
         wait_paired(cluster)
-        leader, (stale,) = cluster.writer(), cluster.followers()
+        leader, (stale,) = cluster.leader(), cluster.followers()
         backup = cluster.etcd.backup()
         pause(stale.mount.pid)
         write(leader / "alone", b"only here", sync=True)
@@ -79,10 +79,10 @@ def test_a_dropped_member_does_not_believe_a_restored_etcd():
         cluster.etcd.stop()
         stale.kill9()
         leader.start()  # it has noted that it is alone, so it needs nobody
-        write(cluster.writer() / "after", b"after", sync=True)
+        write(cluster.leader() / "after", b"after", sync=True)
         cluster.etcd.start()
         stale.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         check_eq(read(stale / "alone"), b"only here", "the file")
 
@@ -90,7 +90,7 @@ def test_a_dropped_member_does_not_believe_a_restored_etcd():
 def test_a_member_that_restarts_alone_waits_for_force():
     with Cluster(2, "election_timeout=1m", etcd=True) as cluster:
         wait_paired(cluster)
-        leader, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         write(leader / "file", b"of both", sync=True)
         refused("cluster", "promote", follower, "--force", says=["not needed"])
         check("nobody can write" not in protofs("cluster", "status", leader).out, "status denies the failover")
@@ -132,7 +132,7 @@ def test_a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
         leader.mount.umount()
 
         partner.start()
-        flushed = protofs("flush", cluster.writer(), ok=None)
+        flushed = protofs("flush", cluster.leader(), ok=None)
         protofs("clone", f"file://{top}/bucket", f"{top}/clone")
         with Store(init=False, at=f"{top}/clone") as clone, clone.mount() as mnt:
             check_eq(file_names(mnt), ["acknowledged", "of both"], "the files in the bucket")

@@ -11,15 +11,15 @@ def both_ways(these, those):
 
 def heal(cluster, work):
     cluster.network.blocked = set()
-    cluster.wait_level(votes_only=True)
+    cluster.wait_in_sync(votes_only=True)
     work.wait(10)
 
 
 def check_all(cluster, work):
     work.stop()
-    cluster.wait_level()
+    cluster.wait_in_sync()
     wait_same(cluster.members)
-    work.check(cluster.writer())
+    work.check(cluster.leader())
 
 
 def goes_on_without(cluster, cut_off, name):
@@ -36,10 +36,10 @@ def goes_on_without(cluster, cut_off, name):
 
 
 def each_shape(lan):
-    with Cluster(network=lan) as cluster, Work(cluster) as work:
-        for name in ("the writer is alone", "nobody hears the writer", "the writer hears nobody", "a follower is alone"):
+    with Cluster(network=lan) as cluster, Workload(cluster) as work:
+        for name in ("the leader is alone", "nobody hears the leader", "the leader hears nobody", "a follower is alone"):
             work.wait(10)
-            victim = cluster.writer() if "writer" in name else cluster.followers()[0]
+            victim = cluster.leader() if "leader" in name else cluster.followers()[0]
             others = [member for member in cluster.members if member is not victim]
             lan.blocked = {(a, b) for a, b in both_ways([victim], others)
                            if "alone" in name or (a is victim) == name.startswith("nobody")}
@@ -59,8 +59,8 @@ def test_packets_that_are_refused():
 
 @pytest.mark.usefixtures("each_coordinator")
 def test_two_members_that_only_the_third_can_reach():
-    with Cluster(network=Lan()) as cluster, Work(cluster) as work:
-        cluster.network.blocked = both_ways([cluster.writer()], cluster.followers()[:1])
+    with Cluster(network=Lan()) as cluster, Workload(cluster) as work:
+        cluster.network.blocked = both_ways([cluster.leader()], cluster.followers()[:1])
         until = time.monotonic() + 5  # the follower that hears nothing asks for votes several times
         while time.monotonic() < until:
             work.wait(10)
@@ -70,13 +70,13 @@ def test_two_members_that_only_the_third_can_reach():
 
 def test_without_a_majority_nothing_is_acknowledged():
     with Cluster(network=Lan()) as cluster:
-        writer, done = cluster.writer(), []
-        write(writer / "before", b"before", sync=True)
-        wait_same([writer, *cluster.members])
+        leader, done = cluster.leader(), []
+        write(leader / "before", b"before", sync=True)
+        wait_same([leader, *cluster.members])
 
         def try_to_write():
             with contextlib.suppress(OSError):
-                write(writer / "after", b"after", sync=True)
+                write(leader / "after", b"after", sync=True)
                 done.append(True)
         cluster.network.blocked = both_ways(cluster.members, cluster.members)
         waiting = threading.Thread(target=try_to_write, daemon=True)
@@ -90,14 +90,14 @@ def test_without_a_majority_nothing_is_acknowledged():
         check(not waiting.is_alive(), "an fsync goes on waiting though the network is back")
         goes_on_without(cluster, [], "healed")
         wait_same(cluster.members)
-        check(not done or read(writer / "after") == b"after", "an acknowledged file is lost")
+        check(not done or read(leader / "after") == b"after", "an acknowledged file is lost")
 
 
 @pytest.mark.usefixtures("each_coordinator")
 def test_five_members_split_into_two_and_three():
-    with Cluster(5, network=Lan()) as cluster, Work(cluster) as work:
+    with Cluster(5, network=Lan()) as cluster, Workload(cluster) as work:
         work.wait(10)
-        minority = [cluster.writer(), cluster.followers()[0]]
+        minority = [cluster.leader(), cluster.followers()[0]]
         cluster.network.blocked = both_ways(minority, set(cluster.members) - set(minority))
         goes_on_without(cluster, minority, "split")
         heal(cluster, work)

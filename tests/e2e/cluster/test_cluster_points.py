@@ -21,17 +21,17 @@ def wait_file(member, name, content):
 
 def test_removals_survive_an_election_with_a_member_that_missed_them():
     with Cluster(3) as cluster:
-        old, stale = cluster.writer(), cluster.followers()[0]
+        old, stale = cluster.leader(), cluster.followers()[0]
         for name in REMOVED, REUSED:
             write(old / name, bytes(100000), sync=True)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         stale.kill9()
         os.unlink(old / REUSED)
         write(old / REUSED, b"the next generation", sync=True)
         os.unlink(old / REMOVED)
         old.kill9()
         stale.start()
-        leader = cluster.writer()
+        leader = cluster.leader()
         write(leader / "after", b"the election", sync=True)
         for member in leader, stale:
             wait_file(member, REUSED, b"the next generation")
@@ -40,9 +40,9 @@ def test_removals_survive_an_election_with_a_member_that_missed_them():
 
 def test_the_upload_goes_on_after_a_missed_collection_and_a_failover():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
-        old, stale = cluster.writer(), cluster.followers()[0]
+        old, stale = cluster.leader(), cluster.followers()[0]
         write(old / "junk", bytes(MIB), sync=True)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         stale.kill9()
         write(old / "junk", bytes(3 * MIB), sync=True)
         flush(old)
@@ -52,8 +52,8 @@ def test_the_upload_goes_on_after_a_missed_collection_and_a_failover():
         os.unlink(old / REMOVED)
         old.kill9()
         stale.start()
-        write(cluster.writer() / "after", b"the election", sync=True)
-        flush(cluster.writer())
+        write(cluster.leader() / "after", b"the election", sync=True)
+        flush(cluster.leader())
 
 
 @pytest.mark.root("for a small tmpfs")
@@ -62,21 +62,21 @@ def test_a_follower_with_space_for_only_one_point_catches_up():
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
         cluster = stack.enter_context(Cluster(2))
-        small, leader = cluster.add(f"{disk}/store"), cluster.writer()
+        small, leader = cluster.add(f"{disk}/store"), cluster.leader()
         write(leader / "file", b"a" * (65 * MIB), sync=True)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         small.mount.umount()
         os.unlink(leader / "file")
         collect(leader)
         write(leader / "file", b"b" * (65 * MIB), sync=True)
         small.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_file(small, "file", b"b" * (65 * MIB))
 
 
 def test_a_member_without_a_whole_state_does_not_list_as_empty():
     with Cluster(1, network=True) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         write(leader / "file", b"content", sync=True)
         new = Member(cluster, 2)
         cluster.members.append(new)
@@ -92,7 +92,7 @@ def test_a_member_without_a_whole_state_does_not_list_as_empty():
 
 def test_copies_of_a_follower_say_so_and_restore():
     with Cluster(2) as cluster:
-        write(cluster.writer() / "file", b"content", sync=True)
+        write(cluster.leader() / "file", b"content", sync=True)
         follower, backup, copy = cluster.followers()[0], f"{cluster.base}/backup", f"{cluster.base}/copy"
         protofs("backup", follower, backup)
         run(["cp", "-r", "--no-preserve=mode", follower / "wal", copy])
@@ -108,9 +108,9 @@ def test_a_cluster_of_the_second_release_goes_on():
     with StoredCluster(os.path.join(CHECKOUT, "tests/e2e/stores/clusters/3.tar.xz")) as cluster:
         for member in reversed(cluster.members):
             member.start()
-        cluster.wait_level()
-        collect(cluster.writer())
-        write(cluster.writer() / "space/new", b"upgraded", sync=True)  # the top directory belongs to root
+        cluster.wait_in_sync()
+        collect(cluster.leader())
+        write(cluster.leader() / "space/new", b"upgraded", sync=True)  # the top directory belongs to root
         for member in cluster.members:
             for name, content in {"space/new": b"upgraded", **FILES}.items():
                 wait_file(member, name, content)

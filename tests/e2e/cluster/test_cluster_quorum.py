@@ -16,31 +16,31 @@ def shown_roots(member):
 
 def test_a_root_that_no_majority_has_is_not_shown():
     with concurrent.futures.ThreadPoolExecutor(1) as pool, Cluster(2, network=True, patient=True) as cluster:
-        leader, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         first, second = put(leader, b"first"), put(leader, b"second")
         publish(leader, first)
         expected = (first, first.offset, ["1"], False)
-        cluster.network.away = {follower}
+        cluster.network.isolated = {follower}
         pool.submit(publish, leader, second)
         wait_for(lambda: "protofs_roots_last 2" in read_text(leader / ".ctl/metrics"), "the leader has written the root")
         check_eq(shown_roots(leader), expected, "what the leader shows")
         leader.kill9()
         leader.mount = leader.store.mount().start()
         check_eq(shown_roots(leader), expected, "what it shows after a crash")
-        cluster.network.away = set()
-        cluster.wait_level()
+        cluster.network.isolated = set()
+        cluster.wait_in_sync()
         wait_for(lambda: shown_roots(leader) == shown_roots(follower), "both show the same")
 
 
 def test_a_removal_that_would_leave_no_majority_is_refused():
     with Cluster(patient=True) as cluster:
-        leader, (dead, alive) = cluster.writer(), cluster.followers()
+        leader, (dead, alive) = cluster.leader(), cluster.followers()
         dead_node, alive_node = dead.state()["node"], alive.state()["node"]
         dead.kill9()
         refused("cluster", "remove", leader, alive_node, says=["Nothing was changed"])
-        check_eq(len(cluster.writer().state()["members"]), 3, "the members")
+        check_eq(len(cluster.leader().state()["members"]), 3, "the members")
         wait_for(lambda: protofs("cluster", "remove", alive, dead_node, ok=None).code == 0, "the dead member is removed")
-        write(cluster.writer() / "after", b"after", sync=True)
+        write(cluster.leader() / "after", b"after", sync=True)
 
 
 def check_can_lead(cluster, member):
@@ -68,9 +68,9 @@ def test_a_leader_whose_disk_is_full_gives_way_and_follows():
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member leads")
         check_eq(read(new / "before"), b"before", "what was acknowledged")
         write(new / "after", b"after", sync=True)
-        wait_for(lambda: (full.state() or {}).get("term") == cluster.writer().state()["term"], "the full member knows the term")
+        wait_for(lambda: (full.state() or {}).get("term") == cluster.leader().state()["term"], "the full member knows the term")
         os.unlink(f"{disk}/filler")
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         check_can_lead(cluster, full)
 
@@ -83,7 +83,7 @@ def test_a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
         stack.callback(run, ["umount", "--lazy", disk])
         cluster = stack.enter_context(Cluster(first_at=f"{disk}/store"))
         full, others = cluster.elect(cluster.members[0]), cluster.followers()
-        with Work(cluster) as work:
+        with Workload(cluster) as work:
             work.wait(20)
             os.truncate(f"{disk}/store/reserve", 0)
             check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(96 * MIB))
@@ -92,7 +92,7 @@ def test_a_leader_whose_store_cannot_be_closed_on_its_full_disk_follows():
         wait_for(lambda: not full.mount.daemon.alive() or full.role() == "follower", "the full member follows")
         check(full.mount.daemon.alive(), "the full member has exited")
         os.unlink(f"{disk}/filler")
-        cluster.wait_level()
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         work.check(full)
         check_can_lead(cluster, full)
@@ -171,9 +171,9 @@ def test_a_store_that_is_restored_from_a_backup_takes_no_part():
 
 def test_a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
     with Cluster(patient=True) as cluster, temporary_dir() as top:
-        keeper, (back, absent) = cluster.writer(), cluster.followers()
+        keeper, (back, absent) = cluster.leader(), cluster.followers()
         write(keeper / "before", b"before", sync=True)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         absent.kill9()
         back.mount.umount()
         shutil.copytree(back.store.dir, f"{top}/snapshot")
@@ -184,10 +184,10 @@ def test_a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
         restore(f"{top}/snapshot", back.store.dir, like_a_disk=True)
         back.start()
         absent.start()
-        write(cluster.writer() / "after", b"after", sync=True)
+        write(cluster.leader() / "after", b"after", sync=True)
 
         keeper.start()
-        for member in (keeper, cluster.writer()):
+        for member in (keeper, cluster.leader()):
             wait_for(lambda: "acknowledged data that the cluster has lost" in errors_text(member) + member.mount.output(),
                      f"{member.name} tells of the loss")
         check_eq(read(keeper / "acknowledged"), b"acknowledged", "the file on the member that had it")

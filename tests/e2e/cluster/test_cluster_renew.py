@@ -4,13 +4,13 @@ import shutil
 from cluster_lib import *
 
 
-def word_of(member):
+def token_of(member):
     return protofs("cluster", "invite", "-q", member).out
 
 
-def renew(member, *words, **more):
+def renew(member, *tokens, **more):
     member.mount.umount()
-    done = protofs("cluster", "renew", member.store, *words, **more)
+    done = protofs("cluster", "renew", member.store, *tokens, **more)
     member.start()
     return done
 
@@ -21,27 +21,27 @@ def keys_of(member):
 
 def test_all_members_get_a_new_authority_and_keep_their_data():
     with Cluster() as cluster:
-        (first, last), writer = cluster.followers(), cluster.writer()
+        (first, last), leader = cluster.followers(), cluster.leader()
         before = [keys_of(member) for member in cluster.members]
-        with Work(cluster) as work:
+        with Workload(cluster) as work:
             work.wait(20)
             renew(first, "--new-authority")
             work.wait(20)
         # It has met that while its mount waited for a leader, and would say it again only after a minute.
         wait_for(lambda: "no certificate of this cluster" in errors_text(first), "the first one says why it is alone", 50)
-        wait_for(lambda: b"protofs cluster renew" in read(writer / ".ctl/errors"), "the writer says what to do")
-        for member, foreign in ((writer, 1), (first, 2)):
+        wait_for(lambda: b"protofs cluster renew" in read(leader / ".ctl/errors"), "the leader says what to do")
+        for member, foreign in ((leader, 1), (first, 2)):
             text = protofs("cluster", "status", member).out
             check_eq((text.count("has another authority"), "renew" in text, "--leave" in text), (foreign, True, False), text)
-        check_in("new to it", renew(writer, "-", input=f"\r\n  {word_of(first).strip()} \r\n").out, "what it says")
-        work.check(cluster.writer())
-        write(cluster.writer() / "meanwhile", b"two of three", sync=True)
+        check_in("new to it", renew(leader, "-", input=f"\r\n  {token_of(first).strip()} \r\n").out, "what it says")
+        work.check(cluster.leader())
+        write(cluster.leader() / "meanwhile", b"two of three", sync=True)
         check(not os.path.exists(last / "meanwhile"), "a member with the old authority has got a file")
         first.mount.umount()
-        refused("cluster", "renew", first.store, "-", input=word_of(last), says=["has retired"])
+        refused("cluster", "renew", first.store, "-", input=token_of(last), says=["has retired"])
         first.start()
-        renew(last, "-", input=word_of(first))
-        cluster.wait_level()
+        renew(last, "-", input=token_of(first))
+        cluster.wait_in_sync()
         wait_same(cluster.members)
         check_eq(read(last / "meanwhile"), b"two of three", "what it has missed")
         for member, old in zip(cluster.members, before):
@@ -50,50 +50,50 @@ def test_all_members_get_a_new_authority_and_keep_their_data():
         check_eq([member.state()["node"] for member in cluster.members], [1, 2, 3], "the numbers")
 
 
-def test_old_keys_and_words_are_worthless():
+def test_old_keys_and_tokens_are_worthless():
     with Cluster(1) as cluster, temporary_dir() as base:
-        member, word = cluster.writer(), word_of(cluster.writer())
+        member, token = cluster.leader(), token_of(cluster.leader())
         member.mount.umount()
         shutil.copytree(f"{member.store}", f"{base}/stolen")
         member.start()
         protofs("cluster", "status", f"{base}/stolen")
         renew(member, "--new-authority")
         refused("cluster", "status", f"{base}/stolen", says=["no certificate of this cluster"])
-        refused("cluster", "join", f"{base}/new", "-", input=word)
+        refused("cluster", "join", f"{base}/new", "-", input=token)
         # Any client sees the new CA, and can put its fingerprint into the old join token.
-        fresh = word_of(member).strip()
-        refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + word.strip()[-32:], says=["was used"])
+        fresh = token_of(member).strip()
+        refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + token.strip()[-32:], says=["was used"])
 
 
 def test_a_damaged_certificate_is_replaced():
     with Cluster(2) as cluster:
-        (member,), writer = cluster.followers(), cluster.writer()
+        (member,), leader = cluster.followers(), cluster.leader()
         member.mount.umount()
         write(f"{member.store}/cluster/node.key", b"")
         refused("mount", member.store, member.mount.path, says=["is corrupt", "protofs cluster renew"])
-        done = protofs("cluster", "renew", member.store, word_of(writer).strip())
+        done = protofs("cluster", "renew", member.store, token_of(leader).strip())
         check_in("had before", done.out, "what it says")
         member.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
 
 
 def test_what_is_refused_changes_nothing():
     with Cluster(3, patient=True) as cluster, Cluster(1) as other, Store() as plain:
-        member, writer = cluster.followers()[0], cluster.writer()
+        member, leader = cluster.followers()[0], cluster.leader()
         before, node = keys_of(member), member.state()["node"]
         refused("cluster", "renew", member, "--new-authority", says=["unmount it first"])
         refused("cluster", "renew", plain, "--new-authority", says=["not a member"])
         member.mount.umount()
         refused("cluster", "renew", member.store, code=2, says=["--new-authority"])
         refused("cluster", "renew", member.store, "-", "--new-authority", code=2, says=["--new-authority"])
-        word = word_of(other.writer())
-        refused("cluster", "renew", member.store, "-", input=word, says=["another cluster"])
-        check_eq(len(other.writer().state()["members"]), 1, "the members of the other cluster")
-        (third,) = set(cluster.members) - {member, writer}
+        token = token_of(other.leader())
+        refused("cluster", "renew", member.store, "-", input=token, says=["another cluster"])
+        check_eq(len(other.leader().state()["members"]), 1, "the members of the other cluster")
+        (third,) = set(cluster.members) - {member, leader}
         third.mount.umount()
-        wait_for(lambda: sum(one["connected"] for one in writer.state()["members"]) == 1, "the writer is alone")
+        wait_for(lambda: sum(one["connected"] for one in leader.state()["members"]) == 1, "the leader is alone")
         refused("cluster", "renew", member.store, "--new-authority", says=["is unreachable"])
         third.start()
-        protofs("cluster", "remove", cluster.writer(), node)
-        refused("cluster", "renew", member.store, "-", input=word_of(writer), says=["was removed"])
+        protofs("cluster", "remove", cluster.leader(), node)
+        refused("cluster", "renew", member.store, "-", input=token_of(leader), says=["was removed"])
         check_eq(keys_of(member), before, "the keys")

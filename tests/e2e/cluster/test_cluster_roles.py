@@ -16,15 +16,15 @@ def opened(stack, path, flags=os.O_RDONLY):
 
 def cut_off(cluster, old):
     """Returns the new leader. OLD does not know of it yet."""
-    cluster.network.away = {old}
+    cluster.network.isolated = {old}
     others = [member for member in cluster.members if member is not old]
     return wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
 
 
 def bring_back(cluster, old):
-    cluster.network.away = set()
-    wait_for(lambda: old.role() == "follower", "the old writer follows")
-    cluster.wait_level()
+    cluster.network.isolated = set()
+    wait_for(lambda: old.role() == "follower", "the old leader follows")
+    cluster.wait_in_sync()
 
 
 @contextlib.contextmanager
@@ -52,9 +52,9 @@ def reading(members, expected):
     check_eq(wrong, [], "reads that failed")
 
 
-def test_readers_go_on_when_their_member_becomes_the_writer():
+def test_readers_go_on_when_their_member_becomes_the_leader():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, followers, content = cluster.writer(), cluster.followers(), random_bytes(100_000)
+        old, followers, content = cluster.leader(), cluster.followers(), random_bytes(100_000)
         os.mkdir(old / "folder")
         write(old / "folder/file", content, sync=True)
         pointer = put(old, b'{"answer": 42}', "json")
@@ -70,7 +70,7 @@ def test_readers_go_on_when_their_member_becomes_the_writer():
 
         with reading(followers, content):
             old.kill9()
-            new = cluster.writer()
+            new = cluster.leader()
         for name, fd, before in zip(names, files[new], expected):
             check_eq(os.pread(fd, len(before), 0), before, f"{name}, which was open")
         check_eq(os.listdir(folders[new]), ["file"], "a directory that was open")
@@ -83,7 +83,7 @@ def test_readers_go_on_when_their_member_becomes_the_writer():
 
 def test_locks_and_those_who_wait_for_them_stay():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, followers, held, waiting = cluster.writer(), cluster.followers(), {}, {}
+        old, followers, held, waiting = cluster.leader(), cluster.followers(), {}, {}
         write(old / "lock", b"", sync=True)
         wait_same(cluster.members)
         for member in followers:
@@ -93,7 +93,7 @@ def test_locks_and_those_who_wait_for_them_stay():
             waiting[member] = threading.Thread(target=fcntl.flock, args=(second, fcntl.LOCK_EX), daemon=True)
             waiting[member].start()
         old.kill9()
-        cluster.writer()
+        cluster.leader()
         for member in followers:
             third = opened(stack, member / "lock")
             check_errno(errno.EAGAIN, "a lock that another one has", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -104,9 +104,9 @@ def test_locks_and_those_who_wait_for_them_stay():
             check_errno(errno.EAGAIN, "the lock that was waited for", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
 
-def test_a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
+def test_a_deposed_leader_neither_syncs_nor_shows_what_it_has_lost():
     with Cluster(network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
-        old = cluster.writer()
+        old = cluster.leader()
         os.mkdir(old / "folder")
         write(old / "folder/file", b"stays", sync=True)
         write(old / "changed", b"synced", sync=True)
@@ -116,10 +116,10 @@ def test_a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
         with reading([old], b"stays"):
             new = cut_off(cluster, old)
             os.pwrite(writing, b"lost!!", 0)
-            write(old / "lost", b"of the old writer")
+            write(old / "lost", b"of the old leader")
             lost = opened(stack, old / "lost")
             check(not os.path.exists(old / "after"), "a name that the kernel remembers to be missing")
-            write(new / "after", b"of the new writer", sync=True)
+            write(new / "after", b"of the new leader", sync=True)
             bring_back(cluster, old)
 
         check_errno(errno.ESTALE, "an fsync of bytes that are lost", os.fsync, writing)
@@ -145,25 +145,25 @@ def test_a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
 def test_a_new_file_is_not_taken_for_a_lost_one():
     """A follower may show a file that no majority has, and have it open."""
     with Cluster(5, "flush_interval=10ms", network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
-        old, (witness, *others) = cluster.writer(), cluster.followers()
+        old, (witness, *others) = cluster.leader(), cluster.followers()
         write(old / "before", b"before", sync=True)
-        cluster.wait_level()
+        cluster.wait_in_sync()
         cluster.network.blocked = {pair for a in (old, witness) for b in others for pair in ((a, b), (b, a))}
-        write(old / "lost", b"of the old writer")
+        write(old / "lost", b"of the old leader")
         wait_for(lambda: os.path.exists(witness / "lost"), "a follower shows it")
         lost = opened(stack, witness / "lost", os.O_RDONLY | os.O_DIRECT)
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
-        write(new / "secret", b"of the new writer", sync=True)
+        write(new / "secret", b"of the new leader", sync=True)
         cluster.network.blocked = set()
         wait_for(lambda: os.path.exists(witness / "secret"), "the follower shows the new file")
         check_errno(errno.ESTALE, "a read of the lost one", os.pread, lost, 4096, 0)
 
 
-def test_a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
+def test_a_new_leader_appends_at_the_end_whatever_size_its_kernel_knows():
     """An open(2) can overtake the change of the role, if the follower lags. RWF_NOAPPEND sends the same request without a race."""
     rwf_noappend = 0x20
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        write(cluster.writer() / "log", b"begin\nacknowledged\n", sync=True)
+        write(cluster.leader() / "log", b"begin\nacknowledged\n", sync=True)
         new = cluster.elect(cluster.followers()[0])
         fd = opened(stack, new / "log", os.O_WRONLY | os.O_APPEND)
         try:
@@ -176,7 +176,7 @@ def test_a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
         check_eq(read(new / "log"), b"begin\nacknowledged\nnew\nnext\n", "the log")
 
 
-def test_a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
+def test_a_member_that_is_elected_while_it_starts_is_mounted_as_the_leader():
     # A daemon ends with the thread that has started it.
     with concurrent.futures.ThreadPoolExecutor(2) as threads, Cluster(2) as cluster:
         for _ in range(5):  # a busy machine can take longer for an election than `mount` waits
@@ -184,15 +184,15 @@ def test_a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
                 member.mount.umount()
                 member.mount = member.store.mount()
             list(threads.map(Member.start, cluster.members))
-            said = cluster.writer().mount.output()
+            said = cluster.leader().mount.output()
             if "has no leader" not in said and "is reopened" not in said:
                 return
-        fail(f"the writer was first mounted as a follower: {said}")
+        fail(f"the leader was first mounted as a follower: {said}")
 
 
 def output_after_a_signal_while_it_gathers():
     with Cluster(2, network=True) as cluster:
-        old, (member,) = cluster.writer(), cluster.followers()
+        old, (member,) = cluster.leader(), cluster.followers()
         member.mount.umount()
         segment = new_uuid()
         append(old / f"space/{segment}", frame(random_bytes(MIB) * 32), sync=False)
@@ -224,7 +224,7 @@ def test_a_signal_ends_an_elected_member_that_gathers_before_it_is_mounted():
     fail(f"it was mounted after the signal: {said}")
 
 
-def test_a_writer_whose_disk_hangs_gives_way():
+def test_a_leader_whose_disk_hangs_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
         old, others = cluster.elect(cluster.members[0]), cluster.followers()
         write(old / "before", b"before", sync=True)
@@ -232,6 +232,6 @@ def test_a_writer_whose_disk_hangs_gives_way():
             new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
             check_eq(read(new / "before"), b"before", "what was acknowledged")
             write(new / "after", b"after", sync=True)
-        wait_for(lambda: old.role() == "follower", "the old writer follows")
+        wait_for(lambda: old.role() == "follower", "the old leader follows")
         check_in("has not answered", errors_text(old) + old.mount.output(), "what it says")
         wait_same(cluster.members)

@@ -31,15 +31,15 @@ def copy_keys(member, to):
 
 def test_a_running_cluster_gets_a_new_ca():
     with Cluster(3, STEADY) as cluster, temporary_dir() as base:
-        writer, (one, two) = cluster.writer(), cluster.followers()
-        term, before, token = writer.state()["term"], [files_of(member) for member in cluster.members], invite(one)
+        leader, (one, two) = cluster.leader(), cluster.followers()
+        term, before, token = leader.state()["term"], [files_of(member) for member in cluster.members], invite(one)
         old = copy_keys(one, f"{base}/old")
         protofs("cluster", "status", old)
-        with Work(cluster) as work:
+        with Workload(cluster) as work:
             work.wait(10)
             protofs("cluster", "rotate", one)
             work.wait(10)
-        check_eq(writer.state()["term"], term, "the term")
+        check_eq(leader.state()["term"], term, "the term")
         for member, had in zip(cluster.members, before):
             has = files_of(member)
             check_eq((sorted(has), [name for name in FILES if has[name] == had[name]]), (sorted(FILES), []), "its files, and the old ones")
@@ -51,8 +51,8 @@ def test_a_running_cluster_gets_a_new_ca():
         two.mount.umount()
         refused("cluster", "rotate", one, says=[f"member {cluster.members.index(two) + 1}", "Nothing was changed"])
         two.start()
-        cluster.wait_level()
-        work.check(writer)
+        cluster.wait_in_sync()
+        work.check(leader)
         wait_same(cluster.members)
 
 
@@ -63,17 +63,17 @@ def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
         for name in "trusted.pem", "node.key", "ca.pem", "words":  # each is written in another step
             obstacle = last.store / f"cluster/{name}.tmp"
             os.mkdir(obstacle)
-            refused("cluster", "rotate", cluster.writer(), says=[name, "repeat the command"])
+            refused("cluster", "rotate", cluster.leader(), says=[name, "repeat the command"])
             os.rmdir(obstacle)
             refused("cluster", "invite", cluster.members[0] if name == "trusted.pem" else last, says=["replacing its CA"])
             last.kill9()
             last.start()
-            write(cluster.writer() / name, b"x", sync=True)
-            wait_same([cluster.writer(), *cluster.members])
+            write(cluster.leader() / name, b"x", sync=True)
+            wait_same([cluster.leader(), *cluster.members])
         protofs("cluster", "rotate", last)
         check_eq([sorted(files_of(member)) for member in cluster.members], [sorted(FILES)] * 3, "the files")
         cluster.add()
-        cluster.wait_level()
+        cluster.wait_in_sync()
 
 
 @pytest.mark.full("two clusters")
@@ -84,32 +84,32 @@ def test_no_member_has_the_key_of_an_own_ca():
         own = make_ca(base, "own", "ed25519", "-CA", "root.pem", "-CAkey", "root.key")
         leaf = make_ca(base, "leaf", "ed25519", "-addext", "basicConstraints=critical,CA:FALSE")
         write(own[1], b"\xef\xbb\xbf" + read(own[1]).replace(b"\n", b"\r\n"))
-        writer, (follower,) = cluster.writer(), cluster.followers()
-        refused("cluster", "rotate", writer, *own[:2], code=2, says=["go together"])
-        refused("cluster", "rotate", writer, *own[:2], *root[2:], says=["do not belong together"])
-        refused("cluster", "rotate", writer, *leaf, says=["cannot sign member certificates"])
-        protofs("cluster", "rotate", writer, *own)
-        refused("cluster", "rotate", writer, code=2, says=["--generate"])
+        leader, (follower,) = cluster.leader(), cluster.followers()
+        refused("cluster", "rotate", leader, *own[:2], code=2, says=["go together"])
+        refused("cluster", "rotate", leader, *own[:2], *root[2:], says=["do not belong together"])
+        refused("cluster", "rotate", leader, *leaf, says=["cannot sign member certificates"])
+        protofs("cluster", "rotate", leader, *own)
+        refused("cluster", "rotate", leader, code=2, says=["--generate"])
 
         token = invite(follower)
         refused("cluster", "join", third, "-", input=token, says=["--ca-key"])
         refused("cluster", "join", third, "-", *root, input=token, says=["is not the CA"])
         protofs("cluster", "join", third, "-", "--listen", f"127.0.0.1:{free_port()}", *own, input=token)
-        protofs("cluster", "renew", third, "-", *own, input=invite(writer))
+        protofs("cluster", "renew", third, "-", *own, input=invite(leader))
         with third.mount() as mnt:
             protofs("cluster", "wait", mnt)
-            protofs("cluster", "remove", cluster.writer(), 3)
-        for store in writer.store, follower.store, third:
+            protofs("cluster", "remove", cluster.leader(), 3)
+        for store in leader.store, follower.store, third:
             check(not os.path.exists(store / "cluster/ca.key"), "a member has the key")
 
         # The CA also certifies a member 1 of another cluster.
-        protofs("cluster", "rotate", other.writer(), *own)
+        protofs("cluster", "rotate", other.leader(), *own)
         stranger = copy_keys(cluster.members[0], f"{base}/stranger")
         protofs("cluster", "status", stranger)
         for name in "node.pem", "node.key":
-            shutil.copy(other.writer().store / f"cluster/{name}", f"{stranger}/cluster")
+            shutil.copy(other.leader().store / f"cluster/{name}", f"{stranger}/cluster")
         refused("cluster", "status", stranger)
 
-        protofs("cluster", "rotate", writer, "--generate")
-        refused("cluster", "rotate", writer, *own, says=["has retired"])
-        write(cluster.writer() / "file", b"x", sync=True)
+        protofs("cluster", "rotate", leader, "--generate")
+        refused("cluster", "rotate", leader, *own, says=["has retired"])
+        write(cluster.leader() / "file", b"x", sync=True)

@@ -202,7 +202,7 @@ def wait_only_leader(cluster, leader):
 
 def test_a_handover_waits_for_a_clean_stop():
     with supervised_cluster("election_timeout=1m") as cluster:
-        old, new = cluster.writer(), cluster.followers()[0]
+        old, new = cluster.leader(), cluster.followers()[0]
         pids = wait_started(old.supervisor, old, [])
         wait_only_leader(cluster, old)
         pause(pids[1])  # the server is slow to stop
@@ -220,7 +220,7 @@ def test_a_handover_waits_for_a_clean_stop():
 @pytest.mark.full("an election")
 def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
     with supervised_cluster() as cluster:
-        old, others = cluster.writer(), cluster.followers()
+        old, others = cluster.leader(), cluster.followers()
         pids = wait_started(old.supervisor, old, [])
         pause(old.supervisor.process.pid)
         pause(pids[0])  # or the keeper would end the command with its lease
@@ -266,7 +266,7 @@ def test_the_command_of_a_frozen_daemon_ends():
     # The shell cannot exit while it closes its file, so the keeper never becomes the parent of its child.
     server = 'setsid sleep 1000 & exec 3>"$0/open"; echo "child $!."; wait'
     with Cluster(2, "election_timeout=3s", etcd=False) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
             supervisor.wait_says("child")
             stall_saving_the_state(leader, 3.8)  # longer than the lease
@@ -284,7 +284,7 @@ def test_the_command_of_a_frozen_daemon_ends():
 @pytest.mark.full("pauses between restarts")
 def test_a_failing_command_gives_each_member_one_turn():
     with Cluster(2, "election_timeout=1m") as cluster, contextlib.ExitStack() as stack:
-        old, new = cluster.writer(), cluster.followers()[0]
+        old, new = cluster.leader(), cluster.followers()[0]
         for member in old, new:
             member.supervisor = stack.enter_context(Supervisor("--name=my db", member, "--", "false"))
         wait_for(lambda: "run_failing" in reasons(old), "the health of the first leader", interval=0.1)
@@ -297,7 +297,7 @@ def test_a_failing_command_gives_each_member_one_turn():
 @pytest.mark.full("the grace period")
 def test_leadership_moves_to_a_supervisor_unless_that_is_paused():
     with Cluster(3, "election_timeout=1m") as cluster:
-        first, (bare, supervised) = cluster.writer(), cluster.followers()
+        first, (bare, supervised) = cluster.leader(), cluster.followers()
         protofs("config", "set", first, "run_handover=Off")
         cluster.elect(bare)
         with serving(supervised) as supervisor:

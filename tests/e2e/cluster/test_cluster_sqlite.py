@@ -142,20 +142,20 @@ def created(member, modes):
 def wait_copied(cluster):
     """Until all members show what was written so far. wait_same() would wait for the pages that SQLite has mapped, too."""
     name = f"snap/mark{next_number()}"
-    os.mkdir(cluster.writer() / name)
+    os.mkdir(cluster.leader() / name)
     wait_for(lambda: all(os.path.exists(member / name) for member in cluster.members), "all members show a snapshot")
     time.sleep(0.05)  # their kernels remember attributes for 20 ms
 
 
-def test_commits_survive_each_change_of_the_writer():
+def test_commits_survive_each_change_of_the_leader():
     with Cluster() as cluster:
-        first, second = cluster.writer(), cluster.followers()[0]
+        first, second = cluster.leader(), cluster.followers()[0]
         databases = created(first, [*DURABLE, DEFAULT])
-        changes = [lambda: cluster.elect(second), lambda: cluster.elect(first), first.mount.terminate, lambda: cluster.writer().kill9()]
+        changes = [lambda: cluster.elect(second), lambda: cluster.elect(first), first.mount.terminate, lambda: cluster.leader().kill9()]
         for change in changes:
-            with Load(cluster.writer(), databases):
+            with Load(cluster.leader(), databases):
                 change()
-                new = cluster.writer()
+                new = cluster.leader()
             for database in databases:
                 if change is changes[-1] and (database.journal, database.synchronous) == DEFAULT:
                     with Program(new / database.name) as program:
@@ -165,10 +165,10 @@ def test_commits_survive_each_change_of_the_writer():
                 database.check(new / database.name)
             if change is changes[-2]:
                 first.start()
-                cluster.wait_level()
+                cluster.wait_in_sync()
 
 
-def test_connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
+def test_connections_of_a_deposed_leader_do_no_harm_when_it_writes_again():
     def writes(database, program):
         check_in("SQLITE_IOERR", database.insert(program), f"a commit to {database.name} by the old connection")
 
@@ -186,7 +186,7 @@ def test_connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
         pass
 
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, other = cluster.writer(), cluster.followers()[0]
+        old, other = cluster.leader(), cluster.followers()[0]
         cases = [(Database(mode, f"-{act.__name__}-{end}"), act, end)
                  for mode, ends in ((DURABLE[0], ("closed", "killed")), (DEFAULT, ("killed",)))
                  for end in ends for act in (connects_again, writes, reads, closes, idles)]
@@ -209,16 +209,16 @@ def test_connections_of_a_deposed_writer_do_no_harm_when_it_writes_again():
 def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
     """Both commits give the database the same change counter, so SQLite takes the pages in its cache for valid."""
     with Cluster(3, "flush_interval=60s", network=True) as cluster, contextlib.ExitStack() as stack:
-        old, others, database = cluster.writer(), cluster.followers(), Database(DEFAULT)
+        old, others, database = cluster.leader(), cluster.followers(), Database(DEFAULT)
         before = database.create(stack.enter_context(Program(old / database.name)))
         database.committed.remove(max(database.committed))
-        cluster.network.away = {old}
+        cluster.network.isolated = {old}
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
         with Program(new / database.name) as program:
             database.commit(program, 1)
-        cluster.network.away = set()
-        wait_for(lambda: old.role() == "follower", "the old writer follows")
-        cluster.wait_level()
+        cluster.network.isolated = set()
+        wait_for(lambda: old.role() == "follower", "the old leader follows")
+        cluster.wait_in_sync()
         cluster.elect(old)
         check_in("SQLITE_IOERR", database.insert(before), "a commit by the old connection")
         database.check(old / database.name)
@@ -226,7 +226,7 @@ def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
 
 def test_other_files_keep_their_numbers_and_locks():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, database = cluster.writer(), Database(DURABLE[0])
+        old, database = cluster.leader(), Database(DURABLE[0])
         database.create(stack.enter_context(Program(old / database.name)))
         lock = stack.enter_context(open(old / "lock", "w"))
         fcntl.lockf(lock, fcntl.LOCK_EX)
@@ -244,7 +244,7 @@ def test_other_files_keep_their_numbers_and_locks():
 
 def test_a_connection_that_was_opened_on_a_follower_never_writes():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        old, new = cluster.writer(), cluster.followers()[0]
+        old, new = cluster.leader(), cluster.followers()[0]
         databases = [Database(mode) for mode in DURABLE]
         for database in databases:
             database.create(stack.enter_context(Program(old / database.name)))
@@ -264,9 +264,9 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
 def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
     """No promise, but the reason for what docs/guide/cluster.md advises."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
-        writer, follower = cluster.writer(), cluster.followers()[0]
+        leader, follower = cluster.leader(), cluster.followers()[0]
         for database in map(Database, DURABLE):
-            writing = database.create(stack.enter_context(Program(writer / database.name)))
+            writing = database.create(stack.enter_context(Program(leader / database.name)))
             writing.do("pragma wal_checkpoint(truncate)")
             wait_copied(cluster)
             reading = stack.enter_context(Program(follower / f"{database.name}?mode=ro"))
@@ -281,37 +281,37 @@ def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
 def test_a_wal_without_frames_stalls_readers_on_followers():
     """SQLite syncs the header of a new WAL by itself. A reader that cannot write tries for 10 seconds to find more, also on ext4."""
     with Cluster() as cluster:
-        writer, follower = cluster.writer(), cluster.followers()[0]
-        database, = created(writer, [DURABLE[0]])
-        with Program(writer / database.name) as program:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        database, = created(leader, [DURABLE[0]])
+        with Program(leader / database.name) as program:
             program.do("insert into b values(-1)")
-        os.truncate(writer / f"{database.name}-wal", 32)
+        os.truncate(leader / f"{database.name}-wal", 32)
         wait_copied(cluster)
         with Program(follower / database.name) as program:
             program.refuses("select number from a", "SQLITE_PROTOCOL")
-        os.mkdir(writer / "snap/begun")
+        os.mkdir(leader / "snap/begun")
         wait_copied(cluster)
         database.check(follower / f"snap/begun/{database.name}?immutable=1")
-        database.check(writer / database.name)
+        database.check(leader / database.name)
 
 
 def test_followers_read_copies_and_snapshots():
     with Cluster() as cluster:
-        writer, follower = cluster.writer(), cluster.followers()[0]
-        database, = created(writer, [DURABLE[0]])
-        os.mkdir(writer / "snap/closed")
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        database, = created(leader, [DURABLE[0]])
+        os.mkdir(leader / "snap/closed")
         whole = {f"snap/closed/{database.name}?immutable=1": set(database.committed)}
         wait_copied(cluster)
         for path in (database.name, f"{database.name}?mode=ro", f"snap/closed/{database.name}"):
             with Program(follower / path) as program:
                 program.refuses("select number from a", "SQLITE_CANTOPEN")
-        with Load(writer, [database]) as load, Program(writer / database.name) as copier:
+        with Load(leader, [database]) as load, Program(leader / database.name) as copier:
             for number in range(5):
                 load.wait(30)
                 whole[f"snap/{number}/{database.name}"] = whole[f"copy{number}.db"] = set(database.committed)
-                os.mkdir(writer / f"snap/{number}")
-                copier.do(f"vacuum into '{writer}/copy.new'")
-                os.rename(writer / "copy.new", writer / f"copy{number}.db")
+                os.mkdir(leader / f"snap/{number}")
+                copier.do(f"vacuum into '{leader}/copy.new'")
+                os.rename(leader / "copy.new", leader / f"copy{number}.db")
                 copier.do("pragma wal_checkpoint(passive)")
             for path, wanted in whole.items():
                 wait_for(lambda: os.path.exists(follower / path.partition("?")[0]), f"the follower shows {path}")

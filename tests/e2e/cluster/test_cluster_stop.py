@@ -9,7 +9,7 @@ def behind(*options):
     data = random_bytes(20 * BLOCK)
     with faulty() as (server, store):
         with Cluster(3, "upload_interval=1h", "stop_timeout=4min", *options, first_at=store.dir, env=store.env) as cluster:
-            leader = cluster.writer()
+            leader = cluster.leader()
             write(leader / "file", b"old", sync=True)
             flush(leader)
             yield server, leader, cluster.followers(), lambda **how: write(leader / "file", data, **how)

@@ -3,12 +3,12 @@ from cluster_lib import *
 
 
 def term_of(cluster):
-    return cluster.writer().state()["term"]
+    return cluster.leader().state()["term"]
 
 
 def gets_nothing(cluster, stranger):
     """The cluster acknowledges a new file, and STRANGER, which is mounted, does not have it."""
-    write(cluster.writer() / "secret", b"for members only", sync=True)
+    write(cluster.leader() / "secret", b"for members only", sync=True)
     check(not os.path.exists(stranger / "secret"), "a stranger has got a file")
 
 
@@ -17,7 +17,7 @@ def one_says(members, text):
 
 
 def test_garbage_on_the_port_disturbs_nobody():
-    with Cluster(3, "election_timeout=1m") as cluster, Work(cluster) as work, contextlib.ExitStack() as silent:
+    with Cluster(3, "election_timeout=1m") as cluster, Workload(cluster) as work, contextlib.ExitStack() as silent:
         term = term_of(cluster)
         for member in cluster.members:
             host, port = member.address.split(":")
@@ -48,9 +48,9 @@ def test_a_member_whose_certificate_has_expired_gets_nothing_until_it_is_renewed
         one_says(set(cluster.members) - {member}, "expired")
         gets_nothing(cluster, member)
         member.mount.umount()
-        protofs("cluster", "renew", member.store, protofs("cluster", "invite", "-q", cluster.writer()).out.strip())
+        protofs("cluster", "renew", member.store, protofs("cluster", "invite", "-q", cluster.leader()).out.strip())
         member.start()
-        wait_same([cluster.writer(), member])
+        wait_same([cluster.leader(), member])
 
 
 def test_a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
@@ -60,9 +60,9 @@ def test_a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
         for name in "node.pem", "node.key", "ca.pem":
             os.unlink(member.store / f"cluster/{name}")
             refused("mount", member.store, member, says=[name, "protofs cluster renew"])
-            protofs("cluster", "renew", member.store, protofs("cluster", "invite", "-q", cluster.writer()).out.strip())
+            protofs("cluster", "renew", member.store, protofs("cluster", "invite", "-q", cluster.leader()).out.strip())
         member.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
 
 
 def test_a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
@@ -78,7 +78,7 @@ def test_a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothin
             one_says(cluster.alive(), "no certificate of this cluster")
             gets_nothing(cluster, stranger)
         gone.start()
-        wait_same([cluster.writer(), *cluster.members])
+        wait_same([cluster.leader(), *cluster.members])
         check_eq(os.listdir(gone), ["secret"], "the files of the cluster")
 
 
@@ -87,7 +87,7 @@ def test_a_second_store_with_the_number_of_a_member_takes_no_part():
     with Cluster() as cluster, temporary_dir() as mnt:
         gone = cluster.followers()[0]
         node = gone.state()["node"]
-        write(cluster.writer() / "file", b"acknowledged", sync=True)
+        write(cluster.leader() / "file", b"acknowledged", sync=True)
         gone.mount.umount()
         with Store("--node", node) as empty:
             shutil.copytree(gone.store / "cluster", empty / "cluster")

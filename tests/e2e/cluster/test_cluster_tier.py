@@ -69,7 +69,7 @@ def disk_use(member):
 
 def settle(cluster):
     """Until all is uploaded, and no member has anything left to evict."""
-    flush(cluster.writer())
+    flush(cluster.leader())
     for member in cluster.alive():
         wait_for(lambda: (now := stats(member))["disk_used_bytes"] <= now["disk_max_bytes"] * 3 // 4 or not now["disk_max_bytes"],
                  f"{member.name} evicts")
@@ -138,14 +138,14 @@ def peak_disk_use(cluster):
 def test_three_members_hold_more_than_their_disks_through_a_failover_and_a_join():
     files, each = {}, DISK // 4
     with sized_store() as store, Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster, peak_disk_use(cluster) as peaks:
-        first = cluster.writer()
+        first = cluster.leader()
         save(first, files, "oldest", max(MIB, DISK // 32))
         fill(first, files, SIZE // 2, each)
         first.kill9()
-        fill(cluster.writer(), files, SIZE // 2, each)
-        flush(cluster.writer())
+        fill(cluster.leader(), files, SIZE // 2, each)
+        flush(cluster.leader())
         first.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         print(f"  the old leader missed {SIZE // 2 // MIB} MiB, and copied {copied(first) / MIB:.1f} MiB")
         check(copied(first) < DISK, f"the member that was behind has copied {copied(first)} bytes")
         settle(cluster)
@@ -159,7 +159,7 @@ def test_three_members_hold_more_than_their_disks_through_a_failover_and_a_join(
 
         began = time.monotonic()
         new = cluster.add()
-        cluster.wait_level(votes_only=True)
+        cluster.wait_in_sync(votes_only=True)
         print(f"  a new member voted after {time.monotonic() - began:.1f} s, and had copied {copied(new) / MIB:.1f} MiB")
         check(copied(new) < DISK // 2, f"the new member has copied {copied(new)} bytes")
         cluster.elect(new)
@@ -180,20 +180,20 @@ def test_three_members_hold_more_than_their_disks_through_a_failover_and_a_join(
 def test_an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_nothing():
     files, recent = {}, {}
     with small_cluster() as (server, _, cluster):
-        old = cluster.writer()
+        old = cluster.leader()
         fill(old, files, SMALL)
         settle(cluster)
         refusal = refuse(server)
         check_errno(errno.ENOSPC, "writes while nothing can be uploaded", fill, old, recent, 2 * SMALL, MIB)
         check(recent, "no file was written during the outage")
         old.kill9()
-        check_files(cluster.writer(), recent)
+        check_files(cluster.leader(), recent)
         old.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         refusal.times = 0
         cluster.elect(old)  # the leader's upload would resume only after a minute
         settle(cluster)
-        fill(cluster.writer(), files, 4 * MIB)
+        fill(cluster.leader(), files, 4 * MIB)
         check_files(old, files | recent)
 
 
@@ -201,7 +201,7 @@ def test_an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_noth
 def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
     files = {}
     with faulty() as (server, store), Cluster(2, QUICK, first_at=store.dir, env=store.env) as cluster:
-        leader, (follower,) = cluster.writer(), cluster.followers()
+        leader, (follower,) = cluster.leader(), cluster.followers()
         fill(leader, files, 24 * MIB)
         flush(leader)
         objects = server.buckets[store.bucket]
@@ -229,7 +229,7 @@ def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
 def test_an_idle_leader_evicts_once_it_has_a_limit():
     files = {}
     with faulty() as (_, store), Cluster(1, QUICK, first_at=store.dir, env=store.env) as cluster:
-        leader = cluster.writer()
+        leader = cluster.leader()
         fill(leader, files, 12 * MIB)
         flush(leader)
         restart(leader, f"disk_max={SMALL}")
@@ -241,7 +241,7 @@ def test_an_idle_leader_evicts_once_it_has_a_limit():
 def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage():
     files = {}
     with small_cluster(count=1) as (server, _, cluster):
-        leader = cluster.writer()
+        leader = cluster.leader()
         fill(leader, files, 20 * MIB)
         settle(cluster)
         full = Member(cluster, next(cluster.numbers))
@@ -251,7 +251,7 @@ def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage(
         cluster.members.append(full)
         full.mount = full.store.mount(QUICK, **cluster.daemon)
         full.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         check_eq(stats(full)["bytes_remote"], 0, "bytes that it lacks")
         refuse(server)
         check_files(leader, files)
@@ -261,17 +261,17 @@ def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage(
 def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
     files = {}
     with small_cluster() as (server, _, cluster):
-        old, (behind, level) = cluster.writer(), cluster.followers()
+        old, (behind, in_sync) = cluster.leader(), cluster.followers()
         behind.kill9()
         fill(old, files, 2 * SMALL)
         settle(cluster)
-        level.kill9()
+        in_sync.kill9()
         old.kill9()
         since = server.mark()
-        level.mount = level.store.mount(QUICK, "election_timeout=1min", **cluster.daemon)
+        in_sync.mount = in_sync.store.mount(QUICK, "election_timeout=1min", **cluster.daemon)
         behind.start()
-        level.start()
-        check(cluster.writer() is behind, "the member with the shorter timeout was not elected")
+        in_sync.start()
+        check(cluster.leader() is behind, "the member with the shorter timeout was not elected")
         size = server.sent("GET", "*wal/*", since)
         check(size < SMALL // 2, f"the election has downloaded {size} bytes")
         check_files(behind, files)
@@ -281,7 +281,7 @@ def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
 def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
     kept, garbage = {}, {}
     with small_cluster("bucket_keep=1s") as (server, store, cluster), temporary_dir() as top:
-        old = cluster.writer()
+        old = cluster.leader()
         fill(old, kept, 4 * MIB)
         os.mkdir(old / "snap/before")
         fill(old, garbage, SMALL)
@@ -291,12 +291,12 @@ def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
         protofs("gc", old)
         flush(old)
         old.kill9()
-        leader = cluster.writer()
+        leader = cluster.leader()
         wait_for(lambda: sum(len(thing.data) for thing in list(server.buckets[store.bucket].values())) < SMALL,
                  "the garbage is deleted from the bucket")
         fill(leader, {}, SMALL)
         old.start()
-        cluster.wait_level()
+        cluster.wait_in_sync()
         settle(cluster)
         check(stats(old)["bytes_remote"] >= 4 * MIB, "the snapshot's data is not evicted")
         check_files(old / "snap/before", kept)

@@ -9,8 +9,8 @@ from lib import *
 
 def cluster(*args, ok=0, says=(), **kwargs):
     done = protofs("cluster", *args, ok=ok, **kwargs)
-    for word in says:
-        check_in(str(word), done.err, f"the message of protofs cluster {' '.join(map(str, args))}")
+    for text in says:
+        check_in(str(text), done.err, f"the message of protofs cluster {' '.join(map(str, args))}")
     return done
 
 
@@ -22,8 +22,8 @@ def invite(where, *args):
     return cluster("invite", where, "--quiet", *args).out.strip()
 
 
-def join(directory, word, **kwargs):
-    return cluster("join", directory, "-", input=word + "\n", **kwargs)
+def join(directory, token, **kwargs):
+    return cluster("join", directory, "-", input=token + "\n", **kwargs)
 
 
 @contextlib.contextmanager
@@ -52,7 +52,7 @@ def test_a_store_with_data_becomes_the_first_member():
             check_eq(protofs("cat", mnt, str(pointer)).out, "before", "an atom from before")
             write(mnt / "file", b"x", sync=True)
             check_eq([(m["node"], m["votes"]) for m in status(mnt)["members"]], [(7, True)], "the members")
-            check_eq(status(store)["writer"], 7, "the writer, by the store's name")
+            check_eq(status(store)["writer"], 7, "the leader, by the store's name")
 
 
 def test_what_is_no_member_says_so():
@@ -94,19 +94,19 @@ def all_vote(where, count):
     return len(members) == count and all(m["votes"] and m["level"] for m in members)
 
 
-def test_a_word_makes_one_member():
+def test_a_token_makes_one_member():
     with founded() as store, store.mount() as mnt, Store(init=False) as two, Store(init=False) as three:
         write(mnt / "file", b"hello", sync=True)
-        word = invite(mnt)
+        token = invite(mnt)
         check(len(cluster("invite", store).out.splitlines()) > 3, "invite does not say what to type")
-        join(two, word)
-        join(three, word, ok=1, says=["was used", "cluster invite"])
+        join(two, token)
+        join(three, token, ok=1, says=["was used", "cluster invite"])
         check(not os.path.exists(three), "a join that was refused has left something")
         join(two, invite(mnt), ok=1, says=["begins empty"])
         with two.mount() as second:
             wait_for(lambda: all_vote(second, 2), "two that vote")
             wait_for(lambda: os.path.exists(second / "file") and read(second / "file") == b"hello", "the copy")
-            check_eq(status(second)["writer"], 1, "the writer")
+            check_eq(status(second)["writer"], 1, "the leader")
             cluster("create", two, ok=1, says=["in use"])
             join(three, invite(mnt))
             advice = cluster("status", three).out
@@ -124,12 +124,12 @@ def test_one_command_joins_mounts_and_fills():
     content = random_bytes(30 * MIB)
     with founded() as store, store.mount() as mnt, temporary_dir() as base:
         write(mnt / "file", content, sync=True)
-        word = invite(mnt)
+        token = invite(mnt)
         write(f"{base}/file", b"")
-        cluster("join", f"{base}/store", word, "--mount", f"{base}/file", ok=1, says=["is not a directory"])
-        cluster("join", f"{base}/store", word, "--mount", mnt, ok=1, says=["is mounted at"])
+        cluster("join", f"{base}/store", token, "--mount", f"{base}/file", ok=1, says=["is not a directory"])
+        cluster("join", f"{base}/store", token, "--mount", mnt, ok=1, says=["is mounted at"])
         try:
-            done = cluster("join", f"{base}/store", word, "--mount", f"{base}/mnt")
+            done = cluster("join", f"{base}/store", token, "--mount", f"{base}/mnt")
             check_in("has everything, and votes", done.out, "what it says")
             check(all_vote(mnt, 2), "the new member does not vote")
             wait_for(lambda: os.path.exists(f"{base}/mnt/file") and read(f"{base}/mnt/file") == content, "the copy")
@@ -159,10 +159,10 @@ def read_until(terminal, pattern):
     wait_for(shows, f"the terminal shows {pattern}")
 
 
-def test_a_terminal_shows_how_a_member_fills_while_the_writer_works():
+def test_a_terminal_shows_how_a_member_fills_while_the_leader_works():
     with Cluster(1, network=True) as members, contextlib.ExitStack() as stack:
-        writer = members.writer()
-        write(writer / "file", random_bytes(MIB) * 128, sync=True)
+        leader = members.leader()
+        write(leader / "file", random_bytes(MIB) * 128, sync=True)
         new = members.add(slow=0.2)
         cluster("wait", new, "--timeout", "0", ok=1, says=["timed out"])
         ours, theirs = pty.openpty()
@@ -171,21 +171,21 @@ def test_a_terminal_shows_how_a_member_fills_while_the_writer_works():
         with subprocess.Popen([PROTOFS, "cluster", "wait", new], stdout=theirs, stderr=theirs) as waiting:
             try:
                 read_until(ours, rb"copying +\d+ % #*\.+ .* of 1\d\d")
-                write(writer / "meanwhile", b"meanwhile", sync=True)
+                write(leader / "meanwhile", b"meanwhile", sync=True)
             finally:
                 members.network.slow = {}
             read_until(ours, rb"has everything")
         check_eq(waiting.returncode, 0, "the exit code")
-        check(all_vote(writer, 2), "the new member does not vote")
+        check(all_vote(leader, 2), "the new member does not vote")
 
 
-def test_a_word_is_not_seen_in_the_list_of_processes():
+def test_a_token_is_not_seen_in_the_list_of_processes():
     """The other end accepts, and says nothing: the command waits meanwhile."""
     with temporary_dir() as base, contextlib.closing(socket.socket()) as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
-        word = f"127.0.0.1:{silent.getsockname()[1]}/{'ab' * 32}"
-        with subprocess.Popen([PROTOFS, "cluster", "join", f"{base}/store", word], stderr=subprocess.PIPE,
+        token = f"127.0.0.1:{silent.getsockname()[1]}/{'ab' * 32}"
+        with subprocess.Popen([PROTOFS, "cluster", "join", f"{base}/store", token], stderr=subprocess.PIPE,
                               text=True) as joining:
             connection, _ = silent.accept()
             seen = read(f"/proc/{joining.pid}/cmdline")
@@ -193,30 +193,30 @@ def test_a_word_is_not_seen_in_the_list_of_processes():
             _, message = joining.communicate(timeout=PATIENCE)
             check_eq(joining.returncode, 1, message)
             check_in(b"join", seen, "the arguments")
-            check(b"abab" not in seen, f"the word is in {seen!r}")
+            check(b"abab" not in seen, f"the token is in {seen!r}")
 
 
-def test_words_that_cannot_be_used():
+def test_tokens_that_cannot_be_used():
     with founded() as store, temporary_dir() as base:
         with store.mount() as mnt:
-            word = invite(mnt)
-            address, digits = word.split("/")
-            join(f"{base}/x", word[:-1], ok=2, says=["not a complete join token"])
+            token = invite(mnt)
+            address, digits = token.split("/")
+            join(f"{base}/x", token[:-1], ok=2, says=["not a complete join token"])
             join(f"{base}/x", "", ok=2, says=["no join token"])
             join(f"{base}/x", f"{address}/{'00' * 16}{digits[32:]}", ok=1, says=["not the cluster that issued"])
             join(f"{base}/x", f"{address}/{digits[:32]}{'00' * 16}", ok=1, says=["was used or has expired"])
-        join(f"{base}/x", word, ok=1, says=["connection refused", address])
+        join(f"{base}/x", token, ok=1, says=["connection refused", address])
         with store.mount() as mnt:
-            join(f"{base}/x", word)  # a restart has not forgotten it
+            join(f"{base}/x", token)  # a restart has not forgotten it
         check_eq(os.listdir(base), ["x"], "what is there")
 
 
 def test_status_shows_the_version_of_each_member_that_answers():
     version = protofs("version").out.split()[1]
     with Cluster() as members:
-        asker, away = members.followers()
-        node = away.state()["node"]
-        away.mount.umount()
+        asker, absent = members.followers()
+        node = absent.state()["node"]
+        absent.mount.umount()
         shown = {m["node"]: (m.get("version"), m.get("protocol", 0) >= 2) for m in status(asker)["members"]}
         check_eq(shown, {n: (None, False) if n == node else (version, True) for n in (1, 2, 3)}, "the versions in JSON")
         for n, line in enumerate(cluster("status", asker).out.splitlines()[:3], 1):
@@ -236,7 +236,7 @@ def test_one_that_is_left_goes_on():
             with two.mount() as second:
                 wait_for(lambda: all_vote(second, 2), "two that vote")
                 mnt.kill9()
-                check_in("--leave", wait_for(lambda: nobody_writes(second), "the end of the writer"), "the advice")
+                check_in("--leave", wait_for(lambda: nobody_writes(second), "the end of the leader"), "the advice")
         with temporary_dir() as mnt:
             check_in("has no leader", protofs("mount", two, mnt).err, "what a mount says that nobody can write to")
             protofs("umount", mnt)

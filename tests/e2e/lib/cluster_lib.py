@@ -25,7 +25,7 @@ class Network:
 
     def __init__(self, cluster):
         self.cluster = cluster
-        self.away = set()  # members that are cut off
+        self.isolated = set()  # members that are cut off
         self.blocked = set()  # pairs of members: nothing of the first arrives at the second
         self.slow = {}  # member -> seconds for which each piece from it or to it is held up
 
@@ -63,7 +63,7 @@ class Network:
                     other[end].sendall(data)
 
     def _passes(self, sender, receiver):
-        return not {sender, receiver} & self.away and (sender, receiver) not in self.blocked
+        return not {sender, receiver} & self.isolated and (sender, receiver) not in self.blocked
 
     def _member_at(self, port):
         """Whose end of a connection has PORT; None: it is no member's."""
@@ -101,15 +101,15 @@ class Member:
     def on_its_machine(self):
         return self.cluster.network.inside(self) if self.cluster.network else contextlib.nullcontext()
 
-    def begin(self, word=None):
-        """Makes the store, alone or as WORD invites it, and mounts it."""
+    def begin(self, token=None):
+        """Makes the store, alone or as TOKEN invites it, and mounts it."""
         with self.on_its_machine():
-            self._make(word)
+            self._make(token)
         self.mount = self.store.mount(*self.options, **self.cluster.daemon)
         self.start()
 
-    def _make(self, word):
-        if word is None:
+    def _make(self, token):
+        if token is None:
             self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
             self.store.__enter__()
             run([self.program, "cluster", "create", self.store, "--listen", self.address, "--address", self.shown,
@@ -117,7 +117,7 @@ class Member:
         else:
             self.store.init = False
             self.store.__enter__()
-            run([self.program, "cluster", "join", self.store, word, "--listen", self.address, "--address", self.shown])
+            run([self.program, "cluster", "join", self.store, token, "--listen", self.address, "--address", self.shown])
 
     def state(self):
         """What it says of the cluster. None while it is not mounted, or between two roles."""
@@ -142,7 +142,7 @@ class Member:
 
 
 class Cluster:
-    """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
+    """COUNT members that are in sync. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
 
     The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env. The members run PROGRAM.
     With ETCD, etcd is the coordinator: it is True, or an Etcd that runs. COORDINATOR=etcd in the environment makes True the default.
@@ -170,8 +170,8 @@ class Cluster:
                 self.etcd = self.servers.enter_context(Etcd(host=self.network.host if self.network else "127.0.0.1"))
             for number in range(self.count):
                 self.add(None if number else self.first_at)
-            self.wait_level()
-            if self.patient and self.writer() is not self.members[0]:
+            self.wait_in_sync()
+            if self.patient and self.leader() is not self.members[0]:
                 self.elect(self.members[0])
         except BaseException:
             self.__exit__(*sys.exc_info())
@@ -203,15 +203,15 @@ class Cluster:
         remove_tree(self.base)
 
     def add(self, at=None, slow=0):
-        """Another member, which the writer invites; its store is made at AT, if that is given. SLOW is as in Network."""
+        """Another member, which the leader invites; its store is made at AT, if that is given. SLOW is as in Network."""
         member = Member(self, next(self.numbers), at)
         if slow:
             self.network.slow[member] = slow
-        word = None
+        token = None
         if self.members:
-            word = protofs("cluster", "invite", "-q", self.writer()).out.strip()
+            token = protofs("cluster", "invite", "-q", self.leader()).out.strip()
         self.members.append(member)
-        member.begin(word)
+        member.begin(token)
         return member
 
     def replace(self, member, slow=0):
@@ -223,32 +223,32 @@ class Cluster:
 
         def removed():
             # An attempt that an election has interrupted may have removed it all the same.
-            done = protofs("cluster", "remove", self.writer(), node, ok=None)
+            done = protofs("cluster", "remove", self.leader(), node, ok=None)
             return done.code == 0 or f"has no member {node}" in done.err
         wait_for(removed, "the member is removed")
-        self.wait_level(votes_only=True)
+        self.wait_in_sync(votes_only=True)
         return self.add(slow=slow)
 
     def alive(self):
         return [member for member in self.members if member.alive()]
 
-    def writer(self):
+    def leader(self):
         """The member that writes, as soon as there is one."""
         def find():
             return next((member for member in self.alive() if member.role() == "writer"), None)
         return wait_for(find, "a member that writes")
 
     def elect(self, member):
-        """Makes MEMBER the writer."""
+        """Makes MEMBER the leader."""
         def writes():
             return protofs("cluster", "promote", member, ok=None).code == 0 and member.role() == "writer"
         wait_for(writes, f"{member.name} writes")
-        self.wait_level()
+        self.wait_in_sync()
         return member
 
     def followers(self):
-        writer = self.writer()
-        return [member for member in self.alive() if member is not writer]
+        leader = self.leader()
+        return [member for member in self.alive() if member is not leader]
 
     def wait_failover_ready(self):
         """With etcd, until each member holds its lease, and two voters are paired."""
@@ -256,26 +256,26 @@ class Cluster:
             return member.state() and "NO FAILOVER" not in read_text(member / ".ctl/status")
         wait_for(lambda: all(ready(member) for member in self.alive()), "each member could take over")
 
-    def wait_level(self, votes_only=False):
-        """Until the writer knows that all members have everything; with VOTES_ONLY, that all of them count.
+    def wait_in_sync(self, votes_only=False):
+        """Until the leader knows that all members have everything; with VOTES_ONLY, that all of them count.
 
-        The others learn later than the writer who votes, and cannot elect without that. So each one is asked, too.
+        The others learn later than the leader who votes, and cannot elect without that. So each one is asked, too.
         """
         def agrees(member, state):
             own = member.state()
             # Version 0.2 also shows the recovery point, in the high half of the number.
             return own and own["term"] == state["term"] and (own["list"] - state["list"]) % (1 << 32) == 0
 
-        def level():
-            state = self.writer().state()
+        def in_sync():
+            state = self.leader().state()
             return state and len(state["members"]) == len(self.members) and all(
                 member["node"] == state["node"] or
                 (member["votes"] and member["level"] and (votes_only or member["bytes_behind"] == 0))
                 for member in state["members"]) and all(agrees(member, state) for member in self.members)
-        wait_for(level, "all members are level")
+        wait_for(in_sync, "all members are in sync")
 
 
-class Work:
+class Workload:
     """Threads that write files to whichever member writes, each file with an fsync, and remember what was acknowledged."""
 
     def __init__(self, cluster):

@@ -272,7 +272,7 @@ class Namespaces(Project):
 
     def _publish_names(self, *starting):
         """As in Docker, a name resolves only while its container runs, and only in containers that are connected."""
-        reached = [one for one in self.containers.values() if (one.runs() or one in starting) and one not in self.lan.away]
+        reached = [one for one in self.containers.values() if (one.runs() or one in starting) and one not in self.lan.isolated]
         for one in self.containers.values():
             names = "".join(f"{other.address} {other.name}\n" for other in reached if one in reached)
             write(f"{one.dir}/hosts", f"127.0.0.1 localhost\n{names}".ljust(1024, "\n").encode(), os.O_WRONLY | os.O_CREAT)
@@ -324,11 +324,11 @@ class Namespaces(Project):
         shutil.rmtree(f"{self.base}/volumes/{volume}")
 
     def disconnect(self, name):
-        self.lan.away |= {self.containers[name]}
+        self.lan.isolated |= {self.containers[name]}
         self._publish_names()
 
     def connect(self, name):
-        self.lan.away -= {self.containers[name]}
+        self.lan.isolated -= {self.containers[name]}
         self._publish_names()
 
     def docker(self, verb, *args, ok=0):

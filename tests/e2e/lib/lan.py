@@ -49,7 +49,7 @@ class Lan:
         self.verdict = "meta l4proto tcp reject with tcp reset" if rejects else "drop"
         self.hub = _namespace()
         self.hosts = {}  # member -> its namespace and its IP address
-        self._away, self._blocked = frozenset(), frozenset()
+        self._isolated, self._blocked = frozenset(), frozenset()
 
     def attach(self, member):
         """Where MEMBER listens, and where the others call it."""
@@ -73,13 +73,13 @@ class Lan:
             _call(_libc.setns, self.hub, CLONE_NEWNET)
 
     @property
-    def away(self):
+    def isolated(self):
         """Members that are cut off."""
-        return self._away
+        return self._isolated
 
-    @away.setter
-    def away(self, members):
-        self._away = frozenset(members)
+    @isolated.setter
+    def isolated(self, members):
+        self._isolated = frozenset(members)
         self._filter()
 
     @property
@@ -95,7 +95,7 @@ class Lan:
     def _filter(self):
         for receiver in self.hosts:
             rules = "".join(f"ip saddr {address} {self.verdict}\n" for sender, (_, address) in self.hosts.items()
-                            if sender is not receiver and ({sender, receiver} & self._away or (sender, receiver) in self._blocked))
+                            if sender is not receiver and ({sender, receiver} & self._isolated or (sender, receiver) in self._blocked))
             if self.verdict != "drop":  # or the resets themselves would be refused
                 rules = f"tcp flags & rst == rst accept\n{rules}"
             with self.inside(receiver):

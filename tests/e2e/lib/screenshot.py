@@ -50,7 +50,7 @@ def main(path: str) -> None:
         port = free_port()
         options = ("cloud=s3://acme-data/prod", "upload_interval=1s")
         with Cluster(1, *options, f"http=127.0.0.1:{port}", env=clean_environment(**server.environment())) as cluster:
-            leader, cluster.options = cluster.writer(), options
+            leader, cluster.options = cluster.leader(), options
             cluster.add()
             cluster.add()
             cluster.elect(leader)

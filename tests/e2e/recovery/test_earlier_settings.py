@@ -89,8 +89,8 @@ def test_a_cluster_keeps_its_bucket():
     with StoredCluster(f"{STORES}/clusters/3-bucket.tar.xz") as cluster:
         for member in reversed(cluster.members):
             member.start()
-        cluster.wait_level()
-        write_and_upload(cluster.base, cluster.writer())
+        cluster.wait_in_sync()
+        write_and_upload(cluster.base, cluster.leader())
         for member in cluster.members:
             wait_for(lambda: os.path.exists(member / "new"), f"the new file on {member.name}")
             check_files(member, FILES)

@@ -106,7 +106,7 @@ static int dial_if_candidate(void *arg, const struct member *to, struct link **r
 	const unsigned only = atomic_load(&candidate);
 
 	if (only != ANYBODY && only != from->node)
-		return reterr_set(err, -ECONNREFUSED, "another member is to be the writer");
+		return reterr_set(err, -ECONNREFUSED, "another member is to be the leader");
 	return memory_dial(arg, to, ret, err);
 }
 
@@ -200,7 +200,7 @@ static void end(struct world *world)
 /* ---- What a program does --------------------------------------------------------------------- */
 
 /* Waits for a leader other than OTHER. */
-static struct node *writer_besides(struct world *world, const struct node *other)
+static struct node *leader_besides(struct world *world, const struct node *other)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	struct node *leader = NULL;
@@ -214,7 +214,7 @@ static struct node *writer_besides(struct world *world, const struct node *other
 			wait_until(&world->moved, &world->lock, until_ms);
 	}
 	(void)pthread_mutex_unlock(&world->lock);
-	ck_assert_msg(leader, "there is no writer");
+	ck_assert_msg(leader, "there is no leader");
 	return leader;
 }
 
@@ -250,7 +250,7 @@ static bool was_deposed(struct node **leader, int r, const struct reterr *err)
 		ck_assert_msg(r == 0, "%s", err->text);
 		return false;
 	}
-	*leader = writer_besides((*leader)->world, NULL);
+	*leader = leader_besides((*leader)->world, NULL);
 	return true;
 }
 
@@ -347,7 +347,7 @@ END_TEST
 START_TEST(three_members_converge)
 {
 	struct world *world = begin(3, ANYBODY);
-	struct node *leader = writer_besides(world, NULL);
+	struct node *leader = leader_besides(world, NULL);
 
 	for (unsigned i = 0; i < 20; i++)
 		write_and_keep(&leader, 1000 * i + 1);
@@ -362,12 +362,12 @@ END_TEST
 START_TEST(another_member_takes_over)
 {
 	struct world *world = begin(3, ANYBODY);
-	struct node *first = writer_besides(world, NULL);
+	struct node *first = leader_besides(world, NULL);
 
 	write_and_keep(&first, 5000);
 	publish(&first);
 	stop(first);
-	struct node *second = writer_besides(world, first);
+	struct node *second = leader_besides(world, first);
 	ck_assert(has_all(second, first, NULL));
 	write_and_keep(&second, 3000);
 	publish(&second);
@@ -434,7 +434,7 @@ static void wait_for_vote(struct node *leader, uint32_t node)
 	}
 }
 
-static bool is_level_with(struct node *node, const struct cluster_config *config)
+static bool is_in_sync_with(struct node *node, const struct cluster_config *config)
 {
 	(void)pthread_mutex_lock(&node->cluster->lock);
 	bool in_sync = cluster_config_compare(&node->cluster->core.state.config, config) == 0;
@@ -443,7 +443,7 @@ static bool is_level_with(struct node *node, const struct cluster_config *config
 }
 
 /* Waits until all members have LEADER's configuration, and so are connected and electable. */
-static void wait_until_level(struct node *leader)
+static void wait_in_sync(struct node *leader)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
@@ -452,7 +452,7 @@ static void wait_until_level(struct node *leader)
 	(void)pthread_mutex_unlock(&leader->cluster->lock);
 	for (unsigned i = 0; i < config.count; i++) {
 		struct node *node = &leader->world->nodes[config.members[i].node];
-		while (!is_level_with(node, &config)) {
+		while (!is_in_sync_with(node, &config)) {
 			ck_assert_msg(clock_now_ms() < until_ms, "member %u stays behind",
 				      node->identity.node);
 			(void)usleep(1000);
@@ -476,10 +476,10 @@ START_TEST(a_cluster_grows_and_shrinks)
 	ck_assert_int_eq(cluster_remove(first->cluster, 1, &err), -EBUSY);
 	ck_assert_int_eq(cluster_remove(first->cluster, 9, &err), -ENOENT);
 	ck_assert_int_eq(cluster_remove(world->nodes[2].cluster, 3, &err), -EREMCHG);
-	wait_until_level(first);
+	wait_in_sync(first);
 	stop(first);
 	atomic_store(&candidate, 2);
-	struct node *second = writer_besides(world, first);
+	struct node *second = leader_besides(world, first);
 	int r;
 	while ((r = cluster_remove(second->cluster, 1, &err)) == -EAGAIN)
 		(void)usleep(1000);
@@ -514,7 +514,7 @@ END_TEST
 START_TEST(a_hung_member_blocks_no_other)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = writer_besides(world, NULL);
+	struct node *leader = leader_besides(world, NULL);
 	struct node *slow = &world->nodes[leader->identity.node % 3 + 1];
 
 	write_and_keep(&leader, 10);
@@ -606,12 +606,12 @@ static void cut(struct node *node, bool is_cut)
 START_TEST(waits_end_when_they_cannot_succeed)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = writer_besides(world, NULL);
+	struct node *leader = leader_besides(world, NULL);
 	struct remote_keeper *keeper = cluster_barrier(leader->cluster);
 	struct wait left, deposed;
 
 	write_and_keep(&leader, 10);
-	wait_until_level(leader); /* A link that is just being made would escape the cut. */
+	wait_in_sync(leader); /* A link that is just being made would escape the cut. */
 	make_patient(leader);
 	cut(leader, true);
 	atomic_store(&candidate, 2);
@@ -622,7 +622,7 @@ START_TEST(waits_end_when_they_cannot_succeed)
 	(void)pthread_join(left.thread, NULL);
 	ck_assert_int_eq(left.result, -EINTR);
 
-	struct node *second = writer_besides(world, leader);
+	struct node *second = leader_besides(world, leader);
 	write_and_keep(&second, 20);
 	atomic_store(&candidate, ANYBODY);
 	cut(leader, false);
@@ -638,7 +638,7 @@ END_TEST
 START_TEST(a_wait_ends_when_the_store_is_closed)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = writer_besides(world, NULL);
+	struct node *leader = leader_besides(world, NULL);
 	struct wait wait;
 
 	make_patient(leader);
@@ -657,7 +657,7 @@ END_TEST
 START_TEST(a_repair_read_skips_no_peer)
 {
 	struct world *world = begin(2, 1);
-	struct node *leader = writer_besides(world, NULL), *follower = &world->nodes[2];
+	struct node *leader = leader_besides(world, NULL), *follower = &world->nodes[2];
 	struct remote_reader *reader = cluster_peer_reader(leader->cluster);
 	struct remote_length at;
 	uint8_t byte = 0;

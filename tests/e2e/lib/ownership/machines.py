@@ -155,8 +155,8 @@ class Pair:
     def wait_in_sync(self):
         def leads(member):
             view = member.status()["cluster"]
-            level = [one for one in view["members"] if one["node"] == view["node"] or one["votes"] and one["level"]]
-            return view["role"] == "writer" and len(level) == len(self.members) and all(
+            in_sync = [one for one in view["members"] if one["node"] == view["node"] or one["votes"] and one["level"]]
+            return view["role"] == "writer" and len(in_sync) == len(self.members) and all(
                 one.status()["cluster"]["list"] == view["list"] and not one.complaints() & {"no_leader", "role_change", "behind"}
                 for one in self.members)
         if wait_for(lambda: next(filter(leads, self.members), None), "a leader, and its follower in sync", interval=0.05) is self.other:

@@ -99,7 +99,7 @@ int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	(void)cluster;
-	return reterr_set(err, -EAGAIN, "member %u cannot be the writer of this model", node);
+	return reterr_set(err, -EAGAIN, "member %u cannot be the leader of this model", node);
 }
 
 int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
@@ -407,7 +407,7 @@ START_TEST(non_members_can_only_present_a_token)
 
 	token(3600, &token_text);
 	for (int type = CONTROL_TYPE_FIRST; type <= CONTROL_RENEW; type++) {
-		const bool takes_word = type == CONTROL_JOIN || type == CONTROL_RENEW;
+		const bool takes_token = type == CONTROL_JOIN || type == CONTROL_RENEW;
 		struct control_request request = {.type = (enum control_type)type,
 						  .address = "c:1"};
 		int r = control_join(&token_text, &request, &answer, &err);
@@ -416,13 +416,13 @@ START_TEST(non_members_can_only_present_a_token)
 			continue;
 		}
 		ck_assert_int_eq(r, -EACCES);
-		ck_assert_msg(strstr(err.text, takes_word ? "was used" : "only members"), "%s",
+		ck_assert_msg(strstr(err.text, takes_token ? "was used" : "only members"), "%s",
 			      err.text);
 	}
 }
 END_TEST
 
-static const char *const bad_words[] = {
+static const char *const bad_tokens[] = {
 	"",
 	"a:1",
 	"a:1/",
@@ -438,7 +438,7 @@ START_TEST(a_truncated_token_is_refused)
 	struct reterr err = {0};
 	struct join_token token_text;
 
-	ck_assert_int_eq(join_token_parse(bad_words[_i], &token_text, &err), -EINVAL);
+	ck_assert_int_eq(join_token_parse(bad_tokens[_i], &token_text, &err), -EINVAL);
 	ck_assert_str_ne(err.text, "");
 }
 END_TEST
@@ -457,8 +457,8 @@ int main(void)
 	tcase_add_test(tcase, the_oldest_of_many_tokens_is_dropped);
 	tcase_add_test(tcase, the_leader_removes_members);
 	tcase_add_test(tcase, non_members_can_only_present_a_token);
-	TCase *text = tcase_create("words");
-	tcase_add_loop_test(text, a_truncated_token_is_refused, 0, (int)ARRAY_SIZE(bad_words));
+	TCase *text = tcase_create("tokens");
+	tcase_add_loop_test(text, a_truncated_token_is_refused, 0, (int)ARRAY_SIZE(bad_tokens));
 	Suite *suite = suite_create("cluster/control");
 	suite_add_tcase(suite, tcase);
 	suite_add_tcase(suite, text);

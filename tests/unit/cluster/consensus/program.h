@@ -111,13 +111,13 @@ static void check_shown(struct program *p, struct sim_member *m)
 static void check_promises(struct program *p, struct sim_member *m)
 {
 	if (p->shown.seq != 0 && m->core.state.term >= p->shown_term && !has_root(m, &p->shown))
-		sim_fail(&p->sim, "a writer lacks a root that a reader has seen");
+		sim_fail(&p->sim, "a leader lacks a root that a reader has seen");
 	for (unsigned i = 0; i < p->promise_count; i++) {
 		const struct promise *promise = &p->promises[i];
 		if (!promise->kept || promise->term > m->core.state.term)
 			continue; /* a stale leader is harmless */
 		if (promise->root.seq != 0 && !has_root(m, &promise->root))
-			sim_fail(&p->sim, "a writer lacks a root that was acknowledged");
+			sim_fail(&p->sim, "a leader lacks a root that was acknowledged");
 		if (promise->removal &&
 		    durable_length(m, &promise->segment, promise->generation) > 0)
 			sim_fail(&p->sim, "a removed segment has returned");
@@ -125,7 +125,7 @@ static void check_promises(struct program *p, struct sim_member *m)
 		    !is_there(p, m, &promise->segment, promise->generation, promise->length))
 			sim_trace(&p->sim, "segment %u to %llu", sim_name(&promise->segment),
 				  (unsigned long long)promise->length),
-				sim_fail(&p->sim, "a writer lacks bytes that were acknowledged");
+				sim_fail(&p->sim, "a leader lacks bytes that were acknowledged");
 	}
 }
 

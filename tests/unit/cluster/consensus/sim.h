@@ -528,7 +528,7 @@ static void sim_member_round(struct sim_member *m)
 }
 
 /* At most one leader per term. */
-static void sim_check_writer(struct sim_member *m)
+static void sim_check_leader(struct sim_member *m)
 {
 	struct sim *sim = m->sim;
 
@@ -536,7 +536,7 @@ static void sim_check_writer(struct sim_member *m)
 		return;
 	uint32_t *leader = &sim->writers[m->core.state.term % SIM_TERMS_MAX];
 	if (*leader != 0 && *leader != m->node)
-		sim_fail(sim, "two members are the writer of one term");
+		sim_fail(sim, "two members are the leader of one term");
 	*leader = m->node;
 }
 
@@ -545,7 +545,7 @@ static void sim_round(struct sim *sim)
 	sim->now_ms += sim_happens(sim, 20) ? sim_random(sim, 1500) : 1 + sim_random(sim, 20);
 	for (unsigned i = 0; i < sim->count; i++) {
 		sim_member_round(&sim->members[i]);
-		sim_check_writer(&sim->members[i]);
+		sim_check_leader(&sim->members[i]);
 	}
 	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++)
 		sim_connection_round(&sim->connections[i], sim);
@@ -556,7 +556,7 @@ static void sim_tell(const struct sim *sim)
 	for (unsigned i = 0; i < sim->count; i++) {
 		const struct sim_member *m = &sim->members[i];
 		(void)fprintf(stderr,
-			      "%u: up %d, store %d, phase %d, term %llu, list %llu, writer %u\n",
+			      "%u: up %d, store %d, phase %d, term %llu, list %llu, leader %u\n",
 			      m->node, sim_runs(m), (int)m->open, (int)m->core.phase,
 			      (unsigned long long)m->disk.term,
 			      (unsigned long long)m->disk.config.number, m->core.leader);
@@ -565,7 +565,7 @@ static void sim_tell(const struct sim *sim)
 			if (peer->node)
 				(void)fprintf(
 					stderr,
-					"   %u: phase %d, level %d, work %zu, flights %zu, mark %llu\n",
+					"   %u: phase %d, in sync %d, work %zu, flights %zu, mark %llu\n",
 					peer->node, (int)peer->phase, peer->in_sync,
 					peer->work.count, peer->inflight_count,
 					(unsigned long long)peer->barrier);

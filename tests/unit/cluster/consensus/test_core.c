@@ -56,7 +56,7 @@ START_TEST(nothing_acknowledged_is_lost)
 		changes += program.changes;
 	}
 	if (getenv("SIM_TELL"))
-		(void)fprintf(stderr, "%llu promises kept, %llu writers, %llu changes\n",
+		(void)fprintf(stderr, "%llu promises kept, %llu leaders, %llu changes\n",
 			      (unsigned long long)kept, (unsigned long long)writers,
 			      (unsigned long long)changes);
 	if (!seeds.selected)
