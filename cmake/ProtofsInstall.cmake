@@ -186,6 +186,7 @@ to peers and to S3. It stores files, snapshots and immutable records.")
 # The package and all its files are named after the SONAME, so that two can be installed together.
 set(CPACK_DEBIAN_ENGINE_PACKAGE_NAME libprotofs-engine${PROTOFS_SOVERSION})
 set(CPACK_DEBIAN_ENGINE_PACKAGE_SECTION libs)
+set(CPACK_DEBIAN_ENGINE_PACKAGE_CONTROL_EXTRA "${CMAKE_SOURCE_DIR}/packaging/engine/triggers")
 set(CPACK_DEBIAN_ENGINE_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_ENGINE_DESCRIPTION "Log of immutable atoms with one root pointer: library")
 

@@ -63,7 +63,7 @@ main() {
 		die "$mountpoint is not empty, and a mount would hide what it holds." \
 			"Name an empty directory: ./dev run STORE MOUNTPOINT"
 	fi
-	say "This takes less than a minute on two idle processors, and longer if packages are missing"
+	say "This takes a minute or two on two idle processors, and longer if packages are missing"
 	build release protofs
 
 	if [[ -n $there ]]; then
