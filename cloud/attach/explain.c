@@ -26,8 +26,7 @@ static int explain_emptied(const struct attach_store *store, struct reterr *err)
 	else if (!uuid_is_zero(&store->cluster))
 		text = "the bucket is empty, though members of this cluster may have uploaded: "
 		       "check that all members use the same bucket and can reach it. If it is new, "
-		       "or to upload everything again, run `echo cloud > "
-		       "MOUNTPOINT/.ctl/allow-data-loss`";
+		       "or to upload everything again, run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
 	(void)reterr_set(err, -ENOMEDIUM, "%s", text);
 	if (err)
 		err->answered = true;

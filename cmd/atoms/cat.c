@@ -15,8 +15,8 @@ struct cat {
 };
 
 static const struct argp_option cat_options[] = {
-	{"json", 'j', NULL, 0, "As JSON: JSON and MessagePack pretty, other bytes as base64", 0},
-	{"frame", 'F', NULL, 0, "With the frame's header, byte for byte as it is stored", 0},
+	{"json", 'j', NULL, 0, "Print indented JSON; raw data as base64", 0},
+	{"frame", 'F', NULL, 0, "Print the frame as stored, including its header", 0},
 	{0},
 };
 
@@ -24,7 +24,7 @@ static void set_form(struct argp_state *state, enum target_form form)
 {
 	struct cat *cat = state->input;
 	if (cat->form != TARGET_PAYLOAD && cat->form != form)
-		argp_error(state, "either --json or --frame");
+		argp_error(state, "--json and --frame are mutually exclusive");
 	cat->form = form;
 }
 

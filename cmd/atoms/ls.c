@@ -21,7 +21,7 @@ struct ls {
 };
 
 static const struct argp_option ls_options[] = {
-	{"json", 'j', NULL, 0, "A JSON array, one object per line", 0},
+	{"json", 'j', NULL, 0, "Print a JSON array, one object per line", 0},
 	{0},
 };
 

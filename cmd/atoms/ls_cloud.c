@@ -126,7 +126,7 @@ int ls_cloud(const char *where, struct print *print)
 	if (r == 0)
 		r = list(store, &settings, &listing, &err);
 	if (r < 0)
-		log_error("cannot list the cloud of '%s': %s", where, store_why(&err, r));
+		log_error("cannot list the bucket of '%s': %s", where, store_why(&err, r));
 	settings_done(&settings);
 	free(store);
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;

@@ -51,7 +51,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 		if (decimal_parse_digits(arg, &prune->keep_count) == 0) {
 			if (prune->keep_count == 0)
 				argp_error(state,
-					   "the newest root is always kept: N is 1 at least");
+					   "the newest root is always kept: N must be at least 1");
 		} else {
 			prune->keep_age_ms =
 				args_value(state, "--keep-roots", VALUE_AGE, arg, 0, UINT64_MAX);
@@ -168,7 +168,7 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 			     prune->yes ? "dropped" : "would be dropped", kept.count);
 	}
 	if (!prune->yes && !prune->dry_run && dropped)
-		log_info("--yes drops them");
+		log_info("pass --yes to drop them");
 	return 0;
 }
 

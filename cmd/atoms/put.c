@@ -54,7 +54,7 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'f':
 		if (parse_format(arg, &put->format) < 0)
-			argp_error(state, "a format is raw, json or msgpack, not '%s'", arg);
+			argp_error(state, "--format must be raw, json or msgpack, not '%s'", arg);
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0)
@@ -97,8 +97,8 @@ static int finish_batch(struct target *target, const struct engine_pointer *poin
 
 	int r = count ? target->ops->sync(target, &err) : 0;
 	if (r < 0) {
-		log_error("cannot put into '%s': what was appended is not durable: %s",
-			  target->path, store_why(&err, r));
+		log_error("cannot put into '%s': the new atoms are not durable: %s", target->path,
+			  store_why(&err, r));
 		return r;
 	}
 	for (int i = 0; i < count; i++)

@@ -28,9 +28,9 @@ struct root_args {
 
 static const struct argp_option root_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"count", 'n', "N", 0, "log: the newest N only", 0},
+	{"count", 'n', "N", 0, "log: list only the newest N roots", 0},
 	{"expect", 'e', "SEQ", 0,
-	 "set, rollback: only if the newest root still is SEQ (0: there is none yet)", 0},
+	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)", 0},
 	{0},
 };
 

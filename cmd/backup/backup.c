@@ -103,9 +103,8 @@ static int backup_main(int argc, char **argv)
 	else
 		print_summary(&backup, &result);
 	if (r == 0 && is_inside(backup.slots[1], backup.slots[0]))
-		log_warning(
-			"'%s' lies inside the store that it backs up, and would be lost with it",
-			backup.slots[1]);
+		log_warning("'%s' is inside the store that it backs up, and would be lost with it",
+			    backup.slots[1]);
 	target_close(target);
 	return r < 0 || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

@@ -86,9 +86,10 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 				   "an earlier state cannot take over its bucket: copy files "
 				   "out of the clone, or restore a backup of it");
 		if (clone->options.accept && clone->take_over)
-			argp_error(state,
-				   "a bucket that has lost something cannot be taken over: "
-				   "restore a backup of the clone, and give it an empty bucket");
+			argp_error(
+				state,
+				"a bucket that has lost data cannot be taken over: restore a backup of "
+				"the clone, and give it an empty bucket");
 		break;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0 && settings_set(&clone->settings, "cloud", arg, &err) < 0)
@@ -342,7 +343,7 @@ static int run(struct clone *clone, struct reterr *err)
 		r = clone_take_over(clone->slots[1], &clone->settings, clone->point.manifest, err);
 		if (r < 0)
 			log_warning(
-				"'%s' was created, but has not taken over; `protofs mount -o take_over` does it",
+				"'%s' was created, but has not taken over; finish with `protofs mount -o take_over`",
 				clone->slots[1]);
 	}
 	if (r == 0 && clone->full) {
@@ -390,10 +391,10 @@ static const struct argp_option clone_options[] = {
 	 "Fetch everything now, and keep it in the cache on this disk", 0},
 	{"take-over", OPTION_TAKE_OVER, NULL, 0,
 	 "Make the clone writable, and fence the bucket's previous owner", 0},
-	{"allow-data-loss", 'a', NULL, 0,
-	 "List what the bucket has lost or cannot verify, and clone the rest", 0},
+	{"allow-data-loss", 'a', NULL, 0, "List missing or unverifiable data, and clone the rest",
+	 0},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-	{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };

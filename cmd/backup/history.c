@@ -63,12 +63,14 @@ static int range_of_backup(struct history *history, struct reterr *err)
 
 	int r = backup_dir_open(history->source, &dir, err);
 	if (r == -EINVAL)
-		return reterr_set(err, r, "it is a store: name its bucket's URL, or a backup");
+		return reterr_set(err, r, "it is a store: specify its bucket's URL, or a backup");
 	if (r < 0)
 		return r;
 	r = backup_dir_points(&dir, UINT64_MAX, &range->oldest_ns, &range->newest_ns, err);
 	backup_dir_close(&dir);
-	return r == 0 && range->newest_ns == 0 ? reterr_set(err, -ERANGE, "it records no time") : r;
+	return r == 0 && range->newest_ns == 0
+		       ? reterr_set(err, -ERANGE, "the backup has no timestamp")
+		       : r;
 }
 
 static int find_range(struct history *history, struct reterr *err)
@@ -82,7 +84,7 @@ static int find_range(struct history *history, struct reterr *err)
 		return reterr_set(err, -errno, "%s", strerror(errno));
 	if (mountinfo_at(path, NULL) == 0)
 		return reterr_set(err, -EINVAL,
-				  "it is a mount: name its bucket's URL, or a backup");
+				  "it is a mount: specify its bucket's URL, or a backup");
 	if (!backup_dir_is_bucket(history->source))
 		return range_of_backup(history, err);
 	return range_of_remote(history, url, err);

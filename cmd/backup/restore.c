@@ -47,13 +47,13 @@ struct restore {
 
 static const struct argp_option restore_options[] = {
 	{"allow-data-loss", 'a', NULL, 0,
-	 "List what is missing, short or without checksums, and restore what exists", 0},
+	 "List missing, truncated or unverifiable data, and restore the rest", 0},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	AT_OPTION,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
 	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
-	 "The new store uploads plaintext, although the original encrypted its bucket", 0},
+	 "Do not encrypt the new store's bucket, even if the original was encrypted", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -146,8 +146,8 @@ static void print_summary(const struct restore *restore)
 	if (restore->options.at_ns)
 		at_print(restore->from->time_ns);
 	if (result->unverified)
-		(void)printf("%" PRIu64 " bytes lie beyond the sums of the copy: nobody can tell "
-			     "whether they are whole\n",
+		(void)printf("%" PRIu64
+			     " bytes have no checksum in the copy, and could not be verified\n",
 			     result->unverified);
 }
 
@@ -191,8 +191,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 		return r;
 	if (restore->result.has_atoms && !restore->result.has_root)
 		log_warning(
-			"'%s' holds no root, so '%s' has none yet: `protofs root ... set` publishes "
-			"one",
+			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
+			"set`",
 			restore->slots[0], restore->slots[1]);
 	print_summary(restore);
 	if (restore->settings.format.encrypted)
@@ -204,11 +204,12 @@ static int restore_all(struct restore *restore, struct reterr *err)
 static int open_backup(struct restore *restore, const char *dir, struct reterr *err)
 {
 	if (restore->keys.encrypt && restore->no_encrypt)
-		return reterr_set(err, -EINVAL, "--no-encrypt excludes a new passphrase");
+		return reterr_set(err, -EINVAL,
+				  "--no-encrypt cannot be combined with a new passphrase");
 	if (backup_note_is_encrypted(dir) && !restore->keys.encrypt && !restore->no_encrypt)
 		return reterr_set(err, -ENOKEY,
-				  "the original encrypted its bucket. Say whether the new store "
-				  "does: --encrypt, with a new passphrase, or --no-encrypt");
+				  "the original encrypted its bucket. Pass --encrypt to set a new "
+				  "passphrase, or --no-encrypt");
 	int r = key_args_create(&restore->keys, &restore->settings, err);
 	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
 }
@@ -237,7 +238,9 @@ static int open_from(struct restore *restore, struct reterr *err)
 	const char *dir = restore->slots[0];
 
 	if (strncmp(dir, "s3://", strlen("s3://")) == 0)
-		return reterr_set(err, -EINVAL, "that is no directory: use `protofs clone` for it");
+		return reterr_set(
+			err, -EINVAL,
+			"the source must be a directory; for an S3 bucket, use `protofs clone`");
 	if (strncmp(dir, "file://", strlen("file://")) == 0)
 		dir += strlen("file://");
 	if (!backup_dir_is_bucket(dir))
@@ -245,10 +248,10 @@ static int open_from(struct restore *restore, struct reterr *err)
 	if (store_cloud_is_backup(dir))
 		return reterr_set(
 			err, -EEXIST,
-			"it holds two things: a backup, by roots/current and roots/store, "
-			"and the cloud of a store, by the numbered files in roots/. For the "
-			"backup restore a copy of it without those files; of the cloud "
-			"`protofs clone file://DIR STORE` makes a store");
+			"it contains both a backup (roots/current and roots/store) and a bucket "
+			"(the numbered files in roots/). To use the backup, restore a copy "
+			"without the numbered files. To use the bucket, run `protofs clone "
+			"file://DIR STORE`");
 	return open_bucket(restore, dir, err);
 }
 

@@ -173,7 +173,7 @@ static int run_rollback(struct target *target, const struct snapshot_args *args,
 	r = target_direct_upload(target, &cause);
 	return r < 0 ? reterr_set(
 			       err, r,
-			       "it is durable on this disk, but the cloud lacks it until the next mount: %.350s",
+			       "it is durable on this disk, but the bucket lacks it until the next mount: %.350s",
 			       store_why(&cause, r))
 		     : 0;
 }
@@ -222,7 +222,7 @@ static void take_arguments(struct argp_state *state)
 		if (!target_snapshot_name_is_valid(args->names[i]))
 			argp_error(
 				state,
-				"'%s' cannot name a snapshot: use a file name of up to 255 bytes, without '/'",
+				"'%s' is not a valid snapshot name: use a file name of up to 255 bytes, without '/'",
 				args->names[i]);
 }
 
@@ -267,7 +267,7 @@ static int snapshot_main(int argc, char **argv)
 
 static const struct argp_option snapshot_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"discard", KEY_DISCARD, NULL, 0, "rollback: do not save the present state as a snapshot",
+	{"discard", KEY_DISCARD, NULL, 0, "rollback: do not save the current state as a snapshot",
 	 0},
 	{0},
 };

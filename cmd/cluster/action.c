@@ -48,8 +48,8 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 	r = identity_read(store, ret, err);
 	if (r == -ENOENT)
 		(void)reterr_set(err, r,
-				 "it is not a member of a cluster: `protofs cluster create` founds "
-				 "one, `protofs cluster join` joins one");
+				 "it is not a member of a cluster: use `protofs cluster create` or "
+				 "`protofs cluster join`");
 	free(store);
 	return r;
 }

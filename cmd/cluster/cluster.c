@@ -33,7 +33,7 @@ static error_t parse_invite(int key, char *arg, struct argp_state *state)
 }
 
 #define RENEW_HINT                                                                                 \
-	"\nA member can take the word for a new certificate instead: protofs cluster renew STORE -"
+	"\nAn existing member can use the token to renew its certificate: protofs cluster renew STORE -"
 
 static void print_token(const char *token_text)
 {
@@ -43,20 +43,23 @@ static void print_token(const char *token_text)
 	if (!log_shows(LOG_LEVEL_WARNING))
 		return;
 	if (join_token_parse(token_text, &token, NULL) == 0 && address_is_loopback(token.address)) {
-		(void)puts(
-			"\nOne more store on this machine can join with this word. Type this, and "
-			"then the word:\n\n"
-			"  protofs cluster join STORE -\n\n"
-			"STORE is a new directory. Then mount it." RENEW_HINT);
-		log_warning("only this machine can reach %s, so no other one can join; `protofs "
-			    "cluster create --help` says how to change that",
-			    token.address);
+		(void)puts("\n"
+			   "One more store on this machine can join with this token. Run this "
+			   "command, and paste the token:\n\n"
+			   "  protofs cluster join STORE -\n\n"
+			   "STORE is a new directory. Then mount it." RENEW_HINT);
+		log_warning(
+			"only this machine can reach %s, so no other machine can join; change the "
+			"address with `protofs cluster move`",
+			token.address);
 		return;
 	}
-	(void)puts(
-		"\nOne machine can join with this word. Type there, and then the word:\n\n"
-		"  protofs cluster join STORE - --listen HOST:7420\n\n"
-		"STORE is a new directory, HOST the name of that machine. Then mount the store." RENEW_HINT);
+	(void)puts("\n"
+		   "One machine can join with this token. Run this command there, and paste "
+		   "the token:\n\n"
+		   "  protofs cluster join STORE - --listen HOST:7420\n\n"
+		   "STORE is a new directory, HOST the name of that machine. Then mount the "
+		   "store." RENEW_HINT);
 }
 
 static int invite_main(int argc, char **argv)
@@ -175,8 +178,7 @@ static int promote_main(int argc, char **argv)
 
 	args_parse(&command_cluster_promote, argc, argv, &subcommand);
 	if (subcommand.force)
-		log_warning(
-			"--force gives up the other voter: commits that only it holds are lost");
+		log_warning("--force removes the other voter: commits that only it holds are lost");
 	int r = ask_about(&subcommand, subcommand.force ? CONTROL_FORCE : CONTROL_PROMOTE, &err);
 	if (r == -EPIPE)
 		(void)reterr_set(
@@ -192,8 +194,8 @@ static int promote_main(int argc, char **argv)
 
 static const struct argp_option promote_options[] = {
 	{"force", OPTION_FORCE, NULL, 0,
-	 "The other of two voters is permanently lost: remove it and lead alone. What it "
-	 "has committed alone is lost",
+	 "With two voters: remove the other, permanently lost one. Commits that "
+	 "only it holds are lost",
 	 0},
 	{0},
 };

@@ -17,7 +17,7 @@ static void take_path(struct argp_state *state, const char *path, char ret[stati
 	char directory[PATH_MAX] = "";
 
 	if (path[0] == '\0' || (path[0] != '/' && !getcwd(directory, sizeof(directory))))
-		argp_error(state, "'%s' is not the path of a file", path);
+		argp_error(state, "'%s' is not a valid path", path);
 	if (snprintf(ret, ETCD_PATH_SIZE, "%s%s%s", directory, directory[0] ? "/" : "", path) >=
 	    ETCD_PATH_SIZE)
 		argp_error(state, "the absolute path of '%s' has more than %d bytes", path,
@@ -27,7 +27,7 @@ static void take_path(struct argp_state *state, const char *path, char ret[stati
 static void take_urls(struct argp_state *state, const char *urls, char ret[static ETCD_URLS_SIZE])
 {
 	if (urls[0] == '\0' || snprintf(ret, ETCD_URLS_SIZE, "%s", urls) >= ETCD_URLS_SIZE)
-		argp_error(state, "the URLs of etcd need from 1 to %d bytes", ETCD_URLS_SIZE - 1);
+		argp_error(state, "the etcd URLs must be 1 to %d bytes long", ETCD_URLS_SIZE - 1);
 }
 
 /* etcdctl takes NAME:PASSWORD, so no message repeats the argument. */
@@ -36,7 +36,7 @@ static void take_user(struct argp_state *state, const char *user, char ret[stati
 	if (strchr(user, ':'))
 		argp_error(state, "--etcd-user takes no password: use --etcd-password-file");
 	if (user[0] == '\0' || snprintf(ret, ETCD_USER_SIZE, "%s", user) >= ETCD_USER_SIZE)
-		argp_error(state, "--etcd-user needs from 1 to %d bytes", ETCD_USER_SIZE - 1);
+		argp_error(state, "--etcd-user must be 1 to %d bytes long", ETCD_USER_SIZE - 1);
 }
 
 static void check_all(struct argp_state *state, const struct etcd_settings *settings)
@@ -101,7 +101,7 @@ int etcd_args_check(const struct etcd_settings *settings, struct reterr *err)
 		return -EAGAIN;
 	if (is_exposed(settings->urls) && settings->user[0])
 		log_warning(
-			"with http://, the password of etcd crosses the network in clear text; use https://");
+			"with http://, the etcd password crosses the network in clear text; use https://");
 	else if (is_exposed(settings->urls))
 		log_warning("with http://, any host that reaches etcd can stop failover; use "
 			    "https:// and client certificates");

@@ -118,8 +118,8 @@ void cluster_warn_of_loopback(const struct identity *identity)
 	    strncmp(address, "localhost:", strlen("localhost:")) == 0 ||
 	    strspn(address, "0123456789.:[]") == strlen(address))
 		return;
-	log_warning("on this machine, %s is an address that only this machine can reach, as "
-		    "/etc/hosts may say; with --listen '*:%s' --address %s, others can",
+	log_warning("%s resolves to a loopback address (see /etc/hosts), so only this machine "
+		    "can reach it; use --listen '*:%s' --address %s",
 		    identity->listen, strrchr(identity->listen, ':') + 1, address);
 }
 
@@ -193,8 +193,8 @@ static int found(struct joining *joining, const struct store *store, struct rete
 		if (joining->etcd.urls[0])
 			return reterr_set(
 				err, -EBUSY,
-				"it is a member of a cluster already. Mount it, and switch "
-				"to etcd with `protofs cluster coordinator`");
+				"it is already a member of a cluster. Mount it, and switch to etcd with "
+				"`protofs cluster coordinator`");
 		/* Without --listen, a member would move to loopback. */
 		int r = membership_move(joining->directory, addresses, !joining->listen, err);
 		joining->moved = r == 0;
@@ -202,9 +202,9 @@ static int found(struct joining *joining, const struct store *store, struct rete
 			       ? r
 			       : reterr_set(
 					 err, r,
-					 "it is a member of a cluster already. `protofs cluster move` changes its "
-					 "address. If the other members are "
-					 "permanently lost, --leave lets it found a new one");
+					 "it is already a member of a cluster. `protofs cluster move` changes its "
+					 "address. If the other members are permanently lost, use --leave to "
+					 "create a new cluster");
 	}
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
@@ -227,7 +227,7 @@ static int check_layout(const struct joining *joining, const struct store *store
 	if (r == 0 && joining->has_layout && layout_of(&geometry.uuid) != joining->layout)
 		r = reterr_set(
 			err, -EINVAL,
-			"it exists with the other layout, which only `protofs restore --layout` can change");
+			"it has a different layout, which only `protofs restore --layout` can change");
 	return r;
 }
 
@@ -269,7 +269,7 @@ static int create_main(int argc, char **argv)
 	struct reterr why = {0};
 	int r = target_store(joining.slots[0], &store, &why);
 	if (r < 0 && locate_is_url(joining.slots[0]))
-		return cluster_exit_code("make a cluster of", joining.slots[0], r, &why);
+		return cluster_exit_code("create a cluster from", joining.slots[0], r, &why);
 	joining.directory = r == 0 ? store : joining.slots[0];
 	r = store_is_memory(joining.directory)
 		    ? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
@@ -292,7 +292,7 @@ static int create_main(int argc, char **argv)
 	}
 	membership_done(&joining.membership);
 	free(store);
-	return cluster_exit_code("make a cluster of", joining.slots[0], r, &err);
+	return cluster_exit_code("create a cluster from", joining.slots[0], r, &err);
 }
 
 static const struct argp_option create_options[] = {
@@ -300,8 +300,8 @@ static const struct argp_option create_options[] = {
 	LAYOUT_OPTION,
 	ETCD_OPTIONS,
 	{"leave", OPTION_LEAVE, NULL, 0,
-	 "STORE is a member of another cluster, whose other members are "
-	 "permanently lost: continue with its data",
+	 "Leave a cluster whose other members are permanently lost, and keep the "
+	 "data",
 	 0},
 	{0},
 };
@@ -358,7 +358,7 @@ static int build(const struct joining *joining, const struct destination *destin
 	io_remove_tree(destination->partial);
 	return reterr_set(err, r,
 			  "%.250s. Its cluster expects it as member %" PRIu32
-			  ": remove that one with `protofs cluster remove`, and invite again",
+			  ": remove that member with `protofs cluster remove`, and invite again",
 			  store_why(&cause, r), identity->node);
 }
 
@@ -385,7 +385,7 @@ static int make_mountpoint(struct joining *joining, struct reterr *err)
 		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", path,
 				  strerror(errno));
 	if (is_mounted(path))
-		return reterr_set(err, -EBUSY, "a store is mounted at '%.300s' already", path);
+		return reterr_set(err, -EBUSY, "a store is already mounted at '%.300s'", path);
 	return S_ISDIR(st.st_mode) ? 0
 				   : reterr_set(err, -ENOTDIR,
 						"the mountpoint '%.300s' is not a directory", path);
@@ -419,8 +419,8 @@ static int join(struct joining *joining, struct reterr *err)
 	if (r == -ENOTEMPTY)
 		(void)reterr_set(
 			err, r,
-			"there is something already, and a new member begins empty: name a "
-			"new directory. A member that needs a new certificate takes `protofs cluster renew`");
+			"the directory is not empty: a new member needs a new directory. To give "
+			"an existing member a new certificate, use `protofs cluster renew`");
 	if (r == 0)
 		r = cluster_take_token(joining->token_text, &token, err);
 	if (r == 0)
@@ -474,7 +474,7 @@ static int join_main(int argc, char **argv)
 	r = mount_member(&joining, &err);
 	if (r == 0 && isatty(STDERR_FILENO))
 		log_warning("it is catching up, and continues after ^C. `protofs cluster wait %s` "
-			    "shows the bar again",
+			    "shows its progress",
 			    joining.mountpoint);
 	if (r == 0)
 		r = cluster_await(joining.slots[0], UINT64_MAX, &err);

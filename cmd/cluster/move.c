@@ -23,7 +23,7 @@ static void parse_other(char *arg, struct argp_state *state)
 	char *equals = strchr(arg, '=');
 
 	if (!equals || move->count == MEMBERS_MAX) {
-		argp_error(state, "MEMBER=HOST:PORT, once for each member, not '%s'", arg);
+		argp_error(state, "expected MEMBER=HOST:PORT, once for each member, not '%s'", arg);
 		return;
 	}
 	*equals = '\0';

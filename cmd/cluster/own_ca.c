@@ -8,7 +8,7 @@ bool own_ca_parse(int key, const char *arg, struct argp_state *state, struct own
 	if (key == OWN_CA_KEY_KEY)
 		own->key_path = arg;
 	if (key == ARGP_KEY_END && !own->certificate_path != !own->key_path)
-		argp_error(state, "--ca-cert and --ca-key go together");
+		argp_error(state, "--ca-cert and --ca-key must be given together");
 	return key == OWN_CA_CERTIFICATE_KEY || key == OWN_CA_KEY_KEY;
 }
 

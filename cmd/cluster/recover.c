@@ -111,7 +111,7 @@ static int check_id(struct recovery *recovery, const struct manifest *newest, st
 			recovery->settings.cloud, newest->host);
 	return reterr_set(
 		err, -EAGAIN,
-		"all peers are blank, but '%.150s' holds a store%s, last written by host %s. To continue with it, which fences that writer, start this member again with `--recover %s`. To begin empty, choose another prefix",
+		"all peers are blank, but '%.150s' holds a store%s, last written by host %s. To continue with it, which fences that writer, start this member again with `--recover %s`. To start empty, choose another prefix",
 		recovery->settings.cloud,
 		uuid_is_zero(&recovery->id) ? "" : " that --recover does not name", newest->host,
 		uuid_format(id, text));

@@ -40,7 +40,7 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 	    renewal->new_ca == (renewal->slots[1] != NULL))
 		argp_error(
 			state,
-			"the first member takes --new-authority, and each of the others a TOKEN");
+			"specify either --new-authority (on the first member) or a TOKEN (on the others)");
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		cluster_hide_token(arg, renewal->token_text);
 	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
@@ -61,11 +61,11 @@ static int check_others(const struct identity *identity, struct reterr *err)
 				err, -EAGAIN,
 				survey.reach[i] == REACH_FOREIGN
 					? "member %" PRIu32
-					  " has a new CA already: renew this one with a join token from there"
+					  " already has a new CA: renew with a join token from that member"
 					: "member %" PRIu32
 					  " is unreachable, so the others might lose their majority. Mount this "
-					  "one again, and mount or remove that one first. Or unmount all "
-					  "members",
+					  "member again and first mount or remove the unreachable one, or unmount "
+					  "all members",
 				node);
 	}
 	int r = state_read(identity->directory, &state, err);
@@ -88,11 +88,12 @@ static int renew_first(const struct renewal *renewal, struct reterr *err)
 	if (r < 0)
 		return r;
 	(void)membership_ca(&renewal->identity, ca);
-	(void)printf(
-		"'%s' has the new authority %s. Mount it. Then, for each of the other members:\n\n"
-		"  here:   protofs cluster invite MOUNTPOINT\n"
-		"  there:  unmount, type `protofs cluster renew STORE -` and the word, and mount again\n",
-		renewal->slots[0], ca);
+	(void)printf("'%s' has the new authority %s. Mount it. Then, for each of the other "
+		     "members:\n\n"
+		     "  here:   protofs cluster invite MOUNTPOINT\n"
+		     "  there:  unmount, run `protofs cluster renew STORE -`, paste the token, "
+		     "and mount again\n",
+		     renewal->slots[0], ca);
 	return 0;
 }
 
@@ -114,8 +115,8 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 	(void)membership_ca(&renewal->identity, now);
 	(void)printf("'%s' has a new certificate, from the authority %s, %s. Mount it\n",
 		     renewal->slots[0], now,
-		     strcmp(before, now) == 0 ? "which is the one that it had before"
-					      : "which is new to it");
+		     strcmp(before, now) == 0 ? "the same as before"
+					      : "which replaces its previous one");
 	return 0;
 }
 
@@ -143,7 +144,7 @@ static int renew_main(int argc, char **argv)
 
 static const struct argp_option renew_options[] = {
 	{"new-authority", OPTION_NEW_CA, NULL, 0,
-	 "Create a new CA, instead of asking another member. Give this to one "
+	 "Create a new CA, instead of asking another member. Use this on one "
 	 "member only",
 	 0},
 	OWN_CA_OPTIONS,

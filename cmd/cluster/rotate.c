@@ -27,7 +27,7 @@ static error_t parse_rotate(int key, char *arg, struct argp_state *state)
 		return 0;
 	}
 	if (key == ARGP_KEY_END && rotate->generates && rotate->own_ca.key_path)
-		argp_error(state, "either --generate or --ca-cert");
+		argp_error(state, "--generate and --ca-cert are mutually exclusive");
 	return args_positional(state, key, arg, &rotate->where, 1);
 }
 

@@ -26,10 +26,10 @@ enum {
 
 static const struct argp_option run_options[] = {
 	{"name", OPTION_NAME, "NAME", 0, "Distinguish several commands on one mount", 0},
-	{"stop-signal", OPTION_STOP_SIGNAL, "SIGNAL", 0, "Stop COMMAND with this (default TERM)",
+	{"stop-signal", OPTION_STOP_SIGNAL, "SIGNAL", 0, "Signal that stops COMMAND (default TERM)",
 	 0},
 	{"stop-timeout", OPTION_STOP_TIMEOUT, "TIME", 0,
-	 "Then kill it after this long (default 10s, at most 30s)", 0},
+	 "Time until COMMAND is killed instead (default 10s, at most 30s)", 0},
 	{"user", OPTION_USER, "USER", 0, "Run COMMAND as USER; needs root", 0},
 	{0},
 };
@@ -79,7 +79,7 @@ static error_t parse_run(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_ARG:
 	case ARGP_KEY_END:
 		if (!options->argv || !options->argv[0])
-			argp_error(state, "the command is missing: it follows MNT and --");
+			argp_error(state, "the command is missing: specify it after MNT and --");
 		return args_positional(state, key, arg, &options->mountpoint, 1);
 	default:
 		return ARGP_ERR_UNKNOWN;

@@ -72,7 +72,7 @@ static void check_arguments(struct start *start, struct argp_state *state)
 	if (start->peers.count == 0 && !start->etcd.urls[0])
 		argp_error(state, "--peers or --etcd is missing");
 	if (start->peers.count > 0 && start->members)
-		argp_error(state, "--peers and --members exclude each other");
+		argp_error(state, "--peers and --members are mutually exclusive");
 	if (start->peers.count == 0 && !start->members)
 		start->members = MEMBERS_DEFAULT;
 	if (!start->secret_file)
@@ -84,8 +84,9 @@ static void check_arguments(struct start *start, struct argp_state *state)
 			state,
 			"a member receives its key in the store: set key_path in cloud.conf later");
 	if ((start->mount.keys.encrypt || start->mount.keys.compress) && !options->settings.cloud)
-		argp_error(state,
-			   "only a bucket is encrypted or compressed: name one with --cloud URL");
+		argp_error(
+			state,
+			"only a bucket is encrypted or compressed: specify one with --cloud URL");
 	if (options->read_only || options->remount)
 		argp_error(state, "ro and remount are options of `protofs mount`");
 	if (settings_check_member(&options->settings, true, &err) < 0)
@@ -110,7 +111,7 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_RECOVER: /* empty, as from an unset variable in a unit: none */
 		if (*arg && (uuid_parse_typed(arg, &start->recovery.id) < 0 || !recovers(start)))
-			argp_error(state, "--recover needs the ID that the log names, not '%s'",
+			argp_error(state, "--recover needs the cluster ID from the log, not '%s'",
 				   arg);
 		return 0;
 	case OPTION_SECRET_FILE:
@@ -159,8 +160,8 @@ static bool waits(struct start *start, int r, const struct reterr *why)
 		return false;
 	if (strcmp(why->text, start->waits_for.text) != 0 ||
 	    clock_now_ms() - start->logged_ms >= REMIND_MS) {
-		log_warning("'%s' waits to join or found a cluster: %s", start->mount.slots[0],
-			    why->text);
+		log_warning("'%s' is waiting to join or create a cluster: %s",
+			    start->mount.slots[0], why->text);
 		start->waits_for = *why;
 		start->logged_ms = clock_now_ms();
 	}
@@ -207,12 +208,12 @@ static int check_bucket(struct start *start, struct bootstrap **bootstrap, struc
 			: VERDICT_CREATE;
 	if (r < 0)
 		return reterr_set(err, r == -EINVAL ? r : -EAGAIN,
-				  "cannot see whether '%.150s' holds a store: %.300s",
+				  "cannot check whether '%.150s' holds a store: %.300s",
 				  settings->cloud, store_why(&why, r));
 	if (r == VERDICT_CREATE && recovers(start))
 		return reterr_set(
 			err, -EAGAIN,
-			"there is nothing to recover: all peers are blank, and no bucket holds a store. Check --cloud, or leave out --recover to begin empty");
+			"there is nothing to recover: all peers are blank, and no bucket holds a store. Check --cloud, or omit --recover to start empty");
 	if (r == VERDICT_CREATE)
 		return 0;
 	if (recovery_needs_key(&start->recovery)) {
@@ -259,10 +260,11 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 		start->listed_ms = clock_now_ms();
 	start->occupied = recovers(start) ? (struct reterr){0} : now.occupied;
 	if (!start->occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
-		(void)reterr_set(&start->occupied, -EAGAIN,
-				 "all peers are blank. It founds a cluster unless a running member "
-				 "registers in etcd within %d s",
-				 PEER_REGISTRY_SETTLE_MS / 1000);
+		(void)reterr_set(
+			&start->occupied, -EAGAIN,
+			"all peers are blank. A new cluster is created unless a running member "
+			"registers in etcd within %d s",
+			PEER_REGISTRY_SETTLE_MS / 1000);
 	return 0;
 }
 
@@ -331,10 +333,10 @@ static int take_scratch(struct start *start, struct reterr *err)
 			 ? -1
 			 : open(start->scratch, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	if (fd < 0)
-		return reterr_set(err, -errno, "cannot make the directory '%.300s': %s",
+		return reterr_set(err, -errno, "cannot create the directory '%.300s': %s",
 				  start->scratch, strerror(errno));
 	if (flock(fd, LOCK_EX | LOCK_NB) < 0)
-		return reterr_set(err, -EBUSY, "another `protofs cluster start` is making it");
+		return reterr_set(err, -EBUSY, "another `protofs cluster start` is creating it");
 	(void)snprintf(certificates, sizeof(certificates), "%s/" CLUSTER_DIRECTORY, start->scratch);
 	(void)snprintf(destination->partial, sizeof(destination->partial), "%s/store",
 		       start->scratch);
@@ -402,7 +404,7 @@ static int check_store_path(const struct mount *mount, struct reterr *err)
 static int prepare_mountpoint(struct mount *mount, struct reterr *err)
 {
 	if (mkdir(mount->slots[1], 0755) < 0 && errno != EEXIST)
-		return reterr_set(err, -errno, "cannot make the mountpoint '%.300s': %s",
+		return reterr_set(err, -errno, "cannot create the mountpoint '%.300s': %s",
 				  mount->slots[1], strerror(errno));
 	int r = mount_find_mountpoint(mount, err);
 	if (r == 0)
@@ -423,9 +425,10 @@ static void cover(const struct mount *mount)
 {
 	int r = cover_mountpoint(mount->mountpoint);
 	if (r < 0)
-		log_warning("cannot make '%s' read-only until it is mounted (%s): what a program "
-			    "writes there before then is not stored",
-			    mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
+		log_warning(
+			"cannot make '%s' read-only until it is mounted (%s): files written there "
+			"before then are not stored",
+			mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
 }
 
 /* A member has the address that its store names. */
@@ -470,7 +473,7 @@ static int prepare(struct start *start, struct reterr *err)
 	if (start->mount.options.no_create && !store_exists(start->mount.slots[0]))
 		return reterr_set(
 			err, -ENOENT,
-			"there is no store, and no_create forbids making one. Is its disk mounted?");
+			"there is no store, and no_create forbids creating one. Is its disk mounted?");
 	int r = secret_read(start->secret_file, &start->secret, err);
 	if (r == 0)
 		r = prepare_mountpoint(&start->mount, err);
@@ -490,8 +493,9 @@ static int prepare(struct start *start, struct reterr *err)
 	if (!known)
 		return 0; /* the mount reports it */
 	if (recovers(start))
-		log_warning("--recover has no effect, because this member is of the cluster %s",
-			    uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){0}));
+		log_warning(
+			"--recover has no effect, because this member belongs to the cluster %s",
+			uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){0}));
 	warn_of_address(start, &identity);
 	if (start->members)
 		register_again(start, &identity);
@@ -528,18 +532,18 @@ static const struct argp_option start_options[] = {
 	 "The addresses of all members, including this one", 0},
 	ETCD_OPTIONS,
 	{"members", OPTION_MEMBERS, "N", 0,
-	 "Without --peers: how many must register in etcd to found a cluster (default 3)", 0},
+	 "Without --peers: how many members must register in etcd to create a cluster (default 3)",
+	 0},
 	{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
 	 "At least 32 random characters, the same on all members", 0},
 	{"address", 'a', "HOST:PORT", 0,
-	 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
-	 0},
+	 "This member's address (default: the local one in --peers, or else the host name)", 0},
 	{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
 	{"recover", OPTION_RECOVER, "ID", 0,
 	 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards", 0},
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
-	{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
+	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{0},
 };
 

@@ -189,11 +189,12 @@ static void print_members(const struct status_args *subcommand)
 static void advise_absent(const struct status_args *subcommand, uint32_t node)
 {
 	if (node != subcommand->identity.node)
-		(void)printf("\nMember %" PRIu32
-			     " is away: mount its store. If it is mounted, .ctl/errors there "
-			     "says what is wrong. If the machine is lost for good, `protofs "
-			     "cluster remove %s %" PRIu32 "`, and invite another one.\n",
-			     node, subcommand->where, node);
+		(void)printf(
+			"\nMember %" PRIu32
+			" is away: mount its store. If it is mounted, see its .ctl/errors. If the "
+			"machine is permanently lost, run `protofs cluster remove %s %" PRIu32
+			"`, and invite another one.\n",
+			node, subcommand->where, node);
 }
 
 static bool has_foreign(const struct survey *survey)
@@ -206,11 +207,11 @@ static bool has_foreign(const struct survey *survey)
 
 static void advise_blank(uint32_t node)
 {
-	(void)printf(
-		"\nMember %" PRIu32
-		" has lost its store. The blank peer at its address replaces it, once it finds "
-		"a member and the cluster has a writer. Its log says what it waits for.\n",
-		node);
+	(void)printf("\nMember %" PRIu32
+		     " has lost its store. The blank peer at its address replaces it, once it "
+		     "finds a member and the cluster has a leader. Its log says what it waits "
+		     "for.\n",
+		     node);
 }
 
 /* If the cluster needs etcd for an election and etcd takes no write, says so and returns true. */
@@ -220,11 +221,11 @@ static bool advise_etcd_down(const struct status_args *subcommand)
 
 	if (!subcommand->etcd.urls[0] || etcd_probe(&subcommand->etcd, &err) == 0)
 		return false;
-	(void)printf(
-		"\nNo writer answers, and none is elected while etcd is unreachable or refuses writes (%s). "
-		"Repair etcd, or run `protofs cluster promote %s`, which needs a majority "
-		"but no etcd.\n",
-		err.text, subcommand->where);
+	(void)printf("\n"
+		     "No leader responds, and none can be elected while etcd is unreachable or "
+		     "refuses writes (%s). Repair etcd, or run `protofs cluster promote %s`, "
+		     "which needs a majority but no etcd.\n",
+		     err.text, subcommand->where);
 	return true;
 }
 
@@ -235,19 +236,26 @@ static void advise_no_leader(const struct status_args *subcommand, unsigned vote
 	if (survey_voters(&subcommand->survey, REACH_ANSWERS) > voters / 2) {
 		if (!advise_etcd_down(subcommand))
 			(void)printf(
-				"\nNobody can write now, but a majority is mounted, and will elect a writer within twice its "
-				"election_timeout. If it does not, see .ctl/errors of each member.\n");
+				"\n"
+				"The cluster cannot accept writes, but a majority is mounted, and will "
+				"elect a leader within twice its election_timeout. If it does not, see "
+				".ctl/errors of each member.\n");
 	} else if (subcommand->etcd.urls[0] && voters == 2) {
 		(void)printf(
-			"\nNobody can write now. Unless etcd lets one member go on alone within seconds, both have to be "
-			"connected: mount the store of the one that is away. If it is lost for good, run `protofs cluster "
-			"promote MNT --force` on the other. The missing member may hold newer commits, which are then lost.\n");
+			"\n"
+			"The cluster cannot accept writes. Unless etcd lets one member continue "
+			"alone within seconds, both have to be connected: mount the store of the "
+			"one that is away. If it is permanently lost, run `protofs cluster "
+			"promote MNT --force` on the other. The missing member may hold newer "
+			"commits, which are then lost.\n");
 	} else {
 		(void)printf(
-			"\nNobody can write now. %u of the %u members that vote have to be "
-			"connected: mount the stores of those that are away. If they are lost for "
-			"good, stop this one, and run its `protofs cluster start` with `--recover %s`, or else `protofs cluster create STORE --leave`. They may "
-			"hold newer commits, which are then lost.\n",
+			"\n"
+			"The cluster cannot accept writes. %u of the %u voters must be connected: "
+			"mount the stores of those that are away. If they are permanently lost, "
+			"stop this one, and run its `protofs cluster start` with `--recover %s`, "
+			"or else `protofs cluster create STORE --leave`. They may hold newer "
+			"commits, which are then lost.\n",
 			voters / 2 + 1, voters, uuid_format(&subcommand->identity.cluster, id));
 	}
 }
@@ -258,13 +266,17 @@ static void advise_too_few(const struct status_args *subcommand, unsigned voters
 	const char *const word = needed == 2 ? "two" : "three";
 
 	if (subcommand->survey.status.count < needed)
-		(void)printf("\nIf a member fails, nobody can write, as long as fewer than %s "
-			     "vote: `protofs cluster invite %s`\n",
-			     word, subcommand->where);
+		(void)printf(
+			"\n"
+			"If a member fails, writes stop, because there are fewer than %s voters. "
+			"Add one with `protofs cluster invite %s`\n",
+			word, subcommand->where);
 	else if (voters < needed)
-		(void)printf("\nIf a member fails, nobody can write, until %s have everything "
-			     "and vote.\n",
-			     word);
+		(void)printf(
+			"\n"
+			"If a member fails, writes stop, until %s members have caught up and are "
+			"voters.\n",
+			word);
 }
 
 /* What is wrong, and what to do about it. */
@@ -276,19 +288,23 @@ static void advise(const struct status_args *subcommand)
 	for (unsigned i = 0; i < status->count; i++)
 		voters += status->members[i].member.votes;
 	if (!subcommand->survey.mounted)
-		(void)printf("\nThis member's store is not mounted, so it copies nothing: mount "
+		(void)printf("\n"
+			     "This member's store is not mounted, so it does not replicate: mount "
 			     "it.\n");
 	if (has_foreign(&subcommand->survey))
 		(void)printf(
-			"\nMembers with different authorities refuse each other, and only a majority with the same one can write. "
-			"Give each member that has the old one a word of the member that got --new-authority: `protofs cluster renew "
-			"--help`.\n");
+			"\n"
+			"Members with different CAs reject each other, and writes need a majority "
+			"with the same CA. Renew each member that has the old CA with a join "
+			"token from the member that ran --new-authority: see `protofs cluster "
+			"renew --help`.\n");
 	else if (!status->majority)
 		advise_no_leader(subcommand, voters);
 	else if (!subcommand->survey.complete && !advise_etcd_down(subcommand))
 		(void)printf(
-			"\nThe writer does not answer here. If the others do not hear it either, they elect "
-			"another one within twice their election_timeout: ask again then.\n");
+			"\n"
+			"The leader is unreachable from here. If the other members cannot reach "
+			"it either, they elect a new one within twice their election_timeout.\n");
 	for (unsigned i = 0; i < status->count; i++) {
 		const enum reach reach = subcommand->survey.reach[i];
 		if (reach == REACH_BLANK)

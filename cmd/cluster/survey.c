@@ -17,7 +17,7 @@ static int take_status(struct survey *survey, const struct buf *answer, struct r
 
 	int r = control_read_status(payload, &survey->status);
 	if (r < 0)
-		return reterr_set(err, r, "the answer cannot be understood");
+		return reterr_set(err, r, "the member sent an invalid reply");
 	survey->complete = survey->status.role == CLUSTER_LEADER;
 	return 0;
 }

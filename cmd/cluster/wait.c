@@ -19,8 +19,8 @@ enum { POLL_MS = 200, SILENT_MS = 5000, MOUNT_MS = 30000 };
 enum stage { STAGE_NO_LEADER, STAGE_UNREACHED, STAGE_CATCHING_UP, STAGE_DONE };
 
 static const char *const stage_texts[] = {
-	[STAGE_NO_LEADER] = "its cluster has no leader that answers",
-	[STAGE_UNREACHED] = "the leader does not reach it: check its address, and the firewall",
+	[STAGE_NO_LEADER] = "its cluster has no reachable leader",
+	[STAGE_UNREACHED] = "the leader cannot reach it: check its address, and the firewall",
 	[STAGE_CATCHING_UP] = "it is still catching up",
 };
 
@@ -67,9 +67,9 @@ static void show(struct catch_up *catch_up, enum stage stage, uint64_t behind)
 	} else if (stage != STAGE_DONE && !catch_up->notified &&
 		   clock_now_ms() - catch_up->since_ms >= SILENT_MS) {
 		catch_up->notified = true;
-		log_warning("the member is not replicating, because %s. `protofs cluster status` "
-			    "says more",
-			    stage_texts[stage]);
+		log_warning(
+			"the member is not replicating, because %s. See `protofs cluster status`",
+			stage_texts[stage]);
 	}
 }
 

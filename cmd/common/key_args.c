@@ -19,7 +19,7 @@ bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_arg
 		args->has_compression = true;
 		args->compress = strcmp(arg, "zstd") == 0;
 		if (!args->compress && strcmp(arg, "none") != 0)
-			argp_error(state, "--compression is zstd or none, not '%s'", arg);
+			argp_error(state, "--compression must be zstd or none, not '%s'", arg);
 		return true;
 	case KEY_ARG_FILE:
 		args->file = arg;
@@ -34,7 +34,7 @@ bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_arg
 		return false;
 	}
 	if (args->ask && args->file)
-		argp_error(state, "--key-file and --ask-passphrase exclude each other");
+		argp_error(state, "--key-file and --ask-passphrase are mutually exclusive");
 	args->encrypt = true;
 	return true;
 }
@@ -51,11 +51,12 @@ static int check_empty(const struct settings *settings, struct reterr *err)
 
 	if (kind < 0 || kind == BUCKET_EMPTY)
 		return 0;
-	return reterr_set(err, -EEXIST, "'%.200s' holds a store %s", settings->cloud,
-			  kind == BUCKET_ENCRYPTED
-				  ? "already: `protofs clone` it, or choose an empty prefix"
-				  : "that is not encrypted, and a bucket's format never changes: "
-				    "choose an empty prefix");
+	return reterr_set(
+		err, -EEXIST, "'%.200s' holds a store %s", settings->cloud,
+		kind == BUCKET_ENCRYPTED
+			? "already: `protofs clone` it, or choose an empty prefix"
+			: "that is not encrypted, and a bucket's format cannot be changed: choose "
+			  "an empty prefix");
 }
 
 /* Without a PASSPHRASE, the key gets no key object. */
@@ -71,7 +72,8 @@ static int generate(const struct passphrase *passphrase, struct bucket_format *f
 		r = key_object_wrap(&format->key, passphrase->text, KEY_COST_DEFAULT,
 				    format->compressed, &format->record.object);
 	if (r < 0)
-		return reterr_set(err, r, "cannot make a key, which takes 128 MiB: %s",
+		return reterr_set(err, r,
+				  "cannot generate a key (this needs 128 MiB of memory): %s",
 				  strerror(-r));
 	format->encrypted = true;
 	return 0;
@@ -91,7 +93,8 @@ int key_args_create(const struct key_args *args, struct settings *settings, stru
 	if (!args->encrypt)
 		return refuse_key_path(settings, err);
 	if (settings->key_path && access(settings->key_path, F_OK) == 0)
-		return reterr_set(err, -EEXIST, "'%.200s' exists: name a new file as key_path",
+		return reterr_set(err, -EEXIST,
+				  "'%.200s' already exists: key_path must be a new file",
 				  settings->key_path);
 	int r = check_empty(settings, err);
 	return r < 0 ? r : ask_and_generate(args->file, &settings->format, err);
@@ -103,15 +106,15 @@ static int adopt_unencrypted(const struct key_args *args, enum bucket_kind kind,
 	if (args->encrypt)
 		return reterr_set(
 			err, -EKEYREJECTED,
-			"the bucket is not encrypted. If it should be, it was replaced or "
-			"the URL is wrong; otherwise leave out --encrypt, --key-file and "
-			"--ask-passphrase");
+			"the bucket is not encrypted. If it should be, it was replaced or the URL "
+			"is wrong; otherwise omit --encrypt, --key-file and --ask-passphrase");
 	settings->format.compressed = kind == BUCKET_COMPRESSED;
 	if (args->has_compression && args->compress != settings->format.compressed)
-		return reterr_set(err, -EINVAL,
-				  "the bucket is %scompressed, and its format never changes: leave "
-				  "out --compression",
-				  args->compress ? "not " : "");
+		return reterr_set(
+			err, -EINVAL,
+			"the bucket is %scompressed, and its format cannot be changed: omit "
+			"--compression",
+			args->compress ? "not " : "");
 	return refuse_key_path(settings, err);
 }
 
@@ -178,12 +181,13 @@ int key_args_check_store(const struct key_args *args, const char *store, struct 
 
 	bucket_format_load(store, NULL, &format);
 	if (args->encrypt && !format.encrypted)
-		return reterr_set(err, -EINVAL,
-				  "its bucket is not encrypted, and that never changes: back it "
-				  "up, `protofs restore --encrypt` it, and use an empty prefix");
+		return reterr_set(
+			err, -EINVAL,
+			"its bucket is not encrypted, which cannot be changed: back it up, "
+			"`protofs restore --encrypt` it, and use an empty prefix");
 	if (args->has_compression && args->compress != format.compressed)
 		return reterr_set(err, -EINVAL,
-				  "it was made with --compression %s, and that never changes",
+				  "it was created with --compression %s, which cannot be changed",
 				  format.compressed ? "zstd" : "none");
 	return 0;
 }

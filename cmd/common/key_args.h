@@ -11,8 +11,8 @@ enum { KEY_ARG_ENCRYPT = 400, KEY_ARG_FILE, KEY_ARG_ASK, KEY_ARG_COMPRESSION };
 /* clang-format off */
 #define KEY_SECRET_OPTIONS \
 	{"key-file", KEY_ARG_FILE, "FILE", 0, \
-	 "The bucket is encrypted: read the passphrase or recovery key from FILE (-: standard input)", 0}, \
-	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "The bucket is encrypted: ask on the terminal", 0}
+	 "Read the bucket's passphrase or recovery key from FILE (-: standard input)", 0}, \
+	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "Prompt for the bucket's passphrase", 0}
 
 #define KEY_OPTIONS \
 	{"encrypt", KEY_ARG_ENCRYPT, NULL, 0, \

@@ -22,7 +22,7 @@ static inline enum layout layout_argument(struct argp_state *state, const char *
 	enum layout layout = LAYOUT_STANDARD;
 
 	if (layout_parse(name, &layout) < 0)
-		argp_error(state, "--layout is standard or files, not '%s'", name);
+		argp_error(state, "--layout must be standard or files, not '%s'", name);
 	return layout;
 }
 

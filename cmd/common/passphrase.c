@@ -93,13 +93,13 @@ int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr 
 	if (r < 0)
 		return r;
 	if (ret->text.size < PASSPHRASE_SIZE_MIN)
-		return reterr_set(err, -EINVAL, "a passphrase has at least %d characters",
+		return reterr_set(err, -EINVAL, "the passphrase must have at least %d characters",
 				  PASSPHRASE_SIZE_MIN);
 	r = recovery_key_parse(ret->text, &key);
 	explicit_bzero(&key, sizeof(key));
 	if (r == 0 || recovery_key_has_prefix(ret->text))
 		return reterr_set(err, -EINVAL,
-				  "that is a recovery key, and a new passphrase is needed here");
+				  "expected a new passphrase, but this is a recovery key");
 	if (file)
 		return 0;
 	r = ask("Repeat it: ", &again, err);

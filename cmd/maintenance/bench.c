@@ -165,8 +165,9 @@ static int make_raw_file(struct bench *bench, const char *path)
 		return r;
 	bench->raw_fd = open(path, O_WRONLY | O_DIRECT | O_DSYNC | O_CLOEXEC);
 	if (bench->raw_fd < 0 && errno == EINVAL) {
-		log_warning("'%s' refuses O_DIRECT: the limit is measured with O_DSYNC alone",
-			    bench->dir);
+		log_warning(
+			"'%s' does not support O_DIRECT: the limit is measured with O_DSYNC alone",
+			bench->dir);
 		bench->raw_fd = open(path, O_WRONLY | O_DSYNC | O_CLOEXEC);
 	}
 	return bench->raw_fd < 0 ? -errno : 0;
@@ -282,7 +283,7 @@ static int bench_main(int argc, char **argv)
 		io_remove_tree(bench.work);
 	}
 	if (r < 0)
-		log_error("cannot measure in '%s': %s", bench.dir, store_why(&err, r));
+		log_error("cannot run the benchmark in '%s': %s", bench.dir, store_why(&err, r));
 	fd_close(&bench.raw_fd);
 	fd_close(&bench.file_fd);
 	for (int method = 0; method < METHODS; method++)

@@ -38,17 +38,18 @@ struct fsck {
 
 static const struct argp_option fsck_options[] = {
 	{"cloud", 'c', NULL, 0,
-	 "Also compare the store with its cloud: with --deep byte by byte; with --repair, upload what is missing",
+	 "Also compare the store with its bucket: with --deep byte by byte; with --repair, upload what is missing",
 	 0},
 	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures", 0},
 	{"repair", 'r', NULL, 0,
 	 "Repair the store; truncated data is kept in lost+found/ of the store", 0},
 	{"from", 'f', "DIR", 0,
-	 "With --repair: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the cloud",
+	 "With --repair: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
 	 0},
 	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
-	 "List what no copy can restore and, with --repair, discard it for good: the changes after "
-	 "a corruption in the metadata log and, with --cloud, data that only the cloud had",
+	 "List unrecoverable data and, with --repair, discard it permanently: the "
+	 "changes after a corruption in the metadata log and, with --cloud, data "
+	 "that only the bucket had",
 	 0},
 	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
 	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
@@ -88,11 +89,11 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->deep_cloud = fsck->options.deep;
 		fsck->options.deep |= fsck->allowed == LOSS_ANY;
 		if (fsck->options.from && !fsck->options.repair)
-			argp_error(state, "--from is for --repair");
+			argp_error(state, "--from requires --repair");
 		if (fsck->allowed == LOSS_LOG && !fsck->options.repair)
-			argp_error(state, "--accept is for --repair");
+			argp_error(state, "--accept requires --repair");
 		if (fsck->allowed == LOSS_CLOUD && !(fsck->cloud && fsck->options.repair))
-			argp_error(state, "--give-up is for --cloud --repair");
+			argp_error(state, "--give-up requires --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
 		return args_positional(state, key, arg, &fsck->options.store, 1);
@@ -122,13 +123,13 @@ static void print_result(const struct fsck *fsck, const struct engine_fsck_resul
 		     result->segments, result->parts, result->frames, result->roots,
 		     text_size(result->bytes_verified, verified));
 	if (result->bytes_unverified)
-		(void)printf("%s are only in the cloud and were not read%s\n",
+		(void)printf("%s are only in the bucket and were not read%s\n",
 			     text_size(result->bytes_unverified, unverified),
-			     fsck->cloud ? "" : ": `protofs fsck --cloud --deep` does that");
+			     fsck->cloud ? "" : ": `protofs fsck --cloud --deep` verifies them");
 	if (result->torn_bytes)
 		(void)printf("%" PRIu64
-			     " bytes behind the end were being written when it stopped, or are "
-			     "damaged, which nobody can tell: the next mount drops them\n",
+			     " bytes past the end of the log are a torn write or corrupt: the next "
+			     "mount drops them\n",
 			     result->torn_bytes);
 	if (result->problems == 0)
 		(void)puts("clean");
@@ -169,10 +170,9 @@ static int refuse_mountpoint(const char *path)
 	free(real);
 	if (r < 0)
 		return EXIT_CODE_DONE;
-	log_error(
-		"cannot check '%s': it is a mountpoint; unmount it and check its store, '%s', or let "
-		"`protofs scrub` read it",
-		path, mount.source);
+	log_error("cannot check '%s': it is a mountpoint; unmount it and check its store, "
+		  "'%s', or run `protofs scrub` on the mount",
+		  path, mount.source);
 	mountinfo_done(&mount);
 	return EXIT_CODE_USAGE;
 }
@@ -212,8 +212,8 @@ static int refuse_foreign(const char *path)
 			code = EXIT_CODE_FAILED;
 	}
 	if (code != EXIT_CODE_DONE)
-		log_error("cannot check '%s': '%s' belongs to another user; as root, "
-			  "`chown -R --reference='%s' '%s'` gives all of it to the store's owner",
+		log_error("cannot check '%s': '%s' belongs to another user; as root, `chown -R "
+			  "--reference='%s' '%s'` restores the ownership",
 			  store, entry->fts_path, store, store);
 	(void)fts_close(tree);
 	free(store);
@@ -237,19 +237,19 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	if (r == 0)
 		r = cloud_fsck(&options, &session->store, &left, &err);
 	if (r < 0) {
-		log_error("cannot check the cloud of '%s': %s", fsck->options.store,
+		log_error("cannot check the bucket of '%s': %s", fsck->options.store,
 			  store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	if (left && !fsck->options.repair)
-		log_error("the cloud of '%s' has problems; `protofs fsck --cloud --repair` uploads "
-			  "again what is missing",
+		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
+			  "re-uploads the missing objects",
 			  fsck->options.store);
 	if (options.bytes_gone)
 		log_error(
-			"'%s': what is neither in its cloud nor on this disk keeps roots from being "
-			"uploaded: put a copy of the cloud back; if there is none, `protofs fsck "
-			"--cloud --repair --allow-data-loss` discards it",
+			"'%s': roots cannot be uploaded, because some data is neither in the "
+			"bucket nor on this disk: restore the bucket from a copy. Without a copy, "
+			"`protofs fsck --cloud --repair --allow-data-loss` discards that data",
 			fsck->options.store);
 	return left || discarded.problems > discarded.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
@@ -282,8 +282,8 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 			"'%s' has problems; %s`protofs fsck --repair` repairs them and keeps a copy of what it truncates",
 			fsck->options.store,
 			result->roots_short
-				? "what a root needs is fetched from its cloud, if it has one, "
-				  "by the next mount; "
+				? "if it has a bucket, the next mount downloads the data that its roots "
+				  "need; "
 				: "");
 	fsck_files_name(&session->store, fsck->options.store, false, &session->damaged, "damaged");
 	if (session->damaged_unlisted)
@@ -292,9 +292,11 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 			  fsck->options.store, session->damaged_unlisted);
 	if (result->pages_damaged)
 		log_error(
-			"'%s': damaged bytes of a sealed part are repaired from a copy: `protofs fsck "
-			"--deep --repair` asks its cloud, if it has one, and with `--from DIR` a "
-			"backup. Without a copy, `protofs gc MNT` may drop them if no file needs them. If the files are read-only, see `--repair --allow-data-loss`",
+			"'%s': corrupt bytes in a sealed part can only be repaired from a copy: "
+			"`protofs fsck --deep --repair` reads them from the bucket, or from a "
+			"backup with `--from DIR`. Without a copy, `protofs gc MNT` may drop them "
+			"if no file needs them. If the files are read-only, see `--repair "
+			"--allow-data-loss`",
 			fsck->options.store);
 }
 
@@ -337,10 +339,9 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 
 	int code = fsck->cloud ? check_cloud(fsck, session) : EXIT_CODE_DONE;
 	if (files == FSCK_FILES_UNCHECKED && !fsck->cloud)
-		log_warning(
-			"'%s': the files were not checked, because their metadata is in the cloud; "
-			"`protofs fsck --cloud` checks them",
-			path);
+		log_warning("'%s': the files were not checked, because their metadata is in the "
+			    "bucket; `protofs fsck --cloud` checks them",
+			    path);
 	else if (code == EXIT_CODE_DONE && (files == FSCK_FILES_UNCHECKED || session->gone.size))
 		files = fsck_files_check(&session->store, path, true);
 	return files == FSCK_FILES_BAD ? EXIT_CODE_FAILED : code;
@@ -375,7 +376,7 @@ static int fsck_main(int argc, char **argv)
 
 	args_parse(&command_fsck, argc, argv, &fsck);
 	if (store_is_memory(fsck.options.store)) {
-		log_error("cannot check 'mem:': such a store lives in its mount alone");
+		log_error("cannot check 'mem:': such a store exists only while it is mounted");
 		return EXIT_CODE_USAGE;
 	}
 	char *store = NULL;

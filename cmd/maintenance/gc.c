@@ -17,10 +17,11 @@ struct gc_args {
 };
 
 static const struct argp_option gc_options[] = {
-	{"atoms", 'a', NULL, 0, "Also remove the segments that no kept root reaches", 0},
-	{"dry-run", 'n', NULL, 0, "Only say what would be freed", 0},
+	{"atoms", 'a', NULL, 0,
+	 "Also remove the segments that are unreachable from the retained roots", 0},
+	{"dry-run", 'n', NULL, 0, "Only show what would be freed", 0},
 	{"force", 'f', NULL, 0,
-	 "With --atoms: no open transaction is older than the oldest kept root", 0},
+	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
 	{0},
 };

@@ -178,7 +178,7 @@ static int run_import(struct key_command *command, struct reterr *err)
 		r = bucket_format_save_key(command->store, command->settings.key_path, &format,
 					   err);
 	if (r == 0)
-		log_info("'%s' has its key again", command->where);
+		log_info("restored the key of '%s'", command->where);
 	return r;
 }
 
@@ -282,7 +282,7 @@ static error_t parse_key(int key, char *arg, struct argp_state *state)
 		if (command->args.encrypt && !command->action->reads_secret)
 			argp_error(state, "%s takes no passphrase", command->action->name);
 		if (command->json && command->action->run != run_status)
-			argp_error(state, "--json is an option of status");
+			argp_error(state, "--json applies only to status");
 	} else if (!key_args_parse(key, arg, state, &command->args)) {
 		return ARGP_ERR_UNKNOWN;
 	}

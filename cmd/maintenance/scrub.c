@@ -37,7 +37,7 @@ struct scrub {
 
 static const struct argp_option scrub_options[] = {
 	{"cloud", 'c', NULL, 0,
-	 "Also download and compare every object of its cloud, at one request each", 0},
+	 "Also download and compare every object of its bucket, at one request each", 0},
 	{"quick", OPTION_QUICK, NULL, 0,
 	 "With --cloud: compare only the sizes and recorded checksums of its objects", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
@@ -137,7 +137,8 @@ static bool scrub_range(struct scrub *scrub, struct target *target, const struct
 		cannot_read(scrub, segment, sum->offset, r, &err);
 		name_damaged(scrub, target, segment, sum);
 	} else if (n < length) {
-		problem(scrub, segment, sum->offset + n, "it ends there, before its checksums do");
+		problem(scrub, segment, sum->offset + n,
+			"the segment ends here, but its checksums cover more data");
 	} else {
 		struct hash hash = hash_of(scrub->chunk, length);
 		if (!hash_equal(&hash, &sum->hash)) {
@@ -185,14 +186,15 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 	for (size_t i = 0; there && i < sums.count; i++) {
 		if (sums.sums[i].length > ENGINE_SUM_SIZE) {
 			problem(scrub, segment, sums.sums[i].offset,
-				"its checksum covers too much");
+				"the checksum's range is too long");
 			break;
 		}
 		there = scrub_range(scrub, target, segment, &sums.sums[i]);
 	}
 	checksum_file_done(&sums);
 	if (there && strcmp(found->state, TARGET_DAMAGED) == 0)
-		problem(scrub, segment, found->length, "it is damaged there, and cut off");
+		problem(scrub, segment, found->length,
+			"the segment is damaged, and was truncated here");
 }
 
 /* Reports files that refer to truncated data, which no checksum reveals. */
@@ -245,10 +247,9 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	bool unreachable = scrub->unread && cloud_is_unreachable(scrub->path, &why);
 
 	if (unreachable)
-		log_error(
-			"the cloud of '%s' is unreachable, and what is only there cannot be read now: %s. "
-			"Scrub it again when the cloud is reachable: what cannot be read then is damaged",
-			target->path, why.text);
+		log_error("the bucket of '%s' is unreachable, so evicted data cannot be verified: "
+			  "%s. Scrub again when the bucket is reachable",
+			  target->path, why.text);
 	if (unreachable && scrub->unread >= scrub->problems)
 		return;
 	char *store = NULL;
@@ -261,8 +262,8 @@ static void advise(const struct scrub *scrub, const struct target *target)
 			  target->path);
 	if (!member && target->ops->mounted)
 		log_warning(
-			"before you unmount it, copy what you cannot do without, and run `protofs gc` on it: "
-			"the daemon may still hold metadata that the disk has lost");
+			"before you unmount it, copy out your important files, and run `protofs "
+			"gc` on it: the daemon may still hold metadata that the disk has lost");
 	free(store);
 }
 
@@ -279,17 +280,17 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 		r = cloud_fsck_target(&fsck, target, &left, &err);
 	free(store);
 	if (r < 0) {
-		log_error("cannot scrub the cloud of '%s': %s", scrub->path, store_why(&err, r));
+		log_error("cannot scrub the bucket of '%s': %s", scrub->path, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	if (left && fsck.requeued)
-		log_error(
-			"the cloud of '%s' has problems; the mount uploads again what is missing: see "
-			".ctl/upload. `protofs fsck --cloud --repair` of the unmounted store repairs more",
-			scrub->path);
+		log_error("the bucket of '%s' has problems; the mount re-uploads the missing "
+			  "objects: see .ctl/upload. `protofs fsck --cloud --repair` of the "
+			  "unmounted store repairs more",
+			  scrub->path);
 	else if (left)
-		log_error("the cloud of '%s' has problems; `protofs fsck --cloud --repair` uploads "
-			  "again what is missing",
+		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
+			  "re-uploads the missing objects",
 			  scrub->path);
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

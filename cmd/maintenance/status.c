@@ -27,7 +27,7 @@ struct status {
 static const struct argp_option status_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
 	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", 0},
-	{"count", 'n', "N", 0, "With --watch: N times", 0},
+	{"count", 'n', "N", 0, "With --watch: stop after N reports", 0},
 	{0},
 };
 

@@ -64,7 +64,7 @@ static int choose(const struct config *config, struct table *table, struct reter
 		const struct row *row = find(table, config->words[i]);
 		if (!row)
 			return reterr_set(err, -EINVAL,
-					  "there is no setting '%.100s'; omit the name to list all",
+					  "unknown setting '%.100s'; omit the name to list all",
 					  config->words[i]);
 		if (!find(&chosen, row->name))
 			chosen.rows[chosen.count++] = *row;

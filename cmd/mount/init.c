@@ -35,7 +35,8 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 		number = args_value(state, "--block-size", VALUE_SIZE, arg, ENGINE_BLOCK_SIZE_MIN,
 				    ENGINE_BLOCK_SIZE_MAX);
 		if (number % ENGINE_BLOCK_SIZE_MIN != 0)
-			argp_error(state, "a block size is a multiple of 64K, not '%s'", arg);
+			argp_error(state, "the block size must be a multiple of 64K, not '%s'",
+				   arg);
 		init->format.block_size = number;
 		return 0;
 	case LAYOUT_KEY:
@@ -59,12 +60,13 @@ static int check_settings(const struct init *init, struct reterr *err)
 	if (init->settings.cloud && strcmp(init->settings.cloud, "mem:") == 0)
 		return reterr_set(
 			err, -EINVAL,
-			"data uploaded to mem: is lost at unmount; only a mem: store can have "
-			"such a cloud, at its mount");
+			"data uploaded to mem: is lost at unmount; only a mem: store can use it, "
+			"as a mount option");
 	if (!init->settings.cloud && (init->keys.encrypt || init->keys.compress))
-		return reterr_set(err, -EINVAL,
-				  "only a bucket is encrypted or compressed, not the local store: "
-				  "name one with --cloud URL");
+		return reterr_set(
+			err, -EINVAL,
+			"only a bucket is encrypted or compressed, not the local store: specify "
+			"one with --cloud URL");
 	if (init->settings.cloud)
 		cloud_url_warn_of_escapes(init->settings.cloud);
 	int r = settings_check(&init->settings, err);
@@ -118,19 +120,18 @@ static int run(struct init *init)
 	struct reterr err = {0};
 
 	if (store_is_memory(init->store)) {
-		log_error(
-			"cannot make the store 'mem:': it begins empty at each mount, without init");
+		log_error("a mem: store needs no init: it starts empty at each mount");
 		return EXIT_CODE_USAGE;
 	}
 	int r = create(init, &err);
 	if (r < 0) {
-		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
+		log_error("cannot create a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT, false);
 	if (init->keys.encrypt)
 		key_args_advise(init->store);
-	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);
+	log_info("created the store '%s'; mount it with `protofs mount`", init->store);
 	return EXIT_CODE_DONE;
 }
 
@@ -146,12 +147,10 @@ static int init_main(int argc, char **argv)
 
 static const struct argp_option init_options[] = {
 	{"block-size", 'b', "SIZE", 0,
-	 "The unit of upload; a part of a segment has 64 of them (default 5M; a multiple of "
-	 "64K, up to 64M)",
-	 0},
+	 "Size of uploaded blocks (default 5M; a multiple of 64K, up to 64M)", 0},
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
-	{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
+	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
 	{0},
 };
 

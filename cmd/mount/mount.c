@@ -95,19 +95,18 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 	const char *given = mount->slots[0];
 
 	if (mount->options.store && !locate_is_url(given))
-		return reterr_set(err, -EINVAL, "option store is for a mount by URL");
+		return reterr_set(err, -EINVAL, "option store applies only to a mount by URL");
 	if (store_is_memory(given)) {
 		mount->store = strdup(given);
 		return mount->store ? 0 : -ENOMEM;
 	}
 	if (mount->options.memory_size)
-		return reterr_set(err, -EINVAL, "option size is for a mem: store");
+		return reterr_set(err, -EINVAL, "option size applies only to a mem: store");
 	if (locate_is_url(given))
 		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
 	if (r == -ENOENT)
-		return reterr_set(err, r,
-				  "there is no such directory; `protofs init` makes a store");
+		return reterr_set(err, r, "no such directory; create a store with `protofs init`");
 	return r;
 }
 
@@ -130,17 +129,18 @@ static void warn(const struct mount *mount)
 
 	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
 		if (names[i])
-			log_warning("%s has no unit and is taken as milliseconds; write it as in "
-				    "500ms or 30s",
-				    names[i]);
+			log_warning(
+				"%s has no unit and is taken as milliseconds; add a unit, as in 500ms or "
+				"30s",
+				names[i]);
 	mount_boot_warn(mount);
 	settings_warn(settings, identity_exists(mount->store));
 	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
 	    store_is_in_cloud(mount->store))
-		log_warning("'%s' was uploaded to a cloud and no longer has one: nothing is "
-			    "uploaded any more; `cloud = URL` in its " SETTINGS_FILE
-			    ", or --cloud URL, names it again",
-			    mount->store);
+		log_warning(
+			"'%s' had a bucket, but none is configured now, so nothing is uploaded; "
+			"set `cloud = URL` in its " SETTINGS_FILE ", or pass --cloud URL",
+			mount->store);
 }
 
 int mount_find_mountpoint(struct mount *mount, struct reterr *err)
@@ -151,7 +151,7 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 	int r = mountinfo_resolve(given, &mount->mountpoint);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
-				  "the mountpoint '%.300s' does not exist; make it with mkdir",
+				  "the mountpoint '%.300s' does not exist; create it with mkdir",
 				  given);
 	if (r < 0)
 		return reterr_set(err, r, "the mountpoint '%.300s': %s", given, strerror(-r));
@@ -179,13 +179,13 @@ int mount_check_apart(const struct mount *mount, const char *store, struct reter
 
 	if (cloud && strncmp(cloud, "file://", strlen("file://")) == 0 &&
 	    mountinfo_is_below(cloud + strlen("file://"), mount->mountpoint))
-		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own cloud",
+		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own bucket",
 				  given);
 	if (mountinfo_is_below(store, mount->mountpoint))
 		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own store",
 				  given);
 	if (mountinfo_is_below(mount->mountpoint, store))
-		return reterr_set(err, -EINVAL, "the mountpoint '%.300s' lies inside the store",
+		return reterr_set(err, -EINVAL, "the mountpoint '%.300s' is inside the store",
 				  given);
 	return 0;
 }
@@ -225,12 +225,13 @@ static int check(struct mount *mount, struct reterr *err)
 	if (r == 0)
 		r = resolve_store(mount, err);
 	if (r == 0 && mount->options.take_over && mount->options.read_only)
-		r = reterr_set(err, -EINVAL, "options ro and take_over exclude each other");
+		r = reterr_set(err, -EINVAL, "options ro and take_over are mutually exclusive");
 	if (r == 0 && mount->options.take_back && mount->options.read_only)
-		r = reterr_set(err, -EINVAL, "options ro and take_back exclude each other");
+		r = reterr_set(err, -EINVAL, "options ro and take_back are mutually exclusive");
 	if (r == 0 && mount->options.follow &&
 	    (mount->options.take_over || mount->options.take_back))
-		r = reterr_set(err, -EINVAL, "option follow excludes take_over and take_back");
+		r = reterr_set(err, -EINVAL,
+			       "option follow cannot be combined with take_over or take_back");
 	if (r == 0 && locate_is_url(mount->slots[0]))
 		r = prepare_url(mount, err);
 	if (r == 0)
@@ -351,7 +352,7 @@ int mount_helper_main(int argc, char **argv)
 }
 
 static const struct argp_option mount_options[] = {
-	{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},
+	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
 	{"store", OPTION_STORE, "DIR", 0,
 	 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},

@@ -72,7 +72,8 @@ int mount_boot_prepare(struct mount *mount, struct reterr *err)
 	char *mountpoint = NULL;
 
 	if (options->restart == OPTION_YES && obstacle)
-		return reterr_set(err, -EINVAL, "option restart excludes %s", obstacle);
+		return reterr_set(err, -EINVAL, "option restart cannot be combined with %s",
+				  obstacle);
 	if (watcher_is_restart()) {
 		log_to_background(options->log_path);
 		/* The operator's consent was for the first mount. */

@@ -64,7 +64,8 @@ int mount_url_locate(struct mount *mount, struct reterr *err)
 	char *path = NULL;
 
 	if (options->settings.cloud)
-		return reterr_set(err, -EINVAL, "option cloud names a second URL");
+		return reterr_set(err, -EINVAL,
+				  "option cloud cannot be combined with a URL argument");
 	int r = settings_set(&options->settings, "cloud", mount->slots[0], err);
 	if (r == 0 && !options->store)
 		r = state_dir_store(options->settings.cloud, &path, err);
@@ -165,13 +166,13 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 	if (!saved->cloud || strcmp(saved->cloud, given->cloud) != 0)
 		return reterr_set(
 			err, -EINVAL,
-			"the store '%.200s' belongs to %.150s; --store DIR names another store",
-			mount->store, saved->cloud ? saved->cloud : "no cloud");
+			"the store '%.200s' belongs to %.150s; choose another store with --store DIR",
+			mount->store, saved->cloud ? saved->cloud : "no bucket");
 	if (endpoint && !(saved->endpoint && cloud_url_same_endpoint(endpoint, saved->endpoint)))
 		return reterr_set(
 			err, -EINVAL,
-			"this machine knows it at %.80s, not at %.80s. For another server's bucket, "
-			"add --store DIR; if it has moved, set `endpoint` in %.150s/" SETTINGS_FILE,
+			"its local store uses the endpoint %.80s, not %.80s. For another server's "
+			"bucket, add --store DIR; if it has moved, set `endpoint` in %.150s/" SETTINGS_FILE,
 			saved->endpoint ? saved->endpoint : "its profile's endpoint or AWS",
 			endpoint, mount->store);
 	return 0;
@@ -328,7 +329,7 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	if (options->no_create && !store_exists(mount->store))
 		return reterr_set(
 			err, -ENOENT,
-			"there is no store at '%.250s', and no_create forbids making one. Is its disk mounted, and the URL right? The first mount must be without no_create",
+			"there is no store at '%.250s', and no_create forbids creating one. Is its disk mounted, and the URL right? The first mount must be without no_create",
 			mount->store);
 	if (!options->store) {
 		lock = lock_store(mount->store, err);

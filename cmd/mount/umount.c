@@ -35,11 +35,11 @@ struct umount {
 };
 
 static const struct argp_option umount_options[] = {
-	{"flush", OPTION_FLUSH, NULL, 0, "Wait until everything is in the cloud, then unmount", 0},
+	{"flush", OPTION_FLUSH, NULL, 0, "Wait until all data is in the bucket, then unmount", 0},
 	{"lazy", 'l', NULL, 0,
 	 "Unmount even if files are open: they are served until they are closed", 0},
 	{"shared", OPTION_SHARED, NULL, 0,
-	 "Do not wait if a bind mount or a container still has it", 0},
+	 "Do not wait if a bind mount or a container still uses the mount", 0},
 	{"wait", 'w', "TIME", 0,
 	 "How long to wait for the daemon (default: its upload, and 60s; 0: not at all)", 0},
 	{0},
@@ -83,19 +83,20 @@ static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr
 	char end[64] = "";
 
 	if (mountinfo_of(mount->source, &other) == 0) {
-		(void)reterr_set(ret, -EBUSY, "it is mounted at '%.300s', too: unmount it there",
+		(void)reterr_set(ret, -EBUSY, "it is also mounted at '%.300s': unmount it there",
 				 other.mountpoint);
 		mountinfo_done(&other);
 		return true;
 	}
 	if (pid > 0)
-		(void)snprintf(end, sizeof(end), ", or `kill %d`, which ends it cleanly", (int)pid);
+		(void)snprintf(end, sizeof(end), ", or `kill %d` to stop the daemon cleanly",
+			       (int)pid);
 	pid_t user = mountinfo_elsewhere(mount);
 	if (user > 0)
 		(void)reterr_set(
 			ret, -EBUSY,
-			"another mount namespace, as containers have, still has the mount, "
-			"that of process %d: unmount it there%s",
+			"it is still mounted in another mount namespace, such as a container's, "
+			"by process %d: unmount it there%s",
 			(int)user, end);
 	else
 		(void)reterr_set(
@@ -134,13 +135,14 @@ static int report_closed(const struct umount *umount, const char *store,
 	}
 	if (daemon->backlog.fenced) {
 		log_warning("'%s' is unmounted. %s of it stays only in this store, since another "
-			    "store owns its cloud: mount it again to copy out what you need",
+			    "store owns its bucket: mount it again to copy out what you need",
 			    store, daemon->backlog.size);
 		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	}
 	if (*daemon->backlog.size && umount->flush) {
-		log_error("'%s' is unmounted, but %s of it is not in its bucket: that was written "
-			  "during the upload; mount it, and unmount it with --flush again%s%s",
+		log_error("'%s' is unmounted, but %s of it is not in its bucket: this data was "
+			  "written during the upload; mount the store, and unmount it with --flush "
+			  "again%s%s",
 			  store, daemon->backlog.size, label, cause);
 		return EXIT_CODE_FAILED;
 	}
@@ -185,7 +187,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 		if (waited_ms >= umount->wait_ms) {
 			(void)explain_held(mount, lock_owner.pid, &why);
 			log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
-				  " s: process %d has it; %s",
+				  " s: process %d holds its lock; %s",
 				  store, waited_ms / 1000, (int)lock_owner.pid, why.text);
 			return EXIT_CODE_FAILED;
 		}
@@ -216,8 +218,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		log_error("cannot unmount '%s': it belongs to another user", mount->mountpoint);
 	else if (r == -EIO)
 		log_error(
-			"cannot unmount '%s': fusermount3 refuses; if it is busy, `fuser -vm '%s'` shows who has "
-			"files open",
+			"cannot unmount '%s': fusermount3 failed; if it is busy, `fuser -vm '%s'` "
+			"shows who has files open",
 			mount->mountpoint, mount->mountpoint);
 	else if (r < 0)
 		log_error("cannot unmount '%s': %s", mount->mountpoint, strerror(-r));
@@ -225,7 +227,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		return EXIT_CODE_FAILED;
 	if (dead) {
 		/* Any process that holds the lock now serves another mount. */
-		log_info("'%s' was left by a daemon that is gone", mount->mountpoint);
+		log_info("removed the stale mount at '%s'; its daemon had exited",
+			 mount->mountpoint);
 		return EXIT_CODE_DONE;
 	}
 	if (store_is_memory(mount->source) || umount->wait_ms == 0)

@@ -10,7 +10,7 @@ static error_t parse_warm(int key, char *arg, struct argp_state *state)
 
 	(void)arg;
 	if (key == ARGP_KEY_NO_ARGS)
-		argp_error(state, "name a file or directory of a mount");
+		argp_error(state, "an argument is missing: a file or directory in a mount");
 	if (key != ARGP_KEY_ARGS)
 		return ARGP_ERR_UNKNOWN;
 	*paths = state->argv + state->next;

@@ -58,15 +58,15 @@ const struct option_row option_table[] = {
 	{"restart", OPTION_ANSWER, 0, MOUNT(restart), 0, 0, NULL,
 	 "Mount again if the daemon dies (default in fstab)"},
 	{"guard", OPTION_ANSWER, 0, MOUNT(guard), 0, 0, NULL,
-	 "Keep the bare mountpoint immutable, also after the unmount (default in fstab)"},
+	 "Block writes to the mountpoint while nothing is mounted (default in fstab)"},
 	{"size", OPTION_NUMBER, VALUE_SIZE, MOUNT(memory_size), MIB, UINT64_MAX, "SIZE",
 	 "Capacity of a mem: store (default 1G)"},
 	{"cache_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(cache_size_max), MIB, UINT64_MAX, "SIZE",
-	 "Size of the page cache (default 8M)"},
+	 "Memory for cached data; for the disk, see --cache-max (default 8M)"},
 	{"segment_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(segment_size_max), MIB, 64 * GIB, "SIZE",
 	 "Start a new segment at this size (default 1G, at most 64G)"},
 	{"blob_max", OPTION_NUMBER, VALUE_SIZE, MOUNT(blob_size_max), 1, UINT64_MAX, "SIZE",
-	 "The largest atom through atoms/in (default 2G)"},
+	 "Largest atom that atoms/in accepts (default 2G)"},
 	{"read_ahead", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_ahead_size), 4 * KIB, UINT32_MAX,
 	 "SIZE", "Kernel readahead (default 8M)"},
 	{"max_read", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_size_max), 4 * KIB, UINT32_MAX, "SIZE",
@@ -84,9 +84,9 @@ const struct option_row option_table[] = {
 	FLAG("follow", follow, "Mount a clone as a read replica, which follows its bucket"),
 	FLAG("take_over", take_over, "Make a clone or copied store writable, fencing the original"),
 	FLAG("take_back", take_back,
-	     "Make a former owner the owner again; never put this in fstab"),
+	     "Reclaim a bucket that another store has taken over; never put this in fstab"),
 	FLAG("same_machine", same_machine,
-	     "The hardware has changed, and this machine is no clone; never put this in fstab"),
+	     "Accept changed hardware: this machine is not a clone; never put this in fstab"),
 	FLAG("no_create", no_create,
 	     "Fail rather than create a filesystem or a local store; for fstab"),
 	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE", "Log to FILE instead of syslog"},
@@ -96,7 +96,7 @@ const struct option_row option_table[] = {
 	FLAG("debug", debug, "Show every request; implies -f"),
 
 	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",
-	 "Where blocks are uploaded: s3://BUCKET/PREFIX or file:///DIR"},
+	 "The bucket: s3://BUCKET/PREFIX or file:///DIR"},
 	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "local|quorum|cloud",
 	 "What fsync waits for: local (default), quorum (default in a cluster), or cloud"},
 	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
@@ -106,19 +106,19 @@ const struct option_row option_table[] = {
 	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "RATE",
 	 "Upload limit in bytes per second (default: none)"},
 	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
-	 "How long the cloud retains removed data, for older clones (default 1d)"},
+	 "How long the bucket retains removed data, for older clones (default 1d)"},
 	{"disk_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
 	 "Evict uploaded data above this disk usage (default: never)"},
 	{"cache_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(cache_max), MIB, UINT64_MAX, "SIZE",
-	 "Size of the on-disk block cache (default 500M, or a tenth of disk_max)"},
+	 "Disk space for downloaded blocks (default 500M, or a tenth of disk_max)"},
 	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
 	 "The S3 server (default: AWS_ENDPOINT_URL, the profile's, AWS)"},
 	{"sts_endpoint", OPTION_ENDPOINT, 0, CLOUD(sts_endpoint), 0, 0, "URL",
-	 "Where roles are assumed (default: AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, the profile's, AWS)"},
+	 "The STS server (default: AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, the profile's, AWS)"},
 	{"region", OPTION_TEXT, 0, CLOUD(region), 0, 0, "NAME",
 	 "The bucket's region (default: AWS_REGION, the profile's, us-east-1)"},
 	{"virtual_host", OPTION_ANSWER, 0, CLOUD(virtual_host), 0, 0, NULL,
-	 "Address BUCKET.HOST, not HOST/BUCKET"},
+	 "Use virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET"},
 	{"profile", OPTION_TEXT, 0, CLOUD(profile), 0, 0, "NAME",
 	 "Profile in ~/.aws (default: AWS_PROFILE, default)"},
 	{"credentials", OPTION_PATH, 0, CLOUD(credentials), 0, 0, "FILE",
@@ -134,9 +134,9 @@ const struct option_row option_table[] = {
 	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
 	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
 	{"key_path", OPTION_PATH, 0, CLOUD(key_path), 0, 0, "FILE",
-	 "Where the store keeps the key of an encrypted bucket (default: STORE/cloud.key)"},
+	 "Where to store the master key; for the passphrase, see --key-file (default: STORE/cloud.key)"},
 	{"server_id", OPTION_ID, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "ID",
-	 "Names the cache: cloud_page_cache/server_ID (default: the node's number)"},
+	 "Name of the cache directory, cloud_page_cache/server_ID (default: the node's number)"},
 	{0},
 };
 
@@ -193,13 +193,13 @@ static int check_line(const struct option_row *option, const char *value, struct
 	}
 	if (strchr(value, '#') && strchr(value, '"') && strchr(value, '\''))
 		return reterr_set(err, -EINVAL,
-				  "option %s: not all of '\"', \"'\" and '#' can be in it",
+				  "option %s: the value cannot contain all of '\"', \"'\" and '#'",
 				  option->name);
 	if (printed > OPTION_LINE_MAX)
 		return reterr_set(err, -EINVAL, "option %s: its value has more than %d bytes",
 				  option->name, OPTION_LINE_MAX);
 	if (value[0] == ' ' || value[length - 1] == ' ')
-		return reterr_set(err, -EINVAL, "option %s: it begins or ends with a space",
+		return reterr_set(err, -EINVAL, "option %s: the value begins or ends with a space",
 				  option->name);
 	return 0;
 }
@@ -207,17 +207,18 @@ static int check_line(const struct option_row *option, const char *value, struct
 static int check_url(const struct option_row *option, const char *url, struct reterr *err)
 {
 	if (cloud_url_has_password(url))
-		return reterr_set(err, -EINVAL,
-				  "option %s: a URL carries no name and password; credentials come "
-				  "from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws, or "
-				  "credentials=FILE",
-				  option->name);
+		return reterr_set(
+			err, -EINVAL,
+			"option %s: the URL must not contain a user name or password; credentials "
+			"come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws, or "
+			"credentials=FILE",
+			option->name);
 	if (option->kind == OPTION_ENDPOINT && strncmp(url, "https://", 8) != 0 &&
 	    strncmp(url, "http://", 7) != 0)
-		return reterr_set(err, -EINVAL,
-				  "option %s: https://HOST[:PORT] or http://HOST[:PORT], not "
-				  "'%s'",
-				  option->name, url);
+		return reterr_set(
+			err, -EINVAL,
+			"option %s: expected https://HOST[:PORT] or http://HOST[:PORT], not '%s'",
+			option->name, url);
 	return 0;
 }
 
@@ -227,7 +228,7 @@ static int read_path(const struct option_row *option, const char *path, char **r
 {
 	if (strncmp(path, "~/", 2) == 0 && access("~", F_OK) < 0)
 		return reterr_set(err, -EINVAL,
-				  "option %s: only a shell expands '~': write the whole path",
+				  "option %s: '~' is not expanded here: use an absolute path",
 				  option->name);
 	char *directory = path[0] == '/' ? strdup("") : getcwd(NULL, 0);
 	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
@@ -299,7 +300,8 @@ static int read_answer(const struct option_row *option, const char *value, bool 
 		if (strcasecmp(value, answers[i / 2][i % 2]) == 0)
 			return 0;
 	}
-	return reterr_set(err, -EINVAL, "option %s: yes or no, not '%.100s'", option->name, value);
+	return reterr_set(err, -EINVAL, "option %s: expected yes or no, not '%.100s'", option->name,
+			  value);
 }
 
 static const char *const durabilities[] = {
@@ -323,8 +325,8 @@ static int set_durability(enum option_durability *durability, const char *name, 
 	const enum option_durability level = option_durability_find(name);
 
 	if (level == DURABILITY_UNSET)
-		return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'",
-				  name);
+		return reterr_set(err, -EINVAL,
+				  "durability must be local, quorum or cloud, not '%s'", name);
 	*durability = level;
 	return 0;
 }
@@ -372,7 +374,7 @@ static int set_id(const struct option_row *option, char **id, const char *value,
 		if (i == ID_MAX || !(isalnum((unsigned char)value[i]) || strchr("._-", value[i])))
 			return reterr_set(
 				err, -EINVAL,
-				"option %s: at most %d letters, digits, '.', '_' and '-', not '%.100s'",
+				"option %s: expected at most %d letters, digits, '.', '_' and '-', not '%.100s'",
 				option->name, ID_MAX, value);
 	return set_text(option, id, value, err);
 }

@@ -110,7 +110,7 @@ print(json.dumps([dataclasses.asdict(found) for found in protofs.objects(sys.arg
             check(one["last_modified"].startswith("20") and one["is_cached"] is False, f"wrong: {one}")
     with Store() as store:
         done = python("import protofs, sys; list(protofs.objects(sys.argv[1]))", store, env=ALONE, ok=1)
-        check_in("the store has no cloud", done.err, "the error without a cloud")
+        check_in("the store has no bucket", done.err, "the error without a cloud")
 
 
 def test_names_lead_to_objects():

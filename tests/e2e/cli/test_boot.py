@@ -167,7 +167,7 @@ def test_a_second_mount_does_not_wait_for_a_frozen_daemon():
 def test_a_restart_that_cannot_work_is_refused():
     with machine() as one:
         for args in (["mem:"], [one.store, "-f"], [one.store, "--auto-unmount"]):
-            refused("mount", *args, one.mnt, "--restart", code=2, says=["restart excludes"])
+            refused("mount", *args, one.mnt, "--restart", code=2, says=["restart cannot be combined"])
 
 
 def test_the_daemon_mounts_in_the_process_group_of_its_caller():

@@ -130,7 +130,7 @@ def test_init_makes_a_store_once():
         refused("init", f"{base}/e", "--durability", "quorum", code=2, says=["quorum", "peers"])
         refused("init", f"{base}/e", "--durability", "cloud", code=2, says=["cloud", "bucket"])
         refused("init", f"{base}/e", "--cloud", "bucket", code=2, says=["s3://"])
-        refused("init", f"{base}/e", "--cloud", "s3://key:secret@bucket", code=2, says=["no name and password"])
+        refused("init", f"{base}/e", "--cloud", "s3://key:secret@bucket", code=2, says=["user name or password"])
         refused("init", f"{base}/e", "--cloud", "mem:", code=2, says=["mem:"])
         refused("init", f"{base}/e", "--disk-max", "1G", code=2, says=["bucket"])
         refused("init", f"{base}/e", "--node", "0", code=2)
@@ -761,7 +761,7 @@ def test_as_mount_fuse3_calls_it():
                 put(mountpoint, b"x")
             finally:
                 protofs("umount", mountpoint)
-        refused("no-such-store", mountpoint, code=2, says=["no command 'no-such-store'"])
+        refused("no-such-store", mountpoint, code=2, says=["unknown command 'no-such-store'"])
         refused(f"{store.base}/none", mountpoint, says=["protofs init"])
 
 
@@ -859,7 +859,7 @@ def test_umount_names_who_else_has_the_mount():
             os.mkdir(path)
         background(store, mountpoint)
         run(["mount", "--bind", mountpoint, second])
-        refused("umount", mountpoint, "-w", "300ms", says=["not closed", f"mounted at '{second}', too"])
+        refused("umount", mountpoint, "-w", "300ms", says=["not closed", f"also mounted at '{second}'"])
         with subprocess.Popen(["unshare", "-m", "sleep", "60"]) as other:
             try:
                 own = os.readlink("/proc/self/ns/mnt")

@@ -296,7 +296,7 @@ def test_a_directory_is_a_cloud_or_a_backup():
         shutil.copytree(bucket, both)
         shutil.copytree(backup, both, dirs_exist_ok=True)
         with Store(base=store.base, init=False) as restored:
-            refused("restore", both, restored.dir, says=["a backup", "the cloud of a store", "clone"])
+            refused("restore", both, restored.dir, says=["a backup", "and a bucket", "clone"])
             check(not os.path.exists(restored.dir), "a refused restore has made something")
             for name in os.listdir(f"{both}/roots"):
                 if name.isdigit():
@@ -346,7 +346,7 @@ def test_wrong_usage_is_reported():
         no_mount("durability=quorum", "peers")
         no_mount("disk_max=1G", "bucket")
         no_mount("cloud=mem:", "mem:")
-        no_mount("cloud=s3://key:secret@bucket", "no name and password")
+        no_mount("cloud=s3://key:secret@bucket", "user name or password")
         no_mount("cloud=ftp://x", "s3://")
         no_mount(f"cloud=file://{store.base}/b,take_over,ro", "take_over")
         write(store / "cloud.conf", b"colour = red\n")

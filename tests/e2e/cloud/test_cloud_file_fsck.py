@@ -230,7 +230,7 @@ def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
         check_in("cloud: clean", done.out, "a quick scrub")
         check("read and" not in done.out, f"a quick scrub has read everything: {done.out}")
         os.unlink(key)
-        refused("scrub", mnt, "--cloud", "--quick", says=[f"{BLOCK:020}", "uploads again what is missing"])
+        refused("scrub", mnt, "--cloud", "--quick", says=[f"{BLOCK:020}", "re-uploads the missing objects"])
         flush(mnt)
         check(os.path.exists(key), "the object was not put again, though a flush says that all is there")
         check_in("cloud: clean", protofs("scrub", mnt, "--cloud").out, "the next scrub")

@@ -159,14 +159,14 @@ def test_scrub_distinguishes_an_unreachable_cloud_from_damage():
             for where in (mnt, store):
                 if where is store:
                     mnt.umount()
-                done = refused("scrub", where, says=["is unreachable, and", "mounted?"])
+                done = refused("scrub", where, says=["is unreachable, so", "mounted?"])
                 check("is damaged: restore" not in done.err, f"scrub of {where} calls it damaged: {done.err}")
         protofs("scrub", store)
         flip(store.parts(here)[0], 2 * MIB)
         with unreachable(store.cloud):
-            refused("scrub", store, says=["is unreachable, and", here, "is damaged: restore"])
+            refused("scrub", store, says=["is unreachable, so", here, "is damaged: restore"])
         done = refused("scrub", store, says=[here, "is damaged: restore"])
-        check("is unreachable, and" not in done.err, f"scrub calls a reachable remote unreachable: {done.err}")
+        check("is unreachable, so" not in done.err, f"scrub calls a reachable remote unreachable: {done.err}")
 
 
 def test_a_backup_waits_for_no_cloud():

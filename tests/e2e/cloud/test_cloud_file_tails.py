@@ -158,7 +158,7 @@ def test_what_an_intact_root_needs_is_fetched_before_it_is_judged():
     with clouded() as store, store.mount() as mnt:
         name, data, root = root_below_the_tail(store, mnt)
         tear(store, name, 35000)
-        check_in("by the next mount", refused("fsck", store.dir, says=["root 1", name]).err, "what fsck says")
+        check_in("the next mount downloads", refused("fsck", store.dir, says=["root 1", name]).err, "what fsck says")
         mnt.start()
         check_root_below(mnt, name, data, root)
         check_bucket(mnt, store.cloud)
@@ -353,7 +353,7 @@ def test_fsck_continues_without_a_cloud_that_was_removed():
             write(store / "cloud.conf", b"# no cloud\n")
             check_in("it will no longer be uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
             mnt.start()
-            check_in("nothing is uploaded any more", read_text(mnt.logs[-1]), "what the mount says")
+            check_in("so nothing is uploaded", read_text(mnt.logs[-1]), "what the mount says")
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
             check_eq(read(mnt / f"space/{name}"), data[:32036], "what is left of the segment")
 

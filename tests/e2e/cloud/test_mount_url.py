@@ -152,7 +152,7 @@ def test_mistakes_create_nothing():
         for option in "--follow", "--ro", "--take-over":
             a.refuses(option, says=["no store was ever uploaded"])
         a.refuses("--durability", "quorum", code=2, says=["no cluster"])
-        a.refuses("--cloud", "file:///other", code=2, says=["second URL"])
+        a.refuses("--cloud", "file:///other", code=2, says=["with a URL argument"])
         check_eq(a.stores(), [], "the stores")
         check(not os.path.exists(a.bucket), "the bucket was created")
 

@@ -278,7 +278,7 @@ def test_a_clone_of_an_earlier_state_never_moves():
             for option in "--follow", "--take-over":
                 refused("mount", past, mnt, option, env=store.env, code=2, says=["--at"])
             refused("clone", store.url, past, env=store.env, code=2, says=["--at"])
-            refused("mount", past, mnt, "-o", "follow,take_over", env=store.env, code=2, says=["excludes"])
+            refused("mount", past, mnt, "-o", "follow,take_over", env=store.env, code=2, says=["cannot be combined"])
         write(owner / "file", b"still the owner")
         flush(owner)
 

@@ -208,9 +208,9 @@ def test_a_cloud_is_added_to_a_cluster():
         cluster.wait_in_sync()
         save(cluster.leader(), files, "with it")
         check_in("use different buckets", cluster.members[0].mount.output(), "the log while only one had it")
-        wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.leader()), "the question")
+        wait_for(lambda: ".ctl/attach-bucket" in upload_text(cluster.leader()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
-        write(cluster.leader() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
+        write(cluster.leader() / ".ctl/attach-bucket", b"1", flags=os.O_WRONLY)
         wait_for(state_is(cluster.leader(), "idle"), "the upload")
         flush(cluster.leader())
         with store.clone() as other, other.mount() as mnt:

@@ -268,7 +268,7 @@ def test_status_says_that_an_election_is_to_come():
             member.start()
         text = protofs("cluster", "status", cluster.members[0]).out
         check("--leave" not in text, f"it advises to give the cluster up: {text}")
-        check("will elect a writer" in text or "writes" in text, f"it says nothing of the election: {text}")
+        check("will elect a leader" in text or "  writes" in text, f"it says nothing of the election: {text}")
 
 
 def test_status_says_that_a_leader_does_not_answer_before_it_is_replaced():
@@ -281,4 +281,4 @@ def test_status_says_that_a_leader_does_not_answer_before_it_is_replaced():
         check("not answer" not in protofs("cluster", "status", follower).out, "all answer")
         pause(leader.mount.pid)
         text = protofs("cluster", "status", follower).out
-        check(re.search(r"writes +but does not answer now", text) and "ask again" in text, f"it does not say so: {text}")
+        check(re.search(r"writes +but does not answer now", text) and "elect a new one" in text, f"it does not say so: {text}")

@@ -93,7 +93,7 @@ def test_a_member_that_restarts_alone_waits_for_force():
         leader, (follower,) = cluster.leader(), cluster.followers()
         write(leader / "file", b"of both", sync=True)
         refused("cluster", "promote", follower, "--force", says=["not needed"])
-        check("nobody can write" not in protofs("cluster", "status", leader).out, "status denies the failover")
+        check("writes stop" not in protofs("cluster", "status", leader).out, "status denies the failover")
         cluster.etcd.stop()
         leader.kill9()
         follower.kill9()

@@ -33,7 +33,7 @@ def test_all_members_get_a_new_authority_and_keep_their_data():
         for member, foreign in ((leader, 1), (first, 2)):
             text = protofs("cluster", "status", member).out
             check_eq((text.count("has another authority"), "renew" in text, "--leave" in text), (foreign, True, False), text)
-        check_in("new to it", renew(leader, "-", input=f"\r\n  {token_of(first).strip()} \r\n").out, "what it says")
+        check_in("replaces its previous", renew(leader, "-", input=f"\r\n  {token_of(first).strip()} \r\n").out, "what it says")
         work.check(cluster.leader())
         write(cluster.leader() / "meanwhile", b"two of three", sync=True)
         check(not os.path.exists(last / "meanwhile"), "a member with the old authority has got a file")
@@ -72,7 +72,7 @@ def test_a_damaged_certificate_is_replaced():
         write(f"{member.store}/cluster/node.key", b"")
         refused("mount", member.store, member.mount.path, says=["is corrupt", "protofs cluster renew"])
         done = protofs("cluster", "renew", member.store, token_of(leader).strip())
-        check_in("had before", done.out, "what it says")
+        check_in("same as before", done.out, "what it says")
         member.start()
         cluster.wait_in_sync()
 

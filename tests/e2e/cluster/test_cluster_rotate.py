@@ -85,7 +85,7 @@ def test_no_member_has_the_key_of_an_own_ca():
         leaf = make_ca(base, "leaf", "ed25519", "-addext", "basicConstraints=critical,CA:FALSE")
         write(own[1], b"\xef\xbb\xbf" + read(own[1]).replace(b"\n", b"\r\n"))
         leader, (follower,) = cluster.leader(), cluster.followers()
-        refused("cluster", "rotate", leader, *own[:2], code=2, says=["go together"])
+        refused("cluster", "rotate", leader, *own[:2], code=2, says=["given together"])
         refused("cluster", "rotate", leader, *own[:2], *root[2:], says=["do not belong together"])
         refused("cluster", "rotate", leader, *leaf, says=["cannot sign member certificates"])
         protofs("cluster", "rotate", leader, *own)

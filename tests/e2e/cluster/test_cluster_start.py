@@ -460,9 +460,9 @@ def test_wrong_use_makes_no_store():
         write(f"{peers.base}/short", b"password\n")
         for flags, code, text in (
                 (secret, 2, "--peers"),
-                ([*secret, *peers.finds, "--members", "2"], 2, "exclude"),
+                ([*secret, *peers.finds, "--members", "2"], 2, "mutually exclusive"),
                 (peers.finds, 2, "--secret-file"),
-                ([*secret, *peers.finds, "--recover", "yes"], 2, "needs the ID"),
+                ([*secret, *peers.finds, "--recover", "yes"], 2, "needs the cluster ID"),
                 ([*secret, "--peers", f"{a.address},{a.address}"], 2, "twice"),
                 ([*secret, "--peers", f"{a.address},"], 2, "not a usable member address"),
                 ([*secret, "--peers", ",".join(f"127.0.0.1:{n}" for n in range(1, 9))], 2, "at most 7"),

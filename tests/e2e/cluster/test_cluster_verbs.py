@@ -102,7 +102,7 @@ def test_a_token_makes_one_member():
         join(two, token)
         join(three, token, ok=1, says=["was used", "cluster invite"])
         check(not os.path.exists(three), "a join that was refused has left something")
-        join(two, invite(mnt), ok=1, says=["begins empty"])
+        join(two, invite(mnt), ok=1, says=["is not empty"])
         with two.mount() as second:
             wait_for(lambda: all_vote(second, 2), "two that vote")
             wait_for(lambda: os.path.exists(second / "file") and read(second / "file") == b"hello", "the copy")
@@ -110,7 +110,7 @@ def test_a_token_makes_one_member():
             cluster("create", two, ok=1, says=["in use"])
             join(three, invite(mnt))
             advice = cluster("status", three).out
-            check_in("is not mounted, so it copies nothing", advice, "the advice for a store that is not mounted")
+            check_in("is not mounted, so it does not replicate", advice, "the advice for a store that is not mounted")
             check("cluster remove" not in advice and "cluster invite" not in advice, f"needless advice: {advice}")
             cluster("remove", mnt, "3")
             cluster("remove", second, "9", ok=1, says=["no member 9"])
@@ -127,7 +127,7 @@ def test_one_command_joins_mounts_and_fills():
         token = invite(mnt)
         write(f"{base}/file", b"")
         cluster("join", f"{base}/store", token, "--mount", f"{base}/file", ok=1, says=["is not a directory"])
-        cluster("join", f"{base}/store", token, "--mount", mnt, ok=1, says=["is mounted at"])
+        cluster("join", f"{base}/store", token, "--mount", mnt, ok=1, says=["is already mounted at"])
         try:
             done = cluster("join", f"{base}/store", token, "--mount", f"{base}/mnt")
             check_in("has everything, and votes", done.out, "what it says")
@@ -225,7 +225,7 @@ def test_status_shows_the_version_of_each_member_that_answers():
 
 def nobody_writes(where):
     text = cluster("status", where).out
-    return text if "Nobody can write" in text else None
+    return text if "cannot accept writes" in text else None
 
 
 def test_one_that_is_left_goes_on():

@@ -117,7 +117,7 @@ def test_the_example_of_the_dockerfile_works():
 def test_a_member_that_waits_takes_no_write_and_stops_at_once():
     with project("compose.plain.yaml") as compose:
         compose.up("a")
-        until(lambda: "waits to join" in compose.logs("a"), "a waits for its peers")
+        until(lambda: "is waiting to join" in compose.logs("a"), "a waits for its peers")
         check(compose.health("a").code != 0, "a member without a cluster is healthy")
         check_in("Read-only file system", compose.exec("a", "touch", f"{MNT}/early", ok=1).err, "a write in the container")
         check_errno(errno.EROFS, "a write on the host", write, f"{compose.env['MOUNTS']}/a/data/early", b"x")

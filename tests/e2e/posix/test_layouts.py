@@ -128,7 +128,7 @@ def test_restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
 def test_followers_have_the_layout_of_their_cluster():
     with temporary_dir() as base:
         protofs("cluster", "create", "--layout", "files", f"{base}/first")
-        refused("cluster", "create", "--layout", "standard", f"{base}/first", code=2, says=["other layout"])
+        refused("cluster", "create", "--layout", "standard", f"{base}/first", code=2, says=["different layout"])
         with mount_of(f"{base}/first") as leader:
             token = wait_for(lambda: protofs("cluster", "invite", "-q", leader, ok=None).out.strip(), "a join token")
             fill_home(leader)

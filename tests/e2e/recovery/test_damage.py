@@ -345,7 +345,7 @@ def test_a_torn_tail_is_dropped_silently():
         mnt.kill9()
         part = store.parts(name)[-1]
         flip(part, 9 * 8009 + 5000)  # of the last commit alone: as if it had never been finished
-        check_in("or are damaged", store.fsck().out, "what fsck says of it")
+        check_in("or corrupt", store.fsck().out, "what fsck says of it")
         mnt.start()
         check_eq(read(mnt / f"wal/{name}"), b"".join(pieces[:9]), "the segment without its torn tail")
         append(mnt / f"space/{name}", pieces[9])

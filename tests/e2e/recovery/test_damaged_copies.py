@@ -74,4 +74,4 @@ def test_a_deleted_directory_is_reported_and_filled_again():
 
 def test_a_mount_must_not_hide_its_remote():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
-        refused("mount", store, base, code=2, says=["hide its own cloud"])
+        refused("mount", store, base, code=2, says=["hide its own bucket"])

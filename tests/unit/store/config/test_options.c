@@ -155,9 +155,9 @@ static const struct {
 	{"receivers=65", "receivers"},
 	{"durability=all", "all"},
 	{"durability", "needs a value"},
-	{"cloud=s3://key:secret@bucket/prefix", "no name and password"},
-	{"cloud=s3://key@bucket", "no name and password"},
-	{"endpoint=https://key:secret@host", "no name and password"},
+	{"cloud=s3://key:secret@bucket/prefix", "user name or password"},
+	{"cloud=s3://key@bucket", "user name or password"},
+	{"endpoint=https://key:secret@host", "user name or password"},
 	{"endpoint=host:9000", "https://"},
 	{"cloud=bucket", "s3://"},
 	{"cloud=file://dir", "file:///"},
@@ -173,8 +173,8 @@ static const struct {
 	{"virtual_host=2", "yes or no"},
 	{"server_id=0", "server_id"},
 	{"server_id=a/../b", "server_id"},
-	{"credentials=~/key", "whole path"}, /* only a shell knows what '~' is */
-	{"log=~/log", "whole path"},
+	{"credentials=~/key", "absolute path"}, /* only a shell knows what '~' is */
+	{"log=~/log", "absolute path"},
 	{"=1", ""},
 	{"fsname=x", "fsname"}, /* ours to say */
 	{"subtype=x", "subtype"},

@@ -106,7 +106,7 @@ static const char *some_value(const char *name, const char *argument)
 	} values[] = {
 		{"cloud", "file:///x"}, {"URL", "http://x"}, {"durability", "local"},
 		{"SIZE", "1G"},         {"TIME", "3s"},      {"N", "5"},
-		{"AGE", "3d"},          {"ID", "a"},
+		{"AGE", "3d"},          {"ID", "a"},         {"RATE", "1M"},
 	};
 	if (!argument)
 		return NULL;
@@ -176,7 +176,7 @@ static const struct {
 	{"transfers = many\ncolour = red\n", "many"}, /* the first counts */
 	{"cloud\n", "line 1"},
 	{"cloud =\n", "needs a value"},
-	{"cloud = s3://a:b@c/d\n", "no name and password"},
+	{"cloud = s3://a:b@c/d\n", "user name or password"},
 	{"[s3]\ncloud = file:///x\n", "sections"},
 	{"virtual_host = maybe\n", "yes or no"},
 	{"\x01\x02\x03\n", "line 1"},
