@@ -151,7 +151,7 @@ def test_mistakes_create_nothing():
         refused("mount", a.home, a.mnt, "--store", a.home, env=a.env, code=2, says=["URL"])
         for option in "--follow", "--ro", "--take-over":
             a.refuses(option, says=["no store was ever uploaded"])
-        a.refuses("--durability", "quorum", code=2, says=["no cluster"])
+        a.refuses("--durability", "quorum", code=2, says=["not in a cluster"])
         a.refuses("--cloud", "file:///other", code=2, says=["with a URL argument"])
         check_eq(a.stores(), [], "the stores")
         check(not os.path.exists(a.bucket), "the bucket was created")
