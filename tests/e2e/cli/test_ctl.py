@@ -169,8 +169,8 @@ def test_what_is_refused_has_a_reason():
         fifo = stat.S_IFIFO | 0o600
         for want, where, change in (
                 (errno.EROFS, "wal/: this view is read-only", lambda: write(mnt / "wal/x", b"hi")),
-                (errno.EPERM, "space/: no symbolic links", lambda: os.symlink("a", mnt / "space/b")),
-                (errno.EPERM, "space/: no pipes", lambda: os.mknod(mnt / "space/pipe", fifo)),
+                (errno.EPERM, "space/: this view does not support symbolic links", lambda: os.symlink("a", mnt / "space/b")),
+                (errno.EPERM, "space/: this view does not support pipes", lambda: os.mknod(mnt / "space/pipe", fifo)),
                 (errno.EPERM, "only among the ordinary files", lambda: os.mkdir(mnt / "space/folder")),
                 (errno.EPERM, "roots/77: numeric names", lambda: os.symlink("1", mnt / "roots/77")),
                 (errno.EROFS, "roots/1 is immutable", lambda: os.unlink(mnt / "roots/1")),
