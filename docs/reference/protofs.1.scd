@@ -110,7 +110,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Write nothing to the store, not even for crash recovery. A cluster member is mounted without its cluster.
 
 *follow*
-	Mount a clone as a read replica, which moves to each new recovery point of its cloud. It writes nothing to the bucket,
+	Mount a clone as a read replica, which moves to each new recovery point of its bucket. It writes nothing there,
 	but records its progress in the store, even with *ro*.
 
 *store*=_DIR_
@@ -120,7 +120,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
 
 *take_over*
-	Make a clone, or a copied or moved store, writable, and fence the previous owner of its cloud. A clone catches up first,
+	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first,
 	so its bucket must be reachable. It works once, so it is safe in fstab: if another store takes over later, this one stays
 	read-only.
 
@@ -237,11 +237,11 @@ bucket lacks. Fails if data could not be made durable locally.
 
 *--flush*
 	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
-	writes did not reach the cloud.
+	writes did not reach the bucket.
 
 ## flush
 
-Waits until everything written to the mount is in the cloud.
+Waits until everything written to the mount is in the bucket.
 
 ## warm
 
@@ -379,7 +379,7 @@ command names it and fails.
 
 ## clone
 
-Creates a read-only store from the newest state in the cloud. Data is fetched on demand. Takes *--node* and the options of
+Creates a read-only store from the newest state in the bucket. Data is fetched on demand. Takes *--node* and the options of
 *THE BUCKET*, as *init* does. It inherits the properties of *SETTINGS*. If
 _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
