@@ -266,7 +266,9 @@ int engine_seal(struct engine *e, struct engine_segment *segment, struct reterr 
 
 	struct engine_segment **list;
 	size_t count = segment_open_list(e, &list);
-	int result = list ? 0 : -ENOMEM;
+	if (!list)
+		return -ENOMEM;
+	int result = 0;
 	for (size_t i = 0; i < count; i++) {
 		int r = seal_segment(list[i], result == 0 ? err : NULL);
 		if (r < 0 && result == 0)

@@ -359,7 +359,9 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 {
 	struct engine_segment **list;
 	size_t count = segment_open_list(e, &list);
-	int result = list ? 0 : -ENOMEM;
+	if (!list)
+		return -ENOMEM;
+	int result = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);

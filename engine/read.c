@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/invariant.h"
 #include "engine/core.h"
 #include "engine/part/block_sums.h"
 #include "engine/tier.h"
@@ -92,6 +93,7 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 			source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
+	invariant(sealed);
 	r = disk_read_full(sealed->marker, data + away, size - away, at + away - local_from);
 	return r < 0 ? damaged(source, first, "cannot be read from the part's eviction marker", err)
 		     : 0;

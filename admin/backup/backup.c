@@ -329,7 +329,7 @@ static int copy_readable(struct backup *backup, const struct target_segment *fou
 		(void)reterr_set(err, r, "%s", store_why(&cause, r));
 	if (r == 0 && damaged && !damaged_is_wanted(backup, found, &old))
 		goto out;
-	if (r == 0)
+	if (r >= 0)
 		r = fd = backup_dir_open_segment(&backup->dir, segment, true, err);
 	if (r >= 0)
 		r = copy_lines(backup, segment, &old, &new, fd, err);

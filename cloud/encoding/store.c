@@ -383,7 +383,7 @@ static int inspect(struct codec_store *store, struct workspace *work, const char
 static int get_head(struct codec_store *store, struct workspace *work,
 		    const struct block_call *call, struct reterr *err)
 {
-	struct object_header header;
+	struct object_header header = {0};
 	struct block_head head;
 
 	int r = block_store_head(store->wrapper.below, call->key, &head, err);

@@ -93,7 +93,7 @@ static void free_list(struct cache_list *list)
 {
 	while (list->oldest) {
 		struct cache_entry *entry = list->oldest;
-		list_take(list, entry);
+		list->oldest = entry->newer;
 		cache_entry_free(entry);
 	}
 }

@@ -121,7 +121,7 @@ static int load_chain(struct verifier *verifier, struct reterr *err)
 	struct manifest_chain chain = {0};
 
 	int r = manifest_chain_read(verifier->wrapper.below, err, &chain);
-	if (r == 0 && !(verifier->scans = calloc(chain.count + 1, sizeof(*verifier->scans))))
+	if (r >= 0 && !(verifier->scans = calloc(chain.count + 1, sizeof(*verifier->scans))))
 		r = reterr_set(err, -ENOMEM, "out of memory for the list of segments");
 	if (r < 0)
 		manifest_chain_done(&chain);

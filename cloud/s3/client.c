@@ -251,10 +251,11 @@ static int make_message(struct attempt *attempt, struct message *message)
 
 static int take_identity(struct s3_client *client, struct attempt *attempt, struct reterr *err)
 {
-	int r = client->renewer ? s3_renewer_get(client->renewer, err, &attempt->credentials) : 0;
+	struct s3_renewer *renewer = client->renewer;
+	int r = renewer ? s3_renewer_get(renewer, err, &attempt->credentials) : 0;
 	pthread_mutex_lock(&client->lock);
 	memcpy(attempt->region, client->settings.region, sizeof(attempt->region));
-	if (!client->renewer)
+	if (!renewer)
 		attempt->credentials = s3_credentials_ref(client->settings.chain.keys);
 	pthread_mutex_unlock(&client->lock);
 	attempt->time_s = wall_s(client) + atomic_load(&client->skew_s);

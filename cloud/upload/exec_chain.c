@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/invariant.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/timeline.h"
@@ -225,6 +226,7 @@ static int put_draft(struct upload_io *io, const struct upload_draft *draft,
 	struct request requests[REQUESTS_MAX] = {0};
 	struct block_store_status status;
 
+	invariant(count >= DELTAS && count <= REQUESTS_MAX);
 	for (size_t i = 0; i < count; i++)
 		requests[i] = (struct request){.store = io->store, .draft = draft};
 	for (size_t i = DELTAS; i < count; i++) {

@@ -153,8 +153,7 @@ static int read_peers(struct remote_reader *base, const struct uuid *segment, vo
 		if (reader->repairs ? ask_once(cluster, member, &read, &bytes)
 				    : ask_pooled(cluster, pool, member, &read, &bytes)) {
 			atomic_store(&reader->first, index);
-			memcpy(data, bytes.data, bytes.size);
-			*ret = bytes.size;
+			*ret = buf_read(&bytes, data, size, 0);
 			return 0;
 		}
 	}

@@ -436,7 +436,7 @@ static int join(struct joining *joining, struct reterr *err)
 		r = membership_join(&token, &uuid, &joining->membership, err);
 	if (r == 0)
 		r = build(joining, &destination, err);
-	if (r < 0 && joining->made_mountpoint)
+	if (r < 0 && joining->mountpoint && joining->made_mountpoint)
 		(void)rmdir(joining->mountpoint);
 	return r;
 }

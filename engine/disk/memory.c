@@ -198,6 +198,7 @@ static int lookup_find(struct memory_disk *disk, const char *path, struct lookup
 	int r = disk_path_check(path);
 	if (r < 0)
 		return r;
+	invariant(disk->root);
 	struct lookup lookup = {.dir = disk->root, .name = path, .node = disk->root};
 	while (*lookup.name) {
 		char name[DISK_PATH_MAX + 1];
@@ -290,7 +291,7 @@ static int rename_locked(struct memory_disk *disk, const char *from, const char 
 	struct lookup source;
 	struct lookup target;
 	int r = lookup_find(disk, from, &source);
-	if (r == 0)
+	if (r >= 0)
 		r = lookup_find(disk, to, &target);
 	if (r < 0)
 		return r;

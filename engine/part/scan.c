@@ -375,7 +375,7 @@ static int check_cut(struct part_scan *scan)
 
 int part_scan(struct part_scan *scan)
 {
-	CLEANUP(tables_done) struct tables tables = {.tag = part_tag(&scan->segment, scan->start)};
+	struct tables tables = {.tag = part_tag(&scan->segment, scan->start)};
 	size_t table_bytes = (size_t)SLOTS_PER_READ * PART_ENTRY_SIZE;
 	size_t data_max = scan->geometry.data_size < DATA_MAX ? (size_t)scan->geometry.data_size
 							      : DATA_MAX;
@@ -391,10 +391,11 @@ int part_scan(struct part_scan *scan)
 	tables.copy[0] = malloc(table_bytes);
 	tables.copy[1] = malloc(table_bytes);
 	tables.data = aligned_alloc(DISK_BLOCK_SIZE, data_max + 2 * DISK_BLOCK_SIZE);
-	if (!tables.copy[0] || !tables.copy[1] || !tables.data || hash_stream_new(&stream) < 0)
-		return -ENOMEM;
-
-	int r = scan_slots(scan, &tables, stream);
-	hash_stream_free(stream);
+	int r = -ENOMEM;
+	if (tables.copy[0] && tables.copy[1] && tables.data && hash_stream_new(&stream) >= 0) {
+		r = scan_slots(scan, &tables, stream);
+		hash_stream_free(stream);
+	}
+	tables_done(&tables);
 	return r == 0 && !scan->damaged && !has_ended(scan) ? check_cut(scan) : r;
 }

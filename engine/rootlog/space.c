@@ -179,7 +179,7 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 	log->generation++;
 	pthread_mutex_unlock(&log->lock);
 	int r = name_spare(log, root_log_path(seq, path), &ready);
-	if (r == 0)
+	if (r >= 0)
 		r = disk_open(log->disk, path, DISK_WRITE | DISK_DIRECT, &file);
 	if (r < 0)
 		return r;

@@ -111,7 +111,7 @@ int space_file_put(struct fs_request *request, const char *name, const struct tr
 	int r = request_check_leader(request);
 	if (r == 0)
 		r = space_import_check(request);
-	if (r == 0)
+	if (r >= 0)
 		r = tree_make(tree, &wanted, &made);
 	if (r == 0)
 		r = tree_hold(tree, made.inode);

@@ -250,7 +250,7 @@ int space_text_copy_file(struct fs_request *request, const char *name, struct sp
 	r = buf_append_zeros(&bytes, (size_t)entry.attr.st_size);
 	if (r == 0)
 		r = space_file_read(request, name, bytes.data, bytes.size, &bytes.size);
-	if (r == 0)
+	if (r >= 0)
 		r = space_text_new(space, entry.attr.st_mode, ret);
 	if (r < 0)
 		return r;

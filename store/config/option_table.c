@@ -230,7 +230,7 @@ static int read_path(const struct option_row *option, const char *path, char **r
 		return reterr_set(err, -EINVAL,
 				  "option %s: '~' is not expanded here: use an absolute path",
 				  option->name);
-	char *directory = path[0] == '/' ? strdup("") : getcwd(NULL, 0);
+	char *directory = path[0] == '/' ? strdup("") : realpath(".", NULL);
 	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
 	free(directory);
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;

@@ -61,7 +61,7 @@ MUST_CHECK static int page_make(struct file_table *files, struct file *file, uin
 	bool whole = !existing && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
 	if (!whole)
 		r = page_load(files, file, number, size, old);
-	if (r == 0)
+	if (r >= 0)
 		r = file_page_make(files, file, number, &page);
 	if (r < 0)
 		return r;

@@ -100,7 +100,7 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 	uint64_t offset;
 
 	int r = engine_require_tree(log->engine, NULL);
-	if (r == 0)
+	if (r >= 0)
 		r = segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &segment);
 	if (r < 0)
 		return r;

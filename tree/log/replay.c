@@ -55,7 +55,7 @@ MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct sli
 		size_t wanted = reader_piece(reader, size);
 		buf_clear(&reader->buffer);
 		int r = buf_reserve(&reader->buffer, wanted);
-		if (r == 0)
+		if (r >= 0)
 			r = engine_read(reader->log->engine, reader->segment, reader->buffer.data,
 					wanted, reader->at, 0, &got, err);
 		if (is_damage(r) && wanted > size) {
