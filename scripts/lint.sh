@@ -8,38 +8,82 @@ lint_format() {
 		xargs -0 -r clang-format --dry-run -Werror
 }
 
-# The sources as the preset dev compiles them.
+# The three analyzers share the work, and lint_planted checks that each does its part:
+#   clang-tidy  leaks, use after free, double free, null dereferences, uninitialized values
+#   gcc         allocations that are used without a check
+#   cppcheck    array bounds
+# The path-sensitive analysis of clang and gcc leaves tests and benchmarks out. The sanitizers check the tests.
+
+database=build/lint/once/compile_commands.json # each source once, as the preset dev compiles it
+
+# Debian 12 and 13 both have this version. Version 14 cannot tell the sign of -errno.
+tidy=(clang-tidy-19 --quiet --extra-arg=-fno-caret-diagnostics)
+tidy_model=--extra-arg=-include$root/tests/lint/model.h
+
+# cppcheck ignores the cleanup attribute, assumes that a successful call leaves its result unset, and takes a list node
+# on the stack for an escape.
+cppcheck=(cppcheck --quiet '--enable=warning,performance,portability' --inline-suppr --error-exitcode=1
+	'--suppress=*:/usr/include/*' --suppress={internalAstError,memleak,uninitvar,autoVariables})
+
+# gcc 12 loses track of loop counters, and of pointers that are stored in arrays.
+gcc_analyzer=(-fanalyzer -fanalyzer-verbosity=1 -O1 -g0 -S -o /dev/null
+	-Wno-analyzer-{malloc-leak,file-leak,null-dereference,null-argument,double-free,use-of-uninitialized-value})
+
+# sources (product | tests)
 sources() {
-	jq -r '.[].file' build/lint/compile_commands.json | sort -u
+	jq -r --arg root "$root/" --arg kind "$1" \
+		'.[].file | select((ltrimstr($root) | test("^(tests|bench)/")) == ($kind == "tests"))' "$database"
+}
+
+# tidy_each [OPTION...]: checks the files that standard input names
+tidy_each() {
+	xargs -r -d '\n' -n 8 -P "$jobs" "${tidy[@]}" -p "${database%/*}" "$@" 2>&1 | sed '/] Processing file /d'
 }
 
 lint_tidy() {
-	sources | xargs -r -d '\n' -n 1 -P "$jobs" clang-tidy --quiet -p build/lint 2>/dev/null
+	local result=0 modelled='/base/(hash_table|reterr)\.c$' # these define what the model replaces
+	sources product | grep -vE "$modelled" | tidy_each "$tidy_model" || result=1
+	sources product | grep -E "$modelled" | tidy_each || result=1
+	sources tests | tidy_each '--checks=-clang-analyzer-*' || result=1
+	return "$result"
 }
 
-# Some checks are left to clang and the sanitizers: cppcheck does not know the cleanup attribute, takes an
-# errno-style function for one that may leave its result unset, and a list node on the stack for an escape.
 lint_cppcheck() {
-	cppcheck --project=build/lint/compile_commands.json --quiet -j "$jobs" \
-		--enable=warning,performance,portability --inline-suppr --error-exitcode=1 \
-		--suppress='*:/usr/include/*' --suppress=internalAstError \
-		--suppress=memleak --suppress=uninitvar --suppress=autoVariables \
-		--cppcheck-build-dir=build/lint/cppcheck
+	"${cppcheck[@]}" --project="$database" -j "$jobs" --cppcheck-build-dir=build/lint/cppcheck
 }
 
-# gcc's own analyzer. Leaks and null pointers are left to clang's and to the
-# sanitizers: gcc 12 loses track of a pointer that is stored in an array, or is set when another is; so
-# are double frees and uninitialized values, where it forgets loop counters and what 0 means. The tests are
-# left to cppcheck and clang-tidy: they would take most of the time here.
 lint_analyzer() {
-	jq -r --arg tests "$root/tests/" 'unique_by(.file)[] | select(.file | startswith($tests) | not)
-		| "cd " + (.directory | @sh) + " && "
-			+ (.command | sub(" -o [^ ]+"; " -o /dev/null")) + " -fanalyzer -fanalyzer-verbosity=1 -O1"
-			+ " -Wno-analyzer-malloc-leak -Wno-analyzer-file-leak"
-			+ " -Wno-analyzer-null-dereference -Wno-analyzer-null-argument"
-			+ " -Wno-analyzer-double-free -Wno-analyzer-use-of-uninitialized-value"' \
-		build/lint/compile_commands.json |
+	local allocating
+	allocating=$(sources product | xargs -d '\n' grep -lE '\b(malloc|calloc|realloc|strn?dup)\(') || return
+	jq -r --arg files "$allocating" --arg flags "${gcc_analyzer[*]}" '.[] | select(.file | IN($files | split("\n")[]))
+		| "cd \(.directory | @sh) && \(.command | sub(" -o [^ ]+"; "")) \($flags)"' "$database" |
 		xargs -r -d '\n' -n 1 -P "$jobs" sh -c
+}
+
+# reports_planted TOOL COMMAND...: COMMAND must fail, and report each line that is marked "TOOL: CHECK"
+reports_planted() {
+	local tool=$1 file=tests/lint/planted.c report marks line check result=0
+	shift
+	marks=$(grep -noP "/\* $tool: \K\S+" "$file") || return
+	if report=$("$@" 2>&1); then
+		say "$tool accepts $file"
+		result=1
+	fi
+	while IFS=: read -r line check; do
+		grep -q "$file:$line:.*\[.*$check" <<<"$report" && continue
+		say "$file:$line: $tool does not report $check"
+		result=1
+	done <<<"$marks"
+	return "$result"
+}
+
+lint_planted() {
+	local file=tests/lint/planted.c flags=(-I. -D_GNU_SOURCE -std=c17 -Wall -Werror)
+	# A compiler error would keep the analyzer from running, so the compiler's warnings get a run of their own.
+	reports_planted tidy "${tidy[@]}" "$tidy_model" "$file" -- "${flags[@]}" -w &&
+		reports_planted clang "${tidy[@]}" '--checks=-clang-analyzer-*' "$file" -- "${flags[@]}" &&
+		reports_planted gcc gcc "${flags[@]}" "${gcc_analyzer[@]}" "$file" &&
+		reports_planted cppcheck "${cppcheck[@]}" -I. -D_GNU_SOURCE "$file"
 }
 
 # The files in scripts/ share variables with dev, so each subcommand is checked together with it.
@@ -57,7 +101,7 @@ lint_python() {
 	local mypy=(mypy --cache-dir "$root/build/mypy")
 	flake8 &&
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --check-untyped-defs --follow-imports silent bench &&
-		"${mypy[@]}" --check-untyped-defs tests/report.py &&
+		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
 		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py &&
 		(cd clients/python && "${mypy[@]}" --strict protofs)
 }
@@ -72,8 +116,9 @@ main() {
 	need build lint
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
-	mkdir -p build/lint/cppcheck
-	for check in format includes shell python cppcheck tidy analyzer; do
+	mkdir -p build/lint/{cppcheck,once}
+	jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
+	for check in format includes shell python planted cppcheck tidy analyzer; do
 		timed "lint $check" "lint_$check" >&2 || failed+=("$check")
 	done
 	((${#failed[@]} == 0)) || die "lint: ${failed[*]}"
