@@ -99,7 +99,7 @@ def test_a_side_that_fails_is_named_and_the_others_are_measured():
 def test_bad_arguments_are_refused_before_anything_is_measured():
     with temporary_dir() as base:
         cases = [(["--beside", base], "is not NAME=PATH"), (["--beside", f"={base}"], "is not a valid name"),
-                 (["--beside", f"ext4={base}"], "choose another name"), (["--beside", f"a={base}/none"], "is not a directory"),
+                 (["--beside", f"ext4={base}"], "choose another name"), (["--beside", f"a={base}/none"], "is not a writable directory"),
                  (["--beside-protofs", f"a={base}"], "is not a program"),
                  (["--beside", f"a={base}", "--beside-protofs", f"a={PROTOFS}"], "two sides are named a"),
                  (["--beside", f"a={base}", "size"], "takes part only in"), (["--json", f"{base}/none/out"], "cannot write")]

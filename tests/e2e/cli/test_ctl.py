@@ -139,7 +139,7 @@ def test_commands_that_are_none():
         check_errno(errno.ENOENT, "no such copy", command, mnt, "accept", new_uuid().encode())
         check_errno(errno.ENOENT, "the same in capitals", command, mnt, "accept", new_uuid().upper().encode())
         for name in COMMANDS:
-            check_in(f".ctl/{name} takes ", errors_text(mnt), "what it takes")
+            check_in(f".ctl/{name} accepts only ", errors_text(mnt), "what it takes")
         for data in (b"1", b"1\n", b" 1 \n", b"\t1\r\n"):
             check_eq(command(mnt, "sync", data), len(data), f"{data!r} to sync")
 
