@@ -11,8 +11,8 @@
 #include <dirent.h>
 #include <errno.h>
 
-#include "../../base/hash_table.h"
-#include "../../base/reterr.h"
+#include "base/hash_table.h"
+#include "base/reterr.h"
 
 /* errno is positive, so -errno never means success. */
 static inline int *model_errno(void)
