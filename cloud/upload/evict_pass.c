@@ -218,7 +218,9 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 
 	const int verdict = prove(pass, cover, part, &why);
 	if (verdict < 0) {
-		if (upload_explain(&why, verdict) != -ECANCELED)
+		if (why.code == 0)
+			(void)upload_explain(&why, verdict);
+		if (verdict != -ECANCELED)
 			explain(pass, part, -ENODATA, &why);
 		return verdict;
 	}

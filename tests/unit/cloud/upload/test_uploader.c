@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cloud/upload/evict_pass.h"
 #include "cloud/upload/uploader.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -648,6 +649,23 @@ START_TEST(test_evict_keeps_the_last_copy)
 }
 END_TEST
 
+START_TEST(test_evict_reports_the_remote_error)
+{
+	struct evict_pass pass = {
+		.source = &source.source, .store = net, .block_size = BLOCK, .role = EVICT_OWNER};
+	struct source_part part;
+
+	source_model_append(&source, log_number, 8 * BLOCK);
+	start();
+	flush();
+	ck_assert_uint_eq(source.source.ops->parts(&source.source, &part, 1), 1);
+	faulty_store_set_down(net, -EAGAIN);
+	ck_assert_int_eq(evict_pass_run(&pass, &part, 1), -EAGAIN);
+	ck_assert_uint_eq(source.evictions, 0);
+	ck_assert_msg(strstr(pass.why.text, "the remote is unreachable"), "%s", pass.why.text);
+}
+END_TEST
+
 /* ---- Older copies ---------------------------------------------------------------------------- */
 
 static char *manifest_key(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
@@ -1079,6 +1097,7 @@ int main(void)
 	tcase_add_test(tcase, test_evict_fails);
 	tcase_add_test(tcase, test_evict_asks_first);
 	tcase_add_test(tcase, test_evict_keeps_the_last_copy);
+	tcase_add_test(tcase, test_evict_reports_the_remote_error);
 	tcase_add_test(tcase, test_remote_rolled_back);
 	tcase_add_test(tcase, test_directory_rolled_back);
 	tcase_add_loop_test(tcase, test_another_bucket, 0, 2);
