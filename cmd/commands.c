@@ -92,7 +92,8 @@ int commands_run(int argc, char **argv)
 
 	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0)
 		return run("version", command_version.run, 1, argv);
-	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || (help && argc == 2)) {
+	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || strcmp(name, "-?") == 0 ||
+	    (help && argc == 2)) {
 		print_help();
 		return EXIT_CODE_DONE;
 	}
@@ -105,6 +106,8 @@ int commands_run(int argc, char **argv)
 		return run("mount", mount_helper_main, argc, argv);
 	if (argc < 2)
 		log_error("a command is missing; see `protofs --help`");
+	else if (name[0] == '-')
+		log_error("expected a command before '%s'; see `protofs --help`", name);
 	else
 		log_error("unknown command '%s'; see `protofs --help`", help ? argv[2] : name);
 	return EXIT_CODE_USAGE;

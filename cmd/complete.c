@@ -15,7 +15,7 @@
 
 struct completion {
 	const char *word; /* as typed so far */
-	int kept;         /* the length of its "--option=" */
+	int kept;         /* the length of what precedes the candidate, such as "--option=" */
 	bool matched;
 	bool files;
 };
@@ -103,6 +103,36 @@ static void offer_values(struct completion *c, const char *argument)
 	}
 }
 
+/* ROW as it is written in -o and `config set`. The shells add no space after a final '='. */
+static void offer_assignment(struct completion *c, const struct option_row *row)
+{
+	char name[FLAG_NAME_SIZE + 1];
+	struct completion value = {.word = c->word};
+
+	(void)snprintf(name, sizeof(name), "%s%s", row->name, row->argument ? "=" : "");
+	value.kept = c->kept + (int)strlen(name);
+	if (row->argument && strncmp(c->word + c->kept, name, strlen(name)) == 0)
+		offer_values(&value, row->argument);
+	else
+		offer(c, name, row->help);
+}
+
+static void offer_mount_options(struct completion *c)
+{
+	const char *comma = strrchr(c->word, ',');
+
+	c->kept = comma ? (int)(comma + 1 - c->word) : 0;
+	for (const struct option_row *row = option_table; row->name; row++)
+		offer_assignment(c, row);
+}
+
+static void offer_property_assignments(struct completion *c)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (property_find(row->name) != PROPERTY_COUNT)
+			offer_assignment(c, row);
+}
+
 /* ---- Options --------------------------------------------------------------------------------- */
 
 /* The name of the value that the option in WORD takes, or NULL. */
@@ -158,6 +188,8 @@ static void offer_argument(struct completion *c, const struct form *form, size_t
 	/* After a store, MNT is where it is yet to be mounted. */
 	if (index == 0 && strcmp(argument, "MNT") == 0)
 		offer_mountpoints(c);
+	else if (strcmp(argument, "SETTING=VALUE...") == 0)
+		offer_property_assignments(c);
 	else
 		offer_values(c, argument);
 }
@@ -206,7 +238,9 @@ static void complete_command(struct completion *c, const struct command *command
 		else if (!strchr(words[i], '='))
 			value = value_of(&flags, words[i]);
 	}
-	if (value)
+	if (value && strcmp(value, "OPTION,...") == 0)
+		offer_mount_options(c);
+	else if (value)
 		offer_values(c, value);
 	else if (has_options && c->word[0] == '-')
 		offer_options(c, &flags);

@@ -148,7 +148,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 		(void)reterr_set(
 			reason, -EROFS,
 			"it is a clone and read-only: --follow keeps it up to date, and --take-over "
-			"makes it the successor of the original");
+			"makes it the bucket's owner");
 	if (!remote && !clone && writes && journal > 0)
 		complete(e, &here);
 	return 0;

@@ -407,7 +407,7 @@ static int direct_root(struct target *target, uint64_t seq, struct engine_root *
 	int r = engine_root_get(direct_of(target)->engine, seq, ret);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
-				  "root %" PRIu64 " is not kept; `protofs root ... log` "
+				  "root %" PRIu64 " is not kept; `protofs root log` "
 				  "lists those that are",
 				  seq);
 	return r < 0 ? reterr_set(err, r, "root %" PRIu64 ": %s", seq, strerror(-r)) : 0;

@@ -60,7 +60,7 @@ static int read_root(struct mounted *mounted, const char *path, struct engine_ro
 	int r = io_read_file(mounted->top, path, &text);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
-				  "%s is not kept; `protofs root ... log` lists those that "
+				  "%s is not kept; `protofs root log` lists those that "
 				  "are",
 				  path);
 	if (r < 0)

@@ -64,7 +64,8 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_END:
 		if (put->file_count == 0)
-			argp_error(state, "an argument is missing");
+			argp_error(state, "an argument is missing: %s",
+				   put->target ? "FILE" : "WHERE");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

@@ -97,6 +97,10 @@ static int backup_main(int argc, char **argv)
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
 	if (r == 0)
 		r = backup_note_encryption(backup.slots[0], backup.slots[1], &err);
+	if (r == -ENOENT && locate_is_url(backup.slots[1]))
+		(void)reterr_set(
+			&err, r,
+			"a backup needs a directory, not a URL; to upload to a bucket, mount with --cloud URL");
 	if (r < 0)
 		log_error("cannot back up '%s' to '%s': %s", backup.slots[0], backup.slots[1],
 			  store_why(&err, r));

@@ -280,7 +280,7 @@ const struct command command_restore = {
 	.summary = "create a store from a backup",
 	.usage = "DIR STORE",
 	.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
-	       "bucket's directory, and verify all data. STORE must be absent or an "
+	       "bucket's directory, and verify all data. STORE must be missing or an "
 	       "empty directory.",
 	.examples = {"restore /backup/data /srv/store",
 		     "restore /backup/bucket /srv/store --at '2 hours ago'"},

@@ -109,10 +109,10 @@ error_t args_positional(struct argp_state *state, int key, char *arg, const char
 		slots[state->arg_num] = arg;
 		return 0;
 	case ARGP_KEY_END:
-		if (state->arg_num < count)
-			argp_error(state, "%s",
-				   state->arg_num ? "an argument is missing"
-						  : "the arguments are missing");
+		if (state->arg_num < count) {
+			argp_failure(state, 0, 0, "an argument is missing");
+			argp_state_help(state, state->err_stream, ARGP_HELP_STD_USAGE);
+		}
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

@@ -8,12 +8,12 @@
 
 enum { LAYOUT_KEY = 'L' };
 
-#define LAYOUT_OPTION                                                                                    \
-	{                                                                                                \
-		"layout", LAYOUT_KEY, "standard|files", 0,                                               \
-			"standard: the top directory reserves space, wal, atoms, roots, snap and .ctl. " \
-			"files: these are only in .protofs/",                                            \
-			0                                                                                \
+#define LAYOUT_OPTION                                                                                       \
+	{                                                                                                   \
+		"layout", LAYOUT_KEY, "standard|files", 0,                                                  \
+			"Where space/, wal/, atoms/, roots/, snap/ and .ctl/ appear: in the top directory " \
+			"(standard, the default), or only in .protofs/ (files)",                            \
+			0                                                                                   \
 	}
 
 /* Ends the program with a usage error if NAME is no layout. */

@@ -263,7 +263,7 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 
 /* In the order of the usage. */
 static const struct key_action actions[] = {
-	{"status", "confirm the key", run_status, false},
+	{"status", "check the key", run_status, false},
 	{"passwd", "change the passphrase", run_passwd, true},
 	{"export", "export the key", run_export, false},
 	{"import", "import the key", run_import, true},

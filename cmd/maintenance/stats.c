@@ -37,7 +37,7 @@ struct stats {
 static const struct argp_option stats_options[] = {
 	{"interval", 'i', "TIME", 0, "Time between lines, such as 5 or 500ms (default 1s)", 0},
 	{"count", 'n', "N", 0, "Stop after N lines", 0},
-	{"json", 'j', NULL, 0, "Print a JSON object per line, in bytes and seconds", 0},
+	{"json", 'j', NULL, 0, "Print JSON lines, in bytes and seconds", 0},
 	{0},
 };
 

@@ -149,6 +149,11 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 	struct stat st;
 
 	int r = mountinfo_resolve(given, &mount->mountpoint);
+	if (r == -ENOENT && locate_is_url(given))
+		return reterr_set(
+			err, r,
+			"the mountpoint '%.300s' is a URL; it must be a directory, and comes last",
+			given);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
 				  "the mountpoint '%.300s' does not exist; create it with mkdir",

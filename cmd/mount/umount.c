@@ -41,7 +41,7 @@ static const struct argp_option umount_options[] = {
 	{"shared", OPTION_SHARED, NULL, 0,
 	 "Do not wait if a bind mount or a container still uses the mount", 0},
 	{"wait", 'w', "TIME", 0,
-	 "How long to wait for the daemon (default: its upload, and 60s; 0: not at all)", 0},
+	 "How long to wait for the daemon (default: 60s beyond the upload; 0: not at all)", 0},
 	{0},
 };
 

@@ -233,7 +233,7 @@ bucket lacks. Fails if data could not be made durable locally.
 	_/sbin/umount.fuse.protofs_.
 
 *-w*, *--wait* _TIME_
-	How long to wait for the daemon (default: its upload, and 60s; 0 does not wait).
+	How long to wait for the daemon (default: 60s beyond the upload; 0 does not wait).
 
 *--flush*
 	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later

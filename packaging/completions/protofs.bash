@@ -24,6 +24,8 @@ _protofs() {
 			COMPREPLY+=("${line#"$kept"}")
 		fi
 	done < <("${1/#\~/$HOME}" --complete "${words[@]:1}" 2>/dev/null)
+	# A value follows NAME=. As a file name, its '=' would be quoted.
+	[[ ${COMPREPLY[0]-} != *= ]] || compopt -o nospace +o filenames
 }
 
 complete -o filenames -F _protofs protofs

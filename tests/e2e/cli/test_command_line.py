@@ -71,6 +71,15 @@ def test_a_store_named_like_an_action_keeps_its_released_place():
             assert protofs(*typed.split(), cwd=store.base).out == protofs(*meant.split(), store).out
 
 
+def test_misplaced_arguments_are_explained():
+    refused("backup", "/x", code=2, says=["an argument is missing", "WHERE DIR"])
+    refused("-q", "status", code=2, says=["expected a command before '-q'"])
+    assert protofs("-?").out == protofs("--help").out
+    with Store() as store:
+        refused("mount", store, f"file://{store.base}/bucket", says=["is a URL"])
+        refused("backup", store, f"file://{store.base}/bucket", says=["not a URL"])
+
+
 def test_prune_dry_run_drops_nothing():
     with Store() as store:
         for data in b"a", b"b":
@@ -152,8 +161,12 @@ def test_completion_in_a_shell(name):
                  "init --compression=z": "--compression=zstd", "put -f m": "msgpack", "mount -f a": "a file",
                  "mount s3://b/p a\\ f": "a file", "mount --log=a": "--log=a file", "mount --uid roo": "root",
                  "mount --gid roo": "root", "run --stop-signal Q": "QUIT", "root -n 3 /x ro": "rollback", "root sh": "show",
-                 "ls s3://b/p seg": "segments", "snapshot list a": "a file", "config set /x sse= bu": "bucket_keep",
+                 "ls s3://b/p seg": "segments", "snapshot list a": "a file", "config set /x sse= bu": "bucket_keep=",
+                 "config get /x bu": "bucket_keep", "config set /x durability=c": "durability=cloud",
+                 "mount -o ro,allow": "ro,allow_other", "mount -o uid=0,durability=q": "uid=0,durability=quorum",
                  "cluster pro": "promote", "cluster /x promote --f": "--force", f"umount {store.base}/": mnt.path}
+        if name != "fish":  # two tabs: no space may follow the '='
+            cases["config set /x dur\tq"] = "durability=quorum"
         env = {**os.environ, "PATH": f"{os.path.dirname(os.path.abspath(PROTOFS))}:{os.environ['PATH']}", "HOME": store.base,
                "TERM": "vt100", "INPUTRC": "/dev/null", "SCRIPTS": SCRIPTS}
         complete = {"bash": in_bash, "zsh": in_zsh, "fish": in_fish}[name]
