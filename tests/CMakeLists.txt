@@ -55,8 +55,8 @@ if(sources)
 	target_link_libraries(protofs_testlib
 		PUBLIC protofs_base PkgConfig::CHECK
 		PRIVATE protofs_options protofs_engine)
-	# The simulations spend much of their time in here.
-	target_compile_options(protofs_testlib PRIVATE -O2)
+	# The simulations spend much of their time in here, and the C library copies faster than inlined code.
+	target_compile_options(protofs_testlib PRIVATE -O2 -fno-builtin-memcpy -fno-builtin-memset)
 	# lib/fault_alloc.h makes the Nth of these fail. -u takes it out of the archive before any
 	# library asks for it.
 	target_link_options(protofs_testlib INTERFACE

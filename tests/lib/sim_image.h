@@ -2,15 +2,16 @@
 #ifndef PROTOFS_TESTS_LIB_SIM_IMAGE_H
 #define PROTOFS_TESTS_LIB_SIM_IMAGE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 enum { SIM_PAGE_SIZE = 4096 };
 
-/* Zeroed: empty. Pages are NULL where nothing was written; those read as zeros. */
+/* Zeroed: empty. */
 struct sim_image {
-	uint8_t **pages;
-	size_t page_count;
+	struct sim_table **tables; /* NULL where nothing was written */
+	size_t table_count;
 	uint64_t allocated; /* bytes of pages that were written or reserved */
 	uint64_t size;
 };
@@ -20,6 +21,8 @@ void sim_image_copy(struct sim_image *to, const struct sim_image *from);
 
 /* Zeros where nothing was written, also beyond the size. */
 void sim_image_read(const struct sim_image *image, void *data, size_t size, uint64_t offset);
+/* Whether a range within one page equals DATA. DATA NULL: zeros. */
+bool sim_image_holds(const struct sim_image *image, const void *data, size_t size, uint64_t offset);
 /* As disk_ops.next_data. */
 uint64_t sim_image_next_data(const struct sim_image *image, uint64_t offset);
 /* DATA NULL: zeros. Does not change the size. */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/slice.h"
 #include "tests/lib/sim_alloc.h"
 #include "tests/lib/sim_disk_internal.h"
 
@@ -64,18 +65,13 @@ static struct sim_event *event_add(struct sim_inode *inode)
 	return event;
 }
 
-static bool is_zero(const uint8_t *data, size_t size)
-{
-	return size == 0 || (data[0] == 0 && memcmp(data, data + 1, size - 1) == 0);
-}
-
 void sim_inode_note_write(struct sim_inode *inode, const void *data, size_t length, uint64_t offset)
 {
 	struct sim_event *event = event_add(inode);
 	event->kind = SIM_EVENT_WRITE;
 	event->offset = offset;
 	event->length = length;
-	if (!is_zero(data, length)) {
+	if (!slice_is_zero((struct slice){.data = data, .size = length})) {
 		event->data = sim_malloc(length);
 		memcpy(event->data, data, length);
 	}
@@ -87,21 +83,13 @@ void sim_inode_note_size(struct sim_inode *inode, uint64_t old_size)
 	event->kind = inode->live.size < old_size ? SIM_EVENT_TRUNCATE : SIM_EVENT_EXTEND;
 }
 
-static bool is_as(const struct sim_image *image, const uint8_t *data, size_t size, uint64_t offset)
-{
-	uint8_t there[DISK_SECTOR_SIZE];
-
-	sim_image_read(image, there, size, offset);
-	return data ? memcmp(there, data, size) == 0 : is_zero(there, size);
-}
-
 /* Decides for one sector, or for the part of it that was written. */
 static bool sector_survives(const struct sim_image *image, const uint8_t *data, size_t size,
 			    uint64_t offset, struct sim_fate *fate)
 {
 	if (!fate->choices)
 		return sim_random_chance(&fate->random, fate->sectors_percent);
-	return is_as(image, data, size, offset) || sim_fate_decide(fate, 2);
+	return sim_image_holds(image, data, size, offset) || sim_fate_decide(fate, 2);
 }
 
 /* The sectors of a write that survive. */
