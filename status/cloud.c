@@ -21,8 +21,7 @@ static const char *const state_names[CLOUD_STATES] = {
 static const char *const state_texts[CLOUD_STATES] = {
 	[CLOUD_IDLE] = "idle: everything is uploaded",
 	[CLOUD_BUSY] = "busy: uploading",
-	[CLOUD_WAITING] = "WAITING: the bucket is unreachable; the mount keeps running, and the "
-			  "upload is retried",
+	[CLOUD_WAITING] = "WAITING: the bucket is unreachable; the mount keeps running and retries",
 	[CLOUD_PAUSED] = "PAUSED: the bucket refuses requests; the mount keeps running",
 	[CLOUD_FENCED] = "FENCED: another owner writes to the bucket; this store is read-only",
 	[CLOUD_FAILED] = "FAILED: local data cannot be uploaded",
