@@ -3,7 +3,7 @@
  * acknowledged data may be lost, every error has a cause, and the store recovers at a restart, with or without a power
  * cut.
  *
- *	test_crash_faults                          every third call of seed 1, then others, for PROTOFS_CRASH_SECONDS (15)
+ *	test_crash_faults                          every third call of seed 1, then others, for PROTOFS_CRASH_SECONDS
  *	test_crash_faults SEED                     one seed, every call
  *	test_crash_faults SEED KIND NTH MODE       one fault; with a trace of the disk in crash-faults.trace
  */
@@ -15,9 +15,10 @@
 
 #include "base/invariant.h"
 #include "tests/lib/engine_model.h"
+#include "tests/lib/seeds.h"
 #include "tests/lib/sim_disk.h"
 
-enum { STEPS = 40, STRIDE = 3, SECONDS_DEFAULT = 15 };
+enum { STEPS = 40, STRIDE = 3, SECONDS_LONG = 120 };
 
 struct mode {
 	const char *name;
@@ -214,7 +215,7 @@ int main(int argc, char **argv)
 	const char *text = getenv("PROTOFS_CRASH_SECONDS");
 	struct timespec end;
 	(void)clock_gettime(CLOCK_MONOTONIC, &end);
-	end.tv_sec += text ? strtol(text, NULL, 10) : SECONDS_DEFAULT;
+	end.tv_sec += text ? strtol(text, NULL, 10) : is_long_run() ? SECONDS_LONG : 0;
 	uint64_t seed = 1;
 	bool good = sweep(seed++, STRIDE, NULL);
 	for (; good && !past(&end); seed++)

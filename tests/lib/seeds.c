@@ -5,12 +5,17 @@
 
 enum { LONG_FACTOR = 5 };
 
+bool is_long_run(void)
+{
+	return getenv("PROTOFS_TEST_LONG");
+}
+
 struct seeds seeds_to_run(uint64_t first, uint64_t count)
 {
 	const char *seed = getenv("SIM_SEED"), *number = getenv("SIM_SEEDS");
 	struct seeds seeds = {.first = first, .count = count};
 
-	if (getenv("PROTOFS_TEST_LONG"))
+	if (is_long_run())
 		seeds.count *= LONG_FACTOR;
 	if (seed)
 		seeds = (struct seeds){

@@ -14,6 +14,9 @@ struct seeds {
 	bool selected; /* by SIM_SEED, so they need not reach every state */
 };
 
+/* PROTOFS_TEST_LONG is set, as in `./dev torture`. */
+bool is_long_run(void);
+
 struct seeds seeds_to_run(uint64_t first, uint64_t count);
 
 #endif

@@ -1,6 +1,6 @@
 /*
  * Exhaustive loops over crashes, bytes or seeds take minutes under a sanitizer, where a sample covers the same code.
- * THOROUGH is 0 in those builds.
+ * THOROUGH is 0 in those builds. Under ThreadSanitizer, CI also leaves out the test cases with the tag "sequential".
  */
 #ifndef PROTOFS_TESTS_LIB_THOROUGH_H
 #define PROTOFS_TESTS_LIB_THOROUGH_H

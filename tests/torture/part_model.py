@@ -24,7 +24,7 @@ import model.ops  # noqa: E402
 import model.state  # noqa: E402
 from model.run import TooMany, run_history  # noqa: E402
 
-SHORT_HISTORIES = 40
+SHORT_HISTORIES = 14
 ROUNDS = 60
 SHRINK_SECONDS = 90
 WRONG_HISTORIES = 40

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the suites that repeat a simulation or a kill, with five times the seeds and rounds of ./dev test."""
+"""Runs the suites that repeat a simulation or a kill, with more seeds and rounds than ./dev test."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ import part
 
 SUITES = ["unit.cluster.consensus.core", "unit.cluster.consensus.faults", "unit.cluster.coordinator.coordinator",
           "unit.cloud.upload.uploader_members", "unit.cloud.upload.uploader_remove", "unit.cloud.upload.uploader_two",
-          "e2e.kill9_rounds", "e2e.upload_kill9"]
+          "unit.engine.rootlog.faults", "crash.crash_faults", "e2e.client_kill9", "e2e.kill9_rounds", "e2e.upload_kill9"]
 
 
 def main(report):

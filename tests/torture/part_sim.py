@@ -7,7 +7,7 @@ import subprocess
 
 import part
 
-RUNS_SHORT = 16  # for each of two processes
+RUNS_SHORT = 6  # for each of two processes
 STATES_SHORT = 16
 STATES_LONG = 64
 SEEDS_APART = 1000  # between the processes

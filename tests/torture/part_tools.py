@@ -72,7 +72,7 @@ class Appender(threading.Thread):
         try:
             fd = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
             try:
-                while not self.ended.is_set():
+                while not self.ended.wait(0.01):  # unthrottled, it would outgrow a slow backup
                     data = frame(self.rng.randbytes(self.rng.randrange(1, 20_000)))
                     self.written += data
                     check_eq(os.write(fd, data), len(data), "bytes that a write took")

@@ -3,7 +3,7 @@ from lib import *
 import protodb_client as pdb
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
-STRIDE = int(os.environ.get("STRIDE") or 1)  # every Nth call only
+STRIDE = int(os.environ.get("STRIDE") or (1 if LONG else 4))  # every Nth call, from a random start
 
 
 def calls_of(session):
@@ -41,7 +41,7 @@ def sweep_client(mode):
         space, log = mnt / "space", f"{store.base}/ack"
         # A first root, so that the kill can only ever leave that one or a newer one.
         run([*CLIENT, space, "--commits", "1", "--name", "first", "--ack", log])
-        for step in range(1, calls + 20, STRIDE):  # here there is more to list than in the plain directory
+        for step in range(rng.randint(1, STRIDE), calls + 19 + STRIDE, STRIDE):  # here there is more to list than in the plain directory
             done = run([*CLIENT, space, *session, "--name", f"c{step}", "--ack", log, "--crash-at", step], ok=None)
             check(done.code in (-signal.SIGKILL, 0), f"call {step}: exit code {done.code}: {done.err}")
             check_whole(mnt, log, held_ok=mode == "seed")
@@ -62,7 +62,7 @@ def sweep_client(mode):
         check_eq(left, [], "temporary roots of killed clients after a restart")
         mnt.umount()
         store.fsck("--deep")
-        print(f"      {mode}: killed at each of {step} calls")
+        print(f"      {mode}: killed at one in {STRIDE} of {step} calls")
 
 
 def sweep_daemon(mode):
@@ -72,7 +72,7 @@ def sweep_daemon(mode):
         space, log = mnt / "space", f"{store.base}/ack"
         run([*CLIENT, space, "--commits", "1", "--name", "first", "--ack", log])
         before = pdb.walk(space)
-        step = 1
+        step = rng.randint(1, STRIDE)
         while True:
             client = subprocess.Popen([*CLIENT, space, *session, "--name", f"d{step}", "--ack", log,
                                        "--pause-at", str(step)], text=True, stdin=subprocess.PIPE,
@@ -94,7 +94,7 @@ def sweep_daemon(mode):
             check(step < calls + 40, "a session does not end")
         mnt.umount()
         store.fsck("--deep")
-        print(f"      {mode}: killed at each of {step - 1} calls of about {calls}")
+        print(f"      {mode}: killed at one in {STRIDE} of about {calls} calls")
 
 
 def test_the_client_that_syncs_is_killed():

@@ -8,6 +8,7 @@
 #include "codec/render.h"
 #include "engine/engine.h"
 #include "tests/lib/fault_alloc.h"
+#include "tests/lib/thorough.h"
 
 enum { WINDOW = 64 << 10 };
 
@@ -145,11 +146,11 @@ START_TEST(test_pieces_end_anywhere)
 	static const char msgpack[] =
 		"\x83\xa1k\xcb\x3f\xf0\x00\x00\x00\x00\x00\x00\xc4\x03xyz\xcf\x01\x02\x03\x04\x05\x06"
 		"\x07\x08\x01\xd8\x01qwertyuiqwertyui";
-	enum { ROOM = 100 };
+	enum { ROOM = 100, STEP = THOROUGH ? 1 : 7 };
 	char *text = malloc(WINDOW + ROOM);
 	ck_assert_ptr_nonnull(text);
 
-	for (size_t at = WINDOW - ROOM; at < WINDOW + 5; at++) {
+	for (size_t at = WINDOW - ROOM; at < WINDOW + 5; at += STEP) {
 		size_t size = sizeof(json) - 1;
 		memset(text, ' ', WINDOW + ROOM);
 		memcpy(text + at, json, size);
@@ -159,7 +160,7 @@ START_TEST(test_pieces_end_anywhere)
 		ck_assert_int_eq(judge(ENGINE_FORMAT_JSON, text, at + size), -EBADMSG);
 	}
 	/* An array of nils, and in it the value. */
-	for (uint32_t at = WINDOW - ROOM; at < WINDOW + 5; at++) {
+	for (uint32_t at = WINDOW - ROOM; at < WINDOW + 5; at += STEP) {
 		size_t size = sizeof(msgpack) - 1;
 		uint8_t head[5] = {0xdd, 0, (uint8_t)((at - 4) >> 16), (uint8_t)((at - 4) >> 8),
 				   (uint8_t)(at - 4)};

@@ -81,9 +81,24 @@ static void teardown(void)
 
 /* ---- Segments ---- */
 
-static uint8_t byte_at(uint64_t offset)
+/* The contents of every segment from OFFSET on. Sanitizers would check each of its many megabytes byte by byte. */
+__attribute__((no_sanitize("address", "thread", "undefined"))) static void fill(uint8_t *data,
+										size_t size,
+										uint64_t offset)
 {
-	return (uint8_t)((offset * 0x9E3779B97F4A7C15u) >> 56);
+	for (size_t i = 0; i < size; i++)
+		data[i] = (uint8_t)(((offset + i) * 0x9E3779B97F4A7C15u) >> 56);
+}
+
+static void check_filled(const uint8_t *data, size_t size)
+{
+	uint8_t page[4096];
+
+	for (size_t at = 0; at < size; at += sizeof(page)) {
+		const size_t piece = size - at < sizeof(page) ? size - at : sizeof(page);
+		fill(page, piece, at);
+		ck_assert_msg(memcmp(data + at, page, piece) == 0, "the page at %zu differs", at);
+	}
 }
 
 /* COUNT atoms of SIZE bytes each, and their segment. */
@@ -92,8 +107,7 @@ static struct engine_segment *append_atoms(unsigned count, size_t size)
 	struct engine_pointer pointer = {0};
 	uint8_t *payload = malloc(size);
 	for (unsigned i = 0; i < count; i++) {
-		for (size_t k = 0; k < size; k++)
-			payload[k] = byte_at(i * size + k);
+		fill(payload, size, i * size);
 		struct iovec iov = {.iov_base = payload, .iov_len = size};
 		ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), 0);
 	}
@@ -120,8 +134,7 @@ static int append_foreign(struct engine_segment *segment, uint64_t size)
 	struct engine_segment_info info;
 	uint8_t *data = malloc(size);
 	engine_segment_info(e, segment, &info);
-	for (uint64_t i = 0; i < size; i++)
-		data[i] = byte_at(info.length + i);
+	fill(data, size, info.length);
 	struct iovec iov = {.iov_base = data, .iov_len = size};
 	int r = engine_segment_append(e, segment, &iov, 1, NULL);
 	free(data);
@@ -445,9 +458,7 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		size_t got;
 		ck_assert_int_eq(engine_read(e, segment, data, length, 0, 0, &got, NULL), 0);
 		ck_assert_uint_eq(got, length);
-		for (uint64_t k = 0; k < length; k++)
-			if (data[k] != byte_at(k))
-				ck_abort_msg("byte %llu", (unsigned long long)k);
+		check_filled(data, length);
 		/* The checksum of a MiB that spans several parts is correct too. */
 		struct engine_sum sums[16];
 		ck_assert_int_eq(engine_sums(e, segment, 0, UINT64_MAX, sums, 16, &got), 0);
@@ -1070,9 +1081,7 @@ static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_
 	struct engine_segment *foreign = again(&foreign_uuid);
 	int r = engine_read(e, foreign, data, foreign_length, 0, 0, &got, &err);
 	ck_assert_msg(r == 0 && got == foreign_length, "%d %s", r, err.text);
-	for (size_t i = 0; i < got; i++)
-		if (data[i] != byte_at(i))
-			ck_abort_msg("byte %zu", i);
+	check_filled(data, got);
 	free(data);
 	ck_assert_int_eq(append_foreign(foreign, 5000), 0);
 	close_engine();
@@ -1167,9 +1176,7 @@ START_TEST(waiting_for_space_blocks_nothing_else)
 	remote_model_copy(&model, e, segment);
 	const struct remote_copy *copy = remote_model_find(&model, &foreign_uuid);
 	ck_assert_uint_eq(copy->length, size + PART / 2);
-	for (uint64_t at = 0; at < copy->length; at++)
-		if (copy->data[at] != byte_at(at))
-			ck_abort_msg("byte %llu", (unsigned long long)at);
+	check_filled(copy->data, copy->length);
 	close_engine();
 	open_engine(true);
 	check_all(again(&foreign_uuid));
@@ -1182,8 +1189,7 @@ static int read_import(void *arg, void *data, size_t size, uint64_t offset)
 
 	(void)arg;
 	ck_assert_uint_eq(engine_parts(e, &part, 1), 0);
-	for (size_t i = 0; i < size; i++)
-		((uint8_t *)data)[i] = byte_at(offset + i);
+	fill(data, size, offset);
 	return 0;
 }
 

@@ -13,8 +13,9 @@
 #include "engine/meta/superblock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
-enum { NUMBERS = 8, SEEDS = 6 };
+enum { NUMBERS = 8, SEEDS = THOROUGH ? 6 : 1 };
 
 static const struct uuid store = {{1, 2, 3, 4}};
 

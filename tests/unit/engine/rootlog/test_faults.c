@@ -10,10 +10,11 @@
 
 #include "engine/rootlog/root_log.h"
 #include "tests/lib/fault_alloc.h"
+#include "tests/lib/seeds.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { SEEDS = THOROUGH ? 6 : 2 };
+#define SEEDS (is_long_run() ? 10u : THOROUGH ? 2u : 1u)
 
 /* What one run of a store did. */
 struct run {

@@ -1256,6 +1256,7 @@ static TCase *use_case(void)
 static TCase *damage_case(void)
 {
 	TCase *tcase = tcase_create("damage");
+	tcase_set_tags(tcase, "sequential");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, every_flipped_byte_is_seen);
@@ -1277,6 +1278,7 @@ static TCase *damage_case(void)
 static TCase *repair_case(void)
 {
 	TCase *tcase = tcase_create("repair");
+	tcase_set_tags(tcase, "sequential");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, any_damaged_record_is_repaired);
@@ -1292,6 +1294,7 @@ static TCase *repair_case(void)
 static TCase *files_case(void)
 {
 	TCase *tcase = tcase_create("files");
+	tcase_set_tags(tcase, "sequential");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, a_failed_publication_moves_to_a_new_file);
