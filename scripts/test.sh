@@ -71,7 +71,7 @@ run_suites() {
 	timed "test $1" run_ctest "$@"
 }
 
-# Fuzzes each target briefly, one per processor.
+# Replays each target's corpus, and fuzzes it briefly, one target per processor.
 test_fuzz() {
 	local target running=0 passed=build/fuzz/passed
 	rm -rf "$passed"
@@ -79,7 +79,7 @@ test_fuzz() {
 	for target in $(fuzz_targets); do
 		((running < jobs)) || wait -n || true
 		running=$((running < jobs ? running + 1 : running))
-		{ timed "fuzz $target for 5 s" fuzz_one "$target" 5 && touch "$passed/$target"; } &
+		{ fuzz_one "$target" 1 && touch "$passed/$target"; } &
 	done
 	wait
 	for target in $(fuzz_targets); do
@@ -123,11 +123,11 @@ test_rest() {
 	fi
 	timed "wait for the sanitizer builds" wait "$builder" || true
 	if try_build asan sanitized_programs fuzz_targets; then
-		run_suites asan -L '^sanitized$'
+		PROTOFS_TEST_SHORT=1 run_suites asan -L '^sanitized$'
 		timed fuzz test_fuzz
 	fi
 	if try_build tsan sanitized_programs; then
-		run_suites tsan -L '^sanitized$'
+		PROTOFS_TEST_SHORT=1 CK_EXCLUDE_TAGS=sequential run_suites tsan -L '^sanitized$'
 	fi
 }
 

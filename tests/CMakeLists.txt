@@ -1,8 +1,8 @@
 # tests/lib        protofs_testlib: simulated disk, faulty store, fake clock
 # tests/unit/M     one `check` program per test_*.c, seeing module M and tests/lib
-# tests/crash      the same, seeing the engine; also scripts
+# tests/crash      the same, seeing the engine
 # tests/fuzz       one program per fuzz_*.c; replays its corpus unless built with libFuzzer
-# tests/e2e        scripts against the program
+# tests/e2e        pytest modules against the program
 # tests/system     the seeded simulation of a whole system
 # tests/torture    the parts of ./dev torture, in their short form, and the programs that they use
 # tests/build      what the build promises: layers, the installed library
@@ -72,13 +72,7 @@ else()
 endif()
 
 # --- tests/unit ---
-# Patterns of suites with a single caller. ThreadSanitizer would take minutes for them, and leaves them out.
-set(one_thread codec.* status.* cloud.attach.* cloud.encoding.* cloud.keys.* cloud.manifest.* cluster.consensus.*
-	cluster.coordinator.coordinator cloud.s3.parse cloud.s3.store
-	"cloud.upload.uploader_(claims|crash|members|plan|points|remove|two)"
-	engine.meta.catalogue_faults engine.rootlog.faults engine.rootlog.truncate engine.bad_sector engine.fsck.*
-	fs.core.node.* tree.damage tree.model tree.space)
-list(JOIN one_thread "|" one_thread)
+# CI runs every unit suite under AddressSanitizer, and those with concurrent callers under ThreadSanitizer.
 add_custom_target(sanitized_programs)
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
@@ -95,7 +89,8 @@ foreach(module IN LISTS modules)
 		string(REGEX REPLACE "^unit/(.*)test_" "\\1" name ${folder}/${stem})
 		string(REPLACE "/" "." name ${name})
 		set(labels unit)
-		if(NOT (PROTOFS_SANITIZE STREQUAL "thread" AND name MATCHES "^(${one_thread})$"))
+		file(STRINGS ${source} starts_threads REGEX "pthread_create" LIMIT_COUNT 1)
+		if(starts_threads OR NOT PROTOFS_SANITIZE STREQUAL "thread")
 			list(APPEND labels sanitized)
 			add_dependencies(sanitized_programs ${target})
 		endif()
@@ -150,13 +145,17 @@ foreach(source IN LISTS sources)
 	protofs_test(fuzz.${name} LABELS fuzz COMMAND ${command})
 endforeach()
 
-# --- tests/e2e, and scripts in tests/crash ---
-# The suites that also run under the sanitizers. Together they cover most of the code.
-set(smoke backup_restore client cloud_back cluster concurrent)
+# --- tests/e2e ---
+# Patterns of the suites that CI runs under ThreadSanitizer
+set(threaded client cloud_back cluster concurrent collector mappings snapshots)
+list(JOIN threaded "|" threaded)
+# Under AddressSanitizer it runs those of the short run, except for these, which are slow or do not test this build.
+set(unsanitized bench dev_.* messages)
+list(JOIN unsanitized "|" unsanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
-set(long atoms_in backup_restore cli client_kill9 cloud_file cluster cluster_faults cluster_pause containers damage
+set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster_faults cluster_pause containers damage
 	earlier_versions encryption kill9_rounds model mutation power sim system tools tree)
 
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
@@ -176,26 +175,6 @@ function(protofs_script label name labels)
 	endif()
 endfunction()
 
-# protofs_scripts(<directory> <label>)
-function(protofs_scripts directory label)
-	file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${directory}/test_*.py ${directory}/test_*.sh)
-	foreach(script IN LISTS scripts)
-		cmake_path(GET script STEM stem)
-		cmake_path(GET script EXTENSION extension)
-		string(REGEX REPLACE "^test_" "" name ${stem})
-		set(labels ${label})
-		if(name IN_LIST smoke)
-			list(APPEND labels sanitized)
-		endif()
-		if(extension STREQUAL ".py")
-			set(command ${pytest} "${script}")
-		else()
-			set(command bash "${script}")
-		endif()
-		protofs_script(${label} ${name} "${labels}" ${command})
-	endforeach()
-endfunction()
-
 if(TARGET protofs)
 	protofs_program(failfs e2e/lib/failfs.c)	# a disk that fails on demand
 	target_link_libraries(failfs PRIVATE PkgConfig::FUSE3)
@@ -211,8 +190,20 @@ if(TARGET protofs)
 			LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	endforeach()
 	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
-	protofs_scripts(e2e e2e)
-	protofs_scripts(crash crash)
+	file(GLOB_RECURSE scripts CONFIGURE_DEPENDS e2e/test_*.py)
+	foreach(script IN LISTS scripts)
+		cmake_path(GET script STEM stem)
+		string(REGEX REPLACE "^test_" "" name ${stem})
+		set(labels e2e)
+		if(PROTOFS_SANITIZE STREQUAL "thread")
+			if(name MATCHES "^(${threaded})$")
+				list(APPEND labels sanitized)
+			endif()
+		elseif(NOT "e2e.${name}" MATCHES "^(e2e.(${unsanitized})|${full_only})$")
+			list(APPEND labels sanitized)
+		endif()
+		protofs_script(e2e ${name} "${labels}" ${pytest} "${script}")
+	endforeach()
 endif()
 
 # --- tests/system ---

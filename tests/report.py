@@ -26,13 +26,15 @@ PYTEST_FAILURE = re.compile(r"^(?:FAILED|ERROR) \S+::(\S+)", re.MULTILINE)
 PYTEST_DURATION = re.compile(r"^([\d.]+)s call +\S+::(.+)$", re.MULTILINE)
 PYTEST_TOTAL = re.compile(r"(\d+) (?:passed|failed)(?=.* in [\d.]+s.* =+$)", re.MULTILINE)
 NO_REASON = ""
+NEEDS_FULL_RUN = "needs the full run"
 # Reasons that begin with one of these keys are counted together.
 REMEDIES = {
-    "needs the full run": "slow, or needs a large server: run ./dev test --rest",
+    NEEDS_FULL_RUN: "slow, or needs a large server: run ./dev test --rest",
     "needs root": "needs root: run sudo ./dev test --rest",
     "not installed": "a program is missing: run ./dev deps full",
 }
 SECOND_HALF = ("dev", "release")  # the presets that take up the short run's skips
+SANITIZERS = ("asan", "tsan")
 SLOWEST_SHOWN = 5
 SUITES_SHOWN = 3
 
@@ -84,6 +86,9 @@ class Report:
         else:
             last = output.strip().splitlines()[-1:] or ["no output"]
             self.failed.append((name, ", ".join(PYTEST_FAILURE.findall(output) or last)))
+        if prefix in SANITIZERS:
+            reasons = ["too slow under a sanitizer; the release build runs it" if why.startswith(NEEDS_FULL_RUN) else why
+                       for why in reasons]
         self.skipped += [(name, reason) for reason in reasons]
 
     def drop_deferred_skips(self):

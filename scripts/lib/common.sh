@@ -43,8 +43,8 @@ build() {
 	local preset=$1
 	shift
 	case $preset in
-	asan) need build fuzz ;;
-	dev | tsan | release) need build ;;
+	asan | tsan) need build fuzz ;;
+	dev | release) need build ;;
 	*) die "unknown preset \"$preset\": use dev, asan, tsan or release" ;;
 	esac
 	say "Building $preset"

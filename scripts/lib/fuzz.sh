@@ -23,5 +23,5 @@ fuzz_one() {
 		tail -n 60 "$log" >&2
 		return 1
 	}
-	sed -n 's/^stat::number_of_executed_units: */    inputs tried: /p' "$log" >&2
+	sed -n "s/^stat::number_of_executed_units: */    $name: inputs tried: /p" "$log" >&2
 }

@@ -19,7 +19,7 @@ declare -A installed_groups=(
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
 	[full]="@torture @containers @swift @haproxy zsh fish chromium abigail-tools"
-	[fuzz]="clang libclang-rt-dev"
+	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
 	[package]="file dpkg-dev"

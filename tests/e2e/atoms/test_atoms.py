@@ -272,7 +272,7 @@ def test_a_million_atoms_cost_no_memory():
         check_eq(lines, count, "listed atoms")
         grown = mnt.daemon.memory()[1] - before
         print(f"  ls -U of {count} atoms: {seconds:.2f} s, the daemon grew by {grown >> 10} KiB")
-        if not re.search("asan|tsan", PROTOFS):
+        if not SANITIZED:
             check(grown < 32 * MIB, f"the daemon grew by {grown} bytes")
 
 

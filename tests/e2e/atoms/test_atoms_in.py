@@ -386,7 +386,7 @@ def test_large_documents_have_their_format_too():
             write(mnt / f"atoms/in/{name}", data)
             check_eq(format_of(mnt / f"atoms/in/{name}"), want, name)
         check_errno(errno.EFBIG, "as JSON", read, mnt / f"atoms/{link(mnt / 'atoms/in/a.json')}.json")
-        if not re.search("asan|tsan", PROTOFS):
+        if not SANITIZED:
             check(mnt.daemon.memory()[1] < 48 * MIB, f"memory: {mnt.daemon.memory()}")
 
 
@@ -441,7 +441,7 @@ def test_the_default_limit_is_2_gib():
 @pytest.mark.full("a minute")
 def test_the_oldest_links_make_room():
     """A client that keeps dropping files into atoms/in and never removes a name does not run out of links."""
-    if re.search("asan|tsan", PROTOFS):
+    if SANITIZED:
         pytest.skip("takes minutes under a sanitizer")
     kept, count = 100_000, 103_000
     with Store() as store, store.mount() as mnt:
@@ -564,5 +564,5 @@ def test_nothing_stays_staged():
         for i in range(100, 300):
             write(mnt / f"atoms/in/{i}", random_bytes(200_000))
         check(len(os.listdir(f"/proc/{mnt.pid}/fd")) <= fds + 5, "descriptors of the daemon grow")
-        if not re.search("asan|tsan", PROTOFS):
+        if not SANITIZED:
             check(mnt.daemon.memory()[1] < 64 * MIB, f"memory: {mnt.daemon.memory()}")

@@ -9,7 +9,6 @@ from lib import *
 
 STREAM = int(os.environ.get("STREAM_MB") or 768) * MIB
 ATOMS = int(os.environ.get("ATOMS") or 400_000)
-SANITIZED = re.search("asan|tsan", PROTOFS or "")
 BUSY_MAX, IDLE_MAX = 64 * MIB, 16 * MIB
 
 

@@ -360,5 +360,5 @@ def test_large_segments():
         run(["cmp", f"{tmp}/data", mnt / f"wal/{segment}"])
         check_eq(len(os.listdir(mnt / f"atoms/{segment}")), 50, "atoms")
         print(f"  memory: {mnt.daemon.memory()[1] >> 20} MiB at most")
-        if not re.search("asan|tsan", PROTOFS):
+        if not SANITIZED:
             check(mnt.daemon.memory()[1] < 96 * MIB, f"memory {mnt.daemon.memory()}")

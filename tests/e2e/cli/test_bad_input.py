@@ -362,7 +362,7 @@ def test_the_clock_goes_backwards():
                     if os.path.exists(path)), None)
     if not library:
         pytest.skip("not installed: faketime")
-    if re.search("asan|tsan", PROTOFS):
+    if SANITIZED:
         pytest.skip("a sanitizer's runtime and libfaketime both want to be loaded first")
     with Store() as store:
         env = {"LD_PRELOAD": library, "FAKETIME": "+400d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}

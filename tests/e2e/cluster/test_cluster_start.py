@@ -493,7 +493,7 @@ def test_members_receive_the_key_and_every_leader_encrypts():
         check_eq(len({protofs("key", "export", peer.mnt).out for peer in peers.all}), 1, "different keys")
         peers.write("before the failover")
         leader = wait_for(lambda: [peer for peer in peers.all if peer.state().get("role") == "writer"], "a leader")[0]
-        if b"san_init" not in read(PROTOFS):  # a sanitizer takes memory of its own
+        if not SANITIZED:
             for peer in peers.all:
                 peak_kib = int(read_text(f"/proc/{peer.process.pid}/status").split("VmHWM:")[1].split()[0])
                 check(peak_kib < 128 << 10, f"scrypt has run in a daemon: {peak_kib} KiB")

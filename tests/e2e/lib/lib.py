@@ -57,6 +57,7 @@ CHECKOUT = os.path.normpath(os.path.join(HERE, "../../.."))
 PROTOFS = os.path.abspath(os.environ["PROTOFS"]) if "PROTOFS" in os.environ else None
 SEED = int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
 rng = random.Random(SEED)
+SANITIZED = bool(re.search(r"/[at]san/", PROTOFS or ""))  # its runtime takes memory and time, and must be loaded first
 LONG = bool(os.environ.get("PROTOFS_TEST_LONG"))
 
 # How long a test waits for what must come: so long that only a hang ends it, however busy the machine is. A test that must
@@ -144,16 +145,15 @@ def check_errno(want, what, function, *args, **kwargs):
     fail(f"{what}: succeeded with {short(result)}, want {names}")
 
 
-def wait_for(condition, what, timeout=PATIENCE, interval=0.02):
-    """Waits until CONDITION() is true and returns its value."""
-    deadline = time.monotonic() + timeout
-    while True:
-        value = condition()
-        if value:
-            return value
-        if time.monotonic() > deadline:
-            fail(f"waited {timeout:g} s in vain for: {what}")
-        time.sleep(interval)
+def wait_for(condition, what, timeout=PATIENCE, interval=None):
+    """Waits until CONDITION() is true and returns its value. Without an INTERVAL, the polling backs off."""
+    start = time.monotonic()
+    while not (value := condition()):
+        waited = time.monotonic() - start
+        if waited > timeout:
+            fail(f"timed out after {timeout:g} s waiting for: {what}")
+        time.sleep(min(0.015 + waited / 20, 0.1) if interval is None else interval)
+    return value
 
 
 @contextlib.contextmanager

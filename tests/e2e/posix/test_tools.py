@@ -286,7 +286,7 @@ def test_the_same_after_kill9_and_a_clean_stop(it):
         function(it)  # sealed parts are read through other code than open ones
     peak = it.mnt.daemon.memory()[1]
     print(f"      the daemon's memory never exceeded {peak >> 20} MiB")
-    if not re.search("asan|tsan", PROTOFS):
+    if not SANITIZED:
         check(peak < 64 * MIB, f"the daemon took {peak >> 20} MiB")
     it.mnt.umount()
     for name in it.store.segments():

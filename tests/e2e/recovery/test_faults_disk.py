@@ -306,7 +306,7 @@ int openat64(int fd, const char *path, int flags, ...)
 def test_o_direct_is_refused():
     """As some filesystems do: commits are buffered, and as durable."""
     need("cc")
-    if re.search("asan|tsan", PROTOFS):
+    if SANITIZED:
         pytest.skip("a sanitizer's runtime and a preload both want to be loaded first")
     with Store(*GEOMETRY) as store:
         write(f"{store.base}/refuse.c", NO_DIRECT.encode())
