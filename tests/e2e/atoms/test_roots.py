@@ -268,7 +268,7 @@ def test_set_shows_the_root_that_it_has_published():
         thread = threading.Thread(target=publish_others)
         thread.start()
         try:
-            text = run(["strace", "-qq", "-o", "/dev/null", "-e", "trace=renameat", "-e",
+            text = run([*STRACE, "-o", "/dev/null", "-e", "trace=renameat", "-e",
                         "inject=renameat:delay_exit=500000", PROTOFS, "root", mnt, "set", str(ours), "--json"]).out
         finally:
             done.set()

@@ -619,7 +619,7 @@ def test_an_init_that_is_killed_leaves_no_store_without_its_cloud():
     with temporary_dir() as base:
         for n in range(1, 20):
             store = f"{base}/{n}"
-            done = run(["strace", "-f", "-qq", "-o", "/dev/null", "-e", f"inject=/^rename:signal=KILL:when={n}", PROTOFS,
+            done = run([*STRACE, "-f", "-o", "/dev/null", "-e", f"inject=/^rename:signal=KILL:when={n}", PROTOFS,
                         "init", store, "--cloud", f"file://{base}/cloud"], ok=None)
             names = os.listdir(store)
             check("cloud.conf" in names or "superblock" not in names, f"killed at rename {n}, init leaves {names}")
@@ -631,7 +631,7 @@ def test_an_init_that_is_killed_leaves_no_store_without_its_cloud():
 def test_of_two_inits_at_once_one_makes_the_store():
     need("strace")
     with temporary_dir() as base:
-        slow = subprocess.Popen(["strace", "-qq", "-o", "/dev/null", "-e", "inject=/^mkdir:delay_exit=1s:when=1", PROTOFS,
+        slow = subprocess.Popen([*STRACE, "-o", "/dev/null", "-e", "inject=/^mkdir:delay_exit=1s:when=1", PROTOFS,
                                  "init", f"{base}/store"], stderr=subprocess.PIPE)
         wait_for(lambda: os.path.exists(f"{base}/store"), "the directory")
         quick = protofs("init", f"{base}/store", ok=None)

@@ -232,7 +232,7 @@ def test_kill9_while_parked_in_fsync():
     need("strace")
     with Store() as store:
         # Every fdatasync of the daemon takes a second more.
-        wrapper = ("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e",
+        wrapper = (*STRACE, "-f", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e",
                    "inject=fdatasync,fsync:delay_enter=1000000")
         with store.mount(env={"PROTOFS_DISK_PATH": "threads"}, wrapper=wrapper) as mnt:
             name = ""
@@ -284,7 +284,7 @@ def test_a_signal_while_a_kernel_notification_is_pending():
     that holds the lock must not wait for a daemon that has stopped receiving requests."""
     need("strace")
     with Store() as store:
-        wrapper = ("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e",
+        wrapper = (*STRACE, "-f", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e",
                    "inject=fdatasync,fsync:delay_enter=400000")
         with store.mount(env={"PROTOFS_DISK_PATH": "threads"}, wrapper=wrapper) as mnt:
             path = mnt / f"space/{new_uuid()}"

@@ -231,7 +231,7 @@ def test_umount_returns_when_the_daemon_has_left_the_store():
     need("strace")
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
-        slow = ["strace", "-f", "-qq", "-o", "/dev/null", "-e", "inject=/^rename:delay_enter=100ms"]
+        slow = [*STRACE, "-f", "-o", "/dev/null", "-e", "inject=/^rename:delay_enter=100ms"]
         with cloned(store) as other, other.mount(wrapper=slow) as there:
             wal(there)
             protofs("umount", there)

@@ -69,6 +69,7 @@ PROMPT = 25.0
 MIB = 1 << 20
 RAW, JSON, MSGPACK = 0, 1, 2
 FUSE_TYPE = "fuse.protofs"
+STRACE = ("strace", "-qq", "-E", "LSAN_OPTIONS=detect_leaks=0")  # LeakSanitizer needs ptrace itself
 
 
 # ---- Assertions ----------------------------------------------------------------------------------

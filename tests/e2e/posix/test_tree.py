@@ -722,7 +722,7 @@ def test_fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
         store.fsck("--repair", ok=1)
 
         def fsck(*options):
-            return run(["strace", "-qq", "-o", trace, "-e", "trace=/^pread", *options, PROTOFS, "fsck", store], ok=1).err
+            return run([*STRACE, "-o", trace, "-e", "trace=/^pread", *options, PROTOFS, "fsck", store], ok=1).err
         check_in("bytes of a file are lost", fsck(), "what it says if the disk works")
         said = ""
         for n in range(read_text(trace).count("pread"), 0, -4):

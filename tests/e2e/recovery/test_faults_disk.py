@@ -212,7 +212,7 @@ def test_injected_failures_on_the_paths_of_threads():
     need("strace")
     for call in ("fdatasync", "pwritev", "pwrite64"):
         with Store(*GEOMETRY) as store:
-            wrapper = ("strace", "-f", "-qq", "-o", "/dev/null", "-e", f"trace={call}", "-e",
+            wrapper = (*STRACE, "-f", "-o", "/dev/null", "-e", f"trace={call}", "-e",
                        f"inject={call}:error=EIO:when=9")
             with store.mount(env={"PROTOFS_DISK_PATH": "threads"}, wrapper=wrapper) as mnt:
                 log = Log(mnt)
@@ -254,7 +254,7 @@ def test_io_uring_is_refused():
     """As a container's seccomp profile does."""
     need("strace")
     with Store(*GEOMETRY) as store:
-        wrapper = ("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=io_uring_setup", "-e",
+        wrapper = (*STRACE, "-f", "-o", "/dev/null", "-e", "trace=io_uring_setup", "-e",
                    "inject=io_uring_setup:error=EPERM")
         with store.mount(wrapper=wrapper) as mnt:
             log = works_on(mnt, "threads")
