@@ -101,8 +101,8 @@ int block_dir_enter(int parent_fd, const char *name)
 
 static int way_open(const struct dir_store *store, const char *key, bool create, struct way *ret)
 {
-	*ret = (struct way){.count = 1, .name = key};
-	ret->fds[0] = store->dir_fd;
+	*ret = (struct way){.fds = {store->dir_fd}, .count = 1};
+	ret->name = key;
 	const char *slash;
 	while ((slash = strchr(ret->name, '/')) != NULL) {
 		char name[BLOCK_KEY_MAX + 1];

@@ -29,6 +29,7 @@ static void link_entry(struct upload_table *table, size_t i)
 struct upload_segment *upload_table_find(const struct upload_table *table, const struct uuid *uuid)
 {
 	const struct hash_link *link = hash_table_find(&table->by_uuid, uuid, sizeof(*uuid));
+	invariant(!link || table->segments);
 	return link ? &table->segments[link - table->links] : NULL;
 }
 

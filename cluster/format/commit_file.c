@@ -89,7 +89,7 @@ int commit_file_write(const struct identity *identity, const struct commit_recor
 	uint8_t bytes[FILE_SIZE] = {0};
 
 	int r = commit_record_write(record, &encoded);
-	if (r == 0)
+	if (r >= 0)
 		r = open_file(identity, O_WRONLY | O_CREAT, &fd);
 	if (r < 0)
 		return fail(identity, r, err);
