@@ -1,13 +1,12 @@
 # shellcheck shell=bash
 # ./dev coverage [PATTERN]: runs the suites that match PATTERN, by default those of the short run, on a build for gcov.
 
-# Atomic counters keep threads from making an untested line look tested. They are slow, so the simulated disk and the
-# inlined hash function get none.
+# Atomic counters keep threads from making an untested line look tested. They are slow, so the simulated disk gets none.
 build_instrumented() {
 	mkdir -p build/coverage
 	gcc -c tests/coverage/dump_at_exit.c -o build/coverage/dump_at_exit.o
 	cmake --preset dev -B build/coverage --log-level=WARNING -DCMAKE_C_COMPILER=gcc -DPROTOFS_WERROR=OFF \
-		-DCMAKE_C_FLAGS_DEBUG="-Og --coverage -fprofile-update=atomic -fprofile-exclude-files='/tests/lib/|^/usr/include/'" \
+		-DCMAKE_C_FLAGS_DEBUG="-Og --coverage -fprofile-update=atomic -fprofile-exclude-files=/tests/lib/" \
 		-DCMAKE_EXE_LINKER_FLAGS_DEBUG="dump_at_exit.o -Wl,--wrap=_exit" >/dev/null
 	cmake --build build/coverage >&2
 }

@@ -44,7 +44,8 @@ lint_tidy() {
 	local result=0 modelled='/base/(hash_table|reterr)\.c$' # these define what the model replaces
 	sources product | grep -vE "$modelled" | tidy_each "$tidy_model" || result=1
 	sources product | grep -E "$modelled" | tidy_each || result=1
-	sources tests | tidy_each '--checks=-clang-analyzer-*' || result=1
+	# A test ends when realloc() fails, so it cannot leak the old buffer.
+	sources tests | tidy_each '--checks=-clang-analyzer-*,-bugprone-suspicious-realloc-usage' || result=1
 	return "$result"
 }
 
