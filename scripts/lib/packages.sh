@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @containers @swift @haproxy zsh fish chromium abigail-tools"
+	[full]="@torture @containers @swift @haproxy @systemd zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
@@ -31,6 +31,7 @@ declare -A installed_groups=(
 	[ceph]="openssl"
 	[swift]=""
 	[haproxy]=""
+	[systemd]=""
 	[postgres]="tzdata"
 	[etcd]=""
 	[all]="@full @lint @bench @package"
@@ -42,6 +43,7 @@ server_packages() {
 	haproxy) echo haproxy ;;
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
+	systemd) echo systemd libsystemd-shared libsystemd0 ;; # installing these libraries could upgrade the init system
 	etcd) echo etcd-server ;;
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
 	esac
@@ -140,7 +142,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|systemd)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }

@@ -3,6 +3,7 @@ from pathlib import Path
 
 import pytest
 
+import unpacked
 from lib import *
 
 GENERATOR = Path(__file__).resolve().parents[3] / "packaging/protofs-generator"
@@ -208,11 +209,13 @@ def test_no_store_is_made_in_place_of_a_late_disk():
 
 @pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
 def test_the_generator_adds_disks_network_and_time():
-    need("systemd-escape")
+    systemd = unpacked.systemd_environment()
+    if not shutil.which("systemd-escape", path=systemd["PATH"]):
+        skip("not installed: systemd-escape (./dev deps systemd)")
     with machine() as one:
         one.set_fstab(r"s3://b/p /srv/a\040b protofs _netdev,store=/my\040disk/5%,stop_timeout=1h 0 0",
                       "/store /early fuse.protofs cloud=s3://b/p,x-systemd.mount-timeout=9 0 0", "/dev/x /other ext4 defaults 0 0")
-        run([GENERATOR, one.base], env=one.env)
+        run([GENERATOR, one.base], env=one.env | systemd)
         found = {path.parent.name: path.read_text().splitlines()[2:] for path in Path(one.base).glob("*.mount.d/*")}
         check_eq(found, {"early.mount.d": ['RequiresMountsFor="/store"'],
                          r"srv-a\x20b.mount.d": ['RequiresMountsFor="/my disk/5%%"', "Wants=network-online.target",

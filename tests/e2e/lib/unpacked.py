@@ -21,6 +21,12 @@ def environment(group):
             "PYTHONPATH": ":".join(directories(group, "lib/python3/dist-packages"))}
 
 
+def systemd_environment():
+    """The search paths for systemd's tools. Debian 12 has some of them outside usr/."""
+    return {"PATH": ":".join([*directories("systemd", "bin", "../bin"), os.environ.get("PATH", os.defpath)]),
+            "LD_LIBRARY_PATH": ":".join(directories("systemd", "lib/*-linux-*/systemd"))}
+
+
 def postgres_bin():
     """
     The directory of PostgreSQL's programs, or None. They run as the user nobody, who may have no access to the checkout, so
