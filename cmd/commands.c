@@ -1,8 +1,10 @@
 /* Lists the subcommands in the main help, and runs the one that is named. */
 #include "cmd/commands.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 
 #include "cmd/subcommand.h"
@@ -31,6 +33,43 @@ const struct command *commands_find(const char *name)
 			if (strcmp(name, (*command)->name) == 0)
 				return *command;
 	return NULL;
+}
+
+/* Whether TYPED begins NAME, or differs by one extra, missing or wrong letter, or by one swap. */
+static bool resembles(const char *typed, const char *name)
+{
+	size_t same = 0;
+
+	while (name[same] && tolower((unsigned char)typed[same]) == name[same])
+		same++;
+	typed += same;
+	name += same;
+	if (!*typed)
+		return same >= 2;
+	if (!*name)
+		return !typed[1];
+	return strcasecmp(typed + 1, name) == 0 || strcasecmp(typed, name + 1) == 0 ||
+	       strcasecmp(typed + 1, name + 1) == 0 ||
+	       (typed[0] == name[1] && typed[1] == name[0] && strcasecmp(typed + 2, name + 2) == 0);
+}
+
+static void report_unknown(const char *typed)
+{
+	char similar[128] = "";
+
+	for (const struct command_group *group = command_groups; group->heading; group++) {
+		for (const struct command *const *command = group->commands; *command; command++) {
+			const size_t used = strlen(similar);
+			if (resembles(typed, (*command)->name))
+				(void)snprintf(similar + used, sizeof(similar) - used, "%s'%s'",
+					       used ? " or " : "", (*command)->name);
+		}
+	}
+	if (*similar)
+		log_error("unknown command '%s'; did you mean %s? See `protofs --help`", typed,
+			  similar);
+	else
+		log_error("unknown command '%s'; see `protofs --help`", typed);
 }
 
 static void print_help(void)
@@ -109,6 +148,6 @@ int commands_run(int argc, char **argv)
 	else if (name[0] == '-')
 		log_error("expected a command before '%s'; see `protofs --help`", name);
 	else
-		log_error("unknown command '%s'; see `protofs --help`", help ? argv[2] : name);
+		report_unknown(help ? argv[2] : name);
 	return EXIT_CODE_USAGE;
 }

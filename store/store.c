@@ -125,8 +125,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	case ENOENT:
 		return reterr_set(err, r, "it is not a store; create one with `protofs init`");
 	case EBUSY:
-		return reterr_set(err, r,
-				  "%.400s; unmount it first, or name the mountpoint instead", why);
+		return reterr_set(err, r, "%.400s; unmount it first", why);
 	case ENOTSUP:
 		return reterr_set(err, r, "%.400s; use a newer protofs", why);
 	case EBADMSG:

@@ -24,9 +24,8 @@ static int explain(struct mounted *mounted, int r, struct reterr *err)
 		return reterr_set(err, r, "its daemon is an older version: mount the store again");
 	if (r != -EINVAL)
 		return target_mount_failed(mounted, r, CTL_CONFIG, err);
-	target_mount_last_event(mounted, why, sizeof(why));
-	const char *cause = strstr(why, ": "); /* past the time and the error's name */
-	return reterr_set(err, r, "%s", cause ? cause + 2 : why);
+	target_mount_cause(mounted, r, why, sizeof(why));
+	return reterr_set(err, r, "%s", why);
 }
 
 int target_config_get(struct target *target, struct buf *ret, struct reterr *err)

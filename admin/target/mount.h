@@ -46,8 +46,8 @@ char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_N
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
 
-/* The last event of .ctl/errors, on one line. */
-void target_mount_last_event(struct mounted *mounted, char *text, size_t size);
+/* The cause of the failure R, a -errno: the last event of .ctl/errors, on one line. */
+void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size);
 /*
  * Sets ERR for the failure R of WHAT, with the cause from .ctl/errors. Returns R, or -ECANCELED for
  * -ESTALE.

@@ -31,7 +31,7 @@ int target_mount_attribute(const char *path, const char *name, char *text, size_
 
 /* ---- Errors --------------------------------------------------------------------------------- */
 
-void target_mount_last_event(struct mounted *mounted, char *text, size_t size)
+static void read_last_event(struct mounted *mounted, char *text, size_t size)
 {
 	CLEANUP(buf_done) struct buf errors = {.max = ERRORS_SIZE_MAX};
 
@@ -52,6 +52,22 @@ void target_mount_last_event(struct mounted *mounted, char *text, size_t size)
 			*c = ' ';
 }
 
+void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size)
+{
+	char name[32];
+	int start = 0, end = 0;
+
+	read_last_event(mounted, text, size);
+	/* An event with another error may be unrelated, so it keeps its time and name. */
+	if (sscanf(text, "%*s %31[A-Z]: %n", name, &start) != 1 ||
+	    strcmp(name, strerrorname_np(-r)) != 0)
+		return;
+	memmove(text, text + start, strlen(text + start) + 1);
+	char *count = strrchr(text, '(');
+	if (count && count > text && sscanf(count, "(%*[0-9] times)%n", &end) == 0 && !count[end])
+		count[-1] = '\0';
+}
+
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
 {
 	char why[RETERR_TEXT_SIZE / 2];
@@ -63,7 +79,7 @@ int target_mount_failed(struct mounted *mounted, int r, const char *what, struct
 				  what);
 	why[0] = '\0';
 	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
-		target_mount_last_event(mounted, why, sizeof(why));
+		target_mount_cause(mounted, r, why, sizeof(why));
 	return reterr_set(err, r, "%s: %s%s%s%s", what, strerror(-r), why[0] ? " (" : "", why,
 			  why[0] ? ")" : "");
 }

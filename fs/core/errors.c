@@ -140,7 +140,7 @@ static int event_print(const struct error_event *event, struct buf *out)
 {
 	char when[UTC_TEXT_SIZE];
 
-	const char *name = strerrorname_np(-event->what.code);
+	const char *name = event->what.code ? strerrorname_np(-event->what.code) : NULL;
 	int r = buf_printf(out, "%.*sZ %s: %s", (int)strlen("1970-01-01T00:00:00.000"),
 			   utc_format(event->time_ns, when), name ? name : "OK", event->what.text);
 	if (r < 0)

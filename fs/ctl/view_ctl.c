@@ -477,11 +477,29 @@ static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	return 0;
 }
 
+/* A shell's `>` tries to create a control file that is missing. */
+static int ctl_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+		      struct entry *ret, struct opened *ret_opened)
+{
+	(void)mode;
+	(void)flags;
+	(void)ret;
+	(void)ret_opened;
+	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
+		if (ctl_files[i].of_cloud && strcmp(name, ctl_files[i].name) == 0)
+			return reterr_set(&request->err, -EPERM,
+					  ".ctl/%s needs a bucket: mount with --cloud URL first",
+					  name);
+	return reterr_set(&request->err, -EPERM,
+			  ".ctl has no such control file, and does not support new files");
+}
+
 static const struct view view_ctl = {
 	.name = ".ctl",
 	.getattr = ctl_getattr,
 	.lookup = ctl_lookup,
 	.readdir = ctl_readdir,
+	.create = ctl_create,
 };
 
 static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)

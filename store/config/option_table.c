@@ -336,6 +336,12 @@ static int read_number(const struct option_row *option, const char *value, uint6
 {
 	struct reterr cause = {0};
 	int r = value_read(option->unit, value, option->min, option->max, ret, &cause);
+
+	/* The flag --bucket abbreviates --bucket-keep. */
+	if (r < 0 && strcmp(option->name, "bucket_keep") == 0 && strchr(value, '/'))
+		return reterr_set(
+			err, r,
+			"option bucket_keep takes an age; to name the bucket, use --cloud URL");
 	return r < 0 ? reterr_set(err, r, "option %s: %s", option->name, cause.text) : r;
 }
 

@@ -144,7 +144,8 @@ int options_set(struct options *options, const char *name, const char *value, st
 		return 0;
 	int r = pass_on(options, name, value, err);
 	if (r == 0)
-		return reterr_set(err, -EINVAL, "unknown option '%.100s'", name);
+		return reterr_set(err, -EINVAL, "unknown option '%.100s'%s", name,
+				  strcmp(name, "bucket") == 0 ? "; use cloud=URL" : "");
 	return r < 0 ? r : 0;
 }
 

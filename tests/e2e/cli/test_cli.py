@@ -102,7 +102,7 @@ def test_standard_descriptors_may_be_closed():
             closed(which, "mount", store, f"{store.base}/m")
             pointer = put(f"{store.base}/m", b"x")
             write(f"{store.base}/m/space/x", b"x")
-            refused("mount", store, f"{store.base}/second", says=["in use by process"])
+            refused("mount", store, f"{store.base}/second", says=["in use by process", "unmount it first\n"])
             closed(which, "umount", f"{store.base}/m")
             check_eq(protofs("cat", store, str(pointer)).out, "x", f"an atom of a mount with {which}")
             closed(which, "put", store, f"{store.base}/none", ok=1)

@@ -80,6 +80,24 @@ def test_misplaced_arguments_are_explained():
         refused("backup", store, f"file://{store.base}/bucket", says=["not a URL"])
 
 
+def test_a_mistyped_command_gets_a_suggestion():
+    for typed, meant in (("unmount", "'umount'"), ("mont", "'mount'"), ("fcsk", "'fsck'"), ("clune", "'clone'"), ("LS", "'ls'"),
+                         ("snapshots", "'snapshot'"), ("help snap", "'snapshot'"), ("stat", "'status' or 'stats'")):
+        refused(*typed.split(), code=2, says=[f"did you mean {meant}?"])
+    for typed in "", "frobnicate":
+        refused(typed, code=2, says=[f"unknown command '{typed}'; see"])
+
+
+def test_the_option_bucket_points_to_cloud():
+    with temporary_dir() as top:
+        url, store = f"file://{top}/bucket", f"{top}/store"
+        refused("init", store, "--bucket", url, code=2, says=["use --cloud URL"])
+        refused("mount", store, top, f"--bucket={url}", code=2, says=["use --cloud URL"])
+        refused("mount", store, top, "-o", f"bucket={url}", code=2, says=["use cloud=URL"])
+        protofs("init", store, "--cloud", url, "--bucket", "3d")  # as in 0.3.0
+        assert "3d" in protofs("config", "get", store, "bucket_keep").out
+
+
 def test_prune_dry_run_drops_nothing():
     with Store() as store:
         for data in b"a", b"b":

@@ -34,6 +34,8 @@ def test_the_directory():
             check_eq(read(mnt / f".ctl/{name}"), b"", f"what there is to read in {name}")
         check_errno(errno.EPERM, "unlink", os.unlink, mnt / ".ctl/status")
         check_errno(errno.EPERM, "create", os.open, mnt / ".ctl/new", os.O_CREAT | os.O_WRONLY)
+        check_errno(errno.EPERM, "without a bucket", write, mnt / ".ctl/attach-bucket", b"1")
+        check_in(".ctl/attach-bucket needs a bucket: mount with --cloud", errors_text(mnt), ".ctl/errors")
 
 
 def test_texts():

@@ -41,8 +41,10 @@ START_TEST(test_order)
 	ck_assert_str_eq(shown(), "");
 	ck_assert(add(-EIO, "the first", 1000000000));
 	ck_assert(add(-ENOSPC, "the second", 2500000000));
+	ck_assert(add(0, "recovered", 3000000000));
 	ck_assert_str_eq(shown(), "1970-01-01T00:00:01.000Z EIO: the first\n"
-				  "1970-01-01T00:00:02.500Z ENOSPC: the second\n");
+				  "1970-01-01T00:00:02.500Z ENOSPC: the second\n"
+				  "1970-01-01T00:00:03.000Z OK: recovered\n");
 }
 END_TEST
 
