@@ -37,6 +37,7 @@ def documented_flags():
             alias = f"flag {command} --{name[2:].replace('-', '_')}{value}"
             if "_" in alias and is_accepted(alias):
                 yield alias
+        yield from (f"flag {command} {second}" for second in re.findall(r"^ {6}--\S+, (--[\w-]+=?)", text, re.MULTILINE))
         yield from (f"flag {command} {letter}=" for letter in re.findall(r"^  (-\w) [A-Z]", text, re.MULTILINE))
 
 
@@ -76,6 +77,14 @@ def mount_names(mnt):
     return names
 
 
+def snapshot_names(mnt):
+    """Leaves the snapshot "kept"."""
+    protofs("snapshot", "create", mnt, "kept")
+    write(mnt / "added", b"contents", sync=True)
+    return {name for action, *more in (("create", "new"), ("list",), ("diff", "kept", "new"), ("delete", "new"))
+            for name in printed(f"snapshot-{action}", "snapshot", action, mnt, *more)}
+
+
 def store_names():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
         with store.mount() as mnt:
@@ -89,8 +98,12 @@ def store_names():
                 names |= printed(f"{command}-{what}", command, mnt, what, *more)
             names |= printed("prune", "prune", mnt, "--keep-roots", "1", "--yes")
             names |= printed("backup", "backup", mnt, f"{top}/backup")
-            if "scrub" in commands():
-                names |= printed("scrub", "scrub", mnt)
+            names |= printed("scrub", "scrub", mnt) | printed("gc", "gc", mnt, "--dry-run")
+            names |= printed("stats", "stats", mnt, "100ms", "1") | snapshot_names(mnt)
+            if "config" in commands():
+                names |= printed("config-get", "config", "get", mnt)
+        names |= printed("snapshot-rollback", "snapshot", "rollback", store, "kept")
+        names |= printed("history", "history", f"file://{top}/bucket")
         names |= printed("status-unmounted", "status", store)
         names |= printed("fsck", "fsck", store, "--deep", "--cloud")
         names |= printed("restore", "restore", f"{top}/backup", f"{top}/restored")
