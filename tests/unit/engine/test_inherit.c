@@ -625,6 +625,37 @@ START_TEST(a_power_cut_while_a_clone_is_made)
 }
 END_TEST
 
+static uint64_t foreign_is_gone(void *from, const struct uuid *segment)
+{
+	return uuid_equal(segment, &foreign_uuid) ? *(uint64_t *)from : UINT64_MAX;
+}
+
+START_TEST(fsck_discards_what_the_bucket_of_a_clone_has_lost)
+{
+	uint64_t from = _i == 0 ? 0 : 1000;
+	const struct engine_fsck_options options = {
+		.repair = true, .gone = foreign_is_gone, .arg = &from};
+	struct engine_fsck_result result;
+	struct engine_segment_info info;
+
+	close_engine();
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_uint_eq(result.problems, 1);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_uint_eq(result.problems, 0);
+
+	open_clone(false);
+	struct engine_segment *foreign = engine_segment_find(e, &foreign_uuid);
+	ck_assert((foreign != NULL) == (from > 0));
+	if (foreign) {
+		engine_segment_info(e, foreign, &info);
+		ck_assert_uint_eq(info.length, from);
+	}
+	engine_segment_info(e, engine_segment_find(e, &log_uuid), &info);
+	ck_assert_uint_eq(info.length, remote_model_find(&model, &log_uuid)->length);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("inherit");
@@ -646,6 +677,7 @@ int main(void)
 	tcase_add_test(tcase, a_clone_without_a_root_and_one_with_a_late_one);
 	tcase_add_test(tcase, fsck_accepts_a_clone);
 	tcase_add_loop_test(tcase, fsck_does_not_call_a_clone_with_lost_records_repaired, 1, 4);
+	tcase_add_loop_test(tcase, fsck_discards_what_the_bucket_of_a_clone_has_lost, 0, 2);
 	tcase_add_test(tcase, fsck_remembers_that_a_store_began_as_a_clone);
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);

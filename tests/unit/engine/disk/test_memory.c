@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/disk.h"
+#include "tests/lib/fault_alloc.h"
 
 #define KIB ((uint64_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)
@@ -112,12 +113,29 @@ START_TEST(test_zeros_are_cheap)
 }
 END_TEST
 
+START_TEST(test_creation_without_memory)
+{
+	uint64_t n = 0;
+	bool failed;
+
+	do {
+		fault_alloc_fail(++n);
+		int r = disk_memory_new(1 * MIB, &disk);
+		failed = fault_alloc_stop();
+		ck_assert_int_eq(r, failed ? -ENOMEM : 0);
+	} while (failed);
+	ck_assert_uint_gt(n, 2);
+	disk_free(disk);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("disk_memory");
 	TCase *tests = tcase_create("all");
 	tcase_add_test(tests, test_memory_space);
 	tcase_add_test(tests, test_zeros_are_cheap);
+	tcase_add_test(tests, test_creation_without_memory);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
