@@ -37,7 +37,8 @@ sources() {
 
 # tidy_each [OPTION...]: checks the files that standard input names
 tidy_each() {
-	xargs -r -d '\n' -n 8 -P "$jobs" "${tidy[@]}" -p "${database%/*}" "$@" 2>&1 | sed '/] Processing file /d'
+	xargs -r -d '\n' -n 8 -P "$jobs" "${tidy[@]}" -p "${database%/*}" "$@" 2>&1 |
+		sed -E '/^(\[[0-9/]+\] Processing file |[^:]*\.c\.$)/d'
 }
 
 lint_tidy() {

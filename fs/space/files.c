@@ -111,8 +111,9 @@ int space_file_put(struct fs_request *request, const char *name, const struct tr
 	int r = request_check_leader(request);
 	if (r == 0)
 		r = space_import_check(request);
-	if (r >= 0)
-		r = tree_make(tree, &wanted, &made);
+	if (r < 0)
+		return r;
+	r = tree_make(tree, &wanted, &made);
 	if (r == 0)
 		r = tree_hold(tree, made.inode);
 	if (r < 0)

@@ -27,7 +27,7 @@ declare -A installed_groups=(
 	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot, so not in "all"
 	[pjdfstest]="@build @loop autoconf automake perl openssl" # this and the next: only for ./dev conformance
 	[xfstests]="@pjdfstest libtool-bin xfsprogs xfslibs-dev libacl1-dev libattr1-dev libaio-dev uuid-dev acl attr bc gawk
-		libcap2-bin psmisc"
+		libcap2-bin psmisc iproute2"
 	[ceph]="openssl"
 	[swift]=""
 	[haproxy]=""

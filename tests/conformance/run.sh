@@ -52,6 +52,7 @@ run_pjdfstest() {
 
 run_xfstests() {
 	local user
+	ip link set lo up
 	overlay /etc
 	for user in fsgqa fsgqa2 123456-fsgqa; do
 		id "$user" &>/dev/null || useradd --no-log-init --user-group --create-home --base-dir "$work" --shell /bin/bash "$user"
