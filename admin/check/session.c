@@ -201,10 +201,10 @@ static void note_gone(void *arg, const struct uuid *segment, uint64_t from)
 {
 	struct fsck_session *session = arg;
 	const struct fsck_range gone = {.segment = *segment, .from = from, .to = UINT64_MAX};
-	const struct fsck_range *last =
-		(const struct fsck_range *)(session->gone.data + session->gone.size);
+	const struct fsck_range *known = (const struct fsck_range *)session->gone.data;
+	const size_t count = session->gone.size / sizeof(*known);
 
-	if (session->gone.size > 0 && uuid_equal(&last[-1].segment, segment))
+	if (count > 0 && uuid_equal(&known[count - 1].segment, segment))
 		return;
 	if (buf_append(&session->gone, &gone, sizeof(gone)) < 0)
 		session->error = -ENOMEM;
