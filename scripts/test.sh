@@ -37,6 +37,8 @@ run_ctest() {
 	for report in "$reports"/{asan,ubsan,tsan}.*; do
 		[[ -e $report ]] || continue
 		cat "$report" >&2
+		# A process that is killed during its leak check leaves a note, but no finding.
+		grep -qE 'SUMMARY|ERROR|FATAL|CHECK failed|runtime error|WARNING: ThreadSanitizer' "$report" || continue
 		outcomes+=("failed:$preset:a sanitizer's report, ${report#"$root/"}")
 	done
 }

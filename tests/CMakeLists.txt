@@ -146,12 +146,19 @@ foreach(source IN LISTS sources)
 endforeach()
 
 # --- tests/e2e ---
-# Patterns of the suites that CI runs under ThreadSanitizer
-set(threaded client cloud_back cluster concurrent collector mappings snapshots)
-list(JOIN threaded "|" threaded)
-# Under AddressSanitizer it runs those of the short run, except for these, which are slow or do not test this build.
-set(unsanitized bench dev_.* messages)
-list(JOIN unsanitized "|" unsanitized)
+# Patterns of the suites that CI also runs under a sanitizer. `PRESET=asan ./dev test SUITE` runs any other.
+if(PROTOFS_SANITIZE STREQUAL "thread")
+	set(sanitized "atoms/(client|concurrent)" cloud/cloud_back cluster/cluster "posix/(collector|mappings|snapshots)")
+else()
+	set(sanitized posix/.*
+		"atoms/(atoms|atoms_in|client|concurrent|lock|roots|space_.*|wal_in)"
+		"cli/(bad_input|command_line|config|ctl|gc|http|readme_tour|snapshot_command|stale_mount|stats|url_as_store)"
+		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
+		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|s3_dialects)"
+		"cluster/cluster(_addresses|_roles|_tier)?"
+		"recovery/(acknowledged|backup_restore|damaged_copies|earlier_settings|fsck_files)")
+endif()
+list(JOIN sanitized "|" sanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
@@ -190,16 +197,15 @@ if(TARGET protofs)
 			LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	endforeach()
 	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
-	file(GLOB_RECURSE scripts CONFIGURE_DEPENDS e2e/test_*.py)
+	if(PROTOFS_SANITIZE MATCHES "address")
+		target_sources(protofs PRIVATE e2e/lib/leak_suppressions.c)
+	endif()
+	file(GLOB scripts CONFIGURE_DEPENDS e2e/*/test_*.py)
 	foreach(script IN LISTS scripts)
-		cmake_path(GET script STEM stem)
-		string(REGEX REPLACE "^test_" "" name ${stem})
+		string(REGEX REPLACE ".*/([^/]+)/test_([^/]+)\\.py$" "\\1/\\2" path "${script}")
+		cmake_path(GET path FILENAME name)
 		set(labels e2e)
-		if(PROTOFS_SANITIZE STREQUAL "thread")
-			if(name MATCHES "^(${threaded})$")
-				list(APPEND labels sanitized)
-			endif()
-		elseif(NOT "e2e.${name}" MATCHES "^(e2e.(${unsanitized})|${full_only})$")
+		if(path MATCHES "^(${sanitized})$")
 			list(APPEND labels sanitized)
 		endif()
 		protofs_script(e2e ${name} "${labels}" ${pytest} "${script}")
