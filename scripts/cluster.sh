@@ -37,7 +37,7 @@ start_s3() {
 # upload_again MOUNTPOINT: a leader that finds its bucket empty waits for confirmation before it uploads
 upload_again() {
 	local deadline=$((SECONDS + 60))
-	until grep -qw idle "$1/.ctl/upload" || { echo cloud >"$1/.ctl/allow-data-loss"; } 2>/dev/null; do
+	until grep -qw idle "$1/.ctl/upload" || { echo 1 >"$1/.ctl/attach-bucket"; } 2>/dev/null; do
 		((SECONDS < deadline)) || die "the leader does not upload: see $1/.ctl/upload"
 		sleep 0.2
 	done
