@@ -71,6 +71,7 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(PROGRAMS packaging/mount.protofs RENAME mount.fuse.protofs
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
+	install(PROGRAMS packaging/umount.fuse DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(PROGRAMS packaging/umount.protofs RENAME umount.fuse.protofs
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(FILES packaging/protofs@.service packaging/protofs-run@.service

@@ -5,7 +5,7 @@
 link_mount_helpers() {
 	local prefix=$1 helper
 	shift
-	for helper in mount.protofs mount.fuse.protofs umount.fuse.protofs; do
+	for helper in mount.protofs mount.fuse.protofs umount.fuse.protofs umount.fuse; do
 		[[ ! -e /sbin/$helper ]] || continue
 		if (($# == 0)) && [[ ! -w /sbin ]]; then
 			say "For mount(8), umount(8) and fstab: sudo ln -s $(printf %q "$prefix")/sbin/$helper /sbin/"

@@ -94,7 +94,7 @@ lint_shell() {
 	for script in scripts/*.sh; do
 		printf 'source %s\n' dev "$script" | shellcheck --shell bash --external-sources --check-sourced - || return
 	done
-	shellcheck .ci/run packaging/{mount,umount}.protofs packaging/protofs-generator packaging/deb/* || return
+	shellcheck .ci/run packaging/{mount,umount}.protofs packaging/{umount.fuse,protofs-generator} packaging/deb/* || return
 	find packaging tests bench docker \( -name '*.sh' -o -name '*.bash' \) -exec shellcheck {} +
 }
 

@@ -32,7 +32,7 @@ prepare() {
 	overlay /usr/sbin
 	ln -sf "$work/sbin/mount.protofs" /usr/sbin/mount.fuse.protofs
 	ln -sf "$work/sbin/umount.protofs" /usr/sbin/umount.fuse.protofs
-	ln -sf "$work/sbin/umount.protofs" /usr/sbin/umount.fuse # for an absolute path, umount ignores the subtype
+	install "$packaging/umount.fuse" /usr/sbin
 	PATH=$work/bin:$PATH
 	protofs init --layout files "$work/test.store" >/dev/null
 	protofs init --layout files "$work/scratch.store" >/dev/null
