@@ -38,7 +38,7 @@ static const struct {
 	{"empty/.", -EBUSY}, {"empty/..", -EBUSY},
 	{".", -EBUSY},       {"/proc", -EBUSY},
 	{"/", -EBUSY},       {"/dev/null/x", -ENOTDIR},
-	{"/dev", -EBUSY},    {"/usr", -ENOTEMPTY},
+	{"/proc/", -EBUSY},  {"/usr", -ENOTEMPTY},
 	{"mem:", -EINVAL},
 };
 
