@@ -23,15 +23,17 @@ static unsigned long flags_of(const struct options *options)
 		const char *name;
 		unsigned long flag;
 	} known[] = {
-		{"noexec", MS_NOEXEC},    {"noatime", MS_NOATIME},
-		{"atime", MS_RELATIME}, /* without either, it stays as it is */
-		{"sync", MS_SYNCHRONOUS}, {"dirsync", MS_DIRSYNC},
+		{"noexec", MS_NOEXEC},
+		{"sync", MS_SYNCHRONOUS},
+		{"dirsync", MS_DIRSYNC},
 	};
 	const struct mntent given = {.mnt_opts = (char *)options->fuse.data};
 	unsigned long flags = MS_REMOUNT | MS_NOSUID | MS_NODEV;
 
 	for (size_t i = 0; options->fuse.size > 0 && i < ARRAY_SIZE(known); i++)
 		flags |= hasmntopt(&given, known[i].name) ? known[i].flag : 0;
+	if (options->atime != OPTION_UNSET) /* otherwise it stays as it is */
+		flags |= options->atime == OPTION_YES ? MS_RELATIME : MS_NOATIME;
 	return options->read_only ? flags | MS_RDONLY : flags;
 }
 

@@ -129,6 +129,7 @@ struct fs_options {
 	bool fence_programs; /* fences processes after a step-down; see fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
+	bool noatime;
 	bool private_views; /* only the owner may enter the views */
 	bool debug;         /* every request on stderr */
 

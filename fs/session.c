@@ -88,6 +88,8 @@ static int mount_options(const struct fs *fs, struct buf *out)
 		r = option_append(out, "ro", NULL);
 	if (r == 0 && options->allow_other)
 		r = option_append(out, "allow_other", NULL);
+	if (r == 0 && options->noatime)
+		r = option_append(out, "noatime", NULL);
 	if (r == 0 && options->read_size_max)
 		r = buf_printf(out, ",max_read=%u", options->read_size_max);
 	if (r == 0 && options->debug)

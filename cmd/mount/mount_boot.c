@@ -53,10 +53,10 @@ static int keep_flags(struct options *options, const char *mountpoint)
 
 	if (mountinfo_at(mountpoint, &dead) < 0)
 		return 0;
+	options->atime = dead.flags & MS_NOATIME ? OPTION_NO : OPTION_YES;
 	const char *const flags[] = {
 		dead.flags & MS_RDONLY ? "ro" : NULL,
 		dead.flags & MS_NOEXEC ? "noexec" : "exec",
-		dead.flags & MS_NOATIME ? "noatime" : "atime",
 		dead.flags & MS_SYNCHRONOUS ? "sync" : "async",
 	};
 	int r = 0;

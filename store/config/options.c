@@ -57,8 +57,8 @@ static const char *const ignored[] = {
 
 /* FUSE's and the kernel's own; a name that ends in '=' takes a value. */
 static const char *const passed_on[] = {
-	"noexec",     "sync",     "dirsync",    "atime",       "noatime",      "clone_fd",
-	"allow_root", "context=", "fscontext=", "defcontext=", "rootcontext=",
+	"noexec",   "sync",       "dirsync",     "clone_fd",     "allow_root",
+	"context=", "fscontext=", "defcontext=", "rootcontext=",
 };
 
 void options_init(struct options *options)
@@ -138,6 +138,10 @@ int options_set(struct options *options, const char *name, const char *value, st
 	}
 	if (strcmp(name, "remount") == 0 && !value) {
 		options->remount = true;
+		return 0;
+	}
+	if (!value && (strcmp(name, "atime") == 0 || strcmp(name, "noatime") == 0)) {
+		options->atime = strcmp(name, "atime") == 0 ? OPTION_YES : OPTION_NO;
 		return 0;
 	}
 	if (is_ignored(name))

@@ -28,7 +28,8 @@ struct options {
 	enum option_answer guard, restart; /* unset: yes for a mountpoint of fstab */
 	bool same_machine;
 	bool debug;
-	bool remount; /* as in mount(8): apply these options to the existing mount */
+	enum option_answer atime; /* not passed on: libfuse 3.17 rejects "atime" */
+	bool remount;             /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;
 	bool no_create;
 	struct option_owner uid, gid;

@@ -80,8 +80,10 @@ END_TEST
 
 START_TEST(the_options_of_fuse_are_passed_on)
 {
-	ck_assert_int_eq(options_parse(&options, "noatime,ro,max_read=4096,noexec", &err), 0);
-	ck_assert_str_eq((const char *)options.fuse.data, "noatime,noexec");
+	ck_assert_int_eq(
+		options_parse(&options, "noatime,sync,ro,max_read=4096,noexec,atime", &err), 0);
+	ck_assert_str_eq((const char *)options.fuse.data, "sync,noexec");
+	ck_assert_int_eq(options.atime, OPTION_YES);
 	ck_assert_uint_eq(options.read_size_max, 4096);
 	ck_assert(options.read_only);
 }
@@ -193,7 +195,7 @@ END_TEST
 
 START_TEST(the_list_for_fuse_is_bounded)
 {
-	char list[] = "noatime";
+	char list[] = "noexec";
 	int r = 0;
 	for (int i = 0; r == 0 && i < 10000; i++)
 		r = options_parse(&options, list, &err);
