@@ -416,7 +416,7 @@ class Matrix:
     def __init__(self, report, base):
         self.report, self.outcomes = report, {}
         self.victims = [Victim(base, name, random.Random(f"{report.seed} {name}"))
-                        for name in ("stopped", "killed", "clouded")]
+                        for name in ("stopped", "killed", "with_bucket")]
         self.cases = [Case(victim, structure, kind) for victim in self.victims for structure in STRUCTURES
                       if victim.files(structure) for kind in DAMAGES]
 
