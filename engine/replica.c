@@ -61,7 +61,7 @@ static int begin_copy(struct engine *e, const struct engine_copied *copied,
 	}
 	if (r == 0 && !*ret)
 		r = segment_add(e, &copied->uuid, 0, copied->class, ret);
-	if (r < 0)
+	if (r != 0)
 		return r;
 	segment_lock(*ret);
 	(*ret)->node = copied->node;
