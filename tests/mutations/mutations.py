@@ -36,8 +36,8 @@ HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 TIMEOUT_S = 900
 STRING_OR_COMMENT = re.compile(r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/""", re.S)
-# A failed case, in the words of check's TAP log or of pytest's summary. A case that timed out has detected nothing.
-FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAILED \S+::).*\n", re.M)
+# A failed case, in the words of check's TAP log, pytest or tests/system. A case that timed out has detected nothing.
+FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAILED \S+::|FAIL  seed ).*\n", re.M)
 
 
 class Undetected(Exception):
