@@ -220,7 +220,7 @@ def test_wrong_settings_are_refused_before_anything_is_made():
             (2, "must be used together", ["--etcd", etcd.urls, *cert]),
             (2, "need https://", ["--etcd", etcd.urls.replace("https", "http"), *ca]),
             (2, "need its URLs", ca),
-            (2, "cannot contain a password", [*etcd.options, "--etcd-user", "root:secret"]),
+            (2, "takes no password", [*etcd.options, "--etcd-user", "root:secret"]),
             (2, "must be used together", [*etcd.options, "--etcd-user", "root"]),
             (1, "No such file", [*etcd.options, "--etcd-user", "root", "--etcd-password", "secret"]),
             (1, "one line", [*etcd.options, "--etcd-user", "root", "--etcd-password-file", f"{top}/ca.key"]),
