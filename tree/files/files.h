@@ -62,7 +62,7 @@ struct file {
 	int64_t mtime_ns, ctime_ns;
 	struct chunk **chunks; /* sorted by number */
 	size_t chunk_count, chunk_capacity;
-	size_t staged_pages;
+	size_t dirty_pages, staged_pages; /* the first includes the second */
 };
 
 struct file_table {

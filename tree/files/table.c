@@ -286,6 +286,7 @@ static void page_clear(struct file_table *files, struct file *file, struct chunk
 	}
 	if (is_dirty(page)) {
 		chunk->count--;
+		file->dirty_pages--;
 		atomic_fetch_sub(&files->pages, 1);
 	}
 	free(page->bytes);
@@ -314,6 +315,7 @@ int file_page_make(struct file_table *files, struct file *file, uint64_t page, s
 		page_discard(files, file, chunk, found);
 		found->bytes = bytes;
 		chunk->count++;
+		file->dirty_pages++;
 		atomic_fetch_add(&files->pages, 1);
 		atomic_fetch_add(&files->size, PAGE_SIZE_);
 	}
@@ -340,6 +342,7 @@ void file_page_stage(struct file_table *files, struct file *file, uint64_t page,
 	page_discard(files, file, chunk, found);
 	*found = (struct page){.pointer = pointer, .missing = missing};
 	chunk->count++;
+	file->dirty_pages++;
 	atomic_fetch_add(&files->pages, 1);
 	file->staged_pages++;
 }

@@ -27,15 +27,6 @@ static void overlay(const struct file *file, struct inode *inode)
 		inode->ctime_ns = file->ctime_ns;
 }
 
-static bool count_page(void *arg, uint64_t number, struct page *page)
-{
-	uint64_t *stored = arg;
-	(void)number;
-	(void)page;
-	*stored += PAGE_SIZE_;
-	return true;
-}
-
 MUST_CHECK static int open_attr(struct file_table *files, struct file *file, struct inode *ret,
 				bool *ret_settled)
 {
@@ -45,7 +36,7 @@ MUST_CHECK static int open_attr(struct file_table *files, struct file *file, str
 		bool is_new = ret->stored == 0;
 		overlay(file, ret);
 		/* Count dirty pages as allocated, or tools would take the file for sparse. */
-		file_each_page(file, 0, count_page, &ret->stored);
+		ret->stored += (uint64_t)file->dirty_pages * PAGE_SIZE_;
 		/* For a new, dense file the count is exact, so the kernel may cache it. */
 		*ret_settled = is_new && ret->stored >= ret->size;
 		if (*ret_settled)
@@ -286,14 +277,6 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 	return 0;
 }
 
-static bool count_new(void *arg, uint64_t number, struct page *page)
-{
-	size_t *size = arg;
-	(void)number;
-	*size += page->pointer == 0 ? PAGE_SIZE_ : 0;
-	return *size <= EMBED_SIZE_MAX;
-}
-
 static bool every_page(void *arg, uint64_t number, struct page *page)
 {
 	(void)arg;
@@ -304,13 +287,11 @@ static bool every_page(void *arg, uint64_t number, struct page *page)
 
 int writeback_file(struct file_table *files, struct file *file)
 {
-	size_t size = 0;
 	int r = 0;
 
 	if (!file->written)
 		return 0;
-	file_each_page(file, 0, count_new, &size);
-	if (size > EMBED_SIZE_MAX)
+	if (file->dirty_pages - file->staged_pages > EMBED_SIZE_MAX / PAGE_SIZE_)
 		r = stage_all(files, file);
 	while (r == 0 && file->written)
 		r = map_some(files, file);
