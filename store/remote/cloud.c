@@ -95,38 +95,44 @@ static int disconnect(struct store_cloud *cloud)
 	return r;
 }
 
-static uint64_t segment_length(void *arg, const struct uuid *uuid)
+/* The cache's workers call this, and they outlive the engine. */
+static bool find_segment(struct store_cloud *cloud, const struct uuid *uuid,
+			 struct engine_segment_info *ret)
 {
-	struct store_cloud *cloud = arg;
+	(void)pthread_mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
 	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
+	if (segment)
+		engine_segment_info(engine, segment, ret);
+	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	return segment != NULL;
+}
+
+static uint64_t segment_length(void *arg, const struct uuid *uuid)
+{
 	struct engine_segment_info info;
 
-	if (!segment)
-		return UINT64_MAX;
-	engine_segment_info(engine, segment, &info);
-	return info.durable;
+	return find_segment(arg, uuid, &info) ? info.durable : UINT64_MAX;
 }
 
 /* The engine has checksums of the segments that were written here, but not of inherited ones. */
 static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length)
 {
 	struct store_cloud *cloud = arg;
-	struct engine *engine = atomic_load(&cloud->engine);
-	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
 	struct engine_segment_info info;
 
-	if (!segment)
-		return cloud->store !=
-		       NULL; /* a restore has no store yet, and verifies as it copies */
-	engine_segment_info(engine, segment, &info);
+	/* A restore has no store yet, and verifies as it copies. */
+	if (!find_segment(cloud, uuid, &info))
+		return cloud->store != NULL;
 	*ret_length = info.durable;
 	return info.inherited;
 }
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 {
+	(void)pthread_mutex_lock(&cloud->engine_lock);
 	atomic_store(&cloud->engine, engine);
+	(void)pthread_mutex_unlock(&cloud->engine_lock);
 }
 
 static int connect_parts(struct store_cloud *cloud, struct reterr *err)
@@ -234,6 +240,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	cloud->reader.ops = &store_cloud_reader_ops;
 	store_cloud_init_fs(cloud);
 	(void)pthread_mutex_init(&cloud->connecting, NULL);
+	(void)pthread_mutex_init(&cloud->engine_lock, NULL);
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
 	*ret = cloud;
@@ -406,6 +413,7 @@ void store_cloud_stop(struct store_cloud *cloud)
 	poller_free(cloud->poller);
 	cloud->poller = NULL;
 	store_cloud_end_upload(cloud);
+	store_cloud_set_engine(cloud, NULL);
 }
 
 int store_cloud_free(struct store_cloud *cloud)
@@ -415,6 +423,7 @@ int store_cloud_free(struct store_cloud *cloud)
 	int r = disconnect(cloud);
 	cloud_checksums_done(&cloud->checksums);
 	(void)pthread_mutex_destroy(&cloud->connecting);
+	(void)pthread_mutex_destroy(&cloud->engine_lock);
 	corruption_done(&cloud->corruption);
 	free(cloud->store);
 	free(cloud);

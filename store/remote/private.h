@@ -34,10 +34,12 @@ struct store_cloud {
 	struct cloud_checksums checksums;
 	struct corruption corruption;
 
+	_Atomic(struct engine *) engine; /* from store_cloud_set_engine() to store_cloud_stop() */
+	pthread_mutex_t engine_lock;     /* held to set it, and by threads that outlive it */
+
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
-	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
 	struct poller *poller;               /* of a read replica */
