@@ -274,6 +274,21 @@ static int confirm_absence(struct s3_store *store, const char *key, struct reter
 	return r;
 }
 
+/* Status 400 has many causes, such as an expired token. Only the reply to a GET names them. */
+static int explain_bad_request(struct s3_store *store, const char *key, int r, struct reterr *err)
+{
+	struct reterr why = {0};
+	uint8_t byte;
+	size_t got;
+
+	const int cause = s3_store_get_range(&store->base, key, &byte, 1, 0, &got, &why);
+	if (cause == 0 || cause == -ENOENT || !why.answered)
+		return r;
+	if (err)
+		*err = why;
+	return cause;
+}
+
 static int take_hash(void *arg, const struct s3_headers *headers, const void *data, size_t size)
 {
 	(void)headers;
@@ -322,6 +337,8 @@ int s3_store_head(struct block_store *base, const char *key, struct block_head *
 	r = request_object(&request, store, err);
 	if (r == -ENOENT)
 		return confirm_absence(store, key, err);
+	if (r < 0 && request.error.status == 400)
+		return explain_bad_request(store, key, r, err);
 	if (r == 0)
 		r = s3_request_check(&request, err);
 	if (r < 0)

@@ -196,6 +196,12 @@ def test_a_wrong_key_or_secret_is_refused_at_once():
                 check_eq(must(probe.status())["retries"], 0, "retries of what was refused")
 
 
+def test_a_refused_head_names_its_cause():
+    with faults() as (server, probe):
+        server.fault("status", status=400, code="InvalidRequest", message="no such thing here", times=None)
+        must(probe.head(block(0)), ACCESS, "no such thing here")
+
+
 def test_no_such_bucket():
     for server in both_servers():
         with Probe("s3://nobody-made-this-one", *QUICK, env=server.environment()) as probe:
