@@ -39,7 +39,7 @@ run_ctest() {
 		cat "$report" >&2
 		# A process that is killed during its leak check leaves a note, but no finding.
 		grep -qE 'SUMMARY|ERROR|FATAL|CHECK failed|runtime error|WARNING: ThreadSanitizer' "$report" || continue
-		outcomes+=("failed:$preset:a sanitizer's report, ${report#"$root/"}")
+		outcomes+=("failed:$preset:a sanitizer's report, ${report#"$root/"}"$'\n'"$(head -n 20 "$report")")
 	done
 }
 

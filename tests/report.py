@@ -23,6 +23,7 @@ CHECK_TOTAL = re.compile(r"^\d+%: Checks: (\d+),", re.MULTILINE)
 # What pytest prints with the options in pytest.ini
 PYTEST_SKIP = re.compile(r"^SKIPPED \[(\d+)\] .*?: (?:Skipped$|unconditional skip$)?(.*)$", re.MULTILINE)
 PYTEST_FAILURE = re.compile(r"^(?:FAILED|ERROR) \S+::(\S+)", re.MULTILINE)
+PYTEST_CAUSE = re.compile(r"^E   .{1,300}", re.MULTILINE)
 PYTEST_DURATION = re.compile(r"^([\d.]+)s call +\S+::(.+)$", re.MULTILINE)
 PYTEST_TOTAL = re.compile(r"(\d+) (?:passed|failed)(?=.* in [\d.]+s.* =+$)", re.MULTILINE)
 NO_REASON = ""
@@ -37,6 +38,7 @@ SECOND_HALF = ("dev", "release")  # the presets that take up the short run's ski
 SANITIZERS = ("asan", "tsan")
 SLOWEST_SHOWN = 5
 SUITES_SHOWN = 3
+CAUSE_LINES_SHOWN = 8
 
 
 class Report:
@@ -85,7 +87,8 @@ class Report:
             reasons = [NO_REASON]
         else:
             last = output.strip().splitlines()[-1:] or ["no output"]
-            self.failed.append((name, ", ".join(PYTEST_FAILURE.findall(output) or last)))
+            cases = ", ".join(PYTEST_FAILURE.findall(output) or last)
+            self.failed.append((name, "\n".join([cases, *PYTEST_CAUSE.findall(output)[:CAUSE_LINES_SHOWN]])))
         if prefix in SANITIZERS:
             reasons = ["too slow under a sanitizer; the release build runs it" if why.startswith(NEEDS_FULL_RUN) else why
                        for why in reasons]
