@@ -244,7 +244,7 @@ static void update_accounts(struct flusher *flusher)
 	free_space_size_reserve(gc);
 	if (atomic_load(&gc->promised) > 0 &&
 	    (flusher->idle == 1 || atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
-	     free_space_is_exhausted(gc))) {
+	     atomic_load(&gc->promised_zeros) || free_space_is_exhausted(gc))) {
 		(void)pthread_mutex_lock(&gc->lock);
 		promises_recount(gc, true);
 		(void)pthread_mutex_unlock(&gc->lock);

@@ -132,6 +132,20 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 	       atomic_load(&tree->gc->credit) < (int64_t)size;
 }
 
+/* Requires file.lock. Zeros that only reserve space become a promised hole, as with fallocate. */
+MUST_CHECK static int write_or_promise(struct tree *tree, struct file *file,
+				       const struct inode *inode, const struct range *range,
+				       const uint8_t *data)
+{
+	int r = file_note_zeros(file, inode, range, data)
+			? promise_zeros(tree->gc, file->inode, range)
+			: -ENOSPC;
+
+	if (r == 0)
+		file_note_written(tree->files, file, range->offset + range->size);
+	return r == -ENOSPC ? file_write(tree->files, file, inode, range, data) : r;
+}
+
 MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
 				     size_t size, uint64_t offset, unsigned flags)
 {
@@ -151,7 +165,7 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 			r = -EFBIG;
 		if (r == 0 && size > 0)
-			r = file_write(tree->files, file, &inode, &range, data);
+			r = write_or_promise(tree, file, &inode, &range, data);
 		(void)pthread_rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	if (r == 0)

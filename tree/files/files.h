@@ -15,6 +15,7 @@
 #include <sys/queue.h>
 
 #include "base/hash_table.h"
+#include "tree/files/recent.h"
 #include "tree/log/log.h"
 
 #define FILE_SIZE_MAX ((uint64_t)1 << 62)
@@ -26,7 +27,7 @@ struct page {
 	uint8_t *bytes;   /* if NEW: PAGE_SIZE_ bytes */
 	uint64_t pointer; /* if STAGED. A page with neither is clean */
 	uint16_t missing; /* if STAGED: bytes at its end that were not stored */
-	bool unfilled;    /* allocated by a write that may still fail */
+	bool unfilled;    /* BYTES belongs to a write that may still fail; the old state stands */
 };
 
 /* Bytes of page NUMBER that lie within a file of SIZE bytes. */
@@ -44,6 +45,7 @@ struct chunk {
 
 struct file {
 	uint64_t inode;
+	uint64_t serial;          /* differs each time that the inode enters the table */
 	atomic_bool rewritten;    /* truncated to zero since it was opened: see tree_release() */
 	atomic_bool unprivileged; /* known to have no capabilities, which saves writes a lookup */
 
@@ -63,6 +65,7 @@ struct file {
 	struct chunk **chunks; /* sorted by number */
 	size_t chunk_count, chunk_capacity;
 	size_t dirty_pages, staged_pages; /* the first includes the second */
+	uint64_t zeros_appended;          /* bytes since the last append of anything else */
 };
 
 struct file_table {
@@ -72,9 +75,11 @@ struct file_table {
 	atomic_size_t size;  /* memory used by pages and chunks */
 	/* Held from dequeuing a file until it is logged, so that a flush cannot miss the file. */
 	pthread_mutex_t writeback_lock;
+	struct recent_pages recent;
 
 	pthread_mutex_t lock; /* protects the rest; a leaf */
 	struct hash_table by_inode;
+	uint64_t serial_last;
 	uint64_t unheld;                 /* the last inode for which file_is_held() was false */
 	struct file *dirty, **dirty_end; /* the writeback queue, oldest first */
 	/* Oldest first. A file stays queued until its writeback ends. */
@@ -104,9 +109,13 @@ void files_account(struct file_table *files, struct tree_dirty *ret);
 
 void file_set_written(struct file_table *files, struct file *file, bool written);
 struct page *file_page(const struct file *file, uint64_t page); /* NULL if clean */
-/* Makes the page NEW. Unless it was NEW already, its contents are undefined. */
+/* Gives a page that is not NEW its memory, with undefined contents. One of the next two follows. */
 MUST_CHECK int file_page_make(struct file_table *files, struct file *file, uint64_t page,
 			      struct page **ret);
+/* Makes such a page NEW. Returns the bytes of any NEW page. */
+uint8_t *file_page_fill(struct file_table *files, struct file *file, uint64_t page);
+/* Undoes file_page_make() for the pages from FIRST on. */
+void file_drop_unfilled(struct file_table *files, struct file *file, uint64_t first);
 /* Preallocates what file_page_stage() needs for COUNT pages. */
 MUST_CHECK int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first,
 				  uint64_t count);
@@ -122,19 +131,24 @@ void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg);
 
+/* The key of PAGE in file_table.recent, where MAP is that of its chunk. False for a hole. */
+bool file_recent_key(const struct file *file, const struct extent_map *map, uint64_t page,
+		     struct recent_key *ret);
+
 /* ---- Writeback (writeback.c) ----------------------------------------------------------------- */
 
 /*
  * Stages CHUNK if all its pages are NEW, so that the disk works while a stream of short writes goes
- * on. After a failure they stay NEW, and writeback_file() returns the error.
+ * on. Unless the write APPENDS, the chunk must be a hole: rewritten pages are likely to change again.
+ * After a failure they stay NEW, and writeback_file() returns the error.
  */
-void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk);
+void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk, bool appends);
 /* Logs the pages, size and times of a file. */
 MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
- * BACKGROUND, flushes staged pages first, so that an fsync of another file need not wait for them.
+ * BACKGROUND, flushes its pages first, so that an fsync of another file need not wait for them.
  */
 MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */
@@ -166,6 +180,11 @@ MUST_CHECK int file_read(struct file_table *files, const struct file *file, uint
 /* Writes all of RANGE or nothing; zeros if DATA is NULL. INODE comes from file_inode(). */
 MUST_CHECK int file_write(struct file_table *files, struct file *file, const struct inode *inode,
 			  const struct range *range, const uint8_t *data);
+/* Call it for each write. True if the write continues a run of zeros that reserves space. */
+bool file_note_zeros(struct file *file, const struct inode *inode, const struct range *range,
+		     const uint8_t *data);
+/* Records the size and the times after a write, and queues the file for writeback. */
+void file_note_written(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
 			     const struct range *range);

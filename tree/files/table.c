@@ -20,6 +20,7 @@ int files_new(struct tree_log *log, struct file_table **ret)
 	(void)pthread_mutex_init(&files->writeback_lock, NULL);
 	files->dirty_end = &files->dirty;
 	TAILQ_INIT(&files->written);
+	recent_init(&files->recent);
 	*ret = files;
 	return 0;
 }
@@ -49,6 +50,7 @@ void files_free(struct file_table *files)
 		file_free(HASH_ENTRY(at, struct file, link));
 	}
 	hash_table_done(&files->by_inode);
+	recent_done(&files->recent);
 	(void)pthread_mutex_destroy(&files->lock);
 	(void)pthread_mutex_destroy(&files->writeback_lock);
 	free(files);
@@ -93,6 +95,7 @@ int file_get(struct file_table *files, uint64_t inode, struct file **ret)
 		if (!file) {
 			hash_table_insert(&files->by_inode, &made->link, &made->inode,
 					  sizeof(inode));
+			made->serial = ++files->serial_last;
 			file = made;
 			made = NULL;
 		}
@@ -308,19 +311,33 @@ int file_page_make(struct file_table *files, struct file *file, uint64_t page, s
 		return -ENOMEM;
 	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
 	struct page *found = &chunk->pages[page % CHUNK_PAGES];
-	if (!found->bytes) {
-		uint8_t *bytes = malloc(PAGE_SIZE_);
-		if (!bytes)
-			return -ENOMEM;
-		page_discard(files, file, chunk, found);
-		found->bytes = bytes;
+	invariant(!found->bytes);
+	found->bytes = malloc(PAGE_SIZE_);
+	if (!found->bytes)
+		return -ENOMEM;
+	found->unfilled = true;
+	atomic_fetch_add(&files->size, PAGE_SIZE_);
+	if (!found->pointer) {
 		chunk->count++;
 		file->dirty_pages++;
 		atomic_fetch_add(&files->pages, 1);
-		atomic_fetch_add(&files->size, PAGE_SIZE_);
 	}
 	*ret = found;
 	return 0;
+}
+
+uint8_t *file_page_fill(struct file_table *files, struct file *file, uint64_t page)
+{
+	struct page *found = file_page(file, page);
+
+	invariant(found && found->bytes);
+	if (found->pointer) {
+		atomic_fetch_add(&files->log->garbage, PAGE_SIZE_);
+		data_unstage(files->log, found->pointer, 1);
+		file->staged_pages--;
+	}
+	*found = (struct page){.bytes = found->bytes};
+	return found->bytes;
 }
 
 int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first, uint64_t count)
@@ -402,4 +419,43 @@ static bool is_before(void *arg, uint64_t number, struct page *page)
 void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 {
 	drop_pages(files, file, 0, is_before, &end, page_clear);
+}
+
+static bool is_unfilled(void *arg, uint64_t number, struct page *page)
+{
+	(void)arg;
+	(void)number;
+	return page->unfilled;
+}
+
+/* Makes an unfilled page STAGED or clean, as it was. */
+static void page_restore(struct file_table *files, struct file *file, struct chunk *chunk,
+			 struct page *page)
+{
+	if (!page->pointer) {
+		page_clear(files, file, chunk, page);
+		return;
+	}
+	free(page->bytes);
+	atomic_fetch_sub(&files->size, PAGE_SIZE_);
+	*page = (struct page){.pointer = page->pointer, .missing = page->missing};
+}
+
+void file_drop_unfilled(struct file_table *files, struct file *file, uint64_t first)
+{
+	drop_pages(files, file, first, is_unfilled, NULL, page_restore);
+}
+
+bool file_recent_key(const struct file *file, const struct extent_map *map, uint64_t page,
+		     struct recent_key *ret)
+{
+	const unsigned inside = (unsigned)(page % CHUNK_PAGES);
+	const struct extent *extent = map_find(map, inside);
+
+	if (!extent)
+		return false;
+	*ret = (struct recent_key){.serial = file->serial,
+				   .number = page,
+				   .stored = extent_part(extent, inside - extent->first, 1)};
+	return true;
 }

@@ -13,12 +13,25 @@ static uint64_t range_end(const struct range *range)
 	return range->offset + range->size;
 }
 
+/* Copies the clean page NUMBER if a recent commit has logged it. Leaves errors to file_read(). */
+static bool page_recall(struct file_table *files, const struct file *file, uint64_t number,
+			uint8_t *bytes)
+{
+	struct extent_map map;
+	struct recent_key key;
+
+	return index_extent_map(files->index, file->inode, number / CHUNK_PAGES, &map) == 0 &&
+	       file_recent_key(file, &map, number, &key) && recent_get(&files->recent, &key, bytes);
+}
+
 /* Reads the current contents of page NUMBER, padded with zeros beyond the end of the file. */
 MUST_CHECK static int page_load(struct file_table *files, const struct file *file, uint64_t number,
 				uint64_t size, uint8_t *bytes)
 {
 	const size_t used = page_used(number, size);
 
+	if (used && !file_page(file, number) && page_recall(files, file, number, bytes))
+		return 0;
 	memset(bytes + used, 0, PAGE_SIZE_ - used);
 	return used ? file_read(files, file, bytes, used, number * PAGE_SIZE_) : 0;
 }
@@ -38,14 +51,7 @@ static bool is_in(void *arg, uint64_t number, struct page *page)
 	return number >= pages->offset && number < range_end(pages);
 }
 
-static bool is_unfilled(void *arg, uint64_t number, struct page *page)
-{
-	(void)arg;
-	(void)number;
-	return page->unfilled;
-}
-
-/* Makes page NUMBER NEW, and loads its contents unless RANGE will overwrite all of them. */
+/* Prepares page NUMBER, and loads its contents unless RANGE will overwrite all of them. */
 MUST_CHECK static int page_make(struct file_table *files, struct file *file, uint64_t number,
 				uint64_t size, const struct range *range)
 {
@@ -57,21 +63,19 @@ MUST_CHECK static int page_make(struct file_table *files, struct file *file, uin
 	const struct page *existing = file_page(file, number);
 	if (existing && existing->bytes)
 		return 0;
-	/* A staged page is always loaded, in case the write fails. */
-	bool whole = !existing && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
+	const bool whole = begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
 	if (!whole)
 		r = page_load(files, file, number, size, old);
 	if (r >= 0)
 		r = file_page_make(files, file, number, &page);
 	if (r < 0)
 		return r;
-	page->unfilled = !existing;
 	if (!whole)
 		memcpy(page->bytes, old, PAGE_SIZE_);
 	return 0;
 }
 
-/* Makes all pages of RANGE NEW. After an error, the caller drops the unfilled ones. */
+/* Prepares all pages of RANGE. After an error, the caller drops the unfilled ones. */
 MUST_CHECK static int pages_make(struct file_table *files, struct file *file, uint64_t size,
 				 const struct range *range)
 {
@@ -84,26 +88,25 @@ MUST_CHECK static int pages_make(struct file_table *files, struct file *file, ui
 	return r;
 }
 
-/* Copies DATA, or zeros if it is NULL, into the NEW pages of RANGE. */
-static void pages_fill(struct file *file, const struct range *range, const uint8_t *data)
+/* Copies DATA, or zeros if it is NULL, into the prepared pages of RANGE, which become NEW. */
+static void pages_fill(struct file_table *files, struct file *file, const struct range *range,
+		       const uint8_t *data)
 {
 	for (uint64_t done = 0; done < range->size;) {
 		uint64_t at = range->offset + done, inside = at % PAGE_SIZE_;
 		uint64_t piece = range->size - done;
 		if (piece > PAGE_SIZE_ - inside)
 			piece = PAGE_SIZE_ - inside;
-		struct page *page = file_page(file, at / PAGE_SIZE_);
+		uint8_t *bytes = file_page_fill(files, file, at / PAGE_SIZE_);
 		if (data)
-			memcpy(page->bytes + inside, data + done, (size_t)piece);
+			memcpy(bytes + inside, data + done, (size_t)piece);
 		else
-			memset(page->bytes + inside, 0, (size_t)piece);
-		page->unfilled = false;
+			memset(bytes + inside, 0, (size_t)piece);
 		done += piece;
 	}
 }
 
-/* Records the new size and times, and queues the file for writeback. */
-static void note_written(struct file_table *files, struct file *file, uint64_t size)
+void file_note_written(struct file_table *files, struct file *file, uint64_t size)
 {
 	file->size = size;
 	file->mtime_ns = file->ctime_ns = inode_now_ns();
@@ -165,16 +168,35 @@ int file_write(struct file_table *files, struct file *file, const struct inode *
 		r = pages_stage(files, file, middle.offset / PAGE_SIZE_,
 				(size_t)(middle.size / PAGE_SIZE_), data + head.size);
 	if (r < 0) {
-		file_drop_pages(files, file, range->offset / PAGE_SIZE_, is_unfilled, NULL);
+		file_drop_unfilled(files, file, range->offset / PAGE_SIZE_);
 		return r;
 	}
-	pages_fill(file, &head, data);
+	pages_fill(files, file, &head, data);
 	if (tail.size > 0)
-		pages_fill(file, &tail, data + head.size + middle.size);
-	note_written(files, file, range_end(range) > inode->size ? range_end(range) : inode->size);
-	if (range_end(range) > inode->size && range_ends_chunk(range))
-		writeback_behind(files, file, range->offset / CHUNK_SIZE);
+		pages_fill(files, file, &tail, data + head.size + middle.size);
+	file_note_written(files, file,
+			  range_end(range) > inode->size ? range_end(range) : inode->size);
+	if (range_ends_chunk(range))
+		writeback_behind(files, file, range->offset / CHUNK_SIZE,
+				 range_end(range) > inode->size);
 	return 0;
+}
+
+/*
+ * A database reserves space by appending zeros, a few pages at a time, and soon overwrites them.
+ * Zeros in a short run or in longer writes are more likely contents that stay.
+ */
+bool file_note_zeros(struct file *file, const struct inode *inode, const struct range *range,
+		     const uint8_t *data)
+{
+	if (range_end(range) <= inode->size)
+		return false;
+	const bool reserves =
+		range->offset == inode->size && range->offset % PAGE_SIZE_ == 0 &&
+		range->size % PAGE_SIZE_ == 0 && range->size <= CHUNK_SIZE &&
+		slice_is_zero((struct slice){.data = data, .size = (size_t)range->size});
+	file->zeros_appended = reserves ? file->zeros_appended + range->size : 0;
+	return file->zeros_appended > CHUNK_SIZE;
 }
 
 /* ---- Truncating ------------------------------------------------------------------------------ */
@@ -289,6 +311,7 @@ int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 		r = maps_load(files, file, &(struct range){size, inode.size - size});
 	if (r < 0)
 		return r;
+	file->zeros_appended = 0;
 	if (size == 0 && inode.size > 0)
 		atomic_store(&file->rewritten, true);
 	if (file->written && size < inode.size) {
@@ -382,7 +405,7 @@ MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
 	if (r < 0)
 		return r;
 	file_drop_pages(files, file, first, is_in, &whole);
-	note_written(files, file, inode->size);
+	file_note_written(files, file, inode->size);
 	r = writeback_file(files, file);
 	while (r == 0 && first < end)
 		r = clear_pages(files, file, first, end, &first);

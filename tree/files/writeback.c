@@ -11,8 +11,10 @@
 #include "tree/files/files.h"
 
 enum {
-	EMBED_SIZE_MAX = 64 << 10,
-	COMMIT_FIRST_PAGES = 256, /* staged pages that justify a separate flush */
+	EMBED_PAGES_MAX = 16,
+	COMMIT_FIRST_PAGES = 256, /* dirty pages that justify a separate flush */
+	STAGE_BATCH_PAGES = 128,  /* what background writeback stages before it yields file.lock */
+	REUSE_DISTANCE_MAX = 1 << 20, /* from the end of the log */
 };
 
 /* ---- Attributes of dirty files --------------------------------------------------------------- */
@@ -83,6 +85,7 @@ struct staging {
 	struct iovec iov[STAGE_PAGES_MAX];
 	int count;
 	uint64_t next; /* the page after them */
+	size_t left;   /* pages that may still be collected */
 	int result;
 };
 
@@ -117,46 +120,52 @@ static bool stage_page(void *arg, uint64_t number, struct page *page)
 	staging->iov[staging->count++] = (struct iovec){
 		.iov_base = page->bytes, .iov_len = page_used(number, staging->file->size)};
 	staging->next = number + 1;
-	return true;
+	return --staging->left > 0;
 }
 
-/* Appends every NEW page to the data segment. */
-MUST_CHECK static int stage_all(struct file_table *files, struct file *file)
+/* Appends up to COUNT NEW pages from *NEXT on to the data segment, and advances *NEXT. */
+MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t *next,
+				 size_t count)
 {
-	struct staging staging = {.files = files, .file = file};
-	file_each_page(file, 0, stage_page, &staging);
+	struct staging staging = {.files = files, .file = file, .next = *next, .left = count};
+
+	file_each_page(file, *next, stage_page, &staging);
+	*next = staging.left > 0 ? UINT64_MAX : staging.next;
 	return staging.result < 0 ? staging.result : stage_atom(&staging);
 }
 
-void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk)
+void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk, bool appends)
 {
-	struct staging staging = {.files = files, .file = file};
-	const uint64_t first = chunk * CHUNK_PAGES;
+	uint64_t first = chunk * CHUNK_PAGES;
+	struct extent_map map;
 
 	for (uint64_t number = first; number < first + CHUNK_PAGES; number++) {
 		const struct page *page = file_page(file, number);
 		if (!page || !page->bytes)
 			return;
 	}
-	for (uint64_t number = first; number < first + CHUNK_PAGES; number++)
-		(void)stage_page(&staging, number, file_page(file, number));
-	(void)stage_atom(&staging);
+	if (appends ||
+	    (index_extent_map(files->index, file->inode, chunk, &map) == 0 && map.count == 0))
+		(void)!stage_some(files, file, &first, CHUNK_PAGES);
 }
 
 /* ---- Mapping -------------------------------------------------------------------------------- */
 
 /* Builds the extent maps of one writeback transaction. */
 struct mapping {
+	struct file_table *files;
 	struct transaction *txn;
 	struct file *file;
 	struct inode inode;
 	struct extent_map map; /* the new map of CHUNK */
 	uint64_t chunk;
-	uint64_t stored;      /* bytes that MAP covered before */
-	bool open;            /* MAP is loaded */
-	struct extent extent; /* being extended; unused if it has no pages */
-	uint64_t end;         /* all earlier pages are in the transaction */
-	bool full;            /* the transaction takes no more */
+	uint64_t stored;                             /* bytes that MAP covered before */
+	bool open;                                   /* MAP is loaded */
+	struct extent extent;                        /* being extended; unused if it has no pages */
+	uint64_t end;                                /* all earlier pages are in the transaction */
+	bool full;                                   /* the transaction takes no more */
+	struct recent_key embedded[EMBED_PAGES_MAX]; /* with relative pointers */
+	unsigned embedded_count;
 	int result;
 };
 
@@ -204,11 +213,51 @@ static int chunk_begin(struct mapping *mapping, uint64_t chunk)
 	return r;
 }
 
+/*
+ * Whether the log has just stored the same contents for the NEW page NUMBER. An older copy is not
+ * reused: it may have been corrupted or evicted, and a rewrite must replace it.
+ */
+static bool is_unchanged(const struct mapping *mapping, uint64_t number, const struct page *page)
+{
+	const struct tree_log *log = mapping->txn->log;
+	struct recent_key key;
+
+	return log->segment && file_recent_key(mapping->file, &mapping->map, number, &key) &&
+	       pointer_segment(key.stored.pointer) == log->segment->number &&
+	       log->end - pointer_offset(key.stored.pointer) <= REUSE_DISTANCE_MAX &&
+	       extent_stored(&key.stored) == page_used(number, mapping->file->size) &&
+	       recent_equals(&mapping->files->recent, &key, page->bytes);
+}
+
+/* Stores the NEW page NUMBER in the transaction, and completes its extent ONE. */
+MUST_CHECK static int embed_page(struct mapping *mapping, uint64_t number, const struct page *page,
+				 struct extent *one)
+{
+	const size_t used = page_used(number, mapping->file->size);
+
+	int r = txn_embed(mapping->txn, page->bytes, used, &one->pointer);
+	one->missing = (uint16_t)(PAGE_SIZE_ - used);
+	invariant(mapping->embedded_count < EMBED_PAGES_MAX);
+	mapping->embedded[mapping->embedded_count++] = (struct recent_key){
+		.serial = mapping->file->serial, .number = number, .stored = *one};
+	return r;
+}
+
+/* After the transaction is logged: keeps copies of the pages that it embeds. */
+static void remember_embedded(const struct mapping *mapping)
+{
+	for (unsigned i = 0; i < mapping->embedded_count; i++) {
+		struct recent_key key = mapping->embedded[i];
+		key.stored.pointer += mapping->txn->pointer;
+		recent_put(&mapping->files->recent, &key,
+			   file_page(mapping->file, key.number)->bytes);
+	}
+}
+
 static bool map_page(void *arg, uint64_t number, struct page *page)
 {
 	struct mapping *mapping = arg;
 	struct extent *extent = &mapping->extent;
-	size_t used = page_used(number, mapping->file->size);
 	struct extent one = {.pointer = page->pointer,
 			     .missing = page->missing,
 			     .first = (uint8_t)(number % CHUNK_PAGES),
@@ -226,8 +275,11 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 			mapping->full = true;
 			return false;
 		}
-		mapping->result = txn_embed(mapping->txn, page->bytes, used, &one.pointer);
-		one.missing = (uint16_t)(PAGE_SIZE_ - used);
+		if (is_unchanged(mapping, number, page)) {
+			mapping->end = number + 1;
+			return true;
+		}
+		mapping->result = embed_page(mapping, number, page, &one);
 	}
 	if (mapping->result < 0)
 		return false;
@@ -245,16 +297,25 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 	return true;
 }
 
+static bool is_same_inode(const struct inode *a, const struct inode *b)
+{
+	uint8_t first[INODE_SIZE_MAX], second[INODE_SIZE_MAX];
+	const size_t size = inode_store(a, first);
+
+	return inode_store(b, second) == size && memcmp(first, second, size) == 0;
+}
+
 /* Maps as many pages as fit in one transaction. Clears file.written after the last page. */
 MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 {
 	struct transaction txn;
-	struct mapping mapping = {.txn = &txn, .file = file};
+	struct mapping mapping = {.files = files, .txn = &txn, .file = file};
 
 	int r = txn_begin(files->log, &txn);
 	if (r < 0)
 		return r;
 	r = index_inode(files->index, file->inode, &mapping.inode);
+	const struct inode logged = mapping.inode;
 	if (r == 0) {
 		file_each_page(file, 0, map_page, &mapping);
 		r = mapping.result;
@@ -267,11 +328,15 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 		/* The logged size must not cover pages that are not logged yet. */
 		if (mapping.full)
 			mapping.inode.size = end > size ? end : size;
-		r = txn_put_inode(&txn, file->inode, &mapping.inode);
+		/* Overwrites in one clock tick leave the inode as it is. It accounts for staged pages. */
+		if (txn.added > 0 || !is_same_inode(&logged, &mapping.inode))
+			r = txn_put_inode(&txn, file->inode, &mapping.inode);
 	}
 	r = txn_end(&txn, r);
 	if (r < 0)
 		return r;
+	if (logged.size > 0) /* most files are written only once */
+		remember_embedded(&mapping);
 	file_drop_mapped(files, file, mapping.end);
 	file_set_written(files, file, mapping.full);
 	return 0;
@@ -291,8 +356,8 @@ int writeback_file(struct file_table *files, struct file *file)
 
 	if (!file->written)
 		return 0;
-	if (file->dirty_pages - file->staged_pages > EMBED_SIZE_MAX / PAGE_SIZE_)
-		r = stage_all(files, file);
+	if (file->dirty_pages - file->staged_pages > EMBED_PAGES_MAX)
+		r = stage_some(files, file, &(uint64_t){0}, SIZE_MAX);
 	while (r == 0 && file->written)
 		r = map_some(files, file);
 	if (r != -ESTALE)
@@ -321,6 +386,31 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	return r;
 }
 
+/*
+ * Stages and flushes the pages of FILE before the log points to them. Releases file.lock meanwhile,
+ * so that the file stays usable. Leaves errors to writeback_file().
+ */
+static void commit_first(struct file_table *files, struct file *file)
+{
+	const size_t before = file->dirty_pages;
+	uint64_t next = 0;
+	int r = 0;
+
+	for (size_t done = 0; r == 0 && done < before && next != UINT64_MAX;
+	     done += STAGE_BATCH_PAGES) {
+		r = stage_some(files, file, &next, STAGE_BATCH_PAGES);
+		(void)pthread_rwlock_unlock(&file->lock);
+		waiting_wrlock(&file->lock);
+	}
+	const size_t flushed = file->staged_pages;
+	(void)pthread_rwlock_unlock(&file->lock);
+	data_commit_local(files->log);
+	waiting_wrlock(&file->lock);
+	/* A stream of writes would always stay ahead, so it has to wait. */
+	if (file->staged_pages >= flushed + COMMIT_FIRST_PAGES)
+		data_commit_local(files->log);
+}
+
 /* Requires writeback_lock. */
 MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 {
@@ -329,8 +419,8 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 	if (!file)
 		return 1;
 	waiting_wrlock(&file->lock);
-	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
-		data_commit_local(files->log);
+	if (background && file->dirty_pages >= COMMIT_FIRST_PAGES)
+		commit_first(files, file);
 	int r = writeback_file(files, file);
 	(void)pthread_rwlock_unlock(&file->lock);
 	if (r < 0)

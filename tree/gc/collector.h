@@ -62,8 +62,9 @@ struct collector {
 	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */
 	atomic_ullong largest;  /* the most of those in one local segment */
 	atomic_ullong promised; /* upper bound on the holes that fallocate has granted */
-	atomic_ullong claimed;  /* bytes that the current step has yet to copy */
-	atomic_ullong reclaimable; /* garbage that the last collection did not need to free */
+	atomic_bool promised_zeros; /* promise_zeros() has added to it since the last recount */
+	atomic_ullong claimed;      /* bytes that the current step has yet to copy */
+	atomic_ullong reclaimable;  /* garbage that the last collection did not need to free */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
 	pthread_mutex_t room_lock;
 	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
@@ -177,6 +178,8 @@ bool localize_note_use(struct collector *gc);
 /* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
 MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
 			    uint64_t *ret_size);
+/* Promises RANGE, an admitted append of zeros. -ENOSPC: the caller must store them instead. */
+MUST_CHECK int promise_zeros(struct collector *gc, uint64_t inode, const struct range *range);
 MUST_CHECK int promise_release(struct collector *gc, uint64_t inode, const struct range *range);
 MUST_CHECK int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
 				enum space_use *ret);

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "engine/resident.h"
 #include "tree/gc/collector.h"
 
 enum { PROMISE_HEADER_SIZE = 8, RANGE_SIZE = 16, RANGES_MAX = 64 };
@@ -215,6 +216,33 @@ int promise_make(struct collector *gc, uint64_t inode, const struct range *range
 	return txn_end(&txn, r);
 }
 
+/*
+ * Stored zeros can be evicted, but a promise takes local space, also in a clone on a smaller disk.
+ * Zeros are therefore promised only up to the size of a segment, and never under disk_max.
+ */
+int promise_zeros(struct collector *gc, uint64_t inode, const struct range *range)
+{
+	struct transaction txn;
+	struct promise promise;
+
+	if (engine_disk_max(gc->engine) > 0)
+		return -ENOSPC;
+	int r = txn_begin(gc->log, &txn);
+	if (r < 0)
+		return r;
+	if (atomic_load(&gc->promised) + range->size > gc->log->end_max)
+		return txn_end(&txn, -ENOSPC);
+	r = promise_get(gc, inode, &promise);
+	promise_edit(&promise, pages_of(range), true);
+	if (r == 0)
+		r = promise.count > RANGES_MAX ? -ENOSPC : promise_put(&txn, &promise);
+	if (r == 0) {
+		atomic_fetch_add(&gc->promised, range->size);
+		atomic_store(&gc->promised_zeros, true);
+	}
+	return txn_end(&txn, r);
+}
+
 int promise_release(struct collector *gc, uint64_t inode, const struct range *range)
 {
 	const struct pages whole = {.first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
@@ -280,6 +308,7 @@ void promises_recount(struct collector *gc, bool prune)
 	/* The scan sees every promise that BEFORE includes. Later ones may count twice. */
 	(void)pthread_mutex_lock(&gc->log->lock);
 	const uint64_t before = atomic_load(&gc->promised);
+	atomic_store(&gc->promised_zeros, false);
 	(void)pthread_mutex_unlock(&gc->log->lock);
 	if (index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount) == 0 &&
 	    recount.result == 0)

@@ -84,6 +84,7 @@ struct transaction {
 	uint64_t added;             /* bytes of other segments that it maps into a file */
 	uint64_t freed;             /* bytes that it unmaps */
 	uint64_t seq;
+	uint64_t pointer; /* once it is logged: what makes the pointers of txn_embed() absolute */
 	int files_added;
 	bool releases; /* it leads to free space, so it may use the engine's reserve */
 	bool adopts;   /* deferred in log.adopted until the next ordinary transaction */

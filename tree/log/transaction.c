@@ -263,7 +263,9 @@ static int log_and_apply(struct transaction *txn)
 		r = txn->adopts ? defer_adopted(txn) : log_append(log, txn, &offset);
 	if (r < 0)
 		return r;
-	r = txn_apply(log, &txn->items, txn->seq, log->segment ? log->segment->number : 0, offset);
+	const uint32_t segment = log->segment ? log->segment->number : 0;
+	txn->pointer = pointer_make(segment, offset);
+	r = txn_apply(log, &txn->items, txn->seq, segment, offset);
 	invariant(r == 0);
 	log->seq = txn->seq;
 	atomic_fetch_add(&log->files_added, txn->files_added);

@@ -19,7 +19,7 @@ cp "${helper%.protofs}.fuse" links/
 mount --bind links /sbin
 trap 'exec 3<&-; bin/protofs umount -q -l mnt 2>/dev/null || true' EXIT
 bin/protofs mount -q "$store" mnt -o flush_interval=1h
-dd if=/dev/zero of=mnt/file bs=64k count=300 status=none
+dd if=/dev/urandom of=mnt/file bs=64k count=300 status=none
 state() { grep -x closed "$store/lock" || echo open; }
 """
 

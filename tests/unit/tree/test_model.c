@@ -25,6 +25,7 @@ enum {
 	NODES = 24,
 	DIRECTORIES = 4, /* the first nodes; 0 is the top */
 	NAMES = 5,
+	PAGE = 4096,
 	SIZE_MAX_ = 400 << 10,
 	STEPS = 120,
 	STATES = 1 << 12,
@@ -275,6 +276,21 @@ static int draw_file(struct model *model)
 	return -1;
 }
 
+static void write_node(struct model *model, int node, const uint8_t *data, size_t size,
+		       uint64_t offset)
+{
+	struct content *now = &model->nodes[node].now;
+
+	tell(model, "write", node, (int)size, offset);
+	CHECK(model, tree_write(model->tree, model->nodes[node].inode, data, size, offset, 0) == 0);
+	if (size > 0) {
+		if (offset > now->size)
+			memset(now->bytes + now->size, 0, offset - now->size);
+		memcpy(now->bytes + offset, data, size);
+		now->size = offset + size > now->size ? offset + size : now->size;
+	}
+}
+
 static void op_write(struct model *model)
 {
 	int node = draw_file(model);
@@ -290,14 +306,7 @@ static void op_write(struct model *model)
 	const uint64_t first = draw(model, 255);
 	for (size_t i = 0; i < size; i++)
 		data[i] = (uint8_t)((first + i / 509) % 255 + 1);
-	tell(model, "write", node, (int)size, offset);
-	CHECK(model, tree_write(model->tree, model->nodes[node].inode, data, size, offset, 0) == 0);
-	if (size > 0) {
-		if (offset > now->size)
-			memset(now->bytes + now->size, 0, offset - now->size);
-		memcpy(now->bytes + offset, data, size);
-		now->size = offset + size > now->size ? offset + size : now->size;
-	}
+	write_node(model, node, data, size, offset);
 	free(data);
 }
 
@@ -316,6 +325,19 @@ static void sync_node(struct model *model, int node)
 	log_node(&model->nodes[node]);
 	note_state(model);
 	model->synced = model->state_count - 1;
+}
+
+/* Appends pages of zeros, as a database does to reserve space. */
+static void op_extend(struct model *model)
+{
+	static const uint8_t zeros[8 * PAGE];
+	int node = draw_file(model);
+	if (node < 0)
+		return;
+	const struct content *now = &model->nodes[node].now;
+	const size_t size = (1 + draw(model, 8)) * PAGE;
+	while (now->size + size <= SIZE_MAX_ - 8 * PAGE)
+		write_node(model, node, zeros, size - now->size % PAGE, now->size);
 }
 
 static void op_truncate(struct model *model)
@@ -609,6 +631,25 @@ static void compare(struct model *model)
 	CHECK(model, check_snapshots(model, model->tree) == kept);
 }
 
+/* Commits the same pages again and again, with one byte changed or none. */
+static void op_rewrite(struct model *model)
+{
+	uint8_t data[3 * PAGE];
+	int node = draw_file(model);
+	if (node < 0)
+		return;
+	const struct content *now = &model->nodes[node].now;
+	const uint64_t offset = draw_offset(model, draw(model, 2) ? now->size : now->size % PAGE);
+	for (int i = 0; i < 4 && offset + sizeof(data) <= SIZE_MAX_; i++) {
+		const size_t size = 1 + draw(model, sizeof(data));
+		memcpy(data, now->bytes + offset, size);
+		if (draw(model, 2))
+			data[draw(model, size)]++;
+		write_node(model, node, data, size, offset);
+		sync_node(model, node);
+	}
+}
+
 static void op_remount(struct model *model)
 {
 	tell(model, "remount", 0, 0, 0);
@@ -630,6 +671,7 @@ static void step(struct model *model)
 		op_rename,     op_sync,       op_sync,     op_sweep,
 		op_commit_one, op_commit_one, op_copy,     op_copy,
 		op_checkpoint, op_checkpoint, op_snapshot, op_forget_snapshot,
+		op_extend,     op_rewrite,    op_rewrite,
 	};
 	if (draw(model, 40) == 0)
 		op_remount(model);

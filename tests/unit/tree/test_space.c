@@ -193,6 +193,27 @@ START_TEST(fallocate_keeps_its_promise_or_refuses)
 }
 END_TEST
 
+/* More zeros than may be promised, so that some of them are stored. */
+START_TEST(appended_zeros_reserve_their_space)
+{
+	static const uint8_t zeros[PIECE];
+	const uint64_t size = 4 * MIB;
+
+	start(48 * MIB);
+	const uint64_t inode = make("file");
+	for (uint64_t at = 0; at < size; at += PIECE)
+		OK(tree_write(tree, inode, zeros, PIECE, at, 0));
+	unmount();
+	mount();
+	ck_assert_uint_eq(usage().promised, data_segment_max(48 * MIB));
+	ck_assert_uint_eq((usage().promised + usage().live) / PIECE, size / PIECE);
+	ck_assert_uint_gt(fill(make("other"), UINT64_MAX), 0);
+	for (int round = 0; round < 2; round++)
+		ck_assert_uint_eq(fill(inode, size), size);
+	verify(inode, size);
+}
+END_TEST
+
 START_TEST(scattered_promises_are_all_kept)
 {
 	enum space_use use;
@@ -297,6 +318,7 @@ int main(void)
 	tcase_add_loop_test(tcase, scattered_deletions_free_space, 0, 2);
 	tcase_add_test(tcase, data_in_the_log_is_collected_on_a_full_disk);
 	tcase_add_test(tcase, fallocate_keeps_its_promise_or_refuses);
+	tcase_add_test(tcase, appended_zeros_reserve_their_space);
 	tcase_add_test(tcase, scattered_promises_are_all_kept);
 	tcase_add_test(tcase, shared_bytes_count_once);
 	tcase_add_test(tcase, an_idle_collection_goes_on_until_its_goal);

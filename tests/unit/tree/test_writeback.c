@@ -173,6 +173,139 @@ START_TEST(short_appends_are_staged_a_chunk_at_a_time)
 }
 END_TEST
 
+static struct engine_stats stats(void)
+{
+	struct engine_stats ret;
+	engine_stats(engine, &ret);
+	return ret;
+}
+
+static void put(char byte, size_t size, uint64_t offset)
+{
+	static char bytes[CHUNK_SIZE];
+
+	memset(bytes, byte, size);
+	ck_assert_int_eq(tree_write(tree, inode, bytes, size, offset, 0), 0);
+}
+
+/* Returns the bytes that an fsync stores. */
+static uint64_t commit(void)
+{
+	const uint64_t before = stats().bytes_appended;
+
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	return stats().bytes_appended - before;
+}
+
+/* Makes every read of SEGMENT fail, until the caller restores the result. */
+static struct engine_segment *hide(struct tree_segment *segment)
+{
+	struct engine_segment *hidden = segment->engine;
+
+	segment->engine = NULL;
+	return hidden;
+}
+
+START_TEST(a_staged_page_is_replaced_unread_or_not_at_all)
+{
+	static const char bytes[PAGE_SIZE_ + 1];
+
+	put('a', CHUNK_SIZE, 0);
+	struct engine_segment *hidden = hide(tree->log->data);
+	put('b', PAGE_SIZE_, 0);
+	ck_assert_int_eq(tree_write(tree, inode, bytes, sizeof(bytes), PAGE_SIZE_, 0), -EIO);
+	tree->log->data->engine = hidden;
+	ck_assert_uint_eq(dirty().bytes, CHUNK_SIZE);
+	check_bytes(PAGE_SIZE_ - 1, "baa");
+	(void)commit();
+	check_bytes(PAGE_SIZE_ - 1, "baa");
+	ck_assert_uint_eq(files_size(tree->files) + atomic_load(&tree->log->data->staged), 0);
+}
+END_TEST
+
+START_TEST(a_page_of_a_recent_commit_is_not_read)
+{
+	put('a', PAGE_SIZE_, 0);
+	(void)commit();
+	struct engine_segment *hidden = hide(tree->log->segment);
+	put('b', 1, 1);
+	tree->log->segment->engine = hidden;
+	check_bytes(0, "aba");
+}
+END_TEST
+
+START_TEST(a_recent_page_does_not_undo_a_truncation)
+{
+	struct tree_attr attr = {.size = 1};
+
+	put('a', PAGE_SIZE_, 0);
+	(void)commit();
+	ck_assert_int_eq(tree_set(tree, inode, TREE_SET_SIZE, &attr, &attr), 0);
+	put('a', _i ? PAGE_SIZE_ : 1, _i ? 0 : 2);
+	(void)commit();
+	check_bytes(0, _i ? "aaa" : "a\0a");
+}
+END_TEST
+
+START_TEST(a_commit_stores_only_the_pages_that_changed)
+{
+	put('a', 3 * PAGE_SIZE_, 0);
+	ck_assert_uint_eq(commit() / PAGE_SIZE_, 3);
+	put('a', 3 * PAGE_SIZE_, 0);
+	put('b', 1, PAGE_SIZE_ - 1);
+	put('c', 1, 2 * PAGE_SIZE_);
+	ck_assert_uint_eq(commit() / PAGE_SIZE_, 2);
+	check_bytes(PAGE_SIZE_ - 2, "aba");
+	check_bytes(2 * PAGE_SIZE_ - 1, "aca");
+}
+END_TEST
+
+START_TEST(a_commit_omits_an_unchanged_inode)
+{
+	uint64_t sizes[2];
+
+	struct file *file = file_find(tree->files, inode);
+	ck_assert_ptr_nonnull(file);
+	for (int i = 0; i < 2; i++) {
+		put(i ? 'b' : 'a', PAGE_SIZE_, CHUNK_SIZE);
+		file->mtime_ns = file->ctime_ns = 1; /* the clock stands still */
+		sizes[i] = commit();
+	}
+	file_put(tree->files, file);
+	ck_assert_uint_le(sizes[1] + INODE_HEADER_SIZE, sizes[0]);
+	check_bytes(CHUNK_SIZE, "bbb");
+}
+END_TEST
+
+START_TEST(a_table_that_grows_by_zeros_is_stored_once)
+{
+	enum { BLOCK = 2 * PAGE_SIZE_, END = 8 * CHUNK_SIZE };
+
+	for (uint64_t at = 0; at < END; at += BLOCK)
+		put(0, BLOCK, at);
+	(void)commit();
+	ck_assert_uint_lt(stats().bytes_appended, 2 * CHUNK_SIZE);
+	check_bytes(END - 3, "\0\0\0");
+	for (uint64_t at = 2 * CHUNK_SIZE; at < END; at += BLOCK) {
+		put('a', BLOCK, at);
+		ck_assert_uint_lt(files_size(tree->files), CHUNK_SIZE + CHUNK_SIZE / 8);
+	}
+}
+END_TEST
+
+START_TEST(background_writeback_leaves_no_data_for_an_fsync_to_flush)
+{
+	struct engine_segment_info info;
+
+	for (uint64_t i = 0; i < 300; i++)
+		put('a', PAGE_SIZE_, 2 * i * PAGE_SIZE_);
+	ck_assert_int_eq(writeback_all(tree->files, true), 0);
+	engine_segment_info(engine, tree->log->data->engine, &info);
+	ck_assert_uint_gt(info.durable, 300 * PAGE_SIZE_);
+	ck_assert_uint_eq(dirty().files, 0);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -185,6 +318,13 @@ int main(void)
 	tcase_add_test(tcase, short_appends_are_staged_a_chunk_at_a_time);
 	tcase_add_test(tcase, punching_skips_holes);
 	tcase_add_test(tcase, every_change_of_contents_drops_capabilities);
+	tcase_add_test(tcase, a_staged_page_is_replaced_unread_or_not_at_all);
+	tcase_add_test(tcase, a_page_of_a_recent_commit_is_not_read);
+	tcase_add_test(tcase, a_commit_stores_only_the_pages_that_changed);
+	tcase_add_test(tcase, a_commit_omits_an_unchanged_inode);
+	tcase_add_test(tcase, a_table_that_grows_by_zeros_is_stored_once);
+	tcase_add_test(tcase, background_writeback_leaves_no_data_for_an_fsync_to_flush);
+	tcase_add_loop_test(tcase, a_recent_page_does_not_undo_a_truncation, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
