@@ -419,8 +419,7 @@ static void wake_after(struct engine *e, uint64_t size, unsigned wanted)
 
 static void on_frame(void *arg, uint64_t offset, uint64_t size)
 {
-	(void)size;
-	wal_note_frame(arg, offset);
+	wal_note_frame(arg, offset, size);
 }
 
 /* Segment locked: appends bytes that fit, regardless of frame boundaries. */
@@ -689,7 +688,7 @@ static int append_atom(struct engine_segment *segment, uint8_t format, const str
 	*ret_offset = segment->length;
 	struct wal *wal = segment->wal;
 	frame_header_store(header, payload_size, format);
-	wal_note_frame(wal, segment->length);
+	wal_note_frame(wal, segment->length, payload_size);
 	wal_accept(wal, header, sizeof(header));
 	for (int i = 0; i < iov_count; i++)
 		wal_accept(wal, iov[i].iov_base, iov[i].iov_len);

@@ -93,17 +93,17 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 				       .start = part->start,
 				       .limit = part->end,
 				       .length_min = part->end - part->start,
-				       .cached = part->wal->recovered};
+				       .cached = part->wal->recovered,
+				       .written = part->wal->sums,
+				       .frames = &part->wal->frames,
+				       .epoch = part->wal->epoch};
 
 	/*
 	 * These are read by offset, so corruption stays local. In a log it would cost all that
 	 * follows.
 	 */
-	if (segment->class == ENGINE_CLASS_TREE_DATA || segment->class == ENGINE_CLASS_TREE_RUN) {
-		request.written = part->wal->sums;
-		request.epoch = part->wal->epoch;
+	if (segment->class == ENGINE_CLASS_TREE_DATA || segment->class == ENGINE_CLASS_TREE_RUN)
 		request.ret_damage = &damage;
-	}
 	int r = rewrite_recovered(part, err);
 	if (r == 0)
 		r = frames_before(segment, before, part->start, &request, carry, err);

@@ -281,7 +281,7 @@ void segment_note_frames(struct engine_segment *segment, const struct wal *old)
 			return; /* end of frames, or unreadable; sealing reindexes */
 		if (at + ENGINE_FRAME_HEADER_SIZE > wal->start) {
 			segment_lock(segment);
-			wal_note_frame(wal, at);
+			wal_note_frame(wal, at, size);
 			segment_unlock(segment);
 		}
 		at += ENGINE_FRAME_HEADER_SIZE + size;

@@ -9,8 +9,8 @@
  * Flushes dominate the cost for a small part. Step 1 syncs names last, when most filesystems have
  * already written them with the files.
  *
- * Every checksum in the table covers bytes verified against the commit table, or comes from the
- * buffers that were written.
+ * Checksums and index come from the buffers that were written, if the part's list of frames is
+ * complete (frame_sizes.h). Otherwise the part is read, and verified against its commit table.
  */
 #include "engine/part/sealed.h"
 
@@ -28,7 +28,9 @@ enum { INDEX_WRITE_SIZE = 64 << 10, LEB128_MAX = 6 };
 
 struct sealing {
 	const struct seal_request *request;
-	struct part_checksums *sums;
+	struct part_checksums *scanned;
+	const struct part_checksums *sums; /* for the table: SCANNED, or those from write time */
+	uint32_t epoch;
 	struct frame_scan scan;
 	struct disk_file *index;
 	struct hash_stream *index_hash;
@@ -97,7 +99,7 @@ static int on_bytes(void *arg, const void *data, size_t size)
 {
 	struct sealing *s = arg;
 
-	part_checksums_feed(s->sums, data, size);
+	part_checksums_feed(s->scanned, data, size);
 	frame_scan_feed(&s->scan, data, size, on_frame, s);
 	return s->error;
 }
@@ -113,16 +115,12 @@ static int sealing_init(struct sealing *s, struct reterr *err)
 	if (!s->directory || hash_stream_new(&s->index_hash) < 0)
 		return -ENOMEM;
 	memset(s->directory, 0xff, pages_max * INDEX_ENTRY_SIZE);
-	int r = part_checksums_new(request->start, request->geometry.data_size, request->head,
-				   &s->sums);
-	if (r < 0)
-		return r;
 	frame_scan_init(&s->scan, request->start, request->header_start, request->header);
 	s->scan.bad = request->frames_bad;
 	s->frames_first = request->header_start;
 
 	part_dir(PART_INDEX, &request->segment, path);
-	r = disk_mkdir(request->disk, path);
+	int r = disk_mkdir(request->disk, path);
 	if (r < 0 && r != -EEXIST)
 		return reterr_set(err, r, "cannot create %s: %s", path, strerror(-r));
 	part_path(PART_INDEX, &request->segment, request->start, path);
@@ -138,15 +136,14 @@ static int sealing_init(struct sealing *s, struct reterr *err)
 
 static void sealing_done(struct sealing *s)
 {
-	part_checksums_free(s->sums);
+	part_checksums_free(s->scanned);
 	hash_stream_free(s->index_hash);
 	disk_close(s->index);
 	buf_done(&s->pending);
 	free(s->directory);
 }
 
-static int scan_data(struct sealing *s, struct disk_file *data, uint32_t *ret_epoch,
-		     struct reterr *err)
+static int scan_data(struct sealing *s, struct disk_file *data, struct reterr *err)
 {
 	const struct seal_request *request = s->request;
 	char text[UUID_TEXT_LENGTH + 1];
@@ -158,7 +155,10 @@ static int scan_data(struct sealing *s, struct disk_file *data, uint32_t *ret_ep
 				 .bytes = on_bytes,
 				 .arg = s};
 
-	int r = part_scan(&scan);
+	int r = part_checksums_new(request->start, request->geometry.data_size, request->head,
+				   &s->scanned);
+	if (r == 0)
+		r = part_scan(&scan);
 	if (r == 0 && scan.unreadable)
 		r = -EIO;
 	if (r < 0)
@@ -171,14 +171,15 @@ static int scan_data(struct sealing *s, struct disk_file *data, uint32_t *ret_ep
 				  ": acknowledged data do not match their checksum",
 				  uuid_format(&request->segment, text),
 				  request->start + scan.length);
-	*ret_epoch = scan.epoch;
+	s->sums = s->scanned;
+	s->epoch = scan.epoch;
 	return 0;
 }
 
 static int write_index(struct sealing *s, struct sealed_header *h)
 {
 	size_t pages = h->page_count;
-	int r = 0;
+	int r = s->error;
 
 	for (size_t i = 0; i < pages && r == 0; i++)
 		r = index_append(s, s->directory + i * INDEX_ENTRY_SIZE, INDEX_ENTRY_SIZE);
@@ -210,8 +211,12 @@ static int encode_table(const struct sealing *s, const struct sealed_header *h, 
 	store_le32(bytes + 116, h->frames_bad ? SEALED_FRAMES_BAD : 0);
 
 	int r = buf_append(table, bytes, sizeof(bytes));
-	for (size_t i = 0; i < h->page_count && r == 0; i++)
+	for (size_t i = 0; i < h->length / PART_PAGE_SIZE && r == 0; i++)
 		r = buf_append(table, s->sums->pages[i].bytes, HASH_SIZE);
+	if (r == 0 && h->length % PART_PAGE_SIZE) {
+		const struct hash tail = part_checksums_tail(s->sums);
+		r = buf_append(table, tail.bytes, HASH_SIZE);
+	}
 	for (size_t i = 0; i < h->mib_count && r == 0; i++)
 		r = buf_append(table, s->sums->mibs[i].bytes, HASH_SIZE);
 	if (r < 0)
@@ -304,40 +309,43 @@ int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start, uint
 	return r;
 }
 
-/* The part reads back corrupt. The checksums from write time will identify the bad pages. */
-static void use_written_checksums(struct sealing *s, const struct reterr *why)
+/* Passes the part's frames to on_frame(), and settles S->sums. */
+static int collect(struct sealing *s, struct disk_file *data, struct reterr *err)
 {
-	const struct part_checksums *written = s->request->written;
+	const struct seal_request *request = s->request;
+	const bool summed = request->written->length == request->length_min;
+	const uint64_t end = request->start + request->length_min;
+	struct reterr why = {0};
 
-	memcpy(s->sums->pages, written->pages,
-	       (size_t)(written->length / PART_PAGE_SIZE) * sizeof(struct hash));
-	memcpy(s->sums->mibs, written->mibs,
-	       (size_t)part_checksums_mib_count(written, written->length) * sizeof(struct hash));
-	s->sums->length = written->length;
-	s->scan.bad = true;
-	*s->request->ret_damage = *why;
+	if (summed && !request->frames_bad &&
+	    frame_sizes_cover(request->frames, request->header_start, end)) {
+		s->scan.next = frame_sizes_each(request->frames, end, on_frame, s);
+		return 0;
+	}
+	int r = scan_data(s, data, &why);
+	if (r == -EBADMSG && summed && request->ret_damage) {
+		/* The checksums from write time will identify the bad pages. */
+		s->scan.bad = true;
+		*request->ret_damage = why;
+		return 0;
+	}
+	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }
 
 static int seal_fresh(const struct seal_request *request, struct disk_file *data,
 		      struct sealed_header *ret, struct reterr *err)
 {
-	CLEANUP(sealing_done) struct sealing s = {.request = request};
+	CLEANUP(sealing_done)
+	struct sealing s = {.request = request, .sums = request->written, .epoch = request->epoch};
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr why = {0};
-	uint32_t epoch = request->epoch;
 
 	int r = sealing_init(&s, err);
+	if (r == 0)
+		r = collect(&s, data, err);
 	if (r < 0)
 		return r;
-	r = scan_data(&s, data, &epoch, &why);
-	const bool damaged = r == -EBADMSG && request->written &&
-			     request->written->length == request->length_min;
-	if (damaged)
-		use_written_checksums(&s, &why);
-	else if (r < 0)
-		return reterr_set(err, r, "%s", why.text);
 
-	struct part_checksums *sums = s.sums;
+	const struct part_checksums *sums = s.sums;
 	struct sealed_header h = {
 		.segment = request->segment,
 		.start = request->start,
@@ -348,12 +356,9 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 		.frames_first = s.frames_first,
 		.frames_next = s.scan.next,
 		.frame_count = s.frame_count,
-		.epoch = epoch,
+		.epoch = s.epoch,
 		.frames_bad = s.scan.bad,
 	};
-	if (sums->length % PART_PAGE_SIZE)
-		sums->pages[sums->length / PART_PAGE_SIZE] =
-			part_checksums_tail(damaged ? request->written : sums);
 	r = write_index(&s, &h);
 	if (r == 0)
 		r = write_table(&s, &h);

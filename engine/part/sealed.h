@@ -47,7 +47,7 @@
 #include "engine/disk.h"
 #include "engine/part/checksums.h"
 #include "engine/part/format.h"
-#include "engine/part/frame.h"
+#include "engine/part/frame_sizes.h"
 
 #define SEALED_TABLE_MAGIC "PFSEALED"
 #define SEALED_INDEX_MAGIC "PFINDEX1"
@@ -140,18 +140,20 @@ struct seal_request {
 	bool frames_bad;       /* nothing parses any more since an earlier part */
 	bool cached;           /* just read by recovery, so use the page cache */
 	const void *head;      /* the segment's bytes from the last MiB boundary to START */
-	/*
-	 * Optional checksums from write time. With them, a part that reads back corrupt is still
-	 * sealed: only its corrupt pages are unreadable, and its index ends before them.
-	 */
+	/* From write time. If FRAMES covers the part, the part is not read. */
 	const struct part_checksums *written;
-	uint32_t epoch;            /* with WRITTEN: that of its entries */
-	struct reterr *ret_damage; /* with WRITTEN: set if corruption was found */
+	const struct frame_sizes *frames;
+	uint32_t epoch; /* of its entries */
+	/*
+	 * Optional. With it, a part that reads back corrupt is still sealed, and this is set. Only
+	 * its corrupt pages are unreadable, and its index ends before them.
+	 */
+	struct reterr *ret_damage;
 };
 
 /*
- * Verifies the part, writes index and table, and truncates the part, in a crash-safe order. With a
- * valid table, only the truncation is redone. -EBADMSG corrupt; ERR has the offset.
+ * Writes index and table, and truncates the part, in a crash-safe order. With a valid table, only
+ * the truncation is redone. -EBADMSG it reads back corrupt; ERR has the offset.
  */
 MUST_CHECK int seal_part(const struct seal_request *request, struct sealed_header *ret,
 			 struct reterr *err);

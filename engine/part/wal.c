@@ -100,6 +100,9 @@ int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *orig
 		return -ENOMEM;
 	wal->epoch = origin->epoch;
 	wal->window = origin->window;
+	/* The tree has few open parts. Clients may have many, each with millions of atoms. */
+	if (engine_class_is_tree(origin->class))
+		wal->frames.sizes.max = FRAME_SIZES_BYTES_MAX;
 	struct disk_space space;
 	if (disk->ops->space(disk, &space) == 0)
 		wal->window = wal_min(wal->window, wal_window(space.available));
@@ -132,8 +135,7 @@ struct recovering {
 
 static void recovered_frame(void *arg, uint64_t offset, uint64_t size)
 {
-	(void)size;
-	wal_note_frame(arg, offset);
+	wal_note_frame(arg, offset, size);
 }
 
 static int recovered_bytes(void *arg, const void *data, size_t size)
@@ -261,6 +263,7 @@ void wal_free(struct wal *wal)
 	disk_close(wal->file);
 	part_checksums_free(wal->sums);
 	hash_stream_free(wal->entry_hash);
+	buf_done(&wal->frames.sizes);
 	free(wal->first);
 	free(wal->block);
 	free(wal->tail);
@@ -381,12 +384,13 @@ void wal_accept(struct wal *wal, const void *data, size_t size)
 	}
 }
 
-void wal_note_frame(struct wal *wal, uint64_t offset)
+void wal_note_frame(struct wal *wal, uint64_t offset, uint64_t size)
 {
 	uint64_t page = offset > wal->start ? (offset - wal->start) / PART_PAGE_SIZE : 0;
 
 	if (wal->first[page] == INDEX_NO_FRAME)
 		wal->first[page] = (uint32_t)(offset + INDEX_BIAS - wal->start);
+	frame_sizes_add(&wal->frames, offset, size);
 }
 
 uint64_t wal_memory_start(const struct wal *wal)

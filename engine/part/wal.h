@@ -30,7 +30,7 @@
 #include "engine/engine.h"
 #include "engine/part/checksums.h"
 #include "engine/part/format.h"
-#include "engine/part/frame.h"
+#include "engine/part/frame_sizes.h"
 #include "engine/part/pool.h"
 
 enum {
@@ -83,6 +83,7 @@ struct wal {
 	uint32_t *first; /* per page: offset of its first frame - start + INDEX_BIAS, or INDEX_NO_FRAME */
 	struct part_checksums
 		*sums; /* of the durable bytes; advanced by the committer, see checksums.h */
+	struct frame_sizes frames; /* of the accepted bytes */
 
 	/* Of the one commit in flight. */
 	struct iovec iov[WAL_CHUNKS_MAX + 3]; /* all its blocks */
@@ -155,8 +156,8 @@ MUST_CHECK int wal_reserve(struct wal *wal, struct wal_reservation *wanted);
 void wal_reserved(struct wal *wal, const struct wal_reservation *got);
 /* Segment locked: copies SIZE bytes, which must fit. */
 void wal_accept(struct wal *wal, const void *data, size_t size);
-/* Segment locked: a frame begins at stream OFFSET. */
-void wal_note_frame(struct wal *wal, uint64_t offset);
+/* Segment locked: a frame with a payload of SIZE bytes begins at stream OFFSET. */
+void wal_note_frame(struct wal *wal, uint64_t offset, uint64_t size);
 /* Segment locked: where the bytes in memory begin: at BUFFERED, or whole pages before it. */
 uint64_t wal_memory_start(const struct wal *wal);
 /* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
