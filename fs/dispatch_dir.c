@@ -5,6 +5,7 @@
 #include "fs/core/node/inode_number.h"
 #include "fs/core/reply/listing.h"
 #include "fs/core/reply/open_table.h"
+#include "fs/core/reply/readdir_cache.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
@@ -120,6 +121,11 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
+	const bool caching = view == &view_tree && info->fh == VIEW_TREE_CACHING;
+	struct readdir_cache_read read = {.id = id, .offset = (uint64_t)offset, .plus = plus};
+	if (caching)
+		readdir_cache_begin(request.fs->readdir_cache, &read);
+
 	struct listing listing = {.req = req, .fs = request.fs, .plus = plus};
 	listing.size = size < FS_SCRATCH_SIZE ? size : FS_SCRATCH_SIZE;
 	listing.data = workers_scratch(listing.size);
@@ -141,9 +147,15 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 	 * Return the entries listed before an error. The next READDIR resumes there, and reports
 	 * it.
 	 */
-	if (r < 0 && listing.used == 0)
+	if (r < 0 && listing.used == 0) {
 		reply_error(&request, r);
-	else if (!reply_data(&request, listing.data, listing.used))
+		return;
+	}
+	if (caching)
+		readdir_cache_reply(request.fs->readdir_cache, &read,
+				    (struct slice){.data = (const uint8_t *)listing.data,
+						   .size = listing.used});
+	if (!reply_data(&request, listing.data, listing.used))
 		listing_undo(&listing);
 }
 

@@ -15,6 +15,7 @@
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
 #include "fs/core/reply/open_table.h"
+#include "fs/core/reply/readdir_cache.h"
 #include "fs/fence.h"
 #include "fs/follow.h"
 #include "fs/fuse/worker_pool.h"
@@ -215,6 +216,8 @@ static int parts_new(struct fs *fs)
 		r = interrupt_watch_new(&watch, &fs->watch);
 	if (r == 0)
 		r = atime_mode_new(&fs->atime_mode);
+	if (r == 0)
+		r = readdir_cache_new(session_drop_listing, fs, &fs->readdir_cache);
 	if (r == 0 && fs->options.cluster)
 		r = flock_table_new(&fs->flocks);
 	if (r == 0 && fs->options.role != FS_ROLE_STANDALONE)
@@ -264,6 +267,7 @@ void fs_free(struct fs *fs)
 	handle_list_free(fs->texts);
 	workers_free(fs->workers);
 	interrupt_watch_free(fs->watch);
+	readdir_cache_free(fs->readdir_cache);
 	atime_mode_free(fs->atime_mode);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);

@@ -61,6 +61,12 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 	conn->time_gran = 1;
 }
 
+void session_drop_listing(void *fs, uint64_t id)
+{
+	/* ENOENT means that the kernel has evicted the inode. Other errors occur only at unmount. */
+	(void)fuse_lowlevel_notify_inval_inode(((struct fs *)fs)->session, id, 0, 0);
+}
+
 /* Appends an option, escaping commas and backslashes in VALUE. */
 static int option_append(struct buf *out, const char *key, const char *value)
 {

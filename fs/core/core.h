@@ -64,6 +64,7 @@ struct fs {
 	struct workers *workers;
 	struct interrupt_watch *watch;
 	struct atime_mode *atime_mode;
+	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct meter meter;
@@ -93,6 +94,8 @@ extern const struct fuse_lowlevel_ops dispatch_ops;
 void session_init(void *userdata, struct fuse_conn_info *conn);
 /* Applies the settings that must follow INIT. */
 void session_ready(void *fs);
+/* Drops the cached listing of directory ID. Unlike fs_invalidate_data(), it also acts while the workers stop. */
+void session_drop_listing(void *fs, uint64_t id);
 /* Detaches the mount, if there is one. */
 void session_end(struct fs *fs);
 /* Aborts the FUSE connection, which fails all pending requests. */

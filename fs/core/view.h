@@ -127,8 +127,8 @@ struct entry {
 struct opened {
 	uint64_t handle; /* for the view: a number, or a pointer that RELEASE frees */
 	bool direct_io; /* the kernel caches nothing, and allows no shared mmap. Files of size 0 can be read */
-	bool keep_cache;    /* the page cache is still valid */
-	bool cache_readdir; /* the kernel may cache the listing; for immutable directories only */
+	bool keep_cache; /* the page cache is still valid */
+	bool cache_readdir; /* the kernel may cache the listing; see readdir_cache.h if it can change */
 	bool flushless;     /* the kernel need not send FLUSH when the file is closed */
 };
 

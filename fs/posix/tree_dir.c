@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "engine/engine.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/reply/readdir_cache.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_top.h"
@@ -45,20 +47,34 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
 	return r;
 }
 
+/*
+ * Whether only the operations in this file change the listing. Views appear in the top directory by
+ * themselves, and a leader can become a follower while a directory is open.
+ */
+static bool may_cache_listing(const struct fs_request *request)
+{
+	return request->fs->options.role == FS_ROLE_STANDALONE && request->id != NODE_TOP &&
+	       !tree_node_may_be_replaced(request);
+}
+
 int tree_node_opendir(struct fs_request *request, struct opened *ret)
 {
-	/*
-	 * The kernel's readdir cache is shared by all readers. One that started before a name was created can complete the
-	 * cache, and a later reader then misses that name. So the cache is safe for immutable directories only.
-	 */
-	ret->cache_readdir = false;
 	tree_node_note_access(request, 0, true);
-	return tree_node_hold(request, request->id, O_RDONLY);
+	int r = tree_node_hold(request, request->id, O_RDONLY);
+	if (r < 0)
+		return r;
+	ret->keep_cache = true; /* also if the pages are another handle's */
+	ret->cache_readdir =
+		may_cache_listing(request) &&
+		readdir_cache_acquire(request->fs->readdir_cache, request->id, clock_now_ms());
+	ret->handle = ret->cache_readdir ? VIEW_TREE_CACHING : 0;
+	return 0;
 }
 
 void tree_node_releasedir(struct fs_request *request, uint64_t handle)
 {
-	(void)handle;
+	if (handle == VIEW_TREE_CACHING)
+		readdir_cache_release(request->fs->readdir_cache, request->id);
 	if (request->id != NODE_TOP)
 		tree_release(tree_of(request), inode_of(request->id));
 }
@@ -160,6 +176,12 @@ int tree_node_fsyncdir(struct fs_request *request)
 
 /* ---- Creating and removing ------------------------------------------------------------------ */
 
+/* Also follows an operation that has failed, which may have taken effect before its error. */
+static void listing_changed(const struct fs_request *request, uint64_t directory)
+{
+	readdir_cache_changed(request->fs->readdir_cache, directory);
+}
+
 MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 			   const char *target, struct entry *ret)
 {
@@ -180,6 +202,7 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 	if (tree_make_waits(tree_of(request)))
 		workers_block();
 	int r = tree_node_changed(request, tree_make(tree_of(request), &wanted, &attr));
+	listing_changed(request, request->id);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;
@@ -222,6 +245,7 @@ int tree_node_link(struct fs_request *request, uint64_t id, const char *name, st
 	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
 		return -EXDEV;
 	int r = tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
+	listing_changed(request, request->id);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;
@@ -238,11 +262,12 @@ static uint64_t keep(const struct fs_request *request, uint64_t directory, const
 			     replaced);
 }
 
-/* Unpins KEPT if the removal has failed. Returns R. */
+/* Ends a removal from the directory of REQUEST, and unpins KEPT if it has failed. Returns R. */
 static int removed(const struct fs_request *request, uint64_t kept, int r)
 {
 	if (r < 0)
 		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
+	listing_changed(request, request->id);
 	return tree_node_changed(request, r);
 }
 
@@ -267,6 +292,18 @@ int tree_node_rmdir(struct fs_request *request, const char *name)
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
 
+/* Sets RET to the node id of NAME in DIRECTORY if that is a directory, and otherwise to 0. */
+MUST_CHECK static int find_subdirectory(const struct fs_request *request, uint64_t directory,
+					const char *name, uint64_t *ret)
+{
+	struct tree_attr attr;
+
+	int r = tree_lookup(tree_of(request), inode_of(directory), name, &attr);
+	if (r == 0)
+		*ret = S_ISDIR(attr.mode) ? tree_node_id(request, attr.inode) : 0;
+	return r;
+}
+
 int tree_node_move(struct fs_request *request, const char *from, uint64_t directory, const char *to,
 		   unsigned flags)
 {
@@ -275,10 +312,24 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
 	request_block_unrepeatable(request);
+
+	uint64_t moved[2] = {0}; /* directories whose ".." changes */
+	int r = 0;
+	if (directory != request->id) {
+		r = find_subdirectory(request, request->id, from, &moved[0]);
+		if (r == 0 && flags & RENAME_EXCHANGE)
+			r = find_subdirectory(request, directory, to, &moved[1]);
+	}
+	if (r < 0)
+		return r;
 	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);
-	return removed(request, kept,
-		       tree_rename(tree_of(request), inode_of(request->id), from,
-				   inode_of(directory), to, flags));
+	r = tree_rename(tree_of(request), inode_of(request->id), from, inode_of(directory), to,
+			flags);
+	listing_changed(request, directory);
+	for (size_t i = 0; i < ARRAY_SIZE(moved); i++)
+		if (moved[i])
+			listing_changed(request, moved[i]);
+	return removed(request, kept, r);
 }
 
 int tree_node_readlink(struct fs_request *request, struct buf *ret)

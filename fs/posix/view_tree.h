@@ -17,6 +17,9 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 
 extern const struct view view_tree;
 
+/* The handle of an open directory that has acquired the readdir cache. Other handles are 0. */
+enum { VIEW_TREE_CACHING = 1 };
+
 /* Returns the node id of the parent of the request's directory. */
 MUST_CHECK int view_tree_parent(struct fs_request *request, uint64_t *ret);
 
