@@ -3,6 +3,7 @@
  *
  *    carried    serves the deltas that only the newest manifest has so far
  *    codec      compresses and encrypts, if the options ask for it
+ *    metering   books the stored size of each new object
  *    verifying  checks each GET against the object's checksum
  *    retrying   retries transient errors
  *    counting   counts every attempt
@@ -15,6 +16,7 @@
 #include <sys/stat.h>
 
 #include "cloud/cloud.h"
+#include "cloud/usage/metering.h"
 
 #define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
 #define FORMS "s3://bucket/prefix, file:///directory or mem:"
@@ -159,6 +161,8 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 		r = block_store_retrying_new(store, &options->retry, &store);
 	if (r == 0)
 		r = block_store_verifying_new(store, &store);
+	if (r == 0)
+		r = metering_new(store, &store);
 	if (r == 0)
 		r = block_store_codec_new(store, &options->codec, &store);
 	if (r == 0)

@@ -240,6 +240,8 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 	if (r == 0)
 		r = text_removed(status, out);
 	if (r == 0)
+		r = usage_as_text(&status->usage, out);
+	if (r == 0)
 		r = buf_printf(out, "fsync      waits for %s\n",
 			       strcmp(status->durability, "cloud") == 0 ? "the bucket"
 			       : strcmp(status->durability, "quorum") == 0
@@ -381,6 +383,7 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 	json_name_double(w, "seconds_behind", (double)status->ms_behind / 1000, 3);
 	json_name_double(w, "retry_seconds", (double)status->retry_ms / 1000, 3);
 	metrics_as_json(numbers, NUMBERS, w);
+	usage_as_json(&status->usage, w);
 	json_requests(status, w);
 	json_error(status, w);
 	return json_close(w, JSON_MAP);
@@ -406,6 +409,8 @@ int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out)
 	int r = metric_seconds(status, out);
 	if (r == 0)
 		r = metrics_as_text(metric_prefix, numbers, NUMBERS, out);
+	if (r == 0)
+		r = usage_as_metrics(&status->usage, metric_prefix, out);
 	if (r == 0)
 		r = metric_head(metric_prefix, "requests", COUNTER,
 				"Requests to the bucket, by kind.", out);

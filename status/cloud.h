@@ -10,6 +10,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
+#include "status/usage.h"
 
 struct json_writer;
 
@@ -50,6 +51,7 @@ struct cloud_status {
 	bool conditional;                         /* the remote supports conditional writes */
 
 	struct block_store_status remote;
+	struct bucket_usage usage;
 
 	uint64_t cache_hits, cache_misses, cache_evictions, cache_damaged; /* since the mount */
 	uint64_t cache_blocks, cache_bytes, cache_size_max, cache_read_ahead, cache_from_peers;

@@ -199,6 +199,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 		r = text_disk_max(&stats, out);
 	if (r == 0 && report->has_cloud)
 		r = cloud_status_as_summary(&report->cloud, out);
+	if (r == 0 && report->has_cloud)
+		r = usage_as_text(&report->cloud.usage, out);
 	if (r == 0 && report->has_members)
 		r = members_status_as_text(&report->members, out);
 	if (r == 0)

@@ -197,3 +197,12 @@ void *block_wrapper_new(size_t size, const struct block_wrapper_ops *ops, struct
 		block_store_free(below);
 	return wrapper;
 }
+
+struct block_wrapper *block_wrapper_find(struct block_store *store,
+					 const struct block_wrapper_ops *ops)
+{
+	for (; store->ops == &wrapper_ops; store = wrapper_of(store)->below)
+		if (wrapper_of(store)->ops == ops)
+			return wrapper_of(store);
+	return NULL;
+}

@@ -63,6 +63,10 @@ struct block_wrapper {
 void *block_wrapper_new(size_t size, const struct block_wrapper_ops *ops,
 			struct block_store *below);
 
+/* The wrapper with OPS among those at the top of the stack STORE, or NULL. */
+struct block_wrapper *block_wrapper_find(struct block_store *store,
+					 const struct block_wrapper_ops *ops);
+
 /* Makes CALL on the store below. */
 MUST_CHECK int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call,
 				  struct reterr *err);

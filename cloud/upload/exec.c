@@ -12,6 +12,7 @@
 #include "cloud/attach/attach.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/manifest/timeline.h"
+#include "cloud/upload/usage.h"
 
 enum {
 	COMPARE_SIZE = 65536,
@@ -195,7 +196,7 @@ struct victims {
 	bool all;    /* otherwise only deltas that end at or below TO */
 	uint64_t to; /* all begin before it */
 	size_t count;
-	uint64_t positions[UPLOAD_REMOVE_MAX];
+	uint64_t positions[UPLOAD_REMOVE_MAX], sizes[UPLOAD_REMOVE_MAX];
 	const char *names[UPLOAD_REMOVE_MAX];
 	char keys[UPLOAD_REMOVE_MAX][BLOCK_KEY_MAX + 1];
 };
@@ -210,6 +211,7 @@ static int note_victim(void *arg, const struct block_object *object)
 	    (key->kind != BLOCK_KEY_DELTA || key->position + key->to > victims->to))
 		return 0;
 	victims->positions[victims->count] = key->position;
+	victims->sizes[victims->count] = object->size;
 	victims->names[victims->count] = victims->keys[victims->count];
 	memcpy(victims->keys[victims->count++], object->text, strlen(object->text) + 1);
 	return 0;
@@ -220,12 +222,11 @@ static int delete_some(struct upload_io *io, const struct uuid *segment, const c
 		       struct victims *victims, struct reterr *err)
 {
 	victims->count = 0;
-	int r = block_list_segment(io->store, segment, after, note_victim, victims, err);
+	int r = block_list_segment(upload_usage_stored(io->store), segment, after, note_victim,
+				   victims, err);
 	if (r < 0 && r != -ERANGE)
 		return r;
-	return victims->count > 0
-		       ? block_store_delete_all(io->store, victims->names, victims->count, err)
-		       : 0;
+	return upload_usage_delete(io->store, victims->names, victims->sizes, victims->count, err);
 }
 
 static struct victims *new_victims(const struct upload_step *step, struct upload_result *ret)
@@ -259,6 +260,7 @@ static int prune(struct upload_io *io, uint64_t from, struct victims *victims,
 {
 	char after[BLOCK_KEY_MAX + 1];
 	bool keep[UPLOAD_REMOVE_MAX];
+	uint64_t sizes[UPLOAD_REMOVE_MAX];
 
 	victims->count = 0;
 	int r = block_list_manifests(io->store,
@@ -271,14 +273,19 @@ static int prune(struct upload_io *io, uint64_t from, struct victims *victims,
 	r = timeline_find_claims(io->store, victims->positions, listed, keep, &ret->err);
 	if (r < 0)
 		return r;
-	for (size_t i = 0; i < listed; i++)
+	for (size_t i = 0; i < listed; i++) {
+		sizes[victims->count] = victims->sizes[i];
 		if (!keep[i])
 			victims->names[victims->count++] = victims->keys[i];
+	}
 	ret->pruned = listed == UPLOAD_REMOVE_MAX ? victims->positions[listed - 1] + 1
 						  : victims->to;
-	return victims->count > 0 ? block_store_delete_all(io->store, victims->names,
-							   victims->count, &ret->err)
-				  : 0;
+	r = upload_usage_delete(io->store, victims->names, sizes, victims->count, &ret->err);
+	for (size_t i = 0; i < listed && r == 0; i++)
+		if (keep[i])
+			upload_usage_keep_claim(io->store, victims->positions[i],
+						victims->sizes[i]);
+	return r;
 }
 
 /*

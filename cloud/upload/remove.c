@@ -7,7 +7,7 @@
 
 /* ---- Which segments ------------------------------------------------------------------------- */
 
-static bool awaits_deletion(enum upload_gone state)
+bool upload_awaits_deletion(enum upload_gone state)
 {
 	return state == GONE_LISTED || state == GONE_DUE;
 }
@@ -16,12 +16,12 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 {
 	struct upload_removals *removals = &plan->removals;
 	const uint64_t bytes = upload_covered(s);
-	if (awaits_deletion(s->gone)) {
+	if (upload_awaits_deletion(s->gone)) {
 		removals->waiting--;
 		removals->bytes -= bytes;
 		removals->due -= s->gone == GONE_DUE;
 	}
-	if (awaits_deletion(state)) {
+	if (upload_awaits_deletion(state)) {
 		removals->waiting++;
 		removals->bytes += bytes;
 		removals->due += state == GONE_DUE;
@@ -37,8 +37,7 @@ bool upload_marks_gone(const struct upload_plan *plan, const struct upload_segme
 	return !plan->round.lacks && s->left_in < plan->round.scan;
 }
 
-/* The newest full manifest. Readers need none before it. */
-static uint64_t first_needed(const struct upload_plan *plan)
+uint64_t upload_first_needed(const struct upload_plan *plan)
 {
 	return plan->chain.run_count > 0 ? plan->chain.runs[0].n : 0;
 }
@@ -47,7 +46,7 @@ static uint64_t first_needed(const struct upload_plan *plan)
 static bool is_forgotten(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	return s->gone == GONE_DELETED && !s->active && !s->unsaved &&
-	       s->listed_n < first_needed(plan);
+	       s->listed_n < upload_first_needed(plan);
 }
 
 void upload_forget_gone(struct upload_plan *plan)
@@ -85,13 +84,13 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
 /* Whether manifests older than the last full list may still exist. */
 static bool has_old_manifests(const struct upload_plan *plan)
 {
-	const uint64_t first = first_needed(plan);
+	const uint64_t first = upload_first_needed(plan);
 	return first > 1 && plan->chain.pruned < first;
 }
 
 static bool manifests_due(const struct upload_plan *plan)
 {
-	return has_old_manifests(plan) && first_needed(plan) <= plan->removals.old_n;
+	return has_old_manifests(plan) && upload_first_needed(plan) <= plan->removals.old_n;
 }
 
 bool upload_removals_wait(const struct upload_plan *plan)
@@ -144,7 +143,8 @@ void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct uplo
 {
 	const struct upload_table *table = &plan->table;
 	step->n = plan->chain.n;
-	step->from = has_old_manifests(plan) && !manifests_due(plan) ? first_needed(plan) : step->n;
+	step->from = has_old_manifests(plan) && !manifests_due(plan) ? upload_first_needed(plan)
+								     : step->n;
 	for (size_t i = 0; i < table->count; i++)
 		if (table->segments[i].gone == GONE_LISTED &&
 		    table->segments[i].listed_n < step->from)
@@ -192,7 +192,7 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	removals->out = true;
 	if (removals->due == 0) {
 		ret->from = plan->chain.pruned;
-		ret->to = first_needed(plan);
+		ret->to = upload_first_needed(plan);
 		return true;
 	}
 	while (plan->table.segments[removals->cursor].gone != GONE_DUE)

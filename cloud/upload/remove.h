@@ -50,6 +50,10 @@ struct upload_removals {
 /* After a change of the retention, nothing is deleted until its age is checked again. */
 void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms);
 
+/* The newest full manifest. Readers of the newest state need none before it. */
+uint64_t upload_first_needed(const struct upload_plan *plan);
+bool upload_awaits_deletion(enum upload_gone state);
+
 /* The only function that changes a segment's removal state. */
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 		     enum upload_gone state);

@@ -110,6 +110,7 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	pthread_mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
+	upload_usage_follow(u, step, &result);
 	if (step->kind == UPLOAD_MANIFEST && result.r == 0)
 		gather_after(u, now_ms, now_ms - began_ms);
 	if (step->kind == UPLOAD_SCAN) {
@@ -182,7 +183,7 @@ static void *planner(void *arg)
 		if (u->plan.backoff.news || u->plan.backoff.notice.code != 0 ||
 		    (u->plan.backoff.state == UPLOADER_FENCED && !u->fence_reported))
 			continue;
-		uploader_wait(u, &u->planner_work, wake_ms);
+		uploader_wait(u, &u->planner_work, upload_usage_wake_ms(u, now_ms, wake_ms));
 	}
 	pthread_mutex_unlock(&u->lock);
 	upload_io_done(&io);
@@ -267,6 +268,8 @@ static void *transferrer(void *arg)
 	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
 	pthread_mutex_lock(&u->lock);
 	while (!u->stopping) {
+		if (upload_usage_count(u))
+			continue;
 		if (!u->held && upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
 			transfer(u, &io, &step);
 		else

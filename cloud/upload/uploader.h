@@ -10,6 +10,7 @@
 #include "cloud/cloud.h"
 #include "cloud/upload/exec.h"
 #include "cloud/upload/plan.h"
+#include "cloud/upload/usage.h"
 
 enum {
 	UPLOADER_AHEAD = 2, /* threads that read what is sent next, while the others send */
@@ -48,6 +49,7 @@ struct uploader {
 	uint64_t owed_until_ms; /* as FREE_US, for the transfers that have begun */
 	uint64_t waived_ms;     /* offset of the clock that these two use */
 	struct upload_plan plan;
+	struct upload_census census;
 };
 
 uint64_t uploader_now_ms(const struct uploader *uploader);

@@ -252,6 +252,10 @@ exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snaps
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
 
+The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload in a day at
+the rate of the last ten minutes. All are bytes as stored, after compression and encryption, and only the mount that uploads knows
+them. In JSON they are _live_bytes_, _history_bytes_ and _daily_upload_bytes_ of _cloud_, and null while unknown.
+
 ## stats [-i|--interval TIME] [-n|--count N]
 
 Prints a line every _INTERVAL_ (default 1s): the bytes a second that were read, written, uploaded and downloaded, the fsyncs a

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/waiting.h"
+#include "cloud/usage/metering.h"
 #include "engine/engine.h"
 #include "status/cloud.h"
 #include "store/follow/poller.h"
@@ -33,6 +34,15 @@ static enum cloud_state state_of(enum uploader_state state)
 	return CLOUD_FAILED;
 }
 
+static struct bucket_usage usage_of(struct block_store *remote)
+{
+	const struct metering_status status = metering_status(remote);
+
+	return (struct bucket_usage){.live = {status.counted, status.live},
+				     .history = {status.counted, status.history},
+				     .per_day = {status.timed, status.per_day}};
+}
+
 static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret)
 {
 	struct uploader_status status = {0};
@@ -53,6 +63,8 @@ static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret
 	ret->retry_ms = status.retry_ms;
 	ret->conditional = status.conditional;
 	ret->error = status.error;
+	if (status.state != UPLOADER_FENCED)
+		ret->usage = usage_of(cloud->remote);
 }
 
 static void fs_status(void *arg, struct cloud_status *ret)

@@ -133,6 +133,25 @@ function showSpace(status) {
     meter("Whole disk", status.disk_total_bytes - status.disk_available_bytes, status.disk_total_bytes));
 }
 
+function showBucket({cloud}, live) {
+  $("bucket").hidden = !cloud;
+  if (!cloud || !live) {
+    fill($("usage"), none("Unknown."));
+    return;
+  }
+  const parts = [
+    {label: "Live", colour: "blue", bytes: cloud.live_bytes},
+    {label: "History", colour: "orange", bytes: cloud.history_bytes},
+  ];
+  const figure = (classes, label, bytes) =>
+    html("div", "", html("dt", classes, label), html("dd", "", bytes === null ? "Unknown" : size(bytes)));
+  fill($("usage"), bar("bar", cloud.live_bytes + cloud.history_bytes, parts),
+    html("dl", "parts", ...parts.map(({label, colour, bytes}) => figure(`key ${colour}`, label, bytes)),
+      figure("", "Upload a day", cloud.daily_upload_bytes)),
+    none(["reading", "following", "fenced"].includes(cloud.state) ? "Only the mount that uploads has these figures."
+      : "Bytes as stored. History is deleted after bucket_keep. The upload is at the rate of the last ten minutes."));
+}
+
 // ---- Members, snapshots, the store and errors
 
 // A member's tone, state and lag.
@@ -231,6 +250,7 @@ function showFigures(live) {
   fill($("updated"), `${live ? "Live" : "Last answer"} · ${clock(last.at_ms)}`);
   showTiles(data.status, live);
   showSpace(data.status);
+  showBucket(data.status, live);
   showMembers(data.status, live);
   showSnapshots(data);
   showStore(data);

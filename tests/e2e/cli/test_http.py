@@ -152,6 +152,7 @@ def test_a_browser_shows_a_cluster_and_names_as_text():
             for selector, text in (("#verdict", "Healthy"), ("#tiles", "Up to date"), ("#tiles", "Leader"), ("#members", "(this one)"),
                                    ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB")):
                 wait_for(lambda: text in tab.text(selector), f"{text} in {selector}")
+            wait_for(lambda: re.search(r"Live\s+[\d.]+ MiB\s+History\s+\d", tab.text("#bucket")), "what the bucket holds")
             check_eq(tab.value("[...document.querySelectorAll('#snapshots .name')].map(node => node.textContent).reverse()"),
                      [*HOSTILE[:3], r"two\u{a}lines", r"evil\u{202e}gnp.exe", "bad\ufffd", HOSTILE[-1]], "the snapshots")
             check_eq(tab.value("document.querySelectorAll('main :is(img, script, b)').length"), 0, "elements made of names")
@@ -218,6 +219,7 @@ def test_a_browser_shows_a_read_replica_and_a_member_through_its_roles():
                 tab.open(ask.url)
                 wait_text("#tiles", r"(?s)Replica lag\s+[\d.]+ s behind.*Read replica")
                 wait_text("#store", "not encrypted")
+                wait_text("#bucket", r"Live\s+Unknown")
         with Cluster(1) as cluster:
             port = free_port()
             cluster.options = (f"http=127.0.0.1:{port}",)
@@ -253,7 +255,9 @@ def test_the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
     with Store() as store:
         protofs("cluster", "create", store, *listening())
         with store.mount(f"cloud=file://{store.base}/bucket") as mnt:
-            text = wait_for(lambda: "member_level" in (now := read_text(mnt / ".ctl/metrics")) and now, "a leader")
+            late = ("member_level", "\nprotofs_cloud_live_bytes", "\nprotofs_cloud_daily_upload_bytes")
+            text = wait_for(lambda: (now := read_text(mnt / ".ctl/metrics")) and all(name in now for name in late) and now,
+                            "a leader that has measured its bucket", interval=0.2)
     exported = set(re.findall(r"^\w+", text, re.MULTILINE)) | {"protofs_disk_full_days"}  # appears after an hour
     check_eq(documented ^ exported, set(), "metrics that only one side has")
     reasons = re.findall(r"`(\w+)` \| (?:failed|degraded)", read_text(f"{CHECKOUT}/docs/operations/running.md"))

@@ -1,0 +1,195 @@
+/* Keeps the ledger of the remote in step with the upload plan. */
+#include "cloud/upload/usage.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "cloud/upload/uploader.h"
+#include "cloud/usage/metering.h"
+
+enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000 };
+
+/* ---- Following the plan ---- */
+
+static void open_ledger(struct uploader *u, struct ledger *ledger)
+{
+	const struct upload_plan *plan = &u->plan;
+
+	ledger_open(ledger, plan->chain.pruned, upload_first_needed(plan));
+	for (size_t i = 0; i < plan->table.count; i++)
+		if (upload_awaits_deletion(plan->table.segments[i].gone))
+			ledger_set_gone(ledger, &plan->table.segments[i].uuid, true);
+	/* The first manifest precedes all other objects. */
+	const bool empty = plan->chain.n == 0 && plan->draft.state < DRAFT_PRINTED;
+	if (empty)
+		ledger_counted(ledger);
+	u->census.state = empty ? CENSUS_OVER : CENSUS_DUE;
+}
+
+/* The segments that a manifest has changed stay active until the next scan. */
+static void follow_manifest(const struct upload_plan *plan, struct ledger *ledger)
+{
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		if (s->listed_n == plan->chain.n)
+			ledger_set_gone(ledger, &s->uuid, upload_awaits_deletion(s->gone));
+	}
+	ledger_set_full(ledger, upload_first_needed(plan));
+}
+
+void upload_usage_follow(struct uploader *u, const struct upload_step *step,
+			 const struct upload_result *result)
+{
+	struct metering *metering = metering_find(u->io.store);
+	const bool verified = (step->kind == UPLOAD_RECOVER || step->kind == UPLOAD_VERIFY) &&
+			      result->r == 0 && !u->plan.verify_alone;
+
+	if (!metering)
+		return;
+	pthread_mutex_lock(&metering->lock);
+	/* Another writer has changed the remote, or it has lost its objects. */
+	if (step->kind == UPLOAD_RECOVER || result->fenced || result->empty ||
+	    result->r == -ENOMEDIUM) {
+		ledger_close(&metering->ledger);
+		u->census = (struct upload_census){.number = u->census.number + 1};
+	}
+	if (verified && u->census.state == CENSUS_UNVERIFIED)
+		open_ledger(u, &metering->ledger);
+	if (step->kind == UPLOAD_MANIFEST && result->r == 0)
+		follow_manifest(&u->plan, &metering->ledger);
+	pthread_mutex_unlock(&metering->lock);
+}
+
+/* ---- The census ---- */
+
+struct listing {
+	struct uploader *uploader;
+	struct metering *metering;
+	uint64_t number;
+};
+
+static int count_object(void *arg, const char *key, uint64_t size)
+{
+	const struct listing *listing = arg;
+	struct uploader *u = listing->uploader;
+	struct ledger *ledger = &listing->metering->ledger;
+
+	pthread_mutex_lock(&u->lock);
+	pthread_mutex_lock(&listing->metering->lock);
+	const bool wanted = !u->stopping && u->census.number == listing->number &&
+			    ledger->state == LEDGER_COUNTING;
+	if (wanted)
+		ledger_count(ledger, key, size);
+	pthread_mutex_unlock(&listing->metering->lock);
+	pthread_mutex_unlock(&u->lock);
+	return wanted ? 0 : -ECANCELED;
+}
+
+/* Lists the keys with PREFIX that the census has not passed. */
+static int list_rest(struct listing *listing, const char *prefix)
+{
+	struct metering *metering = listing->metering;
+	char cursor[sizeof(metering->ledger.cursor)];
+	struct reterr err = {0}; /* the store's status reports it */
+
+	pthread_mutex_lock(&metering->lock);
+	memcpy(cursor, metering->ledger.cursor, sizeof(cursor));
+	pthread_mutex_unlock(&metering->lock);
+	const int order = strncmp(cursor, prefix, strlen(prefix));
+	if (order > 0)
+		return 0;
+	return block_store_list(metering->wrapper.below, prefix, order == 0 ? cursor : "",
+				count_object, listing, &err);
+}
+
+static bool census_due(const struct uploader *u)
+{
+	const struct upload_plan *plan = &u->plan;
+
+	if (u->census.state != CENSUS_DUE || uploader_now_ms(u) < u->census.after_ms ||
+	    plan->backoff.state == UPLOADER_FENCED)
+		return false;
+	/* The previous owner may write until this session's claim. */
+	return plan->phase == PHASE_RUN ||
+	       (!upload_is_member(plan) && uuid_equal(&plan->chain.owner, &plan->store));
+}
+
+static void retry_later(struct uploader *u)
+{
+	struct upload_census *census = &u->census;
+	const uint64_t pause_ms = census->pause_ms > 0 ? 2 * census->pause_ms : PAUSE_MIN_MS;
+
+	census->state = CENSUS_DUE;
+	census->pause_ms = pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
+	census->after_ms = uploader_now_ms(u) + census->pause_ms;
+	(void)pthread_cond_signal(&u->planner_work);
+}
+
+bool upload_usage_count(struct uploader *u)
+{
+	if (!census_due(u))
+		return false;
+	struct listing listing = {u, metering_find(u->io.store), u->census.number};
+
+	u->census.state = CENSUS_RUNNING;
+	(void)pthread_cond_signal(&u->work);
+	pthread_mutex_unlock(&u->lock);
+	int r = list_rest(&listing, BLOCK_KEY_MANIFESTS);
+	if (r == 0)
+		r = list_rest(&listing, BLOCK_KEY_SEGMENTS);
+	pthread_mutex_lock(&u->lock);
+	if (u->census.number != listing.number)
+		return true;
+	if (r < 0 && r != -ECANCELED && r != -E2BIG) {
+		retry_later(u);
+		return true;
+	}
+	u->census.state = CENSUS_OVER;
+	pthread_mutex_lock(&listing.metering->lock);
+	if (r == 0)
+		ledger_counted(&listing.metering->ledger);
+	else
+		ledger_close(&listing.metering->ledger);
+	pthread_mutex_unlock(&listing.metering->lock);
+	return true;
+}
+
+uint64_t upload_usage_wake_ms(const struct uploader *u, uint64_t now_ms, uint64_t wake_ms)
+{
+	const uint64_t after_ms = u->census.after_ms;
+	return after_ms > now_ms && after_ms < wake_ms ? after_ms : wake_ms;
+}
+
+/* ---- Deletions ---- */
+
+struct block_store *upload_usage_stored(struct block_store *store)
+{
+	const struct metering *metering = metering_find(store);
+	return metering ? metering->wrapper.below : store;
+}
+
+int upload_usage_delete(struct block_store *store, const char *const *keys, const uint64_t *sizes,
+			size_t count, struct reterr *err)
+{
+	struct metering *metering = metering_find(store);
+	const int r = count > 0 ? block_store_delete_all(store, keys, count, err) : 0;
+
+	if (!metering)
+		return r;
+	pthread_mutex_lock(&metering->lock);
+	for (size_t i = 0; i < count; i++)
+		ledger_after_delete(&metering->ledger, keys[i], sizes[i], r);
+	pthread_mutex_unlock(&metering->lock);
+	return r;
+}
+
+void upload_usage_keep_claim(struct block_store *store, uint64_t n, uint64_t size)
+{
+	struct metering *metering = metering_find(store);
+
+	if (!metering)
+		return;
+	pthread_mutex_lock(&metering->lock);
+	ledger_keep_claim(&metering->ledger, n, size);
+	pthread_mutex_unlock(&metering->lock);
+}

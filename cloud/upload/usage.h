@@ -1,0 +1,46 @@
+/*
+ * The uploader's part in the ledger (cloud/usage/ledger.h): it opens it once the remote is verified,
+ * runs the census on a transfer thread, and reports deletions and what has become history. No upload
+ * waits for any of it. If the store has no metering wrapper, nothing is booked.
+ */
+#ifndef PROTOFS_CLOUD_UPLOAD_USAGE_H
+#define PROTOFS_CLOUD_UPLOAD_USAGE_H
+
+#include <protofs/block_store.h>
+
+#include "cloud/upload/step.h"
+
+struct uploader;
+
+struct upload_census {
+	enum {
+		CENSUS_UNVERIFIED, /* the ledger is closed */
+		CENSUS_DUE,        /* from AFTER_MS on */
+		CENSUS_RUNNING,
+		CENSUS_OVER,
+	} state;
+	uint64_t number; /* grows when the ledger is closed, which cancels a running census */
+	uint64_t after_ms, pause_ms;
+};
+
+/* ---- With the uploader's lock ---- */
+
+/* The plan has taken the RESULT of a serial STEP. */
+void upload_usage_follow(struct uploader *uploader, const struct upload_step *step,
+			 const struct upload_result *result);
+/* Runs the census if it is due, and then returns true. Temporarily releases the lock. */
+bool upload_usage_count(struct uploader *uploader);
+/* The earlier of WAKE_MS and the retry of a failed census. */
+uint64_t upload_usage_wake_ms(const struct uploader *uploader, uint64_t now_ms, uint64_t wake_ms);
+
+/* ---- Without it ---- */
+
+/* The layer of STORE whose listings have the stored sizes that the next two functions need. */
+struct block_store *upload_usage_stored(struct block_store *store);
+/* As block_store_delete_all(). COUNT may be 0. */
+MUST_CHECK int upload_usage_delete(struct block_store *store, const char *const *keys,
+				   const uint64_t *sizes, size_t count, struct reterr *err);
+/* As ledger_keep_claim(). */
+void upload_usage_keep_claim(struct block_store *store, uint64_t n, uint64_t size);
+
+#endif

@@ -1,0 +1,263 @@
+/* Books objects to their segment or to the manifests. ledger.h has the rules. */
+#include "cloud/usage/ledger.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct account {
+	struct hash_link link; /* must be first */
+	struct uuid segment;
+	uint64_t bytes;
+	bool gone;
+};
+
+struct note {
+	struct hash_link link; /* must be first */
+	struct hash key;
+	uint64_t size;
+	bool doubtful; /* the object may exist, although SIZE is 0 */
+};
+
+static void drop(struct hash_table *table, struct hash_link *link)
+{
+	hash_table_remove(table, link);
+	free(link);
+}
+
+/* Drops the entries that MATCHES selects; NULL selects all. */
+static void drop_each(struct hash_table *table, bool (*matches)(const struct hash_link *link))
+{
+	for (struct hash_link *link = hash_table_next(table, NULL), *next; link; link = next) {
+		next = hash_table_next(table, link);
+		if (!matches || matches(link))
+			drop(table, link);
+	}
+	if (table->count == 0)
+		hash_table_done(table);
+}
+
+void ledger_close(struct ledger *ledger)
+{
+	drop_each(&ledger->accounts, NULL);
+	drop_each(&ledger->notes, NULL);
+	*ledger = (struct ledger){.state = LEDGER_CLOSED};
+}
+
+void ledger_open(struct ledger *ledger, uint64_t pruned, uint64_t full)
+{
+	ledger_close(ledger);
+	*ledger = (struct ledger){.state = LEDGER_COUNTING, .pruned = pruned, .full = full};
+}
+
+/* ---- Sums ---- */
+
+/* Stops at 0: another writer may have put the object that is deleted. */
+static void adjust(uint64_t *sum, uint64_t before, uint64_t after)
+{
+	*sum = (*sum > before ? *sum - before : 0) + after;
+}
+
+/* Finds or adds an account. NULL: the ledger is closed. */
+static struct account *account_of(struct ledger *ledger, const struct uuid *segment)
+{
+	struct account *account =
+		(struct account *)hash_table_find(&ledger->accounts, segment, sizeof(*segment));
+
+	if (account || ledger->state == LEDGER_CLOSED)
+		return account;
+	account = calloc(1, sizeof(*account));
+	if (!account) {
+		ledger_close(ledger);
+		return NULL;
+	}
+	account->segment = *segment;
+	hash_table_insert(&ledger->accounts, &account->link, &account->segment, sizeof(*segment));
+	return account;
+}
+
+static void set_account(struct ledger *ledger, struct account *account, uint64_t bytes, bool gone)
+{
+	adjust(account->gone ? &ledger->history : &ledger->live, account->bytes, 0);
+	adjust(gone ? &ledger->history : &ledger->live, 0, bytes);
+	account->bytes = bytes;
+	account->gone = gone;
+	if (bytes == 0 && ledger->state == LEDGER_COUNTED)
+		drop(&ledger->accounts, &account->link);
+}
+
+static bool is_old_manifest(const struct ledger *ledger, uint64_t n)
+{
+	return n >= ledger->pruned && n < ledger->full;
+}
+
+static void book_manifest(struct ledger *ledger, uint64_t n, uint64_t before, uint64_t after)
+{
+	adjust(is_old_manifest(ledger, n) ? &ledger->history : &ledger->live, before, after);
+	if (n >= ledger->full)
+		adjust(&ledger->needed_bytes, before, after);
+	if (n >= ledger->newest) {
+		ledger->newest = n;
+		ledger->newest_bytes = after;
+	}
+}
+
+/* The object has counted with BEFORE bytes, and now counts with AFTER. */
+static void book(struct ledger *ledger, const char *text, uint64_t before, uint64_t after)
+{
+	struct block_key key;
+
+	if (ledger->state == LEDGER_CLOSED || before == after || block_key_parse(text, &key) < 0)
+		return;
+	if (key.kind == BLOCK_KEY_ROOT)
+		book_manifest(ledger, key.position, before, after);
+	if (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA)
+		return;
+	struct account *account = account_of(ledger, &key.segment);
+	if (!account)
+		return;
+	uint64_t bytes = account->bytes;
+	adjust(&bytes, before, after);
+	set_account(ledger, account, bytes, account->gone);
+}
+
+/* ---- Notes ---- */
+
+static bool census_passed(const struct ledger *ledger, const char *key)
+{
+	return ledger->state != LEDGER_COUNTING || strcmp(key, ledger->cursor) <= 0;
+}
+
+static struct note *find_note(const struct ledger *ledger, const char *key)
+{
+	const struct hash hash = hash_of(key, strlen(key));
+	return (struct note *)hash_table_find(&ledger->notes, &hash, sizeof(hash));
+}
+
+/* Notes that KEY is not counted, unless it has a note. */
+static void add_doubt(struct ledger *ledger, const char *key)
+{
+	if (ledger->state == LEDGER_CLOSED || find_note(ledger, key))
+		return;
+	struct note *note = ledger->notes.count < LEDGER_NOTES_MAX ? malloc(sizeof(*note)) : NULL;
+	if (!note) {
+		ledger_close(ledger);
+		return;
+	}
+	*note = (struct note){.key = hash_of(key, strlen(key)), .doubtful = true};
+	hash_table_insert(&ledger->notes, &note->link, &note->key, sizeof(note->key));
+}
+
+/* Counts KEY with SIZE bytes from now on. False: it has no note. */
+static bool update_note(struct ledger *ledger, const char *key, uint64_t size, bool doubtful)
+{
+	struct note *note = find_note(ledger, key);
+	if (!note)
+		return false;
+	const uint64_t before = note->size;
+	note->size = size;
+	note->doubtful = doubtful;
+	if (!doubtful && census_passed(ledger, key))
+		drop(&ledger->notes, &note->link);
+	book(ledger, key, before, size);
+	return true;
+}
+
+/* ---- The census ---- */
+
+void ledger_count(struct ledger *ledger, const char *key, uint64_t size)
+{
+	if (census_passed(ledger, key))
+		return;
+	(void)snprintf(ledger->cursor, sizeof(ledger->cursor), "%s", key);
+	if (!find_note(ledger, key))
+		book(ledger, key, 0, size);
+}
+
+static bool is_empty(const struct hash_link *account)
+{
+	return ((const struct account *)account)->bytes == 0;
+}
+
+static bool is_settled(const struct hash_link *note)
+{
+	return !((const struct note *)note)->doubtful;
+}
+
+void ledger_counted(struct ledger *ledger)
+{
+	if (ledger->state != LEDGER_COUNTING)
+		return;
+	ledger->state = LEDGER_COUNTED;
+	drop_each(&ledger->accounts, is_empty);
+	drop_each(&ledger->notes, is_settled);
+}
+
+/* ---- Requests ---- */
+
+void ledger_before_put(struct ledger *ledger, const char *key)
+{
+	if (!census_passed(ledger, key))
+		add_doubt(ledger, key);
+}
+
+void ledger_after_put(struct ledger *ledger, const char *key, uint64_t size, int r)
+{
+	if (r < 0 && r != -EEXIST)
+		add_doubt(ledger, key);
+	else if (!update_note(ledger, key, size, false) && r == 0)
+		book(ledger, key, 0, size);
+}
+
+void ledger_found(struct ledger *ledger, const char *key, uint64_t size)
+{
+	const struct note *note = find_note(ledger, key);
+	if (note && note->doubtful)
+		(void)update_note(ledger, key, size, false);
+}
+
+/* A deletion of unknown outcome counts as done: its retry reports only the objects that are left. */
+void ledger_after_delete(struct ledger *ledger, const char *key, uint64_t size, int r)
+{
+	if (r == -EACCES)
+		return;
+	if (census_passed(ledger, key) && !find_note(ledger, key))
+		book(ledger, key, size, 0);
+	add_doubt(ledger, key);
+	(void)update_note(ledger, key, 0, r < 0);
+}
+
+/* ---- Live or history ---- */
+
+void ledger_set_gone(struct ledger *ledger, const struct uuid *segment, bool gone)
+{
+	struct account *account = account_of(ledger, segment);
+	if (account)
+		set_account(ledger, account, account->bytes, gone);
+}
+
+void ledger_set_full(struct ledger *ledger, uint64_t full)
+{
+	if (full <= ledger->full)
+		return;
+	const uint64_t needed = ledger->newest == full ? ledger->newest_bytes : 0;
+	adjust(&ledger->live, ledger->needed_bytes, needed);
+	ledger->history += ledger->needed_bytes;
+	adjust(&ledger->history, needed, 0);
+	ledger->needed_bytes = needed;
+	ledger->full = full;
+}
+
+void ledger_keep_claim(struct ledger *ledger, uint64_t n, uint64_t size)
+{
+	char key[BLOCK_KEY_MAX + 1];
+
+	if (!is_old_manifest(ledger, n))
+		return;
+	const struct note *note = find_note(ledger, block_key_of_manifest(n, key));
+	const uint64_t counted = note ? note->size : census_passed(ledger, key) ? size : 0;
+	adjust(&ledger->history, counted, 0);
+	ledger->live += counted;
+	ledger->pruned = n + 1;
+}

@@ -1,0 +1,69 @@
+/* Formats the usage of a bucket. */
+#include "status/usage.h"
+
+#include "base/json_writer.h"
+#include "base/text_size.h"
+#include "status/metric.h"
+
+int usage_as_text(const struct bucket_usage *usage, struct buf *out)
+{
+	char live[TEXT_SIZE_LENGTH], history[TEXT_SIZE_LENGTH], per_day[TEXT_SIZE_LENGTH];
+
+	int r = usage->live.known ? buf_printf(out, "bucket     %s live, %s of history; ",
+					       text_size(usage->live.bytes, live),
+					       text_size(usage->history.bytes, history))
+				  : buf_append_text(out, "bucket     size unknown; ");
+	if (r < 0)
+		return r;
+	return usage->per_day.known ? buf_printf(out, "uploads %s a day at the present rate\n",
+						 text_size(usage->per_day.bytes, per_day))
+				    : buf_append_text(out, "upload rate unknown\n");
+}
+
+enum { FIGURES = 3 };
+
+struct figures {
+	struct metric metrics[FIGURES];
+	bool known[FIGURES];
+};
+
+static struct figures figures_of(const struct bucket_usage *usage)
+{
+	return (struct figures){
+		.metrics = {{"live_bytes", GAUGE,
+			     "Stored bytes in the bucket, without its history.", usage->live.bytes},
+			    {"history_bytes", GAUGE, "Stored bytes that only bucket_keep retains.",
+			     usage->history.bytes},
+			    {"daily_upload_bytes", GAUGE,
+			     "Stored bytes uploaded in a day, at the rate of the last ten minutes.",
+			     usage->per_day.bytes}},
+		.known = {usage->live.known, usage->history.known, usage->per_day.known},
+	};
+}
+
+void usage_as_json(const struct bucket_usage *usage, struct json_writer *w)
+{
+	const struct figures figures = figures_of(usage);
+
+	for (size_t i = 0; i < FIGURES; i++) {
+		if (figures.known[i]) {
+			metrics_as_json(&figures.metrics[i], 1, w);
+		} else {
+			json_key(w, figures.metrics[i].name);
+			json_text(w, "null");
+		}
+	}
+}
+
+int usage_as_metrics(const struct bucket_usage *usage, const char *prefix, struct buf *out)
+{
+	const struct figures figures = figures_of(usage);
+	int r = 0;
+
+	for (size_t i = 0; i < FIGURES && r == 0; i++) {
+		const struct metric *m = &figures.metrics[i];
+		r = figures.known[i] ? metrics_as_text(prefix, m, 1, out)
+				     : metric_head(prefix, m->name, m->kind, m->help, out);
+	}
+	return r;
+}
