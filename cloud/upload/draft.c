@@ -75,12 +75,43 @@ static uint64_t newest_run(const struct upload_chain *chain)
 	return chain->run_count > 0 ? chain->runs[chain->run_count - 1].n : 0;
 }
 
-static bool full_due(const struct upload_chain *chain, uint64_t entries, const uint64_t *live)
+/* The segments that the manifests have listed. */
+struct listed {
+	uint64_t live, waiting, deleted;
+};
+
+static struct listed count_listed(const struct upload_table *table)
 {
+	struct listed listed = {0};
+	for (size_t i = 0; i < table->count; i++) {
+		const struct upload_segment *s = &table->segments[i];
+		listed.live += s->listed_n > 0 && s->gone == GONE_NOT;
+		listed.waiting += upload_awaits_deletion(s->gone);
+		listed.deleted += s->gone == GONE_DELETED;
+	}
+	return listed;
+}
+
+/* A full list must free at least as many manifests and table entries as it has entries. */
+static bool full_due(const struct upload_plan *plan, uint64_t changes)
+{
+	const struct upload_chain *chain = &plan->chain;
+	const struct listed listed = count_listed(&plan->table);
 	const uint64_t age = chain->run_count > 0 ? chain->n + 1 - chain->runs[0].n : 0;
-	for (unsigned i = 0; i <= chain->run_count; i++)
-		entries += live[i];
-	return age >= UPLOAD_FULL_EVERY && age >= entries && entries <= MANIFEST_SEGMENTS_MAX;
+	const uint64_t freed = age + listed.deleted, needed = changes + listed.live;
+
+	return needed <= MANIFEST_SEGMENTS_MAX && freed >= UPLOAD_FULL_EVERY &&
+	       (freed >= needed + listed.waiting || freed >= MANIFEST_SEGMENTS_MAX);
+}
+
+/*
+ * How many segments that await deletion a full list can repeat. The journal has the others, and a
+ * new owner finds them as unlisted.
+ */
+static uint64_t waiting_max(const struct upload_plan *plan, uint64_t changes)
+{
+	const uint64_t needed = changes + count_listed(&plan->table).live;
+	return needed < MANIFEST_SEGMENTS_MAX ? MANIFEST_SEGMENTS_MAX - needed : 0;
 }
 
 /*
@@ -101,7 +132,7 @@ static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
 	const bool crowded = chain->run_count >= RUNS_CROWDED;
 	unsigned kept = chain->run_count;
 	uint64_t entries = changes + live[kept];
-	if (full_due(chain, changes, live))
+	if (full_due(plan, changes))
 		return 0;
 	while (kept > 0) {
 		uint64_t older = live[kept - 1];
@@ -166,6 +197,8 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	struct manifest *draft = &plan->draft.manifest;
 	bool only_changes = since != 0 && since == plan->chain.n;
 	size_t capacity = only_changes ? table->active_count : table->count;
+	uint64_t waiting_left = since == 0 ? waiting_max(plan, changes_max + going_max)
+					   : UINT64_MAX;
 	draft->segments = calloc(capacity + 1, sizeof(*draft->segments));
 	if (!draft->segments)
 		return -ENOMEM;
@@ -174,8 +207,10 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 			&table->segments[only_changes ? table->active[i] : i];
 		const bool goes = going_max > 0 && s->active && upload_marks_gone(plan, s);
 		const bool change = !goes && is_change(plan, s) && changes_max > 0;
-		if (!goes && !change && !is_repeated(s, since))
+		const bool waits = !change && upload_awaits_deletion(s->gone);
+		if ((!goes && !change && !is_repeated(s, since)) || (waits && waiting_left == 0))
 			continue;
+		waiting_left -= waits;
 		going_max -= goes;
 		changes_max -= change;
 		draft->segments[draft->segment_count++] =

@@ -321,6 +321,17 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	ret->versions = status.versions;
 }
 
+/* If the chain is broken there, nothing is found, and a later manifest is traced in its time. */
+static void trace_full(struct upload_io *io, uint64_t n, struct upload_result *ret)
+{
+	struct manifest_chain chain = {.count = 0};
+	const int r = manifest_chain_read_at(io->store, n, &ret->err, &chain);
+
+	ret->old_n = chain.run_count > 0 ? chain.runs[0].n : 0;
+	ret->r = r == -ENOENT || r == -EBADMSG ? 0 : r;
+	manifest_chain_done(&chain);
+}
+
 /* ---- Repair ---- */
 
 struct repair {
@@ -458,6 +469,8 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 		upload(io, step, ret);
 	else if (step->kind == UPLOAD_DELETE)
 		delete_deltas(io, step, ret);
+	else if (step->kind == UPLOAD_REMOVE && step->traces)
+		trace_full(io, step->to, ret);
 	else if (step->kind == UPLOAD_REMOVE)
 		remove_objects(io, step, ret);
 	else if (step->kind == UPLOAD_COMPARE)

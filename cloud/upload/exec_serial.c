@@ -56,7 +56,7 @@ static void find_old(struct upload_io *io, const struct upload_step *step,
 		else
 			high = middle;
 	}
-	ret->old_n = low;
+	ret->old_n = low >= step->from ? low : 0;
 	ret->r = r < 0 ? r : 0;
 }
 

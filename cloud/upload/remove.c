@@ -74,6 +74,7 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
 		return;
 	plan->removals.keep_ms = keep_ms;
 	plan->removals.old_n = plan->removals.look_ms = 0;
+	plan->removals.traced_n = plan->removals.old_full = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
 		if (plan->table.segments[i].gone == GONE_DUE)
 			upload_set_gone(plan, &plan->table.segments[i], GONE_LISTED);
@@ -88,9 +89,34 @@ static bool has_old_manifests(const struct upload_plan *plan)
 	return first > 1 && plan->chain.pruned < first;
 }
 
-static bool manifests_due(const struct upload_plan *plan)
+/* Under steady writes this always holds, since newer full lists keep coming. */
+static bool has_young_manifests(const struct upload_plan *plan)
 {
-	return has_old_manifests(plan) && upload_first_needed(plan) <= plan->removals.old_n;
+	return has_old_manifests(plan) && upload_first_needed(plan) > plan->removals.old_n;
+}
+
+/* The newest full list that is known to be past the retention. No retained state needs its predecessors. */
+static uint64_t prune_limit(const struct upload_plan *plan)
+{
+	return has_young_manifests(plan) ? plan->removals.old_full : upload_first_needed(plan);
+}
+
+static bool prune_due(const struct upload_plan *plan)
+{
+	return prune_limit(plan) > 1 && plan->chain.pruned < prune_limit(plan);
+}
+
+static bool trace_due(const struct upload_plan *plan)
+{
+	return has_young_manifests(plan) && plan->removals.old_n >= plan->removals.traced_n + UPLOAD_RUN_EVERY;
+}
+
+/* The next manifest whose expiry could let more be pruned. */
+static uint64_t next_to_expire(const struct upload_plan *plan)
+{
+	const uint64_t pruned = plan->chain.pruned, old_n = plan->removals.old_n;
+	const uint64_t n = (pruned > old_n ? pruned : old_n) + UPLOAD_RUN_EVERY;
+	return n < upload_first_needed(plan) ? n : upload_first_needed(plan);
 }
 
 bool upload_removals_wait(const struct upload_plan *plan)
@@ -101,13 +127,13 @@ bool upload_removals_wait(const struct upload_plan *plan)
 /* Whether a pending deletion is not yet known to be old enough. */
 static bool is_young(const struct upload_plan *plan)
 {
-	return plan->removals.waiting > plan->removals.due ||
-	       (has_old_manifests(plan) && !manifests_due(plan));
+	return plan->removals.waiting > plan->removals.due || has_young_manifests(plan);
 }
 
 static bool has_due(const struct upload_plan *plan)
 {
-	return !plan->removals.out && (plan->removals.due > 0 || manifests_due(plan));
+	return !plan->removals.out &&
+	       (plan->removals.due > 0 || prune_due(plan) || trace_due(plan));
 }
 
 bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -143,8 +169,7 @@ void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct uplo
 {
 	const struct upload_table *table = &plan->table;
 	step->n = plan->chain.n;
-	step->from = has_old_manifests(plan) && !manifests_due(plan) ? upload_first_needed(plan)
-								     : step->n;
+	step->from = has_young_manifests(plan) ? next_to_expire(plan) : step->n;
 	for (size_t i = 0; i < table->count; i++)
 		if (table->segments[i].gone == GONE_LISTED &&
 		    table->segments[i].listed_n < step->from)
@@ -192,7 +217,8 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	removals->out = true;
 	if (removals->due == 0) {
 		ret->from = plan->chain.pruned;
-		ret->to = upload_first_needed(plan);
+		ret->traces = !prune_due(plan);
+		ret->to = ret->traces ? removals->old_n : prune_limit(plan);
 		return true;
 	}
 	while (plan->table.segments[removals->cursor].gone != GONE_DUE)
@@ -247,7 +273,12 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 		return;
 	}
 	note_versions(plan, result);
-	if (!s) {
+	if (step->traces) {
+		if (step->to > removals->old_n)
+			return; /* the retention has changed */
+		removals->traced_n = step->to;
+		removals->old_full = result->old_n;
+	} else if (!s) {
 		plan->chain.pruned = result->pruned;
 	} else if (!result->more && s->gone == GONE_DUE) { /* unless it came back */
 		upload_set_gone(plan, s, GONE_DELETED);

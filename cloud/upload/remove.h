@@ -3,7 +3,7 @@
  *
  * A manifest marks a segment as gone only if it closes a round that began after the removal and
  * missed nothing, so the segment's replacement is uploaded. The objects stay for KEEP_MS more, for
- * clones of earlier manifests. So do the manifests before the last full list, of which the claims
+ * clones of earlier manifests. So do the manifests before each full list, of which the claims
  * stay for good (cloud/manifest/timeline.h).
  *
  * Ages come from the remote's own timestamps, so no restart, lost journal or wrong local clock
@@ -38,6 +38,8 @@ struct upload_removals {
 	size_t due;        /* ... of them DUE */
 	uint64_t bytes;    /* of those that wait, as far as the journal knows */
 	uint64_t old_n;    /* manifests up to this one are older than KEEP_MS */
+	uint64_t traced_n; /* the last OLD_N whose full list was looked for ... */
+	uint64_t old_full; /* ... and that list; 0: none was found */
 	uint64_t look_ms;  /* time of the next age check */
 	uint64_t after_ms; /* nothing is removed before that */
 	size_t cursor;     /* in the table: no segment before it is DUE */

@@ -171,7 +171,10 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 	scan->asked = 0;
 	for (size_t i = 0; i < asked; i++) {
 		const struct upload_segment *s = &table->segments[scan->all ? i : table->active[i]];
-		if (!s->vacant)
+		/* If a gone segment is imported again, it appears among the new ones. */
+		const bool left = plan->source.looked && !s->active && !s->here &&
+				  s->gone != GONE_NOT;
+		if (!s->vacant && !left)
 			scan->segments[scan->asked++].uuid = s->uuid;
 	}
 	scan->count = scan->asked;

@@ -45,6 +45,7 @@ struct upload_step {
 	uint64_t n;          /* the manifest; of COMPARE the segment's number */
 	struct hash pending; /* REMOVE: of our manifest n + 1 */
 	bool has_pending;
+	bool traces;              /* REMOVE: only finds the full list of manifest TO, as OLD_N */
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
 	bool listens;             /* MANIFEST: also looks for a request to yield */
 	bool claiming;            /* OWNER */

@@ -53,6 +53,7 @@ def test_after_a_collection_a_crash_and_the_end_of_the_retention(init):
         check_usage(store, mnt, history=False)
 
 
+@pytest.mark.full("70 commits to the bucket")
 def test_after_roots_and_manifests_are_pruned():
     with faulty(*ZSTD, "--durability", "cloud") as (_, store), store.mount() as mnt:
         for number in range(70):
@@ -98,7 +99,7 @@ def test_the_figures_are_unknown_until_the_bucket_can_be_listed():
             make_history(mnt)
             check_usage(store, mnt)
         check_in("bucket     size unknown; upload rate unknown\n", protofs("status", store).out, "the unmounted status")
-        server.fault("status", method="LIST", key=f"{PREFIX}/wal/", times=None, status=403, code="AccessDenied")
+        server.fault("status", method="LIST", prefix=f"{PREFIX}/wal/", times=None, status=403, code="AccessDenied")
         with store.mount() as mnt:
             wait_for(lambda: cloud_of(mnt)["failures"], "the refusal")
             write(mnt / "meanwhile", random_bytes(BLOCK), sync=True)
@@ -109,6 +110,7 @@ def test_the_figures_are_unknown_until_the_bucket_can_be_listed():
             check_usage(store, mnt)
 
 
+@pytest.mark.full("a rate takes ten seconds")
 def test_the_daily_upload_extrapolates_the_stored_bytes():
     with faulty(*ZSTD) as (_, store):
         began = time.monotonic()

@@ -79,9 +79,11 @@ def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
     if not program or not unpacked.postgres_bin():
         pytest.skip("not installed: HAProxy or PostgreSQL")
     mount_conf, postgres_conf, visits_conf = blocks("ini")
-    create_postgres, start_postgres, create_visits = blocks("sh")
+    create_store, create_postgres, start_postgres, create_visits = blocks("sh")
     visits_program, = blocks("python")
-    with Cluster(3, settings(mount_conf)["OPTIONS"], network=Lan()) as cluster, contextlib.ExitStack() as stack:
+    with temporary_dir() as base, contextlib.ExitStack() as stack:
+        protofs(*create_store.replace("/var/lib/protofs", base).replace("s3://", f"file://{base}/").split()[1:])
+        cluster = stack.enter_context(Cluster(3, settings(mount_conf)["OPTIONS"], network=Lan(), first_at=f"{base}/data"))
         prepare_for_postgres(cluster)
         first = cluster.leader()
         run(["sh", "-ec", on(first, create_postgres + create_visits)], input=f"{PASSWORD}\n" * 2, cwd="/", start_new_session=True)
@@ -103,6 +105,8 @@ def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
             unit.kill_all()
         second.kill9()
         commit_to_both(3, visits)
+        protofs("flush", cluster.leader())
+        check(stats(cluster.leader())["cloud"]["compressed"], "the bucket is not compressed")
 
 
 def test_systemd_accepts_the_unit():

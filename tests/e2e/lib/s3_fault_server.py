@@ -88,6 +88,8 @@ class Fault:
     def strikes(self, request, rng):
         if self.method not in (None, request.kind) or not fnmatch.fnmatchcase(request.key, self.key):
             return False
+        if "prefix" in self.args and request.params.get("prefix") != self.args["prefix"]:  # of a listing
+            return False
         if self.times is not None and self.hits >= self.times:
             return False
         if self.skip > 0:

@@ -204,7 +204,7 @@ START_TEST(a_history_beyond_one_manifest_still_gets_full_lists)
 	struct upload_plan *plan = world.writer.plan;
 	const uint64_t before = plan->chain.n;
 	for (uint32_t i = 0; i < 2 * HISTORY; i++) {
-		struct uuid uuid = {{0}};
+		struct uuid uuid = {{[15] = 1}};
 		struct upload_segment *s;
 		memcpy(uuid.bytes + sizeof(i), &i, sizeof(i));
 		invariant(upload_table_add(&plan->table, &uuid, &s) == 0);

@@ -26,7 +26,7 @@ static unsigned chance(struct model *m, unsigned n)
 
 static const char *key_of(struct model *m, unsigned i)
 {
-	return block_key_of_block(&(struct uuid){{(uint8_t)(i / BLOCKS)}}, i % BLOCKS, m->key);
+	return block_key_of_block(&(struct uuid){{1, (uint8_t)(i / BLOCKS)}}, i % BLOCKS, m->key);
 }
 
 static uint64_t size_of(unsigned i)
@@ -96,7 +96,7 @@ START_TEST(each_object_counts_once_whatever_races_with_the_census)
 			if (chance(&m, 50) > 0 || memchr(&m.putting[i - i % BLOCKS], true, BLOCKS))
 				continue;
 			m.gone[segment] = !m.gone[segment];
-			ledger_set_gone(&m.ledger, &(struct uuid){{(uint8_t)segment}},
+			ledger_set_gone(&m.ledger, &(struct uuid){{1, (uint8_t)segment}},
 					m.gone[segment]);
 		}
 		for (unsigned i = 0; i < OBJECTS; i++) {
