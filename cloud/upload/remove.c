@@ -108,7 +108,8 @@ static bool prune_due(const struct upload_plan *plan)
 
 static bool trace_due(const struct upload_plan *plan)
 {
-	return has_young_manifests(plan) && plan->removals.old_n >= plan->removals.traced_n + UPLOAD_RUN_EVERY;
+	return has_young_manifests(plan) &&
+	       plan->removals.old_n >= plan->removals.traced_n + UPLOAD_RUN_EVERY;
 }
 
 /* The next manifest whose expiry could let more be pruned. */
