@@ -17,7 +17,7 @@ struct note {
 	struct hash_link link; /* must be first */
 	struct hash key;
 	uint64_t size;
-	bool doubtful; /* the object may exist, although SIZE is 0 */
+	bool doubtful; /* it is unknown whether the object exists */
 };
 
 static void drop(struct hash_table *table, struct hash_link *link)
@@ -135,12 +135,16 @@ static struct note *find_note(const struct ledger *ledger, const char *key)
 	return (struct note *)hash_table_find(&ledger->notes, &hash, sizeof(hash));
 }
 
-/* Notes that KEY is not counted, unless it has a note. */
+/* A new note says that KEY is not counted. */
 static void add_doubt(struct ledger *ledger, const char *key)
 {
-	if (ledger->state == LEDGER_CLOSED || find_note(ledger, key))
+	struct note *note = find_note(ledger, key);
+
+	if (note)
+		note->doubtful = true;
+	if (note || ledger->state == LEDGER_CLOSED)
 		return;
-	struct note *note = ledger->notes.count < LEDGER_NOTES_MAX ? malloc(sizeof(*note)) : NULL;
+	note = ledger->notes.count < LEDGER_NOTES_MAX ? malloc(sizeof(*note)) : NULL;
 	if (!note) {
 		ledger_close(ledger);
 		return;

@@ -80,15 +80,15 @@ class Object:
 
 
 class Fault:
-    def __init__(self, kind, method=None, key="*", skip=0, times=1, chance=None, effect=False, **args):
+    def __init__(self, kind, method=None, key="*", skip=0, times=1, chance=None, effect=False, prefix=None, **args):
         self.kind, self.method, self.key, self.skip, self.times, self.chance = kind, method, key, skip, times, chance
-        self.effect, self.args = effect, args
+        self.effect, self.prefix, self.args = effect, prefix, args
         self.hits = 0
 
     def strikes(self, request, rng):
         if self.method not in (None, request.kind) or not fnmatch.fnmatchcase(request.key, self.key):
             return False
-        if "prefix" in self.args and request.params.get("prefix") != self.args["prefix"]:  # of a listing
+        if self.prefix not in (None, request.params.get("prefix")):  # of a listing
             return False
         if self.times is not None and self.hits >= self.times:
             return False
