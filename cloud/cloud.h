@@ -356,6 +356,8 @@ struct uploader_member {
 	struct remote_keeper *majority;
 	/* Optional: for how long a successor may have led without this store's knowledge. */
 	uint64_t (*isolated_ms)(struct remote_keeper *majority);
+	/* Optional: whether a successor may be too old to upload carried deltas. */
+	bool (*has_old_member)(struct remote_keeper *majority);
 	/*
 	 * Optional; replaces the source's FENCE. SUPERSEDED: the remote's owner is a later leader of
 	 * this cluster. No lock is held.

@@ -90,6 +90,8 @@ void cluster_detach(struct cluster *cluster);
 struct remote_keeper *cluster_barrier(struct cluster *cluster);
 /* For how long no majority has followed, if there may be a successor by now; else 0. */
 uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
+/* Whether a member ran a version before 0.3.0 when this one last reached it. */
+bool cluster_barrier_has_old_member(struct remote_keeper *barrier);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);

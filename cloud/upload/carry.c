@@ -11,7 +11,7 @@
 static bool may_carry(const struct upload_plan *plan, uint64_t now_ms)
 {
 	return plan->carry.enabled && plan->conditional && plan->phase == PHASE_RUN &&
-	       now_ms >= plan->carry.after_ms;
+	       !plan->source.scan.has_old_member && now_ms >= plan->carry.after_ms;
 }
 
 static struct upload_segment *active_at(const struct upload_plan *plan, size_t i)
@@ -40,19 +40,41 @@ static bool rest_fits(const struct upload_plan *plan)
 	return total <= MANIFEST_CARRIED_SIZE_MAX;
 }
 
+static bool round_may_carry(const struct upload_plan *plan, uint64_t now_ms)
+{
+	const struct upload_round *round = &plan->round;
+	return may_carry(plan, now_ms) && round->open && !round->missed &&
+	       round->wanted > round->ended;
+}
+
+bool upload_carry_awaits_majority(const struct upload_plan *plan, uint64_t now_ms)
+{
+	uint64_t total = 0;
+	bool awaits = false;
+
+	if (!plan->source.scan.held_back || !round_may_carry(plan, now_ms) ||
+	    now_ms >= plan->round.tick_ms + UPLOAD_MAJORITY_MS)
+		return false;
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = active_at(plan, i);
+		if (!s->pending)
+			continue;
+		awaits |= s->target < s->goal;
+		total += s->goal - upload_progress(s);
+	}
+	return awaits && total <= MANIFEST_CARRIED_SIZE_MAX;
+}
+
 bool upload_carry_begin(struct upload_plan *plan, uint64_t now_ms)
 {
-	struct upload_round *round = &plan->round;
-
-	if (!may_carry(plan, now_ms) || !round->open || round->missed ||
-	    round->wanted <= round->ended || !rest_fits(plan))
+	if (!round_may_carry(plan, now_ms) || !rest_fits(plan))
 		return false;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		struct upload_segment *s = active_at(plan, i);
 		if (s->pending && upload_intend(&plan->table, s))
 			s->intent_carried = s->intent_sent = true;
 	}
-	round->carried = true;
+	plan->round.carried = true;
 	return true;
 }
 

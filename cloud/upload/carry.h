@@ -24,6 +24,7 @@ struct upload_plan;
 enum {
 	UPLOAD_LISTEN_EVERY = 16, /* manifests between looks for a request to yield */
 	UPLOAD_YIELD_MS = 60000,
+	UPLOAD_MAJORITY_MS = 100, /* the limit of upload_carry_awaits_majority() */
 };
 
 struct upload_carry {
@@ -32,6 +33,11 @@ struct upload_carry {
 	uint64_t after_ms; /* it yields until then */
 };
 
+/*
+ * Whether a leader could carry the round as soon as a majority has all of its point. To upload a
+ * part meanwhile would cost another round trip.
+ */
+bool upload_carry_awaits_majority(const struct upload_plan *plan, uint64_t now_ms);
 /* True: the round's last deltas are chosen, and the caller prepares the draft that carries them. */
 bool upload_carry_begin(struct upload_plan *plan, uint64_t now_ms);
 /* Adds the chosen deltas, if any, to DRAFT. The SUM step reads their bytes. -ENOMEM. */

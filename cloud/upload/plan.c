@@ -127,7 +127,8 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 	upload_raise_targets(plan, now_ms);
 	if (upload_carry_begin(plan, now_ms))
 		return issue(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
-	if (plan->round.open && plan->round.intents) {
+	if (plan->round.open && plan->round.intents &&
+	    !upload_carry_awaits_majority(plan, now_ms)) {
 		int r = upload_save_prepare(plan, SAVING_INTENTS);
 		if (r != 0)
 			return issue(plan, now_ms, r, UPLOAD_SAVE, ret);

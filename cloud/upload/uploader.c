@@ -132,8 +132,8 @@ static void take_policy(struct uploader *u)
 	if (plan->round.carried)
 		return;
 	plan->policy = *policy;
-	/* Manifests are not rate-limited. A member's successor may be an older version. */
-	plan->carry.enabled = policy->synchronous && u->bandwidth == 0 && !upload_is_member(plan);
+	/* Manifests are not rate-limited. */
+	plan->carry.enabled = policy->synchronous && u->bandwidth == 0;
 }
 
 void uploader_set_policy(struct uploader *u, const struct cloud_policy *policy)

@@ -88,11 +88,22 @@ struct peer *core_peer(struct core *core, uint32_t node)
 	return NULL;
 }
 
+uint64_t core_oldest_version(const struct core *core)
+{
+	uint64_t oldest = MESSAGE_VERSION;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core->peers[i].version != 0 && core->peers[i].version < oldest)
+			oldest = core->peers[i].version;
+	return oldest;
+}
+
 static void free_slot(struct core *core, struct peer *peer)
 {
 	core_reset_peer(core, peer);
 	peer->phase = PEER_DISCONNECTED;
 	peer->node = 0;
+	peer->version = 0;
 }
 
 void core_assign_slots(struct core *core)

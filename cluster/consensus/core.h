@@ -103,7 +103,7 @@ struct inflight {
 struct peer {
 	uint32_t node; /* 0: this slot is free */
 	enum peer_phase phase;
-	uint64_t version;  /* negotiated protocol version */
+	uint64_t version;  /* protocol version of its last connection, or 0 */
 	bool voted;        /* for this member, in this phase */
 	bool in_sync;      /* has the current point, so it counts for an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
@@ -400,6 +400,11 @@ bool core_uses_etcd(const struct core *core);
 /* ---- Shared by the files of the core --------------------------------------------------------- */
 
 struct peer *core_peer(struct core *core, uint32_t node);
+/*
+ * The lowest protocol version among the members, also those that are down. A member that a leader
+ * has never reached does not count: once anything is committed, it cannot win the next election.
+ */
+uint64_t core_oldest_version(const struct core *core);
 bool core_is_voter(const struct core *core, uint32_t node);
 MUST_CHECK int core_save(struct core *core, const struct member_state *next);
 /* -EINPROGRESS; -EAGAIN: another proposal is pending. */

@@ -21,6 +21,9 @@ enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 4, MESSAGE_VERSION_TIMEOUT_
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
 enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ */
+enum {
+	MESSAGE_VERSION_CARRIED = 3
+}; /* the first whose leaders upload a manifest's carried deltas */
 enum { MESSAGE_VERSION_MACHINES = 4 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */

@@ -231,6 +231,16 @@ uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier)
 	return isolated ? silent_ms : 0;
 }
 
+bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
+{
+	struct cluster *cluster = cluster_of(barrier);
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const bool found = core_oldest_version(&cluster->core) < MESSAGE_VERSION_CARRIED;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return found;
+}
+
 void barrier_init(struct cluster *cluster)
 {
 	static const struct remote_keeper_ops ops = {

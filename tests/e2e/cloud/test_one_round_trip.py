@@ -3,10 +3,7 @@ import base64
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from cloud_lib import *
-
-SLOW = "upload_interval=1h"  # only a commit starts a round
-MANIFESTS, SEGMENTS = f"{PREFIX}/roots/*", f"{PREFIX}/wal/*"
+from round_trips import *
 
 
 @contextlib.contextmanager
@@ -15,35 +12,6 @@ def owned(*init_args):
         write(mnt / "file", b"1", sync=True)
         append(mnt / "file", b"2")
         yield server, store, mnt
-
-
-@contextlib.contextmanager
-def held(server, commit, **which):
-    """Runs COMMIT in a thread. The server answers the requests WHICH only after the block."""
-    release = threading.Event()
-    server.fault("hold", until=release, times=None, **which)
-    with ThreadPoolExecutor(1) as pool:
-        try:
-            yield pool.submit(commit)
-        finally:
-            server.clear()
-            release.set()
-
-
-def newest(store):
-    objects = store.objects()
-    return json.loads(objects[max(key for key in objects if "/roots/" in key)])
-
-
-def check_one_round_trip(server, commit, check_kind):
-    """All requests of COMMIT arrive before the first is answered."""
-    mark = server.mark()
-    with held(server, commit) as done:
-        wait_for(lambda: all(server.count(*which, since=mark) for which in
-                             (("PUT", MANIFESTS), ("PUT", SEGMENTS), (check_kind, MANIFESTS))), "three requests at once")
-        check(not done.done(), "the commit did not wait for the bucket")
-    done.result()
-    check_eq(server.count(key=MANIFESTS, since=mark), 2, "requests for manifests")
 
 
 def test_no_request_of_a_carried_commit_waits_for_100_continue():

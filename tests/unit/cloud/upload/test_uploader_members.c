@@ -34,6 +34,8 @@ static struct world {
 	unsigned depth;
 } world;
 
+static size_t carried; /* deltas, in all worlds */
+
 static uint64_t chance(uint64_t n)
 {
 	return next_random(&world.random) % n;
@@ -112,7 +114,7 @@ static void write_some(struct member *member)
 	source_model_append(m, number, chance(8) == 0 ? BLOCK + chance(BLOCK) : 1 + chance(3000));
 	if (chance(3) == 0)
 		source_model_publish(m, number);
-	upload_plan_changed(member->writer.plan, now_ms);
+	writer_commit(&member->writer);
 }
 
 /*
@@ -134,6 +136,8 @@ static void copy_some(bool all)
 	}
 	if (all || chance(2) == 0)
 		world.writer->heard = *safe;
+	if (synchronous)
+		writer_commit(&world.writer->writer);
 }
 
 /*
@@ -255,6 +259,7 @@ static void check_terms(void)
 			      "seed %llu: manifest %llu is of an earlier term",
 			      (unsigned long long)world.seed, (unsigned long long)n);
 		term = manifest.term;
+		carried += check_carried(world.remote, n);
 		manifest_done(&manifest);
 	}
 	ck_assert_uint_eq(term, world.term);
@@ -315,8 +320,10 @@ START_TEST(test_members)
 {
 	const struct seeds seeds = seeds_to_run(1, THOROUGH ? 100 : 30);
 
+	synchronous = _i;
 	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)
 		run_world(seed);
+	ck_assert_int_eq(carried > 0, synchronous);
 }
 END_TEST
 
@@ -325,7 +332,7 @@ int main(void)
 	Suite *suite = suite_create("members of a cluster upload");
 	TCase *tcase = tcase_create("members");
 	tcase_set_timeout(tcase, 60);
-	tcase_add_test(tcase, test_members);
+	tcase_add_loop_test(tcase, test_members, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

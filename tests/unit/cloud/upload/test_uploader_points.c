@@ -24,6 +24,7 @@ static void start(struct uploader_member member)
 static void setup(void)
 {
 	now_ms = 1000000;
+	synchronous = false;
 	remote = watch_new();
 	source_model_init(&source, 0);
 	source.pins = true;
@@ -189,6 +190,14 @@ static void run_leader(void)
 	}
 }
 
+static bool old_member;
+
+static bool has_old_member(struct remote_keeper *keeper)
+{
+	(void)keeper;
+	return old_member;
+}
+
 static void elect(void)
 {
 	static const struct remote_keeper_ops ops = {.safe_length = safe_length,
@@ -196,7 +205,8 @@ static void elect(void)
 	static struct remote_keeper majority = {.ops = &ops};
 
 	writer_kill(&writer);
-	start((struct uploader_member){.majority = &majority, .alone = true});
+	start((struct uploader_member){
+		.majority = &majority, .has_old_member = has_old_member, .alone = true});
 }
 
 START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
@@ -225,6 +235,53 @@ START_TEST(a_new_leader_continues_with_a_partly_collected_segment)
 	run_leader();
 	ck_assert_uint_eq(remote_state(), 2);
 	ck_assert(!upload_dirty(writer.plan));
+}
+END_TEST
+
+/* A client commits, while a majority has LENGTH bytes of the data segment. No time passes. */
+static void commit_at(uint64_t length)
+{
+	replicated = length;
+	writer_commit(&writer);
+	while (writer_step(&writer, &random_state))
+		upload_scan_pause(&writer.plan->source, UINT64_MAX);
+}
+
+/* The remote has 100 of the data segment's 300 bytes. */
+static void elect_synchronous(void)
+{
+	synchronous = true;
+	elect();
+	add_segment(CLASS_DATA, 100);
+	commit_at(100);
+	source_model_append(&source, 1, 200);
+}
+
+START_TEST(a_leader_carries_unless_a_member_is_old)
+{
+	elect_synchronous();
+	for (unsigned i = 0; i < 4; i++) {
+		old_member = i % 2 == 0;
+		commit_at(300 + i);
+		ck_assert_uint_eq(check_carried(remote, writer.plan->chain.n), !old_member);
+		source_model_append(&source, 1, 1);
+	}
+}
+END_TEST
+
+START_TEST(a_leader_waits_briefly_to_carry_a_whole_point)
+{
+	const bool late = _i;
+
+	elect_synchronous();
+	const uint64_t before = writer.plan->deltas_uploaded;
+	commit_at(200);
+	now_ms += UPLOAD_MAJORITY_MS - 1u + late;
+	commit_at(200);
+	ck_assert_uint_eq(writer.plan->deltas_uploaded - before, late);
+	commit_at(300);
+	ck_assert_uint_eq(writer.plan->deltas_uploaded - before, 1u + late);
+	ck_assert_uint_eq(check_carried(remote, writer.plan->chain.n), 1);
 }
 END_TEST
 
@@ -299,6 +356,8 @@ int main(void)
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
 	tcase_add_test(tcase, a_new_leader_continues_with_a_partly_collected_segment);
+	tcase_add_test(tcase, a_leader_carries_unless_a_member_is_old);
+	tcase_add_loop_test(tcase, a_leader_waits_briefly_to_carry_a_whole_point, 0, 2);
 	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

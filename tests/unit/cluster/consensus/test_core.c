@@ -287,6 +287,31 @@ START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 }
 END_TEST
 
+START_TEST(a_version_counts_from_a_connection_until_the_next_or_a_removal)
+{
+	static struct program p;
+
+	sim_init(&p.sim, 1, 1, 1);
+	p.sim.calm = true;
+	struct core *core = &run_until_settled(&p)->core;
+	struct cluster_config config = core->state.config;
+	config.members[config.count++] =
+		(struct member){.node = ++config.node_last, .address = "x"};
+	ck_assert_int_eq(core_set_config(core, &config), 0);
+	ck_assert_uint_eq(core_oldest_version(core), MESSAGE_VERSION);
+	for (uint64_t version = MESSAGE_VERSION_OLDEST; version < MESSAGE_VERSION; version++) {
+		core_connected(core, 2, version, p.sim.now_ms);
+		core_disconnected(core, 2);
+		ck_assert_uint_eq(core_oldest_version(core), version);
+	}
+	config = core->state.config;
+	config.count--;
+	ck_assert_int_eq(core_set_config(core, &config), 0);
+	ck_assert_uint_eq(core_oldest_version(core), MESSAGE_VERSION);
+	sim_done(&p.sim);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("core");
@@ -297,6 +322,7 @@ int main(void)
 	tcase_add_test(tcase, followers_advance_under_constant_collection);
 	tcase_add_test(tcase, urgent_bytes_are_batched_until_a_reply_or_a_timeout);
 	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
+	tcase_add_test(tcase, a_version_counts_from_a_connection_until_the_next_or_a_removal);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
