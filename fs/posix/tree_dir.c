@@ -59,7 +59,6 @@ static bool may_cache_listing(const struct fs_request *request)
 
 int tree_node_opendir(struct fs_request *request, struct opened *ret)
 {
-	tree_node_note_access(request, 0, true);
 	int r = tree_node_hold(request, request->id, O_RDONLY);
 	if (r < 0)
 		return r;
@@ -68,6 +67,10 @@ int tree_node_opendir(struct fs_request *request, struct opened *ret)
 		may_cache_listing(request) &&
 		readdir_cache_acquire(request->fs->readdir_cache, request->id, clock_now_ms());
 	ret->handle = ret->cache_readdir ? VIEW_TREE_CACHING : 0;
+	/* Otherwise READDIR notes the access, and the kernel can keep the attributes and ACLs. */
+	if (ret->cache_readdir &&
+	    readdir_cache_is_complete(request->fs->readdir_cache, request->id))
+		tree_node_note_access(request, 0, true);
 	return 0;
 }
 
@@ -149,6 +152,8 @@ int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 	int r = 0;
 
 	(void)handle;
+	if (offset == 0)
+		tree_node_note_access(request, 0, false);
 	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
 		r = top_list(request, offset, listing, &full);
 	return r < 0 || full ? r : view_tree_list(request, TOP_POSITIONS, offset, listing);

@@ -94,6 +94,13 @@ void readdir_cache_release(struct readdir_cache *cache, uint64_t id)
 	pthread_mutex_unlock(&cache->lock);
 }
 
+bool readdir_cache_is_complete(struct readdir_cache *cache, uint64_t id)
+{
+	const bool is_complete = lock_slot(cache, id)->state == CACHE_COMPLETE;
+	pthread_mutex_unlock(&cache->lock);
+	return is_complete;
+}
+
 void readdir_cache_begin(struct readdir_cache *cache, struct readdir_cache_read *read)
 {
 	struct slot *slot = lock_slot(cache, read->id);

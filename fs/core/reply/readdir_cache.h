@@ -64,6 +64,8 @@ void readdir_cache_free(struct readdir_cache *cache); /* accepts NULL */
 /* Returns whether a new handle may use the cache. If so, call readdir_cache_release() when it is closed. */
 bool readdir_cache_acquire(struct readdir_cache *cache, uint64_t id, uint64_t now_ms);
 void readdir_cache_release(struct readdir_cache *cache, uint64_t id);
+/* Whether the kernel may serve that handle without a READDIR. */
+bool readdir_cache_is_complete(struct readdir_cache *cache, uint64_t id);
 
 /* A READDIR or READDIRPLUS of that handle. */
 struct readdir_cache_read {

@@ -22,6 +22,7 @@ class Handle(contextlib.AbstractContextManager):
 
     def __init__(self, path):
         self.path, self.fd, self.entries = path, os.open(path, os.O_RDONLY), []
+        os.fstat(self.fd)  # as opendir(3); the kernel discards a cache that it began with an outdated mtime
 
     def __exit__(self, *_):
         os.close(self.fd)
@@ -59,6 +60,7 @@ class Handle(contextlib.AbstractContextManager):
         """As an NFS server does for each request."""
         os.close(self.fd)
         self.fd = os.open(self.path, os.O_RDONLY)
+        os.fstat(self.fd)
         self.seek(self.entries)
 
     def reclaim(self, page):
@@ -101,6 +103,23 @@ def test_a_repeated_listing_only_opens_the_directory():
         with Handle(mnt / "d") as handle:
             handle.reclaim(0)
         wait_for(is_cached, "a cached listing after reclaim")
+
+
+def test_a_listing_updates_the_access_time_without_further_requests():
+    with Store() as store, store.mount("debug") as mnt:
+        os.mkdir(mnt / "d")
+        for _ in ("from the daemon", "from the cache"):
+            os.utime(mnt / "d", (5, 7))
+            os.listdir(mnt / "d")
+            assert os.stat(mnt / "d").st_atime > 7
+
+        def opens_without_getattr():
+            add(mnt / "d", 1)
+            os.stat(mnt / "d")
+            before = len(mnt.daemon.output())
+            with Handle(mnt / "d"):
+                return "GETATTR" not in mnt.daemon.output()[before:]
+        wait_for(opens_without_getattr, "an open that keeps the attributes")
 
 
 def test_an_earlier_listing_completes_the_cache(directory):
@@ -196,7 +215,7 @@ def interleave(directory, steps):
         # For each handle, the names that have existed throughout its listing, and at any time in it.
         always = {stack.enter_context(Handle(directory)): set(names) for _ in range(rng.randint(1, 3))}
         ever = {handle: set(names) for handle in always}
-        for _ in range(steps):
+        for step in range(steps):
             handle, action = rng.choice(list(always)), rng.randrange(20)
             if action < 2:
                 if len(names) + len(DOTS) < PER_PAGE + action:
@@ -208,7 +227,7 @@ def interleave(directory, steps):
                 for each in always:
                     always[each] &= names
                     ever[each] |= names
-            elif action == 2:
+            elif action == 2 and step > steps // 2:  # can disable the cache for good
                 handle.reclaim(rng.randrange(2))
             elif action == 3:
                 handle.seek(handle.entries[:rng.randrange(PER_PAGE)])
@@ -221,7 +240,7 @@ def interleave(directory, steps):
 
 
 def test_random_interleavings(directory):
-    for turn in range(100 if LONG else 10):
+    for turn in range(200 if LONG else 10):
         os.mkdir(f"{directory}/{turn}")
         interleave(f"{directory}/{turn}", 400)
 
