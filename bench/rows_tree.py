@@ -203,7 +203,8 @@ def overwrites(b):
                 time.sleep(2)  # a day has pauses
                 disk.append(size_of(where) / size)
                 bucket.append(size_of(top / "bucket") / size)
-    return [report.figure(f"space-{name}", f"random overwrites: the {name}, against what is needed", "ratio", values, 2.4)
+    return [report.figure(f"space-{name}", f"random overwrites: the {name}, against what is needed", "ratio", values,
+                          round(2.5 + 600 * MIB / size, 1))
             for name, values in (("disk", disk), ("bucket", bucket))]
 
 

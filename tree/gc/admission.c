@@ -19,11 +19,10 @@ enum {
 /* Ended segments keep their preallocated tails until they are sealed. */
 static void seal_ended(struct collector *gc)
 {
-	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
-		const struct tree_segment *segment = segment_by_number(gc->index, i);
+	for (const struct tree_segment *segment = segment_after(gc->index, 0); segment;
+	     segment = segment_after(gc->index, segment->number)) {
 		(void)pthread_mutex_lock(&gc->log->lock);
-		const bool ended = segment && segment != gc->log->data &&
-				   segment != gc->log->segment;
+		const bool ended = segment != gc->log->data && segment != gc->log->segment;
 		(void)pthread_mutex_unlock(&gc->log->lock);
 		if (ended && segment->engine)
 			(void)!engine_seal(gc->engine, segment->engine, NULL);

@@ -69,10 +69,9 @@ MUST_CHECK static int collect_read_points(struct collector *gc)
 /* Under log.lock: replay will not see earlier declarations, so transactions must repeat them. */
 static void reset_declarations(struct collector *gc)
 {
-	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
-		struct tree_segment *segment = segment_by_number(gc->index, i);
-		if (segment)
-			segment->declared = uuid_equal(&segment->uuid, &gc->frozen_at.segment);
+	for (struct tree_segment *segment = segment_after(gc->index, 0); segment;
+	     segment = segment_after(gc->index, segment->number)) {
+		segment->declared = uuid_equal(&segment->uuid, &gc->frozen_at.segment);
 	}
 }
 
@@ -240,6 +239,9 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	if (r == 0 && second == 0)
 		second = log_rotate(gc->log);
 	(void)pthread_mutex_unlock(&gc->log->lock);
+	for (unsigned i = 0; frozen && i < count; i++)
+		block_cache_drop(gc->index->blocks, engine_segment_number(set->runs[i]->segment),
+				 set->runs[i]->block_count);
 	memtable_free(frozen);
 	run_set_put(set);
 	if (r == 0)
@@ -258,10 +260,10 @@ static uint64_t sum_live(struct collector *gc)
 {
 	uint64_t sum = 0, largest = 0;
 
-	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
-		const struct tree_segment *segment = segment_by_number(gc->index, i);
+	for (const struct tree_segment *segment = segment_after(gc->index, 0); segment;
+	     segment = segment_after(gc->index, segment->number)) {
 		struct engine_segment_info info;
-		if (!segment || !segment->engine)
+		if (!segment->engine)
 			continue;
 		engine_segment_info(gc->engine, segment->engine, &info);
 		sum += size_min(segment->live, info.length);
@@ -277,12 +279,10 @@ uint64_t gc_count_live(struct collector *gc)
 	const struct run_set *set = gc->index->run_set;
 	uint64_t size = 0;
 
-	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
-		struct tree_segment *segment = segment_by_number(gc->index, i);
-		if (segment) {
-			segment->live = 0;
-			segment->runs_end = 0;
-		}
+	for (struct tree_segment *segment = segment_after(gc->index, 0); segment;
+	     segment = segment_after(gc->index, segment->number)) {
+		segment->live = 0;
+		segment->runs_end = 0;
 	}
 	for (unsigned i = 0; i < set->count; i++) {
 		const struct run *run = set->runs[i];
@@ -376,7 +376,7 @@ static bool detach_if_dead(struct collector *gc, const struct engine_segment_inf
 	(void)pthread_mutex_lock(&gc->log->lock);
 	live = is_live(gc, info, known);
 	if (!live && known)
-		known->engine = NULL;
+		segment_detach(gc->index, known);
 	(void)pthread_mutex_unlock(&gc->log->lock);
 	(void)pthread_mutex_unlock(&gc->log->data_lock);
 	return !live;

@@ -2,6 +2,7 @@
  * Garbage collection reclaims segments that are only partly live. All under gc.lock:
  *
  *  1. Compact all runs, which removes dead segments. Take a census, and plan the victims.
+ *     Under load, defer the costly ones while the disk has room: their data is still dying.
  *  2. Copy the live data of as many victims as the free space allows.
  *  3. Compact again, and point the extents at the copies.
  *  4. Concurrent transactions have copied old extents. Rewrite each such map in a transaction.
@@ -16,7 +17,11 @@
 
 #include "tree/gc/collector.h"
 
-enum { GARBAGE_MIN = 64 << 20, PIN_WAIT_MS = 100 };
+enum {
+	GARBAGE_MIN = 64 << 20,
+	UNUSED_SHARE = 3, /* deferred garbage takes one part in this many of the unused space */
+	PIN_WAIT_MS = 100,
+};
 
 int gc_new(struct file_table *files, struct collector **ret)
 {
@@ -162,6 +167,8 @@ MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal,
 	while (r == 0 && plan->count > 0 && !atomic_load(&gc->stopping) && !gc_reaches(gc, goal)) {
 		r = choose_victims(gc, plan) ? empty_victims(gc) : -ENOSPC;
 		drop_victims(plan);
+		if (goal->yields && atomic_load(&gc->log->garbage) > gc->garbage_min)
+			break;
 	}
 	return r;
 }
@@ -188,6 +195,22 @@ static uint64_t idle_limit(const struct collector *gc, uint64_t live)
 	return live / 5 + gc->garbage_min / 8 * 3;
 }
 
+/* Beyond busy_limit(), the garbage that may stay in segments that are costly to empty. */
+static uint64_t allowance(struct collector *gc, const struct census *census)
+{
+	return size_min(census->live + 8 * gc->garbage_min,
+			free_space_without(gc, census->garbage) / UNUSED_SHARE);
+}
+
+MUST_CHECK static int follow_plan_busy(struct collector *gc, const struct goal *goal,
+				       struct plan *plan)
+{
+	if (plan->census.garbage <= busy_limit(gc, plan->census.live))
+		return 0;
+	atomic_store(&gc->deferred, plan_defer(plan, allowance(gc, &plan->census)));
+	return follow_plan(gc, goal, plan);
+}
+
 int gc_collect(struct collector *gc, const struct goal *goal)
 {
 	const uint64_t stored = census_stored(gc);
@@ -197,6 +220,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	atomic_store(&gc->to_copy, 0);
 	atomic_store(&gc->running, true);
 	atomic_store(&gc->log->garbage, 0);
+	atomic_store(&gc->deferred, 0);
 	gc->idle_recount_at = gc->retry_ms = 0;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
 	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
@@ -204,10 +228,12 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 		r = checkpoint(gc, COMPACT_ALL, NULL);
 	if (r == 0)
 		r = plan_make(gc, goal->percent, &plan);
-	if (r == 0 && (goal->percent != LIVE_PERCENT_BUSY ||
-		       plan.census.garbage > busy_limit(gc, plan.census.live)))
-		r = follow_plan(gc, goal, &plan);
-	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) : 0);
+	if (r == 0) {
+		atomic_store(&gc->counted, plan.census.live);
+		r = goal->percent == LIVE_PERCENT_BUSY ? follow_plan_busy(gc, goal, &plan)
+						       : follow_plan(gc, goal, &plan);
+	}
+	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) + atomic_load(&gc->deferred) : 0);
 	plan_done(&plan);
 	free_space_size_reserve(gc);
 	atomic_fetch_add(&gc->freed, size_minus(stored, census_stored(gc)));
@@ -225,6 +251,7 @@ int gc_run(struct collector *gc, bool always)
 		return -EROFS;
 	(void)pthread_mutex_lock(&gc->lock);
 	atomic_store(&gc->log->garbage, 0);
+	atomic_store(&gc->deferred, 0);
 	gc->idle_recount_at = 0;
 	if (always || census_stored(gc) > gc->garbage_min)
 		r = gc_collect(gc, &goal);
@@ -260,7 +287,7 @@ MUST_CHECK static int collect_idle(struct collector *gc)
 			estimate + (idle_limit(gc, census.live) - census.garbage) / 2 + 1;
 		return 0;
 	}
-	r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE});
+	r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
 	if (r == 0) /* what is left cannot be collected, for example because it is corrupt */
 		gc->idle_recount_at = gc->garbage_min / 8 + 1;
 	return r;
@@ -276,6 +303,13 @@ int gc_run_idle(struct collector *gc)
 
 bool gc_is_due(struct collector *gc)
 {
-	uint64_t changed = atomic_load(&gc->log->garbage);
-	return changed > gc->garbage_min && changed > atomic_load(&gc->live) / 2;
+	const uint64_t changed = atomic_load(&gc->log->garbage);
+	const uint64_t deferred = atomic_load(&gc->deferred);
+	/* gc.live includes deferred garbage to which older runs still point. */
+	const uint64_t live = atomic_load(deferred ? &gc->counted : &gc->live);
+
+	if (changed > gc->garbage_min && changed > live / 2)
+		return true;
+	/* Growing files, atoms or other programs may need the space by now. */
+	return deferred > gc->garbage_min && deferred > free_space_without(gc, deferred) / 2;
 }

@@ -65,6 +65,8 @@ struct collector {
 	atomic_bool promised_zeros; /* promise_zeros() has added to it since the last recount */
 	atomic_ullong claimed;      /* bytes that the current step has yet to copy */
 	atomic_ullong reclaimable;  /* garbage that the last collection did not need to free */
+	atomic_ullong deferred;     /* of that, what it left only because the disk had room */
+	atomic_ullong counted;      /* the live bytes that it found */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
 	pthread_mutex_t room_lock;
 	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
@@ -94,6 +96,7 @@ struct goal {
 	unsigned percent;
 	enum space_use use;
 	uint64_t size;
+	bool yields; /* stop after a step during which writers were busy */
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
@@ -119,6 +122,7 @@ struct candidate {
 	struct tree_segment *segment;
 	uint64_t length, live, spans;
 	bool open, replayed; /* the open data segment; a log segment that a mount would replay */
+	bool small;          /* merged with others, even without garbage */
 };
 
 struct plan {
@@ -130,6 +134,8 @@ struct plan {
 
 /* Requires gc.lock. Call plan_done() also after a failure. */
 MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *ret);
+/* Drops the costliest victims while at most ALLOWANCE of garbage stays. Returns theirs. */
+uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 void plan_done(struct plan *plan);
 MUST_CHECK int plan_estimate(struct collector *gc, struct tree_estimate *ret);
 
@@ -193,6 +199,8 @@ MUST_CHECK int free_space_check(struct collector *gc, enum space_use use, uint64
 bool free_space_debit(struct collector *gc, uint64_t size);
 bool free_space_is_exhausted(struct collector *gc);
 bool free_space_fits_checkpoint(struct collector *gc);
+/* The space that would be unused without GARBAGE, on the disk and under disk_max. 0 if unknown. */
+uint64_t free_space_without(struct collector *gc, uint64_t garbage);
 /* What the collector may copy: in a normal step, for a single victim, and with the reserve file. */
 struct budget {
 	uint64_t step, single, reserve;

@@ -9,6 +9,7 @@
  */
 #include <errno.h>
 
+#include "engine/resident.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -77,6 +78,21 @@ int free_space_check(struct collector *gc, enum space_use use, uint64_t size)
 
 	atomic_store(&gc->credit, (int64_t)size_min(more, CREDIT_MAX));
 	return fits ? 0 : -ENOSPC;
+}
+
+uint64_t free_space_without(struct collector *gc, uint64_t garbage)
+{
+	const uint64_t disk_max = engine_disk_max(gc->engine);
+
+	if (gc->log->options->member) /* another member may have a smaller disk */
+		return 0;
+	const int64_t spare = free_space_for(gc, USE_GROWTH);
+	const uint64_t unused = spare < 0 ? size_minus(garbage, (uint64_t)-spare)
+					  : garbage + (uint64_t)spare;
+	if (disk_max == 0)
+		return unused;
+	const uint64_t used = size_minus(census_stored(gc) + census_others(gc), garbage);
+	return size_min(unused, size_minus(disk_max, used));
 }
 
 struct budget free_space_budget(struct collector *gc)

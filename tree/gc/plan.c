@@ -1,12 +1,14 @@
 /* Plans a collection: which segments to empty, in order of the gain for each byte copied. */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tree/gc/collector.h"
 
 enum {
-	SMALL_SIZE = 4 << 20, /* smaller segments are merged, even without garbage */
-	GAIN_MIN = 256 << 10, /* both are lower on a small disk */
+	SMALL_SIZE = 4 << 20,   /* smaller segments are merged, even without garbage */
+	GAIN_MIN = 256 << 10,   /* both are lower on a small disk */
+	LIVE_PERCENT_CHEAP = 3, /* waiting for less than this saves nothing */
 };
 
 /* Called before the census, so that bytes appended meanwhile are not taken for garbage. */
@@ -14,7 +16,7 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 {
 	struct engine_segment_info info;
 
-	if (!segment || !segment->engine)
+	if (!segment->engine)
 		return;
 	engine_segment_info(gc->engine, segment->engine, &info);
 	if (!gc_owns(gc, segment->engine, &info, segment))
@@ -40,8 +42,7 @@ static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t 
 	/* Each checkpoint leaves short log segments behind, which the next one removes. */
 	if (c->replayed)
 		return false;
-	return c->live * 100 < c->length * LIVE_PERCENT_BUSY ||
-	       (!c->open && c->length < size_min(SMALL_SIZE, segment_max / 4));
+	return c->live * 100 < c->length * LIVE_PERCENT_BUSY || c->small;
 }
 
 static int by_live_share(const void *left, const void *right)
@@ -62,14 +63,20 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 	*ret = (struct plan){.victims = calloc(count + (size_t)1, sizeof(*ret->victims))};
 	if (!ret->victims)
 		return -ENOMEM;
-	for (uint32_t i = 1; i < count; i++)
-		describe(gc, segment_by_number(gc->index, i), &ret->victims[i]);
+	for (struct tree_segment *segment = segment_after(gc->index, 0);
+	     segment && segment->number < count;
+	     segment = segment_after(gc->index, segment->number))
+		describe(gc, segment, &ret->victims[segment->number]);
 	int r = census_take(gc, ret->victims, count, &ret->census);
 	if (r < 0)
 		return r;
-	for (uint32_t i = 1; i < count; i++) {
-		struct candidate candidate = ret->victims[i];
+	for (struct tree_segment *segment = segment_after(gc->index, 0);
+	     segment && segment->number < count;
+	     segment = segment_after(gc->index, segment->number)) {
+		struct candidate candidate = ret->victims[segment->number];
 		candidate.live = size_min(candidate.live, candidate.length);
+		candidate.small = !candidate.open &&
+				  candidate.length < size_min(SMALL_SIZE, segment_max / 4);
 		if (is_worthwhile(&candidate, percent, segment_max)) {
 			ret->victims[ret->count++] = candidate;
 			ret->copied += candidate.live;
@@ -79,6 +86,31 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 	}
 	qsort(ret->victims, ret->count, sizeof(*ret->victims), by_live_share);
 	return 0;
+}
+
+static bool is_cheap(const struct candidate *c)
+{
+	return c->small || c->live * 100 < c->length * LIVE_PERCENT_CHEAP;
+}
+
+uint64_t plan_defer(struct plan *plan, uint64_t allowance)
+{
+	const uint64_t kept = plan->kept;
+	size_t first = plan->count;
+
+	for (size_t i = plan->count; i-- > 0;) {
+		const struct candidate victim = plan->victims[i];
+		const uint64_t garbage = victim.length - victim.live;
+		if (is_cheap(&victim) || plan->kept + garbage > allowance) {
+			plan->victims[--first] = victim;
+		} else {
+			plan->kept += garbage;
+			plan->copied -= victim.live;
+		}
+	}
+	plan->count -= first;
+	memmove(plan->victims, plan->victims + first, plan->count * sizeof(*plan->victims));
+	return plan->kept - kept;
 }
 
 void plan_done(struct plan *plan)

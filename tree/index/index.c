@@ -103,6 +103,8 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	fresh->snapshot_names = index->snapshot_names;
 	fresh->snapshot_numbers = index->snapshot_numbers;
 	fresh->segments = index->segments;
+	fresh->attached = index->attached;
+	fresh->attached_count = index->attached_count;
 	fresh->segment_count = index->segment_count;
 	index->memtable = new_.memtable;
 	index->run_set = new_.run_set;
@@ -113,6 +115,9 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	index->segments = new_.segments;
 	index->segment_count = new_.segment_count;
 	index->segment_capacity = new_.segment_capacity;
+	index->attached = new_.attached;
+	index->attached_count = new_.attached_count;
+	index->attached_capacity = new_.attached_capacity;
 	index->uuid_last = new_.uuid_last;
 	(void)pthread_mutex_unlock(&index->segments_lock);
 	(void)pthread_rwlock_unlock(&index->lock);

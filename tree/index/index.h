@@ -60,6 +60,8 @@ struct tree_index {
 	pthread_mutex_t segments_lock;  /* protects this group */
 	struct tree_segment **segments; /* by number; [0] is NULL */
 	size_t segment_count, segment_capacity;
+	struct tree_segment **attached; /* those not detached, sorted by number */
+	size_t attached_count, attached_capacity;
 	struct uuid uuid_last;        /* the greatest so far */
 	struct tree_segment *retired; /* see segments_retire() */
 };
@@ -149,10 +151,14 @@ MUST_CHECK int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid
 /* Enters an existing segment. -EBADMSG: NUMBER belongs to another UUID. */
 MUST_CHECK int segment_register(struct tree_index *index, uint32_t number, const struct uuid *uuid,
 				enum engine_class class);
-/* Both return NULL for an unknown segment. The search by UUID starts at *AT, and updates it. */
+/* Both return NULL for an unknown segment. The search by UUID starts after *AT, and updates it. */
 struct tree_segment *segment_by_number(struct tree_index *index, uint32_t number);
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
 				     uint32_t *at);
+/* Iterates by number, from 0, and skips detached segments. Returns NULL after the last. */
+struct tree_segment *segment_after(struct tree_index *index, uint32_t number);
+/* Hides a dead segment from reads and iterations. It stays allocated, for readers that have it. */
+void segment_detach(struct tree_index *index, struct tree_segment *segment);
 uint32_t segments_count(struct tree_index *index); /* exceeds every segment number */
 /* Keeps the segments of OLD allocated as long as INDEX, because readers may still use them. */
 void segments_retire(struct tree_index *index, struct tree_index *old);

@@ -7,12 +7,33 @@
 #include "base/invariant.h"
 #include "tree/index/index.h"
 
+/* Under segments_lock: returns how many attached segments have a number up to NUMBER. */
+static size_t rank_of(const struct tree_index *index, uint32_t number)
+{
+	size_t low = 0, high = index->attached_count;
+
+	while (low < high) {
+		const size_t middle = (low + high) / 2;
+		if (index->attached[middle]->number <= number)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
 /* Under segments_lock: adds SEGMENT to the table. */
 static int enter(struct tree_index *index, struct tree_segment *segment)
 {
 	if (array_reserve_zeroed(&index->segments, &index->segment_capacity,
-				 segment->number + (size_t)1, sizeof(struct tree_segment *)) < 0)
+				 segment->number + (size_t)1, sizeof(struct tree_segment *)) < 0 ||
+	    array_reserve(&index->attached, &index->attached_capacity, index->attached_count + 1,
+			  sizeof(struct tree_segment *)) < 0)
 		return -ENOMEM;
+	const size_t at = rank_of(index, segment->number);
+	memmove(&index->attached[at + 1], &index->attached[at],
+		(index->attached_count++ - at) * sizeof(struct tree_segment *));
+	index->attached[at] = segment;
 	index->segments[segment->number] = segment;
 	if (segment->number >= index->segment_count)
 		index->segment_count = segment->number + (size_t)1;
@@ -97,6 +118,26 @@ struct tree_segment *segment_by_number(struct tree_index *of, uint32_t number)
 	return segment;
 }
 
+struct tree_segment *segment_after(struct tree_index *index, uint32_t number)
+{
+	(void)pthread_mutex_lock(&index->segments_lock);
+	const size_t at = rank_of(index, number);
+	struct tree_segment *segment = at < index->attached_count ? index->attached[at] : NULL;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return segment;
+}
+
+void segment_detach(struct tree_index *index, struct tree_segment *segment)
+{
+	(void)pthread_mutex_lock(&index->segments_lock);
+	const size_t next = rank_of(index, segment->number);
+	invariant(next > 0 && index->attached[next - 1] == segment);
+	memmove(&index->attached[next - 1], &index->attached[next],
+		(index->attached_count-- - next) * sizeof(struct tree_segment *));
+	segment->engine = NULL;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+}
+
 uint32_t segments_count(struct tree_index *index)
 {
 	(void)pthread_mutex_lock(&index->segments_lock);
@@ -108,14 +149,19 @@ uint32_t segments_count(struct tree_index *index)
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
 				     uint32_t *at)
 {
-	const uint32_t count = segments_count(index);
+	struct tree_segment *found = NULL;
 
-	for (uint32_t i = 0; i < count; i++, *at = (*at + 1) % count) {
-		struct tree_segment *segment = segment_by_number(index, *at);
-		if (segment && uuid_equal(&segment->uuid, uuid))
-			return segment;
+	(void)pthread_mutex_lock(&index->segments_lock);
+	const size_t first = rank_of(index, *at), count = index->attached_count;
+	for (size_t i = 0; i < count && !found; i++) {
+		struct tree_segment *segment = index->attached[(first + i) % count];
+		if (uuid_equal(&segment->uuid, uuid))
+			found = segment;
 	}
-	return NULL;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	if (found)
+		*at = found->number;
+	return found;
 }
 
 void segments_free(struct tree_index *index)
@@ -123,6 +169,7 @@ void segments_free(struct tree_index *index)
 	for (size_t i = 0; i < index->segment_count; i++)
 		free(index->segments[i]);
 	free(index->segments);
+	free(index->attached);
 	while (index->retired) {
 		struct tree_segment *segment = index->retired;
 		index->retired = segment->next_retired;
@@ -139,7 +186,7 @@ void segments_retire(struct tree_index *index, struct tree_index *old)
 		segment->next_retired = index->retired;
 		index->retired = segment;
 	}
-	old->segment_count = 0;
+	old->segment_count = old->attached_count = 0;
 }
 
 int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data, size_t size)

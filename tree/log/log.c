@@ -267,7 +267,8 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 	const uint64_t ended_count = log->ended_count;
 	const uint32_t end = log->unconfirmed_first ? segments_count(log->index) : 0;
 	struct engine_position *positions =
-		end ? calloc(end + OPEN_SEGMENTS_MAX, sizeof(*positions)) : few;
+		end ? calloc(end - log->unconfirmed_first + OPEN_SEGMENTS_MAX, sizeof(*positions))
+		    : few;
 	size_t count = 0;
 	if (positions) {
 		count = open_positions(log, all_data ? UINT64_MAX : log->data_referenced,

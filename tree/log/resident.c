@@ -9,9 +9,9 @@ void log_mark_resident(struct tree_log *log)
 
 	for (unsigned i = 0; i < set->count; i++)
 		engine_set_resident(set->runs[i]->segment, true);
-	for (uint32_t i = 1; i < segments_count(log->index); i++) {
-		const struct tree_segment *segment = segment_by_number(log->index, i);
-		if (segment && segment->engine)
+	for (const struct tree_segment *segment = segment_after(log->index, 0); segment;
+	     segment = segment_after(log->index, segment->number)) {
+		if (segment->engine)
 			engine_set_resident(segment->engine,
 					    log_is_replayed(log, segment->class, &segment->uuid));
 	}
@@ -21,10 +21,9 @@ bool log_is_remote(struct tree_log *log)
 {
 	struct engine_segment_info info = {.remote = 0};
 
-	for (uint32_t i = 1; info.remote == 0 && i < segments_count(log->index); i++) {
-		const struct tree_segment *segment = segment_by_number(log->index, i);
-		if (segment && segment->engine &&
-		    log_is_replayed(log, segment->class, &segment->uuid))
+	for (const struct tree_segment *segment = segment_after(log->index, 0);
+	     info.remote == 0 && segment; segment = segment_after(log->index, segment->number)) {
+		if (segment->engine && log_is_replayed(log, segment->class, &segment->uuid))
 			engine_segment_info(log->engine, segment->engine, &info);
 	}
 	return info.remote > 0;

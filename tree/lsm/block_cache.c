@@ -89,3 +89,21 @@ void block_cache_add(struct block_cache *cache, struct block *block)
 	(void)pthread_mutex_unlock(&set->lock);
 	block_put(last);
 }
+
+void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_count)
+{
+	for (uint32_t number = 0; number < block_count && number < SETS; number++) {
+		struct set *set = set_of(cache, run, number);
+		unsigned kept = 0;
+		(void)pthread_mutex_lock(&set->lock);
+		for (unsigned i = 0; i < WAYS; i++) {
+			struct block *block = set->blocks[i];
+			set->blocks[i] = NULL;
+			if (block && block->run == run)
+				block_put(block);
+			else
+				set->blocks[kept++] = block;
+		}
+		(void)pthread_mutex_unlock(&set->lock);
+	}
+}

@@ -1,4 +1,4 @@
-/* A cache of run blocks. Runs are immutable, so nothing is ever invalidated. */
+/* A cache of run blocks. Runs are immutable, so a block is never stale. */
 #ifndef PROTOFS_TREE_LSM_BLOCK_CACHE_H
 #define PROTOFS_TREE_LSM_BLOCK_CACHE_H
 
@@ -24,6 +24,8 @@ void block_cache_free(struct block_cache *cache); /* accepts NULL */
 struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t number);
 /* The cache takes its own reference. */
 void block_cache_add(struct block_cache *cache, struct block *block);
+/* Evicts the blocks of a run that compaction has replaced. */
+void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_count);
 void block_put(struct block *block); /* accepts NULL */
 
 #endif
