@@ -66,17 +66,18 @@ def test_after_roots_and_manifests_are_pruned():
 
 
 def test_after_a_take_over_only_the_new_owner_knows():
-    with faulty(*ZSTD) as (_, store), store.mount() as old:
-        make_history(old)
-        check_usage(store, old)
-        before = usage(old)
+    with faulty(*ZSTD) as (_, store):
+        with store.mount() as old:
+            make_history(old)
+            check_usage(store, old)
+            before = usage(old)
+            flush_and_stop(old)
         with store.clone("--take-over") as clone, clone.mount(QUICK) as new:
             write(new / "more", random_bytes(BLOCK), sync=True)
             flush(new)
             wait_for(lambda: (now := usage(new)) != UNKNOWN and sum(now) == stored(store, "wal/", "roots/"), "the bucket's size")
             check(usage(new)[1] >= before[1], "the new owner lacks the history")
-            with contextlib.suppress(OSError):
-                flush(old)
+        with store.mount() as old:
             wait_for(state_is(old, "fenced"), "the fence")
             check_eq(usage(old), UNKNOWN, "the figures of the fenced store")
 

@@ -39,6 +39,10 @@ def work(leader: Member) -> Iterator[int]:
             time.sleep(max(0.0, start + second + (tenth + 1) / 10 - time.monotonic()))
         if second in SNAPSHOTS:
             os.mkdir(leader / f"snap/{SNAPSHOTS[second]}")
+        if second == 13:  # so that the bucket has a history
+            for number in range(140):
+                os.unlink(leader / f"file-{number}")
+            write(leader / ".ctl/sweep", b"1")
         if second % 20 == 0:
             put(leader, os.urandom(2 * MIB))
         yield second
