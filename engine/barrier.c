@@ -6,7 +6,10 @@
  * locally, and then awaited. That wait lasts as long as the remote is unreachable, so it holds no
  * lock or claim. Background commits bypass the barrier.
  */
+#include "engine/barrier.h"
+
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/array.h"
 #include "engine/core.h"
@@ -93,6 +96,12 @@ int barrier_sync(struct engine *e, struct remote_keeper *keeper, const struct re
 void engine_set_keeper(struct engine *e, struct remote_keeper *keeper)
 {
 	atomic_store(&e->keeper, keeper);
+}
+
+uint64_t engine_barrier_block_size(struct engine *e)
+{
+	const struct remote_keeper *keeper = atomic_load(&e->keeper);
+	return keeper && strcmp(keeper->ops->level, "cloud") == 0 ? e->superblock.block_size : 0;
 }
 
 void engine_caller_left(struct engine *e)

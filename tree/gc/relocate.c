@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/barrier.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -20,6 +21,8 @@ struct relocation {
 	struct collector *gc;
 	struct span_set spans; /* the live bytes of the victims */
 	uint64_t *copies;      /* for each span: the pointer of its copy, which it pins, or 0 */
+	uint64_t paced;        /* gc.copied at the last wait for the upload */
+	uint64_t block;        /* pointer of the block in which the last copy ends */
 	int result;
 };
 
@@ -73,6 +76,26 @@ MUST_CHECK static int write_frame(struct collector *gc, const struct piece *piec
 	return taken;
 }
 
+/*
+ * With durability=cloud every fsync waits for the copies too, so they stay only about a window ahead
+ * of the upload. The wait comes when LAST has begun a block, since an incomplete one is sent twice.
+ */
+MUST_CHECK static int pace(struct relocation *relocation, const struct piece *last)
+{
+	struct collector *gc = relocation->gc;
+	const uint64_t block_size = engine_barrier_block_size(gc->engine);
+	const uint64_t end = *last->copy + last->bytes.iov_len, before = relocation->block;
+	const uint64_t copied = atomic_load(&gc->copied);
+
+	if (block_size == 0)
+		return 0;
+	relocation->block = end - pointer_offset(end) % block_size;
+	if (relocation->block == before || copied - relocation->paced < WINDOW_SIZE)
+		return 0;
+	relocation->paced = copied;
+	return log_commit(gc->log, true, NULL, NULL);
+}
+
 static int by_order(const void *left, const void *right)
 {
 	const struct piece *a = left, *b = right;
@@ -109,6 +132,9 @@ MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, u
 		if (r < 0)
 			return r;
 		done += (size_t)r;
+		r = pace(relocation, &pieces[done - 1]);
+		if (r < 0)
+			return r;
 	}
 	return 0;
 }
@@ -138,6 +164,7 @@ int relocation_new(struct collector *gc, struct relocation **ret)
 	if (!relocation)
 		return -ENOMEM;
 	relocation->gc = gc;
+	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
 	int r = index_retained(gc->index, note_extents, relocation);
 	r = r < 0 ? r : relocation->result;

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <protofs/remote.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "engine/disk.h"
@@ -13,9 +14,10 @@
 
 static struct engine *engine;
 static struct tree *tree;
-static uint64_t inode, kept[64]; /* confirmed length, by segment number */
-static unsigned waits, fails_at; /* of the checkpoint; 0: none is running */
+static uint64_t inode, kept[256]; /* confirmed length, by segment number */
+static unsigned waits, fails_at;  /* of the checkpoint; 0: none is running */
 static bool away;
+static uint64_t most_awaited; /* unconfirmed bytes of one wait */
 
 static void write_byte(void)
 {
@@ -38,13 +40,18 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 		if (++waits == fails_at)
 			return reterr_set(err, -ECANCELED, "the keeper is away");
 	}
+	uint64_t awaited = 0;
 	for (size_t i = 0; i < count; i++) {
 		uint32_t number =
 			engine_segment_number(engine_segment_find(engine, &lengths[i].segment));
 		ck_assert_uint_lt(number, ARRAY_SIZE(kept));
-		if (lengths[i].length > kept[number])
+		if (lengths[i].length > kept[number]) {
+			awaited += lengths[i].length - kept[number];
 			kept[number] = lengths[i].length;
+		}
 	}
+	if (awaited > most_awaited)
+		most_awaited = awaited;
 	return 0;
 }
 
@@ -67,7 +74,7 @@ static struct disk *disk;
 
 static void setup(void)
 {
-	static const struct remote_keeper_ops ops = {.level = "test", .wait_bytes = wait_bytes};
+	static const struct remote_keeper_ops ops = {.level = "cloud", .wait_bytes = wait_bytes};
 	static struct remote_keeper keeper = {.ops = &ops};
 	const struct tree_options options = {.no_flusher = true, .data_size = 1 << 20};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "file", .mode = S_IFREG | 0600};
@@ -115,12 +122,32 @@ START_TEST(writes_go_on_in_new_segments_while_the_keeper_is_away)
 }
 END_TEST
 
+START_TEST(the_collector_stays_one_window_ahead_of_the_bucket)
+{
+	static uint8_t data[256 << 10];
+
+	/* Each third write is overwritten, which leaves 24 MiB to copy. */
+	for (uint64_t i = 0; i < 144; i++) {
+		memset(data, (int)i + 1, sizeof(data));
+		ck_assert_int_eq(
+			tree_write(tree, inode, data, sizeof(data), i * 2 / 3 * sizeof(data), 0),
+			0);
+		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	}
+	ck_assert_int_eq(tree_collect(tree, true), 0);
+	ck_assert_uint_gt(most_awaited, 8 << 20);
+	ck_assert_uint_lt(most_awaited, 18 << 20);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
 	TCase *tcase = tcase_create("keeper");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, writes_go_on_in_new_segments_while_the_keeper_is_away);
+	tcase_add_test(tcase, the_collector_stays_one_window_ahead_of_the_bucket);
+	tcase_set_timeout(tcase, 120);
 	tcase_add_loop_test(tcase, the_keeper_goes_away_during_a_checkpoint, 1, WAITS + 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
