@@ -113,7 +113,8 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	if (chunk_sums_of(data, size, &sums))
 		headers[count++] = (struct sigv4_pair){META_CHUNKS, sums.text};
 	/* Object Lock requires a checksum, and some servers refuse the newer x-amz-checksum-*. */
-	if (sigv4_md5(size ? data : "", size, md5_text))
+	request.call.has_md5 = sigv4_md5(size ? data : "", size, md5_text);
+	if (request.call.has_md5)
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
 	if (conditional)
 		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};

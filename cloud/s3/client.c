@@ -34,7 +34,7 @@ struct attempt {
 	char region[S3_REGION_SIZE];
 	struct s3_credentials *credentials; /* a reference */
 	int64_t time_s;                     /* that was signed */
-	char payload_sha256[SIGV4_SHA256_TEXT_SIZE];
+	const char *payload_sha256;
 	/* Of the reply */
 	struct s3_headers headers;
 	uint64_t received; /* bytes of the body */
@@ -476,23 +476,21 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 	return 1;
 }
 
-int s3_client_call(struct s3_client *client, const struct s3_call *call,
-		   struct s3_headers *ret_headers, struct s3_error *ret_error, struct reterr *err)
+/* PAYLOAD is the value of x-amz-content-sha256. */
+static int send_call(struct s3_client *client, const struct s3_call *call, const char *payload,
+		     struct s3_headers *ret_headers, struct s3_error *ret_error, struct reterr *err)
 {
-	char payload[SIGV4_SHA256_TEXT_SIZE];
 	unsigned done = 0;
+	int r;
 
 	*ret_error = (struct s3_error){0};
-	int r = sigv4_sha256(call->body_size ? call->body : "", call->body_size, payload);
-	if (r < 0)
-		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, strerror(-r));
 	for (;;) {
 		struct attempt attempt = {
 			.call = call,
 			.client = client,
 			.error = {.max = S3_ERROR_SIZE_MAX},
+			.payload_sha256 = payload,
 		};
-		memcpy(attempt.payload_sha256, payload, sizeof(payload));
 		r = try_once(&attempt, ret_error, err);
 		unsigned correction = r == 1 ? correct(&attempt, ret_error, done) : 0;
 		*ret_headers = attempt.headers;
@@ -503,4 +501,57 @@ int s3_client_call(struct s3_client *client, const struct s3_call *call,
 		done |= correction;
 	}
 	return r == 1 ? s3_error_render(ret_error, verb_of(call), call->what, err) : r;
+}
+
+/* ---- The body's hash ---- */
+
+static int send_hashed(struct s3_client *client, const struct s3_call *call,
+		       struct s3_headers *ret_headers, struct s3_error *ret_error,
+		       struct reterr *err)
+{
+	char payload[SIGV4_SHA256_TEXT_SIZE];
+
+	*ret_error = (struct s3_error){0};
+	int r = sigv4_sha256(call->body_size ? call->body : "", call->body_size, payload);
+	if (r < 0)
+		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, strerror(-r));
+	return send_call(client, call, payload, ret_headers, ret_error, err);
+}
+
+/*
+ * SHA-256 is the largest cost of uploading a block, on both ends. The signed Content-MD5 detects
+ * corruption, so SHA-256 is needed only against tampering on a network without TLS.
+ */
+static bool may_skip_sha256(struct s3_client *client, const struct s3_call *call)
+{
+	enum { SIZE_MIN = 1 << 20 };
+	const struct s3_endpoint *endpoint = &client->settings.endpoint;
+
+	return call->has_md5 && call->body_size >= SIZE_MIN &&
+	       (endpoint->tls || endpoint->loopback) && !atomic_load(&client->needs_sha256);
+}
+
+/* A bucket policy can demand SHA-256. Servers have no common error code for that. */
+static bool may_demand_sha256(int r, const struct s3_error *error)
+{
+	if (r == -EAGAIN)
+		return s3_error_is(error, "XAmzContentSHA256Mismatch");
+	return r < 0 && r != -ENOSPC &&
+	       (error->status == 400 || error->status == 403 || error->status == 501);
+}
+
+int s3_client_call(struct s3_client *client, const struct s3_call *call,
+		   struct s3_headers *ret_headers, struct s3_error *ret_error, struct reterr *err)
+{
+	if (!may_skip_sha256(client, call))
+		return send_hashed(client, call, ret_headers, ret_error, err);
+	int r = send_call(client, call, "UNSIGNED-PAYLOAD", ret_headers, ret_error, err);
+	if (!may_demand_sha256(r, ret_error))
+		return r;
+	if (err)
+		*err = (struct reterr){0};
+	r = send_hashed(client, call, ret_headers, ret_error, err);
+	if (r == 0)
+		atomic_store(&client->needs_sha256, true);
+	return r;
 }

@@ -1,7 +1,7 @@
 /*
- * Sends signed S3 requests. A call is one attempt, except that three errors are corrected at once
- * and remembered: clock skew (twice, as the clock may be stepped), a wrong region, and credentials
- * that can be renewed or reloaded.
+ * Sends signed S3 requests. A call is one attempt, except that four errors are corrected at once
+ * and remembered: clock skew (twice, as the clock may be stepped), a wrong region, credentials
+ * that can be renewed or reloaded, and the refusal of a body without SHA-256.
  *
  * Calls may run concurrently.
  */
@@ -35,8 +35,9 @@ struct s3_client {
 	_Atomic uint64_t bucket_seen_ms; /* when the bucket last existed; 0: never seen */
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
-	pthread_mutex_t lock; /* guards settings.region, settings.chain.keys and the next */
-	uint64_t reload_ms;   /* when the credentials may be read again */
+	atomic_bool needs_sha256; /* the server has refused UNSIGNED-PAYLOAD */
+	pthread_mutex_t lock;     /* guards settings.region, settings.chain.keys and the next */
+	uint64_t reload_ms;       /* when the credentials may be read again */
 };
 
 struct s3_call {
@@ -51,6 +52,7 @@ struct s3_call {
 	size_t header_count;
 	const void *body;
 	size_t body_size;
+	bool has_md5; /* HEADERS include the Content-MD5 of BODY */
 	/*
 	 * Takes the body of a reply with status 200 or 206; HEADERS are whole by then. As the body
 	 * of struct http_sink. NULL: the body is of no interest. BEGIN comes before each attempt.

@@ -14,8 +14,8 @@
 #include "cloud/s3/http_transport.h"
 
 enum {
-	/* curl allocates these for each transfer, so larger ones would cost page faults. */
-	UPLOAD_BUFFER_SIZE = 128 << 10,
+	/* curl allocates these for each transfer, and malloc() would map larger ones anew. */
+	UPLOAD_BUFFER_SIZE = 112 << 10,
 	RECEIVE_BUFFER_SIZE = 64 << 10,
 	POLL_MS = 1000,
 	/* A rate below this many bytes per second counts as a stall. */

@@ -558,6 +558,8 @@ class Connection:
                                  request.headers, signed, payload_hash)
         if want != fields["Signature"] or scope[0] != request.headers["x-amz-date"][:8]:
             raise Refused(403, "SignatureDoesNotMatch", "the signature is another")
+        if payload_hash == "UNSIGNED-PAYLOAD" and "content-md5" in signed:
+            return
         if payload_hash != hashlib.sha256(request.body).hexdigest():
             self.server.complain(f"payload hash {payload_hash}")
             raise Refused(400, "XAmzContentSHA256Mismatch", "the body has another hash")
@@ -615,7 +617,7 @@ def put_object(server, request, objects):
         if request.key in objects:
             raise Refused(412, "PreconditionFailed", "there is one")
     kept = {k: v for k, v in request.headers.items() if k.startswith("x-amz-meta-") or k == "content-type"}
-    payload_hash = request.headers["x-amz-content-sha256"]  # it is right, or we would not be here
+    payload_hash = md5 or request.headers["x-amz-content-sha256"]  # it is right, or we would not be here
     made = Object(request.body, kept, server.shared.get(payload_hash) if server.shared is not None else None)
     objects[request.key] = made
     if server.shared is not None:

@@ -125,6 +125,46 @@ START_TEST(a_put)
 }
 END_TEST
 
+static int put_large(void)
+{
+	static uint8_t block[1 << 20];
+	return block_store_put(store, KEY, block, sizeof(block), BLOCK_NO_FRAME, &err);
+}
+
+#define WITHOUT_SHA256 "x-amz-content-sha256: UNSIGNED-PAYLOAD\n"
+#define WITH_SHA256 "x-amz-content-sha256: 30e14955ebf13522"
+
+START_TEST(a_large_put_has_no_sha256_until_the_server_demands_it)
+{
+	OPEN({.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")},
+	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")},
+	     {.head = "HTTP/1.1 200 OK\n" ETAG_ANY},
+	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")},
+	     {.head = "HTTP/1.1 200 OK\n" ETAG_ANY}, {.head = "HTTP/1.1 200 OK\n" ETAG_ANY});
+	ck_assert_int_eq(put_large(), -EACCES); /* a refusal of both forms is no demand */
+	for (int i = 0; i < 3; i++)
+		ck_assert_int_eq(put_large(), 0);
+	ck_header(2, WITHOUT_SHA256);
+	ck_header(2, "SignedHeaders=content-md5;");
+	ck_header(3, WITHOUT_SHA256);
+	ck_header(4, WITH_SHA256);
+	ck_header(5, WITH_SHA256);
+	done();
+}
+END_TEST
+
+START_TEST(a_large_put_without_tls_has_its_sha256)
+{
+	static const struct script_reply reply = {.head = "HTTP/1.1 200 OK\n" ETAG_ANY};
+	clean_environment();
+	ck_assert_int_eq(setenv("PROTOFS_S3_ALLOW_HTTP", "1", 1), 0);
+	open_with(&(struct s3_options){.endpoint = "http://s3.example.com"}, &reply, 1);
+	ck_assert_int_eq(put_large(), 0);
+	ck_header(0, WITH_SHA256);
+	done();
+}
+END_TEST
+
 START_TEST(odd_characters_are_encoded)
 {
 	static const struct script_reply replies[] = {{.head = "HTTP/1.1 200 OK\nETag: \"x\"\n"}};
@@ -1072,6 +1112,8 @@ int main(void)
 	TCase *tcase = tcase_create("s3_store");
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, a_put);
+	tcase_add_test(tcase, a_large_put_has_no_sha256_until_the_server_demands_it);
+	tcase_add_test(tcase, a_large_put_without_tls_has_its_sha256);
 	tcase_add_test(tcase, odd_characters_are_encoded);
 	tcase_add_test(tcase, virtual_hosts);
 	tcase_add_test(tcase, one_of_two_puts_wins);
