@@ -21,7 +21,7 @@ static int same_bytes(struct upload_io *io, const struct manifest_segment *entry
 	struct hash sum;
 	if (!entry->summed || entry->length == 0)
 		return 0;
-	int r = upload_sum(io->source, &entry->uuid, entry->length, io->buffer,
+	int r = upload_sum(io->source, &io->tails, &entry->uuid, entry->length, io->buffer,
 			   (size_t)io->block_size, &sum, &ret->err);
 	if (r < 0) {
 		ret->local = true;

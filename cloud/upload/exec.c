@@ -23,6 +23,7 @@ enum {
 void upload_io_done(struct upload_io *io)
 {
 	upload_unpin(io);
+	upload_tails_done(&io->tails);
 	free(io->buffer);
 	io->buffer = NULL;
 }

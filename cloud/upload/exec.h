@@ -33,6 +33,7 @@ struct upload_io {
 
 	uint8_t *buffer;           /* one block, allocated on first use; aligned for O_DIRECT */
 	struct source_point point; /* held by the thread that runs the serial steps */
+	struct upload_tails tails; /* likewise */
 };
 
 /* A serial step may use the fields of PLAN that plan.h reserves for it; a transfer uses none. */

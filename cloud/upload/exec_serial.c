@@ -84,9 +84,9 @@ static void make_sums(struct upload_io *io, struct upload_draft *draft, struct u
 	for (size_t i = 0; i < draft->manifest.segment_count; i++) {
 		struct manifest_segment *entry = &draft->manifest.segments[i];
 		if (draft->sum[i])
-			entry->summed = upload_sum(io->source, &entry->uuid, entry->length,
-						   io->buffer, (size_t)io->block_size, &entry->sum,
-						   NULL) == 0;
+			entry->summed = upload_sum(io->source, &io->tails, &entry->uuid,
+						   entry->length, io->buffer,
+						   (size_t)io->block_size, &entry->sum, NULL) == 0;
 	}
 	for (size_t i = 0; i < draft->manifest.carried_count && !ret->unreadable; i++)
 		ret->unreadable = read_carried(io, &draft->manifest.carried[i]) < 0;

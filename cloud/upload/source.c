@@ -48,27 +48,53 @@ int upload_put(struct segment_source *source, const struct uuid *segment, uint64
 			       upload_first_frame(source, segment, from, to), err);
 }
 
-/* XXH3-128 of [FROM, TO) of SEGMENT. */
-static int sum_range(struct segment_source *source, const struct uuid *segment, uint64_t from,
-		     uint64_t to, uint8_t *buffer, size_t size, struct hash *ret,
-		     struct reterr *err)
+void upload_tails_done(struct upload_tails *tails)
 {
-	struct hash_stream *stream;
-	int r = hash_stream_new(&stream);
+	for (size_t i = 0; i < UPLOAD_TAILS_MAX; i++)
+		hash_stream_free(tails->items[i].stream);
+	*tails = (struct upload_tails){0};
+}
+
+static struct upload_tail *tail_of(struct segment_source *source, struct upload_tails *tails,
+				   const struct uuid *segment)
+{
+	struct source_segment found;
+	/* A retired segment is readable but not found, and starts anew each time. */
+	const uint32_t number = source->ops->find(source, segment, &found) ? found.number : 0;
+
+	for (size_t i = 0; number > 0 && i < UPLOAD_TAILS_MAX; i++)
+		if (tails->items[i].number == number)
+			return &tails->items[i];
+	struct upload_tail *tail = &tails->items[tails->next++ % UPLOAD_TAILS_MAX];
+	tail->number = number;
+	tail->to = 0;
+	return tail;
+}
+
+/* XXH3-128 of the incomplete MiB of SEGMENT that ends at TO. */
+static int sum_tail(struct segment_source *source, struct upload_tail *tail,
+		    const struct uuid *segment, uint64_t to, uint8_t *buffer, size_t size,
+		    struct hash *ret, struct reterr *err)
+{
+	const uint64_t from = to - to % SOURCE_SUM_SIZE;
+
+	int r = tail->stream ? 0 : hash_stream_new(&tail->stream);
 	if (r < 0)
 		return r;
-	hash_stream_reset(stream);
-	for (uint64_t at = from; r == 0 && at < to;) {
-		uint64_t end = to - at < size ? to : at + size;
-		r = upload_read(source, segment, at, end, buffer, err);
-		if (r == 0)
-			hash_stream_update(stream, buffer, (size_t)(end - at));
-		at = end;
+	if (tail->to <= from || tail->to > to) {
+		hash_stream_reset(tail->stream);
+		tail->to = from;
 	}
-	if (r == 0)
-		*ret = hash_stream_sum(stream);
-	hash_stream_free(stream);
-	return r;
+	while (tail->to < to) {
+		const uint64_t end = to - tail->to < size ? to : tail->to + size;
+		r = upload_read(source, segment, tail->to, end, buffer, err);
+		if (r < 0)
+			return r;
+		hash_stream_update(tail->stream, buffer, (size_t)(end - tail->to));
+		tail->to = end;
+	}
+	*ret = hash_stream_sum(tail->stream);
+	return 0;
 }
 
 /* Feeds STREAM with the checksums of the whole MiB below WHOLE. */
@@ -89,8 +115,9 @@ static int feed_sums(struct segment_source *source, const struct uuid *segment, 
 	return r;
 }
 
-int upload_sum(struct segment_source *source, const struct uuid *segment, uint64_t length,
-	       uint8_t *buffer, size_t size, struct hash *ret, struct reterr *err)
+int upload_sum(struct segment_source *source, struct upload_tails *tails,
+	       const struct uuid *segment, uint64_t length, uint8_t *buffer, size_t size,
+	       struct hash *ret, struct reterr *err)
 {
 	struct hash_stream *stream;
 	uint64_t whole = length - length % SOURCE_SUM_SIZE;
@@ -101,7 +128,8 @@ int upload_sum(struct segment_source *source, const struct uuid *segment, uint64
 	r = feed_sums(source, segment, whole, stream);
 	if (r == 0 && whole < length) { /* the last one is short */
 		struct hash last;
-		r = sum_range(source, segment, whole, length, buffer, size, &last, err);
+		r = sum_tail(source, tail_of(source, tails, segment), segment, length, buffer, size,
+			     &last, err);
 		if (r == 0)
 			hash_stream_update(stream, &last, sizeof(last));
 	}

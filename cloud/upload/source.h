@@ -17,10 +17,26 @@ uint64_t upload_first_frame(struct segment_source *source, const struct uuid *se
 MUST_CHECK int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
 			  uint64_t to, const uint8_t *bytes, struct block_store *remote,
 			  const char *key, struct reterr *err);
-/* XXH3-128 of the XXH3-128s of each MiB of [0, LENGTH) of SEGMENT. */
-MUST_CHECK int upload_sum(struct segment_source *source, const struct uuid *segment,
-			  uint64_t length, uint8_t *buffer, size_t size, struct hash *ret,
-			  struct reterr *err);
+
+enum { UPLOAD_TAILS_MAX = 4 };
+
+/* The running checksum of a segment's incomplete last MiB, so that a commit hashes only its own bytes. */
+struct upload_tail {
+	uint32_t number; /* of the segment: unlike a UUID, it is not reused within a session */
+	uint64_t to;     /* STREAM has the MiB's bytes below this offset; 0: none */
+	struct hash_stream *stream;
+};
+
+struct upload_tails {
+	struct upload_tail items[UPLOAD_TAILS_MAX];
+	unsigned next; /* the item to replace */
+};
+
+void upload_tails_done(struct upload_tails *tails);
+/* XXH3-128 of the XXH3-128s of each MiB of [0, LENGTH) of SEGMENT. TAILS starts zeroed. */
+MUST_CHECK int upload_sum(struct segment_source *source, struct upload_tails *tails,
+			  const struct uuid *segment, uint64_t length, uint8_t *buffer, size_t size,
+			  struct hash *ret, struct reterr *err);
 
 /* Replays the journal into PLAN. -EBADMSG, -ENOMEM; the errors of SOURCE. */
 MUST_CHECK int upload_replay_journal(struct segment_source *source, struct upload_plan *plan,

@@ -23,10 +23,8 @@ enum {
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
 	TRANSFER_NICE = 10,
-	SCAN_PAUSE_MS = 10, /* minimum pause between scans */
-	SCAN_SHARE = 20,    /* the pause as a multiple of a scan's duration */
-	GATHER_SHARE = 8,   /* a manifest's duration as a multiple of the pause after it */
-	GATHER_MAX_MS = 4,
+	SCAN_PAUSE_MS = 10,     /* minimum pause between scans */
+	SCAN_SHARE = 20,        /* the pause as a multiple of a scan's duration */
 	FAKE_CLOCK_POLL_MS = 2, /* polling interval for a test's fake clock */
 };
 
@@ -88,21 +86,12 @@ static void report_news(struct uploader *u)
 		report(u, &event);
 }
 
-/*
- * Group commit: a short pause after a manifest lets the callers that it releases join the next
- * round. Otherwise concurrent writers form two groups, and each waits for two rounds.
- */
-static void gather_after(struct uploader *u, uint64_t now_ms, uint64_t took_ms)
-{
-	const uint64_t pause_ms = took_ms / GATHER_SHARE;
-	if (u->plan.carry.enabled && u->waiting > 1)
-		u->gather_ms = now_ms + (pause_ms < GATHER_MAX_MS ? pause_ms : GATHER_MAX_MS);
-}
-
 static void planner_step(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result;
 	uint64_t began_ms = uploader_now_ms(u);
+	if (step->kind == UPLOAD_SCAN && u->plan.source.scan.pin == PIN_OPEN)
+		u->gather = (struct upload_gather){0};
 	if (step->kind == UPLOAD_SCAN)
 		atomic_store(&u->changed, false); /* before the scan, so that no change is missed */
 	pthread_mutex_unlock(&u->lock);
@@ -111,8 +100,8 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	uint64_t now_ms = uploader_now_ms(u);
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
 	upload_usage_follow(u, step, &result);
-	if (step->kind == UPLOAD_MANIFEST && result.r == 0)
-		gather_after(u, now_ms, now_ms - began_ms);
+	if (step->kind == UPLOAD_MANIFEST && result.r == 0 && u->plan.carry.enabled)
+		upload_gather_begin(&u->gather, u->waiting, now_ms, now_ms - began_ms);
 	if (step->kind == UPLOAD_SCAN) {
 		uint64_t pause_ms = SCAN_SHARE * (now_ms - began_ms);
 		upload_scan_pause(&u->plan.source,
@@ -163,8 +152,9 @@ static void *planner(void *arg)
 		 * waited for.
 		 */
 		const uint64_t now_ms = uploader_now_ms(u);
-		if (now_ms < u->gather_ms && u->plan.journal.saving == SAVING_NOTHING) {
-			uploader_wait(u, &u->planner_work, u->gather_ms);
+		const uint64_t gather_ms = upload_gather_end_ms(&u->gather);
+		if (now_ms < gather_ms && u->plan.journal.saving == SAVING_NOTHING) {
+			uploader_wait(u, &u->planner_work, gather_ms);
 			continue;
 		}
 		const uint64_t closed = u->plan.round.closed, ended = u->plan.round.ended;

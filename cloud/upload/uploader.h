@@ -9,6 +9,7 @@
 
 #include "cloud/cloud.h"
 #include "cloud/upload/exec.h"
+#include "cloud/upload/gather.h"
 #include "cloud/upload/plan.h"
 #include "cloud/upload/usage.h"
 
@@ -44,10 +45,10 @@ struct uploader {
 	struct cloud_policy policy; /* the planner passes it to the plan */
 	bool fence_reported;
 	unsigned waiting;       /* callers waiting on DONE */
-	uint64_t gather_ms;     /* the planner pauses until then */
 	uint64_t free_us;       /* when the rate limit allows the next transfer */
 	uint64_t owed_until_ms; /* as FREE_US, for the transfers that have begun */
 	uint64_t waived_ms;     /* offset of the clock that these two use */
+	struct upload_gather gather;
 	struct upload_plan plan;
 	struct upload_census census;
 };

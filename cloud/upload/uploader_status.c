@@ -72,6 +72,7 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 			w.ticket = 0;
 		if (w.ticket == 0) {
 			w.ticket = upload_plan_want(&u->plan, uploader_now_ms(u));
+			upload_gather_join(&u->gather, uploader_now_ms(u));
 			(void)pthread_cond_signal(&u->planner_work);
 		}
 		/* Poll, since not every interruption is signalled. */
