@@ -248,6 +248,8 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 		waiting_rdlock(&file->lock);
 		if (follows)
 			waiting_rdlock(&files->log->present->apply_lock);
+		if (file->dirty_pages == 0) /* they would be laid over the stored bytes */
+			fetches_set_output(&fetches, data, size);
 		r = read_file(files, file, data, size, offset, ret);
 		if (follows)
 			(void)pthread_rwlock_unlock(&files->log->present->apply_lock);

@@ -17,6 +17,8 @@ struct fetched {
 	size_t size;
 	uint8_t *bytes;
 	int result;
+	bool in_place;    /* BYTES points into the output */
+	unsigned attempt; /* the last one that asked for it */
 };
 
 /* The thread's loop, or NULL. Every lookup of the index would otherwise have to pass it on. */
@@ -36,15 +38,26 @@ MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segm
 	return r < 0 ? r : -EIO;
 }
 
-static const struct fetched *find(const struct fetches *fetches,
-				  const struct engine_segment *segment, size_t size,
-				  uint64_t offset)
+/* Bytes in the output are intact only while every attempt asks for them at the same place. */
+static bool answers(const struct fetched *item, const struct fetched *wanted)
+{
+	if (item->segment != wanted->segment || item->offset > wanted->offset ||
+	    wanted->offset + wanted->size > item->offset + item->size)
+		return false;
+	if (!item->in_place || item->result < 0)
+		return true;
+	return item->bytes == wanted->bytes && item->size == wanted->size &&
+	       item->attempt + 1 >= wanted->attempt;
+}
+
+static const struct fetched *find(struct fetches *fetches, const struct fetched *wanted)
 {
 	for (size_t i = 0; i < fetches->done; i++) {
-		const struct fetched *item = &fetches->items[i];
-		if (item->segment == segment && item->offset <= offset &&
-		    offset + size <= item->offset + item->size)
+		struct fetched *item = &fetches->items[i];
+		if (answers(item, wanted)) {
+			item->attempt = wanted->attempt;
 			return item;
+		}
 	}
 	return NULL;
 }
@@ -65,20 +78,28 @@ int segment_read(struct engine *e, struct engine_segment *segment, void *data, s
 {
 	struct fetches *fetches = current;
 
-	const struct fetched *item = fetches ? find(fetches, segment, size, offset) : NULL;
-	if (item && item->result == 0)
+	if (!fetches)
+		return read_exactly(e, segment, data, size, offset, 0);
+	const bool in_place = (uintptr_t)data - (uintptr_t)fetches->output < fetches->output_size;
+	const struct fetched wanted = {.engine = e,
+				       .segment = segment,
+				       .offset = offset,
+				       .size = size,
+				       .bytes = in_place ? data : NULL,
+				       .in_place = in_place,
+				       .attempt = fetches->attempts};
+	const struct fetched *item = find(fetches, &wanted);
+	if (item && item->result == 0 && !item->in_place)
 		memcpy(data, item->bytes + (offset - item->offset), size);
 	if (item)
 		return item->result;
-	if (!fetches || fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX)
+	if (fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX)
 		return read_exactly(e, segment, data, size, offset, 0);
 	int r = read_exactly(e, segment, data, size, offset, ENGINE_READ_LOCAL);
 	/* A copy may also replace bytes that are corrupt here. */
 	if (r != -EREMOTE && r != -EBADMSG && r != -EIO)
 		return r;
-	return note(
-		fetches,
-		&(struct fetched){.engine = e, .segment = segment, .offset = offset, .size = size});
+	return note(fetches, &wanted);
 }
 
 /* Stops at the first failure, so that an unreachable remote costs one timeout. */
@@ -86,7 +107,8 @@ static void fetch_noted(struct fetches *fetches)
 {
 	for (int r = 0; r == 0 && fetches->done < fetches->count;) {
 		struct fetched *item = &fetches->items[fetches->done++];
-		item->bytes = malloc(item->size);
+		if (!item->in_place)
+			item->bytes = malloc(item->size);
 		r = item->result = item->bytes
 					   ? read_exactly(item->engine, item->segment, item->bytes,
 							  item->size, item->offset, 0)
@@ -103,19 +125,27 @@ void fetches_begin(struct fetches *fetches)
 		current = fetches;
 }
 
+void fetches_set_output(struct fetches *fetches, void *output, size_t size)
+{
+	fetches->output = output;
+	fetches->output_size = size;
+}
+
 bool fetches_retry(struct fetches *fetches, int *result)
 {
 	if (current != fetches)
 		return false;
 	if (*result == FETCH_NEEDED && fetches->done < fetches->count) {
 		fetches->attempts++;
+		fetches->output_size = 0;
 		fetch_noted(fetches);
 		if (!waiting_is_abandoned())
 			return true;
 		*result = -EINTR;
 	}
 	for (size_t i = 0; i < fetches->done; i++)
-		free(fetches->items[i].bytes);
+		if (!fetches->items[i].in_place)
+			free(fetches->items[i].bytes);
 	free(fetches->items);
 	current = NULL;
 	return false;

@@ -30,10 +30,17 @@ struct fetches {
 	size_t done; /* the items before this one have their result */
 	size_t size; /* bytes in all items */
 	unsigned attempts;
+	const void *output; /* see fetches_set_output() */
+	size_t output_size;
 };
 
 /* Starts the loop in the calling thread, which holds no lock. An inner loop leaves all to the outer. */
 void fetches_begin(struct fetches *fetches);
+/*
+ * For the current attempt: reads into these SIZE bytes are fetched in place, which saves a buffer
+ * and a copy. OUTPUT outlives the loop, and the attempt puts no other contents where it has read to.
+ */
+void fetches_set_output(struct fetches *fetches, void *output, size_t size);
 /*
  * Returns whether to repeat the attempt that returned *RESULT. Otherwise the loop has ended, and
  * *RESULT is final: -EINTR if the caller has left during a fetch.
