@@ -22,6 +22,8 @@ text { font: 13px system-ui, sans-serif; fill: var(--ink, #1f2328) }
 .one { stroke: var(--ink, #1f2328) }
 .s0 { fill: var(--s0, #0969da) }
 .s1 { fill: var(--s1, #d97706) }
+.l0 { stroke: var(--s0, #0969da); fill: none; stroke-width: 1.5; stroke-linejoin: round }
+.l1 { stroke: var(--s1, #d97706); fill: none; stroke-width: 1.5; stroke-linejoin: round }
 .s2 { fill: var(--s2, #1a7f64) }
 """
 
@@ -95,12 +97,17 @@ def draw_panel(axis: Axis, panel: Panel, y: int) -> tuple[list[str], int]:
 
 
 def draw(panels: list[Panel], caption: str) -> str:
-    powers = [math.log2(bar.ratio) for panel in panels for bars in panel.rows.values() for bar in bars]
+    powers = [math.log2(bar.ratio) for panel in panels for bars in panel.rows.values() for bar in bars] or [0]
     axis = Axis(min(math.floor(min(powers)), -3), max(math.ceil(max(powers)), 1))
     parts, y = [], MARGIN
     for panel in panels:
         more, y = draw_panel(axis, panel, y)
         parts += more
+    return document(parts, y, caption)
+
+
+def document(parts: list[str], y: int, caption: str) -> str:
+    """The PARTS end at Y."""
     height = y + 20
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}">',
                       f"<style>{STYLE}</style>", rectangle(0, 0, WIDTH, height, "paper"), *parts,

@@ -67,6 +67,11 @@ def file_system(path: Path) -> FileSystem:
     return FileSystem(mount.kind, mount.source, mount.options, has_journal(mount.kind, device), device.startswith("loop"))
 
 
+def free_memory() -> int:
+    with open("/proc/meminfo", encoding="ascii") as lines:
+        return next(int(line.split()[1]) << 10 for line in lines if line.startswith("MemAvailable:"))
+
+
 def commit() -> str:
     """Of the checkout."""
     git = ("git", "--no-optional-locks", "-C", TOP)

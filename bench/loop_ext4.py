@@ -1,7 +1,6 @@
 """A default ext4, with its journal, for machines whose own filesystem is of another kind. Needs root."""
 
 import contextlib
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,16 +9,14 @@ from mounts import BenchError
 
 
 @contextlib.contextmanager
-def mounted(parent: Path, size_gib: int) -> Iterator[Path]:
+def mounted(parent: Path, size: int) -> Iterator[Path]:
     """Yields the mountpoint. The image is a file in PARENT; direct I/O keeps PARENT's page cache out of the measurement."""
-    free_gib = shutil.disk_usage(parent).free >> 30
-    if free_gib <= size_gib:
-        raise BenchError(f"{free_gib} GiB free in {parent}, more than {size_gib} needed")
+    mounts.need_space(parent, size + (1 << 30))
     with mounts.scratch(parent) as top:
         image, point = top / "image", top / "ext4"
         point.mkdir()
         # In a sparse image, the first write to each block would also pay for an allocation in PARENT, which no disk does.
-        mounts.run("dd", "if=/dev/zero", f"of={image}", "bs=16M", f"count={size_gib * 64}", "oflag=direct", "conv=fsync")
+        mounts.run("dd", "if=/dev/zero", f"of={image}", "bs=16M", f"count={size >> 24}", "oflag=direct", "conv=fsync")
         # The options only keep mkfs from making holes again, and the kernel from zeroing inode tables during the run.
         mounts.run("mkfs.ext4", "-q", "-E", "nodiscard,assume_storage_prezeroed=1", image)
         with contextlib.ExitStack() as undo:

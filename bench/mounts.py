@@ -1,13 +1,16 @@
 """Scratch directories, stores and mounts that are always cleaned up."""
 
 import contextlib
+import ctypes
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +30,21 @@ def use_test_library() -> None:
 def need(program: str) -> None:
     if not shutil.which(program):
         raise BenchError(f"{program} is not installed (./dev deps bench)")
+
+
+def need_space(directory: Path, size: float) -> None:
+    free = shutil.disk_usage(directory).free
+    if free < size:
+        raise BenchError(f"{free / 2 ** 30:.1f} GiB free in {directory}, {size / 2 ** 30:.1f} needed")
+
+
+def size_of(directory: Path) -> int:
+    total = 0
+    for top, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                total += os.stat(os.path.join(top, name)).st_blocks * 512
+    return total
 
 
 def run(*command, timeout_s=900, **options):
@@ -126,6 +144,28 @@ def memory_mib(pid, field):
             if line.startswith(field + ":"):
                 return int(line.split()[1]) / 1024
     raise BenchError(f"no {field} in the status of process {pid}")
+
+
+def cpu_seconds(pid: int) -> float:
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
+        raise BenchError(f"process {pid} has exited")
+    return time.clock_gettime(clock.value)
+
+
+def disk_mib(pid: int) -> tuple[float, float]:
+    """What a process has read from block devices, and written to them."""
+    fields = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text(encoding="ascii").splitlines())
+    return int(fields["read_bytes"]) / 2 ** 20, int(fields["write_bytes"]) / 2 ** 20
+
+
+@contextlib.contextmanager
+def stopped(*pids: int) -> Iterator[None]:
+    with contextlib.ExitStack() as undo:
+        for pid in pids:
+            undo.callback(os.kill, pid, signal.SIGCONT)
+            os.kill(pid, signal.SIGSTOP)
+        yield
 
 
 def pin(pid):

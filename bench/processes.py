@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from mounts import BenchError
+from turns import Timing
 
 TIMEOUT_S = 900
 FORK = multiprocessing.get_context("fork")
@@ -38,8 +39,8 @@ def parent_lives() -> bool:
     return parent is not None and parent.is_alive()
 
 
-def together(callers: int, work: Callable[[int], int]) -> float:
-    """CALLERS processes start WORK(index) at once, which returns a count of operations. Returns the operations per second of all."""
+def together(callers: int, work: Callable[[int], int], per_caller: bool = False) -> Timing:
+    """CALLERS processes start WORK(index) at once, which returns a count of operations. PER_CALLER adds up their times."""
     barrier, answers = FORK.Barrier(callers), FORK.SimpleQueue()
 
     def caller(index: int) -> None:
@@ -62,7 +63,7 @@ def together(callers: int, work: Callable[[int], int]) -> float:
         if isinstance(answer, str):
             raise BenchError(answer)
     begins, counts, ends = zip(*found)
-    return float(sum(counts) / (max(ends) - min(begins)))
+    return Timing(sum(counts), sum(ends) - sum(begins) if per_caller else max(ends) - min(begins))
 
 
 def busy_machine() -> contextlib.AbstractContextManager[object]:

@@ -1,26 +1,28 @@
 #!/usr/bin/env python3
 """
-Writes a run's figures into the manual: docs/speed.svg, and the marked passages of docs/reference/performance.md.
+Writes a run's figures into the manual: docs/speed.svg, docs/soak.svg, and the marked passages of docs/reference/performance.md.
 
-The files are what `./dev bench --json` wrote for one commit on one machine: the set files on each kind of ext4, and the
-group distant. If a row is in several files, the last one counts.
+The files are what `./dev bench --json` wrote for one commit on one default ext4: the set files, the group distant, and any
+soak runs. If a row is in several files, the last one counts.
 """
 
 import argparse
 import json
 import re
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import chart
+import timeline
 from host import TOP
+from report import mark
 
 Row = dict[str, Any]  # as in the JSON
-KINDS = {True: "ext4 with a journal", False: "ext4 without a journal"}
-REQUIRED = ("tree-append", "tree-sqlite", "tree-sqlite-reused", "pgbench", "tree-clone", "tree-untar", "tree-write", "tree-read")
-DISTANT_REQUIRED = ("distant-fsync", "distant-read")
+# The last row of each group: a group that has it was not cut short.
+REQUIRED = ("tree-read", "fio-randwrite", "pgbench-load", "pgbench-zstd", "amplification-written", "bucket-sqlite-reused", "distant-scan")
 
 
 class Unusable(Exception):
@@ -30,62 +32,58 @@ class Unusable(Exception):
 @dataclass
 class Run:
     identity: dict[str, Any] = field(default_factory=dict)  # what all of its files agree on
-    files: dict[bool, dict[str, Row]] = field(default_factory=lambda: {True: {}, False: {}})  # by whether ext4 has a journal
-    bucket: dict[bool, dict[str, Row]] = field(default_factory=lambda: {True: {}, False: {}})
-    distant: dict[str, Row] = field(default_factory=dict)
-    on_loop: dict[bool, bool] = field(default_factory=dict)
+    rows: dict[str, Row] = field(default_factory=dict)
+    failures: dict[str, str] = field(default_factory=dict)  # by row or group
 
-    def add(self, found: dict[str, Any]) -> None:
+    def add(self, found: dict[str, Any], force: bool) -> None:
         machine = found["machine"]
-        identity = {key: machine[key] for key in ("commit", "version", "cpu", "cpus", "kernel")} | {"scale": found["scale"]}
+        keys = ("version", "cpu", "cpus", "kernel", "loop_device", *([] if force else ["commit"]))
+        identity = {key: machine[key] for key in keys} | {"scale": found["scale"]}
         for key, value in self.identity.items():
             if identity[key] != value:
                 raise Unusable(f"it belongs to another run: {key} is {identity[key]}, not {value}")
-        if machine["file_system"] != "ext4" or machine["journal"] is None:
-            raise Unusable(f"it was measured on {machine['file_system']}, not on a known kind of ext4")
-        self.identity, journal = identity, machine["journal"]
+        if machine["file_system"] != "ext4" or not machine["journal"]:
+            raise Unusable("it was not measured on ext4 with a journal; use --ext4, or such a directory as --dir")
+        self.identity = identity
+        for group in set(found["groups"]) - {"soak"}:  # one soak run does not make up for another
+            self.failures.pop(group, None)
         for row in found["rows"]:
-            name = row["row"]
-            for rows in self.distant, self.bucket[journal], self.files[journal]:
-                if rows.get(group := name.partition("-")[0], {}).get("error"):
-                    del rows[group]  # an earlier failure of the whole group
-            if name.startswith("distant"):
-                self.distant[name] = row
-            elif name.startswith("bucket"):
-                self.bucket[journal][name.replace("bucket-", "tree-")] = row
-            elif name.startswith(("tree", "fio", "pgbench")) and name != "tree-beside":
-                self.files[journal][name] = row
-                self.on_loop[journal] = machine["loop_device"]
+            if row["error"]:
+                self.failures[row["row"]] = row["error"]
+            else:
+                self.failures.pop(row["row"], None)
+                self.rows[row["row"]] = row
 
-    def check(self) -> None:
-        """A row that failed, or that one kind lacks, must not vanish from the manual unnoticed."""
-        for rows in *self.files.values(), *self.bucket.values(), self.distant:
-            for row in rows.values():
-                if row["error"]:
-                    raise Unusable(f"{row['row']} failed: {row['error']}")
-        missing = [f"{name} on {KINDS[journal]}" for journal, rows in self.files.items()
-                   for name in dict.fromkeys([*REQUIRED, *self.files[not journal]]) if name not in rows]
-        missing += [name for name in DISTANT_REQUIRED if name not in self.distant]
-        missing += [] if self.bucket[True] else [f"bucket on {KINDS[True]}"]
-        if missing:
-            raise Unusable(f"these rows are missing: {', '.join(missing)}")
+    def gaps(self) -> dict[str, str]:
+        """A row that failed or is missing must not vanish from the manual unnoticed."""
+        missing = [name for name in REQUIRED if name not in self.rows] + ([] if self.select("soak") else ["soak"])
+        return dict.fromkeys(missing, "is missing") | {name: f"failed: {error}" for name, error in self.failures.items()}
+
+    def select(self, *prefixes: str) -> list[Row]:
+        return [row for prefix in prefixes for name, row in self.rows.items() if name.startswith(prefix) and name != "tree-beside"]
 
 
-def load(paths: list[Path]) -> Run:
+def load(paths: list[Path], force: bool) -> Run:
     run = Run()
     for path in paths:
         try:
-            run.add(json.loads(path.read_text(encoding="utf-8")))
+            run.add(json.loads(path.read_text(encoding="utf-8")), force)
         except (ValueError, LookupError, TypeError) as error:
             raise Unusable(f"{path} is not what ./dev bench --json writes ({error!r})") from error
         except Unusable as error:
             raise Unusable(f"{path}: {error}") from error
-    run.check()
+    if run.gaps() and not force:
+        raise Unusable("; ".join(f"{name} {why}" for name, why in run.gaps().items()))
     return run
 
 
 def number(value: float) -> str:
-    return f"{value:.2f}" if value < 10 else f"{value:.1f}"
+    """With three digits."""
+    return f"{value:.2f}" if value < 10 else f"{value:.1f}" if value < 100 else f"{float(format(value, '.3g')):,.0f}"
+
+
+def median(row: Row) -> str:
+    return mark(row["settled"]) + number(row["value"])
 
 
 def milliseconds(row: Row, side: str) -> str:
@@ -99,14 +97,15 @@ def machine_text(run: Run) -> str:
 
 
 def draw_chart(run: Run) -> str:
-    files = {row["what"]: [chart.Bar(series, value := run.files[journal][name]["value"], number(value))
-                           for series, journal in enumerate(KINDS)] for name, row in run.files[True].items()}
-    distant = {row["what"]: [chart.Bar(2, 1 / row["value"], milliseconds(row, "cloud"))] for row in run.distant.values()}
-    put, get = (milliseconds(run.distant[name], "bare") for name in DISTANT_REQUIRED)
-    return chart.draw([chart.Panel("Speed of protofs, relative to the ext4 below it", "ext4", dict(enumerate(KINDS.values())), files),
-                       chart.Panel("With the bucket 25 ms away, relative to one bare request", "one request",
-                                   {2: f"a bare PUT takes {put}, a bare GET {get}"}, distant)],
-                      f"{machine_text(run)}. Medians; logarithmic scale.")
+    files = {row["what"]: [chart.Bar(0, row["value"], median(row))] for row in run.select("tree", "fio", "pgbench") if not row["at_most"]}
+    requests = [row for row in run.select("distant") if "bare" in row["rates"]]
+    distant = {row["what"]: [chart.Bar(2, 1 / row["value"], mark(row["settled"]) + milliseconds(row, "cloud"))] for row in requests}
+    bare = {row["unit"]: f"a bare {row['unit'][:-1]} takes {milliseconds(row, 'bare')}" for row in reversed(requests)}
+    panels = [chart.Panel("Speed of protofs, relative to the default ext4 below it", "ext4", {}, files),
+              chart.Panel("With the bucket 25 ms away, relative to one bare request", "one request",
+                          {2: ", ".join(reversed(bare.values()))}, distant)]
+    return chart.draw([panel for panel in panels if panel.rows],
+                      f"{machine_text(run)}. Medians; logarithmic scale; {mark(False)} did not settle.")
 
 
 # ---- Passages ---------------------------------------------------------------------------------------
@@ -121,38 +120,77 @@ def bold_if(condition: bool, cell: str) -> str:
     return f"**{cell}**" if condition else cell
 
 
-def further_sides(rows: dict[str, Row]) -> list[str]:
-    return list(dict.fromkeys(side for row in rows.values() for side in row["beside"]))
+def goal(row: Row) -> str:
+    return "" if row["limit"] is None else bold_if(row["verdict"] == "MISS", f"{'≤' if row['at_most'] else '≥'} {row['limit']:,g}")
 
 
-def beside_cells(row: Row, sides: list[str], key: str) -> list[str]:
-    return [number(row["beside"][side][key]) if side in row["beside"] else "" for side in sides]
+def rows_table(head: list[str], rows: list[Row], cells: Callable[[Row], list[str]]) -> str:
+    """Each further side gets a column, which says how many times as fast protofs is."""
+    def against(other: dict[str, Any] | None) -> str:
+        return mark(other["settled"]) + number(other["speedup"]) if other else ""
+
+    further = list(dict.fromkeys(side for row in rows for side in row["beside"]))
+    return table(["workload", *head, *(f"speed against {side}" for side in further)],
+                 [[row["what"], *cells(row), *(against(row["beside"].get(side)) for side in further)] for row in rows])
 
 
-def files_table(run: Run) -> str:
-    def result(row: Row) -> str:
-        return bold_if(round(row["value"], 2) < 1, number(row["value"]))
-
-    further, lines = further_sides(run.files[True]), []
-    for name, row in run.files[True].items():
-        rate = f"{float(format(row['rates']['mount'], '.3g')):,.0f}" + (" MiB" if row["operation"] == "MiB" else "")
-        bucket = run.bucket[True].get(name)
-        lines.append([row["what"], rate, result(row), f"{number(row['p10'])}-{number(row['p90'])}", result(run.files[False][name]),
-                      number(bucket["value"]) if bucket else "", *beside_cells(row, further, "speedup")])
-    return table(["workload", "per second", "journal", "range", "no journal", "bucket", *(f"against {side}" for side in further)], lines)
+def to_ext4(row: Row) -> str:
+    value = round(row["value"], 2)
+    return bold_if(value > 1 if row["at_most"] else value < 1, median(row))
 
 
-def distant_table(run: Run) -> str:
-    further = further_sides(run.distant)
-    return table(["workload", "time", "in bare requests", "goal", *further],
-                 [[row["what"], milliseconds(row, "cloud"), f"{number(row['value'])} {row['unit']}",
-                   bold_if(row["verdict"] == "MISS", f"{row['limit'] or ''}"), *beside_cells(row, further, "value")]
-                  for row in run.distant.values()])
+def files_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        bucket = run.rows.get(f"bucket-{row['row'].removeprefix('tree-')}")
+        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), to_ext4(row), goal(row),
+                "-".join(map(number, row["interval"] or [])), number(row["drained"]), median(bucket) if bucket else ""]
+
+    return (rows_table(["per second", "to ext4", "goal", "interval", "drained", "bucket"], run.select("tree", "fio"), cells) +
+            "\n\n*Interval* is the median's 90 % confidence interval. *Drained* also charges both sides for the writes that they deferred.")
 
 
-def run_paragraph(run: Run) -> str:
-    with_journal, without = ("a loop device" if run.on_loop[journal] else "the disk" for journal in KINDS)
-    return f"{machine_text(run)}.\nThe ext4 with a journal is on {with_journal}, the one without on {without}."
+def sustained_passage(run: Run) -> str:
+    def absolute(row: Row, rate: float) -> str:
+        return {"pgbench-p99": f"{number(1000 / rate)} ms", "pgbench-load": f"{number(1 / rate)} s"}.get(row["row"], f"{number(rate)} /s")
+
+    def cells(row: Row) -> list[str]:
+        if row["unit"] == "ratio":
+            return [*(absolute(row, row["rates"][side]) for side in ("mount", "ext4")), to_ext4(row), goal(row)]
+        rate = f", at {number(row['rates']['bucket'])} /s" if "bucket" in row["rates"] else ""
+        return [f"{median(row)} {row['unit']}{rate}", "", "", goal(row)]
+
+    return rows_table(["protofs", "ext4", "ratio", "goal"], run.select("pgbench", "amplification"), cells)
+
+
+def soak_passage(run: Run) -> str:
+    runs: dict[str, list[list[str]]] = {}
+    for row in run.select("soak"):
+        title, _, what = row["what"].partition(": ")
+        levels = [f"{number(level)} {row['unit']}" if level is not None else "" for level in (*row["thirds"], row["rates"].get("ext4"))]
+        runs.setdefault(f"{title}, {row['series']['mount'][-1][0] / 60:.0f} min", []).append(
+            [what, *levels[:3], "yes" if row["verdict"] == "ok" else "**no**", levels[3]])
+    tables = [table([title, "first third", "second", "last", "levels off", "ext4"], lines) for title, lines in runs.items()]
+    return "\n\n".join(["![Transactions per second over time, on protofs and on ext4](../soak.svg)", *tables]) if runs else "Not measured."
+
+
+def distant_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        if "bare" in row["rates"]:
+            return [milliseconds(row, "cloud"), f"{median(row)} {row['unit']}", goal(row)]
+        if row["unit"] == "ratio":
+            return [f"{number(row['rates']['cloud'])} MiB/s", f"{median(row)} {row['note']}", goal(row)]
+        return [f"{median(row)} {row['unit']}", "", ""]
+
+    return rows_table(["result", "relative", "goal"], run.select("distant"), cells)
+
+
+def run_passage(run: Run) -> str:
+    gaps = f"\n**Failed or not measured:** {', '.join(run.gaps())}." if run.gaps() else ""
+    return (f"{machine_text(run)}.\nAll sides lie on a default ext4{' on a loop device' if run.identity['loop_device'] else ''}. "
+            f"{mark(False)} marks a figure that did not settle: another run may differ by more than a tenth.{gaps}")
+
+
+PASSAGES = {"run": run_passage, "files": files_passage, "sustained": sustained_passage, "soak": soak_passage, "distant": distant_passage}
 
 
 def filled(page: Path, passages: dict[str, str]) -> str:
@@ -170,12 +208,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("results", metavar="FILE", type=Path, nargs="+")
     parser.add_argument("--into", metavar="DIR", type=Path, default=TOP, help="the checkout to change (default: this one)")
+    parser.add_argument("--force", action="store_true", help="accept several commits, and name failed or missing rows on the page")
     args = parser.parse_args()
     page = args.into / "docs/reference/performance.md"
     try:
-        run = load(args.results)
+        run = load(args.results, args.force)
         outputs = {args.into / "docs/speed.svg": draw_chart(run),
-                   page: filled(page, {"run": run_paragraph(run), "files": files_table(run), "distant": distant_table(run)})}
+                   args.into / "docs/soak.svg": timeline.draw(run.select("soak"), machine_text(run)),
+                   page: filled(page, {name: passage(run) for name, passage in PASSAGES.items()})}
         for path, content in outputs.items():
             path.write_text(content, encoding="utf-8")
     except (Unusable, OSError) as error:

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import shutil
 import subprocess
 import time
 import uuid
@@ -19,6 +18,14 @@ HOT_ATOMS = 64
 NULL_FILES = "atoms/00000000-0000-0000-0000-000000000000"
 
 
+@dataclass(frozen=True)
+class Soak:
+    seconds: int
+    ext4_seconds: int
+    compression: str | None  # of the bucket; None: no bucket
+    bucket_keep_s: int
+
+
 @dataclass
 class Bench:
     """How this run measures, and where."""
@@ -28,6 +35,10 @@ class Bench:
     rounds: int
     batch_ms: int
     scale: str      # "tiny", "quick", "default", "long"
+    budget_s: float     # for a row of short rounds to settle
+    pgbench_scale: int
+    bucket_dir: Path    # holds the buckets that are directories
+    soak: Soak
     mount_env: dict[str, str] | None = None  # of the daemons; None: ours
     beside: dict[str, Path] = field(default_factory=dict)          # name -> a directory of another filesystem
     beside_protofs: dict[str, Path] = field(default_factory=dict)  # name -> another program
@@ -40,9 +51,7 @@ class Bench:
 
     def need(self, size):
         """Refuses to measure unless twice SIZE bytes are free."""
-        free = shutil.disk_usage(self.dir).free
-        if free < 2 * size:
-            raise BenchError(f"{free >> 30} GiB free in {self.dir}, {2 * size >> 30} needed")
+        mounts.need_space(self.dir, 2 * size)
 
     def pick(self, quick, default, long, tiny=None):
         return {"tiny": quick if tiny is None else tiny, "quick": quick, "default": default, "long": long}[self.scale]

@@ -4,11 +4,11 @@ import contextlib
 import json
 import mmap
 import os
-import signal
 import subprocess
 import time
 import uuid
 
+import host
 import mounts
 import report
 from mounts import BenchError
@@ -31,8 +31,7 @@ CALL = mmap.mmap(-1, MIB)
 @contextlib.contextmanager
 def real_server(b, room):
     """Ceph's RADOS gateway with a bucket. It stores everything in memory, up to ROOM bytes."""
-    with open("/proc/meminfo", encoding="ascii") as lines:
-        free = next(int(line.split()[1]) * KIB for line in lines if line.startswith("MemAvailable:"))
+    free = host.free_memory()
     if free < room + GIB:
         raise BenchError(f"{free >> 20} MiB of memory are free, {(room + GIB) >> 20} needed by the S3 server")
     try:
@@ -250,22 +249,13 @@ def commit_turns(b, server, point, pid, plain, file, batch_ms, sides, rates):
             pair = {}
             turns.reverse()
             for side, runs, where in turns:
-                with stopped(bare_pid if runs == pid else pid):
+                with mounts.stopped(bare_pid if runs == pid else pid):
                     time.sleep(0.05)
                     pair[side] = commit_rate(b, where, batch_ms)
             if int(stats(point)["bytes_behind"]) < 2 * BLOCK * CONNECTIONS:
                 return
             for side, rate in pair.items():
                 sides[side][len(sides[side])] = rate
-
-
-@contextlib.contextmanager
-def stopped(pid):
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
 
 
 COMMITS = "space/" + str(uuid.uuid4())

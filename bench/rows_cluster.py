@@ -18,6 +18,7 @@ from pathlib import Path
 
 import mounts
 import report
+from workloads import PAGE
 
 MIB = 1 << 20
 ANOTHER_DISK = Path("/dev/shm")  # a member that fills must not take the disk from the one whose fsync is measured
@@ -50,17 +51,19 @@ def join(b, top, number, members):
     where = top / f"store{number}"
     if members:
         word = mounts.run(b.protofs, "cluster", "invite", "-q", members[0].point).strip()
-        mounts.run(b.protofs, "cluster", "join", where, word, "--listen", free_address())
+        mounts.run(b.protofs, "cluster", "join", where, word, "--listen", free_address(), env=b.mount_env)
     else:
-        mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address())
+        mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address(), env=b.mount_env)
     return where, top / f"mnt{number}"
 
 
 @contextlib.contextmanager
-def cluster(b, count):
-    """COUNT members that are in sync. The first one is the leader."""
+def cluster(b, count, *init):
+    """COUNT members that are in sync. The first one is the leader, and INIT has the options of its store."""
     with mounts.scratch(b.dir) as top, contextlib.ExitStack() as mounted:
         members: list[Member] = []
+        if init:
+            mounts.run(b.protofs, "init", top / "store0", *init, env=b.mount_env)
         for number in range(count):
             where, point = join(b, top, number, members)
             members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))
@@ -73,7 +76,7 @@ def commits_until(path, is_over):
     count, begin = 0, time.monotonic()
     with open(path, "ab", buffering=0) as file:
         while count % 256 or not count or not is_over():
-            file.write(bytes(4096))
+            file.write(PAGE)
             os.fsync(file.fileno())
             count += 1
     return count / (time.monotonic() - begin)

@@ -6,36 +6,41 @@ import random
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator
 
 import mounts
-import postgres
 import processes
 import report
 import sides
+import turns
 import workloads
 from rows import MIB, Bench
-from sides import Row, Side
+from sides import Row
 from workloads import PAGE
 
 STREAM_RATE = 300e6  # bytes per second of the stream that runs while fsync is measured
 
 
-def commit_rows(seconds: float) -> list[Row]:
+def commit_rows(seconds: float, stack: contextlib.ExitStack) -> list[Row]:
     return [Row("tree-append", "append 4 KiB + fsync", "commits", workloads.append(seconds, 1), 1.2),
-            Row("tree-append-8", "append + fsync, 8 callers", "commits", workloads.append(seconds, 8)),
-            Row("tree-append-16", "append + fsync, 16 callers", "commits", workloads.append(seconds, 16)),
+            Row("tree-append-8", "append + fsync, 8 callers", "commits", workloads.append(2 * seconds, 8)),
+            Row("tree-append-16", "append + fsync, 16 callers", "commits", workloads.append(3 * seconds, 16)),
             Row("tree-create", "create + write + fsync", "files", workloads.create(seconds), 1.2),
-            Row("tree-sqlite", "SQLite commits, growing WAL", "commits", workloads.sqlite(seconds), 1.2),
-            Row("tree-sqlite-reused", "SQLite commits, reused WAL", "commits", workloads.sqlite(seconds, reused=True))]
+            Row("tree-sqlite", "SQLite commits, growing WAL", "commits", workloads.sqlite(seconds, "WAL"), 1.2),
+            Row("tree-sqlite-reused", "SQLite commits, reused WAL", "commits", workloads.sqlite_reused(seconds, stack), 0.67),
+            Row("tree-sqlite-journal", "SQLite commits, rollback journal", "commits", workloads.sqlite(seconds, "DELETE"), 1.0)]
 
 
 def small_file_rows(project: workloads.Project) -> list[Row]:
-    return [Row("tree-untar", "tar x", "files", workloads.untar(project, "tar"), 0.3),
-            Row("tree-clone", "git clone", "files", workloads.clone(project), 0.5),
-            Row("tree-small-16", "small files, 16 callers", "files", workloads.small_files(project.files, 16)),
-            Row("tree-grep", "grep -r, warm", "files", workloads.warm(project, "tar0", "grep", "-rc", "file", ".")),
-            Row("tree-status", "git status, warm", "files", workloads.warm(project, "clone0", "git", "status"), 0.8),
-            Row("tree-list", "ls -lR, warm", "files", workloads.warm(project, "tar0", "ls", "-lR"), 0.8)]
+    return [Row("tree-untar", "tar x", "files", workloads.untar(project, "tar")),
+            Row("tree-clone", "git clone", "files", workloads.clone(project)),
+            Row("tree-small-16", "small files, 16 callers", "files", workloads.small_files(project.files, 16))]
+
+
+def warm_rows(project: workloads.Project) -> list[Row]:
+    return [Row("tree-grep", "grep -r, warm", "files", workloads.warm(project, "tar0", "grep", "-rc", "file", ".")),
+            Row("tree-status", "git status, warm", "files", workloads.warm(project, "clone0", "git", "status"), 0.65),
+            Row("tree-list", "ls -lR, warm", "files", workloads.warm(project, "tar0", "ls", "-lR"), 0.85)]
 
 
 def busy_rows(seconds: float, project: workloads.Project) -> list[Row]:
@@ -43,51 +48,43 @@ def busy_rows(seconds: float, project: workloads.Project) -> list[Row]:
             Row("tree-busy-untar", "tar x, busy machine", "files", workloads.untar(project, "busy"))]
 
 
-def large_file_rows(size_mib: int) -> list[Row]:
-    return [Row("tree-write-4k", "writes of 4 KiB", "MiB", workloads.write("pages", size_mib // 8, len(PAGE))),
-            Row("tree-write", "writes of 1 MiB", "MiB", workloads.write("stream", size_mib, MIB), 0.8),
-            Row("tree-read", "reads of 1 MiB, cold", "MiB", workloads.read("stream", size_mib), 0.8)]
-
-
-def tree(b: Bench) -> list[report.Result]:
-    rounds, seconds, size_mib = b.pick(3, 5, 15, tiny=2), b.pick(0.15, 0.3, 0.5, tiny=0.01), b.pick(64, 128, 256, tiny=8)
-    b.need((2 + len(b.beside_protofs)) * rounds * size_mib * MIB)
+def tree(b: Bench) -> Iterator[report.Result]:
+    """Each kind of rows gets new sides, which bounds the disk space. Nothing is deleted before, because that would make garbage."""
+    seconds, size_mib = b.pick(0.1, 0.1, 0.3, tiny=0.01), b.pick(64, 128, 256, tiny=8)
+    with sides.all_sides(b) as found, contextlib.ExitStack() as stack:
+        for row in commit_rows(seconds, stack):
+            yield sides.compare(turns.plan(b), found, row)
     with sides.all_sides(b) as found, mounts.scratch(b.dir) as top:
-        project = workloads.make_project(top, b.pick(800, 1600, 10000, tiny=16))
-        found[sides.BELOW].settle()
-        results = [sides.compare(rounds, found, row) for row in commit_rows(seconds) + small_file_rows(project)]
+        project = workloads.make_project(top, b.pick(800, 1600, 5000, tiny=16))
+        found[sides.BELOW].flush()
+        for row in small_file_rows(project):
+            yield sides.compare(turns.plan(b, rounds_max=30), found, row)
+        for row in warm_rows(project):
+            yield sides.compare(turns.plan(b, rounds_max=500), found, row)
         with processes.busy_machine():
-            results += [sides.compare(rounds, found, row) for row in busy_rows(seconds, project)]
-        return results + [sides.compare(rounds, found, row) for row in large_file_rows(size_mib)]
+            for row in busy_rows(3 * seconds, project):
+                yield sides.compare(turns.plan(b, rounds_max=30), found, row)
+    with sides.all_sides(b) as found:
+        for rounds_max, row in ((40, Row("tree-write-4k", "writes of 4 KiB", "MiB", workloads.write("pages", size_mib // 8, len(PAGE)))),
+                                (20, Row("tree-write", "writes of 1 MiB", "MiB", workloads.write("stream", size_mib, MIB), 0.8)),
+                                (100, Row("tree-read", "reads of 1 MiB, cold", "MiB", workloads.read("stream", size_mib), 0.8))):
+            yield sides.compare(turns.plan(b, rounds_max=rounds_max), found, row)
 
 
-def fio(b: Bench) -> list[report.Result]:
+def fio(b: Bench) -> Iterator[report.Result]:
     mounts.need("fio")
-    size_mib, runtime_ms = b.pick(128, 256, 1024, tiny=1), b.pick(200, 400, 2000)
-    b.need((2 + len(b.beside_protofs)) * size_mib * MIB)
+    size_mib, runtime_ms = b.pick(128, 256, 1024, tiny=1), b.pick(100, 150, 500)
     rows = [Row("fio-randread", "fio: random reads of 4 KiB", "reads", workloads.fio("read", size_mib, f"--runtime={runtime_ms}ms")),
             Row("fio-randwrite", "fio: random writes of 4 KiB", "writes",
                 workloads.fio("write", size_mib, f"--io_size={size_mib * MIB // 16}", "--end_fsync=1"))]
     with sides.all_sides(b) as found:
-        return [sides.compare(b.pick(3, 5, 9, tiny=1), found, row) for row in rows]
+        for row in rows:
+            yield sides.compare(turns.plan(b), found, row)
 
 
-def pgbench(b: Bench) -> list[report.Result]:
-    """Each side's server starts in its first turn, and then stays."""
-    programs = postgres.find_programs()
-    scale, length = b.pick(2, 4, 20, tiny=1), b.pick("--time=1", "--time=2", "--time=10", tiny="--transactions=5")
-    servers: dict[Side, postgres.Server] = {}
-
-    def workload(side: Side, _: int) -> float:
-        if side not in servers:
-            servers[side] = stack.enter_context(postgres.started(programs, side.path, scale))
-            side.settle()
-        return servers[side].transactions_per_second(length)
-
-    flags = ("-o", "allow_other") if postgres.is_other_user() else ()
-    with sides.all_sides(b, *flags) as found, contextlib.ExitStack() as stack:
-        result = sides.compare(b.pick(3, 5, 9, tiny=1), found, Row("pgbench", f"pgbench, {postgres.CLIENTS} clients", "commits", workload))
-    return [result]
+def space(b: Bench) -> int:
+    """The most that a group of short rounds holds on the disk."""
+    return (2 + len(b.beside_protofs)) * b.pick(2048, 4096, 8192, tiny=128) * MIB
 
 
 # ---- An fsync beside a stream -----------------------------------------------------------------------
@@ -95,6 +92,7 @@ def pgbench(b: Bench) -> list[report.Result]:
 STREAM = """
 import mmap, os, sys, time
 fd, piece = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | int(sys.argv[3])), mmap.mmap(-1, 1 << 20)
+piece.write(os.urandom(len(piece)))
 begin, done = time.monotonic(), 0
 while True:
     done += os.write(fd, piece)
@@ -176,15 +174,6 @@ def many(b):
 
 # ---- Space ------------------------------------------------------------------------------------------
 
-def size_of(directory):
-    total = 0
-    for top, _, names in os.walk(directory):
-        for name in names:
-            with contextlib.suppress(FileNotFoundError):
-                total += os.stat(os.path.join(top, name)).st_blocks * 512
-    return total
-
-
 def overwrites(b):
     """A day's load in a minute or two: a file is overwritten ten times at random offsets, with almost no retention in the bucket."""
     size, piece, chance = b.pick(256, 512, 2048) * MIB, PAGE * 4, random.Random(1)
@@ -198,14 +187,49 @@ def overwrites(b):
                 file.write(piece)
             for _ in range(40):
                 for _ in range(size // 4 // len(piece)):
-                    os.pwrite(file.fileno(), piece, chance.randrange(size // len(piece)) * len(piece))
+                    os.pwrite(file.fileno(), chance.randbytes(len(piece)), chance.randrange(size // len(piece)) * len(piece))
                 os.fsync(file.fileno())
                 time.sleep(2)  # a day has pauses
-                disk.append(size_of(where) / size)
-                bucket.append(size_of(top / "bucket") / size)
+                disk.append(mounts.size_of(where) / size)
+                bucket.append(mounts.size_of(top / "bucket") / size)
     return [report.figure(f"space-{name}", f"random overwrites: the {name}, against what is needed", "ratio", values,
                           round(2.5 + 600 * MIB / size, 1))
             for name, values in (("disk", disk), ("bucket", bucket))]
 
 
-GROUPS = {"tree": tree, "fio": fio, "pgbench": pgbench, "beside": beside, "many": many, "overwrites": overwrites}
+def amplification(b: Bench) -> list[report.Result]:
+    """The daemon's disk traffic for work that only writes, in pages of PostgreSQL's size. Each phase includes its background work."""
+    size, count, chance = 8192, b.pick(8192, 65536, 65536, tiny=64), random.Random(1)
+    lag = count // 32
+
+    def put(page: int, data: bytes = b"") -> None:
+        if os.pwrite(file.fileno(), data or chance.randbytes(size), page * size) != size:
+            raise OSError("a write was cut short; is the filesystem full?")
+
+    def extend(step: int) -> None:
+        """As PostgreSQL extends a table: with zeros, which it overwrites soon."""
+        put(count + step, bytes(size))
+        if step >= lag:
+            put(count + step - lag)
+
+    phases: dict[str, tuple[int, Callable[[int], None]]] = {
+        "sequential": (count, put), "overwrite": (2 * count, lambda _: put(chance.randrange(count))), "extend": (count, extend)}
+    traffic: dict[str, dict[str, float]] = {"read": {}, "written": {}}
+    with sides.new_store(b) as side, open(side.path / "file", "w+b", buffering=0) as file:
+        assert side.pid
+        for phase, (steps, work) in phases.items():
+            before = mounts.disk_mib(side.pid)
+            for step in range(steps):
+                work(step)
+            os.fsync(file.fileno())
+            time.sleep(b.pick(5, 8, 8, tiny=0))  # the collector also starts after some idle seconds
+            side.await_idle(turns.plan(b).idle_window_s)
+            for by_phase, old, new in zip(traffic.values(), before, mounts.disk_mib(side.pid)):
+                by_phase[phase] = new - old
+    return [report.figure(f"amplification-{name}", f"{name} by the daemon, for {(5 * count - lag) * size // MIB:,} MiB of writes", "MiB",
+                          [sum(traffic[name].values())], b.pick(None, limit, limit),
+                          note=", ".join(f"{phase} {mib:.0f}" for phase, mib in traffic[name].items()))
+            for name, limit in (("read", 2000), ("written", 3000))]
+
+
+GROUPS = {"tree": tree, "fio": fio, "amplification": amplification, "beside": beside, "many": many, "overwrites": overwrites}

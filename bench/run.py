@@ -14,24 +14,38 @@ import re
 import signal
 import sys
 import time
+import traceback
+from collections.abc import Callable, Generator, Iterable
+from dataclasses import asdict
 from pathlib import Path
 
 import distant
 import host
 import loop_ext4
+import mounts
 import report
 import rows
 import rows_bucket
 import rows_cloud
 import rows_cluster
+import rows_postgres
 import rows_tree
 import sides
+import timeline
+import turns
 from host import TOP
+from rows import GIB
 
-GROUPS = rows.GROUPS | rows_tree.GROUPS | rows_bucket.GROUPS | rows_cloud.GROUPS | rows_cluster.GROUPS
+GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
+    name: group for module in (rows, rows_tree, rows_postgres, rows_bucket, rows_cloud, rows_cluster)
+    for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
-SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "beside"], "files": [*BESIDE_GROUPS, "bucket"], "cloud": list(rows_cloud.GROUPS),
-        "cluster": list(rows_cluster.GROUPS)}
+SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
+        "files": [*BESIDE_GROUPS, "pgbench-bucket", "amplification", "bucket"],
+        "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS)}
+# The bytes that a group needs in the scratch directory. The other groups check for themselves.
+SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant"], rows_tree.space)
+         | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space))
 
 
 def named_path(text: str) -> tuple[str, Path]:
@@ -59,13 +73,41 @@ def named_program(text: str) -> tuple[str, Path]:
     return name, path
 
 
+def duration(text: str) -> int:
+    found = re.fullmatch(r"0*([1-9][0-9]{0,6}) ?(s|m|min|h|)", text.strip().lower())
+    if not found:
+        raise argparse.ArgumentTypeError(f"'{text}' is not a duration such as 90s, 30m or 2h")
+    return int(found[1]) * {"m": 60, "min": 60, "h": 3600}.get(found[2], 1)
+
+
+def positive(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"'{text}' is not a positive number")
+    return int(text)
+
+
+def add_postgres_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("pgbench, pgbench-bucket and soak")
+    group.add_argument("--scale", dest="pgbench_scale", metavar="N", type=positive, help="of the database, 15 MiB each (default: 50)")
+    group.add_argument("--bucket-dir", metavar="DIR", type=Path, default=Path("/dev/shm"),
+                       help="holds the bucket; should not be on the disk to measure (default: /dev/shm)")
+    group = parser.add_argument_group("soak")
+    group.add_argument("--duration", metavar="TIME", type=duration, default="30m", help="on protofs (default: 30m)")
+    group.add_argument("--ext4-duration", metavar="TIME", type=duration, help="on the filesystem below (default: the same)")
+    group.add_argument("--bucket", choices=["zstd", "plain", "none"], type=str.lower, default="zstd", help="(default: zstd)")
+    group.add_argument("--bucket-keep", metavar="TIME", type=duration, default="30s",
+                       help="the bucket cannot level off before that (default: 30s)")
+    group.add_argument("--chart", metavar="FILE", type=Path, help="draw the throughput over time there, as SVG")
+
+
 def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__.split("\n\n")[0].strip())
     scale = parser.add_mutually_exclusive_group()
     for name, text in (("quick", "fewer and shorter rounds; noisier"), ("long", "10 GiB stream, twice the rounds"),
                        ("tiny", "only shows that the rows of files and distant work; the figures mean nothing")):
         scale.add_argument(f"--{name}", dest="scale", action="store_const", const=name, default="default", help=text)
-    parser.add_argument("--json", metavar="FILE", type=Path, help="also write the results there")
+    parser.add_argument("--json", metavar="FILE", type=Path, help="also write the results there, each as soon as it is known")
+    parser.add_argument("--budget", metavar="TIME", type=duration, help="for a row of short rounds to settle (default: 6s)")
     parser.add_argument("--dir", type=Path, default=TOP / "build" / "bench-tmp",
                         help="scratch directory on the disk to measure (default: build/bench-tmp)")
     parser.add_argument("--ext4", action="store_true",
@@ -79,6 +121,7 @@ def make_parser() -> argparse.ArgumentParser:
     parser.add_argument("rows", metavar="ROW", nargs="*",
                         help="only these groups (default: local): "
                              f"{', '.join(GROUPS)}; or the sets {', '.join(SETS)}")
+    add_postgres_options(parser)
     return parser
 
 
@@ -97,8 +140,11 @@ def parse_args() -> argparse.Namespace:
                                   ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant"])):
         if given and not set(groups) & set(args.rows):
             parser.error(f"{option} takes part only in {', '.join(groups)}")
-    if args.json and (args.json.is_dir() or not os.access(args.json if args.json.exists() else args.json.parent, os.W_OK)):
-        parser.error(f"cannot write {args.json}")
+    if "soak" not in args.rows and (args.chart or args.ext4_duration or args.duration != duration(parser.get_default("duration"))):
+        parser.error("--duration, --ext4-duration and --chart apply only to soak")
+    for path in args.json, args.chart:
+        if path and (path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK)):
+            parser.error(f"cannot write {path}")
     if args.ext4 and os.geteuid() != 0:
         parser.error("--ext4 needs root, for a loop device")
     return args
@@ -113,18 +159,29 @@ def find_programs():
 
 
 def make_bench(args: argparse.Namespace) -> rows.Bench:
-    rounds, batch_ms = {"tiny": (2, 10), "quick": (8, 150), "default": (20, 300), "long": (40, 500)}[args.scale]
+    rounds, batch_ms, budget_s, pgbench_scale = {"tiny": (2, 10, 0, 0), "quick": (8, 150, 2, 5), "default": (20, 300, 6, 50),
+                                                 "long": (40, 500, 60, 50)}[args.scale]
+    soak = rows.Soak(args.duration, args.ext4_duration or args.duration, {"zstd": "zstd", "plain": "none"}.get(args.bucket),
+                     args.bucket_keep)
     built, protofs = find_programs()
     args.dir.mkdir(parents=True, exist_ok=True)
     return rows.Bench(bin=built, protofs=protofs, dir=args.dir.resolve(), rounds=rounds, batch_ms=batch_ms, scale=args.scale,
-                      beside=dict(args.beside), beside_protofs=dict(args.beside_protofs))
+                      budget_s=args.budget or budget_s, pgbench_scale=args.pgbench_scale or pgbench_scale,
+                      bucket_dir=args.bucket_dir.resolve(), soak=soak, beside=dict(args.beside), beside_protofs=dict(args.beside_protofs))
 
 
-def ext4_size_gib(bench: rows.Bench, groups: list[str]) -> int:
+def ext4_size(bench: rows.Bench, groups: list[str]) -> int:
     """The image is written whole, so it is no larger than the groups need."""
-    if set(groups) <= {*SETS["files"], "distant"}:
-        return int(bench.pick(1, 2, 10, tiny=0.5) * (2 + len(bench.beside_protofs)))
-    return 32
+    return max(SPACE[name](bench) * 3 // 2 if name in SPACE else 32 * GIB for name in groups)
+
+
+def check_space(bench: rows.Bench, groups: list[str]) -> None:
+    """Before anything is measured, so that a long run does not fail halfway."""
+    for name in groups:
+        if name in SPACE:
+            mounts.need_space(bench.dir, SPACE[name](bench))
+        if size := rows_postgres.bucket_space(bench, name):
+            rows_postgres.need_bucket_space(bench, size)
 
 
 def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, str]]:
@@ -146,25 +203,50 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     return {name: {"what": what, "fsync": fsync} for name, (what, fsync) in found.items()}
 
 
-def measure(bench: rows.Bench, name: str) -> list[report.Result]:
-    print(f"# {name} ...", end=" ", file=sys.stderr, flush=True)
+def measure(bench: rows.Bench, name: str, record: Callable[[report.Result], None]) -> None:
+    """A group that fails, even by a bug, keeps the rows that it has, and does not end the run."""
+    print(f"# {name} ...", file=sys.stderr, flush=True)
     begin = time.monotonic()
     try:
-        return list(GROUPS[name](bench))
-    except (*sides.FAILURES, StopIteration) as error:
-        return [report.Result(name, "", "", error=str(error) or type(error).__name__)]
-    finally:
-        print(f"{time.monotonic() - begin:.0f} s", file=sys.stderr)
+        with contextlib.ExitStack() as stack:
+            results = GROUPS[name](bench)
+            if isinstance(results, Generator):
+                stack.callback(results.close)
+            for result in results:
+                record(result)
+    except Exception as error:
+        if not isinstance(error, turns.FAILURES):
+            traceback.print_exc()
+        record(report.Result(name, "", "", error=str(error) or type(error).__name__))
+    print(f"# {name}: {time.monotonic() - begin:.0f} s", file=sys.stderr)
 
 
 def measure_all(bench: rows.Bench, args: argparse.Namespace) -> int:
     about, described = host.machine(bench.dir), describe_sides(bench, args.rows)
-    results = [result for name in args.rows for result in measure(bench, name)]
-    about["load_average_after"] = os.getloadavg()[0]
-    print(report.table(results))
-    print(report.legend(about, described))
-    if args.json:
-        args.json.write_text(report.to_json(results, about, described, bench.scale), encoding="utf-8")
+    by_name: dict[str, report.Result] = {}
+
+    def save() -> None:
+        about["load_average_after"] = os.getloadavg()[0]
+        args.json.write_text(report.to_json(list(by_name.values()), about, described, bench.scale, args.rows), encoding="utf-8")
+
+    def record(result: report.Result) -> None:
+        """A row replaces its earlier state."""
+        by_name[result.row] = result
+        if args.json and (args.json.is_file() or not args.json.exists()):  # a pipe gets one document
+            with contextlib.suppress(OSError):  # the last attempt reports it
+                save()
+
+    try:
+        for name in args.rows:
+            measure(bench, name, record)
+    finally:
+        results = list(by_name.values())
+        print(report.table(results))
+        print(report.legend(about, described))
+        if args.json:
+            save()
+        if args.chart:
+            args.chart.write_text(timeline.draw([asdict(result) for result in results], f"Version {about['version']}"), encoding="utf-8")
     failed = any(result.verdict == "FAILED" for result in results)
     missed = any(result.verdict == "MISS" for result in results)
     return 1 if failed or (missed and args.check) else 0
@@ -177,7 +259,9 @@ def end_by_signal(number, _):
 
 def main() -> int:
     args = parse_args()
-    signal.signal(signal.SIGTERM, end_by_signal)
+    for number in signal.SIGTERM, signal.SIGHUP:
+        if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+            signal.signal(number, end_by_signal)
     try:
         bench = make_bench(args)
         kind = host.file_system(bench.dir).kind
@@ -187,10 +271,11 @@ def main() -> int:
             return 2
         with contextlib.ExitStack() as stack:
             if args.ext4:
-                bench.dir = stack.enter_context(loop_ext4.mounted(bench.dir, ext4_size_gib(bench, args.rows)))
+                bench.dir = stack.enter_context(loop_ext4.mounted(bench.dir, ext4_size(bench, args.rows)))
+            check_space(bench, args.rows)
             code = measure_all(bench, args)
         return code
-    except sides.FAILURES as error:
+    except turns.FAILURES as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
 

@@ -1,25 +1,29 @@
-"""The sides of a comparison, and the rounds in which they take turns."""
+"""The sides of a comparison, and how each is kept from disturbing the others."""
 
 import contextlib
 import ctypes
 import dataclasses
 import os
-import sqlite3
-import subprocess
+import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import mounts
 import report
+import turns
 from rows import Bench
+from turns import Timing
 
 # The names in a result's rates. BELOW is the filesystem of the scratch directory, whatever its type.
 OURS, BELOW = "mount", "ext4"
 WITH_BUCKET, WITH_CLOUD, BARE = "bucket", "cloud", "bare"
 RESERVED = (OURS, BELOW, WITH_BUCKET, WITH_CLOUD, BARE)
 
-FAILURES = (mounts.BenchError, OSError, subprocess.SubprocessError, sqlite3.Error)
+IDLE_LOAD = 0.02        # of one core
+IDLE_WINDOWS_MAX = 100
+POLLING_S = 0.002       # a daemon that is stopped while it polls for requests concludes that the machine is busy
 
 
 @dataclass(frozen=True)
@@ -27,9 +31,10 @@ class Side:
     """A directory that belongs to the benchmark."""
     path: Path
     store: Path | None = None    # if the benchmark has mounted protofs there
-    control: Path | None = None  # a write to it returns when that protofs has nothing left to do
+    control: Path | None = None  # a write to it returns when that protofs has written everything
+    pid: int | None = None       # of its daemon
 
-    def settle(self) -> None:
+    def flush(self) -> None:
         """Finishes delayed writes, which would otherwise slow down what is timed next."""
         if self.control:
             self.control.write_text("1", encoding="ascii")
@@ -39,6 +44,17 @@ class Side:
                 raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(self.path))
         finally:
             os.close(fd)
+
+    def await_idle(self, window_s: float) -> float:
+        """Lets the daemon finish sealing and collecting. Returns for how many seconds it was busy."""
+        windows = 0
+        while self.pid and windows < IDLE_WINDOWS_MAX:
+            before = mounts.cpu_seconds(self.pid)
+            time.sleep(window_s)
+            if mounts.cpu_seconds(self.pid) - before < IDLE_LOAD * window_s:
+                break
+            windows += 1
+        return windows * window_s
 
     def forget(self, file: Path) -> None:
         """Drops FILE, and the store, from the page cache."""
@@ -55,8 +71,9 @@ def drop_pages(path: Path) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-# Does the work of one round, whose number it is given. Returns operations per second.
-Workload = Callable[[Side, int], float]
+# Does the work of one round, whose number it is given.
+Workload = Callable[[Side, int], Timing]
+Maker = Callable[[], contextlib.AbstractContextManager[Side]]
 
 
 @dataclass(frozen=True)
@@ -74,49 +91,62 @@ def programs(b: Bench, ours: str = OURS) -> dict[str, Bench]:
 
 
 @contextlib.contextmanager
-def new_store(b: Bench, *flags: str) -> Iterator[Side]:
-    with b.store(flags=flags) as (point, store, _):
-        (point / "work").mkdir()
-        yield Side(point / "work", store, point / ".ctl/sync")
+def new_store(b: Bench, *flags: str, bucket: str | None = None, compression: str = "none") -> Iterator[Side]:
+    """FLAGS are for `protofs mount`. BUCKET is a URL; B.mount_env names its server."""
+    with mounts.scratch(b.dir) as top:
+        store, point = top / "store", top / "mnt"
+        mounts.run(b.protofs, "init", store, *(["--cloud", bucket] if bucket else []),
+                   *(["--compression", compression] if compression != "none" else []), env=b.mount_env)
+        with b.mount(store, point, *flags) as pid:
+            (point / "work").mkdir()
+            side = Side(point / "work", store, point / (".ctl/flush" if bucket else ".ctl/sync"), pid)
+            side.flush()
+            yield side
 
 
 @contextlib.contextmanager
-def all_sides(b: Bench, *flags: str) -> Iterator[dict[str, Side]]:
+def new_directory(parent: Path) -> Iterator[Side]:
+    with mounts.scratch(parent) as path:
+        yield Side(path)
+
+
+def makers(b: Bench, *flags: str) -> dict[str, Maker]:
     """protofs, the filesystem below it, and what the command line puts beside them. FLAGS are for `protofs mount`."""
+    stores: dict[str, Maker] = {name: partial(new_store, one, *flags) for name, one in programs(b).items()}
+    return stores | {name: partial(new_directory, parent) for name, parent in {BELOW: b.dir, **b.beside}.items()}
+
+
+@contextlib.contextmanager
+def all_sides(b: Bench) -> Iterator[dict[str, Side]]:
     with contextlib.ExitStack() as stack:
-        sides = {name: stack.enter_context(new_store(one, *flags)) for name, one in programs(b).items()}
-        for name, parent in {BELOW: b.dir, **b.beside}.items():
-            sides[name] = Side(stack.enter_context(mounts.scratch(parent)))
-        yield sides
+        yield {name: stack.enter_context(make()) for name, make in makers(b).items()}
 
 
-def take_turns(rounds: int, turns: Mapping[str, Callable[[int], float]]) -> tuple[report.Rates, dict[str, str]]:
-    """Each round starts with another side. Returns the rates of the sides that finished, and the errors of the others."""
-    names = list(turns)
-    rates: report.Rates = {name: {} for name in names}
-    errors = {}
-    for number in range(rounds):
-        first = number % len(names)
-        for name in names[first:] + names[:first]:
-            if name in errors:
-                continue
-            try:
-                rates[name][number] = turns[name](number)
-            except FAILURES as error:
-                errors[name] = str(error) or type(error).__name__
-                del rates[name]
-    return rates, errors
+def alone(sides: Mapping[str, Side], name: str) -> contextlib.AbstractContextManager[None]:
+    """Stops the other daemons. Their background work thus neither slows this side nor gets done for free: it waits for their turn."""
+    time.sleep(POLLING_S)
+    return mounts.stopped(*(side.pid for other, side in sides.items() if side.pid and other != name))
 
 
-def compare(rounds: int, sides: Mapping[str, Side], row: Row, subject: str = OURS, baseline: str = BELOW) -> report.Result:
-    def turn_of(side: Side) -> Callable[[int], float]:
-        def turn(number: int) -> float:
-            rate = row.workload(side, number)
-            side.settle()
-            return rate
-        return turn
+def take_turns(plan: turns.Plan, sides: Mapping[str, Side], workload: Workload, subject: str) -> turns.Outcome:
+    """Leaves all sides idle. The time of each flush after a turn, and of the last background work, counts as deferred."""
+    def turn(name: str, number: int) -> Timing:
+        with alone(sides, name):
+            timing = workload(sides[name], number)
+            begin = time.monotonic()
+            sides[name].flush()
+            timing.deferred_s = time.monotonic() - begin
+        return timing
 
-    rates, errors = take_turns(rounds, {name: turn_of(side) for name, side in sides.items()})
-    result = report.comparison(row.name, row.what, rates, errors, subject, baseline, row.limit)
-    result.operation = row.operation
+    outcome = turns.take(plan, {name: partial(turn, name) for name in sides}, subject)
+    for name, timings in outcome.timings.items():
+        with alone(sides, name):
+            timings[-1].deferred_s += sides[name].await_idle(plan.idle_window_s)
+    return outcome
+
+
+def compare(plan: turns.Plan, sides: Mapping[str, Side], row: Row, subject: str = OURS, baseline: str = BELOW) -> report.Result:
+    outcome = take_turns(plan, sides, row.workload, subject)
+    result = report.comparison(row.name, row.what, outcome.rates, outcome.errors, subject, baseline, row.limit)
+    result.operation, result.drained = row.operation, outcome.drained(subject, baseline)
     return result

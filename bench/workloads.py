@@ -1,4 +1,8 @@
-"""The work that the file rows time. Each function returns a sides.Workload."""
+"""
+The work that the file rows time. Each function returns a sides.Workload.
+
+No workload writes zeros, or overwrites bytes with the same ones: a filesystem may skip both.
+"""
 
 import contextlib
 import json
@@ -7,7 +11,7 @@ import os
 import random
 import sqlite3
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +19,7 @@ import mounts
 import processes
 from mounts import BenchError
 from sides import Side, Workload
+from turns import Timing
 
 MIB = 1 << 20
 PAGE = random.Random(1).randbytes(4096)
@@ -29,15 +34,15 @@ def repeat(seconds: float, step: Callable[[int], object]) -> int:
     return count
 
 
-def rate(work: Callable[[], int]) -> float:
+def timed(work: Callable[[], int]) -> Timing:
     """WORK returns its count of operations."""
     begin = time.monotonic()
-    return work() / (time.monotonic() - begin)
+    return Timing(work(), time.monotonic() - begin)
 
 
 def new_directory(side: Side, name: str) -> Path:
     (side.path / name).mkdir()
-    side.settle()
+    side.flush()
     return side.path / name
 
 
@@ -60,38 +65,56 @@ def write_whole(fd: int, piece: bytes | mmap.mmap) -> None:
 # ---- Commits ----------------------------------------------------------------------------------------
 
 def create(seconds: float) -> Workload:
-    def workload(side: Side, number: int) -> float:
+    def workload(side: Side, number: int) -> Timing:
         top = new_directory(side, f"create{number}")
-        return rate(lambda: repeat(seconds, lambda count: write_file(top / str(count), PAGE)))
+        return timed(lambda: repeat(seconds, lambda count: write_file(top / str(count), PAGE)))
     return workload
 
 
-def append(seconds: float, callers: int) -> Workload:
+def append(seconds: float, callers: int, per_caller: bool = False) -> Workload:
     """Each caller has a file of its own."""
-    def workload(side: Side, _: int) -> float:
+    def workload(side: Side, _: int) -> Timing:
         def caller(index: int) -> int:
             def commit(_: int) -> None:
                 write_whole(file.fileno(), PAGE)
                 os.fsync(file.fileno())
             with open(side.path / f"log{index}", "ab", buffering=0) as file:
                 return repeat(seconds, commit)
-        return processes.together(callers, caller)
+        return processes.together(callers, caller, per_caller)
     return workload
 
 
-def sqlite(seconds: float, reused: bool = False) -> Workload:
-    """
-    Each transaction is durable: synchronous is FULL, with a write-ahead log. That log grows until the first checkpoint, and is
-    REUSED from then on, which spares ext4 its journal.
-    """
-    def workload(side: Side, number: int) -> float:
-        with contextlib.closing(sqlite3.connect(side.path / f"{number}-{reused}.db", isolation_level=None)) as base:
-            base.execute("PRAGMA journal_mode = WAL")
-            base.execute("PRAGMA synchronous = FULL")
-            base.execute("CREATE TABLE t (i INTEGER PRIMARY KEY, x TEXT)")
-            if reused:
-                base.execute("INSERT INTO t VALUES (-1, zeroblob(5000000))")  # more than the 1,000 pages of a checkpoint
-            return rate(lambda: repeat(seconds, lambda count: base.execute("INSERT INTO t VALUES (?, ?)", (count, "x" * 100))))
+@contextlib.contextmanager
+def database(path: Path, journal_mode: str) -> Iterator[sqlite3.Connection]:
+    """Each transaction is durable."""
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as base:
+        base.execute(f"PRAGMA journal_mode = {journal_mode}")
+        base.execute("PRAGMA synchronous = FULL")
+        base.execute("CREATE TABLE t (x BLOB)")
+        yield base
+
+
+def inserts(base: sqlite3.Connection, seconds: float) -> Timing:
+    return timed(lambda: repeat(seconds, lambda _: base.execute("INSERT INTO t VALUES (randomblob(200))")))
+
+
+def sqlite(seconds: float, journal_mode: str) -> Workload:
+    """A new database for each round."""
+    def workload(side: Side, number: int) -> Timing:
+        with database(side.path / f"{journal_mode}{number}.db", journal_mode) as base:
+            return inserts(base, seconds)
+    return workload
+
+
+def sqlite_reused(seconds: float, stack: contextlib.ExitStack) -> Workload:
+    """After its first checkpoint, SQLite overwrites its write-ahead log, which spares ext4 its journal. STACK closes the databases."""
+    bases: dict[Side, sqlite3.Connection] = {}
+
+    def workload(side: Side, _: int) -> Timing:
+        if side not in bases:
+            bases[side] = stack.enter_context(database(side.path / "reused.db", "WAL"))
+            bases[side].execute("INSERT INTO t VALUES (randomblob(5000000))")  # more than the 1,000 pages of a checkpoint
+        return inserts(bases[side], seconds)
     return workload
 
 
@@ -123,11 +146,11 @@ def make_project(top: Path, files: int) -> Project:
     return Project(files, top / "project.tar", tree)
 
 
-def program(project: Project, directory: Path, *command: str | Path) -> float:
+def program(project: Project, directory: Path, *command: str | Path) -> Timing:
     def work() -> int:
         run_plain(directory, *command)
         return project.files
-    return rate(work)
+    return timed(work)
 
 
 def untar(project: Project, name: str) -> Workload:
@@ -142,7 +165,7 @@ def clone(project: Project) -> Workload:
 
 def warm(project: Project, directory: str, *command: str) -> Workload:
     """COMMAND in a directory that an earlier row has left, and in which it has run before."""
-    def workload(side: Side, number: int) -> float:
+    def workload(side: Side, number: int) -> Timing:
         if number == 0:
             run_plain(side.path / directory, *command)
         return program(project, side.path / directory, *command)
@@ -151,7 +174,7 @@ def warm(project: Project, directory: str, *command: str) -> Workload:
 
 def small_files(files: int, callers: int) -> Workload:
     """Each caller writes its share of the files in a directory of its own, without fsync, and reads them back."""
-    def workload(side: Side, number: int) -> float:
+    def workload(side: Side, number: int) -> Timing:
         top = new_directory(side, f"small{number}")
 
         def caller(index: int) -> int:
@@ -181,47 +204,51 @@ def write(name: str, size_mib: int, call_size: int) -> Workload:
     """Leaves the files NAME0, NAME1 ..."""
     piece = buffer(call_size)
 
-    def workload(side: Side, number: int) -> float:
+    def workload(side: Side, number: int) -> Timing:
         def work() -> int:
             write_file(side.path / f"{name}{number}", piece, size_mib * MIB // call_size)
             return size_mib
-        return rate(work)
+        return timed(work)
     return workload
 
 
-def read(name: str, size_mib: int) -> Workload:
-    """Reads the files that write() has left, with cold caches."""
+def read_file(path: Path, size_mib: int) -> Timing:
     piece = buffer(MIB)
 
-    def workload(side: Side, number: int) -> float:
-        def work() -> int:
-            size = 0
-            with open(path, "rb", buffering=0) as file:
-                while count := file.readinto(piece):
-                    size += count
-            if size != size_mib * MIB:
-                raise BenchError(f"{path} has {size} bytes of {size_mib * MIB}")
-            return size_mib
+    def work() -> int:
+        size = 0
+        with open(path, "rb", buffering=0) as file:
+            while count := file.readinto(piece):
+                size += count
+        if size != size_mib * MIB:
+            raise BenchError(f"{path} has {size} bytes of {size_mib * MIB}")
+        return size_mib
+    return timed(work)
 
-        path = side.path / f"{name}{number}"
+
+def read(name: str, size_mib: int) -> Workload:
+    """Reads the files that write() has left, one a round, with cold caches."""
+    def workload(side: Side, number: int) -> Timing:
+        path = side.path / f"{name}{number % max(1, len(list(side.path.glob(f'{name}*'))))}"
         side.forget(path)
-        return rate(work)
+        return read_file(path, size_mib)
     return workload
 
 
 def fio(direction: str, size_mib: int, *options: str) -> Workload:
     """Random calls of 4 KiB in a cold file, one at a time and each block at most once. DIRECTION is read or write."""
-    def workload(side: Side, number: int) -> float:
+    def workload(side: Side, number: int) -> Timing:
         path = side.path / "random"
         if not path.exists():
             write_file(path, buffer(MIB), size_mib)
-            side.settle()
+            side.flush()
         side.forget(path)
         text = mounts.run("fio", "--name=bench", f"--filename={path.name}", f"--rw=rand{direction}", "--bs=4k", "--ioengine=psync",
-                          f"--size={size_mib}m", f"--randseed={number + 1}", "--thread", "--output-format=json", *options, cwd=side.path)
+                          f"--size={size_mib}m", f"--randseed={number + 1}", "--refill_buffers", "--thread", "--output-format=json",
+                          *options, cwd=side.path)
         try:
             job = json.loads(text[text.index("{"):])["jobs"][0][direction]  # notes may precede it
-            return float(job["total_ios"] * 1000 / max(job["runtime"], 1))
+            return Timing(job["total_ios"], max(job["runtime"], 1) / 1000)
         except (ValueError, LookupError) as error:
             raise BenchError(f"fio printed no result: {text[:200]}") from error
     return workload

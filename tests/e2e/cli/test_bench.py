@@ -1,4 +1,5 @@
 """The benchmark at its tiny size: rows, columns, exit codes and cleanup, and what it publishes. No case judges a timing."""
+import textwrap
 from xml.etree import ElementTree
 
 import pytest
@@ -7,7 +8,7 @@ import s3_servers
 import unpacked
 from lib import *
 
-COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused"]
+COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused", "sqlite-journal"]
 TREE = [f"tree-{name}" for name in (*COMMITS, "untar", "clone", "small-16", "grep", "status", "list", "busy-append", "busy-untar",
                                     "write-4k", "write", "read")]
 PAGE = "docs/reference/performance.md"
@@ -19,7 +20,8 @@ def script(name, *args, **options):
 
 def bench(base, *args, **options):
     """Returns the text and the JSON."""
-    done = script("run", "--tiny", "--dir", f"{base}/scratch", "--json", f"{base}/out.json", *args, **options)
+    done = script("run", "--tiny", "--dir", f"{base}/scratch", "--json", f"{base}/out.json", "--bucket-dir", f"{base}/scratch",
+                  *args, **options)
     check_eq(mounted_below(f"{base}/scratch"), [], "what stays mounted")
     check_eq(os.listdir(f"{base}/scratch"), [], "what stays in the scratch directory")
     return done.out, json.loads(read_text(f"{base}/out.json"))
@@ -33,6 +35,17 @@ def check_rows(found, names, sides, further=()):
         check(0 < row["p10"] <= row["value"] <= row["p90"] and not row["error"], f"no result: {row}")
     for side in *sides, *further:
         check(found["sides"][side]["fsync"], f"no promise of {side}")
+
+
+def evaluate(code):
+    """Runs CODE among the benchmark's modules, whose names clash with those of the tests. Returns its variable `found`."""
+    return json.loads(run([sys.executable, "-B", "-c", f"import json\n{textwrap.dedent(code)}\nprint(json.dumps(found))"],
+                          cwd=f"{CHECKOUT}/bench").out)
+
+
+def need_postgres():
+    if not unpacked.postgres_bin():
+        pytest.skip("not installed: PostgreSQL")
 
 
 def need_ceph():
@@ -70,11 +83,80 @@ def test_fio_runs_beside_another_protofs():
 
 
 def test_pgbench_runs_in_a_directory_that_is_closed_to_other_users():
-    if not unpacked.postgres_bin():
-        pytest.skip("not installed: PostgreSQL")
+    need_postgres()
     with temporary_dir() as base:
         os.chmod(base, 0o700)
-        check_rows(bench(base, "pgbench")[1], ["pgbench"], ["mount", "ext4"])
+        _, found = bench(base, "pgbench", "pgbench-bucket", "amplification")
+    check_rows(found | {"rows": found["rows"][:3]}, ["pgbench", "pgbench-p99", "pgbench-load"], ["mount", "ext4"])
+    check_eq([(row["limit"], row["at_most"]) for row in found["rows"][:4]], [(0.8, False), (1.3, True), (0.6, False), (25, True)], "goals")
+    check_eq([(row["row"], row["unit"]) for row in found["rows"][3:]],
+             [("pgbench-plain", "KiB"), ("pgbench-zstd", "KiB"), ("amplification-read", "MiB"), ("amplification-written", "MiB")], "counts")
+
+
+def test_a_soak_run_saves_its_samples_as_they_come_and_cleans_up_when_it_is_ended():
+    def rows():
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            return {row["row"].rpartition("-")[2]: row for row in json.loads(read_text(f"{base}/out"))["rows"] if row["thirds"]}
+        return {}
+
+    need_postgres()
+    with temporary_dir() as base:
+        scratch = f"{base}/scratch"
+        command = [sys.executable, "-B", f"{CHECKOUT}/bench/run.py", "soak", "--tiny", "--duration", "1H", "--ext4-duration", "1s",
+                   "--dir", scratch, "--bucket-dir", scratch, "--json", f"{base}/out", "--chart", f"{base}/chart"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as soak:
+            try:
+                wait_for(lambda: "bucket" in rows() or soak.poll() is not None, "three samples", timeout=600)
+            finally:
+                soak.terminate()
+                text = soak.communicate(timeout=600)[0]
+        check_eq((soak.returncode, mounted_below(scratch), os.listdir(scratch)), (130, [], []), f"the end of {text}")
+        check_eq(set(rows()), {"throughput", "p99", "memory", "disk", "bucket"}, "the rows")
+        check_eq(len(re.findall("levels? off", text)), 5, f"the verdicts in {text}")
+        lines, series = ElementTree.parse(f"{base}/chart").findall("{*}polyline"), rows()["throughput"]["series"]
+        check_eq([len(line.get("points").split()) for line in lines], [len(series["mount"]), len(series["ext4"])], "the chart's points")
+
+
+def test_rounds_go_on_until_a_row_settles_and_a_trend_is_judged_by_thirds():
+    found = evaluate("""
+        import itertools, report, rows_postgres, turns
+        found = {"intervals": [report.median_interval(range(count)) for count in (4, 5, 20)]}
+        for name, rate in ("steady", lambda n: 1), ("late", lambda n: 1 + (n < 30 and n % 2)), ("noisy", lambda n: 1 + n % 2):
+            outcome = turns.take(turns.Plan(1, 1000, 60), {"a": lambda n: turns.Timing(rate(n), 1, 3), "b": lambda n: turns.Timing(1, 1)},
+                                 "a", itertools.count().__next__)
+            row = report.comparison("", "", outcome.rates, {}, "a", "b", None)
+            found[name] = row.samples, row.settled, "did not settle" in report.table([row])
+            found.setdefault("drained", outcome.drained("a", "b"))
+        for name in "throughput", "disk":
+            found[name] = [rows_postgres.trend("", "", rows_postgres.METRICS[name], {"mount": list(enumerate(values))}).verdict
+                           for values in ([1, 2, 9, 5, 5, 9], [100, 107, 114], [100, 93, 86], [10, 100, 120])]
+        """)
+    check_eq(found, {"intervals": [None, [0, 4], [5, 14]], "steady": [30, True, False], "late": [42, True, False],
+                     "noisy": [60, False, True], "drained": 0.25,
+                     "throughput": ["ok", "ok", "MISS", "ok"], "disk": ["ok", "MISS", "ok", "MISS"]}, "the judgements")
+
+
+def test_a_daemon_is_stopped_during_the_turns_of_other_sides_also_if_they_fail():
+    check_eq(evaluate("""
+        import os, sides, turns
+        found = []
+        os.kill = lambda pid, number: found.append(number.name)
+        sides.Side.flush = lambda side: found.append("flush")
+        sides.Side.await_idle = lambda side, _: found.append("idle") or 0
+
+        def workload(side, _):
+            found.append(side.path)
+            if not side.pid:
+                raise OSError("no room")
+            return turns.Timing(1, 1)
+        sides.take_turns(turns.Plan(1, 1, 0), {"a": sides.Side("a", pid=os.getpid()), "b": sides.Side("b")}, workload, "a")
+        """), ["a", "flush", "SIGSTOP", "b", "SIGCONT", "idle"], "the order")
+
+
+def test_space_is_checked_before_the_first_group():
+    with temporary_dir() as base:
+        done = script("run", "--tiny", "--dir", base, "tree", "soak", "--scale", 10 ** 10, ok=1)
+        check(re.fullmatch(r"bench: \S+ GiB free in .* needed\n", done.err), f"the message: {done.err}")
 
 
 def test_a_missing_program_fails_its_rows():
@@ -102,9 +184,22 @@ def test_bad_arguments_are_refused_before_anything_is_measured():
                  (["--beside", f"ext4={base}"], "choose another name"), (["--beside", f"a={base}/none"], "is not a writable directory"),
                  (["--beside-protofs", f"a={base}"], "is not a program"),
                  (["--beside", f"a={base}", "--beside-protofs", f"a={PROTOFS}"], "two sides are named a"),
-                 (["--beside", f"a={base}", "size"], "takes part only in"), (["--json", f"{base}/none/out"], "cannot write")]
-        for args, says in cases + ([(["--ext4"], "needs root")] if os.geteuid() != 0 else []):
-            check_in(says, script("run", "--dir", f"{base}/scratch", *args, ok=2).err, f"the message for {args}")
+                 (["--beside", f"a={base}", "size"], "takes part only in"), (["--json", f"{base}/none/out"], "cannot write"),
+                 (["soak", "--duration", "0"], "is not a duration"), (["pgbench", "--duration", "5m"], "apply only to soak")]
+        cases += [(["--ext4"], "needs root")] if os.geteuid() != 0 else []
+        found = evaluate(f"""
+            import contextlib, io, sys, run
+            found = []
+            for args, _ in {cases!r}:
+                sys.argv[1:] = "--dir", {f"{base}/scratch"!r}, *args
+                with contextlib.redirect_stderr(io.StringIO()) as err:
+                    try:
+                        sys.exit(run.main())
+                    except SystemExit as end:
+                        found.append((end.code, err.getvalue()))
+            """)
+        for (args, says), (code, err) in zip(cases, found, strict=True):
+            check(code == 2 and says in err, f"the answer to {args}: {code}, {err}")
         check_eq(os.listdir(base), [], "what was created")
 
 
@@ -127,28 +222,40 @@ def test_commits_are_measured_with_and_without_a_bucket():
     need_ceph()
     with temporary_dir() as base:
         _, found = bench(base, "bucket")
-    check_rows(found, [f"bucket-{name}" for name in COMMITS if name != "append-16"], ["bucket", "mount"])
+    check_rows(found, [f"bucket-{name}" for name in COMMITS if name not in ("append-16", "sqlite-journal")], ["bucket", "mount"])
 
 
 def test_a_distant_bucket_is_measured_in_bare_requests():
     need_ceph()
     with temporary_dir() as base:
         _, found = bench(base, "distant")
-    check_rows(found, ["distant-fsync", "distant-fsync-8", "distant-read", "distant-open"], ["cloud", "bare"])
+    *found["rows"], written, scanned = found["rows"]
+    check_rows(found | {"rows": [written, scanned]}, ["distant-write", "distant-scan"], ["cloud"])
+    check_rows(found, ["distant-fsync", "distant-fsync-8", "distant-cluster", "distant-read", "distant-open"], ["cloud", "bare"])
     for row in found["rows"]:
         check_eq((row["value"], row["at_most"]), (row["rates"]["bare"] / row["rates"]["cloud"], True), "a ratio of times")
         check(row["rates"]["bare"] <= 40, f"the proxy did not delay: {row}")  # no machine can make it faster
 
 
-def result(path, journal, value, commit="abc1234", error=""):
+def test_large_transfers_have_goals_only_beside_the_version_that_they_refer_to():
+    check_eq(evaluate("""
+        import types, mounts, rows_bucket, turns
+        outcome, found = turns.Outcome({"cloud": [turns.Timing(3, 1)], "old": [turns.Timing(2, 1)]}), []
+        for version in "0.3.0", "0.4.0":
+            mounts.run = lambda *_: f"protofs {version}"
+            row = rows_bucket.transfer(types.SimpleNamespace(beside_protofs={"old": ""}), "", "", outcome, 1.4)
+            found.append((row.value, row.verdict))
+        """), [[1.5, "ok"], [1.5, "-"]], "the rows")
+
+
+def result(path, names, value, commit="abc1234", journal=True, **changes):
     """Writes the JSON of a run in which every row has VALUE."""
-    rows = [{"row": name, "what": f"<{name}>", "unit": "PUTs", "value": value, "p10": value, "p90": value, "limit": 1.3, "verdict": "ok",
-             "rates": {"mount": 1234, "cloud": 20, "bare": 40}, "operation": "files", "error": error,
-             "beside": {"old": {"value": 3, "speedup": 7}}}
-            for name in (*TREE, "pgbench", "bucket-append", "distant-fsync", "distant-read")]
+    rows = [{"row": name, "what": f"<{name}>", "unit": "ratio", "value": value, "interval": [value, value], "settled": True, "drained": 4,
+             "limit": 1.3, "at_most": False, "verdict": "ok", "rates": {"mount": 1234, "ext4": 500, "cloud": 20, "bare": 40},
+             "operation": "files", "error": "", "beside": {"old": {"value": 3, "speedup": 7, "settled": True}}} | changes for name in names]
     machine = {"commit": commit, "version": "1.2.3", "cpu": "Z80", "cpus": 2, "kernel": "6.1",
                "file_system": "ext4", "journal": journal, "loop_device": False}
-    write(path, json.dumps({"machine": machine, "scale": "default", "rows": rows}).encode())
+    write(path, json.dumps({"machine": machine, "scale": "default", "groups": [], "rows": rows}).encode())
     return path
 
 
@@ -157,19 +264,30 @@ def test_a_run_is_published_whole_or_not_at_all():
         os.makedirs(f"{base}/docs/reference")
         for page in "README.md", PAGE:
             shutil.copyfile(f"{CHECKOUT}/{page}", f"{base}/{page}")
-        journal, plain = result(f"{base}/journal", True, 2), result(f"{base}/plain", False, 0.5)
-        for files, says in (([journal], "tree-append on ext4 without a journal"), ([f"{base}/README.md"], "is not what ./dev bench"),
-                            ([journal, result(f"{base}/other", False, 1, commit="def5678")], "another run: commit"),
-                            ([journal, result(f"{base}/failed", False, 1, error="no room")], "failed: no room")):
+        whole = [result(f"{base}/files", [*TREE, "pgbench-p99", "pgbench-load", "bucket-append", "bucket-sqlite-reused"], 2),
+                 result(f"{base}/loss", ["tree-append-8", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
+                 result(f"{base}/bytes", ["pgbench-zstd", "amplification-written"], 3, unit="KiB", at_most=True),
+                 result(f"{base}/distant", ["distant-read", "distant-scan"], 2, unit="PUTs", at_most=True),
+                 result(f"{base}/soak", ["soak-throughput"], 1, what="scale 5: rate", unit="/s", verdict="MISS", thirds=[300, 200, 100],
+                        series={"mount": [[300, 2], [600, 1]]})]
+        failed = result(f"{base}/failed", ["tree-read"], 1, error="no room")
+        for files, says in ((whole[:-1], "soak is missing"), ([f"{base}/README.md"], "is not what ./dev bench"),
+                            ([*whole, result(f"{base}/other", [], 1, commit="def5678")], "another run: commit"),
+                            ([result(f"{base}/plain", [], 1, journal=False)], "not measured on ext4 with a journal"),
+                            ([*whole, failed], "failed: no room")):
             check_in(says, script("publish", "--into", base, *files, ok=1).err, "the message")
         check_eq(read_text(f"{base}/{PAGE}"), read_text(f"{CHECKOUT}/{PAGE}"), "the page after the refusals")
+        script("publish", "--into", base, "--force", *whole[:-1], f"{base}/other", failed)
+        check_in("not measured:** soak, tree-read.", read_text(f"{base}/{PAGE}"), "the page with gaps")
 
-        script("publish", "--into", base, f"{base}/failed", plain, journal)
-        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | **0.50** | 2.00 | 7.00 |", "Version 1.2.3", "## Tuning",
-                     "| <distant-read> | 50 ms | 2.00 PUTs | 1.3 | 3.00 |"):
+        script("publish", "--into", base, failed, *whole)
+        for line in ("| <tree-append> | 1,230 | 2.00 | ≥ 1.3 | 2.00-2.00 | 4.00 | 2.00 | 7.00 |", "Version 1.2.3", "## Tuning",
+                     "| <tree-append-8> | 1,230 | **≈0.50** | **≥ 1.3** |", "| <pgbench-p99> | 0.81 ms | 2.00 ms |",
+                     "| <pgbench-zstd> | 3.00 KiB | | | ≤ 1.3 |", "| <distant-read> | 50 ms | 2.00 PUTs | ≤ 1.3 | 7.00 |",
+                     "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
         check_in(">2.00<", read_text(f"{base}/docs/speed.svg"), "the README's chart")
-        svg = ElementTree.parse(f"{base}/docs/speed.svg")
-        win, loss = (svg.findall(f"{{*}}rect[@class='{series}']")[-1].attrib for series in ("s0", "s1"))
+        check_in(">10 min<", read_text(f"{base}/docs/soak.svg"), "the chart over time")
+        win, loss, *_ = (bar.attrib for bar in ElementTree.parse(f"{base}/docs/speed.svg").findall("{*}rect[@class='s0']"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")
         check(abs(float(loss["x"]) + float(loss["width"]) - float(win["x"])) < 0.2, f"the bars do not meet: {loss}, {win}")
