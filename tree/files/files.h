@@ -148,7 +148,7 @@ MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
- * BACKGROUND, flushes its pages first, so that an fsync of another file need not wait for them.
+ * BACKGROUND, flushes staged pages first, so that an fsync of another file need not wait for them.
  */
 MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */

@@ -12,8 +12,7 @@
 
 enum {
 	EMBED_PAGES_MAX = 16,
-	COMMIT_FIRST_PAGES = 256, /* dirty pages that justify a separate flush */
-	STAGE_BATCH_PAGES = 128,  /* what background writeback stages before it yields file.lock */
+	COMMIT_FIRST_PAGES = 256,     /* staged pages that justify a separate flush */
 	REUSE_DISTANCE_MAX = 1 << 20, /* from the end of the log */
 };
 
@@ -123,20 +122,19 @@ static bool stage_page(void *arg, uint64_t number, struct page *page)
 	return --staging->left > 0;
 }
 
-/* Appends up to COUNT NEW pages from *NEXT on to the data segment, and advances *NEXT. */
-MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t *next,
+/* Appends up to COUNT NEW pages to the data segment, starting at page FIRST. */
+MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t first,
 				 size_t count)
 {
-	struct staging staging = {.files = files, .file = file, .next = *next, .left = count};
+	struct staging staging = {.files = files, .file = file, .left = count};
 
-	file_each_page(file, *next, stage_page, &staging);
-	*next = staging.left > 0 ? UINT64_MAX : staging.next;
+	file_each_page(file, first, stage_page, &staging);
 	return staging.result < 0 ? staging.result : stage_atom(&staging);
 }
 
 void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk, bool appends)
 {
-	uint64_t first = chunk * CHUNK_PAGES;
+	const uint64_t first = chunk * CHUNK_PAGES;
 	struct extent_map map;
 
 	for (uint64_t number = first; number < first + CHUNK_PAGES; number++) {
@@ -146,7 +144,7 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 	}
 	if (appends ||
 	    (index_extent_map(files->index, file->inode, chunk, &map) == 0 && map.count == 0))
-		(void)!stage_some(files, file, &first, CHUNK_PAGES);
+		(void)!stage_some(files, file, first, CHUNK_PAGES);
 }
 
 /* ---- Mapping -------------------------------------------------------------------------------- */
@@ -357,7 +355,7 @@ int writeback_file(struct file_table *files, struct file *file)
 	if (!file->written)
 		return 0;
 	if (file->dirty_pages - file->staged_pages > EMBED_PAGES_MAX)
-		r = stage_some(files, file, &(uint64_t){0}, SIZE_MAX);
+		r = stage_some(files, file, 0, SIZE_MAX);
 	while (r == 0 && file->written)
 		r = map_some(files, file);
 	if (r != -ESTALE)
@@ -386,31 +384,6 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	return r;
 }
 
-/*
- * Stages and flushes the pages of FILE before the log points to them. Releases file.lock meanwhile,
- * so that the file stays usable. Leaves errors to writeback_file().
- */
-static void commit_first(struct file_table *files, struct file *file)
-{
-	const size_t before = file->dirty_pages;
-	uint64_t next = 0;
-	int r = 0;
-
-	for (size_t done = 0; r == 0 && done < before && next != UINT64_MAX;
-	     done += STAGE_BATCH_PAGES) {
-		r = stage_some(files, file, &next, STAGE_BATCH_PAGES);
-		(void)pthread_rwlock_unlock(&file->lock);
-		waiting_wrlock(&file->lock);
-	}
-	const size_t flushed = file->staged_pages;
-	(void)pthread_rwlock_unlock(&file->lock);
-	data_commit_local(files->log);
-	waiting_wrlock(&file->lock);
-	/* A stream of writes would always stay ahead, so it has to wait. */
-	if (file->staged_pages >= flushed + COMMIT_FIRST_PAGES)
-		data_commit_local(files->log);
-}
-
 /* Requires writeback_lock. */
 MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 {
@@ -419,8 +392,8 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 	if (!file)
 		return 1;
 	waiting_wrlock(&file->lock);
-	if (background && file->dirty_pages >= COMMIT_FIRST_PAGES)
-		commit_first(files, file);
+	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
+		data_commit_local(files->log);
 	int r = writeback_file(files, file);
 	(void)pthread_rwlock_unlock(&file->lock);
 	if (r < 0)

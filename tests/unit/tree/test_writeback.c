@@ -293,19 +293,6 @@ START_TEST(a_table_that_grows_by_zeros_is_stored_once)
 }
 END_TEST
 
-START_TEST(background_writeback_leaves_no_data_for_an_fsync_to_flush)
-{
-	struct engine_segment_info info;
-
-	for (uint64_t i = 0; i < 300; i++)
-		put('a', PAGE_SIZE_, 2 * i * PAGE_SIZE_);
-	ck_assert_int_eq(writeback_all(tree->files, true), 0);
-	engine_segment_info(engine, tree->log->data->engine, &info);
-	ck_assert_uint_gt(info.durable, 300 * PAGE_SIZE_);
-	ck_assert_uint_eq(dirty().files, 0);
-}
-END_TEST
-
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -323,7 +310,6 @@ int main(void)
 	tcase_add_test(tcase, a_commit_stores_only_the_pages_that_changed);
 	tcase_add_test(tcase, a_commit_omits_an_unchanged_inode);
 	tcase_add_test(tcase, a_table_that_grows_by_zeros_is_stored_once);
-	tcase_add_test(tcase, background_writeback_leaves_no_data_for_an_fsync_to_flush);
 	tcase_add_loop_test(tcase, a_recent_page_does_not_undo_a_truncation, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
