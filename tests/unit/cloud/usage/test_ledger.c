@@ -93,7 +93,7 @@ START_TEST(each_object_counts_once_whatever_races_with_the_census)
 				list_one(&m);
 			if (m.exists[i] || !m.gone[segment])
 				change(&m, i);
-			if (chance(&m, 50) > 0 || memchr(&m.putting[i - i % BLOCKS], true, BLOCKS))
+			if (chance(&m, 50) > 0 || memchr(&m.putting[i - i % BLOCKS], 1, BLOCKS))
 				continue;
 			m.gone[segment] = !m.gone[segment];
 			ledger_set_gone(&m.ledger, &(struct uuid){{1, (uint8_t)segment}},
