@@ -109,7 +109,7 @@ END_TEST
 
 START_TEST(writes_go_on_in_new_segments_while_the_keeper_is_away)
 {
-	static const uint8_t data[256 << 10];
+	static const uint8_t data[256 << 10] = {1}; /* zeros would not be stored */
 
 	away = true;
 	for (uint64_t i = 0; i < 20; i++)

@@ -165,6 +165,7 @@ START_TEST(data_in_the_log_is_collected_on_a_full_disk)
 	start(48 * MIB);
 	const uint64_t inode = make("file");
 	uint64_t size = 0;
+	memset(bytes, 1, PIECE);
 	for (; tree_write(tree, inode, bytes, PIECE / 4, size, 0) == 0; size += PIECE / 4)
 		OK(tree_flush(tree));
 	punch_every(inode, size, 3);
