@@ -62,7 +62,8 @@ struct part {
 	bool removed;          /* its files are not kept open any more */
 	bool retiring;         /* SEALED is closed by its last user, and gets no new ones */
 	unsigned sealed_users;
-	uint64_t sealed_used; /* tick of the last use */
+	uint64_t sealed_used;           /* tick of the last use */
+	struct sealed_header *verified; /* for sealed_reopen(), or NULL; set once, owned */
 };
 
 /* See resident.h. */

@@ -1,6 +1,7 @@
 /* Files are opened and closed without the lock. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "engine/core.h"
 
@@ -34,6 +35,19 @@ static struct part *take_out_locked(struct engine *e, size_t at, struct sealed *
 	return part;
 }
 
+/*
+ * Random reads of a large file visit more parts than stay open, and must not verify a whole table
+ * each time. They need no index, and a corrupt checksum fails the read that uses it.
+ */
+static void keep_header_locked(struct part *part)
+{
+	if (part->verified || !part->sealed->blocks)
+		return;
+	part->verified = malloc(sizeof(*part->verified));
+	if (part->verified)
+		*part->verified = part->sealed->header;
+}
+
 /* Evicts the least recently used idle entry. NULL if all are in use. */
 static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 {
@@ -44,7 +58,10 @@ static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 		    (at == e->files.count ||
 		     e->files.parts[i]->sealed_used < e->files.parts[at]->sealed_used))
 			at = i;
-	return at < e->files.count ? take_out_locked(e, at, ret_sealed) : NULL;
+	if (at == e->files.count)
+		return NULL;
+	keep_header_locked(e->files.parts[at]);
+	return take_out_locked(e, at, ret_sealed);
 }
 
 /* Removes PART from the set if it is retired and unused. */
@@ -61,10 +78,13 @@ static struct part *drop_unwanted_locked(struct engine *e, struct part *part,
 }
 
 static int open_part_files(struct engine *e, const struct uuid *segment, struct part *part,
-			   struct reterr *err, struct sealed **ret)
+			   const struct sealed_header *verified, struct reterr *err,
+			   struct sealed **ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
+	if (verified && sealed_reopen(e->disk, verified, ret) == 0)
+		return 0;
 	int r = sealed_open(e->disk, segment, part->start, true, err, ret);
 	if (r != -ENOENT)
 		return r;
@@ -92,10 +112,11 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 
 	(void)pthread_mutex_lock(&e->files.lock);
 	bool open = use_locked(e, part, ret);
+	const struct sealed_header *verified = part->verified;
 	(void)pthread_mutex_unlock(&e->files.lock);
 	if (open)
 		return 0;
-	int r = open_part_files(e, segment, part, err, &mine);
+	int r = open_part_files(e, segment, part, verified, err, &mine);
 	if (r < 0)
 		return r;
 

@@ -30,6 +30,7 @@ void part_unref(struct part *part)
 		return;
 	wal_free(part->wal);
 	invariant(!part->sealed);
+	free(part->verified);
 	free(part);
 }
 

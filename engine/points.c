@@ -331,9 +331,20 @@ bool engine_point_at(const struct engine_point *handle, uint32_t number,
 bool engine_point_next(const struct engine_point *handle, uint32_t after,
 		       struct engine_position *ret)
 {
-	while (after < handle->last)
+	const struct point *point = (const struct point *)handle;
+
+	while (point->engine && after < handle->last) {
+		/* Skip removed segments, unless their lengths are frozen. */
+		if (point->pin == ENGINE_PIN_UPLOAD) {
+			const struct engine_segment *next =
+				segment_next_readable(point->engine, after);
+			if (!next)
+				break;
+			after = next->number - 1;
+		}
 		if (engine_point_at(handle, ++after, ret))
 			return true;
+	}
 	return false;
 }
 

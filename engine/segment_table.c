@@ -4,9 +4,25 @@
 
 #include "engine/core.h"
 
+enum { WORD_BITS = 64 };
+
 struct segment_leaf {
 	_Atomic(struct engine_segment *) slots[SEGMENT_LEAF_SIZE];
+	/* A bit for each slot in use, until a walk finds that its segment is removed. */
+	atomic_uint_least64_t present[SEGMENT_LEAF_SIZE / WORD_BITS];
 };
+
+/* The word with the bit of NUMBER, or NULL if it has no leaf. */
+static atomic_uint_least64_t *present_word(struct engine *e, uint32_t number)
+{
+	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
+	return leaf ? &leaf->present[number % SEGMENT_LEAF_SIZE / WORD_BITS] : NULL;
+}
+
+static uint64_t present_bit(uint32_t number)
+{
+	return (uint64_t)1 << number % WORD_BITS;
+}
 
 /* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
 static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
@@ -39,17 +55,15 @@ static bool is_visible(struct engine_segment *segment)
 	return atomic_load(&segment->retired) == 0 && is_readable(segment);
 }
 
-static int leaf_for(struct engine *e, uint32_t number, _Atomic(struct engine_segment *) **ret_slot)
+/* NULL without memory. */
+static struct segment_leaf *leaf_for(struct engine *e, uint32_t number)
 {
 	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
 	if (!leaf) {
 		leaf = calloc(1, sizeof(*leaf));
-		if (!leaf)
-			return -ENOMEM;
 		atomic_store(&e->table.leaves[number / SEGMENT_LEAF_SIZE], leaf);
 	}
-	*ret_slot = &leaf->slots[number % SEGMENT_LEAF_SIZE];
-	return 0;
+	return leaf;
 }
 
 static struct engine_segment *segment_new(struct engine *e, const struct uuid *uuid,
@@ -113,15 +127,16 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 	if (number > SEGMENT_NUMBER_MAX)
 		return -EMFILE;
 
-	_Atomic(struct engine_segment *) *slot;
-	int r = leaf_for(e, number, &slot);
-	if (r < 0)
-		return r;
+	struct segment_leaf *leaf = leaf_for(e, number);
+	if (!leaf)
+		return -ENOMEM;
 	segment = segment_new(e, uuid, number, class);
 	if (!segment)
 		return -ENOMEM;
 	hash_table_insert(&e->table.by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
-	atomic_store(slot, segment);
+	atomic_store(&leaf->slots[number % SEGMENT_LEAF_SIZE], segment);
+	(void)atomic_fetch_or(&leaf->present[number % SEGMENT_LEAF_SIZE / WORD_BITS],
+			      present_bit(number));
 	if (number > atomic_load(&e->table.number_last))
 		atomic_store(&e->table.number_last, number);
 	*ret = segment;
@@ -288,9 +303,16 @@ struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
 	uint32_t last = atomic_load(&e->table.number_last);
 
 	for (uint32_t number = after + 1; number <= last; number++) {
+		atomic_uint_least64_t *word = present_word(e, number);
+		const uint64_t rest = word ? atomic_load(word) >> number % WORD_BITS : 0;
+		if (rest == 0)
+			number |= WORD_BITS - 1;
+		if (!(rest & 1))
+			continue;
 		struct engine_segment *segment = segment_at_number(e, number);
 		if (segment && is_readable(segment))
 			return segment;
+		(void)atomic_fetch_and(word, ~present_bit(number));
 	}
 	return NULL;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/slice.h"
+#include "engine/part/list.h"
 
 /* Validates all sizes used in arithmetic: a forged table can have a correct checksum. */
 static bool sizes_agree(const struct sealed_header *h, size_t size)
@@ -212,6 +213,28 @@ int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, b
 		r = open_index(sealed, disk, err);
 	if (r == 0 && with_data)
 		r = open_data(sealed, disk, err);
+	if (r < 0) {
+		sealed_close(sealed);
+		return r;
+	}
+	*ret = sealed;
+	return 0;
+}
+
+int sealed_reopen(struct disk *disk, const struct sealed_header *header, struct sealed **ret)
+{
+	struct sealed *sealed = calloc(1, sizeof(*sealed));
+	if (!sealed)
+		return -ENOMEM;
+
+	sealed->header = *header;
+	int r = part_file_open(disk, PART_TABLE, &header->segment, header->start, DISK_READ,
+			       &sealed->table);
+	if (r == 0)
+		r = part_file_open(disk, PART_INDEX, &header->segment, header->start, DISK_READ,
+				   &sealed->index);
+	if (r == 0)
+		r = open_data(sealed, disk, NULL);
 	if (r < 0) {
 		sealed_close(sealed);
 		return r;

@@ -108,6 +108,9 @@ struct sealed {
  */
 MUST_CHECK int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start,
 			   bool with_data, struct reterr *err, struct sealed **ret);
+/* Opens the same files, with the data, after sealed_open() has returned HEADER. Reads nothing. */
+MUST_CHECK int sealed_reopen(struct disk *disk, const struct sealed_header *header,
+			     struct sealed **ret);
 void sealed_close(struct sealed *sealed); /* accepts NULL */
 
 MUST_CHECK int sealed_page_checksum(const struct sealed *sealed, uint64_t page, struct hash *ret);
