@@ -40,6 +40,7 @@ enum {
 	WAL_WINDOW_MIN = 64 << 10,
 	WAL_WINDOW = 16 << 20,
 	WAL_ZERO_SLICE = 1 << 20, /* one slice at a time: a commit waits for no more */
+	WAL_ZERO_AHEAD_MAX = 4 << 20,
 	/* The same for each copy of the table. */
 	WAL_TABLE_WINDOW_MIN = 16 << 10,
 	WAL_TABLE_WINDOW = 256 << 10,
@@ -67,7 +68,8 @@ struct wal {
 	bool zeros_failed;                     /* pre-zeroing failed and is disabled */
 	bool zeroing;                          /* [zero_from, zero_to) is being written */
 	uint64_t zero_from, zero_to;
-	bool small_commits; /* the last commit was small, so pre-zeroing pays */
+	bool small_commits;   /* the last commit was small, so pre-zeroing pays */
+	uint64_t zero_credit; /* how far ahead it pays; see wal_zero_account() */
 	/* Blocks past DURABLE that are written back, but not yet flushed or in an entry. */
 	uint64_t ahead_from, ahead_to;
 	bool ahead_writing; /* a slice from AHEAD_TO is in flight */
@@ -191,6 +193,11 @@ void wal_data_ahead_claim(struct wal *wal, bool committing, struct disk_job *job
 /* Segment locked: RESULT of JOB, which the caller has submitted. */
 void wal_data_ahead_done(struct wal *wal, const struct disk_job *job, int result);
 
+/*
+ * Segment locked: SIZE bytes were committed. A small commit lets pre-zeroing run WAL_SMALL_COMMIT further
+ * ahead, and a large one takes its size back, so that a bulk load is not written twice.
+ */
+void wal_zero_account(struct wal *wal, uint64_t size);
 /* Segment locked: whether zero-writing should go on now: it starts again when half of the window is used up. */
 bool wal_zero_wanted(const struct wal *wal);
 /* Segment locked: claims the next slice to zero-write. False if there is none. */

@@ -167,7 +167,7 @@ void wal_commit_done(struct wal *wal)
 
 	wal->entries++;
 	wal->durable = wal->commit_to;
-	wal->small_commits = size <= WAL_SMALL_COMMIT;
+	wal_zero_account(wal, size);
 	if (wal->zeroed < wal_block_ceil(wal->durable))
 		wal->zeroed = wal_block_ceil(wal->durable);
 

@@ -22,6 +22,20 @@ static struct iovec zero_iov(uint64_t size)
 	return (struct iovec){.iov_base = address.out, .iov_len = (size_t)size};
 }
 
+void wal_zero_account(struct wal *wal, uint64_t size)
+{
+	wal->small_commits = size <= WAL_SMALL_COMMIT;
+	if (wal->small_commits)
+		wal->zero_credit = wal_min(wal->zero_credit + WAL_SMALL_COMMIT, WAL_ZERO_AHEAD_MAX);
+	else
+		wal->zero_credit -= wal_min(wal->zero_credit, wal_block_ceil(size));
+}
+
+static uint64_t zeros_ahead(const struct wal *wal)
+{
+	return wal_min(wal_ahead(wal), wal->zero_credit);
+}
+
 static bool table_zeros_wanted(const struct wal *wal)
 {
 	return wal->table_zeroed < wal->geometry.table_size &&
@@ -33,7 +47,7 @@ bool wal_zero_wanted(const struct wal *wal)
 	if (wal->zeroing || wal->table_zeroing || !wal->small_commits || wal->zeros_failed)
 		return false;
 	return table_zeros_wanted(wal) || (wal->zeroed < wal->geometry.data_size &&
-					   wal->zeroed < wal->accepted + wal_ahead(wal) / 2);
+					   wal->zeroed < wal->accepted + zeros_ahead(wal) / 2);
 }
 
 bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, bool *ret_table)
@@ -57,10 +71,10 @@ bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, b
 	uint64_t from = wal_block_ceil(wal->accepted);
 	if (from < wal->zeroed)
 		from = wal->zeroed;
-	if (from >= wal->accepted + wal_ahead(wal) || from >= g->data_size)
+	if (from >= wal->accepted + zeros_ahead(wal) || from >= g->data_size)
 		return false;
 	*ret_offset = from;
-	*ret_size = wal_min(wal_min(WAL_ZERO_SLICE, wal_ahead(wal)), g->data_size - from);
+	*ret_size = wal_min(wal_min(WAL_ZERO_SLICE, zeros_ahead(wal)), g->data_size - from);
 	*ret_table = false;
 	wal->zeroing = true;
 	wal->zero_from = from;

@@ -298,6 +298,40 @@ START_TEST(no_zeroing_is_in_flight_for_a_removed_part)
 }
 END_TEST
 
+/* Commits SIZE bytes, and pre-zeroes in the writer's place. Returns the zeros in the data area. */
+static uint64_t zeros_after_commit(size_t size)
+{
+	static char bytes[BLOCK];
+	const struct iovec iov = {.iov_base = bytes, .iov_len = size};
+	uint64_t zeros = 0, offset, slice;
+	bool table;
+
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	while (wal_zero_claim(segment->wal, &offset, &slice, &table)) {
+		wal_zero_done(segment->wal, offset, slice, table, 0);
+		zeros += table ? 0 : slice;
+	}
+	return zeros;
+}
+
+START_TEST(a_bulk_load_with_some_small_commits_is_not_written_twice)
+{
+	enum { ROUNDS = 8 };
+	uint64_t zeros = 0;
+
+	background_stop(e);
+	for (unsigned i = 0; i < ROUNDS; i++) {
+		zeros += zeros_after_commit(BLOCK);
+		zeros += zeros_after_commit(100);
+	}
+	ck_assert_uint_le(zeros, ROUNDS * BLOCK / 8);
+	for (unsigned i = 0; i < ROUNDS; i++)
+		(void)zeros_after_commit(100);
+	ck_assert_uint_ge(segment->wal->zeroed - segment->wal->accepted, BLOCK / 2);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("engine: written ahead");
@@ -309,6 +343,7 @@ int main(void)
 	tcase_add_test(tcase, zeros_ahead_of_the_table_never_hide_a_commit);
 	tcase_add_test(tcase, zeroing_never_consumes_the_error_of_a_commit);
 	tcase_add_test(tcase, no_zeroing_is_in_flight_for_a_removed_part);
+	tcase_add_test(tcase, a_bulk_load_with_some_small_commits_is_not_written_twice);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
