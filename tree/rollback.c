@@ -76,7 +76,8 @@ static bool is_exempt(const struct rollback *rollback, uint64_t inode)
 static bool is_affected(const struct rollback *rollback, struct key key)
 {
 	if (key.object == 0)
-		return key_type(key) == ITEM_ORPHAN && !is_exempt(rollback, key_rest(key));
+		return (key_type(key) == ITEM_ORPHAN || key_type(key) == ITEM_PROMISE) &&
+		       !is_exempt(rollback, key_rest(key));
 	if (key_type(key) == ITEM_INODE)
 		return !is_exempt(rollback, key.object);
 	return key.object == rollback->restored || key.object == TREE_TOP;
@@ -87,8 +88,10 @@ static bool returns(const struct item *item)
 {
 	struct inode inode;
 
-	if (item->tombstone || item->key.object == 0)
+	if (item->tombstone)
 		return false;
+	if (item->key.object == 0)
+		return key_type(item->key) == ITEM_PROMISE;
 	return key_type(item->key) != ITEM_INODE || inode_parse(item->value, &inode) < 0 ||
 	       inode.links > 0;
 }

@@ -275,6 +275,25 @@ START_TEST(space_stays_and_orphans_do_not_return)
 }
 END_TEST
 
+START_TEST(promises_return_to_their_old_state)
+{
+	struct tree_usage usage;
+
+	make_store();
+	const uint64_t early = create(TREE_TOP, "early"), late = create(TREE_TOP, "late");
+	OK(tree_allocate(tree, early, 0, 0, CHUNK_SIZE));
+	take_snapshot(0);
+	OK(tree_allocate(tree, early, 0, CHUNK_SIZE, CHUNK_SIZE));
+	OK(tree_allocate(tree, late, 0, 0, CHUNK_SIZE));
+	OK(tree_rollback(tree, &snapshots[0]));
+	crash(0);
+	OK(tree_usage(tree, &usage));
+	ck_assert_uint_eq(usage.promised, CHUNK_SIZE);
+	check_all();
+	free_store();
+}
+END_TEST
+
 START_TEST(a_deleted_snapshot_shares_nothing)
 {
 	struct tree *past;
@@ -323,6 +342,7 @@ int main(void)
 	tcase_add_loop_test(tests, random_histories_match_a_model, 0, THOROUGH ? 8 : 3);
 	tcase_add_test(tests, a_power_cut_leaves_the_old_state_or_the_new);
 	tcase_add_test(tests, space_stays_and_orphans_do_not_return);
+	tcase_add_test(tests, promises_return_to_their_old_state);
 	tcase_add_test(tests, a_deleted_snapshot_shares_nothing);
 	tcase_add_test(tests, diff_sees_an_overwrite_within_one_clock_tick);
 	suite_add_tcase(suite, tests);
