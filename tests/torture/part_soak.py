@@ -143,6 +143,7 @@ class Soak:
         wait_for(state_is(mount, "idle"), "an idle uploader")
         size = check_everything(mount, world)
         self.report.tried("MiB read back and compared", size >> 20)
+        wait_for(lambda: cloud_of(mount)["live_bytes"] is not None, "the mount's listing of the bucket")
         before = sum(cloud_of(mount)["requests"].values())
         time.sleep(1.5)
         check_eq(sum(cloud_of(mount)["requests"].values()), before, "requests after the idle seconds")

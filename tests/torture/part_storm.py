@@ -165,6 +165,7 @@ class Storm:
         self.lives.append(time.monotonic())
         flush(self.mount)
         wait_for(state_is(self.mount, "idle"), "an idle uploader")
+        wait_for(lambda: cloud_of(self.mount)["live_bytes"] is not None, "the mount's listing of the bucket")
 
     def judge(self):
         world, mount = self.world, self.mount
