@@ -194,13 +194,15 @@ static dev_t device_there(const struct fs *fs)
 void session_ready(void *arg)
 {
 	const struct fs *fs = arg;
-	char path[64];
+	char path[64], kib[24];
 	snprintf(path, sizeof(path), "/sys/class/bdi/%u:%u/read_ahead_kb", major(fs->device),
 		 minor(fs->device));
 	int fd = open(path, O_WRONLY | O_CLOEXEC);
 	if (fd < 0)
 		return; /* not root: slower cold reads, nothing else */
-	(void)!dprintf(fd, "%llu", (unsigned long long)(fs->options.read_ahead_size >> 10));
+	/* Not dprintf(3), which leaks its buffer if an unmount has just removed the file. */
+	snprintf(kib, sizeof(kib), "%llu", (unsigned long long)(fs->options.read_ahead_size >> 10));
+	(void)!write(fd, kib, strlen(kib));
 	close(fd);
 }
 

@@ -110,12 +110,15 @@ static void report(struct supervisor *self, enum run_event event)
 	self->report_due_ms = clock_now_ms() + RUN_PRESENT_MS;
 	if (mountinfo_at(mountpoint, NULL) < 0)
 		return;
+	char line[2 * RUN_NAME_SIZE];
+	if (run_name_is_plain(name))
+		(void)snprintf(line, sizeof(line), "%s%s", run_event_prefix(event), name);
+	else
+		(void)snprintf(line, sizeof(line), "%s#%" PRIx64, run_event_prefix(event),
+			       hash64_of(name, strlen(name)));
 	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
-	if (fd >= 0 && run_name_is_plain(name))
-		(void)dprintf(fd, "%s%s", run_event_prefix(event), name);
-	else if (fd >= 0)
-		(void)dprintf(fd, "%s#%" PRIx64, run_event_prefix(event),
-			      hash64_of(name, strlen(name)));
+	if (fd >= 0)
+		(void)!fd_write(fd, line, strlen(line));
 }
 
 /* A daemon with a lease shows its clock, which differs from this one in another time namespace. */

@@ -1,6 +1,7 @@
 /* The protocol shim: rewrites requests and replies between /dev/fuse and libfuse. */
 #include "fs/fuse/protocol.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
 #include <poll.h>
@@ -19,6 +20,9 @@ __attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *p
 	struct fuse_in_header *header = data;
 	ssize_t got = read(fd, data, size);
 
+	/* Also an unmount. libfuse would print this one, and leak if it is cancelled meanwhile. */
+	if (got < 0 && errno == ECONNABORTED)
+		errno = ENODEV;
 	if (got < (ssize_t)sizeof(*header))
 		return got;
 	if (header->opcode == FUSE_TMPFILE) {

@@ -214,8 +214,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 		if (r == -EINTR || r == -EAGAIN)
 			continue;
 		if (r <= 0 || fuse_session_exited(workers->session)) {
-			/* Unmounted: 0, ENODEV, or ECONNABORTED in the middle of a request. */
-			bool unmounted = r == -ENODEV || r == -ECONNABORTED || r > 0;
+			const bool unmounted = r >= 0 || r == -ENODEV;
 			workers_end(workers, unmounted ? 0 : r);
 			break;
 		}
