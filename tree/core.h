@@ -14,11 +14,15 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
+	pthread_rwlock_t snapshot_gate; /* see snapshot.c */
 };
 
 /* tree.c. Creates an empty tree without reading the log. */
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
 void tree_free(struct tree *tree); /* accepts NULL */
+
+/* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
+void snapshot_pass_gate(struct tree *tree);
 
 /* dirent.c */
 struct dir_entry {

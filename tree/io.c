@@ -192,6 +192,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		return r;
 	r = write_admitted(tree, number, data, size, offset, flags);
 	room_release(tree->gc, cost);
+	snapshot_pass_gate(tree);
 	return r;
 }
 

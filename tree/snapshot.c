@@ -1,10 +1,15 @@
 /*
  * Snapshots. A snapshot is an item that records the sequence number of its own transaction. It sees
  * the newest version of each item up to that number, and compaction preserves those versions.
+ *
+ * Files are written back one by one, so a snapshot could contain a write and lack an earlier one to
+ * another file. Therefore no write returns while the gate is closed for the last writeback. The
+ * snapshot has every write that has returned, and never waits for one that is in progress.
  */
 #include <errno.h>
 #include <string.h>
 
+#include "base/waiting.h"
 #include "tree/core.h"
 
 struct visiting {
@@ -67,21 +72,14 @@ int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot
 	return why_absent(tree, -ENOENT);
 }
 
-MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
-			   struct tree_snapshot *ret)
+MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, bool scheduled,
+				   struct tree_snapshot *ret)
 {
 	uint8_t value[SNAPSHOT_SIZE_MAX];
-	size_t size = strlen(name);
 	struct tree_snapshot existing;
 	struct transaction txn;
 
-	if (size + (scheduled ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
-		return -ENAMETOOLONG;
-	int r = free_space_take(tree->gc, sizeof(value));
-	if (r == 0)
-		r = tree_flush(tree);
-	if (r == 0)
-		r = txn_begin(tree->log, &txn);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
 	if (snapshot_by_name(tree->index, name, &existing))
@@ -90,9 +88,33 @@ MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
 		return txn_end(&txn, -EMLINK);
 	*ret = (struct tree_snapshot){
 		.number = txn.seq, .time_ns = inode_now_ns(), .scheduled = scheduled};
-	memcpy(ret->name, name, size + 1);
-	size = snapshot_store(ret, value);
+	memcpy(ret->name, name, strlen(name) + 1);
+	const size_t size = snapshot_store(ret, value);
 	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
+}
+
+void snapshot_pass_gate(struct tree *tree)
+{
+	waiting_rdlock(&tree->snapshot_gate);
+	(void)pthread_rwlock_unlock(&tree->snapshot_gate);
+}
+
+MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
+			   struct tree_snapshot *ret)
+{
+	if (strlen(name) + (scheduled ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
+		return -ENAMETOOLONG;
+	int r = free_space_take(tree->gc, SNAPSHOT_SIZE_MAX);
+	if (r == 0)
+		r = tree_flush(tree); /* leaves little to do behind the gate */
+	if (r < 0)
+		return r;
+	waiting_wrlock(&tree->snapshot_gate);
+	r = writeback_all(tree->files, false);
+	if (r == 0)
+		r = log_snapshot(tree, name, scheduled, ret);
+	(void)pthread_rwlock_unlock(&tree->snapshot_gate);
+	return r;
 }
 
 int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret)

@@ -17,6 +17,7 @@ void tree_free(struct tree *tree)
 	gc_free(tree->gc);
 	files_free(tree->files);
 	log_free(tree->log);
+	(void)pthread_rwlock_destroy(&tree->snapshot_gate);
 	free(tree);
 }
 
@@ -26,6 +27,7 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 
 	if (!tree)
 		return -ENOMEM;
+	(void)pthread_rwlock_init(&tree->snapshot_gate, NULL);
 	tree->engine = e;
 	tree->options = *options;
 	int r = log_new(e, &tree->options, &tree->log);

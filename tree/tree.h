@@ -359,7 +359,7 @@ struct tree_snapshot {
 	bool scheduled; /* made by the schedule, which may also delete it */
 };
 
-/* Snapshots all files, including their dirty pages. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
+/* Snapshots all files as of one instant. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
 MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
 /* -ENOENT. */
 MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
