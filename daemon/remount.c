@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <mntent.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <unistd.h>
@@ -19,19 +18,10 @@ enum { STATUS_SIZE_MAX = 64 << 10 };
 
 static unsigned long flags_of(const struct options *options)
 {
-	static const struct {
-		const char *name;
-		unsigned long flag;
-	} known[] = {
-		{"noexec", MS_NOEXEC},
-		{"sync", MS_SYNCHRONOUS},
-		{"dirsync", MS_DIRSYNC},
-	};
-	const struct mntent given = {.mnt_opts = (char *)options->fuse.data};
 	unsigned long flags = MS_REMOUNT | MS_NOSUID | MS_NODEV;
 
-	for (size_t i = 0; options->fuse.size > 0 && i < ARRAY_SIZE(known); i++)
-		flags |= hasmntopt(&given, known[i].name) ? known[i].flag : 0;
+	if (options->fuse.size > 0)
+		flags |= mountinfo_flags_of((const char *)options->fuse.data);
 	if (options->atime != OPTION_UNSET) /* otherwise it stays as it is */
 		flags |= options->atime == OPTION_YES ? MS_RELATIME : MS_NOATIME;
 	return options->read_only ? flags | MS_RDONLY : flags;
@@ -69,12 +59,15 @@ static int make_durable(int top, int views)
 
 int remount(const char *mountpoint, const struct options *options, struct reterr *err)
 {
-	struct mountinfo there;
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
 
 	int r = mountinfo_at(mountpoint, &there);
 	if (r < 0)
 		return reterr_set(err, r, "no store is mounted there");
-	mountinfo_done(&there);
+	if (flags_of(options) & ~there.flags & MS_DIRSYNC)
+		return reterr_set(
+			err, -EINVAL,
+			"Linux ignores dirsync in a remount: use sync, or unmount it and mount it again");
 	CLEANUP(fd_close) int top = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	CLEANUP(fd_close) int views = top < 0 ? -errno : views_open(mountpoint, NULL);
 	r = views < 0 ? reterr_set(err, views, "%s", strerror(-views)) : 0;

@@ -8,7 +8,7 @@
 struct options;
 
 /*
- * Applies ro or rw, noexec, noatime, sync and dirsync from OPTIONS to the absolute MOUNTPOINT, and
+ * Applies ro or rw, noexec, noatime and sync from OPTIONS to the absolute MOUNTPOINT, and
  * ignores the other options. After ro, all earlier writes are durable. -ENOENT: not mounted;
  * -EPERM: requires root; -EROFS: the store itself is read-only.
  */

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/statvfs.h>
 #include <time.h>
 
@@ -41,7 +42,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	request->req = req;
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
-	request->reply_lost = false;
+	request->reply_lost = request->uncommitted = false;
 	request_observe_waits(request);
 
 	*ret = fs_view_of(fs, id, request->node);
@@ -112,9 +113,28 @@ int dispatch_sync(struct fs_request *request)
 	return change_commit(request, NULL, 0);
 }
 
+int dispatch_commit(struct fs_request *request, uint64_t id, int r)
+{
+	struct fs *fs = request->fs;
+	const bool in_tree = node_kind(id) == NODE_TREE;
+
+	/* The other views commit their changes themselves, or keep nothing. */
+	if (r < 0 || !(in_tree || id == NODE_TOP || id == NODE_SPACE) || fs_only_reads(fs) ||
+	    fs->options.read_only || !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
+		return r;
+	request_block_unrepeatable(request);
+	const struct remote_caller caller = request_caller(request);
+	const uint64_t start_us = meter_now_us();
+	r = tree_sync(fs_state(fs, FS_MODULE_TREE), in_tree ? node_tree_inode(id) : TREE_TOP,
+		      &caller, &request->err);
+	meter_fsync(request, start_us);
+	request->uncommitted = r < 0;
+	return r;
+}
+
 void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 {
-	if (!request->reply_lost)
+	if (!request->reply_lost && !request->uncommitted)
 		return;
 	/* The invalidation waits for pending reads, which other workers must be able to serve. */
 	workers_drop_buffers();
@@ -124,7 +144,7 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
-	if (!request->reply_lost)
+	if (!request->reply_lost && !request->uncommitted)
 		return;
 	workers_block();
 	fs_invalidate_entry(request->fs, parent, name);
@@ -234,6 +254,7 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 	struct setting setting = setting_of(attr, flags);
 	struct entry entry = {.id = id};
 	int r = apply_setting(&request, view, info ? &info->fh : NULL, &setting, &entry);
+	r = dispatch_commit(&request, id, r);
 	if (r < 0)
 		reply_error(&request, r);
 	else
@@ -374,7 +395,7 @@ static void dispatch_setxattr(fuse_req_t req, fuse_ino_t id, const char *name, c
 	if (r == 0)
 		r = view->setxattr ? view->setxattr(&request, name, value, size, flags)
 				   : refuse_xattr(&request, name);
-	reply_error(&request, r);
+	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
 static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
@@ -387,7 +408,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	if (r == 0)
 		r = view->removexattr ? view->removexattr(&request, name)
 				      : refuse_xattr(&request, name);
-	reply_error(&request, r);
+	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
 /* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. */

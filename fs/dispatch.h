@@ -36,8 +36,8 @@ int dispatch_refusal(struct fs_request *request, const struct view *view, const 
 
 /*
  * Call after replying to a modification of node ID, or of NAME in PARENT. If the caller was killed
- * before the operation completed, the kernel may have cached the old state, which these functions
- * invalidate.
+ * before the operation completed, or if dispatch_commit() has failed, the kernel may have cached the
+ * old state, which these functions invalidate.
  */
 void dispatch_refresh_node(const struct fs_request *request, uint64_t id);
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name);
@@ -51,6 +51,12 @@ void dispatch_close(const struct fs_request *request, uint64_t id, struct node *
 
 /* The default fsync, which commits everything that the engine has accepted. */
 MUST_CHECK int dispatch_sync(struct fs_request *request);
+
+/*
+ * Ends a change of node ID, other than a write, whose result is R. With the mount option dirsync or
+ * sync, it commits the change. Returns the result to reply with.
+ */
+MUST_CHECK int dispatch_commit(struct fs_request *request, uint64_t id, int r);
 
 /* dispatch_dir.c */
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);

@@ -242,7 +242,10 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	struct fs *fs = request.fs;
 	struct node *node = node_kind(entry.id) == NODE_ALLOCATED ? node_get(fs->nodes, entry.id)
 								  : NULL;
-	if (!reply_create(&request, &entry, &opened, info->flags))
+	r = dispatch_commit(&request, parent, r);
+	if (r < 0)
+		reply_error(&request, r);
+	if (r < 0 || !reply_create(&request, &entry, &opened, info->flags))
 		dispatch_close(&request, entry.id, node, opened.handle, info->flags);
 	if (node)
 		node_unref(fs->nodes, node, 1);
@@ -253,6 +256,7 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 static void reply_made(struct fs_request *request, int r, uint64_t parent, const char *name,
 		       const struct entry *entry)
 {
+	r = dispatch_commit(request, parent, r);
 	if (r < 0)
 		reply_error(request, r);
 	else
@@ -301,7 +305,9 @@ void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 
 	int r = change_begin(&request, view, view->unlink != NULL, "removing");
-	reply_error(&request, r < 0 ? r : view->unlink(&request, name));
+	if (r == 0)
+		r = view->unlink(&request, name);
+	reply_error(&request, dispatch_commit(&request, parent, r));
 	dispatch_refresh_name(&request, parent, name);
 }
 
@@ -313,7 +319,9 @@ void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 
 	int r = change_begin(&request, view, view->rmdir != NULL, "removing directories");
-	reply_error(&request, r < 0 ? r : view->rmdir(&request, name));
+	if (r == 0)
+		r = view->rmdir(&request, name);
+	reply_error(&request, dispatch_commit(&request, parent, r));
 	dispatch_refresh_name(&request, parent, name);
 }
 
@@ -344,7 +352,7 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 		r = view->move(&request, from, to_parent, to, flags);
 	else if (r == 0)
 		r = from_parent == to_parent ? view->rename(&request, from, to, flags) : -EXDEV;
-	reply_error(&request, r);
+	reply_error(&request, dispatch_commit(&request, from_parent, r));
 	dispatch_refresh_name(&request, from_parent, from);
 	dispatch_refresh_name(&request, to_parent, to);
 }

@@ -32,7 +32,11 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	struct node *node = request.node;
 	if (node)
 		node_ref(node, 1);
-	if (!reply_open(&request, &opened, info->flags))
+	if (info->flags & O_TRUNC)
+		r = dispatch_commit(&request, id, r);
+	if (r < 0)
+		reply_error(&request, r);
+	if (r < 0 || !reply_open(&request, &opened, info->flags))
 		dispatch_close(&request, id, node, opened.handle, info->flags);
 	if (node)
 		node_unref(fs->nodes, node, 1);
@@ -188,7 +192,7 @@ void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, o
 		r = view->allocate
 			    ? view->allocate(&request, mode, (uint64_t)offset, (uint64_t)size)
 			    : -EOPNOTSUPP;
-	reply_error(&request, r);
+	reply_error(&request, dispatch_commit(&request, id, r));
 	dispatch_refresh_node(&request, id);
 }
 
@@ -211,6 +215,7 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 		r = -EINVAL;
 	if (r == 0)
 		r = view->copy(&request, (uint64_t)offset, to, (uint64_t)to_offset, size, &copied);
+	r = dispatch_commit(&request, to, r);
 	if (r < 0)
 		reply_error(&request, r);
 	else

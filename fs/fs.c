@@ -9,11 +9,11 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/engine.h"
-#include "fs/core/atime.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
+#include "fs/core/mount_flags.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/fence.h"
@@ -215,7 +215,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = interrupt_watch_new(&watch, &fs->watch);
 	if (r == 0)
-		r = atime_mode_new(&fs->atime_mode);
+		r = mount_flags_new(fs->options.fuse_options, &fs->mount_flags);
 	if (r == 0)
 		r = readdir_cache_new(session_drop_listing, fs, &fs->readdir_cache);
 	if (r == 0 && fs->options.cluster)
@@ -268,7 +268,7 @@ void fs_free(struct fs *fs)
 	workers_free(fs->workers);
 	interrupt_watch_free(fs->watch);
 	readdir_cache_free(fs->readdir_cache);
-	atime_mode_free(fs->atime_mode);
+	mount_flags_free(fs->mount_flags);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
 	handle_list_free(fs->opens);

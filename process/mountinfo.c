@@ -78,6 +78,15 @@ static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query
 	       (!query->source || is_trusted(user_of(entry), source));
 }
 
+unsigned long mountinfo_flags_of(const char *options)
+{
+	unsigned long flags = 0;
+
+	if (options)
+		(void)mnt_optstr_get_flags(options, &flags, mnt_get_builtin_optmap(MNT_LINUX_MAP));
+	return flags;
+}
+
 static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 {
 	char store[PATH_MAX];
@@ -91,10 +100,10 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 		mountinfo_done(&mount);
 		return -ENOMEM;
 	}
-	(void)mnt_optstr_get_flags(mnt_fs_get_vfs_options(entry), &mount.flags,
-				   mnt_get_builtin_optmap(MNT_LINUX_MAP));
-	if (mnt_fs_get_option(entry, "sync", NULL, NULL) == 0) /* an option of the superblock */
-		mount.flags |= MS_SYNCHRONOUS;
+	/* These two belong to the superblock. */
+	mount.flags = mountinfo_flags_of(mnt_fs_get_fs_options(entry)) &
+		      (MS_SYNCHRONOUS | MS_DIRSYNC);
+	mount.flags |= mountinfo_flags_of(mnt_fs_get_vfs_options(entry));
 	*ret = mount;
 	return 0;
 }

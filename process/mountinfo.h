@@ -24,6 +24,9 @@ struct mountinfo {
 
 void mountinfo_done(struct mountinfo *mount);
 
+/* The MS_* flags among the comma-separated OPTIONS, which may be NULL. */
+unsigned long mountinfo_flags_of(const char *options);
+
 /*
  * Selects the topmost protofs mount that matches every field that is set. Paths are canonical.
  * Any user can forge the type and source of a FUSE mount, so SOURCE matches only mounts made by

@@ -63,7 +63,7 @@ struct fs {
 	struct error_ring *errors;
 	struct workers *workers;
 	struct interrupt_watch *watch;
-	struct atime_mode *atime_mode;
+	struct mount_flags *mount_flags;
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */

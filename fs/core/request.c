@@ -3,6 +3,7 @@
  * invalidation.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 
 #include "base/clock.h"
@@ -11,6 +12,7 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
+#include "fs/core/mount_flags.h"
 #include "fs/fuse/process.h"
 #include "fs/fuse/worker_pool.h"
 #include "status/members.h"
@@ -139,6 +141,16 @@ int request_check_leader(struct fs_request *request)
 const struct fs_options *fs_options(const struct fs *fs)
 {
 	return &fs->options;
+}
+
+unsigned long fs_mount_flags(const struct fs *fs)
+{
+	return mount_flags_get(fs->mount_flags, fs->device);
+}
+
+bool fs_writes_synchronously(const struct fs *fs, int flags)
+{
+	return flags & (O_SYNC | O_DSYNC) || fs_mount_flags(fs) & MS_SYNCHRONOUS;
 }
 
 bool fs_commits_elsewhere(const struct fs *fs)

@@ -58,7 +58,8 @@ struct fs_request {
 	/* Private to the dispatcher. */
 	struct fuse_req *req;
 	struct interrupt_wait wait;
-	bool reply_lost; /* the caller got EINTR, so the kernel does not know the result */
+	bool reply_lost;  /* the caller got EINTR, so the kernel does not know the result */
+	bool uncommitted; /* the change took effect, but the caller got the error of its commit */
 };
 
 /*
@@ -285,6 +286,10 @@ struct view {
 /* ---- Services for views --------------------------------------------------------------------- */
 
 const struct fs_options *fs_options(const struct fs *fs);
+/* The present MS_* flags of the mount. */
+unsigned long fs_mount_flags(const struct fs *fs);
+/* Whether a file with the open FLAGS commits each write. With direct_io, the kernel sends no fsync. */
+bool fs_writes_synchronously(const struct fs *fs, int flags);
 /* Whether a commit may also wait for the remote or for a quorum. */
 bool fs_commits_elsewhere(const struct fs *fs);
 /* Whether another store's changes arrive in the engine: from a leader, or from the remote. */

@@ -2,9 +2,9 @@
 #include "fs/posix/tree_node.h"
 
 #include <fcntl.h>
+#include <sys/mount.h>
 
 #include "base/hash.h"
-#include "fs/core/atime.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
@@ -164,7 +164,7 @@ void tree_node_note_access(struct fs_request *request, int flags, bool cached)
 	if (node_is_auxiliary(request->id))
 		return;
 	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
-	    !atime_is_kept(request->fs->atime_mode, request->fs->device))
+	    fs_mount_flags(request->fs) & (MS_NOATIME | MS_RDONLY))
 		return;
 	tree_accessed(tree_of(request), inode);
 	if (cached)

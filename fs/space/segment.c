@@ -306,7 +306,8 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 		return r;
 	bool anywhere = flags & O_APPEND;
 	/* Appending to a segment that is not open creates a part file, and may block. */
-	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(request);
+	bool synchronous = fs_writes_synchronously(request->fs, flags);
+	bool publishes = space_holds_root(request);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
 	    publishes || fs_options(request->fs)->appends_wait ||
 	    fs_options(request->fs)->role == FS_ROLE_FOLLOWER ||

@@ -87,7 +87,7 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	file->opens++;
 	if (writes(flags)) {
 		file->writers++;
-		file->synchronous |= (flags & (O_SYNC | O_DSYNC)) != 0;
+		file->synchronous |= fs_writes_synchronously(request->fs, flags);
 	}
 	pthread_mutex_unlock(&file->dir->lock);
 }

@@ -1,0 +1,61 @@
+/* Caches the mount's flags, and rereads them when the mount table changes. */
+#include "fs/core/mount_flags.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/fd.h"
+#include "process/mountinfo.h"
+
+struct mount_flags {
+	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
+	pthread_mutex_t lock; /* a leaf; protects the fields below */
+	bool current;
+	unsigned long value;
+};
+
+int mount_flags_new(const char *options, struct mount_flags **ret)
+{
+	struct mount_flags *flags = calloc(1, sizeof(*flags));
+	if (!flags)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&flags->lock, NULL);
+	flags->mounts = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
+	flags->value = mountinfo_flags_of(options) | MS_NOATIME;
+	*ret = flags;
+	return 0;
+}
+
+void mount_flags_free(struct mount_flags *flags)
+{
+	if (!flags)
+		return;
+	fd_close(&flags->mounts);
+	(void)pthread_mutex_destroy(&flags->lock);
+	free(flags);
+}
+
+/* The caller holds the lock. */
+static void reread(struct mount_flags *flags, dev_t device)
+{
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	int r = mountinfo_find(0, &(struct mountinfo_query){.device = device}, &mount);
+
+	flags->value = r == 0 ? mount.flags : flags->value | MS_NOATIME;
+	flags->current = r == 0 || r == -ENOENT;
+}
+
+unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
+{
+	struct pollfd changed = {.fd = flags->mounts, .events = POLLPRI};
+
+	(void)pthread_mutex_lock(&flags->lock);
+	if (flags->mounts >= 0 && device != 0 && (!flags->current || poll(&changed, 1, 0) != 0))
+		reread(flags, device);
+	const unsigned long value = flags->value;
+	(void)pthread_mutex_unlock(&flags->lock);
+	return value;
+}

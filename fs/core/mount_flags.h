@@ -1,0 +1,25 @@
+/*
+ * The kernel's flags of the mount that the daemon must implement: noatime, sync and dirsync. FUSE
+ * does not report them, and a remount can change them, so they are read from the mount table.
+ */
+#ifndef PROTOFS_FS_CORE_MOUNT_FLAGS_H
+#define PROTOFS_FS_CORE_MOUNT_FLAGS_H
+
+#include <sys/mount.h>
+#include <sys/types.h>
+
+#include "base/attr.h"
+
+struct mount_flags;
+
+/* OPTIONS are those that FUSE mounts with, or NULL. */
+MUST_CHECK int mount_flags_new(const char *options, struct mount_flags **ret);
+void mount_flags_free(struct mount_flags *flags); /* accepts NULL */
+
+/*
+ * Returns the MS_* flags of the mount of DEVICE. While the table does not show it, as after a lazy
+ * unmount, these are the last known flags and MS_NOATIME. Any thread.
+ */
+unsigned long mount_flags_get(struct mount_flags *flags, dev_t device);
+
+#endif
