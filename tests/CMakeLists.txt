@@ -154,9 +154,9 @@ else()
 		"atoms/(atoms|atoms_in|client|concurrent|lock|roots|space_.*|wal_in)"
 		"cli/(bad_input|command_line|config|ctl|gc|http|readme_tour|snapshot_command|stale_mount|stats|url_as_store)"
 		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
-		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|s3_dialects)"
+		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|restore_url|s3_dialects)"
 		"cluster/cluster(_addresses|_roles|_tier)?"
-		"recovery/(acknowledged|backup_restore|damaged_copies|earlier_settings|fsck_files)")
+		"recovery/(acknowledged|backup_restore|damaged_copies|dirsync|earlier_settings|fsck_files)")
 endif()
 list(JOIN sanitized "|" sanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.

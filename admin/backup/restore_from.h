@@ -1,5 +1,5 @@
 /*
- * The source of `protofs restore`: a backup, a copy of a mount, or the directory of a bucket.
+ * The source of `protofs restore`: a backup, a copy of a mount, or a bucket.
  * Functions return 0 or -errno, with the cause in ERR. Not thread-safe.
  */
 #ifndef PROTOFS_ADMIN_BACKUP_RESTORE_FROM_H
@@ -13,10 +13,10 @@
 #include "base/reterr.h"
 #include "base/uuid.h"
 
-struct bucket_format;
 struct engine;
 struct engine_root;
 struct restore_from;
+struct settings;
 
 typedef int restore_segment_fn(void *arg, const struct uuid *segment, uint64_t size);
 
@@ -38,7 +38,6 @@ struct restore_from_ops {
 struct restore_options {
 	bool accept;    /* restore what exists of incomplete or unverifiable segments */
 	uint64_t at_ns; /* choose the newest recovery point that is not after it; 0: the newest */
-	const struct bucket_format *format; /* of a bucket, borrowed; NULL: plain */
 };
 
 struct restore_from {
@@ -52,8 +51,10 @@ struct restore_from {
 /* -ERANGE no point is as old as OPTIONS ask. */
 MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
 				   struct reterr *err, struct restore_from **ret);
-MUST_CHECK int restore_from_bucket(const char *dir, const struct restore_options *options,
-				   struct reterr *err, struct restore_from **ret);
+/* Only reads the bucket. SETTINGS have its URL and format, and are borrowed until the close. */
+MUST_CHECK int restore_from_bucket(const struct settings *settings,
+				   const struct restore_options *options, struct reterr *err,
+				   struct restore_from **ret);
 
 struct block_store;
 struct restore_point;

@@ -1,14 +1,12 @@
 /*
- * Restores from the directory of a bucket: a file:// remote, or a download by any S3 tool. The
- * newest manifest lists the segments, which are assembled from blocks and deltas.
+ * Restores from a bucket, or from a download of it by any S3 tool. The chosen manifest
+ * lists the segments, which are assembled from blocks and deltas.
  *
  * Few tools download the metadata that holds an object's checksum, so each segment is verified
  * against the checksum in the manifest.
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,7 +29,6 @@
 
 struct bucket {
 	struct restore_from from;
-	struct settings settings; /* cloud = file://DIR */
 	struct restore_point point;
 	struct store_cloud *cloud;
 };
@@ -153,7 +150,6 @@ static void bucket_close(struct restore_from *from)
 	store_cloud_stop(bucket->cloud);
 	store_cloud_free(bucket->cloud);
 	restore_point_done(&bucket->point);
-	settings_done(&bucket->settings);
 	free(bucket);
 }
 
@@ -185,33 +181,28 @@ static void warn_lost(const struct restore_point *point)
 int restore_choose_point(struct block_store *remote, const struct restore_options *options,
 			 struct reterr *err, struct restore_point *ret)
 {
+	struct reterr cause = {0};
 	int r;
 
 	if (options->at_ns)
-		r = history_find(remote, options->at_ns, options->accept, err, ret);
+		r = history_find(remote, options->at_ns, options->accept, &cause, ret);
 	else if (options->accept)
-		r = restore_point_find_left(remote, err, ret);
+		r = restore_point_find_left(remote, &cause, ret);
 	else
-		r = restore_point_find(remote, true, err, ret);
-	if (r == 0)
-		warn_lost(ret);
-	return r;
+		r = restore_point_find(remote, true, &cause, ret);
+	if (r < 0)
+		return reterr_set(err, r, "%s%s",
+				  r == -ENOENT ? "no store was ever uploaded there: " : "",
+				  store_why(&cause, r));
+	warn_lost(ret);
+	return 0;
 }
 
-static int open_bucket(struct bucket *bucket, const char *dir, struct reterr *err)
+static int open_bucket(struct bucket *bucket, const struct settings *settings, struct reterr *err)
 {
-	char real[PATH_MAX];
 	struct block_store *remote;
 
-	if (!realpath(dir, real))
-		return reterr_set(err, -errno, "%s", strerror(errno));
-	if (asprintf(&bucket->settings.cloud, "file://%s", real) < 0) {
-		bucket->settings.cloud = NULL;
-		return reterr_set(err, -ENOMEM, "out of memory");
-	}
-	if (bucket->from.options.format)
-		bucket->settings.format = *bucket->from.options.format;
-	int r = store_cloud_open_remote(&bucket->settings, STORE_CLOUD_EXISTING, err, &remote);
+	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
 	r = restore_choose_point(remote, &bucket->from.options, err, &bucket->point);
@@ -219,7 +210,7 @@ static int open_bucket(struct bucket *bucket, const char *dir, struct reterr *er
 	if (r < 0)
 		return r;
 	const struct store_cloud_options options = {
-		.settings = &bucket->settings,
+		.settings = settings,
 		.read_only = true,
 		.block_size = bucket->point.block_size,
 	};
@@ -227,15 +218,15 @@ static int open_bucket(struct bucket *bucket, const char *dir, struct reterr *er
 	return r < 0 ? r : store_cloud_connect(bucket->cloud, err);
 }
 
-int restore_from_bucket(const char *dir, const struct restore_options *options, struct reterr *err,
-			struct restore_from **ret)
+int restore_from_bucket(const struct settings *settings, const struct restore_options *options,
+			struct reterr *err, struct restore_from **ret)
 {
 	struct bucket *bucket = calloc(1, sizeof(*bucket));
 	if (!bucket)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	bucket->from.ops = &bucket_ops;
 	bucket->from.options = *options;
-	int r = open_bucket(bucket, dir, err);
+	int r = open_bucket(bucket, settings, err);
 	if (r < 0) {
 		bucket_close(&bucket->from);
 		return r;

@@ -197,19 +197,15 @@ static int build(struct clone *clone, struct reterr *err)
 
 static int find_point(struct clone *clone, struct reterr *err)
 {
-	struct reterr cause = {0};
 	struct block_store *remote;
 
 	int r = store_cloud_open_remote(&clone->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
-	r = restore_choose_point(remote, &clone->options, &cause, &clone->point);
+	r = restore_choose_point(remote, &clone->options, err, &clone->point);
 	block_store_free(remote);
-	if (r == -ENOENT)
-		return reterr_set(err, r, "no store was ever uploaded there: %.300s",
-				  store_why(&cause, r));
 	if (r < 0)
-		return reterr_set(err, r, "%s", store_why(&cause, r));
+		return r;
 	if (clone->point.unverifiable > 0)
 		log_warning("%" PRIu64
 			    " bytes cannot be verified: no manifest has their checksum, and "

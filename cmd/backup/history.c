@@ -138,8 +138,7 @@ const struct command command_history = {
 	.options = history_options,
 	.rows = ROWS_BUCKET_WITHOUT_URL,
 	.common = "json key-file ask-passphrase",
-	.hidden = "durability upload-interval transfers bandwidth bucket-keep disk-max cache-max "
-		  "sse sse-kms-key storage-class key-path server-id",
+	.hidden = SETTINGS_FLAGS_OF_A_STORE,
 	.parser = parse_history,
 	.run = history_main,
 };

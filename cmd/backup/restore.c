@@ -1,5 +1,5 @@
 /*
- * protofs restore: creates a store from a backup, a copy of a mount, or a bucket's directory. It is
+ * protofs restore: creates a store from a backup, a copy of a mount, or a bucket. It is
  * built as STORE.partial and renamed when complete, so a partial store is never mounted.
  */
 #include <errno.h>
@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_note.h"
@@ -18,12 +19,14 @@
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
+#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/bucket_keys.h"
 #include "store/attach/destination.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
@@ -31,7 +34,7 @@
 enum { OPTION_NO_ENCRYPT = 256 };
 
 struct restore {
-	const char *slots[2]; /* DIR STORE */
+	const char *slots[2]; /* DIR|URL STORE */
 	struct restore_options options;
 	struct key_args keys;
 	bool no_encrypt;
@@ -55,8 +58,29 @@ static const struct argp_option restore_options[] = {
 	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
 	 "Do not encrypt the new store's bucket, even if the original was encrypted", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	/* Abbreviations that the flags of a bucket would make ambiguous. */
+	{"k", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
+	{"ke", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
+	{"key", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
+	{"key-", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
+	{"e", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
+	{"en", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
+	{"c", KEY_ARG_COMPRESSION, "zstd|none", OPTION_HIDDEN, NULL, 0},
 	{0},
 };
+
+/* A file:// URL stands for its directory, which may also hold a backup. */
+static void take_url(struct argp_state *state, struct restore *restore)
+{
+	const char *source = restore->slots[0];
+	struct reterr err = {0};
+
+	if (!locate_is_url(source) || strncmp(source, "file://", strlen("file://")) == 0 ||
+	    access(source, F_OK) == 0)
+		return;
+	if (settings_set(&restore->source, "cloud", source, &err) < 0)
+		argp_error(state, "%s", err.text);
+}
 
 static error_t parse_restore(int key, char *arg, struct argp_state *state)
 {
@@ -78,8 +102,12 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	case OPTION_NO_ENCRYPT:
 		restore->no_encrypt = true;
 		return 0;
+	case ARGP_KEY_SUCCESS:
+		take_url(state, restore);
+		return 0;
 	default:
-		if (key_args_parse(key, arg, state, &restore->keys))
+		if (key_args_parse(key, arg, state, &restore->keys) ||
+		    settings_flag(state, key, arg, &restore->source) == 0)
 			return 0;
 		return args_positional(state, key, arg, restore->slots, ARRAY_SIZE(restore->slots));
 	}
@@ -215,7 +243,17 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 }
 
 /* The new store gets a new key, or objects of its bucket would authenticate in this one. */
-static int open_bucket(struct restore *restore, const char *dir, struct reterr *err)
+static int open_bucket(struct restore *restore, struct reterr *err)
+{
+	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
+				    : key_args_rekey(&restore->keys, &restore->source,
+						     &restore->settings.format, err);
+	return r < 0 ? r
+		     : restore_from_bucket(&restore->source, &restore->options, err,
+					   &restore->from);
+}
+
+static int open_bucket_directory(struct restore *restore, const char *dir, struct reterr *err)
 {
 	char real[PATH_MAX];
 
@@ -225,11 +263,7 @@ static int open_bucket(struct restore *restore, const char *dir, struct reterr *
 		restore->source.cloud = NULL;
 		return reterr_set(err, -ENOMEM, "out of memory");
 	}
-	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
-				    : key_args_rekey(&restore->keys, &restore->source,
-						     &restore->settings.format, err);
-	restore->options.format = &restore->source.format;
-	return r < 0 ? r : restore_from_bucket(dir, &restore->options, err, &restore->from);
+	return open_bucket(restore, err);
 }
 
 /* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
@@ -237,10 +271,8 @@ static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = restore->slots[0];
 
-	if (strncmp(dir, "s3://", strlen("s3://")) == 0)
-		return reterr_set(
-			err, -EINVAL,
-			"the source must be a directory; for an S3 bucket, use `protofs clone`");
+	if (restore->source.cloud)
+		return open_bucket(restore, err);
 	if (strncmp(dir, "file://", strlen("file://")) == 0)
 		dir += strlen("file://");
 	if (!backup_dir_is_bucket(dir))
@@ -252,7 +284,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 			"(the numbered files in roots/). To use the backup, restore a copy "
 			"without the numbered files. To use the bucket, run `protofs clone "
 			"file://DIR STORE`");
-	return open_bucket(restore, dir, err);
+	return open_bucket_directory(restore, dir, err);
 }
 
 static int restore_main(int argc, char **argv)
@@ -277,15 +309,18 @@ static int restore_main(int argc, char **argv)
 
 const struct command command_restore = {
 	.name = "restore",
-	.summary = "create a store from a backup",
-	.usage = "DIR STORE",
-	.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
-	       "bucket's directory, and verify all data. STORE must be missing or an "
-	       "empty directory.",
+	.summary = "create an independent store from a backup or a bucket",
+	.usage = "DIR|URL STORE",
+	.doc = "Create a writable STORE from a backup, a copy of a mount, or a bucket, and "
+	       "verify all data. STORE must be missing or an empty directory.\v"
+	       "The source is only read. STORE holds all data, and has no bucket until you "
+	       "mount it with --cloud and a new URL.",
 	.examples = {"restore /backup/data /srv/store",
-		     "restore /backup/bucket /srv/store --at '2 hours ago'"},
+		     "restore s3://bucket/data /srv/store --at '2 hours ago'"},
 	.options = restore_options,
+	.rows = ROWS_BUCKET_WITHOUT_URL,
 	.common = "at allow-data-loss layout json",
+	.hidden = SETTINGS_FLAGS_OF_A_STORE,
 	.parser = parse_restore,
 	.run = restore_main,
 };
