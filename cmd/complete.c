@@ -86,6 +86,7 @@ static const struct {
 	{"FILE", offer_files},     {"MNT", offer_files},      {"PATH", offer_files},
 	{"STORE", offer_files},    {"WHERE", offer_files},    {"USER", offer_users},
 	{"GROUP", offer_groups},   {"SIGNAL", offer_signals}, {"SETTING", offer_settings},
+	{"SOURCE", offer_files},   {"DEST", offer_files},
 };
 
 /* ARGUMENT is as in the help: "FILE...", "zstd|none", "[embedded|URLS]". */

@@ -13,6 +13,7 @@ struct command;
 
 extern const struct command command_backup;
 extern const struct command command_bench;
+extern const struct command command_branch;
 extern const struct command command_cat;
 extern const struct command command_clone;
 extern const struct command command_cluster;

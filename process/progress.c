@@ -1,6 +1,7 @@
 /* Draws the progress bar on the log's status line. */
 #include "process/progress.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -10,9 +11,11 @@
 #include "process/log.h"
 
 enum { REDRAW_MS = 100, FIRST_DRAW_MS = 300, BAR_WIDTH_MAX = 40, LINE_WIDTH_DEFAULT = 80 };
+enum { AMOUNT_SIZE = 32 };
 
 static struct {
 	const char *what; /* NULL: no bar */
+	bool counts_files;
 	uint64_t done, total;
 	uint64_t begun_ms, drawn_ms;
 } bar;
@@ -22,10 +25,25 @@ void progress_begin(const char *what, uint64_t total)
 	if (!isatty(STDERR_FILENO) || !log_shows(LOG_LEVEL_WARNING))
 		return;
 	bar.what = what;
+	bar.counts_files = false;
 	bar.total = total;
 	bar.done = 0;
 	bar.begun_ms = clock_now_ms();
 	bar.drawn_ms = bar.begun_ms + FIRST_DRAW_MS - REDRAW_MS; /* short work shows nothing */
+}
+
+void progress_begin_files(const char *what, uint64_t total)
+{
+	progress_begin(what, total);
+	bar.counts_files = true;
+}
+
+static void format_amount(uint64_t amount, char text[static AMOUNT_SIZE])
+{
+	if (bar.counts_files)
+		(void)snprintf(text, AMOUNT_SIZE, "%" PRIu64 " files", amount);
+	else
+		(void)text_size(amount, text);
 }
 
 static int line_width(void)
@@ -38,13 +56,13 @@ static int line_width(void)
 
 static void draw(uint64_t at_ms)
 {
-	char done[TEXT_SIZE_LENGTH], total[TEXT_SIZE_LENGTH], speed[TEXT_SIZE_LENGTH];
+	char done[AMOUNT_SIZE], total[AMOUNT_SIZE], speed[AMOUNT_SIZE];
 	uint64_t elapsed_ms = at_ms > bar.begun_ms ? at_ms - bar.begun_ms : 1;
 	char line[256];
 
-	(void)text_size(bar.done, done);
-	(void)text_size(bar.total, total);
-	(void)text_size((uint64_t)((double)bar.done * 1000.0 / (double)elapsed_ms), speed);
+	format_amount(bar.done, done);
+	format_amount(bar.total, total);
+	format_amount((uint64_t)((double)bar.done * 1000.0 / (double)elapsed_ms), speed);
 	if (bar.total == 0) {
 		(void)snprintf(line, sizeof(line), "%s %s, %s/s", bar.what, done, speed);
 	} else {

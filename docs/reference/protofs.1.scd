@@ -18,8 +18,9 @@ protofs snapshot list WHERE
 protofs snapshot diff WHERE FROM [TO]
 protofs snapshot rollback STORE NAME
 protofs snapshot delete WHERE NAME...
+protofs branch SOURCE DEST
 protofs backup WHERE DIR
-protofs restore DIR STORE
+protofs restore DIR|URL STORE
 protofs clone URL STORE
 protofs history URL|DIR
 protofs cluster start STORE MNT
@@ -213,8 +214,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *debug*
 	Print every request. Implies *-f*.
 
-*noexec*, *noatime*, *sync*, *dirsync*, *context=* and the like are passed to FUSE; *noauto*, *\_netdev* and the like are ignored.
-Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *noexec*, *noatime*, *atime*, *sync* and *dirsync*.
+With *-o dirsync*, each change of a file or directory except a write is durable when it returns; with *-o sync*, a write is too.
+*noexec*, *noatime*, *context=* and the like are passed to FUSE; *noauto*, *\_netdev* and the like are ignored.
+Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *noexec*, *noatime*, *atime* and *sync*.
 
 *mount*(8) runs *protofs* _STORE_ _MNT_, so _/etc/fstab_ can hold the line below; with _/sbin/mount.protofs_, also as type *protofs*.
 
@@ -359,6 +361,15 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 Verifies every durable byte past all caches, also while the store is in use, and names files that have lost data. *--cloud*
 also reads every object, and makes a mount upload missing ones again. *--quick* compares only their sizes and recorded checksums.
 
+## branch [-s|--snapshot NAME]
+
+Creates the directory _DEST_ as a writable copy of the directory _SOURCE_ at one instant, or as it is in the snapshot _NAME_. Both lie
+in the same mount, and share their data. Attributes, ACLs, holes and hard links are kept, as by *cp -a*. Without *--snapshot*, it
+needs root or the owner of the mount.
+
+_DEST_ appears only when it is complete, and is durable on return. If the command is killed, repeating it removes the temporary
+snapshot and directory, both named _.protofs-branch-HASH_.
+
 ## backup [-V|--verify]
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
@@ -370,9 +381,11 @@ _DIR_ is in use or belongs to another store.
 
 ## restore
 
-Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory or a downloaded bucket. _STORE_ appears
+Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory, a bucket or its download. _STORE_ appears
 only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
+
+A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable, holds all data, and has no bucket.
 
 *--at* _TIME_
 	As for *clone*. A backup holds one state, and a copy of _wal/_ one for each of its point files.

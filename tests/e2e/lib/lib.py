@@ -727,6 +727,14 @@ def write(path, data, flags=os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode=0o644, s
         os.close(fd)
 
 
+def acl(owner, group, mask, other, users):
+    """A POSIX ACL as an extended attribute. USERS: (uid, permissions)."""
+    nobody = 0xffffffff
+    entries = [(1, owner, nobody), *((2, may, uid) for uid, may in users), (4, group, nobody), (16, mask, nobody),
+               (32, other, nobody)]
+    return struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
+
+
 def close_dead(fd):
     """Closes a file of a daemon that was killed: the FLUSH of its close fails, the descriptor is gone."""
     with contextlib.suppress(OSError):

@@ -81,14 +81,6 @@ def test_a_tree_copied_in_and_out():
         check_eq(snapshot(there / "back/copy"), want, "what tar has brought back")
 
 
-def acl(owner, group, mask, other, users):
-    """A POSIX ACL as an extended attribute. USERS: (uid, permissions)."""
-    nobody = 0xffffffff
-    entries = [(1, owner, nobody), *((2, may, uid) for uid, may in users), (4, group, nobody), (16, mask, nobody),
-               (32, other, nobody)]
-    return struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
-
-
 @pytest.mark.root("to act as other users")
 def test_acls_are_obeyed_and_copied():
     """Also by names that are hard links, and after a remount."""

@@ -1,0 +1,325 @@
+/* Walks a directory of a snapshot, and recreates each file with its data, links and attributes. */
+#include "admin/branch/copy_tree.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "base/hash_table.h"
+#include "process/mountinfo.h"
+#include "process/progress.h"
+
+enum {
+	PIECE_SIZE = 1 << 30, /* bytes per copy_file_range(2); it shares only aligned ranges */
+	/* A file has these permissions until it is complete. */
+	NEW_FILE_MODE = 0600,
+	NEW_DIRECTORY_MODE = 0700,
+};
+
+/* The first copy of a file that has several names. */
+struct linked {
+	struct hash_link link;
+	ino_t inode;
+	char path[];
+};
+
+struct copy {
+	const struct copy_tree_options *options;
+	struct copy_tree_result *result;
+	char from[PATH_MAX], to[PATH_MAX]; /* the current file and its copy */
+	const char *below;                 /* the part of FROM below the top directory */
+	uint64_t total;
+	struct hash_table linked;
+	char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
+};
+
+/* ---- Paths ----------------------------------------------------------------------------------- */
+
+static void path_at(int directory, const char *name, char path[static PATH_MAX])
+{
+	(void)snprintf(path, PATH_MAX, "/proc/self/fd/%d/%s", directory, name);
+}
+
+MUST_CHECK static int path_push(char path[static PATH_MAX], const char *name)
+{
+	const size_t length = strlen(path), room = PATH_MAX - length;
+	return (size_t)snprintf(path + length, room, "/%s", name) < room ? 0 : -ENAMETOOLONG;
+}
+
+static int is_child(const struct dirent *entry)
+{
+	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
+}
+
+typedef int visit_fn(void *arg, const struct dirent *entry);
+
+/*
+ * Calls VISIT with each entry of the directory PATH appended to PATH. An error leaves it appended.
+ * fts(3) and nftw(3) will not do: they take a failed readdir for the end of the directory.
+ */
+MUST_CHECK static int each_child(char path[static PATH_MAX], visit_fn *visit, void *arg)
+{
+	const size_t length = strlen(path);
+	struct dirent **entries;
+	int r = 0;
+
+	const int count = scandir(path, &entries, is_child, NULL);
+	if (count < 0)
+		return -errno;
+	for (int i = 0; r == 0 && i < count; i++) {
+		r = path_push(path, entries[i]->d_name);
+		if (r == 0)
+			r = visit(arg, entries[i]);
+		if (r == 0)
+			path[length] = '\0';
+	}
+	for (int i = 0; i < count; i++)
+		free(entries[i]);
+	free((void *)entries);
+	return r;
+}
+
+/* ---- Attributes ------------------------------------------------------------------------------ */
+
+/* A file that stays the caller's loses the set-id bits of MODE. */
+MUST_CHECK static int copy_owner(struct copy *copy, const struct stat *st, mode_t *mode)
+{
+	if ((st->st_uid == geteuid() && st->st_gid == getegid()) ||
+	    lchown(copy->to, st->st_uid, st->st_gid) == 0)
+		return 0;
+	if (errno != EPERM || (lchown(copy->to, (uid_t)-1, st->st_gid) < 0 && errno != EPERM))
+		return -errno;
+	*mode &= ~(mode_t)(S_ISUID | S_ISGID);
+	copy->result->other_owner++;
+	return 0;
+}
+
+MUST_CHECK static int copy_xattr(struct copy *copy, const char *name)
+{
+	const ssize_t size = lgetxattr(copy->from, name, copy->value, sizeof(copy->value));
+	return size < 0 || lsetxattr(copy->to, name, copy->value, (size_t)size, 0) < 0 ? -errno : 0;
+}
+
+/* The ACL comes last, because it can withdraw the permission to set the others. */
+MUST_CHECK static int copy_xattrs(struct copy *copy)
+{
+	const ssize_t size = llistxattr(copy->from, copy->names, sizeof(copy->names));
+	const char *acl = NULL;
+	int r = 0;
+
+	if (size < 0)
+		return -errno;
+	for (const char *name = copy->names; r == 0 && name < copy->names + size;
+	     name += strlen(name) + 1) {
+		if (strcmp(name, "system.posix_acl_access") == 0)
+			acl = name;
+		else
+			r = copy_xattr(copy, name);
+	}
+	return r == 0 && acl ? copy_xattr(copy, acl) : r;
+}
+
+/* The owner comes first, because chown clears set-id bits and capabilities. */
+MUST_CHECK static int copy_attributes(struct copy *copy, const struct stat *st)
+{
+	const struct timespec times[] = {st->st_atim, st->st_mtim};
+	const mode_t initial = S_ISDIR(st->st_mode) ? NEW_DIRECTORY_MODE : NEW_FILE_MODE;
+	mode_t mode = st->st_mode & ALLPERMS;
+
+	int r = copy_owner(copy, st, &mode);
+	if (r == 0)
+		r = copy_xattrs(copy);
+	if (r < 0)
+		return r;
+	if (!S_ISLNK(st->st_mode) && mode != initial && chmod(copy->to, mode) < 0)
+		return -errno;
+	return utimensat(AT_FDCWD, copy->to, times, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
+}
+
+/* ---- Contents -------------------------------------------------------------------------------- */
+
+/* A piece keeps its holes. Seeking between the pieces only saves time in a huge sparse file. */
+MUST_CHECK static int share_data(const struct copy *copy, int from, int to, off_t size)
+{
+	for (off_t at = 0; !atomic_load(copy->options->stop);) {
+		off_t to_at = at;
+		const ssize_t count = copy_file_range(from, &at, to, &to_at, PIECE_SIZE, 0);
+		if (count <= 0)
+			return count < 0 ? -errno : -ENODATA;
+		if (at >= size)
+			return 0;
+		at = lseek(from, at, SEEK_DATA);
+		if (at < 0)
+			return errno != ENXIO || ftruncate(to, size) < 0 ? -errno : 0;
+	}
+	return -EINTR;
+}
+
+MUST_CHECK static int copy_regular(struct copy *copy, off_t size)
+{
+	CLEANUP(fd_close) int from = open(copy->from, O_RDONLY | O_CLOEXEC);
+	if (from < 0)
+		return -errno;
+	CLEANUP(fd_close)
+	int to = open(copy->to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, NEW_FILE_MODE);
+	if (to < 0)
+		return -errno;
+	copy->result->bytes += (uint64_t)size;
+	return share_data(copy, from, to, size);
+}
+
+MUST_CHECK static int copy_symlink(struct copy *copy)
+{
+	const ssize_t size = readlink(copy->from, copy->value, sizeof(copy->value) - 1);
+	if (size < 0)
+		return -errno;
+	copy->value[size] = '\0';
+	if (mountinfo_is_below(copy->value, copy->options->mountpoint) &&
+	    copy->result->links_out++ == 0)
+		(void)snprintf(copy->result->link_out, PATH_MAX, "%s", copy->below);
+	return symlink(copy->value, copy->to) < 0 ? -errno : 0;
+}
+
+static visit_fn copy_child;
+
+MUST_CHECK static int copy_contents(struct copy *copy, const struct stat *st)
+{
+	if (S_ISDIR(st->st_mode))
+		return mkdir(copy->to, NEW_DIRECTORY_MODE) < 0
+			       ? -errno
+			       : each_child(copy->from, copy_child, copy);
+	if (S_ISLNK(st->st_mode))
+		return copy_symlink(copy);
+	if (S_ISREG(st->st_mode) && st->st_size > 0)
+		return copy_regular(copy, st->st_size);
+	return mknod(copy->to, (st->st_mode & S_IFMT) | NEW_FILE_MODE, st->st_rdev) < 0 ? -errno
+											: 0;
+}
+
+MUST_CHECK static int note_linked(struct copy *copy, ino_t inode)
+{
+	const size_t size = strlen(copy->to) + 1;
+	struct linked *linked = malloc(sizeof(*linked) + size);
+
+	if (!linked)
+		return -ENOMEM;
+	linked->inode = inode;
+	memcpy(linked->path, copy->to, size);
+	hash_table_insert(&copy->linked, &linked->link, &linked->inode, sizeof(inode));
+	return 0;
+}
+
+MUST_CHECK static int copy_current(struct copy *copy)
+{
+	struct stat st;
+
+	if (lstat(copy->from, &st) < 0)
+		return -errno;
+	progress_at(copy->result->files++);
+	const struct linked *first = HASH_ENTRY(
+		hash_table_find(&copy->linked, &st.st_ino, sizeof(st.st_ino)), struct linked, link);
+	if (first)
+		return link(first->path, copy->to) < 0 ? -errno : 0;
+	int r = copy_contents(copy, &st);
+	if (r == 0)
+		r = copy_attributes(copy, &st);
+	return r == 0 && !S_ISDIR(st.st_mode) && st.st_nlink > 1 ? note_linked(copy, st.st_ino) : r;
+}
+
+/* ---- The tree -------------------------------------------------------------------------------- */
+
+static bool is_omitted(const struct copy *copy, const struct dirent *entry)
+{
+	return entry->d_type == DT_DIR && copy->options->omits(entry->d_name);
+}
+
+static int copy_child(void *arg, const struct dirent *entry)
+{
+	struct copy *copy = arg;
+	const size_t length = strlen(copy->to);
+
+	if (is_omitted(copy, entry))
+		return 0;
+	int r = atomic_load(copy->options->stop) ? -EINTR : path_push(copy->to, entry->d_name);
+	if (r == 0)
+		r = copy_current(copy);
+	copy->to[length] = '\0';
+	return r;
+}
+
+static int count_child(void *arg, const struct dirent *entry)
+{
+	struct copy *copy = arg;
+
+	if (is_omitted(copy, entry))
+		return 0;
+	if (atomic_load(copy->options->stop))
+		return -EINTR;
+	progress_at(++copy->total);
+	return entry->d_type == DT_DIR ? each_child(copy->from, count_child, copy) : 0;
+}
+
+static void copy_free(struct copy *copy)
+{
+	for (struct hash_link *link = hash_table_next(&copy->linked, NULL), *next; link;
+	     link = next) {
+		next = hash_table_next(&copy->linked, link);
+		free(HASH_ENTRY(link, struct linked, link));
+	}
+	hash_table_done(&copy->linked);
+	free(copy);
+}
+
+int copy_tree(int from, int to, const char *name, const struct copy_tree_options *options,
+	      struct copy_tree_result *result)
+{
+	struct copy *copy = calloc(1, sizeof(*copy));
+
+	if (!copy)
+		return -ENOMEM;
+	copy->options = options;
+	copy->result = result;
+	path_at(from, ".", copy->from);
+	path_at(to, name, copy->to);
+	copy->below = copy->from + strlen(copy->from);
+
+	progress_begin_files("counting", 0);
+	int r = each_child(copy->from, count_child, copy);
+	progress_begin_files("branching", copy->total);
+	if (r == 0)
+		r = copy_current(copy);
+	progress_end();
+	(void)snprintf(result->failed, sizeof(result->failed), "%s", copy->below);
+	copy_free(copy);
+	return r;
+}
+
+static int remove_path(void *arg, const struct dirent *entry)
+{
+	char *path = arg;
+
+	(void)entry;
+	if (unlink(path) == 0 || errno == ENOENT)
+		return 0;
+	if (errno != EISDIR)
+		return -errno;
+	if (eaccess(path, R_OK | W_OK | X_OK) < 0 && chmod(path, NEW_DIRECTORY_MODE) < 0)
+		return -errno;
+	const int r = each_child(path, remove_path, path);
+	return r == 0 && rmdir(path) < 0 ? -errno : r;
+}
+
+int copy_tree_remove(int to, const char *name)
+{
+	char path[PATH_MAX];
+
+	path_at(to, name, path);
+	return remove_path(path, NULL);
+}

@@ -1,0 +1,44 @@
+/*
+ * Copies a directory of a snapshot into the same mount, as `cp -a` does, and shares all file data.
+ *
+ * Both functions work by path. That is safe only because a snapshot never changes, and because the
+ * copy lies in a directory that no other user can enter.
+ */
+#ifndef PROTOFS_ADMIN_BRANCH_COPY_TREE_H
+#define PROTOFS_ADMIN_BRANCH_COPY_TREE_H
+
+#include <limits.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+
+struct copy_tree_options {
+	const char *mountpoint;
+	bool (*omits)(const char *name); /* selects subdirectories to leave out */
+	const atomic_int *stop;          /* nonzero ends the copy with -EINTR */
+};
+
+struct copy_tree_result {
+	uint64_t files;       /* names of any type, including the top directory */
+	uint64_t bytes;       /* of regular files; hard links count once */
+	uint64_t other_owner; /* files whose owner or group the caller may not set */
+	uint64_t links_out;   /* absolute symbolic links into the mount */
+	/* Paths below FROM, with a leading slash, or "". */
+	char link_out[PATH_MAX]; /* the first of those links */
+	char failed[PATH_MAX];   /* where the copy failed */
+};
+
+/*
+ * Copies the directory FROM to the new NAME in the directory TO, with a progress bar. TO must have
+ * no default ACL and no set-gid bit, and the umask must leave the owner's bits. An fsync of any
+ * directory makes the copy durable. RESULT must be zeroed.
+ */
+MUST_CHECK int copy_tree(int from, int to, const char *name,
+			 const struct copy_tree_options *options, struct copy_tree_result *result);
+
+/* Removes a whole or partial copy, including its read-only directories. Accepts a missing one. */
+MUST_CHECK int copy_tree_remove(int to, const char *name);
+
+#endif

@@ -1,0 +1,127 @@
+/* protofs branch: makes a writable copy of a directory without copying its data. */
+#include "admin/branch/branch.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+
+#include "admin/target/snapshots.h"
+#include "base/json_writer.h"
+#include "base/text_size.h"
+#include "cmd/common/args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+
+struct branch_args {
+	const char *slots[2]; /* SOURCE DEST */
+	const char *snapshot;
+	bool json;
+};
+
+static atomic_int caught; /* a signal's number */
+
+static void note_signal(int number)
+{
+	atomic_store(&caught, number);
+}
+
+/* The first signal lets the branch remove its temporaries. A second one ends the process. */
+static void catch_signals(void)
+{
+	static const int numbers[] = {SIGINT, SIGTERM, SIGHUP};
+	const struct sigaction action = {.sa_handler = note_signal,
+					 .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
+	struct sigaction before;
+
+	for (size_t i = 0; i < ARRAY_SIZE(numbers); i++)
+		if (sigaction(numbers[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
+			(void)sigaction(numbers[i], &action, NULL);
+}
+
+static error_t parse_branch(int key, char *arg, struct argp_state *state)
+{
+	struct branch_args *args = state->input;
+
+	if (key == 's' && !target_snapshot_name_is_valid(arg))
+		argp_error(state,
+			   "'%s' is not a snapshot's name; `protofs snapshot list` shows them",
+			   arg);
+	if (key == ARGP_KEY_ARG && !arg[0])
+		argp_error(state, "a path is empty");
+	if (key == 's')
+		args->snapshot = arg;
+	else if (key == 'j')
+		args->json = true;
+	else
+		return args_positional(state, key, arg, args->slots, ARRAY_SIZE(args->slots));
+	return 0;
+}
+
+static void print_summary(const struct branch_args *args, const struct copy_tree_result *result)
+{
+	char bytes[TEXT_SIZE_LENGTH];
+
+	if (result->other_owner)
+		log_warning(
+			"only root can keep all owners and groups; files that got this user's instead: %" PRIu64,
+			result->other_owner);
+	if (result->links_out)
+		log_warning("absolute symbolic links still lead to the original files: %" PRIu64
+			    ", such as '%s%s'",
+			    result->links_out, args->slots[1], result->link_out);
+	if (!args->json) {
+		(void)printf("%" PRIu64 " %s, %s\n", result->files,
+			     result->files == 1 ? "file" : "files",
+			     text_size(result->bytes, bytes));
+		return;
+	}
+	struct json_writer w = json_line_begin(stdout);
+	json_name_uint(&w, "files", result->files);
+	json_name_uint(&w, "bytes", result->bytes);
+	json_line_end(&w);
+}
+
+static int branch_main(int argc, char **argv)
+{
+	struct copy_tree_result result = {0};
+	struct branch_args args = {0};
+	struct reterr err = {0};
+
+	args_parse(&command_branch, argc, argv, &args);
+	catch_signals();
+	const struct branch_options options = {.source = args.slots[0],
+					       .dest = args.slots[1],
+					       .snapshot = args.snapshot,
+					       .stop = &caught};
+	const int r = branch_run(&options, &result, &err);
+	if (r == -EINTR && atomic_load(&caught))
+		(void)raise(atomic_load(&caught));
+	if (r < 0) {
+		log_error("cannot branch '%s' to '%s': %s", options.source, options.dest, err.text);
+		return EXIT_CODE_FAILED;
+	}
+	print_summary(&args, &result);
+	return EXIT_CODE_DONE;
+}
+
+static const struct argp_option branch_options[] = {
+	{"snapshot", 's', "NAME", 0, "Copy SOURCE as it is in this snapshot", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{0},
+};
+
+const struct command command_branch = {
+	.name = "branch",
+	.summary = "make a writable copy of a directory without copying data",
+	.usage = "SOURCE DEST",
+	.doc = "Create the directory DEST as a writable copy of the directory SOURCE at one "
+	       "instant. Both lie in the same mount, and share their data until it changes.\v"
+	       "Programs may keep writing to SOURCE. DEST appears only when it is complete, "
+	       "and is an ordinary directory: delete it with `rm -r`.",
+	.examples = {"branch /srv/data/pg /srv/data/pg-test",
+		     "branch /srv/data/pg /srv/data/pg-monday --snapshot monday"},
+	.options = branch_options,
+	.parser = parse_branch,
+	.run = branch_main,
+};
