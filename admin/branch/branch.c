@@ -80,6 +80,25 @@ MUST_CHECK static int resolve(const char *path, char ret[static PATH_MAX], dev_t
 		       : -ENAMETOOLONG;
 }
 
+/* A link of the mount leads to where it points now, and may have pointed elsewhere in the snapshot. */
+MUST_CHECK static int refuse_links(const struct branch *branch)
+{
+	char path[PATH_MAX];
+	struct stat st;
+
+	(void)snprintf(path, sizeof(path), "%s/", branch->options->source);
+	for (char *slash; (slash = strrchr(path, '/'));) {
+		*slash = '\0';
+		if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode) &&
+		    st.st_dev == branch->mount.device)
+			return reterr_set(
+				branch->err, -ELOOP,
+				"'%.200s' is a symbolic link, which may differ in the snapshot: name the directory itself",
+				path);
+	}
+	return 0;
+}
+
 MUST_CHECK static int find_source(struct branch *branch)
 {
 	struct stat st;
@@ -95,7 +114,14 @@ MUST_CHECK static int find_source(struct branch *branch)
 		return reterr_set(branch->err, -EXDEV, "the source is not in a protofs mount");
 	if (r < 0)
 		return reterr_set(branch->err, r, "cannot read the mount table: %s", strerror(-r));
-	return target_mount_open(branch->mount.mountpoint, branch->err, &branch->target);
+	if (stat(branch->mount.mountpoint, &st) == 0 && st.st_ino != inode_number_of(NODE_TOP))
+		return reterr_set(
+			branch->err, -EXDEV,
+			"'%.200s' is a bind mount of a subdirectory, which has no snapshots: use a path in the whole mount",
+			branch->mount.mountpoint);
+	r = branch->options->snapshot ? refuse_links(branch) : 0;
+	return r < 0 ? r
+		     : target_mount_open(branch->mount.mountpoint, branch->err, &branch->target);
 }
 
 MUST_CHECK static int find_dest(struct branch *branch)
@@ -244,8 +270,7 @@ MUST_CHECK static int open_source(const struct branch *branch, const char *snaps
 MUST_CHECK static int copy_from(const struct branch *branch, const char *snapshot,
 				struct copy_tree_result *result)
 {
-	const struct copy_tree_options options = {.mountpoint = branch->mount.mountpoint,
-						  .omits = is_temporary,
+	const struct copy_tree_options options = {.omits = is_temporary,
 						  .stop = branch->options->stop};
 	char what[RETERR_TEXT_SIZE / 2];
 

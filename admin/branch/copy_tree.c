@@ -13,7 +13,6 @@
 
 #include "base/fd.h"
 #include "base/hash_table.h"
-#include "process/mountinfo.h"
 #include "process/progress.h"
 
 enum {
@@ -175,14 +174,33 @@ MUST_CHECK static int copy_regular(struct copy *copy, off_t size)
 	return share_data(copy, from, to, size);
 }
 
+/* Whether the TARGET of the link at PATH is absolute, or climbs above the top directory. */
+static bool leads_out(const char *path, const char *target)
+{
+	int depth = 0;
+
+	if (target[0] == '/')
+		return true;
+	while ((path = strchr(path + 1, '/')))
+		depth++;
+	while (*target && depth >= 0) {
+		const size_t length = strcspn(target, "/"), dots = strspn(target, ".");
+		if (length == 2 && dots == 2)
+			depth--;
+		else if (length != 1 || dots != 1)
+			depth++;
+		target += length + strspn(target + length, "/");
+	}
+	return depth < 0;
+}
+
 MUST_CHECK static int copy_symlink(struct copy *copy)
 {
 	const ssize_t size = readlink(copy->from, copy->value, sizeof(copy->value) - 1);
 	if (size < 0)
 		return -errno;
 	copy->value[size] = '\0';
-	if (mountinfo_is_below(copy->value, copy->options->mountpoint) &&
-	    copy->result->links_out++ == 0)
+	if (leads_out(copy->below, copy->value) && copy->result->links_out++ == 0)
 		(void)snprintf(copy->result->link_out, PATH_MAX, "%s", copy->below);
 	return symlink(copy->value, copy->to) < 0 ? -errno : 0;
 }

@@ -15,7 +15,6 @@
 #include "base/attr.h"
 
 struct copy_tree_options {
-	const char *mountpoint;
 	bool (*omits)(const char *name); /* selects subdirectories to leave out */
 	const atomic_int *stop;          /* nonzero ends the copy with -EINTR */
 };
@@ -24,7 +23,7 @@ struct copy_tree_result {
 	uint64_t files;       /* names of any type, including the top directory */
 	uint64_t bytes;       /* of regular files; hard links count once */
 	uint64_t other_owner; /* files whose owner or group the caller may not set */
-	uint64_t links_out;   /* absolute symbolic links into the mount */
+	uint64_t links_out;   /* symbolic links that lead out of the copy */
 	/* Paths below FROM, with a leading slash, or "". */
 	char link_out[PATH_MAX]; /* the first of those links */
 	char failed[PATH_MAX];   /* where the copy failed */

@@ -67,7 +67,7 @@ static void print_summary(const struct branch_args *args, const struct copy_tree
 			"only root can keep all owners and groups; files that got this user's instead: %" PRIu64,
 			result->other_owner);
 	if (result->links_out)
-		log_warning("absolute symbolic links still lead to the original files: %" PRIu64
+		log_warning("symbolic links that lead out of the branch: %" PRIu64
 			    ", such as '%s%s'",
 			    result->links_out, args->slots[1], result->link_out);
 	if (!args->json) {

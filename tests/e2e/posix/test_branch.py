@@ -146,6 +146,8 @@ def test_from_a_snapshot_and_into_the_source():
         os.rename(mnt / "old", mnt / "moved")
         assert "such as 'all/link'" in protofs("branch", ".", "all", cwd=mnt).err
         assert sorted(os.listdir(mnt / "all")) == ["link", "moved"]
+        for name in "link", "link/", "link/a":
+            refused("branch", name, "c", "-s", "monday", says=["'link' is a symbolic link"], cwd=mnt)
         os.unlink(mnt / "link")
         protofs("branch", "old/a/", "b", "--snapshot", "monday", cwd=mnt)
         assert describe(mnt / "b") == want
@@ -153,6 +155,24 @@ def test_from_a_snapshot_and_into_the_source():
             refused("branch", mnt / name, mnt / "c", "-s", "monday", says=["no such directory"])
         refused("branch", mnt / "snap/monday/old", mnt / "c", says=["--snapshot NAME"])
         assert os.listdir(mnt / "snap") == ["monday"]
+
+
+def test_links_that_lead_out_are_reported():
+    inside, outside = ("..", ".././/x", "...", "x/../../..x"), ("/x", "../..", ".//../x/../../a/x")
+    with Store() as store, store.mount() as mnt:
+        os.makedirs(mnt / "a/sub")
+        for number, target in enumerate(inside + outside):
+            os.symlink(target, mnt / "a/sub/link")
+            assert ("lead out" in protofs("branch", mnt / "a", mnt / number).err) == (target in outside), target
+            os.unlink(mnt / "a/sub/link")
+
+
+@pytest.mark.root("for a bind mount")
+def test_a_bind_mount_of_a_subdirectory_is_explained():
+    with Store() as store, store.mount() as mnt, temporary_dir() as volume:
+        make_source(mnt / "a")
+        run(["mount", "--bind", mnt / "a", volume])
+        refused("branch", f"{volume}/closed", f"{volume}/b", says=["whole mount"])
 
 
 def test_refusals_leave_nothing():
