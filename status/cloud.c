@@ -283,7 +283,7 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 			       status->bytes_behind ? text_size(status->bytes_behind, size)
 						    : "the newest root");
 	if (r == 0 && status->segments_removed)
-		r = buf_printf(out, ", %s to be deleted there",
+		r = buf_printf(out, ", %s to be deleted there (uncompressed size)",
 			       text_size(status->bytes_removed, size));
 	if (r < 0 || !cloud_status_error(status))
 		return r < 0 ? r : buf_append_text(out, "\n");
