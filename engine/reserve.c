@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "engine/core.h"
+#include "engine/resident.h"
 
 #define RESERVE_PATH "reserve"
 /* Ample for one part's table and index, plus a window of the root log. */
@@ -32,6 +33,8 @@ void reserve_open(struct engine *e)
 static bool shrink(struct engine *e, uint64_t size)
 {
 	(void)pthread_mutex_lock(&e->reserve.lock);
+	if (size == 0)
+		atomic_fetch_add(&e->reserve.released, atomic_load(&e->reserve.size));
 	if (size < atomic_load(&e->reserve.size))
 		atomic_store(&e->reserve.size, size);
 	int r = disk_truncate(e->reserve.file, atomic_load(&e->reserve.size));
@@ -59,6 +62,7 @@ void reserve_restore(struct engine *e)
 			size += piece;
 	}
 	atomic_store(&e->reserve.size, size);
+	atomic_store(&e->reserve.restored, atomic_load(&e->reserve.released));
 	(void)pthread_mutex_unlock(&e->reserve.lock);
 }
 
@@ -70,6 +74,16 @@ uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)
 		space = (struct disk_space){0};
 	*ret_total = space.total;
 	return space.available;
+}
+
+/* The order of the three reads also covers a release that begins or ends between them. */
+uint64_t engine_disk_unreserved(struct engine *e, uint64_t *ret_total)
+{
+	const uint64_t restored = atomic_load(&e->reserve.restored);
+	const uint64_t available = engine_disk_available(e, ret_total);
+	const uint64_t released = atomic_load(&e->reserve.released) - restored;
+
+	return available > released ? available - released : 0;
 }
 
 void engine_reserve_set(struct engine *e, uint64_t size)

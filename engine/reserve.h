@@ -13,6 +13,8 @@ struct reserve {
 	struct disk_file *file; /* set during the open; may be NULL */
 	atomic_ullong size;     /* changes under the lock */
 	atomic_ullong wanted;
+	/* Bytes ever released, and that total at the last restore. They change under the lock. */
+	atomic_ullong released, restored;
 };
 
 void reserve_init(struct reserve *reserve);

@@ -27,4 +27,7 @@ MUST_CHECK int engine_await_room(struct engine *e);
 /* engine_options.disk_max; 0: no limit. */
 uint64_t engine_disk_max(const struct engine *e);
 
+/* As engine_disk_available(), without the space that the reserve has released for the moment. */
+uint64_t engine_disk_unreserved(struct engine *e, uint64_t *ret_total);
+
 #endif

@@ -50,7 +50,7 @@ static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t tota
 int64_t free_space_for(struct collector *gc, enum space_use use)
 {
 	uint64_t total;
-	const uint64_t available = engine_disk_available(gc->engine, &total);
+	const uint64_t available = engine_disk_unreserved(gc->engine, &total);
 
 	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor_of(gc, use, total);
 }

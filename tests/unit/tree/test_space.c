@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "engine/reserve.h"
+#include "engine/resident.h"
 #include "tree/core.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
@@ -123,6 +125,22 @@ static void neighbour_fills(void)
 		at += PIECE;
 	disk_close(file);
 }
+
+START_TEST(a_write_cannot_take_the_released_reserve)
+{
+	start(48 * MIB);
+	(void)make_filled("file", PIECE);
+	neighbour_fills();
+	ck_assert(reserve_release(engine));
+	ck_assert_int_eq(free_space_check(tree->gc, USE_OVERWRITE, 1), -ENOSPC);
+	reserve_restore(engine);
+
+	uint64_t total;
+	OK(disk->ops->unlink(disk, "neighbour"));
+	ck_assert_uint_eq(engine_disk_unreserved(engine, &total),
+			  engine_disk_available(engine, &total));
+}
+END_TEST
 
 START_TEST(most_of_the_disk_can_be_overwritten)
 {
@@ -314,6 +332,7 @@ int main(void)
 	TCase *tcase = tcase_create("space"), *spans = tcase_create("spans");
 	tcase_set_timeout(tcase, 240);
 	tcase_add_checked_fixture(tcase, NULL, teardown);
+	tcase_add_test(tcase, a_write_cannot_take_the_released_reserve);
 	tcase_add_test(tcase, most_of_the_disk_can_be_overwritten);
 	tcase_add_test(tcase, a_full_disk_takes_overwrites);
 	tcase_add_loop_test(tcase, scattered_deletions_free_space, 0, 2);
