@@ -17,6 +17,7 @@
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
+#include "cmd/common/flags.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
@@ -26,6 +27,7 @@
 #include "process/log.h"
 #include "store/attach/bucket_keys.h"
 #include "store/attach/destination.h"
+#include "store/config/option_table.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
@@ -85,6 +87,12 @@ static void take_url(struct argp_state *state, struct restore *restore)
 static error_t parse_restore(int key, char *arg, struct argp_state *state)
 {
 	struct restore *restore = state->input;
+	const struct option_row *row = flags_row(key);
+
+	if (row && flags_is_hidden(&command_restore, row))
+		argp_error(state,
+			   "%s does not apply to a restore: configure the new store afterwards",
+			   row->name);
 	switch (key) {
 	case 'a':
 		restore->options.accept = true;

@@ -91,15 +91,20 @@ static void add_option(struct flags *flags, const struct command *command,
 	append(flags, option);
 }
 
+static void dashed_name(const struct option_row *row, char *dashed)
+{
+	(void)snprintf(dashed, FLAG_NAME_SIZE, "%s", row->name);
+	for (char *c = dashed; (c = strchr(c, '_'));)
+		*c = '-';
+}
+
 static void add_row(struct flags *flags, const struct command *command,
 		    const struct option_row *row)
 {
 	const int key = KEY_FIRST_ROW + (int)(row - option_table);
 	char *dashed = flags->names[row - option_table];
 
-	(void)snprintf(dashed, FLAG_NAME_SIZE, "%s", row->name);
-	for (char *c = dashed; (c = strchr(c, '_'));)
-		*c = '-';
+	dashed_name(row, dashed);
 	add_option(flags, command,
 		   (struct argp_option){dashed, key, row->argument, 0, row->help, 0});
 
@@ -146,6 +151,14 @@ void flags_of(const struct command *command, struct flags *ret)
 		if (shows_group(ret, group))
 			append(ret, (struct argp_option){.doc = heading, .group = group});
 	}
+}
+
+bool flags_is_hidden(const struct command *command, const struct option_row *row)
+{
+	char dashed[FLAG_NAME_SIZE];
+
+	dashed_name(row, dashed);
+	return lists(command->hidden, dashed);
 }
 
 const struct option_row *flags_row(int key)

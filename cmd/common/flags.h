@@ -21,5 +21,6 @@ extern const struct argp_option flags_general[];
 void flags_of(const struct command *command, struct flags *ret);
 /* Returns the row of option_table for the argp key KEY, or NULL. */
 const struct option_row *flags_row(int key);
+bool flags_is_hidden(const struct command *command, const struct option_row *row);
 
 #endif

@@ -53,6 +53,8 @@ def test_the_bucket_is_only_read_and_a_failure_leaves_no_store():
         refused("restore", store.url, new, "--at", "2 days ago", says=["earliest"], env=store.env)
         refused("restore", f"{store.url}-other", new, says=["no store"], env=store.env)
         assert "hunter2" not in refused("restore", "s3://me:hunter2@bucket/data", new, code=2, env=store.env).err
+        for flag in f"--key-path={fork.base}/key", "--durability=cloud", "--disk_max=1G":
+            refused("restore", store.url, new, flag, code=2, says=["does not apply"], env=store.env)
         server.fault("status", status=403, code="AccessDenied", method="GET", key="*wal/*", times=None)
         refused("restore", store.url, new, says=["AccessDenied"], env=store.env)
         assert os.listdir(fork.base) == before
