@@ -83,11 +83,12 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	else
 		ret->handle = request_process(request, &process) == 0 ? (uint64_t)process : 0;
 
+	const bool synchronous = writes(flags) && fs_writes_synchronously(request->fs, flags);
 	pthread_mutex_lock(&file->dir->lock);
 	file->opens++;
 	if (writes(flags)) {
 		file->writers++;
-		file->synchronous |= fs_writes_synchronously(request->fs, flags);
+		file->synchronous |= synchronous;
 	}
 	pthread_mutex_unlock(&file->dir->lock);
 }
