@@ -216,6 +216,27 @@ def test_an_error_or_a_signal_leaves_nothing():
             check_only(mnt, "a")
 
 
+def test_a_failed_fsync_is_reported():
+    need("strace")
+    with Store() as store, store.mount() as mnt:
+        want = make_source(mnt / "a")
+        run(injected("fsync", "error=EIO:when=1", mnt / "a", mnt / "b"), ok=1)
+        check_only(mnt, "a")
+        assert "may not be durable" in run(injected("fsync", "error=EIO:when=2", mnt / "a", mnt / "b"), ok=1).err
+        assert describe(mnt / "b") == want
+
+
+@pytest.mark.root("to make a file of another user")
+def test_a_file_that_changes_its_owner_loses_its_set_id_bits():
+    with Store() as store, store.mount() as mnt:
+        make_source(mnt / "a")
+        os.chown(mnt / "a/twin", 1234, 1235)
+        os.chmod(mnt / "a/twin", 0o6755)
+        assert "only root" in run(["setpriv", "--bounding-set=-chown", "--inh-caps=-chown", PROTOFS, "branch", mnt / "a", mnt / "b"]).err
+        st = os.stat(mnt / "b/twin")
+        assert (st.st_uid, stat.S_IMODE(st.st_mode)) == (0, 0o755)
+
+
 @contextlib.contextmanager
 def stopped_branch(mnt, **streams):
     """A branch of a/ to b/ that has stopped in mid-copy. It runs to its end after the block."""
