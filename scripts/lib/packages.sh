@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @containers @swift @haproxy @systemd zsh fish chromium abigail-tools"
+	[full]="@torture @containers @swift @haproxy @nfs @systemd zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
@@ -31,6 +31,7 @@ declare -A installed_groups=(
 	[ceph]="openssl"
 	[swift]=""
 	[haproxy]=""
+	[nfs]="@network @loop @haproxy user-mode-linux kmod curl netbase"
 	[systemd]=""
 	[postgres]="tzdata"
 	[etcd]=""
@@ -41,6 +42,7 @@ declare -A installed_groups=(
 server_packages() {
 	case $1 in
 	haproxy) echo haproxy ;;
+	nfs) echo nfs-ganesha nfs-ganesha-vfs nfs-common keepalived ;;
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
 	systemd) echo systemd libsystemd-shared libsystemd0 ;; # installing these libraries could upgrade the init system
@@ -142,7 +144,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|systemd)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|nfs|systemd)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }
