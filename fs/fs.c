@@ -54,7 +54,9 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 
 static void stop_waiting(void *arg)
 {
-	const struct fs *fs = arg;
+	struct fs *fs = arg;
+
+	programs_trip(&fs->programs);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, true);
 	if (fs->options.cluster)

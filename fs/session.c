@@ -313,6 +313,7 @@ void session_end(struct fs *fs)
 {
 	if (!fs->session)
 		return;
+	programs_trip(&fs->programs);
 	if (fs->aborted && device_there(fs) == fs->device)
 		hide_abort(fs);
 	if (fs->mounted && !is_replaced(fs))

@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "process/log.h"
+#include "process/tripwire.h"
 
 enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
 
@@ -112,12 +113,9 @@ static void kill_descendants(void)
  */
 static int die_with(const int sockets[static 2])
 {
-	for (int i = 0; i < 2; i++)
-		if (fcntl(sockets[i], F_SETOWN, -getpid()) < 0 ||
-		    fcntl(sockets[i], F_SETSIG, SIGKILL) < 0 ||
-		    fcntl(sockets[i], F_SETFL, O_ASYNC) < 0)
-			return -errno;
-	return 0;
+	const int r = tripwire_arm(sockets[0]);
+
+	return r < 0 ? r : tripwire_arm(sockets[1]);
 }
 
 static int become(const struct passwd *user)
@@ -132,20 +130,24 @@ static int become(const struct passwd *user)
 }
 
 /* Returns only if it fails. */
-static int execute(char *const argv[], const struct passwd *user, const int sockets[static 2])
+static int execute(const struct keeper_command *command, const int sockets[static 2])
 {
 	sigset_t none;
 
 	int r = setsid() < 0 ? -errno : die_with(sockets);
-	if (r == 0 && user)
-		r = become(user);
+	if (r == 0 && command->tripwire >= 0)
+		r = tripwire_arm(command->tripwire);
+	if (r == -EPIPE || (r == 0 && command->prepare && !command->prepare(command->arg)))
+		_exit(EXIT_FAILURE);
+	if (r == 0 && command->user)
+		r = become(command->user);
 	if (r < 0)
 		return r;
 	for (int number = 1; number < NSIG; number++)
 		(void)signal(number, SIG_DFL);
 	(void)sigemptyset(&none);
 	(void)sigprocmask(SIG_SETMASK, &none, NULL);
-	(void)execvp(argv[0], argv);
+	(void)execvp(command->argv[0], command->argv);
 	return -errno;
 }
 
@@ -218,7 +220,7 @@ static int run_keeper(pid_t parent, const struct keeper_command *options, const 
 		command = fork();
 	if (command > 0)
 		return keep(parent, options, command, signals);
-	const int r = command < 0 ? -errno : execute(options->argv, options->user, sockets);
+	const int r = command < 0 ? -errno : execute(options, sockets);
 	log_error("cannot start '%s': %s", options->argv[0], strerror(-r));
 	return KEEPER_CANNOT_EXECUTE;
 }

@@ -27,8 +27,11 @@ enum { KEEPER_CANNOT_EXECUTE = 127, KEEPER_SIGNALLED = 128 /* plus the signal */
 struct keeper_command {
 	char *const *argv;
 	const struct passwd *user; /* NULL: the caller's */
+	int tripwire;              /* a trigger of process/tripwire.h, or negative */
 	/* The keeper polls this, and kills the command if it returns a reason. May be NULL. */
 	const char *(*must_end)(const void *arg);
+	/* Runs in the command's process, before it changes its user. False: it fails. May be NULL. */
+	bool (*prepare)(const void *arg);
 	const void *arg;
 };
 

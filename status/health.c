@@ -65,6 +65,9 @@ static const struct {
 	[HEALTH_RUN_MISSING] =
 		{"run_missing", HEALTH_DEGRADED,
 		 "a command is not running on any member: start `protofs run` on this leader"},
+	[HEALTH_NFS_DOWN] =
+		{"nfs_down", HEALTH_DEGRADED,
+		 "the NFS export is down here: see the log of `protofs nfs`, and restart it"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
 	[HEALTH_METADATA_REMOTE] = {"metadata_remote", HEALTH_DEGRADED,
@@ -194,6 +197,8 @@ void health_evaluate(const struct status_report *report, struct health *ret)
 		add(ret, HEALTH_RUN_FAILING, report->run_failing.text);
 	if (report->run_missing.code)
 		add(ret, HEALTH_RUN_MISSING, report->run_missing.text);
+	if (report->export.state == EXPORT_DOWN)
+		add(ret, HEALTH_NFS_DOWN, report->export.path);
 	if (report->has_cloud)
 		check_cloud(report, ret);
 	if (report->has_members)

@@ -204,6 +204,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0 && report->has_members)
 		r = members_status_as_text(&report->members, out);
 	if (r == 0)
+		r = export_as_text(&report->export, out);
+	if (r == 0)
 		r = buf_printf(out, "errors     %" PRIu64 "%s\nhealth     ", stats.errors,
 			       stats.errors > 0 ? " (see .ctl/errors)" : "");
 	return r < 0 ? r : health_as_text(&health, true, out);
@@ -321,6 +323,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 		json_text(&w, "null");
 	}
 	health_as_json(&health, &w);
+	export_as_json(&report->export, &w);
 	int r = cloud_status_as_json(report->has_cloud ? &report->cloud : NULL, &w);
 	if (r == 0)
 		r = members_status_as_json(report->has_members ? &report->members : NULL, &w);
@@ -353,5 +356,7 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 		r = cloud_status_as_metrics(&report->cloud, out);
 	if (r == 0 && report->has_members)
 		r = members_status_as_metrics(&report->members, out);
+	if (r == 0)
+		r = export_as_metrics(&report->export, out);
 	return r < 0 ? r : health_as_metrics(&health, out);
 }

@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 #include "status/activity.h"
 #include "status/cloud.h"
+#include "status/export.h"
 #include "status/members.h"
 #include "tree/tree.h"
 
@@ -46,7 +47,8 @@ struct status_report {
 	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;    /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;    /* likewise, one whose supervisor only other members have */
-	bool has_cloud, has_members;  /* whether the next two fields are valid */
+	struct export_status export;
+	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;
 	uint64_t pinned_bytes; /* of removed segments that a copy in progress still reads */

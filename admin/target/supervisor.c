@@ -34,6 +34,7 @@
 #include "process/run_lease.h"
 #include "process/run_lock.h"
 #include "process/run_order.h"
+#include "process/tripwire.h"
 #include "store/locate/views.h"
 #include "store/store.h"
 
@@ -49,6 +50,7 @@ enum state { WAITING, RUNNING, STOPPING, KILLING };
 struct registration {
 	int orders;               /* .ctl/run */
 	int lock;                 /* of process/run_lock.h; negative if it cannot be taken */
+	int tripwire;             /* its trigger; negative without kill_before_error */
 	bool leased;              /* the daemon holds a lease that is visible here */
 	uint64_t clock_offset_ms; /* from this clock to the daemon's, modulo 2^64 */
 };
@@ -63,6 +65,7 @@ struct supervisor {
 	uint64_t start_after_ms; /* the end of that pause */
 	uint64_t report_due_ms;
 	const char *obstacle; /* the reason for waiting that was logged last */
+	bool is_duplicate;    /* another supervisor runs a command of this name */
 	bool exits;           /* when the state is next WAITING */
 	int exit_code;
 };
@@ -101,6 +104,33 @@ static int read_order(int fd)
 }
 
 /* The command does not depend on reports: an older daemon takes none, and a newer one logs a refusal. */
+static void send_report(const char *mountpoint, const char *line)
+{
+	if (mountinfo_at(mountpoint, NULL) < 0)
+		return;
+	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
+	if (fd >= 0)
+		(void)!fd_write(fd, line, strlen(line));
+}
+
+static enum supervisor_phase phase_of(const struct supervisor *self)
+{
+	if (self->state != WAITING)
+		return SUPERVISOR_RUNNING;
+	if (self->exits)
+		return SUPERVISOR_EXITING;
+	return self->restart_ms ? SUPERVISOR_RETRYING : SUPERVISOR_STANDBY;
+}
+
+static void report_service(const struct supervisor *self)
+{
+	const struct supervisor_service *service = self->options->service;
+
+	if (service && !self->is_duplicate)
+		send_report(self->options->mountpoint,
+			    service->describe(service->arg, phase_of(self)));
+}
+
 static void report(struct supervisor *self, enum run_event event)
 {
 	const char *mountpoint = self->options->mountpoint, *name = self->options->name;
@@ -108,17 +138,14 @@ static void report(struct supervisor *self, enum run_event event)
 	if (event == RUN_EVENT_PRESENT && clock_now_ms() < self->report_due_ms)
 		return;
 	self->report_due_ms = clock_now_ms() + RUN_PRESENT_MS;
-	if (mountinfo_at(mountpoint, NULL) < 0)
-		return;
 	char line[2 * RUN_NAME_SIZE];
 	if (run_name_is_plain(name))
 		(void)snprintf(line, sizeof(line), "%s%s", run_event_prefix(event), name);
 	else
 		(void)snprintf(line, sizeof(line), "%s#%" PRIx64, run_event_prefix(event),
 			       hash64_of(name, strlen(name)));
-	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
-	if (fd >= 0)
-		(void)!fd_write(fd, line, strlen(line));
+	send_report(mountpoint, line);
+	report_service(self);
 }
 
 /* A daemon with a lease shows its clock, which differs from this one in another time namespace. */
@@ -152,8 +179,17 @@ static const char *check_lease(const void *arg)
 	return "its lease has expired: the daemon is frozen or gone, or is no longer the leader";
 }
 
+/* Runs in the command's process. */
+static bool prepare_service(const void *arg)
+{
+	const struct supervisor *self = arg;
+
+	return self->options->service->prepare(self->options->service->arg);
+}
+
 static void registration_done(struct registration *registration)
 {
+	fd_close(&registration->tripwire);
 	fd_close(&registration->lock);
 	fd_close(&registration->orders);
 	registration->leased = false;
@@ -208,6 +244,8 @@ static int enroll(const struct supervisor_options *options, struct registration 
 			options->mountpoint);
 	else
 		r = find_lease(options->mountpoint, ret);
+	if (r == 0 && options->kill_before_error)
+		r = ret->tripwire = tripwire_request(ret->orders, options->mountpoint);
 	/* The daemon is still alive, so its successor will find the lock. */
 	return r < 0 ? r : read_order(ret->orders);
 }
@@ -230,7 +268,25 @@ static const char *why_no_orders(const char *path)
 		      : "its daemon is just starting, or older than 0.3.0";
 }
 
-/* RESULT is that of enroll(). NULL: waiting cannot help. */
+/* RESULT is that of enroll(). NULL: waiting may help. */
+static const char *refusal_of(int result)
+{
+	switch (result) {
+	case -EACCES:
+	case -EPERM:
+		return "Permission denied. Run this as the owner of the mount, or as root with "
+		       "--user on a mount with allow_other";
+	case -EHOSTUNREACH:
+		return "its daemon is in another network namespace, and could not kill the command "
+		       "before an error. Share the directory above the mountpoint with it, and make "
+		       "that writable here";
+	case -EPROTO:
+		return "its daemon is of another version. Mount it again with this one";
+	default:
+		return NULL;
+	}
+}
+
 static const char *obstacle_of(const char *mountpoint, int result)
 {
 	switch (result) {
@@ -242,10 +298,7 @@ static const char *obstacle_of(const char *mountpoint, int result)
 	case -ECONNABORTED:
 		return "its daemon is gone";
 	case -EBUSY:
-		return "another `protofs run` has the same --name";
-	case -EACCES:
-	case -EPERM:
-		return NULL;
+		return "another `protofs run` has the same --name, or another `protofs nfs` runs";
 	case RUN_ORDER_FENCED:
 		return "an earlier command is still running";
 	default:
@@ -270,11 +323,14 @@ static void try_to_start(struct supervisor *self)
 		return;
 	else
 		r = enroll(options, &self->registration);
+	self->is_duplicate = r == -EBUSY;
 	if (r == RUN_ORDER_RUN) {
 		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
 		const struct keeper_command command = {
 			.argv = options->argv,
 			.user = options->user,
+			.tripwire = self->registration.tripwire,
+			.prepare = options->service ? prepare_service : NULL,
 			.must_end = self->registration.leased ? check_lease : NULL,
 			.arg = self};
 		r = keeper_start(&command, &self->keeper);
@@ -286,11 +342,9 @@ static void try_to_start(struct supervisor *self)
 	}
 	registration_done(&self->registration);
 	const char *obstacle = obstacle_of(options->mountpoint, r);
-	if (!obstacle) {
-		log_error(
-			"cannot use '%s': %s. Run this as the owner of the mount, or as root with "
-			"--user on a mount with allow_other",
-			options->mountpoint, strerror(-r));
+	const char *refusal = refusal_of(r);
+	if (refusal) {
+		log_error("cannot use '%s': %s", options->mountpoint, refusal);
 		self->exits = true;
 		self->exit_code = EXIT_CODE_FAILED;
 	} else if (obstacle != self->obstacle) {
@@ -326,7 +380,7 @@ static void follow_order(struct supervisor *self)
 	else if (self->state == RUNNING && order == RUN_ORDER_STOP)
 		stop(self, "the daemon is handing over or unmounting");
 	else if (self->state == RUNNING && self->exits)
-		stop(self, "`protofs run` was asked to stop");
+		stop(self, "its supervisor was asked to stop");
 	else if (self->state == STOPPING &&
 		 clock_now_ms() - self->since_ms >= self->options->stop_timeout_ms)
 		kill_command(self, "it has not stopped within --stop-timeout");
@@ -335,12 +389,13 @@ static void follow_order(struct supervisor *self)
 /* The command has exited with STATUS, although it should run. */
 static void note_exit(struct supervisor *self, int status)
 {
+	const bool finished = status == 0 && !self->options->service;
 	const uint64_t now_ms = clock_now_ms();
 
-	report(self, status == 0 ? RUN_EVENT_FINISHED : RUN_EVENT_FAILED);
-	if (status == 0 || status == KEEPER_CANNOT_EXECUTE) {
+	report(self, finished ? RUN_EVENT_FINISHED : RUN_EVENT_FAILED);
+	if (finished || status == KEEPER_CANNOT_EXECUTE) {
 		self->exits = true;
-		self->exit_code = status == 0 ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
+		self->exit_code = finished ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 		return;
 	}
 	if (self->restart_ms == 0 || now_ms - self->since_ms >= RUN_STABLE_MS)
@@ -362,6 +417,9 @@ static void watch(struct supervisor *self)
 		report(self, RUN_EVENT_PRESENT);
 		return;
 	}
+	if (self->state != KILLING && tripwire_is_cut(self->registration.tripwire))
+		log_warning("'%s' was killed: the daemon is gone, or no longer leads",
+			    self->options->argv[0]);
 	/* A command may notice a failover first. Its status then says nothing about it. */
 	if (self->state == RUNNING && !self->exits &&
 	    read_order(self->registration.orders) == RUN_ORDER_RUN)
@@ -376,7 +434,8 @@ int supervisor_run(const struct supervisor_options *options)
 {
 	static const int handled[] = {SIGCHLD, SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2};
 	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
-	struct supervisor self = {.options = options, .registration = {.orders = -1, .lock = -1}};
+	struct supervisor self = {.options = options,
+				  .registration = {.orders = -1, .lock = -1, .tripwire = -1}};
 	sigset_t signals;
 
 	(void)signal(SIGPIPE, SIG_IGN); /* the reader of the log may exit */
@@ -391,11 +450,14 @@ int supervisor_run(const struct supervisor_options *options)
 		else if (!self.exits)
 			try_to_start(&self);
 		if (self.state == WAITING && self.exits)
-			return self.exit_code;
+			break;
 		const int number = sigtimedwait(&signals, NULL, &pause);
 		if (number == SIGTERM || number == SIGINT || number == SIGQUIT)
 			self.exits = true;
 		else if (number > 0 && number != SIGCHLD && self.state == RUNNING)
 			keeper_signal(self.keeper, number);
 	}
+	if (self.exit_code == EXIT_CODE_DONE)
+		report_service(&self);
+	return self.exit_code;
 }

@@ -3,9 +3,25 @@
 #define PROTOFS_ADMIN_TARGET_SUPERVISOR_H
 
 #include <pwd.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
+
+enum supervisor_phase {
+	SUPERVISOR_STANDBY, /* the command is not meant to run here */
+	SUPERVISOR_RUNNING,
+	SUPERVISOR_RETRYING, /* it has failed, and will start again */
+	SUPERVISOR_EXITING,
+};
+
+/* For a command that protofs manages itself. It is restarted after any exit. */
+struct supervisor_service {
+	bool (*prepare)(void *arg); /* as in struct keeper_command */
+	/* Called about once a second. Returns a further report for .ctl/supervisors. */
+	const char *(*describe)(void *arg, enum supervisor_phase phase);
+	void *arg;
+};
 
 struct supervisor_options {
 	const char *mountpoint;    /* canonical; need not be mounted */
@@ -13,7 +29,9 @@ struct supervisor_options {
 	char *const *argv;         /* ends with NULL */
 	const struct passwd *user; /* NULL: the caller's */
 	int stop_signal;
-	uint64_t stop_timeout_ms; /* at most RUN_STOP_TIMEOUT_MAX_MS */
+	uint64_t stop_timeout_ms;                 /* at most RUN_STOP_TIMEOUT_MAX_MS */
+	bool kill_before_error;                   /* with a process/tripwire.h */
+	const struct supervisor_service *service; /* may be NULL */
 };
 
 /*

@@ -21,6 +21,7 @@ enum {
 	OPTION_STOP_SIGNAL,
 	OPTION_STOP_TIMEOUT,
 	OPTION_USER,
+	OPTION_KILL_BEFORE_ERROR,
 	STOP_TIMEOUT_DEFAULT_MS = 10000,
 };
 
@@ -31,6 +32,8 @@ static const struct argp_option run_options[] = {
 	{"stop-timeout", OPTION_STOP_TIMEOUT, "TIME", 0,
 	 "Time until COMMAND is killed instead (default 10s, at most 30s)", 0},
 	{"user", OPTION_USER, "USER", 0, "Run COMMAND as USER; needs root", 0},
+	{"kill-before-error", OPTION_KILL_BEFORE_ERROR, NULL, 0,
+	 "Kill COMMAND before it gets an error from a dead or deposed mount", 0},
 	{0},
 };
 
@@ -75,6 +78,9 @@ static error_t parse_run(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_USER:
 		options->user = parse_user(state, arg);
+		return 0;
+	case OPTION_KILL_BEFORE_ERROR:
+		options->kill_before_error = true;
 		return 0;
 	case ARGP_KEY_ARG:
 	case ARGP_KEY_END:

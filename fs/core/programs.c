@@ -2,6 +2,8 @@
 #include "fs/core/programs.h"
 
 #include <errno.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "engine/engine.h"
@@ -9,6 +11,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "process/run_lease.h"
 #include "process/run_lock.h"
+#include "process/tripwire.h"
 #include "status/members.h"
 #include "tree/tree.h"
 
@@ -35,6 +38,7 @@ void programs_done(struct programs *programs)
 
 void programs_next_role(struct programs *programs, bool leads)
 {
+	programs_trip(programs);
 	pthread_mutex_lock(&programs->lock);
 	programs->role++;
 	programs->earlier += programs->current;
@@ -47,6 +51,23 @@ void programs_next_role(struct programs *programs, bool leads)
 struct run_table *fs_supervisors(struct fs *fs)
 {
 	return &fs->programs.supervisors;
+}
+
+int programs_hear(struct programs *programs, const char *report)
+{
+	if (!export_is_report(report))
+		return run_table_hear(&programs->supervisors, report, clock_now_ms());
+	pthread_mutex_lock(&programs->lock);
+	const int r = export_hear(&programs->export, report, clock_now_ms());
+	pthread_mutex_unlock(&programs->lock);
+	return r;
+}
+
+void programs_export(struct programs *programs, struct export_status *ret)
+{
+	pthread_mutex_lock(&programs->lock);
+	*ret = export_at(&programs->export, clock_now_ms());
+	pthread_mutex_unlock(&programs->lock);
 }
 
 void fs_set_lease(struct fs *fs, const struct run_lease *lease)
@@ -151,16 +172,21 @@ void programs_remove(struct programs *programs, uint64_t ticket)
 	pthread_mutex_unlock(&programs->lock);
 }
 
+static enum run_order order_of_role(struct fs *fs)
+{
+	if (standing_of(fs) == FOLLOWS)
+		return RUN_ORDER_KILL;
+	if (!fs_is_stopping(fs))
+		return RUN_ORDER_RUN;
+	return can_stop_cleanly(fs) ? RUN_ORDER_STOP : RUN_ORDER_KILL;
+}
+
 enum run_order programs_order(struct fs *fs, uint64_t ticket)
 {
 	pthread_mutex_lock(&fs->programs.lock);
 	const bool is_current = ticket == fs->programs.role;
 	pthread_mutex_unlock(&fs->programs.lock);
-	if (!is_current || standing_of(fs) == FOLLOWS)
-		return RUN_ORDER_KILL;
-	if (!fs_is_stopping(fs))
-		return RUN_ORDER_RUN;
-	return can_stop_cleanly(fs) ? RUN_ORDER_STOP : RUN_ORDER_KILL;
+	return is_current ? order_of_role(fs) : RUN_ORDER_KILL;
 }
 
 bool programs_delay_stop(struct fs *fs)
@@ -174,4 +200,65 @@ bool programs_delay_stop(struct fs *fs)
 	const bool waits = programs->current > 0 && now_ms < programs->stop_until_ms;
 	pthread_mutex_unlock(&programs->lock);
 	return waits && can_stop_cleanly(fs);
+}
+
+/* ---- Tripwires ------------------------------------------------------------------------------- */
+
+int programs_add_tripwire(struct fs *fs, struct slice request)
+{
+	struct programs *programs = &fs->programs;
+	const int anchor =
+		tripwire_send(request, fs->options.mountpoint, fuse_session_fd(fs->session));
+	unsigned count = 0;
+
+	if (anchor < 0)
+		return anchor;
+	pthread_mutex_lock(&programs->lock);
+	for (unsigned i = 0; i < programs->tripwire_count; i++) {
+		if (tripwire_is_cut(programs->tripwires[i])) /* its program has ended */
+			close(programs->tripwires[i]);
+		else
+			programs->tripwires[count++] = programs->tripwires[i];
+	}
+	const bool fits = count < RUN_COMMANDS_MAX;
+	if (fits)
+		programs->tripwires[count++] = anchor;
+	else
+		close(anchor);
+	programs->tripwire_count = count;
+	pthread_mutex_unlock(&programs->lock);
+	return fits ? 0 : -EUSERS;
+}
+
+/* The count falls last, so that no other worker replies before the signals are sent. */
+void programs_trip(struct programs *programs)
+{
+	pthread_mutex_lock(&programs->lock);
+	for (unsigned i = 0; i < programs->tripwire_count; i++) {
+		/* A child that is being spawned has a copy, so closing is not enough. */
+		(void)shutdown(programs->tripwires[i], SHUT_RDWR);
+		close(programs->tripwires[i]);
+	}
+	programs->tripwire_count = 0;
+	pthread_mutex_unlock(&programs->lock);
+}
+
+/* Such a leader is about to step down. */
+static bool has_failed_store(const struct fs *fs)
+{
+	struct engine_stats stats;
+
+	if (!fs->options.cluster)
+		return false;
+	engine_stats(fs->engine, &stats);
+	return stats.read_only;
+}
+
+void programs_before_error(struct fs *fs, int error)
+{
+	/* These two are frequent, and are answers rather than failures. */
+	if (fs->programs.tripwire_count == 0 || error == ENOENT || error == ENODATA)
+		return;
+	if (order_of_role(fs) == RUN_ORDER_KILL || has_failed_store(fs))
+		programs_trip(&fs->programs);
 }

@@ -14,6 +14,8 @@
  *    earlier role exists, the mount is fenced: it accepts no change, and registers no program.
  * 3. The same holds while a program of an earlier daemon exists (process/run_lock.h).
  * 4. A leader that stays fenced hands over (daemon/serve.c).
+ * 5. A program with a tripwire (process/tripwire.h) gets no error that a failover causes. The daemon
+ *    kills it before such a reply, and before it cancels the waits of a role.
  *
  * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is
  * taken before that of the supervisors' table.
@@ -27,6 +29,7 @@
 #include "fs/core/view.h"
 #include "process/run_order.h"
 #include "process/run_table.h"
+#include "status/export.h"
 
 struct programs {
 	pthread_mutex_t lock;
@@ -35,6 +38,9 @@ struct programs {
 	uint64_t stop_until_ms;  /* 0 before STOP; under LOCK */
 	atomic_uint earlier;     /* programs of earlier roles; written under LOCK */
 	atomic_bool may_inherit; /* an earlier daemon's programs are not known to have ended */
+	int tripwires[RUN_COMMANDS_MAX]; /* their anchors; under LOCK */
+	atomic_uint tripwire_count;      /* written under LOCK */
+	struct export_record export;     /* under LOCK */
 	struct run_table supervisors;
 	const struct run_lease *lease; /* of a leader, or NULL; constant while requests are served */
 };
@@ -60,5 +66,16 @@ MUST_CHECK int programs_add(struct fs *fs, uint64_t *ret);
 void programs_remove(struct programs *programs, uint64_t ticket);
 /* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */
 enum run_order programs_order(struct fs *fs, uint64_t ticket);
+
+/* Answers a supervisor's REQUEST. -EUSERS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
+MUST_CHECK int programs_add_tripwire(struct fs *fs, struct slice request);
+/* Kills the programs that have a tripwire. */
+void programs_trip(struct programs *programs);
+/* Call before replying with the errno ERROR. */
+void programs_before_error(struct fs *fs, int error);
+
+/* Takes a supervisor's REPORT on its command or its export. Errors as run_table_hear(). */
+MUST_CHECK int programs_hear(struct programs *programs, const char *report);
+void programs_export(struct programs *programs, struct export_status *ret);
 
 #endif

@@ -5,6 +5,7 @@
 #include "fs/ctl/report.h"
 
 #include "base/clock.h"
+#include "fs/core/core.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
 #include "process/run_table.h"
@@ -50,6 +51,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	};
 	run_table_problems(fs_supervisors(fs), clock_now_ms(), &ret->run_failing,
 			   &ret->run_missing);
+	programs_export(&fs->programs, &ret->export);
 	tree_dirty(tree, &dirty);
 	engine_stats(engine, &ret->stats);
 	ret->stats.bytes_pending += dirty.bytes;

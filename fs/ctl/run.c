@@ -9,6 +9,7 @@
 #include "fs/core/core.h"
 #include "process/run_lease.h"
 #include "process/run_lock.h"
+#include "process/tripwire.h"
 
 int ctl_run_open(struct fs_request *request, int flags, struct opened *ret)
 {
@@ -41,12 +42,14 @@ int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *d
 int ctl_run_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		  size_t size, uint64_t offset)
 {
+	const struct slice written = {.data = data, .size = size};
+
 	(void)handle;
 	(void)flags;
-	(void)data;
-	(void)size;
 	(void)offset;
 	request_block(request);
+	if (tripwire_is_request(written))
+		return programs_add_tripwire(request->fs, written);
 	if (run_lock_is_held(fs_options(request->fs)->mountpoint) > 0)
 		return 0;
 	return reterr_set(
@@ -81,7 +84,7 @@ int ctl_run_show_clock(struct fs_request *request, struct buf *out)
 
 int ctl_run_hear(struct fs_request *request, const char *text)
 {
-	const int r = run_table_hear(fs_supervisors(request->fs), text, clock_now_ms());
+	const int r = programs_hear(&request->fs->programs, text);
 
 	if (r != -ENOSPC)
 		return r;

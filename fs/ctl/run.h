@@ -3,7 +3,8 @@
  *
  *    read              the current order (enum run_order), as one line
  *    open for writing  registers a program until the last close; reads then give its orders
- *    write             fails with ENOLCK unless this daemon sees the lock of process/run_lock.h
+ *    write             a request of process/tripwire.h is answered; any other text
+ *                      fails with ENOLCK unless this daemon sees the lock of process/run_lock.h
  *
  * These are the operations of its view.
  */

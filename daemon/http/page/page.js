@@ -187,6 +187,16 @@ function showMembers(status, live) {
     table([["Address"], ["ID", "short optional"], ["Role", "short"], ["State", "short"], ["Lag", "number"]], rows));
 }
 
+function showExport({nfs}, live) {
+  $("nfs").hidden = !nfs;
+  if (!nfs)
+    return;
+  const state = live ? nfs.state : "unknown";
+  const tone = {serving: "ok", standby: "ok", starting: "degraded", down: "failed"}[state] ?? "unknown";
+  fill($("export"), table([["Directory"], ["Address"], ["State", "short"]],
+    [[name(nfs.path), name(nfs.address), html("span", `state ${tone}`, state)]]));
+}
+
 function showSnapshots({snapshots, status, now_ms}) {
   const rows = snapshots.map(snapshot => [name(snapshot.name),
     snapshot.scheduled ? "schedule" : "user", ago(snapshot.time_ms, now_ms)]);
@@ -252,6 +262,7 @@ function showFigures(live) {
   showSpace(data.status);
   showBucket(data.status, live);
   showMembers(data.status, live);
+  showExport(data.status, live);
   showSnapshots(data);
   showStore(data);
   showErrors(data);

@@ -86,6 +86,8 @@ static void postpone(struct fs_request *request)
 
 void reply_error(struct fs_request *request, int result)
 {
+	if (result < 0)
+		programs_before_error(request->fs, -result);
 	if (result == -ECANCELED && request->fs->opens && workers_can_postpone()) {
 		postpone(request);
 		return;
