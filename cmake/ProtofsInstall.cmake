@@ -74,7 +74,7 @@ if(TARGET protofs)
 	install(PROGRAMS packaging/umount.fuse DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(PROGRAMS packaging/umount.protofs RENAME umount.fuse.protofs
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
-	install(FILES packaging/protofs@.service packaging/protofs-run@.service
+	install(FILES packaging/protofs@.service packaging/protofs-run@.service packaging/protofs-nfs@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
 	install(PROGRAMS packaging/protofs-generator
 		DESTINATION lib/systemd/system-generators COMPONENT protofs)
@@ -177,6 +177,7 @@ set(CPACK_DEBIAN_PROTOFS_PACKAGE_NAME protofs)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_SECTION admin)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_DEPENDS fuse3)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_RECOMMENDS ca-certificates)
+set(CPACK_DEBIAN_PROTOFS_PACKAGE_SUGGESTS "nfs-ganesha, nfs-ganesha-vfs")
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA
 	"${CMAKE_SOURCE_DIR}/packaging/deb/postinst;${CMAKE_SOURCE_DIR}/packaging/deb/prerm;${CMAKE_SOURCE_DIR}/packaging/deb/postrm")
 set(CPACK_DEBIAN_PROTOFS_DEBUGINFO_PACKAGE ON)

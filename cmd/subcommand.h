@@ -31,6 +31,7 @@ extern const struct command command_put;
 extern const struct command command_restore;
 extern const struct command command_root;
 extern const struct command command_run;
+extern const struct command command_nfs;
 extern const struct command command_scrub;
 extern const struct command command_snapshot;
 extern const struct command command_stats;

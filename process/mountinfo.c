@@ -104,6 +104,7 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	mount.flags = mountinfo_flags_of(mnt_fs_get_fs_options(entry)) &
 		      (MS_SYNCHRONOUS | MS_DIRSYNC);
 	mount.flags |= mountinfo_flags_of(mnt_fs_get_vfs_options(entry));
+	mount.allow_other = mnt_fs_get_option(entry, "allow_other", NULL, NULL) == 0;
 	*ret = mount;
 	return 0;
 }

@@ -20,6 +20,7 @@ struct mountinfo {
 	uid_t user;          /* the mounting user, or MOUNTINFO_NO_USER */
 	dev_t device;        /* the same in all mount namespaces */
 	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
+	bool allow_other;
 };
 
 void mountinfo_done(struct mountinfo *mount);

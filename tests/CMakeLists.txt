@@ -25,7 +25,7 @@ set(case_patience 30)	# multiplies the limit of every case
 # Patterns of the suites that `./dev test` leaves to `./dev test --full`: they are slow, or need more packages.
 set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_kill9 e2e.stream e2e.cloud_s3
 	e2e.s3_client e2e.cluster_guide e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
-	e2e.cluster_etcd e2e.cluster_pair e2e.cluster_quorum unit.cluster.coordinator.coordinator
+	e2e.nfs e2e.cluster_etcd e2e.cluster_pair e2e.cluster_quorum unit.cluster.coordinator.coordinator
 	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
 list(JOIN full_only "|" full_only)
 # Unit suites that check more as root
@@ -163,7 +163,7 @@ list(JOIN sanitized "|" sanitized)
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster_faults cluster_pause containers damage
-	earlier_versions encryption kill9_rounds model mutation power sim system tools tree)
+	earlier_versions encryption kill9_rounds model mutation nfs power sim system tools tree)
 
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
 set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)

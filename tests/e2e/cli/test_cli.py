@@ -4,7 +4,8 @@ import pytest
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
-         "clone", "history", "key", "cluster", "run", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch", "config", "version")
+         "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
+         "config", "version")
 
 
 @contextlib.contextmanager

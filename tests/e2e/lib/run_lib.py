@@ -36,8 +36,8 @@ def http_status(host, port, path, timeout=PATIENCE):
 class Supervisor:
     """`protofs run ARGS`, below WRAPPER if there is one. As a context manager, it ends with all its descendants."""
 
-    def __init__(self, *args, wrapper=()):
-        self.command = [str(arg) for arg in (*wrapper, PROTOFS, "run", *args)]
+    def __init__(self, *args, wrapper=(), subcommand="run"):
+        self.command = [str(arg) for arg in (*wrapper, PROTOFS, subcommand, *args)]
         self.log = tempfile.TemporaryFile("ab+")
         self.process = None
 

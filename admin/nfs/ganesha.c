@@ -1,0 +1,273 @@
+/* Finds and configures NFS-Ganesha; see ganesha.h. The configuration gives the reason for each setting. */
+#include "admin/nfs/ganesha.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/random.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "base/decimal.h"
+#include "base/fd.h"
+#include "process/log.h"
+#include "process/spawn.h"
+
+#define PROGRAM "ganesha.nfsd"
+
+enum { MAJOR_MIN = 4, GRACE_LEASES = 3 };
+
+/* ---- The installation ------------------------------------------------------------------------ */
+
+static bool find_program(char ret[static PATH_MAX])
+{
+	const char *directories = getenv("PATH");
+	char path[PATH_MAX];
+
+	for (const char *at = directories ? directories : "/usr/bin"; *at; at += *at == ':') {
+		const int length = (int)strcspn(at, ":");
+		(void)snprintf(path, sizeof(path), "%.*s/" PROGRAM, length, at);
+		if (access(path, X_OK) == 0 && realpath(path, ret))
+			return true;
+		at += length;
+	}
+	return false;
+}
+
+/* Below the program's own prefix, so that both are of one version. */
+static bool find_plugins(const char *program, char ret[static PATH_MAX])
+{
+	char pattern[PATH_MAX + 64];
+	glob_t found = {0};
+
+	(void)snprintf(pattern, sizeof(pattern), "%.*s/../lib{/*,64,}/ganesha/libfsalvfs.so",
+		       (int)(strrchr(program, '/') - program), program);
+	const bool exists = glob(pattern, GLOB_BRACE, NULL, &found) == 0 &&
+			    realpath(dirname(found.gl_pathv[0]), ret);
+	globfree(&found);
+	return exists;
+}
+
+/* It prints "NFS-Ganesha Release = V4.3". 0: it does not. */
+static unsigned ask_major(const char *program)
+{
+	CLEANUP(fd_close) int output = memfd_create("version", MFD_CLOEXEC);
+	char line[128] = "";
+	uint64_t major = 0;
+
+	if (output < 0 || spawn_into((const char *[]){program, "-v", NULL}, output) < 0 ||
+	    pread(output, line, sizeof(line) - 1, 0) < 0)
+		return 0;
+	const char *digits = strpbrk(line, "0123456789");
+	return digits && decimal_take_digits(&digits, &major) == 0 ? (unsigned)major : 0;
+}
+
+int ganesha_find(struct ganesha *ret, struct reterr *err)
+{
+	const char *level = log_shows(LOG_LEVEL_INFO) ? "NIV_EVENT" : "NIV_CRIT";
+
+	*ret = (struct ganesha){.argv = {ret->program, "-F", "-f", ret->config, "-p", ret->pid_file,
+					 "-E", ret->epoch, "-L", "STDERR", "-N", level}};
+	if (!find_program(ret->program))
+		return reterr_set(
+			err, -ENOENT,
+			PROGRAM " is not in PATH. Run: apt install nfs-ganesha nfs-ganesha-vfs && "
+				"systemctl disable --now nfs-ganesha");
+	if (!find_plugins(ret->program, ret->plugins))
+		return reterr_set(
+			err, -ENOENT,
+			"'%s' lacks its backend libfsalvfs.so. Run: apt install nfs-ganesha-vfs",
+			ret->program);
+	ret->major = ask_major(ret->program);
+	if (ret->major < MAJOR_MIN)
+		return reterr_set(
+			err, -ENOENT,
+			"`%s -v` does not report version %d or later: install a newer Ganesha",
+			ret->program, MAJOR_MIN);
+	return 0;
+}
+
+/* ---- The configuration ----------------------------------------------------------------------- */
+
+static void print_path(FILE *out, const char *key, const char *path, const char *suffix)
+{
+	(void)fprintf(out, "    %s = \"", key);
+	for (; *path; path++) {
+		if (*path == '"' || *path == '\\')
+			(void)fputc('\\', out);
+		(void)fputc(*path, out);
+	}
+	(void)fprintf(out, "%s\";\n", suffix);
+}
+
+static void print_core(const struct ganesha *ganesha, const struct nfs_address *address, FILE *out)
+{
+	(void)fprintf(out,
+		      "NFS_CORE_PARAM {\n"
+		      "    Bind_Addr = %s;\n"
+		      "    NFS_Port = %u;\n"
+		      "    Protocols = 4;\n"
+		      "    Enable_NLM = false;\n"
+		      "    Enable_RQUOTA = false;\n"
+		      "    Enable_UDP = false;\n",
+		      address->host, address->port);
+	print_path(out, "Plugins_Dir", ganesha->plugins, "");
+	if (ganesha->major >= 6)
+		(void)fputs("    # A container may lack CAP_SYS_RESOURCE.\n"
+			    "    Allow_Set_Io_Flusher_Fail = true;\n",
+			    out);
+	(void)fputs("}\n"
+		    "NFS_KRB5 { Active_krb5 = false; }\n"
+		    "# Programs on the leader change files too, so only the kernel caches.\n"
+		    "MDCACHE { Dir_Chunk = 0; }\n",
+		    out);
+}
+
+static void print_recovery(const struct nfs_export *export, FILE *out)
+{
+	(void)fprintf(out,
+		      "NFSv4 {\n"
+		      "    Minor_Versions = 1, 2;\n"
+		      "    Only_Numeric_Owners = true;\n"
+		      "    Lease_Lifetime = %u;\n"
+		      "    Grace_Period = %u;\n"
+		      "    # Clients reclaim their locks only from a server of the same name.\n"
+		      "    Server_Scope = \"protofs-%016" PRIx64 "\";\n"
+		      "    Server_Owner = \"protofs-%016" PRIx64 "\";\n"
+		      "    # The default backend forgets the clients after three quick failovers.\n"
+		      "    RecoveryBackend = fs_ng;\n",
+		      export->lease_s, GRACE_LEASES * export->lease_s, export->directory.identity,
+		      export->directory.identity);
+	print_path(out, "RecoveryRoot", export->directory.mountpoint, "/" NFS_STATE);
+	(void)fputs("}\n", out);
+}
+
+static void print_export(const struct nfs_export *export, FILE *out)
+{
+	(void)fputs("EXPORT {\n", out);
+	print_path(out, "Path", export->directory.path, "");
+	print_path(out, "Pseudo", export->directory.name, "");
+	(void)fprintf(
+		out,
+		"    Export_Id = 1;\n"
+		"    Filesystem_Id = 1.1;\n"
+		"    Attr_Expiration_Time = 0;\n"
+		"    Protocols = 4;\n"
+		"    SecType = sys;\n"
+		"    Squash = %s;\n"
+		"    Anonymous_Uid = 65534;\n"
+		"    Anonymous_Gid = 65534;\n"
+		"    PrivilegedPort = %s;\n"
+		"    Access_Type = None;\n"
+		"    CLIENT { Clients = %.*s; Access_Type = RW; Protocols = 4; }\n"
+		"    # Keeps the device's minor number, which differs between mounts, out of file handles.\n"
+		"    FSAL { Name = VFS; fsid_type = Major64; }\n"
+		"}\n",
+		export->squash, export->unprivileged_ports ? "false" : "true",
+		(int)export->clients.size, (const char *)export->clients.data);
+}
+
+void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export *export, FILE *out)
+{
+	print_core(ganesha, &export->address, out);
+	print_recovery(export, out);
+	print_export(export, out);
+}
+
+/* ---- The process ----------------------------------------------------------------------------- */
+
+/*
+ * Ganesha converts Bind_Addr with AI_ADDRCONFIG. If no interface has an IPv6 address, it then listens on
+ * all addresses instead, or fails. Without netlink, the C library takes both families for configured.
+ */
+static int hide_interfaces(void)
+{
+	enum { LOW_HALF = __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0 };
+	struct sock_filter filter[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_socket, 0, 3),
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args) + LOW_HALF),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, AF_NETLINK, 0, 1),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EAFNOSUPPORT),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+	};
+	const struct sock_fprog program = {.len = ARRAY_SIZE(filter), .filter = filter};
+
+	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 ||
+	    prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) < 0)
+		return -errno;
+	return 0;
+}
+
+/* The descriptor stays open for the server. */
+static int create_unnamed(char path[static 32])
+{
+	const int fd = memfd_create(PROGRAM, 0);
+
+	if (fd < 0)
+		return -errno;
+	(void)snprintf(path, 32, "/proc/self/fd/%d", fd);
+	return 0;
+}
+
+static int write_config(const struct ganesha *ganesha, const struct nfs_export *export)
+{
+	FILE *file = fopen(ganesha->config, "we");
+
+	if (!file)
+		return -errno;
+	ganesha_print_config(ganesha, export, file);
+	const bool failed = ferror(file);
+	return fclose(file) != 0 || failed ? -EIO : 0;
+}
+
+/*
+ * The epoch is the write verifier: clients resend their uncommitted writes only if it changes. By default
+ * it is the second of the start, which two servers can share.
+ */
+static int choose_epoch(struct ganesha *ganesha)
+{
+	uint32_t random;
+
+	if (getrandom(&random, sizeof(random), 0) < 0)
+		return -errno;
+	(void)snprintf(ganesha->epoch, sizeof(ganesha->epoch), "%" PRIu32, 1 + random % INT32_MAX);
+	return 0;
+}
+
+/* The server has a descriptor for each file that a client has open. */
+static void raise_file_limit(void)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_NOFILE, &limit) < 0)
+		return;
+	limit.rlim_cur = limit.rlim_max;
+	(void)setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export, struct reterr *err)
+{
+	raise_file_limit();
+	int r = choose_epoch(ganesha);
+	if (r == 0)
+		r = create_unnamed(ganesha->pid_file);
+	if (r == 0)
+		r = create_unnamed(ganesha->config);
+	if (r == 0)
+		r = write_config(ganesha, export);
+	if (r == 0 && nfs_has_ipv6())
+		r = hide_interfaces();
+	return r < 0 ? reterr_set(err, r, "cannot set up the server's process: %s", strerror(-r))
+		     : 0;
+}

@@ -1,0 +1,36 @@
+/* All that protofs knows of NFS-Ganesha: where it is, its configuration, and its command line. */
+#ifndef PROTOFS_ADMIN_NFS_GANESHA_H
+#define PROTOFS_ADMIN_NFS_GANESHA_H
+
+#include <stdio.h>
+
+#include "admin/nfs/directory.h"
+#include "admin/nfs/network.h"
+
+struct nfs_export {
+	struct nfs_directory directory;
+	struct nfs_address address;
+	struct buf clients; /* of nfs_clients_add() */
+	const char *squash; /* "root", "all" or "none" */
+	bool unprivileged_ports;
+	unsigned lease_s;
+};
+
+struct ganesha {
+	char program[PATH_MAX];
+	char plugins[PATH_MAX]; /* the directory of its VFS backend */
+	unsigned major;         /* of its version */
+	char config[32], pid_file[32], epoch[16];
+	const char *argv[14]; /* points into this struct; complete after ganesha_prepare() */
+};
+
+/* Searches PATH. -ENOENT, and ERR says what to install. */
+MUST_CHECK int ganesha_find(struct ganesha *ret, struct reterr *err);
+/* A write error stays in OUT. */
+void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export *export,
+			  FILE *out);
+/* Call in the process that then executes ARGV. Creates no named file. */
+MUST_CHECK int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
+			       struct reterr *err);
+
+#endif

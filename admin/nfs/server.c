@@ -1,0 +1,101 @@
+/* Ganesha as a service of the supervisor; see server.h. */
+#include "admin/nfs/server.h"
+
+#include <signal.h>
+
+#include "admin/target/supervisor.h"
+#include "base/clock.h"
+#include "base/fd.h"
+#include "process/log.h"
+#include "process/run_order.h"
+
+struct server {
+	struct ganesha *ganesha;
+	const struct nfs_export *export;
+	struct nfs_probe probe;
+	uint64_t silent_since_ms;
+	struct export_status status;
+	char report[EXPORT_REPORT_SIZE];
+};
+
+int nfs_server_check(const struct nfs_export *export, struct reterr *err)
+{
+	const int r = nfs_directory_check(&export->directory, err);
+
+	return r < 0 ? r : nfs_address_check(&export->address, err);
+}
+
+static bool prepare(void *arg)
+{
+	const struct server *self = arg;
+	struct reterr err;
+
+	int r = nfs_server_check(self->export, &err);
+	if (r == 0)
+		r = nfs_directory_prepare(&self->export->directory, &err);
+	if (r == 0)
+		r = ganesha_prepare(self->ganesha, self->export, &err);
+	if (r < 0)
+		log_error("cannot export '%s': %s", self->export->directory.path, err.text);
+	return r == 0;
+}
+
+/* A silent server is not killed: its workers may all be waiting for the bucket. */
+static enum export_state next_state(struct server *self, enum supervisor_phase phase)
+{
+	const uint64_t now_ms = clock_now_ms();
+
+	if (phase != SUPERVISOR_RUNNING) {
+		fd_close(&self->probe.fd);
+		self->silent_since_ms = now_ms;
+		if (phase == SUPERVISOR_EXITING)
+			return EXPORT_NONE;
+		return phase == SUPERVISOR_RETRYING ? EXPORT_DOWN : EXPORT_STANDBY;
+	}
+	if (nfs_probe_poll(&self->probe, &self->export->address)) {
+		self->silent_since_ms = now_ms;
+		return EXPORT_SERVING;
+	}
+	if (now_ms - self->silent_since_ms >= EXPORT_SILENCE_MS)
+		return EXPORT_DOWN;
+	return self->status.state == EXPORT_STANDBY ? EXPORT_STARTING : self->status.state;
+}
+
+static const char *describe(void *arg, enum supervisor_phase phase)
+{
+	struct server *self = arg;
+	const enum export_state before = self->status.state;
+
+	self->status.state = next_state(self, phase);
+	if (before != EXPORT_SERVING && self->status.state == EXPORT_SERVING)
+		log_warning("serving '%s' at %s", self->status.path, self->status.address);
+	else if (before != EXPORT_DOWN && self->status.state == EXPORT_DOWN &&
+		 phase == SUPERVISOR_RUNNING)
+		log_warning("the server has not answered for %d s: check `protofs status`",
+			    EXPORT_SILENCE_MS / 1000);
+	return export_as_report(&self->status, self->report);
+}
+
+int nfs_server_run(struct ganesha *ganesha, const struct nfs_export *export)
+{
+	struct server self = {.ganesha = ganesha, .export = export, .probe.fd = -1};
+	const struct supervisor_service service = {
+		.prepare = prepare, .describe = describe, .arg = &self};
+	const struct supervisor_options options = {
+		.mountpoint = export->directory.mountpoint,
+		.name = "nfs",
+		.argv = (char *const *)(uintptr_t)ganesha->argv, /* execvp(3) changes none */
+		.stop_signal =
+			SIGKILL, /* clients ride out a crash; a shutdown withdraws the export */
+		.stop_timeout_ms = RUN_STOP_TIMEOUT_MAX_MS,
+		.kill_before_error = true,
+		.service = &service,
+	};
+
+	(void)snprintf(self.status.path, sizeof(self.status.path), "%s", export->directory.name);
+	(void)snprintf(self.status.address, sizeof(self.status.address), "%s:%u",
+		       export->address.shown, export->address.port);
+	const int code = supervisor_run(&options);
+	fd_close(&self.probe.fd);
+	return code;
+}

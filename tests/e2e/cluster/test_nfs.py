@@ -1,0 +1,164 @@
+"""protofs nfs on a single store, with Ganesha and kernel clients. tests/torture/part_nfs.py has the failovers."""
+import pytest
+
+from lan import Lan
+from nfs_lib import *
+
+pytestmark = pytest.mark.root("for network namespaces and file handles")
+
+UNIT = f"{CHECKOUT}/packaging/protofs-nfs@.service"
+SOURCE = f"{Lan.host}:/shared"
+PATIENT = "--lease", "60s"
+
+
+@pytest.fixture(autouse=True)
+def own_network():
+    program("ganesha.nfsd")
+    Lan()
+
+
+@pytest.fixture
+def mnt():
+    with Store() as store, store.mount(MOUNT_OPTIONS) as mount:
+        make_shared(mount)
+        yield mount
+
+
+def wait_state(mnt, state):
+    wait_for(lambda: export_state(mnt) == state, f"the export is {state}")
+
+
+def reasons(mnt):
+    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
+
+
+def listeners():
+    return [re.sub(r"\[::ffff:(.*)]", r"\1", line.split()[4]) for line in run(["ss", "-Hlntu"]).out.splitlines()]
+
+
+def nfs_refused(*args, says, code=1, **environment):
+    refused("nfs", *args, code=code, says=[says], env=server_environment() | environment, timeout=PATIENCE)
+
+
+def test_two_clients_share_files_and_locks_through_a_crash(mnt):
+    with Client(1) as one, Client(2) as two, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT) as export:
+        wait_state(mnt, "serving")
+        one.mount(SOURCE)
+        two.mount(SOURCE, "hard,vers=4.1")
+        one.sh("cd /run/nfs && mkdir d && echo one >d/file && ln -s d/file link && ln d/file hard")
+        check_eq(two.sh("cd /run/nfs && echo two >>link && cat hard"), "one\ntwo\n", "what the other client reads")
+        check_eq(os.stat(mnt / "shared/hard").st_uid, USER, "the owner")
+        append(mnt / "shared/hard", b"local\n")
+        check_eq(one.sh("tail -n 1 /run/nfs/hard"), "local\n", "a local change")
+
+        one.sh("flock /run/nfs/lock sh -c 'touch /run/nfs/held; sleep 1000' >/dev/null 2>&1 &")
+        wait_for(lambda: os.path.exists(mnt / "shared/held"), "the lock is taken")
+        two.sh("flock -n /run/nfs/lock true", ok=1)
+        one.sh("mv /run/nfs/d /run/nfs/renamed")
+        mnt.kill9()
+        export.wait_says("waiting for")
+        mnt.start()
+        one.sh("cat /run/nfs/renamed/file >/dev/null 2>&1 &")  # an idle client would reclaim only when it renews its lease
+        check_eq(two.sh("cat /run/nfs/renamed/file"), "one\ntwo\nlocal\n", "the file after a crash")
+        two.sh("flock -n /run/nfs/lock true", ok=1)
+
+
+def test_who_is_admitted(mnt):
+    os.chmod(mnt / "shared", 0o1777)
+    with Client(1) as client:
+        for options, flags, owner in ((["--clients=10.77.1.2,10.77.2.0/24"], "hard", None),
+                                      (["--clients", CLIENTS], "noresvport", None),
+                                      (["--clients=0.0.0.0/0", "--unprivileged-ports"], "noresvport", f"65534 {USER}"),
+                                      (["--clients=fd00::/64, 10.77.1.1/32\r\n", "--squash=NONE"], "hard", f"0 {USER}"),
+                                      (["--clients=10.77.1.9/24", "--squash=all"], "hard", "65534 65534")):
+            shutil.rmtree(mnt / ".nfs-state", ignore_errors=True)  # no grace period
+            with Export(mnt / "shared", *options) as export:
+                wait_state(mnt, "serving")
+                client.mount(SOURCE, f"vers=4.2,retry=0,{flags}", ok=0 if owner else 32)
+                if owner:
+                    found = [client.sh("stat -c %u $(mktemp -p /run/nfs)", user=user).strip() for user in (0, USER)]
+                    check_eq(" ".join(found), owner, f"the owners with {options}")
+                    client.sh("umount /run/nfs", user=0)
+                export.terminate()
+
+
+def test_the_printed_command_mounts_any_name(mnt):
+    shared = make_shared(mnt, 'é "; } $(x) \\ #\'')
+    with Client(1) as client, Export(shared, "--clients", CLIENTS, "--listen", f"{Lan.host}:2050") as export:
+        wait_state(mnt, "serving")
+        check_eq(stats(mnt)["nfs"]["path"], shared.removeprefix(mnt.path), "the path in the status")
+        options, source = re.search(r"^mount -t nfs -o (\S+) (.*) /mnt$", export.output(), re.M).groups()
+        client.mount(source, options)
+        client.sh("touch /run/nfs/file")
+        check_eq(os.listdir(shared), ["file"], "the directory")
+
+
+@pytest.mark.parametrize("flush", ["-6 address flush dev lan", "link delete lan", "address add fd00::1/64 dev lo"])
+def test_it_listens_only_where_it_should_whatever_addresses_the_machine_has(mnt, flush):
+    run(["ip", *flush.split()])
+    for options, address in ([], "127.0.0.1:2049"), (["--listen=[::1]:2050"], "[::1]:2050"), (["--clients", CLIENTS], "*:2049"):
+        with Export(mnt / "shared", *options) as export:
+            wait_state(mnt, "serving")
+            check_eq(listeners(), [address], f"the listening sockets with {options}")
+            export.terminate()
+
+
+def test_health_follows_the_server_and_its_supervisor(mnt):
+    check_eq(stats(mnt)["nfs"], None, "the export of a new mount")
+    abandoned = mnt / ".nfs-state/v4recov/node0.killed"
+    os.makedirs(f"{abandoned}/client")
+    with Export(mnt / "shared") as export:
+        wait_state(mnt, "serving")
+        check(not os.path.exists(abandoned), "the list of a killed server stays")
+        check_in("nfs        /shared at 127.0.0.1:2049: serving", protofs("status", mnt).out, "the status")
+        check_in("protofs_nfs_serving 1", read_text(mnt / ".ctl/metrics"), "the metrics")
+        pause(export.server())
+        wait_for(lambda: "nfs_down" in reasons(mnt), "the health of a frozen server")
+        os.kill(export.server(), signal.SIGKILL)
+        wait_state(mnt, "serving")
+        export.kill_all()
+        wait_for(lambda: "nfs_down" in reasons(mnt), "the health without a supervisor")
+        export.start()
+        wait_state(mnt, "serving")
+        export.terminate()
+        check_eq((export_state(mnt), "nfs_down" in reasons(mnt)), (None, False), "the export after a stop")
+
+
+def test_a_later_mount_without_dirsync_is_not_served(mnt):
+    with Export(mnt / "shared") as export:
+        wait_state(mnt, "serving")
+        mnt.terminate()
+        mnt.remount("allow_other")
+        export.wait_says("without dirsync")
+        wait_state(mnt, "down")
+        check_eq(listeners(), [], "the listening sockets")
+
+
+def test_it_says_what_to_do(mnt):
+    shared = mnt / "shared"
+    for path, cause in ((mnt, "name a subdirectory"), (mnt / "none", "create it on the leader"), (mnt.store, "not in a protofs mount"),
+                        (mnt / "atoms/in", "belongs to protofs"), (mnt / ".ctl", "belongs to protofs"),
+                        (mnt / "snap", "belongs to protofs"), (make_shared(mnt, "two\nlines"), "printable")):
+        nfs_refused(path, says=cause)
+    for option in ("--listen=*", "--listen=10.77.0.1", "--listen=127.0.0.1:0", "--listen=", "--clients=", "--clients=host",
+                   "--clients=0.0.0.0", "--clients=10.0.0.0/33", "--clients=fd00::/120", "--clients=10.0.0.1;}", "--squash=some",
+                   "--lease=1s"):
+        nfs_refused(shared, option, code=2, says=option.split("=")[0])
+    nfs_refused(shared, "--listen=10.77.0.1", "--clients", CLIENTS, says="floating address")
+    with socket.create_server(("127.0.0.1", 2049)):
+        nfs_refused(shared, says="systemctl disable --now nfs-ganesha")
+    nfs_refused(shared, says="apt install nfs-ganesha nfs-ganesha-vfs", PATH=mnt.store.base)
+    shutil.copy(program("ganesha.nfsd"), mnt.store.base)
+    nfs_refused(shared, says="apt install nfs-ganesha-vfs", PATH=mnt.store.base)
+    for options, cause in ("dirsync", "without allow_other"), ("allow_other", "without dirsync"), (f"{MOUNT_OPTIONS},ro", "read-only"):
+        mnt.remount(options)
+        nfs_refused(shared, says=cause)
+    check_in(f'Path = "{shared}";', protofs("nfs", shared, "--print-config", env=server_environment()).out, "the configuration")
+    check(not os.path.exists(mnt / ".nfs-state"), "a refusal or --print-config has written")
+
+
+def test_systemd_accepts_the_unit():
+    with temporary_dir() as base:
+        write(f"{base}/protofs-nfs@.service", read(UNIT).replace(b"ExecStart=protofs", b"ExecStart=" + PROTOFS.encode()))
+        said = run(["systemd-analyze", "verify", "--man=no", f"{base}/protofs-nfs@test.service"], env=unpacked.systemd_environment()).err
+        check("protofs-nfs" not in said, f"systemd-analyze says: {said}")
