@@ -529,16 +529,29 @@ static int append_iov(struct engine *e, struct engine_segment *segment, const st
 	return 0;
 }
 
+static int append_within_quota(struct engine *e, struct engine_segment *segment,
+			       const struct iovec *iov, int iov_count, uint64_t wanted_offset,
+			       uint64_t *ret_offset)
+{
+	uint64_t taken;
+
+	int r = quota_begin_append(e, iov_total(iov, iov_count), &taken);
+	if (r == 0)
+		r = append_iov(e, segment, iov, iov_count, wanted_offset, ret_offset);
+	quota_end_append(e, taken);
+	return r;
+}
+
 int engine_segment_append(struct engine *e, struct engine_segment *segment, const struct iovec *iov,
 			  int iov_count, uint64_t *ret_offset)
 {
-	return append_iov(e, segment, iov, iov_count, ANYWHERE, ret_offset);
+	return append_within_quota(e, segment, iov, iov_count, ANYWHERE, ret_offset);
 }
 
 int engine_segment_append_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
 			     const struct iovec *iov, int iov_count)
 {
-	return append_iov(e, segment, iov, iov_count, offset, NULL);
+	return append_within_quota(e, segment, iov, iov_count, offset, NULL);
 }
 
 int segment_append_owned(struct engine_segment *segment, const void *data, size_t size)
@@ -796,14 +809,12 @@ static int check_space(struct engine *e, uint64_t size)
 	return size > space.available ? -ENOSPC : 0;
 }
 
-int engine_append_from(struct engine *e, enum engine_class class, uint8_t format, uint64_t size,
-		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
+static int append_streamed(struct engine *e, enum engine_class class, uint8_t format, uint64_t size,
+			   engine_source_fn *read, void *arg, struct engine_pointer *ret)
 {
 	struct engine_segment *segment;
-	int r = check_append(e, class, format, size);
 
-	if (r == 0)
-		r = check_space(e, size);
+	int r = check_space(e, size);
 	if (r == 0)
 		r = lock_current(e, class, ENGINE_FRAME_HEADER_SIZE + size, &segment);
 	if (r < 0)
@@ -823,6 +834,20 @@ int engine_append_from(struct engine *e, enum engine_class class, uint8_t format
 	wake_after(e, ENGINE_FRAME_HEADER_SIZE + size, 0);
 	*ret = (struct engine_pointer){.segment = uuid, .offset = offset};
 	return 0;
+}
+
+int engine_append_from(struct engine *e, enum engine_class class, uint8_t format, uint64_t size,
+		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
+{
+	uint64_t taken = 0;
+
+	int r = check_append(e, class, format, size);
+	if (r == 0)
+		r = quota_begin_append(e, ENGINE_FRAME_HEADER_SIZE + size, &taken);
+	if (r == 0)
+		r = append_streamed(e, class, format, size, read, arg, ret);
+	quota_end_append(e, taken);
+	return r;
 }
 
 struct iov_source {
@@ -859,13 +884,16 @@ static int read_iov(void *arg, void *data, size_t size, uint64_t offset)
 int engine_append(struct engine *e, enum engine_class class, uint8_t format,
 		  const struct iovec *iov, int iov_count, struct engine_pointer *ret)
 {
-	uint64_t size = iov_total(iov, iov_count);
-	int r = check_append(e, class, format, size);
-
-	if (r < 0)
-		return r;
-	if (size + ENGINE_FRAME_HEADER_SIZE <= APPEND_PIECE_MAX)
-		return append_small(e, class, format, iov, iov_count, size, ret);
 	struct iov_source source = {.iov = iov, .iov_count = iov_count};
-	return engine_append_from(e, class, format, size, read_iov, &source, ret);
+	uint64_t size = iov_total(iov, iov_count), taken = 0;
+
+	int r = check_append(e, class, format, size);
+	if (r == 0)
+		r = quota_begin_append(e, ENGINE_FRAME_HEADER_SIZE + size, &taken);
+	if (r == 0)
+		r = size + ENGINE_FRAME_HEADER_SIZE <= APPEND_PIECE_MAX
+			    ? append_small(e, class, format, iov, iov_count, size, ret)
+			    : append_streamed(e, class, format, size, read_iov, &source, ret);
+	quota_end_append(e, taken);
+	return r;
 }

@@ -157,6 +157,11 @@ struct space_flags {
 	atomic_bool removal_refused;   /* the record of a failed removal may be in the catalogue */
 };
 
+struct quota_hook {
+	pthread_rwlock_t lock; /* shared during a call; precedes the tree's locks */
+	_Atomic(const struct engine_quota *) calls; /* may be NULL */
+};
+
 /* Since the open. */
 struct engine_counters {
 	atomic_ulong appends, bytes_appended, commits, commit_waiters, roots_published;
@@ -186,6 +191,7 @@ struct engine {
 	struct superblock_writer superblock_writer;
 	struct reserve reserve;
 	struct listeners listeners;
+	struct quota_hook quota;
 	struct catalogue *catalogue;
 	struct root_log *root_log;
 	struct pool *pool;
@@ -226,6 +232,12 @@ MUST_CHECK int identity_check(struct engine *e, struct reterr *reason, struct re
  * Binds the store to this directory, before its first journal record, so that copies are detected.
  */
 MUST_CHECK int identity_settle(struct engine *e, struct reterr *err);
+
+/* ---- quota.c: no lock held ------------------------------------------------------------------ */
+
+/* Pass RET_TAKEN, which is 0 after an error, to quota_end_append(). -EDQUOT. */
+MUST_CHECK int quota_begin_append(struct engine *e, uint64_t size, uint64_t *ret_taken);
+void quota_end_append(struct engine *e, uint64_t taken);
 
 /* ---- segment.c ------------------------------------------------------------------------------ */
 

@@ -121,6 +121,7 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 static void init_locks(struct engine *e)
 {
 	current_segments_init(&e->current);
+	(void)pthread_rwlock_init(&e->quota.lock, NULL);
 	segment_table_init(&e->table);
 	points_init(&e->points);
 	open_files_init(&e->files);
@@ -144,6 +145,7 @@ static void destroy(struct engine *e)
 	page_cache_free(e->cache);
 	pool_free(e->pool);
 	current_segments_done(&e->current);
+	(void)pthread_rwlock_destroy(&e->quota.lock);
 	points_done(&e->points);
 	publisher_done(&e->publisher);
 	background_done(&e->background);

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/xattr.h"
 #include "fs/core/reply/open_table.h"
@@ -312,6 +313,19 @@ static void add_usage(struct fs_request *request, struct statvfs *disk)
 	disk->f_bavail -= promised < disk->f_bavail ? promised : disk->f_bavail;
 }
 
+/* Shows the quota as the size. The disk still limits what is available, unless the store evicts. */
+static void apply_quota(struct fs_request *request, struct statvfs *disk)
+{
+	struct tree_quota quota;
+
+	if (disk->f_frsize == 0 || tree_quota(fs_state(request->fs, FS_MODULE_TREE), &quota) < 0)
+		return;
+	disk->f_blocks = quota.limit / disk->f_frsize;
+	disk->f_bfree = quota.used < quota.limit ? (quota.limit - quota.used) / disk->f_frsize : 0;
+	if (disk->f_bavail > disk->f_bfree || engine_disk_max(request->engine) > 0)
+		disk->f_bavail = disk->f_bfree;
+}
+
 static void dispatch_statfs(fuse_req_t req, fuse_ino_t id)
 {
 	struct fs_request request;
@@ -322,6 +336,7 @@ static void dispatch_statfs(fuse_req_t req, fuse_ino_t id)
 	struct statvfs statfs;
 	disk_below(&request, &statfs);
 	add_usage(&request, &statfs);
+	apply_quota(&request, &statfs);
 	reply_statfs(&request, &statfs);
 }
 

@@ -112,6 +112,7 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
 
+	request.writeback = info->writepage;
 	int r = dispatch_may_write(&request, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;

@@ -41,6 +41,8 @@ void status_count_files(struct status_report *report, struct tree *tree)
 {
 	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
 	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
+	if (!report->has_usage || tree_quota(tree, &report->quota) < 0)
+		report->quota = (struct tree_quota){0};
 }
 
 /* ---- Text ------------------------------------------------------------------------------------ */
@@ -178,6 +180,9 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 			       "\ngarbage    %s\n",
 			       usage->files, text_size(usage->live, a), usage->snapshots,
 			       text_size(usage->garbage, b));
+	if (r == 0 && report->quota.limit > 0)
+		r = buf_printf(out, "quota      %s used of %s\n", text_size(report->quota.used, a),
+			       text_size(report->quota.limit, b));
 	if (r == 0 && report->pinned_bytes > 0)
 		r = buf_printf(out, "pinned     %s, until the copies in progress end\n",
 			       text_size(report->pinned_bytes, a));
@@ -257,7 +262,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-enum { USAGE_NUMBERS = 7 };
+enum { USAGE_NUMBERS = 9 };
 
 /* Returns how many of the numbers, from the first on, are known. */
 static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
@@ -273,6 +278,8 @@ static size_t usage_of(const struct status_report *report, struct metric ret[sta
 		{"snapshot_bytes", GAUGE, "Live data that only snapshots use.",
 		 usage->only_snapshots},
 		{"atom_bytes", GAUGE, "Segments that hold atoms.", report->atom_bytes},
+		{"quota_bytes", GAUGE, "The quota, or 0 if none applies.", report->quota.limit},
+		{"quota_used_bytes", GAUGE, "Bytes counted against the quota.", report->quota.used},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 	return report->has_usage ? USAGE_NUMBERS : 1;

@@ -55,6 +55,7 @@ struct status_report {
 	bool has_usage;        /* whether the next two fields are valid */
 	struct tree_usage usage;
 	uint64_t atom_bytes;
+	struct tree_quota quota;  /* zero if there is none, or if the usage is unknown */
 	struct activity activity; /* zero unless the store is mounted */
 };
 

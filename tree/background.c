@@ -56,6 +56,21 @@ uint64_t tree_other_segments_size(struct tree *tree)
 	return census_others(tree->gc);
 }
 
+void tree_set_quota(struct tree *tree, uint64_t limit)
+{
+	quota_set(tree->gc, limit);
+}
+
+int tree_quota(struct tree *tree, struct tree_quota *ret)
+{
+	return quota_get(tree->gc, ret);
+}
+
+int tree_check_quota(struct tree *tree, uint64_t size)
+{
+	return quota_check(tree->gc, size);
+}
+
 int tree_estimate(struct tree *tree, struct tree_estimate *ret)
 {
 	return plan_estimate(tree->gc, ret);
@@ -239,12 +254,14 @@ static void update_accounts(struct flusher *flusher)
 		(void)!usage_recount(gc); /* after a failure, the old counts remain */
 		atomic_store(&gc->recount_wanted, false);
 	}
+	if (quota_is_set(gc)) /* for imported segments */
+		quota_recount_atoms(gc);
 	if (flusher->idle > IDLE_ROUNDS + 1 && flusher->idle % PAUSE_S != 0)
 		return;
 	free_space_size_reserve(gc);
 	if (atomic_load(&gc->promised) > 0 &&
 	    (flusher->idle == 1 || atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
-	     atomic_load(&gc->promised_zeros) || free_space_is_exhausted(gc))) {
+	     atomic_load(&gc->promised_zeros) || quota_is_set(gc) || free_space_is_exhausted(gc))) {
 		(void)pthread_mutex_lock(&gc->lock);
 		promises_recount(gc, true);
 		(void)pthread_mutex_unlock(&gc->lock);

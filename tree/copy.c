@@ -121,12 +121,28 @@ MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *co
 	return txn_put_map(txn, copy->to->inode, inode, chunk, stored, &map);
 }
 
+/* What cloning into RANGE takes of the quota. Holes of the source and promised pages are free. */
+MUST_CHECK static int growth_of(const struct copy *copy, const struct range *range,
+				const struct inode *after, uint64_t *ret)
+{
+	struct inode before;
+	uint64_t holes;
+
+	int r = index_inode(copy->tree->index, copy->to->inode, &before);
+	if (r == 0)
+		r = promise_growth(copy->tree->gc, copy->to, &before, range, &holes);
+	if (r == 0)
+		*ret = size_min(holes, size_minus(inode_allocated(after->stored),
+						  inode_allocated(before.stored)));
+	return r;
+}
+
 /* Clones as much of the pages [*FIRST, END) as fits in one transaction, and advances *FIRST. */
 MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint64_t end)
 {
 	struct transaction txn;
 	struct inode inode;
-	uint64_t next = *first;
+	uint64_t next = *first, growth = 0;
 
 	int r = txn_begin(copy->tree->log, &txn);
 	if (r < 0)
@@ -148,7 +164,10 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 	inode.mtime_ns = inode.ctime_ns = inode_now_ns();
 	if (r == 0)
 		r = txn_put_inode(&txn, copy->to->inode, &inode);
-	r = txn_end(&txn, r);
+	const struct range range = {*first * PAGE_SIZE_, (next - *first) * PAGE_SIZE_};
+	if (r == 0 && quota_is_set(copy->tree->gc))
+		r = growth_of(copy, &range, &inode, &growth);
+	r = quota_end_txn(copy->tree->gc, &txn, growth, r);
 	if (r == 0)
 		*first = next;
 	return r;
@@ -180,7 +199,24 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	uint64_t end = (copy->to_offset + size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	while (r == 0 && first < end)
 		r = share_some(copy, &first, end);
-	*ret = size;
+	*ret = size_min(size, first * PAGE_SIZE_ - copy->to_offset);
+	return r == -EDQUOT && *ret > 0 ? 0 : r;
+}
+
+/* Takes the locks for share(). RET_INODE is the destination's. */
+MUST_CHECK static int lock_and_share(struct copy *copy, struct inode *ret_inode, uint64_t *ret)
+{
+	struct fetches fetches;
+	int r;
+
+	fetches_begin(&fetches);
+	do {
+		lock_both(copy);
+		r = share(copy, ret);
+		if (r == 0)
+			r = index_inode(copy->tree->index, copy->to->inode, ret_inode);
+		unlock_both(copy);
+	} while (fetches_retry(&fetches, &r));
 	return r;
 }
 
@@ -204,7 +240,7 @@ MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64
 int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64_t from_offset,
 		   uint64_t to, uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
 {
-	struct fetches fetches;
+	bool retried = false;
 	struct copy copy = {.tree = tree,
 			    .source = source,
 			    .from_offset = from_offset,
@@ -221,14 +257,9 @@ int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64
 		return r;
 	r = file_get(tree->files, to, &copy.to);
 	if (r == 0) {
-		fetches_begin(&fetches);
-		do {
-			lock_both(&copy);
-			r = share(&copy, ret);
-			if (r == 0)
-				r = index_inode(tree->index, to, &inode);
-			unlock_both(&copy);
-		} while (fetches_retry(&fetches, &r));
+		do
+			r = lock_and_share(&copy, &inode, ret);
+		while (quota_retry(tree->gc, &retried, &r));
 		if (r == 0 && *ret > 0)
 			r = drop_privileges(tree, copy.to,
 					    flags & TREE_KEEP_SETID ? 0 : inode.mode);

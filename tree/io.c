@@ -146,6 +146,27 @@ MUST_CHECK static int write_or_promise(struct tree *tree, struct file *file,
 	return r == -ENOSPC ? file_write(tree->files, file, inode, range, data) : r;
 }
 
+/* Requires file.lock. The file keeps what it takes of the quota until its writeback. */
+MUST_CHECK static int write_within_quota(struct tree *tree, struct file *file,
+					 const struct inode *inode, const struct range *range,
+					 const uint8_t *data, unsigned flags)
+{
+	uint64_t growth = 0;
+
+	int r = quota_is_set(tree->gc) ? promise_growth(tree->gc, file, inode, range, &growth) : 0;
+	if (r == 0)
+		r = quota_take(tree->gc, growth,
+			       flags & TREE_WRITEBACK ? QUOTA_FORCE : QUOTA_ENFORCE);
+	if (r < 0)
+		return r;
+	r = write_or_promise(tree, file, inode, range, data);
+	if (r == 0)
+		file->growth += growth;
+	else
+		quota_release(tree->gc, growth);
+	return r;
+}
+
 MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
 				     size_t size, uint64_t offset, unsigned flags)
 {
@@ -165,7 +186,7 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 			r = -EFBIG;
 		if (r == 0 && size > 0)
-			r = write_or_promise(tree, file, &inode, &range, data);
+			r = write_within_quota(tree, file, &inode, &range, data, flags);
 		(void)pthread_rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	if (r == 0)
@@ -174,8 +195,8 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 	return r;
 }
 
-int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
-	       unsigned flags)
+MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void *data, size_t size,
+				 uint64_t offset, unsigned flags)
 {
 	const uint64_t cost = size_max(size, PAGE_SIZE_);
 
@@ -196,6 +217,18 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	return r;
 }
 
+int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
+	       unsigned flags)
+{
+	bool retried = false;
+	int r;
+
+	do
+		r = write_once(tree, number, data, size, offset, flags);
+	while (quota_retry(tree->gc, &retried, &r));
+	return r;
+}
+
 int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
 {
 	struct fetches fetches;
@@ -206,8 +239,9 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		return -EOPNOTSUPP;
 	if (size == 0 || size > FILE_SIZE_MAX || offset > FILE_SIZE_MAX - size)
 		return size == 0 ? -EINVAL : -EFBIG;
-	int r = mode & FALLOC_FL_PUNCH_HOLE ? promise_release(tree->gc, number, &range)
-					    : free_space_promise(tree->gc, number, &range);
+	int r = mode & FALLOC_FL_PUNCH_HOLE
+			? promise_release(tree->gc, number, &range)
+			: free_space_promise(tree->gc, number, &range, QUOTA_ENFORCE);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
@@ -221,7 +255,7 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 	if (r == 0)
 		r = drop_privileges(tree, file, 0);
 	if (r == 0 && mode & FALLOC_FL_ZERO_RANGE) /* for the holes that it has made */
-		r = free_space_promise(tree->gc, number, &range);
+		r = free_space_promise(tree->gc, number, &range, QUOTA_FORCE);
 	file_put(tree->files, file);
 	return r;
 }

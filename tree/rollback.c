@@ -184,12 +184,15 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	(void)pthread_mutex_lock(&tree->log->lock);
 	memtable_free(index_install(tree->index, &set));
 	tree->log->seq = seq;
+	allocated_forget(tree->log);
 	atomic_fetch_add(&tree->index->changes, 1);
 	(void)pthread_mutex_unlock(&tree->log->lock);
 	run_set_put(set);
 	r = checkpoint(tree->gc, COMPACT_ALL, NULL);
 	if (r < 0)
 		tree->log->read_only = true;
+	else
+		promises_recount(tree->gc, false);
 	return r;
 }
 

@@ -295,6 +295,7 @@ static void take_restored(struct tree *tree, struct tree *restored)
 	const struct buf adopted = tree->log->adopted;
 
 	log_swap(tree->log, restored->log);
+	allocated_forget(tree->log);
 	segments_retire(tree->index, restored->index);
 	tree->log->adopted = restored->log->adopted;
 	tree->log->adopted_count = restored->log->adopted_count;
@@ -397,6 +398,7 @@ int tree_close(struct tree *tree, struct reterr *err)
 	if (!tree)
 		return 0;
 	atomic_store(&tree->gc->stopping, true);
+	quota_detach(tree->gc);
 	flusher_stop(tree->flusher);
 	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)

@@ -223,7 +223,9 @@ MUST_CHECK int tree_read(struct tree *tree, uint64_t inode, void *data, size_t s
 			 uint64_t offset, size_t *ret);
 
 enum tree_write {
-	TREE_KEEP_SETID = 1 /* the caller is privileged */
+	TREE_KEEP_SETID = 1, /* the caller is privileged */
+	TREE_WRITEBACK =
+		2, /* the kernel has already accepted the bytes, so they may exceed the quota */
 };
 
 /* Writes all or nothing. Durable after tree_sync() or the flush interval. -EFBIG, -ENOSPC. */
@@ -326,6 +328,23 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 /* Calls FN for each name in each directory, until FN returns false. */
 typedef bool tree_name_fn(void *arg, const char *name, uint64_t inode);
 MUST_CHECK int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg);
+
+/* ---- The quota ------------------------------------------------------------------------------- */
+
+/*
+ * Beyond LIMIT bytes (0: none), calls that allocate data fail with -EDQUOT, and so do the engine's
+ * appends of atoms. The first such call scans the inodes. One caller at a time; nothing is stored.
+ */
+void tree_set_quota(struct tree *tree, uint64_t limit);
+
+struct tree_quota {
+	uint64_t limit, used; /* USED may exceed LIMIT */
+};
+
+/* -ENODATA: there is no quota. -EREMOTE: counting would have to wait for the cloud. */
+MUST_CHECK int tree_quota(struct tree *tree, struct tree_quota *ret);
+/* -EDQUOT unless SIZE more bytes fit now. Reserves nothing, and also works on a follower. */
+MUST_CHECK int tree_check_quota(struct tree *tree, uint64_t size);
 
 /* ---- Corruption ------------------------------------------------------------------------------ */
 

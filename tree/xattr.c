@@ -223,7 +223,10 @@ MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *n
 	if (r < 0)
 		return r;
 	r = txn_inode(&txn, number, &inode);
-	if (r == 0 && flags & (XATTR_CREATE | XATTR_REPLACE)) {
+	if (r < 0)
+		return txn_end(&txn, r);
+	const uint64_t allocated = inode_allocated(inode.stored);
+	if (flags & (XATTR_CREATE | XATTR_REPLACE)) {
 		r = xattr_probe(tree->index, number, name);
 		if (r == 0 && flags & XATTR_CREATE)
 			r = -EEXIST;
@@ -236,7 +239,7 @@ MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *n
 	inode.ctime_ns = inode_now_ns();
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
-	r = txn_end(&txn, r);
+	r = quota_end_txn(tree->gc, &txn, size_minus(inode_allocated(inode.stored), allocated), r);
 	struct file *file = file_find(tree->files, number);
 	if (file)
 		atomic_store(&file->unprivileged, false);
@@ -249,6 +252,7 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 {
 	size_t name_size = strlen(name);
 	struct fetches fetches;
+	bool retried = false;
 
 	if (name_size > TREE_NAME_MAX || name_size == 0)
 		return -ERANGE;
@@ -257,10 +261,12 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 	int r = free_space_take(tree->gc, size);
 	if (r < 0)
 		return r;
-	fetches_begin(&fetches);
-	do
-		r = set_once(tree, number, name, value, size, flags);
-	while (fetches_retry(&fetches, &r));
+	do {
+		fetches_begin(&fetches);
+		do
+			r = set_once(tree, number, name, value, size, flags);
+		while (fetches_retry(&fetches, &r));
+	} while (quota_retry(tree->gc, &retried, &r));
 	return r;
 }
 

@@ -138,10 +138,16 @@ static int direct_put(struct target *target, struct source *source, struct engin
 		      struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
+	const bool has_quota = *direct->settings.saved.values.of[PROPERTY_QUOTA].value;
+	struct tree *tree;
 
+	/* The open tree enforces the quota. */
+	int r = has_quota ? target_direct_tree(target, &tree, err) : 0;
+	if (r < 0)
+		return r;
 	if (!source->sized)
 		return put_staged(direct, source, ret, err);
-	int r = source_check(source, err);
+	r = source_check(source, err);
 	if (r < 0)
 		return r;
 	r = engine_append_from(direct->engine, ENGINE_CLASS_LOG, source->format, source->size,

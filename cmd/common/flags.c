@@ -28,7 +28,7 @@ static const struct {
 	 "encrypt no-encrypt key-file ask-passphrase key-path compression sse sse-kms-key"},
 	{"Durability and upload:",
 	 "durability flush-interval upload-interval stop-timeout transfers bandwidth"},
-	{"Disk space and memory:", "disk-max cache-max cache-size size server-id"},
+	{"Disk space and memory:", "quota disk-max cache-max cache-size size server-id"},
 	{"Snapshots:", "snapshot-interval snapshot-keep"},
 	{"Replicas and ownership:", "follow take-over take-back same-machine"},
 	{"Failover:", "election-timeout run-handover fence-programs recover leave"},

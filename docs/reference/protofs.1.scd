@@ -158,6 +158,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Take a snapshot in each interval; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
 	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
 
+*quota*=_SIZE_
+	Limit the data of files and atoms: at least 1M (default: none). Growth beyond it fails with EDQUOT; overwrites and deletions
+	pass. Snapshots, metadata and garbage do not count. *df*(1) shows the quota as the size.
+
 *auto_unmount*
 	Unmount at once if the daemon dies.
 
@@ -267,7 +271,7 @@ _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seco
 
 # SETTINGS
 
-*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *sse*, *sse_kms_key* and *storage_class* are
+*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for

@@ -34,6 +34,7 @@
 #include "fs/core/view.h"
 #include "fs/space/space.h"
 #include "fs/staging/staging.h"
+#include "tree/tree.h"
 
 /*
  * Beyond LINKS_MAX symlinks, the oldest are evicted. The rest of NAMES_MAX is for staged files. A
@@ -255,6 +256,20 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	return r;
 }
 
+/*
+ * Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged:
+ * otherwise the close would append the part that fits as an atom.
+ */
+static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		      size_t size, uint64_t offset)
+{
+	int r = staging_file_write(request, handle, flags, data, size, offset);
+	if (r < 0)
+		return r;
+	return tree_check_quota(fs_state(request->fs, FS_MODULE_TREE),
+				ENGINE_FRAME_HEADER_SIZE + offset + size);
+}
+
 static int file_fsync(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
@@ -332,7 +347,7 @@ static const struct view view_file = {
 	.setattr = staging_file_setattr,
 	.open = staging_file_open,
 	.read = staging_file_read,
-	.write = staging_file_write,
+	.write = file_write,
 	.flush = file_flush,
 	.fsync = file_fsync,
 	.release = file_release,

@@ -49,6 +49,7 @@ struct fs_request {
 	gid_t gid;
 	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
+	bool writeback; /* a write of pages that a program has changed through a mapping */
 	/*
 	 * The cause of an error, for .ctl/errors. Set it with reterr_set() if the errno is not
 	 * self-explanatory, and pass it to the engine. EIO, EBADMSG and ENOSPC are always recorded.

@@ -137,9 +137,11 @@ int tree_node_write(struct fs_request *request, uint64_t handle, int flags, cons
 		return r;
 	if (tree_write_waits(tree, size, offset))
 		request_block_unrepeatable(request);
+	unsigned how = request->uid == 0 ? TREE_KEEP_SETID : 0;
+	if (request->writeback)
+		how |= TREE_WRITEBACK;
 	return tree_node_changed(request,
-				 tree_write(tree, inode_of(request->id), data, size, offset,
-					    request->uid == 0 ? TREE_KEEP_SETID : 0));
+				 tree_write(tree, inode_of(request->id), data, size, offset, how));
 }
 
 int tree_node_fsync(struct fs_request *request, uint64_t handle)

@@ -19,6 +19,7 @@ static const struct {
 	[PROPERTY_SNAPSHOT_INTERVAL] = {"snapshot_interval", ""},
 	[PROPERTY_SNAPSHOT_KEEP] = {"snapshot_keep", "30d"},
 	[PROPERTY_RUN_HANDOVER] = {"run_handover", "yes"},
+	[PROPERTY_QUOTA] = {"quota", ""},
 	[PROPERTY_SSE] = {"sse", ""},
 	[PROPERTY_SSE_KMS_KEY] = {"sse_kms_key", ""},
 	[PROPERTY_STORAGE_CLASS] = {"storage_class", ""},

@@ -89,6 +89,15 @@ static void apply(struct properties *p)
 	atomic_store(&p->durability, level);
 }
 
+static void apply_quota(const struct properties *p, struct tree *tree)
+{
+	const char *value = effective_value(p->settings, &p->values, PROPERTY_QUOTA);
+	uint64_t limit;
+
+	int r = value_read(VALUE_SIZE, value, 0, UINT64_MAX, &limit, NULL);
+	tree_set_quota(tree, r < 0 ? 0 : limit);
+}
+
 void properties_attach_majority(struct properties *p, struct engine *engine,
 				struct remote_keeper *majority)
 {
@@ -218,6 +227,8 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		keep_options(p->settings, &values);
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
 	take_values(p, &values);
+	if (writes || p->is_member)
+		apply_quota(p, tree);
 	if ((is_news || writes) && save_file(p, &why) < 0)
 		log_info("%s", why.text);
 	/* The first transaction would end a restore through wal/in/. */
@@ -308,6 +319,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 	if (r < 0)
 		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
 	take_values(p, &values);
+	apply_quota(p, tree);
 	return save_file(p, err);
 }
 

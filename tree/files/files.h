@@ -66,13 +66,15 @@ struct file {
 	size_t chunk_count, chunk_capacity;
 	size_t dirty_pages, staged_pages; /* the first includes the second */
 	uint64_t zeros_appended;          /* bytes since the last append of anything else */
+	uint64_t growth;                  /* its share of file_table.growth, while WRITTEN */
 };
 
 struct file_table {
 	struct tree_log *log;
 	struct tree_index *index;
-	atomic_size_t pages; /* NEW or STAGED */
-	atomic_size_t size;  /* memory used by pages and chunks */
+	atomic_size_t pages;  /* NEW or STAGED */
+	atomic_size_t size;   /* memory used by pages and chunks */
+	atomic_ullong growth; /* bytes that the quota has admitted, and that are not logged yet */
 	/* Held from dequeuing a file until it is logged, so that a flush cannot miss the file. */
 	pthread_mutex_t writeback_lock;
 	struct recent_pages recent;

@@ -196,6 +196,10 @@ void file_set_written(struct file_table *files, struct file *file, bool written)
 	if (file->written == written)
 		return;
 	file->written = written;
+	if (!written && file->growth > 0) {
+		atomic_fetch_sub(&files->growth, file->growth);
+		file->growth = 0;
+	}
 	(void)pthread_mutex_lock(&files->lock);
 	if (written) {
 		file->written_ms = clock_now_ms();

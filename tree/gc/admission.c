@@ -111,15 +111,19 @@ int free_space_take_write(struct collector *gc, uint64_t inode, const struct ran
 	return r < 0 ? r : admit(gc, use, range->size);
 }
 
-int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range)
+int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
+		       enum quota_mode mode)
 {
 	enum { TRIES_MAX = 4 }; /* other writers may take the space first */
 	uint64_t total, size = 0;
+	bool retried = false;
 
 	(void)engine_disk_available(gc->engine, &total);
 	int r = writeback_inode(gc->files, inode);
 	for (int tries = 0; r == 0; tries++) {
-		r = promise_make(gc, inode, range, &size);
+		do
+			r = promise_make(gc, inode, range, mode, &size);
+		while (quota_retry(gc, &retried, &r));
 		if (r != -ENOSPC || size > total || tries == TRIES_MAX)
 			break;
 		r = admit(gc, USE_GROWTH, size);

@@ -99,8 +99,10 @@ enum {
 
 static bool count_file(void *arg, const struct item *item)
 {
-	uint64_t *files = arg;
-	*files += key_is_file(item->key);
+	struct usage *usage = arg;
+
+	usage->files += key_is_file(item->key);
+	usage->allocated += item_allocated(item);
 	return true;
 }
 
@@ -131,7 +133,9 @@ int usage_recount(struct collector *gc)
 			      .collections = atomic_load(&gc->collections)};
 	const uint64_t start_ms = clock_now_ms();
 
-	int r = index_all(gc->index, count_file, &usage.files);
+	int r = gc->log->read_only ? promises_sum(gc, &usage.allocated) : 0;
+	if (r == 0)
+		r = index_all(gc->index, count_file, &usage);
 	usage.files_added = atomic_load(&gc->log->files_added);
 	if (r == 0)
 		r = census_take(gc, NULL, 0, &usage.census);
@@ -194,4 +198,12 @@ int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret)
 	ret->snapshots = gc->index->snapshot_count;
 	(void)pthread_rwlock_unlock(&gc->index->lock);
 	return 0;
+}
+
+int usage_allocated(struct collector *gc, uint64_t *ret)
+{
+	int r = refresh(gc, false);
+	if (r == 0)
+		*ret = cached_usage(gc).allocated;
+	return r;
 }

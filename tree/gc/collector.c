@@ -38,6 +38,8 @@ int gc_new(struct file_table *files, struct collector **ret)
 	(void)pthread_mutex_init(&gc->lock, NULL);
 	(void)pthread_mutex_init(&gc->usage_lock, NULL);
 	(void)pthread_mutex_init(&gc->room_lock, NULL);
+	(void)pthread_mutex_init(&gc->promise_lock, NULL);
+	(void)pthread_mutex_init(&gc->quota.lock, NULL);
 	return 0;
 }
 
@@ -49,6 +51,8 @@ void gc_free(struct collector *gc)
 	(void)pthread_mutex_destroy(&gc->lock);
 	(void)pthread_mutex_destroy(&gc->usage_lock);
 	(void)pthread_mutex_destroy(&gc->room_lock);
+	(void)pthread_mutex_destroy(&gc->promise_lock);
+	(void)pthread_mutex_destroy(&gc->quota.lock);
 	free(gc);
 }
 

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_TREE_GC_COLLECTOR_H
 #define PROTOFS_TREE_GC_COLLECTOR_H
 
+#include "engine/quota.h"
 #include "tree/files/files.h"
 #include "tree/lsm/span_set.h"
 
@@ -40,6 +41,7 @@ struct usage {
 	struct census census;
 	uint64_t only_snapshots; /* of census.live */
 	uint64_t files;
+	uint64_t allocated;  /* see usage_allocated() */
 	int64_t files_added; /* log.files_added at that time; likewise the next two */
 	uint64_t generation, collections;
 	uint64_t counted_ms, took_ms;
@@ -47,6 +49,17 @@ struct usage {
 
 /* See localize.c. */
 enum locality { METADATA_LOCAL, METADATA_CACHED, METADATA_REMOTE };
+
+/* See quota.c. */
+struct quota {
+	atomic_ullong limit; /* 0: none */
+	atomic_bool counted; /* the usage was recounted after the quota was turned on */
+	atomic_ullong atoms_base, atoms_appended; /* only their sum, modulo 2^64, has a meaning */
+	pthread_mutex_t lock;                     /* serializes admissions; a leaf */
+	struct engine_quota appends;              /* zero until the engine has it */
+};
+
+enum quota_mode { QUOTA_ENFORCE, QUOTA_FORCE /* count the bytes, but never refuse them */ };
 
 struct collector {
 	struct engine *engine;
@@ -72,6 +85,9 @@ struct collector {
 	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
 	_Atomic(uint64_t) room_taken; /* by writes in progress */
 	atomic_bool writer_collects;  /* the holder of LOCK is a writer that lacks space */
+
+	pthread_mutex_t promise_lock; /* serializes promises_recount() */
+	struct quota quota;
 
 	atomic_bool running; /* see struct tree_progress */
 	atomic_ullong copied, to_copy, collections, freed;
@@ -104,7 +120,8 @@ MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
 MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
 				     const struct range *range);
 /* Sets space aside for the holes in RANGE. */
-MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range);
+MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
+				  enum quota_mode mode);
 
 /* collector.c. gc_run() implements tree_collect(). */
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
@@ -147,6 +164,8 @@ uint64_t census_others(struct collector *gc); /* and of all other segments */
 /* Implements tree_usage(). With HAS_THREAD, it may set gc.recount_wanted instead of counting. */
 MUST_CHECK int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret);
 MUST_CHECK int usage_recount(struct collector *gc);
+/* The allocated and promised bytes of a read-only tree. Lags and fails as usage_get() does. */
+MUST_CHECK int usage_allocated(struct collector *gc, uint64_t *ret);
 
 /* relocate.c. Copies the live data of the victims. The caller frees RET, also after a failure. */
 struct relocation;
@@ -183,14 +202,33 @@ bool localize_note_use(struct collector *gc);
 
 /* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
 MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
-			    uint64_t *ret_size);
+			    enum quota_mode mode, uint64_t *ret_size);
 /* Promises RANGE, an admitted append of zeros. -ENOSPC: the caller must store them instead. */
 MUST_CHECK int promise_zeros(struct collector *gc, uint64_t inode, const struct range *range);
 MUST_CHECK int promise_release(struct collector *gc, uint64_t inode, const struct range *range);
 MUST_CHECK int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
 				enum space_use *ret);
-/* Updates gc.promised unless a read fails. PRUNE deletes fulfilled promises. Requires gc.lock. */
+/* Updates gc.promised unless a read fails. PRUNE deletes fulfilled promises, under gc.lock. */
 void promises_recount(struct collector *gc, bool prune);
+MUST_CHECK int promises_sum(struct collector *gc, uint64_t *ret); /* by a scan; changes nothing */
+/* Under file.lock: the bytes of the pages in RANGE that are neither mapped, dirty nor promised. */
+MUST_CHECK int promise_growth(struct collector *gc, const struct file *file,
+			      const struct inode *inode, const struct range *range, uint64_t *ret);
+
+/* quota.c. The first three implement tree_set_quota(), tree_quota() and tree_check_quota(). */
+void quota_set(struct collector *gc, uint64_t limit);
+MUST_CHECK int quota_get(struct collector *gc, struct tree_quota *ret);
+MUST_CHECK int quota_check(struct collector *gc, uint64_t size);
+bool quota_is_set(const struct collector *gc);
+void quota_detach(struct collector *gc); /* from the engine */
+void quota_recount_atoms(struct collector *gc);
+/* Adds SIZE to file_table.growth, under any lock. After -EDQUOT, unlock and call quota_retry(). */
+MUST_CHECK int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode);
+void quota_release(struct collector *gc, uint64_t size);
+/* txn_end() for a transaction that allocates GROWTH bytes. -EDQUOT as above. */
+MUST_CHECK int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth, int r);
+/* Whether to repeat the attempt that returned *RESULT. *RETRIED starts as false. */
+MUST_CHECK bool quota_retry(struct collector *gc, bool *retried, int *result);
 
 /* free_space.c. None of these waits or collects. A negative amount is a shortage. */
 int64_t free_space_for(struct collector *gc, enum space_use use);

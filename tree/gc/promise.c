@@ -187,8 +187,45 @@ int promise_classify(struct collector *gc, uint64_t inode, const struct range *r
 	return r;
 }
 
+static bool covers(const struct promise *promise, uint64_t page)
+{
+	for (size_t i = 0; i < promise->count && promise->ranges[i].first <= page; i++)
+		if (page < promise->ranges[i].end)
+			return true;
+	return false;
+}
+
+int promise_growth(struct collector *gc, const struct file *file, const struct inode *inode,
+		   const struct range *range, uint64_t *ret)
+{
+	const struct pages pages = pages_of(range);
+	struct extent_map map = inode->map;
+	struct promise promise = {.inode = 0}; /* loaded at the first hole */
+	uint64_t chunk = 0, growth = 0;
+	int r = 0;
+
+	for (uint64_t page = pages.first; r == 0 && page < pages.end; page++) {
+		if (file_page(file, page))
+			continue;
+		const bool inside = page_used(page, inode->size) > 0;
+		if (inside && chunk != page / CHUNK_PAGES) {
+			chunk = page / CHUNK_PAGES;
+			r = index_extent_map(gc->index, file->inode, chunk, &map);
+		}
+		if (r < 0 || (inside && map_find(&map, (unsigned)(page % CHUNK_PAGES))))
+			continue;
+		if (promise.inode == 0 && atomic_load(&gc->promised) > 0)
+			r = promise_get(gc, file->inode, &promise);
+		if (!covers(&promise, page))
+			growth += PAGE_SIZE_;
+	}
+	if (r == 0)
+		*ret = growth;
+	return r;
+}
+
 int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
-		 uint64_t *ret_size)
+		 enum quota_mode mode, uint64_t *ret_size)
 {
 	uint64_t holes = 0, promised = 0;
 	struct transaction txn;
@@ -207,12 +244,17 @@ int promise_make(struct collector *gc, uint64_t inode, const struct range *range
 	if (r == 0)
 		r = add_holes(gc, inode, close_gap(&promise), &holes);
 	*ret_size = size_minus(holes, promised);
-	if (r == 0 && *ret_size > 0)
+	if (r == 0)
+		r = quota_take(gc, *ret_size, mode);
+	if (r < 0)
+		return txn_end(&txn, r);
+	if (*ret_size > 0)
 		r = free_space_check(gc, USE_GROWTH, *ret_size);
 	if (r == 0)
 		r = promise_put(&txn, &promise);
 	if (r == 0) /* all holes: FALLOC_FL_ZERO_RANGE may have made new ones in an old promise */
 		atomic_fetch_add(&gc->promised, holes);
+	quota_release(gc, *ret_size);
 	return txn_end(&txn, r);
 }
 
@@ -301,10 +343,23 @@ static bool recount_one(void *arg, const struct item *item)
 	return r == 0;
 }
 
+int promises_sum(struct collector *gc, uint64_t *ret)
+{
+	struct recount recount = {.gc = gc};
+
+	int r = index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount);
+	if (r == 0)
+		r = recount.result;
+	if (r == 0)
+		*ret = recount.sum;
+	return r;
+}
+
 void promises_recount(struct collector *gc, bool prune)
 {
 	struct recount recount = {.gc = gc, .prune = prune && atomic_load(&gc->log->owned)};
 
+	(void)pthread_mutex_lock(&gc->promise_lock);
 	/* The scan sees every promise that BEFORE includes. Later ones may count twice. */
 	(void)pthread_mutex_lock(&gc->log->lock);
 	const uint64_t before = atomic_load(&gc->promised);
@@ -313,4 +368,5 @@ void promises_recount(struct collector *gc, bool prune)
 	if (index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount) == 0 &&
 	    recount.result == 0)
 		atomic_fetch_add(&gc->promised, recount.sum - before);
+	(void)pthread_mutex_unlock(&gc->promise_lock);
 }

@@ -99,6 +99,8 @@ typedef bool item_fn(void *arg, const struct item *item);
 MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
 /* Scans all items, except those of deleted inodes. */
 MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
+/* Scans all items from those of OBJECT on, including what deleted inodes have left. */
+MUST_CHECK int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg);
 /* Scans every version that the present or a snapshot sees. */
 MUST_CHECK int index_retained(struct tree_index *index, item_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */

@@ -252,6 +252,12 @@ int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg
 	return each_of_range(index, from, to, NULL, fn, arg);
 }
 
+int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg)
+{
+	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
+	return each_of_range(index, (struct key){.object = object}, last, NULL, fn, arg);
+}
+
 struct all {
 	item_fn *fn;
 	void *arg;
@@ -274,8 +280,7 @@ static bool visit_if_live(void *arg, const struct item *item)
 int index_all(struct tree_index *index, item_fn *fn, void *arg)
 {
 	struct all all = {.fn = fn, .arg = arg};
-	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){0}, last, NULL, visit_if_live, &all);
+	return index_from(index, 0, visit_if_live, &all);
 }
 
 int index_versions(struct tree_index *index, version_fn *fn, void *arg)

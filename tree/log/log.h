@@ -31,6 +31,8 @@ struct tree_log {
 	atomic_ullong replay_size; /* bytes that the next mount would replay */
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
 	atomic_llong files_added; /* inodes created minus inodes deleted, since the open */
+	/* The allocated bytes of the inodes below ALLOCATED_END. Both change under LOCK. */
+	atomic_ullong allocated, allocated_end;
 	_Atomic(struct huge_buffers *)
 		span_buffers; /* made on demand, for long reads of data segments */
 
@@ -83,6 +85,7 @@ struct transaction {
 	uint64_t data_referenced;   /* the new value of log.data_referenced */
 	uint64_t added;             /* bytes of other segments that it maps into a file */
 	uint64_t freed;             /* bytes that it unmaps */
+	uint64_t allocated;         /* what it adds to log.allocated, modulo 2^64 */
 	uint64_t seq;
 	uint64_t pointer; /* once it is logged: what makes the pointers of txn_embed() absolute */
 	int files_added;
@@ -151,6 +154,14 @@ bool log_is_inherited(struct tree_log *log);
 /* The caller keeps the run set and the replay point from changing. */
 void log_mark_resident(struct tree_log *log); /* tells the engine what it must not evict */
 bool log_is_remote(struct tree_log *log);     /* a replayed segment is not all on the local disk */
+
+/* ---- The allocated bytes (allocated.c) ------------------------------------------------------- */
+
+bool allocated_is_known(const struct tree_log *log); /* log.allocated covers all inodes */
+/* No lock held: scans the inodes that it does not cover yet. May wait for the remote. */
+MUST_CHECK int allocated_count(struct tree_log *log);
+/* Under log.lock: the index has changed in a way that no transaction has accounted for. */
+void allocated_forget(struct tree_log *log);
 
 /* ---- Data segments (data.c) ------------------------------------------------------------------ */
 

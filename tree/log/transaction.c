@@ -177,6 +177,21 @@ static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, ui
 /* Large enough to make garbage collection due in any store. */
 #define SNAPSHOT_BYTES ((uint64_t)1 << 43)
 
+/* ITEM is an inode. R and BEFORE are the results of looking up its previous version. */
+static void account_allocated(struct transaction *txn, const struct item *item, int r,
+			      const struct item_copy *before)
+{
+	if (item->key.object >= atomic_load(&txn->log->allocated_end))
+		return;
+	txn->allocated += item_allocated(item);
+	if (r == 0) {
+		txn->allocated -= inode_allocated(inode_stored(before->value));
+	} else if (r != -ENOENT) {
+		allocated_forget(txn->log);
+		txn->allocated = 0;
+	}
+}
+
 /*
  * Counts files and estimates unmapped bytes, from the cached old inodes. A transaction that
  * adds pages has one inode, and added bytes by which it does not grow have overwritten others.
@@ -197,6 +212,7 @@ MUST_CHECK static int account(struct transaction *txn)
 		const int r = index_get(txn->log->index, item.key, &before);
 		if (r == FETCH_NEEDED)
 			return r;
+		account_allocated(txn, &item, r, &before);
 		if (key_is_file(item.key))
 			txn->files_added += !item.tombstone - (r != -ENOENT);
 		if (r < 0)
@@ -269,6 +285,8 @@ static int log_and_apply(struct transaction *txn)
 	invariant(r == 0);
 	log->seq = txn->seq;
 	atomic_fetch_add(&log->files_added, txn->files_added);
+	if (txn->allocated != 0)
+		atomic_fetch_add(&log->allocated, txn->allocated);
 	log->data_referenced = txn->data_referenced;
 	return 0;
 }

@@ -68,3 +68,10 @@ bool item_map(const struct item *item, struct extent_map *ret)
 		return false;
 	return map_parse(value, ret) == 0;
 }
+
+uint64_t item_allocated(const struct item *item)
+{
+	if (item->tombstone || item->key.object == 0 || key_type(item->key) != ITEM_INODE)
+		return 0;
+	return inode_allocated(inode_stored(item->value));
+}

@@ -27,4 +27,13 @@ bool item_map(const struct item *item, struct extent_map *ret);
 /* Decodes only the field STORED of an encoded inode. */
 uint64_t inode_stored(struct slice in);
 
+/* What an inode with STORED bytes counts against the quota: whole pages. */
+static inline uint64_t inode_allocated(uint64_t stored)
+{
+	return (stored + PAGE_SIZE_ - 1) / PAGE_SIZE_ * PAGE_SIZE_;
+}
+
+/* The same for ITEM; 0 unless it is an inode. */
+uint64_t item_allocated(const struct item *item);
+
 #endif

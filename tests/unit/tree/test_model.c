@@ -19,7 +19,7 @@
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
-#include "tree/tree.h"
+#include "tree/core.h"
 
 enum {
 	NODES = 24,
@@ -621,6 +621,30 @@ static int check_snapshots(const struct model *model, struct tree *tree)
 	return r < 0 || checking.wrong ? -1 : checking.count;
 }
 
+static bool add_allocated(void *arg, const struct item *item)
+{
+	*(uint64_t *)arg += item_allocated(item);
+	return true;
+}
+
+/* After an open, the first call turns the quota on. Its counters must then follow every change. */
+static void compare_quota(struct model *model)
+{
+	struct tree *tree = model->tree;
+	struct tree_quota quota;
+	struct tree_dirty dirty;
+	uint64_t allocated = 0;
+
+	tree_set_quota(tree, UINT64_MAX);
+	CHECK(model, tree_quota(tree, &quota) == 0);
+	atomic_store(&tree->gc->quota.counted,
+		     true); /* a recount would log what the model has not */
+	CHECK(model, index_all(tree->index, add_allocated, &allocated) == 0);
+	CHECK(model, atomic_load(&tree->log->allocated) == allocated);
+	tree_dirty(tree, &dirty);
+	CHECK(model, dirty.files > 0 || atomic_load(&tree->files->growth) == 0);
+}
+
 static void compare(struct model *model)
 {
 	int kept = 0;
@@ -629,6 +653,7 @@ static void compare(struct model *model)
 		kept += model->kept[i];
 	CHECK(model, tree_state(model->tree, TREE_TOP, 1) == model_state(model, 0, false, 1));
 	CHECK(model, check_snapshots(model, model->tree) == kept);
+	compare_quota(model);
 }
 
 /* Commits the same pages again and again, with one byte changed or none. */
