@@ -28,6 +28,7 @@ import rows
 import rows_bucket
 import rows_cloud
 import rows_cluster
+import rows_nfs
 import rows_postgres
 import rows_tree
 import sides
@@ -37,7 +38,7 @@ from host import TOP
 from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
-    name: group for module in (rows, rows_tree, rows_postgres, rows_bucket, rows_cloud, rows_cluster)
+    name: group for module in (rows, rows_tree, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
@@ -45,7 +46,7 @@ SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS)}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant"], rows_tree.space)
-         | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space))
+         | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | {"nfs": rows_nfs.space})
 
 
 def named_path(text: str) -> tuple[str, Path]:

@@ -5,6 +5,7 @@ main() {
 	need build bench
 	[[ ! " $* " =~ \ (cloud[-a-z]*|files|bucket|distant)\  ]] || need ceph
 	[[ " $* " != *" --ext4 "* ]] || need loop
+	[[ " $* " != *" nfs "* ]] || need nfs python
 	build release
 	export PROTOFS=$root/build/release/bin/protofs PROTOFS_BENCH_DIR=$root/build/release
 	cd -- "$caller_dir"

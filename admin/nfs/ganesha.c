@@ -74,10 +74,8 @@ static unsigned ask_major(const char *program)
 
 int ganesha_find(struct ganesha *ret, struct reterr *err)
 {
-	const char *level = log_shows(LOG_LEVEL_INFO) ? "NIV_EVENT" : "NIV_CRIT";
-
 	*ret = (struct ganesha){.argv = {ret->program, "-F", "-f", ret->config, "-p", ret->pid_file,
-					 "-E", ret->epoch, "-L", "STDERR", "-N", level}};
+					 "-E", ret->epoch, "-L", "STDERR"}};
 	if (!find_program(ret->program))
 		return reterr_set(
 			err, -ENOENT,
@@ -182,6 +180,14 @@ void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export
 	print_core(ganesha, &export->address, out);
 	print_recovery(export, out);
 	print_export(export, out);
+	if (!log_shows(LOG_LEVEL_INFO))
+		(void)fputs(
+			"# Without -v. D-Bus and Kerberos are unused, so their absence is no error.\n"
+			"LOG {\n"
+			"    Facility { Name = STDERR; Max_Level = CRIT; Enable = active; }\n"
+			"    COMPONENTS { DBUS = FATAL; NFS_CB = FATAL; }\n"
+			"}\n",
+			out);
 }
 
 /* ---- The process ----------------------------------------------------------------------------- */

@@ -21,7 +21,7 @@ struct ganesha {
 	char plugins[PATH_MAX]; /* the directory of its VFS backend */
 	unsigned major;         /* of its version */
 	char config[32], pid_file[32], epoch[16];
-	const char *argv[14]; /* points into this struct; complete after ganesha_prepare() */
+	const char *argv[11]; /* points into this struct; complete after ganesha_prepare() */
 };
 
 /* Searches PATH. -ENOENT, and ERR says what to install. */
