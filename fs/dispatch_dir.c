@@ -1,5 +1,6 @@
 /* Requests about directories and names in them. */
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 
 #include "fs/core/node/inode_number.h"
@@ -55,6 +56,8 @@ static int lookup_by_handle(struct fs_request *request, const char *name, struct
 	int r = strcmp(name, "..") == 0 ? parent_of(request, &id) : 0;
 	if (r == 0)
 		r = id ? fs_entry_of(request, id, ret) : -ESTALE;
+	if (r == 0 && node_kind(id) == NODE_TREE && ret->id != id)
+		r = -ESTALE; /* only a regular file has several ids */
 	ret->id = id;
 	ret->entry_timeout = FS_NEVER;
 	return r == -ENOENT ? -ESTALE : r;
@@ -90,7 +93,7 @@ void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	int r = view->opendir ? view->opendir(&request, &opened) : 0;
 	if (r < 0)
 		reply_error(&request, r);
-	else if (!reply_open(&request, &opened, info->flags) && view->releasedir)
+	else if (!reply_open(&request, &opened, info->flags | O_DIRECTORY) && view->releasedir)
 		view->releasedir(&request, opened.handle);
 }
 

@@ -45,7 +45,7 @@ static bool is_stale(const struct fs_request *request, dev_t device, uint64_t id
 {
 	if (node_kind(id) != NODE_TREE)
 		return false;
-	return device == request->fs->device ? id != revoked_current_id(&request->fs->revoked, id)
+	return device == request->fs->device ? revoked_has(&request->fs->revoked, id)
 					     : process_directory_is_dead(request->pid, device);
 }
 

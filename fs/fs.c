@@ -234,6 +234,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 		return -ENOMEM;
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
+	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
 	mappings_init(&fs->mappings);
 	programs_init(&fs->programs, options->mountpoint);
 	fs->modules = fs_modules;

@@ -34,7 +34,8 @@ MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struc
 
 /* ---- Creating -------------------------------------------------------------------------------- */
 
-static struct inode inode_new(const struct tree_new *wanted, const struct inode *parent)
+static struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
+			      const struct inode *parent)
 {
 	int64_t now = inode_now_ns();
 	struct inode inode = {
@@ -47,7 +48,7 @@ static struct inode inode_new(const struct tree_new *wanted, const struct inode 
 		.atime_ns = now,
 		.mtime_ns = now,
 		.ctime_ns = now,
-		.birth_ns = now,
+		.birth_ns = now - txn->log->index->jitter_ns, /* file handles depend on it */
 		.parent = S_ISDIR(wanted->mode) ? wanted->parent : 0,
 	};
 	if (parent->mode & S_ISGID) {
@@ -88,7 +89,7 @@ MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wante
 	int r = parent_get(txn, wanted->parent, &parent);
 	if (r < 0)
 		return r;
-	*ret = inode_new(wanted, &parent);
+	*ret = inode_new(txn, wanted, &parent);
 	r = wanted->name ? add_name(txn, wanted, number, &parent) : add_orphan(txn, number, ret);
 	if (r == 0)
 		r = acl_inherit(txn, wanted->parent, wanted->umask, number, ret);
@@ -346,7 +347,7 @@ MUST_CHECK static int moved(struct transaction *txn, const struct side *old,
 MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
-	const struct inode inode = inode_new(&wanted, &(struct inode){0});
+	const struct inode inode = inode_new(txn, &wanted, &(struct inode){0});
 	uint64_t number = ++txn->log->inode_last;
 
 	int r = dirent_add(txn, from->directory, from->name, number, inode.mode);

@@ -102,6 +102,6 @@ void session_end(struct fs *fs);
 void session_abort(void *fs);
 
 /* The view that serves ID, or NULL if ID is stale. For an allocated id, NODE is its node. */
-const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct node *node);
+const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *node);
 
 #endif

@@ -211,7 +211,7 @@ void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view)
 	node_add_fixed(fs->nodes, id, &fs->fixed[id], view);
 }
 
-const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct node *node)
+const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *node)
 {
 	enum node_kind kind = node_kind(id);
 	if (kind == NODE_ALLOCATED)
@@ -219,7 +219,7 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 	if (kind == NODE_SEGMENT)
 		return fs->subtypes[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
 									  : NODE_SUBTYPE_VALUES];
-	if (kind == NODE_TREE && id != revoked_current_id(&fs->revoked, id))
+	if (kind == NODE_TREE && revoked_has(&fs->revoked, id))
 		return NULL;
 	return fs->kinds[kind];
 }

@@ -10,7 +10,8 @@
 /* Whether the kernel's page cache is still valid. */
 static bool keeps_cache(const struct fs_request *request)
 {
-	return !atomic_load(&request->fs->tree_replaced);
+	return !atomic_load(&request->fs->tree_replaced) &&
+	       !atomic_load(&request->fs->revoked.has_aliases);
 }
 
 int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
@@ -19,7 +20,14 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 	struct tree_attr attr = {.size = 0};
 	unsigned set = TREE_SET_SIZE | (request->uid != 0 ? TREE_DROP_SETID : 0);
 
-	int r = tree_node_hold(request, request->id, flags);
+	/* The reply would fail for the same reason, but only after the truncation. */
+	struct open_id *open;
+	int r = revoked_open(&request->fs->revoked, request->id, &open);
+	if (r < 0)
+		return r;
+	if (atomic_load(&request->fs->revoked.has_aliases))
+		fs_invalidate_attr(request->fs, request->id);
+	r = tree_node_hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
 		request_block_unrepeatable(request);
 		r = tree_node_changed(request,
@@ -29,6 +37,7 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 			tree_release(tree_of(request), inode);
 		}
 	}
+	revoked_close(&request->fs->revoked, open);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
 	return r;

@@ -53,7 +53,7 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 	ret->entry_timeout = FS_FOREVER;
 	ret->attr_timeout = attr->settled ? FS_FOREVER : FS_BRIEFLY;
 	ret->birth = timespec_of(attr->birth_ns);
-	/* The inode of a file that was lost in a crash is allocated again. */
+	/* The inode of a file that was lost in a crash is allocated again, with another birth time. */
 	ret->generation = attr->inode == TREE_TOP
 				  ? 0
 				  : (uint32_t)hash64_of(&attr->birth_ns, sizeof(attr->birth_ns));
@@ -76,7 +76,12 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret)
 {
-	view_tree_entry(attr, tree_node_id(request, attr->inode), ret);
+	const bool is_self = S_ISREG(attr->mode) && attr->inode == inode_of(request->id);
+
+	view_tree_entry(attr, is_self ? request->id : tree_node_id(request, attr->inode), ret);
+	/* The name returns to its first id as soon as possible (revoked.h). */
+	if (request->fs->revoked.per_file && ret->id & NODE_INCARNATION_MASK)
+		ret->entry_timeout = FS_NEVER;
 	if (attr->inode == TREE_TOP)
 		ret->attr.st_nlink += top_count(request->fs);
 	if (attr->inode == TREE_TOP && request->fs->placeholder)

@@ -2,8 +2,16 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "tree/index/index.h"
+
+static int64_t jitter_ns(void)
+{
+	struct timespec uptime;
+	(void)clock_gettime(CLOCK_MONOTONIC, &uptime);
+	return uptime.tv_nsec % 1000000;
+}
 
 int index_new(struct engine *e, const struct tree_options *options, struct tree_index **ret)
 {
@@ -17,6 +25,7 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	index->deletions = TOMBSTONES_MANY; /* those of earlier mounts are unknown */
 	index->options = options;
 	index->opened_ns = inode_now_ns();
+	index->jitter_ns = jitter_ns();
 	(void)pthread_rwlock_init(&index->lock, NULL);
 	(void)pthread_mutex_init(&index->segments_lock, NULL);
 	int r = run_set_new(NULL, NULL, 0, &index->run_set);

@@ -43,6 +43,11 @@ struct tree_index {
 	const struct tree_options *options;
 	atomic_uint_least64_t seed; /* for name hashes; a follower may learn it after opening */
 	int64_t opened_ns; /* timestamps of the built-in directories until they are changed */
+	/*
+	 * Arbitrary, and below 1 ms. It keeps new timestamps apart from those that were lost in a
+	 * crash, even if the clock repeats itself.
+	 */
+	int64_t jitter_ns;
 	struct block_cache *blocks;
 	atomic_size_t memtable_size;
 	atomic_ullong changes; /* grows whenever the contents change */

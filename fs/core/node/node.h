@@ -116,7 +116,7 @@ static inline uint64_t node_offset(uint64_t id)
  */
 #define NODE_AUXILIARY ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
 
-/* The incarnation of a file counts how often its id was revoked (revoked.h). */
+/* The incarnation distinguishes the ids of one file (revoked.h). */
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
 #define NODE_INCARNATION_MASK (NODE_AUXILIARY - NODE_INCARNATION_ONE)
 

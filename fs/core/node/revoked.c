@@ -1,76 +1,118 @@
-/* The current incarnation of each file whose node id was revoked, in a sorted array. */
+/* The node ids under which regular files are open, and which of them are revoked. */
 #include "fs/core/node/revoked.h"
 
+#include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "base/array.h"
 #include "fs/core/node/node.h"
+
+struct open_id {
+	struct hash_link link;
+	uint64_t first, id; /* FIRST is the key */
+	size_t opens;
+	bool is_revoked;
+};
 
 static uint64_t first_id(uint64_t id)
 {
 	return id & ~NODE_INCARNATION_MASK;
 }
 
-static uint64_t later_id(uint64_t id, uint64_t incarnations)
+void revoked_init(struct revoked *revoked, bool per_file)
 {
-	return first_id(id) | ((id + incarnations) & NODE_INCARNATION_MASK);
-}
-
-/* The index at which the file of ID is, or would be inserted. */
-static size_t index_of(const struct revoked *revoked, uint64_t id)
-{
-	size_t low = 0, high = revoked->count;
-
-	while (low < high) {
-		const size_t middle = low + (high - low) / 2;
-		if (first_id(revoked->ids[middle]) < first_id(id))
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
-}
-
-static bool is_at(const struct revoked *revoked, size_t index, uint64_t id)
-{
-	return index < revoked->count && first_id(revoked->ids[index]) == first_id(id);
-}
-
-uint64_t revoked_current_id(const struct revoked *revoked, uint64_t id)
-{
-	const size_t index = index_of(revoked, id);
-
-	return later_id(is_at(revoked, index, id) ? revoked->ids[index] : first_id(id),
-			revoked->incarnations);
-}
-
-int revoked_add(struct revoked *revoked, uint64_t id)
-{
-	const size_t index = index_of(revoked, id);
-
-	if (id != revoked_current_id(revoked, id))
-		return 0;
-	if (!is_at(revoked, index, id)) {
-		int r = array_reserve(&revoked->ids, &revoked->capacity, revoked->count + 1,
-				      sizeof(id));
-		if (r < 0)
-			return r;
-		memmove(revoked->ids + index + 1, revoked->ids + index,
-			(revoked->count - index) * sizeof(id));
-		revoked->count++;
-		revoked->ids[index] = first_id(id);
-	}
-	revoked->ids[index] = later_id(revoked->ids[index], NODE_INCARNATION_ONE);
-	return 0;
-}
-
-void revoked_add_all(struct revoked *revoked)
-{
-	revoked->incarnations += NODE_INCARNATION_ONE;
+	*revoked = (struct revoked){.per_file = per_file};
+	pthread_mutex_init(&revoked->lock, NULL);
 }
 
 void revoked_done(struct revoked *revoked)
 {
-	free(revoked->ids);
+	for (struct hash_link *at = hash_table_next(&revoked->ids, NULL), *next; at; at = next) {
+		next = hash_table_next(&revoked->ids, at);
+		free(HASH_ENTRY(at, struct open_id, link));
+	}
+	hash_table_done(&revoked->ids);
+	pthread_mutex_destroy(&revoked->lock);
+}
+
+/* Returns the entry of ID if IS_REVOKED, or else the valid entry of its file. Requires the lock. */
+static struct open_id *find(const struct revoked *revoked, uint64_t id, bool is_revoked)
+{
+	const uint64_t first = first_id(id);
+
+	for (struct hash_link *at = hash_table_find(&revoked->ids, &first, sizeof(first)); at;
+	     at = hash_table_find_next(at)) {
+		struct open_id *open = HASH_ENTRY(at, struct open_id, link);
+		if (open->is_revoked == is_revoked && (!is_revoked || open->id == id))
+			return open;
+	}
+	return NULL;
+}
+
+uint64_t revoked_current_id(struct revoked *revoked, uint64_t id)
+{
+	if (!revoked->per_file)
+		return first_id(id) | revoked->incarnation;
+	pthread_mutex_lock(&revoked->lock);
+	const struct open_id *open = find(revoked, id, false);
+	id = open ? open->id : first_id(id);
+	while (find(revoked, id, true) && (id & NODE_INCARNATION_MASK) != NODE_INCARNATION_MASK)
+		id += NODE_INCARNATION_ONE;
+	pthread_mutex_unlock(&revoked->lock);
+	return id;
+}
+
+bool revoked_has(struct revoked *revoked, uint64_t id)
+{
+	if (!revoked->per_file)
+		return (id & NODE_INCARNATION_MASK) != revoked->incarnation;
+	pthread_mutex_lock(&revoked->lock);
+	const bool has = find(revoked, id, true) != NULL;
+	pthread_mutex_unlock(&revoked->lock);
+	return has;
+}
+
+int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret)
+{
+	*ret = NULL;
+	if (!revoked->per_file || node_kind(id) != NODE_TREE)
+		return 0;
+	if (id != first_id(id))
+		atomic_store(&revoked->has_aliases, true);
+	pthread_mutex_lock(&revoked->lock);
+	struct open_id *open = find(revoked, id, false);
+	if (!open && (open = malloc(sizeof(*open)))) {
+		*open = (struct open_id){.first = first_id(id), .id = id};
+		hash_table_insert(&revoked->ids, &open->link, &open->first, sizeof(open->first));
+	}
+	const int r = !open ? -ENOMEM : open->id != id ? -ESTALE : 0;
+	if (r == 0) {
+		open->opens++;
+		*ret = open;
+	}
+	pthread_mutex_unlock(&revoked->lock);
+	return r;
+}
+
+void revoked_close(struct revoked *revoked, struct open_id *open)
+{
+	if (!open)
+		return;
+	pthread_mutex_lock(&revoked->lock);
+	if (--open->opens == 0) {
+		hash_table_remove(&revoked->ids, &open->link);
+		free(open);
+	}
+	pthread_mutex_unlock(&revoked->lock);
+}
+
+void revoked_add(struct open_id *open)
+{
+	if (open)
+		open->is_revoked = true;
+}
+
+void revoked_add_all(struct revoked *revoked)
+{
+	revoked->incarnation = (revoked->incarnation + NODE_INCARNATION_ONE) &
+			       NODE_INCARNATION_MASK;
 }

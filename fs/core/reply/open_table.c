@@ -2,6 +2,7 @@
 #include "fs/core/reply/open_table.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,7 @@ enum open_state {
 struct open_file {
 	struct handle_link link; /* first */
 	uint64_t id, handle;
+	struct open_id *open_id; /* or NULL */
 	int flags;
 	enum open_state state;
 	bool is_wal_index; /* a revoked -shm file of SQLite */
@@ -42,6 +44,11 @@ int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
 	if (!file)
 		return -ENOMEM;
 	*file = (struct open_file){.id = id, .handle = *handle, .flags = flags};
+	int r = flags & O_DIRECTORY ? 0 : revoked_open(&fs->revoked, id, &file->open_id);
+	if (r < 0) {
+		free(file);
+		return r;
+	}
 	handle_list_add(fs->opens, &file->link);
 	*handle = (uintptr_t)file;
 	return 0;
@@ -84,6 +91,7 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 	const bool is_known = file->state != OPEN_STALE;
 
 	*handle = file->handle;
+	revoked_close(&fs->revoked, file->open_id);
 	handle_list_drop(fs->opens, &file->link);
 	return is_known;
 }
@@ -121,9 +129,7 @@ static int revoke_side_file(void *arg, uint64_t inode, bool is_wal_index)
 		if (!is_of_former_leader(file) || node_tree_inode(file->id) != inode)
 			continue;
 		file->is_wal_index = is_wal_index;
-		int r = revoked_add(&fs->revoked, file->id);
-		if (r < 0)
-			return r;
+		revoked_add(file->open_id);
 	}
 	return 0;
 }
@@ -143,21 +149,24 @@ static int revoke_databases(struct fs *fs)
 		if (kind == DATABASE_NONE)
 			continue;
 		has_sqlite |= kind == DATABASE_SQLITE;
-		int r = revoked_add(&fs->revoked, file->id);
-		if (r < 0)
-			return r;
+		revoked_add(file->open_id);
 	}
 	return has_sqlite ? database_side_files(tree, revoke_side_file, fs) : 0;
 }
 
-static void report_all_revoked(struct fs *fs, int r)
+static void revoke_open_files(struct fs *fs, int r)
 {
 	struct reterr event;
 
+	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
+		const struct open_file *file = (const struct open_file *)link;
+		if (is_of_former_leader(file))
+			revoked_add(file->open_id);
+	}
 	(void)reterr_set(
 		&event, r,
 		"this member has lost leadership, and cannot identify open databases (%s). "
-		"All open files and working directories are stale: open them again",
+		"All open files are stale: open them again",
 		strerror(-r));
 	fs_report(fs, &event);
 }
@@ -171,8 +180,8 @@ void open_table_resume(struct fs *fs, bool wrote)
 	}
 	int r = wrote && fs->placeholder ? -EIO : revoke_databases(fs);
 	if (r < 0)
-		report_all_revoked(fs, r);
-	if (r < 0 || (wrote && fs->options.fence_programs))
+		revoke_open_files(fs, r);
+	if (wrote && fs->options.fence_programs)
 		revoked_add_all(&fs->revoked);
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;

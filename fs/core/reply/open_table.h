@@ -21,7 +21,7 @@ void open_table_free_file(struct handle_link *link);
 
 /*
  * Records that node ID was opened with FLAGS, and replaces the view's HANDLE by the kernel's.
- * -ENOMEM.
+ * A directory has O_DIRECTORY. Fails as revoked_open() does.
  */
 MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
 

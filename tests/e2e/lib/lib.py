@@ -883,3 +883,21 @@ def guard(seconds):
     atexit.register(clean_up)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     watchdog(seconds)
+
+
+def handle_of(path):
+    """What an NFS server gives its clients for PATH."""
+    handle = ctypes.create_string_buffer(struct.pack("Ii", 128, 0) + bytes(128))
+    if ctypes.CDLL(None).name_to_handle_at(-100, os.fsencode(path), handle, ctypes.byref(ctypes.c_int()), 0) != 0:
+        fail(f"{path} has no file handle")
+    return handle.raw
+
+
+def open_handle(mnt, handle, flags=os.O_RDONLY):
+    libc = ctypes.CDLL(None, use_errno=True)
+    top = os.open(mnt, os.O_RDONLY)
+    fd = libc.open_by_handle_at(top, ctypes.create_string_buffer(handle), flags)
+    os.close(top)
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), "open_by_handle_at")
+    return fd

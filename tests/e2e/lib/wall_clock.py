@@ -20,6 +20,12 @@ class WallClock:
                     "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
 
     def set(self, seconds):
+        self._write(f"{seconds:+d}")
+
+    def stop_at(self, date):
+        self._write(date)
+
+    def _write(self, text):
         with open(self.file + ".new", "w") as file:
-            file.write(f"{seconds:+d}")
+            file.write(text)
         os.rename(self.file + ".new", self.file)

@@ -2,6 +2,7 @@
 import pytest
 
 from lib import *
+from wall_clock import WallClock
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -18,12 +19,6 @@ def listed_inodes(path):
             rest = rest[length:]
     os.close(fd)
     return found
-
-
-def handle_of(path):
-    handle = ctypes.create_string_buffer(struct.pack("Ii", 128, 0) + bytes(128))
-    check_eq(libc.name_to_handle_at(-100, os.fsencode(path), handle, ctypes.byref(ctypes.c_int()), 0), 0, path)
-    return handle.raw
 
 
 def test_overlapping_listings_lose_no_name():
@@ -100,14 +95,34 @@ def test_a_snapshot_opens_by_handle_before_any_lookup():
 
 
 def test_the_handle_of_a_file_lost_in_a_crash_is_not_reused():
-    with Store() as store, store.mount("flush_interval=1m") as mnt:
-        write(mnt / "synced", b"", sync=True)
+    """The inode number is reused, and here the time of the creation too."""
+    with Store() as store:
+        clock = WallClock(f"{store.base}/clock")
+        clock.stop_at("2026-01-01 00:00:00")
+        with store.mount("flush_interval=1m", env=clock.env) as mnt:
+            write(mnt / "synced", b"", sync=True)
+            os.mknod(mnt / "lost")
+            handle = handle_of(mnt / "lost")
+            mnt.kill9()
+            mnt.start()
+            os.mknod(mnt / "other")
+            check(handle_of(mnt / "other") != handle, "another file has the handle")
+
+
+@pytest.mark.root("to open a file by its handle")
+def test_a_rollback_keeps_the_handles_of_the_files_that_it_keeps():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "kept", b"kept")
+        os.mkdir(mnt / "snap/s")
         os.mknod(mnt / "lost")
-        handle = handle_of(mnt / "lost")
-        mnt.kill9()
+        kept, lost = handle_of(mnt / "kept"), handle_of(mnt / "lost")
+        mnt.umount()
+        protofs("snapshot", "rollback", store, "s")
         mnt.start()
         os.mknod(mnt / "other")
-        check(handle_of(mnt / "other") != handle, "another file has the handle")
+        check_errno(errno.ESTALE, "the handle of the lost file", open_handle, mnt, lost)
+        with open(open_handle(mnt, kept), "rb") as file:
+            check_eq(file.read(), b"kept", "the other file")
 
 
 def test_a_resolved_path_outlives_a_rename_over_it():
@@ -129,11 +144,12 @@ def test_files_have_birth_times():
     has_statx = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 6)
     with Store() as store, store.mount() as mnt:
         os.mknod(mnt / "f")
-        born = os.stat(mnt / "f").st_ctime_ns // 10**9
+        created = os.stat(mnt / "f").st_ctime_ns
+        born = [created // 10**9, (created - 10**6) // 10**9] if has_statx else [0]
         write(mnt / "f", b"abc")
         os.utime(mnt / "f", (5, 7))
         mnt.remount()
-        check_eq(run(["stat", "-c", "%W %X %Y %s", mnt / "f"]).out, f"{born if has_statx else 0} 5 7 3\n", "statx")
+        check_in(run(["stat", "-c", "%W %X %Y %s", mnt / "f"]).out, [f"{second} 5 7 3\n" for second in born], "statx")
 
 
 @pytest.mark.root("to set trusted attributes")

@@ -186,24 +186,6 @@ def test_df_shows_the_disk_below():
                     check(abs(here - there) < max(there // 20, 64 * MIB), f"{field} with {options}: {here}, below {there}")
 
 
-def handle_of(path):
-    """What an NFS server gives its clients for PATH."""
-    handle = ctypes.create_string_buffer(struct.pack("Ii", 128, 0) + bytes(128))
-    if ctypes.CDLL(None).name_to_handle_at(-100, os.fsencode(path), handle, ctypes.byref(ctypes.c_int()), 0) != 0:
-        fail(f"{path} has no file handle")
-    return handle.raw
-
-
-def open_handle(mnt, handle):
-    libc = ctypes.CDLL(None, use_errno=True)
-    top = os.open(mnt, os.O_RDONLY)
-    fd = libc.open_by_handle_at(top, ctypes.create_string_buffer(handle), os.O_RDONLY)
-    os.close(top)
-    if fd < 0:
-        raise OSError(ctypes.get_errno(), "open_by_handle_at")
-    return fd
-
-
 @pytest.mark.root("to open a file by its handle")
 def test_file_handles_outlive_the_daemon():
     with Store() as store, store.mount() as mnt:
