@@ -87,7 +87,6 @@ static void apply(unsigned set, const struct tree_attr *wanted, struct inode *in
 		inode->mtime_ns = wanted->mtime_ns;
 	if (set & TREE_DROP_SETID)
 		inode->mode = without_setid(inode->mode);
-	inode->ctime_ns = inode_now_ns();
 }
 
 /* Requires file.lock. */
@@ -114,6 +113,7 @@ static int set(struct tree *tree, struct file *file, unsigned flags, const struc
 	r = txn_inode(&txn, file->inode, &inode);
 	if (r == 0) {
 		apply(flags, wanted, &inode);
+		files_touch(tree->files, file->inode, &inode);
 		if (flags & TREE_SET_ATIME)
 			atimes_forget(tree, file->inode);
 		if (flags & TREE_SET_MODE)

@@ -161,9 +161,10 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 		size = copy->to_offset + copy->size;
 	if (size > inode.size)
 		inode.size = size;
-	inode.mtime_ns = inode.ctime_ns = inode_now_ns();
-	if (r == 0)
+	if (r == 0) {
+		index_set_modified(copy->tree->index, &inode);
 		r = txn_put_inode(&txn, copy->to->inode, &inode);
+	}
 	const struct range range = {*first * PAGE_SIZE_, (next - *first) * PAGE_SIZE_};
 	if (r == 0 && quota_is_set(copy->tree->gc))
 		r = growth_of(copy, &range, &inode, &growth);

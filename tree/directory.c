@@ -28,7 +28,7 @@ MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struc
 		return -ENOTDIR;
 	if (ret->links == 0)
 		return -ENOENT; /* removed, but still open */
-	ret->mtime_ns = ret->ctime_ns = inode_now_ns();
+	index_set_modified(txn->log->index, ret);
 	return 0;
 }
 
@@ -155,7 +155,7 @@ MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint
 	if (r < 0)
 		return r;
 	inode.links = S_ISDIR(inode.mode) ? 0 : inode.links - 1;
-	inode.ctime_ns = inode_now_ns();
+	files_touch(tree->files, number, &inode);
 	if (inode.links == 0 && !file_is_held(tree->files, number))
 		return txn_delete(txn, key_of(ITEM_INODE, number, 0));
 	r = txn_put_inode(txn, number, &inode);
@@ -265,7 +265,7 @@ MUST_CHECK static int link_once(struct tree *tree, uint64_t number, uint64_t dir
 		r = free_name(tree, &txn, directory, name, replaces);
 	if (r == 0) {
 		inode.links++;
-		inode.ctime_ns = inode_now_ns();
+		files_touch(tree->files, number, &inode);
 		r = dirent_add(&txn, directory, name, number, inode.mode);
 	}
 	if (r == 0)
@@ -328,14 +328,14 @@ struct side {
 };
 
 /* Enters the inode of OLD under the name NEW_, and updates its ctime and parent. */
-MUST_CHECK static int moved(struct transaction *txn, const struct side *old,
+MUST_CHECK static int moved(struct tree *tree, struct transaction *txn, const struct side *old,
 			    const struct side *new_)
 {
 	struct inode inode;
 	int r = txn_inode(txn, old->entry.inode, &inode);
 	if (r < 0)
 		return r;
-	inode.ctime_ns = inode_now_ns();
+	files_touch(tree->files, old->entry.inode, &inode);
 	if (S_ISDIR(inode.mode))
 		inode.parent = new_->directory;
 	r = txn_put_inode(txn, old->entry.inode, &inode);
@@ -399,9 +399,9 @@ MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, stru
 	if (r == 0 && to->there && !exchange)
 		r = drop_link(tree, txn, to->entry.inode);
 	if (r == 0)
-		r = moved(txn, from, to);
+		r = moved(tree, txn, from, to);
 	if (r == 0 && exchange)
-		r = moved(txn, to, from);
+		r = moved(tree, txn, to, from);
 	if (r == 0 && flags & RENAME_WHITEOUT)
 		r = leave_whiteout(txn, from);
 	if (r == 0)

@@ -142,7 +142,7 @@ MUST_CHECK static int write_or_promise(struct tree *tree, struct file *file,
 			: -ENOSPC;
 
 	if (r == 0)
-		file_note_written(tree->files, file, range->offset + range->size);
+		file_note_written(tree->files, file, inode, range->offset + range->size);
 	return r == -ENOSPC ? file_write(tree->files, file, inode, range, data) : r;
 }
 

@@ -110,6 +110,7 @@ MUST_CHECK static int empty_top(struct rollback *rollback)
 	int r = index_inode(rollback->tree->index, TREE_TOP, &top);
 	if (r < 0)
 		return r;
+	index_set_modified(rollback->tree->index, &top);
 	top.links = 2;
 	top.flags = 0;
 	top.size = top.stored = 0;

@@ -236,9 +236,10 @@ MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *n
 	if (r == 0)
 		r = set(&txn, number, &inode, name, (struct slice){.data = value, .size = size},
 			flags);
-	inode.ctime_ns = inode_now_ns();
-	if (r == 0)
+	if (r == 0) {
+		files_touch(tree->files, number, &inode);
 		r = txn_put_inode(&txn, number, &inode);
+	}
 	r = quota_end_txn(tree->gc, &txn, size_minus(inode_allocated(inode.stored), allocated), r);
 	struct file *file = file_find(tree->files, number);
 	if (file)
@@ -283,9 +284,10 @@ MUST_CHECK static int remove_once(struct tree *tree, uint64_t number, const char
 		r = xattr_probe(tree->index, number, name);
 	if (r == 0)
 		r = xattr_drop(&txn, number, &inode, name);
-	inode.ctime_ns = inode_now_ns();
-	if (r == 0)
+	if (r == 0) {
+		files_touch(tree->files, number, &inode);
 		r = txn_put_inode(&txn, number, &inode);
+	}
 	return txn_end(&txn, r);
 }
 

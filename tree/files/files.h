@@ -61,8 +61,10 @@ struct file {
 	pthread_rwlock_t lock; /* protects the rest; held during local I/O */
 	bool written;          /* SIZE and the times are valid, and not logged yet */
 	uint64_t size;
-	int64_t mtime_ns, ctime_ns;
-	struct chunk **chunks; /* sorted by number */
+	int64_t mtime_ns;
+	atomic_int_least64_t ctime_ns; /* files_touch() reads it without the lock */
+	atomic_bool ctime_unseen;      /* file_attr() has not been called since the last write */
+	struct chunk **chunks;         /* sorted by number */
 	size_t chunk_count, chunk_capacity;
 	size_t dirty_pages, staged_pages; /* the first includes the second */
 	uint64_t zeros_appended;          /* bytes since the last append of anything else */
@@ -106,6 +108,8 @@ void file_note_dirty(struct file_table *files, struct file *file); /* queues it 
 size_t files_dirty(struct file_table *files);                      /* length of that queue */
 size_t files_size(const struct file_table *files);
 void files_account(struct file_table *files, struct tree_dirty *ret);
+/* In a transaction: advances the ctime of INODE, also beyond that of its unlogged writes. */
+void files_touch(struct file_table *files, uint64_t number, struct inode *inode);
 
 /* ---- Dirty pages (table.c) ------------------------------------------------------------------- */
 
@@ -186,7 +190,8 @@ MUST_CHECK int file_write(struct file_table *files, struct file *file, const str
 bool file_note_zeros(struct file *file, const struct inode *inode, const struct range *range,
 		     const uint8_t *data);
 /* Records the size and the times after a write, and queues the file for writeback. */
-void file_note_written(struct file_table *files, struct file *file, uint64_t size);
+void file_note_written(struct file_table *files, struct file *file, const struct inode *inode,
+		       uint64_t size);
 MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
 			     const struct range *range);

@@ -152,6 +152,16 @@ bool file_is_held(struct file_table *files, uint64_t inode)
 	return held;
 }
 
+void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
+{
+	(void)pthread_mutex_lock(&files->lock);
+	const struct file *file = find(files, number);
+	if (file && file->ctime_ns > inode->ctime_ns)
+		inode->ctime_ns = file->ctime_ns;
+	(void)pthread_mutex_unlock(&files->lock);
+	inode->ctime_ns = index_next_ctime(files->index, inode, inode_now_ns());
+}
+
 /* ---- Dirty files ----------------------------------------------------------------------------- */
 
 void file_note_dirty(struct file_table *files, struct file *file)

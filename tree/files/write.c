@@ -106,10 +106,19 @@ static void pages_fill(struct file_table *files, struct file *file, const struct
 	}
 }
 
-void file_note_written(struct file_table *files, struct file *file, uint64_t size)
+void file_note_written(struct file_table *files, struct file *file, const struct inode *inode,
+		       uint64_t size)
 {
+	const int64_t now_ns = inode_now_ns();
+
+	/*
+	 * As with Linux's multigrain timestamps, writes in one clock tick share a ctime until it is
+	 * queried. Their commits can then omit the inode.
+	 */
+	if (!atomic_exchange(&file->ctime_unseen, true) || now_ns != file->mtime_ns)
+		file->ctime_ns = index_next_ctime(files->index, inode, now_ns);
+	file->mtime_ns = now_ns;
 	file->size = size;
-	file->mtime_ns = file->ctime_ns = inode_now_ns();
 	file_set_written(files, file, true);
 	file_note_dirty(files, file);
 }
@@ -174,7 +183,7 @@ int file_write(struct file_table *files, struct file *file, const struct inode *
 	pages_fill(files, file, &head, data);
 	if (tail.size > 0)
 		pages_fill(files, file, &tail, data + head.size + middle.size);
-	file_note_written(files, file,
+	file_note_written(files, file, inode,
 			  range_end(range) > inode->size ? range_end(range) : inode->size);
 	if (range_ends_chunk(range))
 		writeback_behind(files, file, range->offset / CHUNK_SIZE,
@@ -277,7 +286,7 @@ MUST_CHECK static int set_end(struct file_table *files, const struct file *file,
 	}
 	if (r == 0) {
 		inode.size = size;
-		inode.mtime_ns = inode.ctime_ns = inode_now_ns();
+		index_set_modified(files->index, &inode);
 		r = txn_put_inode(&txn, file->inode, &inode);
 	}
 	return txn_end(&txn, r);
@@ -405,7 +414,7 @@ MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
 	if (r < 0)
 		return r;
 	file_drop_pages(files, file, first, is_in, &whole);
-	file_note_written(files, file, inode->size);
+	file_note_written(files, file, inode, inode->size);
 	r = writeback_file(files, file);
 	while (r == 0 && first < end)
 		r = clear_pages(files, file, first, end, &first);

@@ -32,6 +32,7 @@ MUST_CHECK static int open_attr(struct file_table *files, struct file *file, str
 				bool *ret_settled)
 {
 	waiting_rdlock(&file->lock);
+	atomic_store(&file->ctime_unseen, false);
 	int r = index_inode(files->index, file->inode, ret);
 	if (r == 0 && S_ISREG(ret->mode) && file->written) {
 		bool is_new = ret->stored == 0;
@@ -326,7 +327,7 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 		/* The logged size must not cover pages that are not logged yet. */
 		if (mapping.full)
 			mapping.inode.size = end > size ? end : size;
-		/* Overwrites in one clock tick leave the inode as it is. It accounts for staged pages. */
+		/* Overwrites in one clock tick can leave the inode as it is. It accounts for staged pages. */
 		if (txn.added > 0 || !is_same_inode(&logged, &mapping.inode))
 			r = txn_put_inode(&txn, file->inode, &mapping.inode);
 	}

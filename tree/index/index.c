@@ -13,6 +13,21 @@ static int64_t jitter_ns(void)
 	return uptime.tv_nsec % 1000000;
 }
 
+int64_t index_next_ctime(const struct tree_index *index, const struct inode *inode, int64_t now_ns)
+{
+	const int64_t step_ns = 1 + index->jitter_ns % 1000;
+
+	if (now_ns > inode->ctime_ns || inode->ctime_ns > INT64_MAX - step_ns)
+		return now_ns;
+	return inode->ctime_ns + step_ns;
+}
+
+void index_set_modified(const struct tree_index *index, struct inode *inode)
+{
+	inode->mtime_ns = inode_now_ns();
+	inode->ctime_ns = index_next_ctime(index, inode, inode->mtime_ns);
+}
+
 int index_new(struct engine *e, const struct tree_options *options, struct tree_index **ret)
 {
 	struct tree_index *index = *ret = calloc(1, sizeof(*index));

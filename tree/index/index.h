@@ -77,6 +77,14 @@ struct tree_index {
 MUST_CHECK int index_new(struct engine *e, const struct tree_options *options,
 			 struct tree_index **ret);
 void index_free(struct tree_index *index); /* accepts NULL */
+
+/*
+ * The ctime of INODE after a change at NOW_NS. NFS clients validate their caches by it, so it grows
+ * even if the clock does not: by at most a microsecond, which is less than a request takes.
+ */
+int64_t index_next_ctime(const struct tree_index *index, const struct inode *inode, int64_t now_ns);
+/* Sets mtime and ctime of INODE, which has no unlogged writes. */
+void index_set_modified(const struct tree_index *index, struct inode *inode);
 /* Preallocates the memtable for COUNT items that take SIZE bytes in all. */
 MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size);
 /* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */

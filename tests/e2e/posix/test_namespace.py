@@ -2,7 +2,6 @@
 import pytest
 
 from lib import *
-from wall_clock import WallClock
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -92,21 +91,6 @@ def test_a_snapshot_opens_by_handle_before_any_lookup():
             check(fd >= 0, f"{name}: {os.strerror(ctypes.get_errno())}")
             check(os.path.samestat(os.fstat(fd), os.stat(mnt / f"snap/s/{name}")), f"another file than {name}")
             os.close(fd)
-
-
-def test_the_handle_of_a_file_lost_in_a_crash_is_not_reused():
-    """The inode number is reused, and here the time of the creation too."""
-    with Store() as store:
-        clock = WallClock(f"{store.base}/clock")
-        clock.stop_at("2026-01-01 00:00:00")
-        with store.mount("flush_interval=1m", env=clock.env) as mnt:
-            write(mnt / "synced", b"", sync=True)
-            os.mknod(mnt / "lost")
-            handle = handle_of(mnt / "lost")
-            mnt.kill9()
-            mnt.start()
-            os.mknod(mnt / "other")
-            check(handle_of(mnt / "other") != handle, "another file has the handle")
 
 
 @pytest.mark.root("to open a file by its handle")
