@@ -184,7 +184,7 @@ void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export
 		(void)fputs(
 			"# Without -v. D-Bus and Kerberos are unused, so their absence is no error.\n"
 			"LOG {\n"
-			"    Facility { Name = STDERR; Max_Level = CRIT; Enable = active; }\n"
+			"    Facility { Name = STDERR; Destination = STDERR; Max_Level = CRIT; Enable = active; }\n"
 			"    COMPONENTS { DBUS = FATAL; NFS_CB = FATAL; }\n"
 			"}\n",
 			out);
