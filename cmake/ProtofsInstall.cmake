@@ -85,6 +85,7 @@ if(TARGET protofs)
 		if(CMAKE_INSTALL_PREFIX MATCHES "^(.*/_CPack_Packages/.*)?/usr(/local)?/?$")
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/var/lib/protofs" TYPE DIRECTORY FILES "")
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/run" TYPE DIRECTORY FILES "")
+			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/nfs" TYPE DIRECTORY FILES "")
 		endif()]] COMPONENT protofs)
 	install(FILES packaging/completions/protofs.bash RENAME protofs
 		DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions COMPONENT protofs)

@@ -104,7 +104,7 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 						      : "coordinates the failover",
 			       status->no_failover);
 	if (r == 0 && status->fences)
-		r = buf_append_text(out, "fence      fence_programs is on\n");
+		r = buf_append_text(out, MEMBERS_FENCE_LINE);
 	return r;
 }
 

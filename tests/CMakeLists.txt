@@ -155,7 +155,7 @@ else()
 		"cli/(bad_input|command_line|config|ctl|gc|http|readme_tour|snapshot_command|stale_mount|stats|url_as_store)"
 		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
 		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|restore_url|s3_dialects)"
-		"cluster/cluster(_addresses|_roles|_tier)?"
+		"cluster/cluster(_addresses|_roles|_tier)?" cluster/kill_before_error
 		"recovery/(acknowledged|backup_restore|damaged_copies|dirsync|earlier_settings|fsck_files)")
 endif()
 list(JOIN sanitized "|" sanitized)

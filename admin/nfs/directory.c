@@ -16,6 +16,7 @@
 #include "base/io.h"
 #include "base/layout.h"
 #include "process/mountinfo.h"
+#include "status/members.h"
 #include "store/locate/views.h"
 
 union handle {
@@ -109,6 +110,20 @@ static int check_handles(const char *path, struct reterr *err)
 		       : 0;
 }
 
+static int check_no_fence(int views, struct reterr *err)
+{
+	CLEANUP(fd_close) int fd = openat(views, ".ctl/status", O_RDONLY | O_CLOEXEC);
+	char status[8192] = "";
+
+	if (fd < 0 || read(fd, status, sizeof(status) - 1) < 0)
+		return explain(err, "cannot read the status of its mount: ");
+	if (!strstr(status, "\n" MEMBERS_FENCE_LINE))
+		return 0;
+	return reterr_set(
+		err, -EINVAL,
+		"fence_programs makes file handles stale at a failover: mount without it, and start databases with `protofs run`");
+}
+
 static int check_mount(const char *mountpoint, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
@@ -126,7 +141,7 @@ static int check_mount(const char *mountpoint, struct reterr *err)
 			"its mount is read-only, but the server has to record its clients there");
 	const bool commits = mount.flags & (MS_DIRSYNC | MS_SYNCHRONOUS);
 	if (mount.allow_other && commits)
-		return 0;
+		return check_no_fence(views, err);
 	return reterr_set(
 		err, -EINVAL,
 		"%s. Unmount '%s', and mount it with -o allow_other,private_views,dirsync",

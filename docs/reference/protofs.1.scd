@@ -33,6 +33,7 @@ protofs cluster remove WHERE MEMBER
 protofs cluster move STORE [MEMBER=HOST:PORT...]
 protofs cluster coordinator WHERE [embedded|URLS]
 protofs run MNT -- COMMAND [ARGUMENT...]
+protofs nfs DIR
 protofs put WHERE FILE...
 protofs cat WHERE POINTER
 protofs ls segments|roots|cloud WHERE
@@ -562,6 +563,36 @@ then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be exe
 *--name* _NAME_
 	A mount runs one command of each name; another *protofs run* with that name waits.
 
+*--kill-before-error*
+	Kill the process group of _COMMAND_ before a call fails because the daemon has died or the member was deposed. From another
+	network namespace, the directory above _MNT_ must be shared and writable.
+
+## nfs
+
+Serves _DIR_, a directory below the top of a mount, over NFS 4.1 and 4.2, and prints the clients' mount command. It runs
+*ganesha.nfsd* from PATH as *run --kill-before-error --name nfs* would. Start it as root, on a single store or on every member.
+The mount needs *allow_other* and *dirsync*, and must not have *fence_programs*. The recovery state is in _MNT/.nfs-state_.
+The unit *protofs-nfs@*_NAME_ reads DIRECTORY and OPTIONS from _/etc/protofs/nfs/NAME.conf_.
+
+*--clients* _NETWORKS_
+	The IP addresses or networks that may mount, separated by commas; repeatable. They are trusted to name their users, and traffic
+	is not encrypted. The default is loopback.
+
+*--listen* _IP_[:_PORT_]
+	The default is 127.0.0.1:2049, or with *--clients* all addresses (\*). Any address but loopback needs *--clients*.
+
+*--squash* root|all|none
+	Which users of the clients act as user 65534 (default root).
+
+*--unprivileged-ports*
+	Admit source ports from 1024 up, as behind NAT. Any user of a client can then act as any other.
+
+*--lease* _TIME_
+	How long a silent client keeps its locks (default 10s; 6s to 90s). The grace period lasts for at most three leases.
+
+*--print-config*
+	Print Ganesha's configuration, and exit.
+
 # THE BUCKET
 
 A store can upload to an S3 bucket or a directory. These are options of *mount*, flags of *init* and *clone*, and lines
@@ -729,7 +760,7 @@ Segments, atoms and roots have read-only extended attributes:
 :  on the top directory: the store's UUID
 
 In a clone, _atoms/_ lists only local segments; any segment can be opened by name. Add *fuse.protofs* to PRUNEFS in
-_/etc/updatedb.conf_. An NFS export needs *allow_other* and its own *fsid=*.
+_/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* and its own *fsid=*.
 
 # ENVIRONMENT
 

@@ -57,14 +57,25 @@ def install(guest, server):
         guest.write(f"/etc/systemd/system/write-{name}.service",
                     f"[Unit]\n{dependency}\n[Service]\nExecStart=bash /writer {name}\nKillMode=mixed\n"
                     "[Install]\nWantedBy=multi-user.target")
+    guest.write("/etc/protofs/unit.conf", "OPTIONS=allow_other,private_views,dirsync")
     guest.run("systemctl daemon-reload; systemctl start srv-member.mount srv-auto.automount")
     guest.run("systemctl enable --now protofs@unit " + " ".join(f"write-{name}" for name in WRITERS))
+    guest.run("systemctl disable --now nfs-ganesha; install -d -o nobody /srv/unit/shared")
+    guest.write("/etc/protofs/nfs/unit.conf", "OPTIONS=--clients 10.0.2.0/24")
+    guest.run("systemctl enable --now protofs-nfs@unit")
+
+
+def check_nfs(guest):
+    guest.wait_for("grep -q '^nfs .*serving' /srv/unit/.ctl/status")
+    guest.run("mount -t nfs -o hard,vers=4.2 10.0.2.15:/shared /mnt; cp /srv/unit/boot /mnt; umount /mnt")
+    guest.run("cmp /srv/unit/boot /srv/unit/shared/boot")
 
 
 def await_writable(guest):
     for name in MOUNTS:
         guest.wait_for(f"[ -e /srv/{name}/.ctl ] && echo {guest.boots} >/srv/{name}/boot")
     guest.run("systemctl start " + " ".join(f"write-{name}" for name in WRITERS))
+    check_nfs(guest)
 
 
 def check_order(guest):

@@ -10,7 +10,7 @@ from pathlib import Path
 from lib import check, die_with_parent, fail, run
 
 PACKAGES = ("linux-image-cloud-amd64,systemd-sysv,udev,dbus,ifupdown,mount,procps,e2fsprogs,ca-certificates,"
-            "fuse3,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2")
+            "fuse3,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs")
 HOST = "10.0.2.2"  # the host's loopback, as the guest sees it
 PATIENCE_S = 900
 KERNEL_OPTIONS = ("root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=1 quiet mitigations=off no_timer_check "
@@ -38,14 +38,16 @@ done
 
 def make_root(root):
     """Installs Debian from the mirror that this machine's apt uses, unless an earlier run has."""
-    if not root.exists():
+    stamp = root / "packages"
+    if not stamp.exists() or stamp.read_text() != PACKAGES:
         mirrors = run(["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]).out.split()
         check(mirrors, "apt knows no Debian mirror: run apt-get update")
         partial = root.with_suffix(".partial")
-        run(["rm", "-rf", "--one-file-system", partial])
+        run(["rm", "-rf", "--one-file-system", partial, root])
         root.parent.mkdir(parents=True, exist_ok=True)
         run(["mmdebstrap", "--variant=essential", f"--include={PACKAGES}", "bookworm", partial, mirrors[0]], timeout=3600)
         partial.rename(root)
+        stamp.write_text(PACKAGES)
     for name, text in FILES.items():
         (root / name).write_text(text)
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """
-Two Linux kernels write to `protofs nfs` on three members, while the leader fails in many ways.
+Two Linux kernels write to `protofs nfs` on three members, while the leader fails in many ways. A third is idle,
+so it notices a failover late.
 
 The clients reach the leader by the files of docs/examples. They must lose no synced write and no lock, and get no error
 but that of an operation which ran twice. The pause is the longest time between two operations of any workload.
@@ -36,13 +37,13 @@ class Site(contextlib.ExitStack):
 
     def __init__(self):
         super().__init__()
-        self.cluster, self.clients = None, []
+        self.cluster, self.clients, self.idle = None, [], None
         self.logs = {}  # (client's number, workload) -> its file
         self.operations = collections.defaultdict(list)  # by the same keys
 
     def start(self, route, options):
         lan = Lan()
-        self.clients = [self.enter_context(Client(number)) for number in (1, 2)]
+        *self.clients, self.idle = [self.enter_context(Client(number)) for number in (1, 2, 3)]
         self.cluster = self.enter_context(Cluster(3, MOUNT_OPTIONS, "http=*:9100,http_public", network=lan))
         self.create_files(make_shared(self.cluster.leader()))
         for member in self.cluster.members:
@@ -53,12 +54,13 @@ class Site(contextlib.ExitStack):
                     base = member.store.base
                     self.enter_context(background([program("keepalived"), "-nlP", "-f", example("nfs-keepalived.conf", base),
                                                    "-p", f"{base}/pid", "-r", f"{base}/vrrp.pid"], f"{base}/keepalived.log"))
-        for client in self.clients:
+        wait_for(lambda: export_state(self.cluster.leader()) == "serving", "the server answers")
+        for client, version in zip([*self.clients, self.idle], ["4.1", "4.2", "4.2"]):
             if route == "haproxy":
                 client.sh(f"{program('haproxy')} -D -f {example('nfs-haproxy.cfg', client.out, client.address)}", user=0)
-        wait_for(lambda: export_state(self.cluster.leader()) == "serving", "the server answers")
+            client.mount(f"{'127.0.0.1' if route == 'haproxy' else FLOATING}:/shared", f"hard,vers={version}")
+        self.idle.sh("exec 9>/run/nfs/idle && flock 9 && { sleep infinity >/dev/null 2>&1 & }")
         for client in self.clients:
-            client.mount(f"{'127.0.0.1' if route == 'haproxy' else FLOATING}:/shared", f"hard,vers=4.{client.number}")
             for name in workloads.WORKLOADS:
                 self.logs[client.number, name] = self.enter_context(open(f"{client.out}/{name}.log", "wb+"))
             client.sh(f"python3 -B {workloads.__file__} >/dev/console 2>&1", user=0)
@@ -189,7 +191,7 @@ def run_with(report, route, faults):
     pauses = collections.defaultdict(list)
     with Site() as site:
         # A busy machine can stall a client for the default lease.
-        site.start(route, [] if report.args.faults else ["--lease=60s"])
+        site.start(route, [] if report.args.faults else ["--lease=40s"])
         site.wait_progress()
         for number, name in enumerate(faults, 1):
             time.sleep(rng.random())
@@ -205,6 +207,7 @@ def run_with(report, route, faults):
             if seconds > report.args.pause_max and name != "cascade":
                 report.fail(f"{route}: fault {number}, {name}: paused {seconds:.1f} s")
         site.stop_workloads()
+        site.clients[0].sh("flock -n /run/nfs/idle true", ok=1)
         check_eq(site.errors().keys() - REPLAYS, set(), "the clients' errors")
         report.tried("operations that ran twice, and reported a failure", site.errors().total())
         for name, count in losses(site, site.cluster.leader() / "shared").items():

@@ -129,6 +129,7 @@ function composition(status) {
 function showSpace(status) {
   fill($("space"), ...composition(status),
     status.bytes_remote > 0 && none(`${size(status.bytes_remote)} of this is only in the bucket.`),
+    meter("Quota", status.quota_used_bytes, status.quota_bytes),
     meter("disk_max", status.disk_used_bytes, status.disk_max_bytes),
     meter("Whole disk", status.disk_total_bytes - status.disk_available_bytes, status.disk_total_bytes));
 }

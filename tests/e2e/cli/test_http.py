@@ -148,7 +148,11 @@ def test_a_browser_shows_a_cluster_and_names_as_text():
                 os.mkdir(mnt / f"snap/{name}")
             append(mnt / "file", random_bytes(MIB))
             protofs("flush", mnt)
+            protofs("config", "set", mnt, "quota=1G")
+            write(mnt / ".ctl/supervisors", f"export:standby *:2049 /{HOSTILE[0]}".encode())
             tab.open(ask.url)
+            wait_for(lambda: HOSTILE[0] in tab.text("#nfs") and "Quota" in tab.text("#space"), "the export and the quota")
+            write(mnt / ".ctl/supervisors", b"export:none *:2049 /")
             for selector, text in (("#verdict", "Healthy"), ("#tiles", "Up to date"), ("#tiles", "Leader"), ("#members", "(this one)"),
                                    ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB")):
                 wait_for(lambda: text in tab.text(selector), f"{text} in {selector}")
@@ -255,6 +259,7 @@ def test_the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
     with Store() as store:
         protofs("cluster", "create", store, *listening())
         with store.mount(f"cloud=file://{store.base}/bucket") as mnt:
+            write(mnt / ".ctl/supervisors", b"export:standby *:2049 /shared")
             late = ("member_level", "\nprotofs_cloud_live_bytes", "\nprotofs_cloud_daily_upload_bytes")
             text = wait_for(lambda: (now := read_text(mnt / ".ctl/metrics")) and all(name in now for name in late) and now,
                             "a leader that has measured its bucket", interval=0.2)

@@ -40,10 +40,6 @@ def wait_ended(pids):
     wait_for(lambda: not any(map(is_alive, pids)), "all processes of the command end")
 
 
-def reasons(mnt):
-    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
-
-
 def check_fenced(mnt):
     check_errno(errno.EROFS, "a change while an old process exists", write, mnt / "new", b"")
     check_in("is still running", errors_text(mnt), ".ctl/errors")

@@ -1,6 +1,7 @@
 """protofs nfs on a single store, with Ganesha and kernel clients. tests/torture/part_nfs.py has the failovers."""
 import pytest
 
+from cluster_lib import Cluster
 from lan import Lan
 from nfs_lib import *
 
@@ -26,10 +27,6 @@ def mnt():
 
 def wait_state(mnt, state):
     wait_for(lambda: export_state(mnt) == state, f"the export is {state}")
-
-
-def reasons(mnt):
-    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
 
 
 def listeners():
@@ -162,3 +159,20 @@ def test_systemd_accepts_the_unit():
         write(f"{base}/protofs-nfs@.service", read(UNIT).replace(b"ExecStart=protofs", b"ExecStart=" + PROTOFS.encode()))
         said = run(["systemd-analyze", "verify", "--man=no", f"{base}/protofs-nfs@test.service"], env=unpacked.systemd_environment()).err
         check("protofs-nfs" not in said, f"systemd-analyze says: {said}")
+
+
+def test_a_mount_with_fence_programs_is_refused():
+    with Cluster(1, MOUNT_OPTIONS, "fence_programs") as cluster:
+        nfs_refused(make_shared(cluster.leader()), says="mount without it")
+
+
+def test_a_client_gets_the_error_of_the_quota(mnt):
+    protofs("config", "set", mnt, "quota=4M")
+    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT):
+        wait_state(mnt, "serving")
+        client.mount(SOURCE)
+        check_in("4096", client.sh("df --output=size /run/nfs"), "df")
+        check_in("Disk quota exceeded", client.sh("dd if=/dev/urandom of=/run/nfs/big bs=1M count=6 conv=fsync", ok=1), "dd")
+        client.sh("rm /run/nfs/big")
+        wait_for(lambda: stats(mnt)["quota_used_bytes"] < MIB, "the space is free")
+        client.sh("dd if=/dev/urandom of=/run/nfs/small bs=1M count=3 conv=fsync")

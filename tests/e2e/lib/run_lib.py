@@ -24,6 +24,10 @@ def signal_all(pids, number):
             os.kill(pid, number)
 
 
+def reasons(mnt):
+    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
+
+
 def http_status(host, port, path, timeout=PATIENCE):
     """None: no answer."""
     with contextlib.suppress(OSError, http.client.HTTPException):
