@@ -22,8 +22,7 @@ static unsigned long flags_of(const struct options *options)
 
 	if (options->fuse.size > 0)
 		flags |= mountinfo_flags_of((const char *)options->fuse.data);
-	if (options->atime != OPTION_UNSET) /* otherwise it stays as it is */
-		flags |= options->atime == OPTION_YES ? MS_RELATIME : MS_NOATIME;
+	flags |= options->atime_flags; /* without any, Linux keeps those of the mount */
 	return options->read_only ? flags | MS_RDONLY : flags;
 }
 

@@ -220,7 +220,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 		.fence_root = options->fence_root,
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,
-		.noatime = options->atime == OPTION_NO,
+		.atime_flags = options->atime_flags,
 		.private_views = options->private_views,
 		.debug = options->debug,
 		.uid_set = options->uid.set,

@@ -123,13 +123,13 @@ struct fs_options {
 	const char *source;     /* what `mount` shows; NULL: the store */
 	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or NULL. */
 	const char *fuse_options;
+	unsigned long atime_flags; /* MS_NOATIME, MS_STRICTATIME, MS_NODIRATIME */
 
 	bool read_only;      /* every path answers EROFS to changes */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
 	bool fence_programs; /* fences processes after a step-down; see fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
-	bool noatime;
 	bool private_views; /* only the owner may enter the views */
 	bool debug;         /* every request on stderr */
 

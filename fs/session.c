@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "fs/core/core.h"
+#include "fs/core/mount_flags.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
 
@@ -49,6 +50,8 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 	conn->want |= conn->capable & wanted;
 	conn->want &= ~unwanted;
 	conn->want |= conn->capable & (changing | member);
+	if (fs->options.read_ahead_size < conn->max_readahead)
+		conn->max_readahead = (unsigned)fs->options.read_ahead_size;
 	conn->max_write = FS_SCRATCH_SIZE;
 	conn->max_read =
 		fs->options.read_size_max; /* as the mount option, or libfuse ends the session */
@@ -94,7 +97,7 @@ static int mount_options(const struct fs *fs, struct buf *out)
 		r = option_append(out, "ro", NULL);
 	if (r == 0 && options->allow_other)
 		r = option_append(out, "allow_other", NULL);
-	if (r == 0 && options->noatime)
+	if (r == 0 && (options->atime_flags & (MS_NOATIME | MS_STRICTATIME)) == MS_NOATIME)
 		r = option_append(out, "noatime", NULL);
 	if (r == 0 && options->read_size_max)
 		r = buf_printf(out, ",max_read=%u", options->read_size_max);
@@ -269,6 +272,8 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		return reterr_set(err, -ENOMEM, "libfuse is out of memory");
 	fs->mounted = true;
 	fs->device = device_there(fs);
+	mount_flags_add(fs->mount_flags, fs->options.mountpoint,
+			fs->options.atime_flags & (MS_STRICTATIME | MS_NODIRATIME));
 	if (fs->opens && fcntl(fuse_session_fd(fs->session), F_SETFL, O_NONBLOCK) < 0)
 		return reterr_set(err, -errno, "/dev/fuse cannot be polled: %s", strerror(errno));
 	return 0;

@@ -105,6 +105,8 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 		      (MS_SYNCHRONOUS | MS_DIRSYNC);
 	mount.flags |= mountinfo_flags_of(mnt_fs_get_vfs_options(entry));
 	mount.allow_other = mnt_fs_get_option(entry, "allow_other", NULL, NULL) == 0;
+	if (!(mount.flags & (MS_NOATIME | MS_RELATIME)))
+		mount.flags |= MS_STRICTATIME;
 	*ret = mount;
 	return 0;
 }

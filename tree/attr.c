@@ -42,14 +42,14 @@ int tree_attr(struct tree *tree, uint64_t number, struct tree_attr *ret)
 
 #define DAY_NS ((int64_t)24 * 60 * 60 * 1000000000)
 
-bool tree_access_counts(struct tree *tree, uint64_t inode)
+bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict)
 {
 	struct tree_attr attr;
 
 	if (tree->log->read_only || !atomic_load(&tree->log->owned) ||
 	    tree_attr(tree, inode, &attr) < 0)
 		return false;
-	return attr.atime_ns <= attr.mtime_ns || attr.atime_ns <= attr.ctime_ns ||
+	return strict || attr.atime_ns <= attr.mtime_ns || attr.atime_ns <= attr.ctime_ns ||
 	       attr.atime_ns <= inode_now_ns() - DAY_NS;
 }
 

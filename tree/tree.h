@@ -209,8 +209,8 @@ MUST_CHECK int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 
 /* ---- Contents ------------------------------------------------------------------------------- */
 
-/* Whether a read updates the access time: as with relatime, once after a change and once a day. */
-bool tree_access_counts(struct tree *tree, uint64_t inode);
+/* Whether a read updates the access time: unless STRICT, once after a change and once a day. */
+bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict);
 /* Sets the access time lazily. A crash may lose it. */
 void tree_accessed(struct tree *tree, uint64_t inode);
 

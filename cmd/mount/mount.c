@@ -11,6 +11,7 @@
 #include "cmd/common/flags.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/mount/mount_boot.h"
+#include "cmd/mount/mount_unused.h"
 #include "cmd/mount/mount_url.h"
 #include "cmd/subcommand.h"
 #include "daemon/cluster/rehost.h"
@@ -134,6 +135,7 @@ static void warn(const struct mount *mount)
 				"30s",
 				names[i]);
 	mount_boot_warn(mount);
+	mount_unused_warn(mount);
 	settings_warn(settings, identity_exists(mount->store));
 	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
 	    store_is_in_cloud(mount->store))
@@ -272,6 +274,7 @@ static int run_remount(struct mount *mount)
 	struct reterr err = {0};
 	int r = mountinfo_resolve(mount->slots[1], &mount->mountpoint);
 
+	mount_unused_warn(mount);
 	r = r < 0 ? reterr_set(&err, r, "%s", strerror(-r))
 		  : remount(mount->mountpoint, &mount->options, &err);
 	if (r == 0)
@@ -374,7 +377,8 @@ const struct command command_mount = {
 	       "s3://BUCKET/PREFIX or file:///DIR, and its local store is created if "
 	       "necessary. A bucket that another machine owns is mounted as a read "
 	       "replica.\n\n"
-	       "-o also takes FUSE options such as noexec and noatime. In fstab, the "
+	       "-o also takes noexec, noatime, nodiratime and strictatime. With dirsync, every "
+	       "change except a write is durable at once; with sync, a write is too. In fstab, the "
 	       "filesystem type is fuse.protofs.",
 	.examples = {"mount /srv/store /srv/data", "mount s3://bucket/data /srv/data",
 		     "mount s3://bucket/data /srv/data --encrypt --disk-max 20G",

@@ -53,7 +53,8 @@ static int keep_flags(struct options *options, const char *mountpoint)
 
 	if (mountinfo_at(mountpoint, &dead) < 0)
 		return 0;
-	options->atime = dead.flags & MS_NOATIME ? OPTION_NO : OPTION_YES;
+	if (geteuid() == 0) /* the mount table lacks some flags of other users (mount_flags.h) */
+		options->atime_flags = dead.flags & (MS_NOATIME | MS_STRICTATIME | MS_NODIRATIME);
 	const char *const flags[] = {
 		dead.flags & MS_RDONLY ? "ro" : NULL,
 		dead.flags & MS_NOEXEC ? "noexec" : "exec",

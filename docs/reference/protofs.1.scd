@@ -192,7 +192,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	The length at which a new segment of atoms starts (1G, at most 64G), and the largest atom in _atoms/in_ (2G).
 
 *read_ahead*=_SIZE_, *max_read*=_SIZE_
-	The kernel's read-ahead (8M), and its largest read request (1M).
+	The kernel's read-ahead (8M), and its largest read request (1M, the maximum). More than 128K of read-ahead needs root.
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
 	Workers that wait for requests (one per two CPUs), and how long they poll before sleeping (50; never on a busy machine).
@@ -220,8 +220,13 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Print every request. Implies *-f*.
 
 With *-o dirsync*, each change of a file or directory except a write is durable when it returns; with *-o sync*, a write is too.
-*noexec*, *noatime*, *context=* and the like are passed to FUSE; *noauto*, *\_netdev* and the like are ignored.
-Mounts are always nosuid and nodev. *mount -o remount* can switch *ro*, *rw*, *noexec*, *noatime*, *atime* and *sync*.
+*noexec*, *allow_root* and SELinux's *context=* options are passed to FUSE. A later *rw*, *exec* or *async* cancels its opposite.
+Access times follow *relatime* (the default), *noatime*, *nodiratime* or *strictatime*. *noauto*, *\_netdev* and the like are for *mount*(8).
+
+Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime*. An option that cannot have an effect draws a warning:
+*suid*, *dev*, *mand*, *iversion*, *silent*, *nolazytime*, *norelatime*, and one that lacks its prerequisite, such as *bandwidth* without a bucket.
+
+*mount -o remount* can switch *ro*, *noexec*, *sync* and the options for access times. It warns that the daemon keeps all others.
 
 *mount*(8) runs *protofs* _STORE_ _MNT_, so _/etc/fstab_ can hold the line below; with _/sbin/mount.protofs_, also as type *protofs*.
 

@@ -12,7 +12,8 @@
 
 struct mount_flags {
 	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
-	pthread_mutex_t lock; /* a leaf; protects the fields below */
+	unsigned long unlisted; /* see mount_flags_add() */
+	pthread_mutex_t lock;   /* a leaf; protects the fields below */
 	bool current;
 	unsigned long value;
 };
@@ -38,6 +39,16 @@ void mount_flags_free(struct mount_flags *flags)
 	free(flags);
 }
 
+void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned long added)
+{
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+
+	if (added &&
+	    (mountinfo_at(mountpoint, &there) < 0 ||
+	     mount(NULL, mountpoint, NULL, MS_REMOUNT | MS_BIND | there.flags | added, NULL) < 0))
+		flags->unlisted = added;
+}
+
 /* The caller holds the lock. */
 static void reread(struct mount_flags *flags, dev_t device)
 {
@@ -57,5 +68,5 @@ unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
 		reread(flags, device);
 	const unsigned long value = flags->value;
 	(void)pthread_mutex_unlock(&flags->lock);
-	return value;
+	return value | flags->unlisted;
 }

@@ -1,6 +1,6 @@
 /*
- * The kernel's flags of the mount that the daemon must implement: noatime, sync and dirsync. FUSE
- * does not report them, and a remount can change them, so they are read from the mount table.
+ * The kernel's flags of the mount that the daemon must implement: access times, sync and dirsync.
+ * FUSE does not report them, and a remount can change them, so they are read from the mount table.
  */
 #ifndef PROTOFS_FS_CORE_MOUNT_FLAGS_H
 #define PROTOFS_FS_CORE_MOUNT_FLAGS_H
@@ -15,6 +15,12 @@ struct mount_flags;
 /* OPTIONS are those that FUSE mounts with, or NULL. */
 MUST_CHECK int mount_flags_new(const char *options, struct mount_flags **ret);
 void mount_flags_free(struct mount_flags *flags); /* accepts NULL */
+
+/*
+ * Adds flags that libfuse cannot mount with, before requests are served. Only root can put them
+ * into the mount table. For other users they are in effect without appearing there.
+ */
+void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned long added);
 
 /*
  * Returns the MS_* flags of the mount of DEVICE. While the table does not show it, as after a lazy

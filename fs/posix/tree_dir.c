@@ -70,7 +70,7 @@ int tree_node_opendir(struct fs_request *request, struct opened *ret)
 	/* Otherwise READDIR notes the access, and the kernel can keep the attributes and ACLs. */
 	if (ret->cache_readdir &&
 	    readdir_cache_is_complete(request->fs->readdir_cache, request->id))
-		tree_node_note_access(request, 0, true);
+		tree_node_note_access(request, O_DIRECTORY, true);
 	return 0;
 }
 
@@ -153,7 +153,7 @@ int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 
 	(void)handle;
 	if (offset == 0)
-		tree_node_note_access(request, 0, false);
+		tree_node_note_access(request, O_DIRECTORY, false);
 	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
 		r = top_list(request, offset, listing, &full);
 	return r < 0 || full ? r : view_tree_list(request, TOP_POSITIONS, offset, listing);

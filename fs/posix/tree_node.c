@@ -168,8 +168,10 @@ void tree_node_note_access(struct fs_request *request, int flags, bool cached)
 	/* A backup that reads auxiliary files must not make the log grow. */
 	if (node_is_auxiliary(request->id))
 		return;
-	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
-	    fs_mount_flags(request->fs) & (MS_NOATIME | MS_RDONLY))
+	const unsigned long mounted = fs_mount_flags(request->fs);
+	if (flags & O_NOATIME || mounted & (MS_NOATIME | MS_RDONLY) ||
+	    (flags & O_DIRECTORY && mounted & MS_NODIRATIME) ||
+	    !tree_access_counts(tree_of(request), inode, mounted & MS_STRICTATIME))
 		return;
 	tree_accessed(tree_of(request), inode);
 	if (cached)

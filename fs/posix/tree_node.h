@@ -36,7 +36,8 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 int tree_node_changed(const struct fs_request *request, int r);
 /*
  * Updates the access time. CACHED means that reads may have hit the page cache: the open or close
- * then counts as the access, and the kernel's attributes are invalidated.
+ * then counts as the access, and the kernel's attributes are invalidated. For a listing, FLAGS is
+ * O_DIRECTORY.
  */
 void tree_node_note_access(struct fs_request *request, int flags, bool cached);
 /* Pins an open inode, except the top directory, so that reload.c can replace the tree while it is open. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 
 #include "fs/fs.h"
 #include "fs/fuse/version.h"
@@ -11,20 +12,14 @@
 
 enum {
 	FUSE_OPTIONS_SIZE_MAX = 4096,
+	GIVEN_SIZE_MAX = 1 << 20,
 	STOP_TIMEOUT_DEFAULT_MS =
 		240000, /* within the 5 minutes of the unit and the compose files */
 	SPIN_US_DEFAULT = 50
 };
 
-/* Options of mount(8) and fstab that are irrelevant or always in effect. */
 static const char *const ignored[] = {
-	"rw",
-	"dev",
-	"nodev",
-	"suid",
-	"nosuid",
-	"exec",
-	"async",
+	/* mount(8) and systemd implement these. */
 	"auto",
 	"noauto",
 	"nofail",
@@ -35,21 +30,22 @@ static const char *const ignored[] = {
 	"group",
 	"_netdev",
 	"defaults",
-	"relatime",
-	"norelatime",
-	"strictatime",
-	"nostrictatime",
+	/* Always in effect. */
+	"nodev",
+	"nosuid",
 	"lazytime",
-	"nolazytime",
-	"silent",
 	"loud",
 	"default_permissions",
-	"diratime",
-	"nodiratime",
-	"mand",
 	"nomand",
-	"iversion",
 	"noiversion",
+	/* Never in effect; cmd/mount/mount_unused.c warns of them. */
+	"dev",
+	"suid",
+	"norelatime",
+	"nolazytime",
+	"silent",
+	"mand",
+	"iversion",
 	/* The kernel lists these for a FUSE mount, and a remount repeats them. */
 	"user_id",
 	"group_id",
@@ -61,10 +57,25 @@ static const char *const passed_on[] = {
 	"context=", "fscontext=", "defcontext=", "rootcontext=",
 };
 
+/* As in Linux, strictatime overrides noatime, which overrides relatime. */
+static const struct {
+	const char *name;
+	unsigned long sets, clears;
+} atime_options[] = {
+	{"relatime", 0, 0},
+	{"noatime", MS_NOATIME, 0},
+	{"atime", 0, MS_NOATIME},
+	{"strictatime", MS_STRICTATIME, 0},
+	{"nostrictatime", 0, MS_STRICTATIME},
+	{"nodiratime", MS_NODIRATIME, 0},
+	{"diratime", 0, MS_NODIRATIME},
+};
+
 void options_init(struct options *options)
 {
 	*options = (struct options){.spin_us = SPIN_US_DEFAULT,
 				    .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS,
+				    .given = {.max = GIVEN_SIZE_MAX},
 				    .fuse = {.max = FUSE_OPTIONS_SIZE_MAX}};
 }
 
@@ -76,6 +87,7 @@ void options_done(struct options *options)
 	free(options->key_file);
 	free(options->compression);
 	settings_done(&options->settings);
+	buf_done(&options->given);
 	buf_done(&options->fuse);
 	options_init(options);
 }
@@ -122,35 +134,75 @@ static int pass_on(struct options *options, const char *name, const char *value,
 	return r < 0 ? reterr_set(err, r, "too many options: %s", strerror(-r)) : 1;
 }
 
-int options_set(struct options *options, const char *name, const char *value, struct reterr *err)
+/* Returns false if NAME is not about access times. */
+static bool set_atime(struct options *options, const char *name)
 {
-	const struct option_row *option = option_find(option_table, name);
-
-	if (option && option >= option_table_cloud())
-		return settings_set(&options->settings, name, value, err);
-	if (!option)
-		option = option_find(option_table_extra, name);
-	if (option) {
-		int r = option_set(option, options, value, err);
-		if (option->unit == VALUE_TIME)
-			options->unit_missing = r > 0 ? option->name : NULL;
-		return r < 0 ? r : settings_note_option(&options->settings, name, value, err);
+	for (size_t i = 0; i < ARRAY_SIZE(atime_options); i++) {
+		if (strcmp(name, atime_options[i].name) != 0)
+			continue;
+		options->atime_flags |= MS_RELATIME | atime_options[i].sets;
+		options->atime_flags &= ~atime_options[i].clears;
+		return true;
 	}
+	return false;
+}
+
+/* Sets an option of mount(8) or FUSE. */
+static int set_generic(struct options *options, const char *name, const char *value,
+		       struct reterr *err)
+{
 	if (strcmp(name, "remount") == 0 && !value) {
 		options->remount = true;
 		return 0;
 	}
-	if (!value && (strcmp(name, "atime") == 0 || strcmp(name, "noatime") == 0)) {
-		options->atime = strcmp(name, "atime") == 0 ? OPTION_YES : OPTION_NO;
+	if (strcmp(name, "rw") == 0) {
+		options->read_only = false;
 		return 0;
 	}
-	if (is_ignored(name))
+	if (strcmp(name, "exec") == 0 || strcmp(name, "async") == 0)
+		return options_add_fuse(options, name, NULL) < 0
+			       ? reterr_set(err, -EFBIG, "too many options")
+			       : 0;
+	if (value && (strcmp(name, "atime") == 0 || strcmp(name, "noatime") == 0))
+		return reterr_set(err, -EINVAL, "option %s takes no value", name);
+	if (set_atime(options, name) || is_ignored(name))
 		return 0;
 	int r = pass_on(options, name, value, err);
 	if (r == 0)
 		return reterr_set(err, -EINVAL, "unknown option '%.100s'%s", name,
 				  strcmp(name, "bucket") == 0 ? "; use cloud=URL" : "");
 	return r < 0 ? r : 0;
+}
+
+int options_set(struct options *options, const char *name, const char *value, struct reterr *err)
+{
+	const struct option_row *option = option_find(option_table, name);
+	const bool is_setting = option && option >= option_table_cloud();
+
+	if (!option)
+		option = option_find(option_table_extra, name);
+	const char *canonical = option ? option->name : name;
+	int r = buf_append(&options->given, canonical, strlen(canonical) + 1);
+	if (r < 0)
+		return reterr_set(err, r, "too many options: %s", strerror(-r));
+	if (!option)
+		return set_generic(options, name, value, err);
+	if (is_setting)
+		return settings_set(&options->settings, name, value, err);
+	r = option_set(option, options, value, err);
+	if (option->unit == VALUE_TIME)
+		options->unit_missing = r > 0 ? option->name : NULL;
+	return r < 0 ? r : settings_note_option(&options->settings, name, value, err);
+}
+
+unsigned options_count(const struct options *options, const char *name)
+{
+	const char *names = (const char *)options->given.data;
+	unsigned count = 0;
+
+	for (size_t at = 0; at < options->given.size; at += strlen(names + at) + 1)
+		count += strcmp(names + at, name) == 0;
+	return count;
 }
 
 /* Copies the next item, unescaped and without leading spaces, and advances *REST past it. */

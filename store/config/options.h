@@ -28,8 +28,8 @@ struct options {
 	enum option_answer guard, restart; /* unset: yes for a mountpoint of fstab */
 	bool same_machine;
 	bool debug;
-	enum option_answer atime; /* not passed on: libfuse 3.17 rejects "atime" */
-	bool remount;             /* as in mount(8): apply these options to the existing mount */
+	unsigned long atime_flags; /* MS_RELATIME and what overrides it; 0 if none was given */
+	bool remount;              /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;
 	bool no_create;
 	struct option_owner uid, gid;
@@ -56,6 +56,7 @@ struct options {
 	char *key_file, *compression;
 	struct settings settings; /* the cloud options that were given */
 	const char *unit_missing; /* as in struct settings */
+	struct buf given;         /* the names of all options, each with its NUL */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */
 };
 
@@ -65,6 +66,9 @@ void options_done(struct options *options);
 /* VALUE is NULL if none was given. -EINVAL unknown name or invalid value. */
 MUST_CHECK int options_set(struct options *options, const char *name, const char *value,
 			   struct reterr *err);
+
+/* How often the option NAME was given. */
+unsigned options_count(const struct options *options, const char *name);
 
 /* Parses a list such as "ro,flush_interval=500ms". A backslash escapes a comma. */
 MUST_CHECK int options_parse(struct options *options, const char *list, struct reterr *err);

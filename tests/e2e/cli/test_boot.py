@@ -145,7 +145,7 @@ def test_a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
 def test_a_restart_keeps_the_flags_of_a_remount():
     with machine() as one:
         one.mount("noexec")
-        one.mount("remount,ro,sync,noatime")
+        one.mount("remount,ro,sync,noatime,nodiratime")
         flags = os.statvfs(one.mnt).f_flag
         one.kill()
         one.await_log("is mounted again", 1)

@@ -281,6 +281,85 @@ def test_mount_and_helper_options_are_taken():
         put(mnt, b"x")
 
 
+def test_the_later_of_two_opposites_counts():
+    flags = os.ST_RDONLY | os.ST_NOEXEC | os.ST_SYNCHRONOUS | os.ST_NOATIME
+    with Store() as store:
+        on, off = "ro,noexec,sync,noatime", "rw,exec,async,atime"
+        for options, want in ((on, off), 0), ((off, on), flags):
+            with store.mount(*options) as mnt:
+                check_eq(os.statvfs(mnt).f_flag & flags, want, f"the flags with {options}")
+
+
+def accesses_that_count(mnt):
+    """Reads new files and directories. For relatime, an access time in the past is due, and one in the future is not."""
+    counted = set()
+    for age, atime in ("past", 1), ("future", 2**32):
+        for kind, make, look in ("file", lambda path: write(path, b"x"), read_direct), ("directory", os.mkdir, os.listdir):
+            path = mnt / new_uuid()
+            make(path)
+            os.utime(path, (atime, 1))
+            look(path)
+            if run(["stat", "--cached=never", "-c", "%X", path]).out != f"{atime}\n":
+                counted.add(f"{age} {kind}")
+    return counted
+
+
+def read_direct(path):
+    run(["dd", f"if={path}", "iflag=direct", "bs=4096"])
+
+
+ACCESSES = {
+    "strictatime": {"past file", "past directory", "future file", "future directory"},
+    "noatime,strictatime,nodiratime": {"past file", "future file"},
+    "nodiratime": {"past file"},
+    "noatime": set(),
+    "relatime": {"past file", "past directory"},
+    "strictatime,nodiratime,nostrictatime,diratime": {"past file", "past directory"},
+}
+
+
+def test_options_for_access_times():
+    kept = os.ST_NOEXEC | os.ST_NOSUID | os.ST_NODEV
+    with Store() as store:
+        for options, want in ACCESSES.items():
+            with store.mount(options, "noexec") as mnt:
+                check_eq(accesses_that_count(mnt), want, options)
+                check_eq(os.statvfs(mnt).f_flag & kept, kept, "the other flags")
+
+
+@pytest.mark.root("to remount")
+def test_a_remount_switches_access_times_and_warns_of_the_rest():
+    with Store() as store, store.mount("strictatime", "nodiratime") as mnt:
+        for options, want in ACCESSES.items():
+            check_eq(protofs(store, mnt, "-o", f"remount,{options},dev,suid").err, "", "warnings about what mount.fuse3 adds")
+            check_eq(accesses_that_count(mnt), want, options)
+        check_in("flush_interval has no effect in a remount", protofs(store, mnt, "-o", "remount,flush_interval=5s").err, "the warning")
+
+
+def test_an_option_without_effect_draws_a_warning():
+    unused = ("suid", "dev", "mand", "iversion", "silent", "nolazytime", "norelatime", "user_id=0", "private_views", "http_public",
+              "election_timeout=2s", "bandwidth=1M", "region=nowhere", "max_read=2M")
+    with Store() as store:
+        used = ("defaults", "nosuid", "lazytime", "max_read=1M", f"cloud=file://{store.base}/bucket", "bandwidth=1M")
+        for options, want in (unused, unused), (used, ()):
+            with store.mount(*options) as mnt:
+                warned = re.findall(r"option (\w+) has no effect", read_text(mnt.logs[-1]))
+                check_eq(sorted(warned), sorted(option.split("=")[0] for option in want), "the warnings")
+
+
+def test_read_ahead_reaches_the_kernel():
+    with Store() as store, store.mount("read_ahead=16K") as mnt:
+        check_eq(read_text(f"/sys/class/bdi/0:{os.minor(os.stat(mnt).st_dev)}/read_ahead_kb"), "16\n", "the read-ahead")
+
+
+@pytest.mark.root("to become another user")
+def test_allow_root_admits_no_other_user():
+    with Store() as store, store.mount("allow_root") as mnt:
+        os.chmod(store.base, 0o755)
+        write(mnt / "public", b"x", mode=0o644)
+        check_eq(as_user(65534, lambda: read(mnt / "public")), errno.EACCES, "another user's read")
+
+
 def test_options_of_fuse_work_or_are_refused_by_name():
     with Store() as store:
         data = random_bytes(3 * MIB)

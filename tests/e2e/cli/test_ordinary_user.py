@@ -33,8 +33,14 @@ while [ -e "/proc/$(cat store/lock)" ]; do sleep 0.05; done
 # With auto_unmount, the dead mount is removed at once.
 kill -9 "$(cat store/lock)"
 while grep -q " $1/mnt " /proc/self/mountinfo; do sleep 0.05; done
-"$2" mount store mnt
+"$2" mount store mnt -o strictatime,read_ahead=16K
 "$2" cat mnt "$pointer" | cmp - "$2"
+
+# These options work without root's means, a remount and /sys.
+[ "$(cat "/sys/class/bdi/$(mountpoint -d mnt)/read_ahead_kb")" = 16 ]
+touch -a -d @4000000000 mnt
+ls mnt >/dev/null
+[ "$(stat --cached=never -c %X mnt)" != 4000000000 ]
 "$2" umount mnt
 "$2" fsck --deep store
 """

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 
 #include "base/attr.h"
 #include "store/config/options.h"
@@ -83,7 +84,7 @@ START_TEST(the_options_of_fuse_are_passed_on)
 	ck_assert_int_eq(
 		options_parse(&options, "noatime,sync,ro,max_read=4096,noexec,atime", &err), 0);
 	ck_assert_str_eq((const char *)options.fuse.data, "sync,noexec");
-	ck_assert_int_eq(options.atime, OPTION_YES);
+	ck_assert_uint_eq(options.atime_flags, MS_RELATIME);
 	ck_assert_uint_eq(options.read_size_max, 4096);
 	ck_assert(options.read_only);
 }

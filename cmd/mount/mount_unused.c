@@ -1,0 +1,102 @@
+/* What each option needs in order to have an effect. */
+#include "cmd/mount/mount_unused.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cluster/transport/identity.h"
+#include "process/log.h"
+#include "store/config/options.h"
+#include "store/locate/locate.h"
+#include "store/store.h"
+
+#define NAMES(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+static void warn(const struct options *options, const char *const *names, const char *why)
+{
+	for (; *names; names++)
+		if (options_count(options, *names) > 0)
+			log_warning("option %s has no effect %s", *names, why);
+}
+
+static void warn_of_generic(const struct mount *mount)
+{
+	const struct options *options = &mount->options;
+	/* mount.fuse3 adds dev and suid, unless it is given their opposites. */
+	const bool by_fuse = mount->is_helper &&
+			     options_count(options, "dev") + options_count(options, "nodev") > 0 &&
+			     options_count(options, "suid") + options_count(options, "nosuid") > 0;
+
+	for (const char *const *name = NAMES("dev", "suid"); *name; name++)
+		if (options_count(options, *name) > (by_fuse ? 1U : 0U))
+			warn(options, NAMES(*name), "in protofs, which is always nosuid and nodev");
+	warn(options, NAMES("mand", "iversion", "silent"), "in protofs");
+	warn(options, NAMES("nolazytime"), "in protofs, which always stores access times lazily");
+	warn(options, NAMES("norelatime"), "in Linux; use strictatime or noatime");
+}
+
+static void warn_of_remount(const struct options *options)
+{
+	static const char why[] = "in a remount: the daemon keeps its value";
+
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (strcmp(row->name, "ro") != 0)
+			warn(options, NAMES(row->name), why);
+	warn(options, NAMES("allow_root", "context", "fscontext", "defcontext", "rootcontext"),
+	     why);
+}
+
+static void warn_of_bucket(const struct options *options)
+{
+	const char *cloud = options->settings.cloud;
+
+	if (!cloud)
+		warn(options,
+		     NAMES("upload_interval", "transfers", "bandwidth", "bucket_keep", "cache_max",
+			   "server_id", "key_path"),
+		     "without a bucket");
+	if (!cloud && !getenv("PROTOFS_STOP_TIMEOUT"))
+		warn(options, NAMES("stop_timeout"), "without a bucket");
+	if (!cloud || strncmp(cloud, "s3:", strlen("s3:")) != 0)
+		warn(options,
+		     NAMES("endpoint", "sts_endpoint", "region", "virtual_host", "profile",
+			   "credentials", "instance_role", "sse", "sse_kms_key", "storage_class",
+			   "ca_bundle"),
+		     "without an S3 bucket");
+}
+
+static void warn_of_mount(const struct mount *mount)
+{
+	const struct options *options = &mount->options;
+
+	warn(options, NAMES("user_id", "group_id"), "in protofs; see uid and gid");
+	/* A member can get its bucket from the cluster later. */
+	if (store_is_memory(mount->store) || !identity_exists(mount->store)) {
+		warn(options, NAMES("election_timeout", "run_handover"), "outside a cluster");
+		warn_of_bucket(options);
+		if (!locate_is_url(mount->slots[0]))
+			warn(options, NAMES("key_file"), "on an existing store");
+	}
+	if (options->read_only || options->follow)
+		warn(options, NAMES("snapshot_interval", "strictatime"), "on a read-only mount");
+	if (!options->allow_other)
+		warn(options, NAMES("private_views"), "without allow_other");
+	if (!options->http)
+		warn(options, NAMES("http_public"), "without http");
+	if (options->spin_us > 0 && sysconf(_SC_NPROCESSORS_ONLN) < 2)
+		warn(options, NAMES("spin"), "with one processor");
+	if (options->read_size_max > 1 << 20)
+		warn(options, NAMES("max_read"), "above 1M");
+	if (options->read_ahead_size > 128 << 10 && access("/sys/class/bdi", W_OK) < 0)
+		warn(options, NAMES("read_ahead"), "above 128K without write access to /sys");
+}
+
+void mount_unused_warn(const struct mount *mount)
+{
+	warn_of_generic(mount);
+	if (mount->options.remount)
+		warn_of_remount(&mount->options);
+	else
+		warn_of_mount(mount);
+}
