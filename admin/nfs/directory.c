@@ -96,7 +96,6 @@ int nfs_directory_find(const char *path, struct nfs_directory *ret, struct reter
 	return 0;
 }
 
-/* Ganesha would start without the export, and only log that. */
 static int check_handles(const char *path, struct reterr *err)
 {
 	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

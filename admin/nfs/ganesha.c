@@ -8,6 +8,7 @@
 #include <libgen.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <signal.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,11 @@
 
 #define PROGRAM "ganesha.nfsd"
 
-enum { MAJOR_MIN = 4, GRACE_LEASES = 3 };
+enum {
+	MAJOR_MIN = 4,
+	MAJOR_STRICT = 6 /* has -x: exit on an error in the configuration */,
+	GRACE_LEASES = 3
+};
 
 /* ---- The installation ------------------------------------------------------------------------ */
 
@@ -92,6 +97,12 @@ int ganesha_find(struct ganesha *ret, struct reterr *err)
 			err, -ENOENT,
 			"`%s -v` does not report version %d or later: install a newer Ganesha",
 			ret->program, MAJOR_MIN);
+	if (access("/etc/mtab", R_OK) < 0)
+		return reterr_set(
+			err, -ENOENT,
+			"Ganesha needs /etc/mtab. Run: ln -s /proc/self/mounts /etc/mtab");
+	if (ret->major >= MAJOR_STRICT)
+		ret->argv[ARRAY_SIZE(ret->argv) - 2] = "-x";
 	return 0;
 }
 
@@ -215,7 +226,6 @@ static int hide_interfaces(void)
 	return 0;
 }
 
-/* The descriptor stays open for the server. */
 static int create_unnamed(char path[static 32])
 {
 	const int fd = memfd_create(PROGRAM, 0);
@@ -224,6 +234,13 @@ static int create_unnamed(char path[static 32])
 		return -errno;
 	(void)snprintf(path, 32, "/proc/self/fd/%d", fd);
 	return 0;
+}
+
+int ganesha_create_files(struct ganesha *ganesha)
+{
+	const int r = create_unnamed(ganesha->pid_file);
+
+	return r < 0 ? r : create_unnamed(ganesha->config);
 }
 
 static int write_config(const struct ganesha *ganesha, const struct nfs_export *export)
@@ -267,13 +284,40 @@ int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export, st
 	raise_file_limit();
 	int r = choose_epoch(ganesha);
 	if (r == 0)
-		r = create_unnamed(ganesha->pid_file);
-	if (r == 0)
-		r = create_unnamed(ganesha->config);
-	if (r == 0)
 		r = write_config(ganesha, export);
 	if (r == 0 && nfs_has_ipv6())
 		r = hide_interfaces();
 	return r < 0 ? reterr_set(err, r, "cannot set up the server's process: %s", strerror(-r))
 		     : 0;
+}
+
+/* False also if its descriptors are not visible. */
+static bool lacks_descriptor(pid_t pid, const char *path)
+{
+	char pattern[32];
+	glob_t links = {0};
+
+	(void)snprintf(pattern, sizeof(pattern), "/proc/%d/fd/*", (int)pid);
+	bool lacks = glob(pattern, GLOB_NOSORT, NULL, &links) == 0;
+	for (size_t i = 0; lacks && i < links.gl_pathc; i++) {
+		char target[PATH_MAX] = "";
+		lacks = readlink(links.gl_pathv[i], target, sizeof(target) - 1) < 0
+				? errno == ENOENT
+				: strcmp(target, path) != 0;
+	}
+	globfree(&links);
+	return lacks;
+}
+
+/* A server locks its pid file, and keeps the top of each exported filesystem open. */
+bool ganesha_confirm_export(const struct ganesha *ganesha, const struct nfs_export *export)
+{
+	CLEANUP(fd_close) int fd = open(ganesha->pid_file, O_RDONLY | O_CLOEXEC);
+	struct flock lock = {.l_type = F_RDLCK};
+
+	if (ganesha->major >= MAJOR_STRICT || fd < 0 || fcntl(fd, F_GETLK, &lock) < 0 ||
+	    lock.l_pid <= 0 || !lacks_descriptor(lock.l_pid, export->directory.mountpoint))
+		return true;
+	(void)kill(lock.l_pid, SIGKILL);
+	return false;
 }

@@ -21,7 +21,7 @@ struct ganesha {
 	char plugins[PATH_MAX]; /* the directory of its VFS backend */
 	unsigned major;         /* of its version */
 	char config[32], pid_file[32], epoch[16];
-	const char *argv[11]; /* points into this struct; complete after ganesha_prepare() */
+	const char *argv[12]; /* points into this struct; complete after ganesha_prepare() */
 };
 
 /* Searches PATH. -ENOENT, and ERR says what to install. */
@@ -29,8 +29,12 @@ MUST_CHECK int ganesha_find(struct ganesha *ret, struct reterr *err);
 /* A write error stays in OUT. */
 void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export *export,
 			  FILE *out);
-/* Call in the process that then executes ARGV. Creates no named file. */
+/* Call once, in the supervisor. The files have no names, and stay open. */
+MUST_CHECK int ganesha_create_files(struct ganesha *ganesha);
+/* Call in the process that then executes ARGV. */
 MUST_CHECK int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
 			       struct reterr *err);
+/* Call when the server first answers. If it has started without its export, kills it and returns false. */
+bool ganesha_confirm_export(const struct ganesha *ganesha, const struct nfs_export *export);
 
 #endif

@@ -2,10 +2,12 @@
 #include "admin/nfs/server.h"
 
 #include <signal.h>
+#include <string.h>
 
 #include "admin/target/supervisor.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "process/exit_code.h"
 #include "process/log.h"
 #include "process/run_order.h"
 
@@ -54,10 +56,18 @@ static enum export_state next_state(struct server *self, enum supervisor_phase p
 	}
 	if (nfs_probe_poll(&self->probe, &self->export->address)) {
 		self->silent_since_ms = now_ms;
-		return EXPORT_SERVING;
-	}
-	if (now_ms - self->silent_since_ms >= EXPORT_SILENCE_MS)
+		if (self->status.state == EXPORT_SERVING ||
+		    ganesha_confirm_export(self->ganesha, self->export))
+			return EXPORT_SERVING;
+		log_error("the server has started without its export: see its messages above");
 		return EXPORT_DOWN;
+	}
+	if (now_ms - self->silent_since_ms >= EXPORT_SILENCE_MS &&
+	    self->status.state != EXPORT_DOWN) {
+		log_warning("the server has not answered for %d s: check `protofs status`",
+			    EXPORT_SILENCE_MS / 1000);
+		return EXPORT_DOWN;
+	}
 	return self->status.state == EXPORT_STANDBY ? EXPORT_STARTING : self->status.state;
 }
 
@@ -69,10 +79,6 @@ static const char *describe(void *arg, enum supervisor_phase phase)
 	self->status.state = next_state(self, phase);
 	if (before != EXPORT_SERVING && self->status.state == EXPORT_SERVING)
 		log_warning("serving '%s' at %s", self->status.path, self->status.address);
-	else if (before != EXPORT_DOWN && self->status.state == EXPORT_DOWN &&
-		 phase == SUPERVISOR_RUNNING)
-		log_warning("the server has not answered for %d s: check `protofs status`",
-			    EXPORT_SILENCE_MS / 1000);
 	return export_as_report(&self->status, self->report);
 }
 
@@ -92,6 +98,11 @@ int nfs_server_run(struct ganesha *ganesha, const struct nfs_export *export)
 		.service = &service,
 	};
 
+	const int r = ganesha_create_files(ganesha);
+	if (r < 0) {
+		log_error("cannot create the server's files: %s", strerror(-r));
+		return EXIT_CODE_FAILED;
+	}
 	(void)snprintf(self.status.path, sizeof(self.status.path), "%s", export->directory.name);
 	(void)snprintf(self.status.address, sizeof(self.status.address), "%s:%u",
 		       export->address.shown, export->address.port);

@@ -121,6 +121,15 @@ def test_health_follows_the_server_and_its_supervisor(mnt):
         check_eq((export_state(mnt), "nfs_down" in reasons(mnt)), (None, False), "the export after a stop")
 
 
+def test_a_server_without_its_export_has_failed(mnt):
+    empty_mtab = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /etc && touch /etc/mtab && exec "$@"', "sh"]
+    with Export(mnt / "shared", wrapper=empty_mtab) as export:
+        export.wait_says("Could not create export")
+        export.wait_says("has failed with status")
+        wait_state(mnt, "down")
+        check("serving" not in export.output(), "it has passed for healthy")
+
+
 def test_a_later_mount_without_dirsync_is_not_served(mnt):
     with Export(mnt / "shared") as export:
         wait_state(mnt, "serving")
