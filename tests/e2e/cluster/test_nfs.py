@@ -166,6 +166,7 @@ def test_it_says_what_to_do(mnt):
 def test_systemd_accepts_the_unit():
     with temporary_dir() as base:
         write(f"{base}/protofs-nfs@.service", read(UNIT).replace(b"ExecStart=protofs", b"ExecStart=" + PROTOFS.encode()))
+        write(f"{base}/sysinit.target", b"[Unit]\n")  # systemd need not be installed
         said = run(["systemd-analyze", "verify", "--man=no", f"{base}/protofs-nfs@test.service"], env=unpacked.systemd_environment()).err
         check("protofs-nfs" not in said, f"systemd-analyze says: {said}")
 
