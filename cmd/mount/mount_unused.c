@@ -31,6 +31,8 @@ static void warn_of_generic(const struct mount *mount)
 	for (const char *const *name = NAMES("dev", "suid"); *name; name++)
 		if (options_count(options, *name) > (by_fuse ? 1U : 0U))
 			warn(options, NAMES(*name), "in protofs, which is always nosuid and nodev");
+	if (options->read_only && !options->follow)
+		warn(options, NAMES("rw"), "together with ro");
 	warn(options, NAMES("mand", "iversion", "silent"), "in protofs");
 	warn(options, NAMES("nolazytime"), "in protofs, which always stores access times lazily");
 	warn(options, NAMES("norelatime"), "in Linux; use strictatime or noatime");

@@ -220,7 +220,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Print every request. Implies *-f*.
 
 With *-o dirsync*, each change of a file or directory except a write is durable when it returns; with *-o sync*, a write is too.
-*noexec*, *allow_root* and SELinux's *context=* options are passed to FUSE. A later *rw*, *exec* or *async* cancels its opposite.
+*noexec*, *allow_root* and SELinux's *context=* options are passed to FUSE. A later *exec* or *async* cancels its opposite; *ro* overrides *rw*.
 Access times follow *relatime* (the default), *noatime*, *nodiratime* or *strictatime*. *noauto*, *\_netdev* and the like are for *mount*(8).
 
 Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime*. An option that cannot have an effect draws a warning:

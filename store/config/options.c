@@ -19,6 +19,7 @@ enum {
 };
 
 static const char *const ignored[] = {
+	"rw",
 	/* mount(8) and systemd implement these. */
 	"auto",
 	"noauto",
@@ -153,10 +154,6 @@ static int set_generic(struct options *options, const char *name, const char *va
 {
 	if (strcmp(name, "remount") == 0 && !value) {
 		options->remount = true;
-		return 0;
-	}
-	if (strcmp(name, "rw") == 0) {
-		options->read_only = false;
 		return 0;
 	}
 	if (strcmp(name, "exec") == 0 || strcmp(name, "async") == 0)

@@ -281,11 +281,11 @@ def test_mount_and_helper_options_are_taken():
         put(mnt, b"x")
 
 
-def test_the_later_of_two_opposites_counts():
+def test_the_later_of_two_opposites_counts_but_ro_always_does():
     flags = os.ST_RDONLY | os.ST_NOEXEC | os.ST_SYNCHRONOUS | os.ST_NOATIME
     with Store() as store:
         on, off = "ro,noexec,sync,noatime", "rw,exec,async,atime"
-        for options, want in ((on, off), 0), ((off, on), flags):
+        for options, want in ((on, off), os.ST_RDONLY), ((off, on), flags):
             with store.mount(*options) as mnt:
                 check_eq(os.statvfs(mnt).f_flag & flags, want, f"the flags with {options}")
 
