@@ -69,11 +69,21 @@ static int check_name(const char *mountpoint, const char *name, struct reterr *e
 	return 0;
 }
 
+int nfs_directory_identify(const struct nfs_directory *directory, uint64_t *ret)
+{
+	CLEANUP(fd_close) int fd = open(directory->path, O_PATH | O_CLOEXEC);
+	union handle handle;
+
+	if (fd < 0 || get_handle(fd, &handle) < 0)
+		return -errno;
+	*ret = hash64_of(handle.head.f_handle, handle.head.handle_bytes);
+	return 0;
+}
+
 int nfs_directory_find(const char *path, struct nfs_directory *ret, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
 	CLEANUP(fd_close) int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	union handle handle;
 	struct stat st;
 
 	if (fd < 0 && errno == ENOENT)
@@ -85,14 +95,14 @@ int nfs_directory_find(const char *path, struct nfs_directory *ret, struct reter
 	if (mountinfo_holding(ret->path, &mount) < 0 || mount.device != st.st_dev)
 		return reterr_set(err, -EINVAL, "it is not in a protofs mount");
 	const char *name = ret->path + strlen(mount.mountpoint);
-	const int r = check_name(mount.mountpoint, name, err);
+	int r = check_name(mount.mountpoint, name, err);
 	if (r < 0)
 		return r;
-	if (get_handle(fd, &handle) < 0)
-		return explain(err, "the kernel gives no file handles: ");
+	r = nfs_directory_identify(ret, &ret->identity);
+	if (r < 0)
+		return reterr_set(err, r, "the kernel gives no file handles: %s", strerror(-r));
 	(void)snprintf(ret->mountpoint, sizeof(ret->mountpoint), "%s", mount.mountpoint);
 	*(char *)mempcpy(ret->name, name, strlen(name)) = '\0';
-	ret->identity = hash64_of(handle.head.f_handle, handle.head.handle_bytes);
 	return 0;
 }
 

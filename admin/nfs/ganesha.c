@@ -309,15 +309,25 @@ static bool lacks_descriptor(pid_t pid, const char *path)
 	return lacks;
 }
 
-/* A server locks its pid file, and keeps the top of each exported filesystem open. */
-bool ganesha_confirm_export(const struct ganesha *ganesha, const struct nfs_export *export)
+/* A server locks its pid file. 0: there is none. */
+static pid_t server_pid(const struct ganesha *ganesha)
 {
 	CLEANUP(fd_close) int fd = open(ganesha->pid_file, O_RDONLY | O_CLOEXEC);
 	struct flock lock = {.l_type = F_RDLCK};
 
-	if (ganesha->major >= MAJOR_STRICT || fd < 0 || fcntl(fd, F_GETLK, &lock) < 0 ||
-	    lock.l_pid <= 0 || !lacks_descriptor(lock.l_pid, export->directory.mountpoint))
-		return true;
-	(void)kill(lock.l_pid, SIGKILL);
-	return false;
+	return fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 ? lock.l_pid : 0;
+}
+
+/* A server keeps the top of each exported filesystem open. */
+bool ganesha_lacks_export(const struct ganesha *ganesha, const struct nfs_export *export)
+{
+	return ganesha->major < MAJOR_STRICT &&
+	       lacks_descriptor(server_pid(ganesha), export->directory.mountpoint);
+}
+
+bool ganesha_kill(const struct ganesha *ganesha)
+{
+	const pid_t pid = server_pid(ganesha);
+
+	return pid > 0 && kill(pid, SIGKILL) == 0;
 }

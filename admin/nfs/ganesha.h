@@ -7,6 +7,8 @@
 #include "admin/nfs/directory.h"
 #include "admin/nfs/network.h"
 
+enum { GANESHA_ACL_MAJOR = 6 }; /* from this version on, Debian's build reads ACLs */
+
 struct nfs_export {
 	struct nfs_directory directory;
 	struct nfs_address address;
@@ -34,7 +36,9 @@ MUST_CHECK int ganesha_create_files(struct ganesha *ganesha);
 /* Call in the process that then executes ARGV. */
 MUST_CHECK int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
 			       struct reterr *err);
-/* Call when the server first answers. If it has started without its export, kills it and returns false. */
-bool ganesha_confirm_export(const struct ganesha *ganesha, const struct nfs_export *export);
+/* Whether a server that answers has started without its export. */
+bool ganesha_lacks_export(const struct ganesha *ganesha, const struct nfs_export *export);
+/* Makes the server fail, so that it is restarted. False: none runs yet. */
+bool ganesha_kill(const struct ganesha *ganesha);
 
 #endif

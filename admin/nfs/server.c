@@ -1,6 +1,7 @@
 /* Ganesha as a service of the supervisor; see server.h. */
 #include "admin/nfs/server.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <string.h>
 
@@ -13,7 +14,7 @@
 
 struct server {
 	struct ganesha *ganesha;
-	const struct nfs_export *export;
+	struct nfs_export *export;
 	struct nfs_probe probe;
 	uint64_t silent_since_ms;
 	struct export_status status;
@@ -42,6 +43,21 @@ static bool prepare(void *arg)
 	return r == 0;
 }
 
+/* The export is a path, which the next server will resolve again. A running one keeps its directory. */
+static void follow_path(struct server *self, enum supervisor_phase phase)
+{
+	struct nfs_directory *directory = &self->export->directory;
+	uint64_t identity = directory->identity;
+	const int r = nfs_directory_identify(directory, &identity);
+
+	if (phase != SUPERVISOR_RUNNING)
+		directory->identity = identity;
+	else if ((r == -ENOENT || identity != directory->identity) && ganesha_kill(self->ganesha))
+		log_warning("'%s' was %s", directory->path,
+			    r < 0 ? "removed or unmounted"
+				  : "replaced: mount it again on the clients");
+}
+
 /* A silent server is not killed: its workers may all be waiting for the bucket. */
 static enum export_state next_state(struct server *self, enum supervisor_phase phase)
 {
@@ -57,9 +73,10 @@ static enum export_state next_state(struct server *self, enum supervisor_phase p
 	if (nfs_probe_poll(&self->probe, &self->export->address)) {
 		self->silent_since_ms = now_ms;
 		if (self->status.state == EXPORT_SERVING ||
-		    ganesha_confirm_export(self->ganesha, self->export))
+		    !ganesha_lacks_export(self->ganesha, self->export))
 			return EXPORT_SERVING;
 		log_error("the server has started without its export: see its messages above");
+		(void)ganesha_kill(self->ganesha);
 		return EXPORT_DOWN;
 	}
 	if (now_ms - self->silent_since_ms >= EXPORT_SILENCE_MS &&
@@ -76,13 +93,14 @@ static const char *describe(void *arg, enum supervisor_phase phase)
 	struct server *self = arg;
 	const enum export_state before = self->status.state;
 
+	follow_path(self, phase);
 	self->status.state = next_state(self, phase);
 	if (before != EXPORT_SERVING && self->status.state == EXPORT_SERVING)
 		log_warning("serving '%s' at %s", self->status.path, self->status.address);
 	return export_as_report(&self->status, self->report);
 }
 
-int nfs_server_run(struct ganesha *ganesha, const struct nfs_export *export)
+int nfs_server_run(struct ganesha *ganesha, struct nfs_export *export)
 {
 	struct server self = {.ganesha = ganesha, .export = export, .probe.fd = -1};
 	const struct supervisor_service service = {

@@ -7,6 +7,6 @@
 /* Whether the server could start on this machine. Every start checks this again. */
 MUST_CHECK int nfs_server_check(const struct nfs_export *export, struct reterr *err);
 /* As supervisor_run(). */
-MUST_CHECK int nfs_server_run(struct ganesha *ganesha, const struct nfs_export *export);
+MUST_CHECK int nfs_server_run(struct ganesha *ganesha, struct nfs_export *export);
 
 #endif

@@ -298,7 +298,7 @@ static const char *obstacle_of(const char *mountpoint, int result)
 	case -ECONNABORTED:
 		return "its daemon is gone";
 	case -EBUSY:
-		return "another `protofs run` has the same --name, or another `protofs nfs` runs";
+		return "another `protofs run` has the same --name, or the mount has its one NFS export";
 	case RUN_ORDER_FENCED:
 		return "an earlier command is still running";
 	default:

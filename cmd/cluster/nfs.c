@@ -180,6 +180,10 @@ static int nfs_main(int argc, char **argv)
 		ganesha_print_config(&ganesha, &args.export, stdout);
 	} else {
 		warn_if_unwritable(&args.export);
+		if (ganesha.major < GANESHA_ACL_MAJOR)
+			log_warning(
+				"Ganesha %u ignores ACLs, and checks only modes: if the files have ACLs, use version %d",
+				ganesha.major, GANESHA_ACL_MAJOR);
 		print_mount_command(&args.export);
 		code = nfs_server_run(&ganesha, &args.export);
 	}

@@ -212,7 +212,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	if (r == -EBUSY)
 		log_error(
 			"cannot unmount '%s': it is busy: files in it are open, or it is a working "
-			"directory; see `fuser -vm '%s'`, or use --lazy",
+			"directory; stop any `protofs run` or `protofs nfs`, see `fuser -vm '%s'`, or use --lazy",
 			mount->mountpoint, mount->mountpoint);
 	else if (r == -EPERM)
 		log_error("cannot unmount '%s': it belongs to another user", mount->mountpoint);

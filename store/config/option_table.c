@@ -53,7 +53,7 @@ const struct option_row option_table[] = {
 	{"snapshot_keep", OPTION_NUMBER, VALUE_AGE, MOUNT(snapshot_keep_ms), 1000, 3650 * DAY_MS,
 	 "AGE", "Delete scheduled snapshots at this age (default 30d)"},
 	{"quota", OPTION_NUMBER, VALUE_SIZE, MOUNT(quota), MIB, UINT64_MAX, "SIZE",
-	 "Limit on the data of files and atoms (default: none)"},
+	 "Limit on the data of files and atoms (default: empty, for no limit)"},
 	{"stop_timeout", OPTION_NUMBER, VALUE_TIMEOUT, MOUNT(stop_timeout_ms), 0, DAY_MS, "TIME",
 	 "How long a clean stop may upload its backlog (default 4min; 0: not at all)"},
 	FLAG("auto_unmount", auto_unmount, "Unmount automatically if the daemon dies"),

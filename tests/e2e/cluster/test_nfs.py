@@ -130,6 +130,34 @@ def test_a_server_without_its_export_has_failed(mnt):
         check("serving" not in export.output(), "it has passed for healthy")
 
 
+def test_the_export_follows_its_path(mnt):
+    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT) as export:
+        wait_state(mnt, "serving")
+        os.rename(make_shared(mnt, "new"), mnt / "shared")
+        export.wait_says("was replaced")
+        export.wait_says("serving", 2)
+        client.mount(SOURCE)
+        client.sh("touch /run/nfs/file")
+        check_eq(os.listdir(mnt / "shared"), ["file"], "the new directory")
+        os.rename(mnt / "shared", mnt / "away")
+        wait_state(mnt, "down")
+        os.rename(mnt / "away", mnt / "shared")
+        wait_state(mnt, "serving")
+        protofs("umount", "--lazy", mnt, timeout=PATIENCE)
+
+
+def test_it_warns_if_and_only_if_acls_are_ignored(mnt):
+    for name, value in ("denied", acl(6, 4, 4, 4, [(USER, 0)])), ("masked", acl(6, 0, 6, 0, [(5, 6)])):
+        write(mnt / f"shared/{name}", b"secret")
+        os.chown(mnt / f"shared/{name}", 0, USER)
+        os.setxattr(mnt / f"shared/{name}", "system.posix_acl_access", value)
+    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT) as export:
+        wait_state(mnt, "serving")
+        client.mount(SOURCE)
+        said = client.sh("cat /run/nfs/denied /run/nfs/masked", ok=None)
+        check_eq(said.count("Permission denied"), 0 if "ignores ACLs" in export.output() else 2, f"the refusals in {said!r}")
+
+
 def test_a_later_mount_without_dirsync_is_not_served(mnt):
     with Export(mnt / "shared") as export:
         wait_state(mnt, "serving")
