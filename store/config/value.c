@@ -201,6 +201,8 @@ int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t ma
 
 	if (r == -EINVAL && unit != VALUE_COUNT)
 		return refuse_form(unit, text, err);
+	if (r == -ERANGE && max == UINT64_MAX && unit != VALUE_COUNT)
+		return reterr_set(err, -EINVAL, "'%.100s' is out of range: it is too large", text);
 	if (r < 0 || value < min || value > max)
 		return refuse_range(unit, text, min, max, err);
 	*ret = value;
