@@ -13,6 +13,8 @@ PACKAGES = ("linux-image-cloud-amd64,systemd-sysv,udev,dbus,ifupdown,mount,procp
             "fuse3,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs")
 HOST = "10.0.2.2"  # the host's loopback, as the guest sees it
 PATIENCE_S = 900
+# Set QEMU_ACCEL=tcg where nested virtualization is present but does not work.
+ACCELERATOR = os.environ.get("QEMU_ACCEL") or ("kvm" if os.access("/dev/kvm", os.W_OK) else "tcg")
 KERNEL_OPTIONS = ("root=LABEL=root rw console=ttyS0 net.ifnames=0 panic=1 quiet mitigations=off no_timer_check "
                   "systemd.journald.forward_to_console=1 systemd.wants=agent.service systemd.mask=getty.target "
                   "systemd.mask=timers.target systemd.mask=e2scrub_reap.service systemd.setenv=PROTOFS_S3_ALLOW_HTTP=1 "
@@ -78,7 +80,7 @@ class Guest:
     def boot(self, hardware, driver):
         """HARDWARE is a number that becomes the machine's UUID. DRIVER is qemu's device for the disks."""
         self.boots += 1
-        command = ["qemu-system-x86_64", "-accel", "kvm" if os.access("/dev/kvm", os.W_OK) else "tcg", "-m", "1536",
+        command = ["qemu-system-x86_64", "-accel", ACCELERATOR, "-m", "1536",
                    "-nodefaults", "-display", "none", "-no-reboot", "-uuid", f"10000000-0000-4000-8000-{hardware:012}",
                    "-serial", f"file:{self.console}", "-serial", "stdio", "-append", KERNEL_OPTIONS,
                    "-kernel", self.root / "vmlinuz", "-initrd", self.root / "initrd.img",

@@ -32,6 +32,15 @@ def example(name, directory, client=""):
     return f"{directory}/{name}"
 
 
+def keepalived(base):
+    """Debian 13's needs a file of its package in /etc, so it gets its own."""
+    os.mkdir(f"{base}/etc")
+    run(["cp", "-r", "/etc/passwd", "/etc/group", f"{os.path.dirname(program('keepalived'))}/../../etc/keepalived", f"{base}/etc"])
+    own_etc = ["unshare", "--mount", "sh", "-ec", 'umount -aicl -t fuse.protofs; mount --bind "$0" /etc; exec "$@"', f"{base}/etc"]
+    return background([*own_etc, program("keepalived"), "-nlP", "-f", example("nfs-keepalived.conf", base), "-p", f"{base}/pid",
+                       "-r", f"{base}/vrrp.pid"], f"{base}/keepalived.log")
+
+
 class Site(contextlib.ExitStack):
     """The members, each with an .export, and the clients."""
 
@@ -51,9 +60,7 @@ class Site(contextlib.ExitStack):
             with member.on_its_machine():
                 member.export = self.enter_context(Export(member / "shared", "--clients", CLIENTS, *options))
                 if route == "keepalived":
-                    base = member.store.base
-                    self.enter_context(background([program("keepalived"), "-nlP", "-f", example("nfs-keepalived.conf", base),
-                                                   "-p", f"{base}/pid", "-r", f"{base}/vrrp.pid"], f"{base}/keepalived.log"))
+                    self.enter_context(keepalived(member.store.base))
         wait_for(lambda: export_state(self.cluster.leader()) == "serving", "the server answers")
         for client, version in zip([*self.clients, self.idle], ["4.1", "4.2", "4.2"]):
             if route == "haproxy":
