@@ -33,12 +33,12 @@ def example(name, directory, client=""):
 
 
 def keepalived(base):
-    """Debian 13's needs a file of its package in /etc, so it gets its own."""
+    """With its own /run for pid files, and its own /etc, where Debian 13's needs a file of its package."""
     os.mkdir(f"{base}/etc")
     run(["cp", "-r", "/etc/passwd", "/etc/group", f"{os.path.dirname(program('keepalived'))}/../../etc/keepalived", f"{base}/etc"])
-    own_etc = ["unshare", "--mount", "sh", "-ec", 'umount -aicl -t fuse.protofs; mount --bind "$0" /etc; exec "$@"', f"{base}/etc"]
-    return background([*own_etc, program("keepalived"), "-nlP", "-f", example("nfs-keepalived.conf", base), "-p", f"{base}/pid",
-                       "-r", f"{base}/vrrp.pid"], f"{base}/keepalived.log")
+    script = 'umount -aicl -t fuse.protofs; mount -t tmpfs tmpfs /run; mount --bind "$0" /etc; exec "$@"'
+    return background(["unshare", "--mount", "sh", "-ec", script, f"{base}/etc", program("keepalived"), "-nlP", "-f",
+                       example("nfs-keepalived.conf", base)], f"{base}/keepalived.log")
 
 
 class Site(contextlib.ExitStack):
@@ -88,7 +88,16 @@ class Site(contextlib.ExitStack):
 
     def wait_progress(self):
         before = self.read_logs()
-        wait_for(lambda: all(count >= before[key] + 3 for key, count in self.read_logs().items()), "all workloads go on", 3 * PATIENCE)
+
+        def stuck():
+            return [key for key, count in self.read_logs().items() if count < before[key] + 3]
+        try:
+            wait_for(lambda: not stuck(), "all workloads go on", 3 * PATIENCE)
+        except Failure as failure:
+            failure.add_note(f"stuck: {stuck()}; errors: {self.errors()}")
+            for client in self.clients:
+                failure.add_note(client.sh("cat /proc/net/tcp; ip neighbour"))
+            raise
 
     def pause_since(self, counts):
         return max(later.time - earlier.time for key, done in self.operations.items()
@@ -126,6 +135,13 @@ def machine(site, leader):
     leader.start()
 
 
+def hang(site, leader):
+    """The machine acknowledges all requests, even the renewal of the lease, before it dies. So TCP has nothing to retransmit."""
+    pause(leader.export.server())
+    time.sleep(8)
+    machine(site, leader)
+
+
 def daemon(site, leader):
     leader.kill9()
     site.wait_successor(leader)
@@ -161,7 +177,8 @@ def cascade(site, leader):
     site.cluster.elect(leader)
 
 
-FAULTS = {fault.__name__: fault for fault in (machine, daemon, partition, freeze, handover, server, cascade)}
+FAULTS = {fault.__name__: fault for fault in (machine, daemon, partition, freeze, handover, server, cascade, hang)}
+COMPOUND = {"cascade", "hang"}  # their pauses are more than one failover
 SHORT = {"haproxy": ["daemon", "cascade"], "keepalived": ["machine", "partition"]}
 
 
@@ -211,7 +228,7 @@ def run_with(report, route, faults):
             report.injected(f"{name} ({route})")
             print(f"{time.strftime('%T')} {route}: fault {number}, {name}: paused {seconds:.1f} s", flush=True)
             check_eq(site.errors().keys() - REPLAYS, set(), "the clients' errors")
-            if seconds > report.args.pause_max and name != "cascade":
+            if seconds > report.args.pause_max and name not in COMPOUND:
                 report.fail(f"{route}: fault {number}, {name}: paused {seconds:.1f} s")
         site.stop_workloads()
         site.clients[0].sh("flock -n /run/nfs/idle true", ok=1)
