@@ -20,7 +20,12 @@ enum {
 	OPTION_PRINT_CONFIG,
 };
 
-enum { LEASE_DEFAULT_S = 10, LEASE_MIN_MS = 6000, LEASE_MAX_MS = 90000 };
+/*
+ * A healthy Linux client can be silent for 5 s plus a third of the lease, and Ganesha rounds by a second,
+ * so a shorter lease loses locks. The grace period lasts half a lease, and clients retry after 6.3 s and
+ * 12.7 s, so a longer one prolongs failovers.
+ */
+enum { LEASE_DEFAULT_S = 12, LEASE_MIN_MS = 10000, LEASE_MAX_MS = 90000 };
 
 static const struct argp_option nfs_options[] = {
 	{"clients", OPTION_CLIENTS, "NETWORKS", 0,
@@ -32,7 +37,7 @@ static const struct argp_option nfs_options[] = {
 	{"unprivileged-ports", OPTION_UNPRIVILEGED_PORTS, NULL, 0,
 	 "Admit source ports from 1024 up, as behind NAT", 0},
 	{"lease", OPTION_LEASE, "TIME", 0,
-	 "How long a silent client keeps its locks (default 10s; 6s to 90s)", 0},
+	 "How long a silent client keeps its locks (default 12s; 10s to 90s)", 0},
 	{"print-config", OPTION_PRINT_CONFIG, NULL, 0, "Print Ganesha's configuration, and exit",
 	 0},
 	{0},

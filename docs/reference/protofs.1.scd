@@ -593,7 +593,7 @@ The unit *protofs-nfs@*_NAME_ reads DIRECTORY and OPTIONS from _/etc/protofs/nfs
 	Admit source ports from 1024 up, as behind NAT. Any user of a client can then act as any other.
 
 *--lease* _TIME_
-	How long a silent client keeps its locks (default 10s; 6s to 90s). The grace period lasts for at most three leases.
+	How long a silent client keeps its locks (default 12s; 10s to 90s). The grace period lasts for at most three leases.
 
 *--print-config*
 	Print Ganesha's configuration, and exit.

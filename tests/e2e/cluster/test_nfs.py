@@ -176,7 +176,7 @@ def test_it_says_what_to_do(mnt):
         nfs_refused(path, says=cause)
     for option in ("--listen=*", "--listen=10.77.0.1", "--listen=127.0.0.1:0", "--listen=", "--clients=", "--clients=host",
                    "--clients=0.0.0.0", "--clients=10.0.0.0/33", "--clients=fd00::/120", "--clients=10.0.0.1;}", "--squash=some",
-                   "--lease=1s"):
+                   "--lease=9s"):
         nfs_refused(shared, option, code=2, says=option.split("=")[0])
     nfs_refused(shared, "--listen=10.77.0.1", "--clients", CLIENTS, says="floating address")
     with socket.create_server(("127.0.0.1", 2049)):
