@@ -268,7 +268,8 @@ START_TEST(a_commit_omits_an_unchanged_inode)
 	ck_assert_ptr_nonnull(file);
 	for (int i = 0; i < 2; i++) {
 		put(i ? 'b' : 'a', PAGE_SIZE_, CHUNK_SIZE);
-		file->mtime_ns = file->ctime_ns = 1; /* the clock stands still */
+		file->mtime_ns = 1; /* the clock stands still */
+		file->ctime_ns = 1;
 		sizes[i] = commit();
 	}
 	file_put(tree->files, file);
