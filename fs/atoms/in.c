@@ -10,7 +10,7 @@
  * /proc does not identify the closing process, every close counts as the opener's.
  *
  * A descriptor that stays open can modify the staged content, which makes another atom and moves
- * the symlink. Empty or unlinked files make no atom.
+ * the symlink. Empty or unlinked files make no atom, nor does one that lacks a failed write.
  *
  * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
  * stays a regular file until the rename, although its atom exists.
@@ -213,6 +213,11 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 	bool temporary = is_temporary(name, final);
 	uint64_t size = file->content.size;
 
+	if (file->gap.error < 0)
+		return reterr_set(&request->err, file->gap.error,
+				  "atoms/in/%s is incomplete, since a write at byte %" PRIu64
+				  " has failed: overwrite or remove it",
+				  name, file->gap.start);
 	int r = space_holds_root(request) ? space_commit_files(request) : 0;
 	if (r == 0 && !temporary)
 		r = link_new(request->fs, file, &link);
@@ -256,10 +261,7 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	return r;
 }
 
-/*
- * Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged:
- * otherwise the close would append the part that fits as an atom.
- */
+/* Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged. */
 static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		      size_t size, uint64_t offset)
 {

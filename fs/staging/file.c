@@ -179,8 +179,8 @@ int staging_file_truncate(struct fs_request *request, struct staging_file *file,
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
 		file->changes++;
-		if (size == 0)
-			file->failed = false;
+		if (size <= file->gap.start)
+			file->gap = (struct staging_gap){0};
 		atomic_store(&file->size, size);
 	}
 	pthread_mutex_unlock(&file->content_lock);
@@ -243,6 +243,22 @@ int staging_file_read(struct fs_request *request, uint64_t handle, int flags, vo
 	return r;
 }
 
+/* A failed write widens GAP, and a successful retry closes it from its start. */
+static void update_gap(struct staging_gap *gap, uint64_t start, uint64_t end, int error)
+{
+	if (error < 0) {
+		if (gap->error == 0 || start < gap->start)
+			gap->start = start;
+		if (end > gap->end)
+			gap->end = end;
+		gap->error = error;
+	} else if (start <= gap->start && gap->start < end) {
+		gap->start = end;
+		if (gap->start >= gap->end)
+			*gap = (struct staging_gap){0};
+	}
+}
+
 int staging_file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		       size_t size, uint64_t offset)
 {
@@ -254,8 +270,7 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	pthread_mutex_lock(&file->content_lock);
 	int r = blob_write(&file->content, data, size, offset);
 	file->changes++;
-	if (r < 0)
-		file->failed = true;
+	update_gap(&file->gap, offset, offset + size, r);
 	atomic_store(&file->size, file->content.size);
 	pthread_mutex_unlock(&file->content_lock);
 

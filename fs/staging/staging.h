@@ -25,6 +25,12 @@ struct staging_name;
 /* The copy that fills a file of wal/in; fs/wal/in.c has the transitions. */
 enum staging_copy { STAGING_COPY_INTACT, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED };
 
+/* The range that holds all failed writes which were not repeated. Zeroed: there are none. */
+struct staging_gap {
+	uint64_t start, end;
+	int error;
+};
+
 struct staging_file {
 	struct node node; /* first */
 	struct staging *dir;
@@ -36,7 +42,7 @@ struct staging_file {
 	struct blob content;
 	uint64_t changes; /* how often the content was changed */
 	uint64_t settled; /* the value of CHANGES when the view last processed the content */
-	bool failed; /* a write has failed since the file was last emptied, so the content has a gap */
+	struct staging_gap gap;
 	uint64_t inherited; /* atoms/in: the value of CHANGES when a process that had not opened the file closed it */
 	/* atoms/in: the atom that the content became, if HAS_POINTER */
 	bool has_pointer;

@@ -1,4 +1,6 @@
 """atoms/in/: files that shells and tools write become atoms, one per close."""
+import resource
+
 import pytest
 
 from lib import *
@@ -427,6 +429,30 @@ def test_limits():
         check_errno(errno.ENAMETOOLONG, "a long name", write, mnt / f"atoms/in/{'n' * 256}", b"x")
         write(mnt / f"atoms/in/{'n' * 255}", b"x")
         check_eq(content(mnt / f"atoms/in/{'n' * 255}"), b"x", "a name of 255 bytes")
+
+
+def test_a_copy_that_fails_midway_makes_no_atom():
+    with Store() as store, store.mount("blob_max=1M") as mnt:
+        path = mnt / "atoms/in/long"
+        run(["dd", "if=/dev/zero", f"of={path}", "bs=64K", "count=17"], ok=1)
+        check(not is_link(path), "the part that fits became no atom")
+        check_in("atoms/in/long is incomplete", errors_text(mnt), ".ctl/errors")
+        write(path, b"short")
+        check_eq(content(path), b"short", "after overwriting it")
+
+
+def test_a_failed_write_can_be_repeated():
+    data = os.urandom(4 * MIB)
+    with Store() as store, store.mount() as mnt:
+        with open(mnt / "atoms/in/f", "wb", buffering=0) as file:
+            file.write(data[:3 * MIB])
+            limits = resource.prlimit(mnt.pid, resource.RLIMIT_FSIZE, (3 * MIB, resource.RLIM_INFINITY))
+            check_errno(errno.EFBIG, "a write that the disk refuses", file.write, data[3 * MIB:])
+            resource.prlimit(mnt.pid, resource.RLIMIT_FSIZE, limits)
+            file.write(data[3 * MIB:][:1])
+            check_errno(errno.EFBIG, "fsync with a part still missing", os.fsync, file)
+            file.write(data[3 * MIB + 1:])
+        check(content(mnt / "atoms/in/f") == data, "the atom is whole")
 
 
 def test_the_default_limit_is_2_gib():
