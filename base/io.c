@@ -109,8 +109,10 @@ int io_dir_is_empty(const char *path)
 
 	if (!directory)
 		return -errno;
-	while (empty && (entry = readdir(directory)))
+	for (errno = 0; empty && (entry = readdir(directory)); errno = 0)
 		empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+	if (errno != 0)
+		empty = -errno;
 	(void)closedir(directory);
 	return empty;
 }
