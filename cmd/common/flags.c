@@ -14,6 +14,11 @@ const struct argp_option flags_general[] = {
 	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
 	{"verbose", 'v', NULL, 0, "Log each step", -1},
 	{"quiet", 'q', NULL, 0, "Log only errors, and show no progress", -1},
+	/* Released abbreviations that newer options would make ambiguous. */
+	{"q", 'q', NULL, OPTION_HIDDEN, NULL, -1},
+	{"qu", 'q', NULL, OPTION_HIDDEN, NULL, -1},
+	{"u", FLAGS_KEY_USAGE, NULL, OPTION_HIDDEN, NULL, -1},
+	{"v", 'v', NULL, OPTION_HIDDEN, NULL, -1},
 	{0},
 };
 
@@ -47,11 +52,17 @@ static const struct {
 } aliases[] = {
 	{"ro", "read-only", 0},
 	{"ro", "read_only", OPTION_HIDDEN},
-	/* Abbreviations that --read-only would make ambiguous. */
+	/* Released abbreviations that newer options would make ambiguous. */
+	{"gid", "g", OPTION_HIDDEN},
+	{"noprotect", "n", OPTION_HIDDEN},
+	{"noprotect", "no", OPTION_HIDDEN},
 	{"read_ahead", "rea", OPTION_HIDDEN},
 	{"read_ahead", "read", OPTION_HIDDEN},
 	{"read_ahead", "read-", OPTION_HIDDEN},
 	{"read_ahead", "read_", OPTION_HIDDEN},
+	{"receivers", "rec", OPTION_HIDDEN},
+	{"storage_class", "st", OPTION_HIDDEN},
+	{"storage_class", "sto", OPTION_HIDDEN},
 };
 
 static bool lists(const char *names, const char *name)

@@ -1,4 +1,5 @@
 """What derives from the commands' tables: the help, the argument order, completion; and the man page against them."""
+import collections
 import functools
 import itertools
 import pty
@@ -115,6 +116,22 @@ def test_read_only_is_another_name_of_ro():
                 check_errno(errno.EROFS, f"a write with {flags}", write, f"{mnt}/file", b"x")
             finally:
                 protofs("umount", mnt)
+
+
+def test_released_options_and_their_abbreviations_are_accepted():
+    def spellings(names):
+        prefixes = collections.Counter(prefix for name in set(names) for prefix in itertools.accumulate(name))
+        return {*names, *(prefix for prefix, count in prefixes.items() if count == 1)}
+
+    rejected = []
+    for line in read_text(f"{CHECKOUT}/tests/e2e/cli/released-options.txt").splitlines()[1:]:
+        command, released = (half.split() for half in line.split(":"))
+        listed = re.findall(r"\[--([a-z-]+)", protofs(*command, "--usage").out)
+        for prefix in sorted(spellings(released) - spellings(listed)):
+            result = protofs(*command, f"--{prefix}", "--usage", "--usage", ok=None)  # the first may become its argument
+            if re.search("is ambiguous|unrecognized option", result.err):
+                rejected.append(result.err.splitlines()[0])
+    assert rejected == []
 
 
 # ---- Completion ----------------------------------------------------------------------------------
