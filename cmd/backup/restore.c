@@ -33,7 +33,7 @@
 #include "store/remote/properties.h"
 #include "store/store.h"
 
-enum { OPTION_NO_ENCRYPT = 256 };
+enum { OPTION_NO_ENCRYPT = 256, OPTION_USAGE };
 
 struct restore {
 	const char *slots[2]; /* DIR|URL STORE */
@@ -68,6 +68,7 @@ static const struct argp_option restore_options[] = {
 	{"e", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
 	{"en", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
 	{"c", KEY_ARG_COMPRESSION, "zstd|none", OPTION_HIDDEN, NULL, 0},
+	{"u", OPTION_USAGE, NULL, OPTION_HIDDEN, NULL, 0},
 	{0},
 };
 
@@ -106,6 +107,9 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'j':
 		restore->json = true;
+		return 0;
+	case OPTION_USAGE:
+		argp_state_help(state, state->out_stream, ARGP_HELP_USAGE | ARGP_HELP_EXIT_OK);
 		return 0;
 	case OPTION_NO_ENCRYPT:
 		restore->no_encrypt = true;

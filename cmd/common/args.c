@@ -18,9 +18,6 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 	case 'h':
 		argp_state_help(state, state->out_stream, ARGP_HELP_STD_HELP);
 		return 0;
-	case FLAGS_KEY_USAGE:
-		argp_state_help(state, state->out_stream, ARGP_HELP_USAGE | ARGP_HELP_EXIT_OK);
-		return 0;
 	case 'v':
 		log_adjust(1);
 		return 0;

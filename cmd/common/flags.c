@@ -17,7 +17,6 @@ const struct argp_option flags_general[] = {
 	/* Released abbreviations that newer options would make ambiguous. */
 	{"q", 'q', NULL, OPTION_HIDDEN, NULL, -1},
 	{"qu", 'q', NULL, OPTION_HIDDEN, NULL, -1},
-	{"u", FLAGS_KEY_USAGE, NULL, OPTION_HIDDEN, NULL, -1},
 	{"v", 'v', NULL, OPTION_HIDDEN, NULL, -1},
 	{0},
 };

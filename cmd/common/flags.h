@@ -6,7 +6,7 @@
 
 struct option_row;
 
-enum { FLAGS_MAX = 192, FLAG_NAME_SIZE = 32, FLAGS_KEY_USAGE = 511 };
+enum { FLAGS_MAX = 192, FLAG_NAME_SIZE = 32 };
 
 struct flags {
 	struct argp_option options[FLAGS_MAX + 1]; /* ends with a zero entry */

@@ -132,6 +132,8 @@ def test_released_options_and_their_abbreviations_are_accepted():
             if re.search("is ambiguous|unrecognized option", result.err):
                 rejected.append(result.err.splitlines()[0])
     assert rejected == []
+    assert protofs("restore", "--u").out == protofs("restore", "--usage").out
+    assert "is ambiguous" in protofs("mount", "--u", ok=2).err
 
 
 # ---- Completion ----------------------------------------------------------------------------------
