@@ -10,7 +10,7 @@
  * /proc does not identify the closing process, every close counts as the opener's.
  *
  * A descriptor that stays open can modify the staged content, which makes another atom and moves
- * the symlink. Empty or unlinked files make no atom, nor does one that lacks a failed write.
+ * the symlink. Empty or unlinked files make no atom, nor do those that a failed write left incomplete.
  *
  * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
  * stays a regular file until the rename, although its atom exists.
@@ -261,7 +261,10 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	return r;
 }
 
-/* Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged. */
+/*
+ * Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged:
+ * otherwise the close would append the part that fits as an atom.
+ */
 static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		      size_t size, uint64_t offset)
 {
