@@ -17,6 +17,7 @@
 #include "base/attr.h"
 #include "base/hash.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/uuid.h"
 
 enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };
@@ -182,6 +183,15 @@ struct segment_source_ops {
 			   uint32_t after, struct source_segment *ret);
 	bool (*point_find)(struct segment_source *source, const struct source_point *point,
 			   const struct uuid *uuid, struct source_segment *ret);
+
+	/*
+	 * Adds the lost ranges (engine/damage.h) to RET, without I/O. All reads and checksums have
+	 * zeros in their place, so a copy must record a range before it stores those. The ranges of a
+	 * segment do not change once NEXT or FIND has shown a byte of it. May be NULL: there are none.
+	 */
+	int (*lost)(struct segment_source *source, struct segment_ranges *ret);
+	/* Reports that the remote lacks RANGE, of which it had the only copy. May be NULL. */
+	void (*note_missing)(struct segment_source *source, const struct segment_range *range);
 
 	/* For members of a cluster that has a cloud; otherwise they may be NULL. */
 
