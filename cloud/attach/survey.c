@@ -40,7 +40,7 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			struct attach_bucket *ret)
 {
 	*ret = (struct attach_bucket){
-		.content = ATTACH_FILESYSTEM, .newest = *newest, .hash = *hash};
+		.content = ATTACH_FILESYSTEM, .newest = manifest_head(newest), .hash = *hash};
 	if (store->position.n == 0)
 		return;
 	int r = timeline_includes(remote, newest, hash, &store->position, &ret->detail);

@@ -284,13 +284,16 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		  uint64_t known, struct reterr *err)
 {
+	CLEANUP(manifest_done) struct manifest newest = {0};
 	struct block_head head;
-	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, &head);
+	int r = manifest_get(store, n, err, &newest, &chain->hash, &head);
 	if (r < 0)
 		return r;
 	chain->has_metadata = head.recorded;
-	r = absorb(chain, &chain->newest, &chain->hash, err);
-	manifest_done(&chain->newest);
+	chain->newest = manifest_head(&newest);
+	chain->newest.lost = newest.lost;
+	newest.lost = (struct segment_ranges){0};
+	r = absorb(chain, &newest, &chain->hash, err);
 
 	uint64_t since = chain->newest.since;
 	struct hash wanted = chain->newest.since_hash;

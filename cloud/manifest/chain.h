@@ -37,7 +37,7 @@ struct chain_segment {
 };
 
 struct manifest_chain {
-	struct manifest newest;         /* without its list */
+	struct manifest newest;         /* of its lists, only LOST */
 	struct hash hash;               /* of its bytes */
 	bool has_metadata;              /* its object has kept its checksum */
 	struct chain_segment *segments; /* COUNT live segments, sorted by UUID */

@@ -122,11 +122,32 @@ static void put_carried(struct json_writer *w, const struct manifest *m)
 	json_close(w, JSON_ARRAY);
 }
 
+static void put_lost(struct json_writer *w, const struct segment_ranges *lost)
+{
+	json_key(w, "lost");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < lost->count; i++) {
+		json_open(w, JSON_MAP);
+		json_name_uuid(w, "uuid", &lost->items[i].segment);
+		json_name_uint(w, "from", lost->items[i].from);
+		json_name_uint(w, "to", lost->items[i].to);
+		json_close(w, JSON_MAP);
+	}
+	json_close(w, JSON_ARRAY);
+}
+
+/* The oldest version whose readers understand M. */
+static enum manifest_version version_of(const struct manifest *m)
+{
+	if (m->lost.count > 0)
+		return MANIFEST_VERSION_LOST;
+	return has_gone(m) ? MANIFEST_VERSION_GONE : MANIFEST_VERSION_FIRST;
+}
+
 static int put_manifest(struct json_writer *w, const struct manifest *m)
 {
-	const bool gone = has_gone(m);
 	json_open(w, JSON_MAP);
-	json_name_uint(w, "version", gone ? 2 : 1);
+	json_name_uint(w, "version", version_of(m));
 	json_name_uint(w, "n", m->n);
 	put_hash(w, "previous", &m->previous);
 	json_name_uuid(w, "owner", &m->owner);
@@ -158,8 +179,10 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 		if (!m->segments[i].gone)
 			put_segment(w, &m->segments[i]);
 	json_close(w, JSON_ARRAY);
-	if (gone)
+	if (has_gone(m))
 		put_gone(w, m);
+	if (m->lost.count > 0)
+		put_lost(w, &m->lost);
 	if (m->carried_count > 0)
 		put_carried(w, m);
 	return json_close(w, JSON_MAP);
@@ -183,14 +206,23 @@ struct cloud_position manifest_position(const struct manifest *manifest, const s
 				       .claim = manifest->is_claim ? self : manifest->last_claim};
 }
 
+struct manifest manifest_head(const struct manifest *manifest)
+{
+	struct manifest head = *manifest;
+
+	head.segments = NULL;
+	head.carried = NULL;
+	head.segment_count = head.carried_count = 0;
+	head.lost = (struct segment_ranges){0};
+	return head;
+}
+
 void manifest_done(struct manifest *manifest)
 {
 	free(manifest->segments);
-	manifest->segments = NULL;
-	manifest->segment_count = 0;
 	for (size_t i = 0; i < manifest->carried_count; i++)
 		free(manifest->carried[i].bytes);
 	free(manifest->carried);
-	manifest->carried = NULL;
-	manifest->carried_count = 0;
+	segment_ranges_done(&manifest->lost);
+	*manifest = manifest_head(manifest);
 }

@@ -9,6 +9,9 @@
  * A removed segment is listed as gone, and its objects are deleted later. Older readers would
  * resurrect it, so such a manifest has version 2.
  *
+ * Every manifest repeats all lost ranges. Their objects hold zeros or old bytes, or are absent. Older
+ * readers would return those bytes, so such a manifest has version 4.
+ *
  * A manifest that is uploaded beside its deltas carries a copy of them: see carried.h.
  */
 #ifndef PROTOFS_CLOUD_MANIFEST_MANIFEST_H
@@ -24,6 +27,7 @@
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "base/uuid.h"
 #include "cloud/backend/block_key.h"
@@ -37,8 +41,15 @@ enum {
 	MANIFEST_CARRIED_SIZE_MAX = 128 << 10, /* of all of them */
 };
 
-/* No manifest is larger: 32,768 segments of 150 bytes and a head of 3 KiB are 4.7 MiB. */
-#define MANIFEST_SIZE_MAX ((size_t)6 << 20)
+/* Version 3 marks an encoded object (encoding/object.h). */
+enum manifest_version {
+	MANIFEST_VERSION_FIRST = 1,
+	MANIFEST_VERSION_GONE = 2,
+	MANIFEST_VERSION_LOST = 4,
+};
+
+/* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */
+#define MANIFEST_SIZE_MAX ((size_t)7 << 20)
 
 struct manifest_segment {
 	struct uuid uuid;
@@ -84,6 +95,7 @@ struct manifest {
 	size_t segment_count;
 	struct manifest_delta *carried; /* by segment, each once */
 	size_t carried_count;
+	struct segment_ranges lost; /* all, also of segments that are not listed yet, or are gone */
 };
 
 /* Appends the text. Deterministic. -ENOMEM, -EFBIG; -E2BIG more segments than manifest_parse takes. */
@@ -97,6 +109,9 @@ MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct re
 
 /* HASH is that of its bytes. */
 struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash);
+
+/* A copy without the lists, which needs no manifest_done(). */
+struct manifest manifest_head(const struct manifest *manifest);
 
 void manifest_done(struct manifest *manifest); /* accepts a zeroed one */
 

@@ -22,10 +22,10 @@ enum where {
 	AT_GONE,
 	AT_CARRIED,
 	AT_DELTA,
+	AT_LOST,
+	AT_RANGE,
 	AT_END
 };
-
-enum { VERSION_MAX = 2 };
 
 enum kind { KIND_NUMBER, KIND_STRING, KIND_TRUE, KIND_MAP, KIND_LIST };
 
@@ -59,6 +59,7 @@ enum member {
 	MEMBER_SEGMENTS,
 	MEMBER_GONE,
 	MEMBER_CARRIED,
+	MEMBER_LOST,
 	MEMBER_ROOT_SEQ,
 	MEMBER_ROOT_SEGMENT,
 	MEMBER_ROOT_OFFSET,
@@ -73,6 +74,9 @@ enum member {
 	MEMBER_DELTA_KEY,
 	MEMBER_DELTA_FRAME,
 	MEMBER_DELTA_BYTES,
+	MEMBER_RANGE_UUID,
+	MEMBER_RANGE_FROM,
+	MEMBER_RANGE_TO,
 	MEMBER_UNKNOWN,
 };
 
@@ -116,6 +120,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SEGMENTS] = {"segments", AT_TOP, KIND_LIST, 0, true},
 	[MEMBER_GONE] = {"gone", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_CARRIED] = {"carried", AT_TOP, KIND_LIST, 0, false},
+	[MEMBER_LOST] = {"lost", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_ROOT_SEQ] = {"seq", AT_ROOT, KIND_NUMBER, UINT64_MAX, true},
 	[MEMBER_ROOT_SEGMENT] = {"transaction_id", AT_ROOT, KIND_STRING, 0, true},
 	[MEMBER_ROOT_OFFSET] = {"offset", AT_ROOT, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
@@ -131,6 +136,9 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_DELTA_FRAME] = {"first_frame", AT_DELTA, KIND_NUMBER, MANIFEST_CARRIED_SIZE_MAX,
 				false},
 	[MEMBER_DELTA_BYTES] = {"bytes", AT_DELTA, KIND_STRING, 0, true},
+	[MEMBER_RANGE_UUID] = {"uuid", AT_RANGE, KIND_STRING, 0, true},
+	[MEMBER_RANGE_FROM] = {"from", AT_RANGE, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
+	[MEMBER_RANGE_TO] = {"to", AT_RANGE, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
 };
 
 struct parse {
@@ -138,12 +146,13 @@ struct parse {
 	struct reterr *err;
 	int error; /* 0, or why the parse ends */
 	enum where where;
-	enum member member; /* whose value comes next */
-	unsigned skipping;  /* open maps and lists of an unknown member */
-	uint64_t seen;      /* bits of enum member */
-	size_t capacity;    /* of m->segments */
-	size_t decoded;     /* bytes of the last delta */
-	size_t carried;     /* ... of all */
+	enum member member;         /* whose value comes next */
+	unsigned skipping;          /* open maps and lists of an unknown member */
+	uint64_t seen;              /* bits of enum member */
+	size_t capacity;            /* of m->segments */
+	size_t decoded;             /* bytes of the last delta */
+	size_t carried;             /* ... of all */
+	struct segment_range range; /* the lost range that is being read */
 };
 
 /* Records PROBLEM, and returns 0 to stop yajl. */
@@ -182,7 +191,7 @@ static int expect(struct parse *p, enum kind kind)
 	if (p->skipping > 0)
 		return 0;
 	if (p->where == AT_START || p->where == AT_LIST || p->where == AT_GONE ||
-	    p->where == AT_CARRIED || p->where == AT_END) {
+	    p->where == AT_CARRIED || p->where == AT_LOST || p->where == AT_END) {
 		(void)bad(p, "unexpected value");
 		return -1;
 	}
@@ -255,6 +264,10 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &last_segment(p)->length;
 	case MEMBER_DELTA_FRAME:
 		return &last_delta(p)->first_frame;
+	case MEMBER_RANGE_FROM:
+		return &p->range.from;
+	case MEMBER_RANGE_TO:
+		return &p->range.to;
 	default:
 		return other;
 	}
@@ -279,7 +292,8 @@ static int on_number(void *arg, const char *text, size_t size)
 	}
 	uint64_t other;
 	*number_of(p, &other) = value;
-	if (p->member == MEMBER_VERSION && (value == 0 || value > VERSION_MAX)) {
+	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
+	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_LOST) {
 		p->error = reterr_set(
 			p->err, -EPROTONOSUPPORT,
 			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);
@@ -397,6 +411,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_hash(text, size, &last_segment(p)->sum);
 	case MEMBER_DELTA_KEY:
 		return take_key(text, size, &last_delta(p)->key);
+	case MEMBER_RANGE_UUID:
+		return take_uuid(text, size, &p->range.segment);
 	default:
 		return false;
 	}
@@ -523,6 +539,19 @@ static int end_delta(struct parse *p)
 	return 1;
 }
 
+static int end_range(struct parse *p)
+{
+	p->where = AT_LOST;
+	if (!complete(p, AT_RANGE))
+		return 0;
+	if (p->range.from >= p->range.to)
+		return bad(p, "a lost range is empty");
+	int r = segment_ranges_add(&p->m->lost, &p->range);
+	if (r == -E2BIG)
+		return bad(p, "it lists too many lost ranges");
+	return r < 0 ? no_memory(p) : 1;
+}
+
 static int skip_deeper(struct parse *p)
 {
 	if (++p->skipping > MANIFEST_DEPTH_MAX)
@@ -541,6 +570,10 @@ static int on_map(void *arg)
 		return begin_segment(p);
 	if (p->skipping == 0 && p->where == AT_CARRIED)
 		return begin_delta(p);
+	if (p->skipping == 0 && p->where == AT_LOST) {
+		p->where = AT_RANGE;
+		return 1;
+	}
 	int r = expect(p, KIND_MAP);
 	if (r < 0)
 		return 0;
@@ -560,6 +593,8 @@ static int on_map_end(void *arg)
 	enum where was = p->where;
 	if (was == AT_DELTA)
 		return end_delta(p);
+	if (was == AT_RANGE)
+		return end_range(p);
 	if (was == AT_SEGMENT)
 		p->where = AT_LIST;
 	else
@@ -577,6 +612,8 @@ static int on_list(void *arg)
 		return skip_deeper(p);
 	if (p->member == MEMBER_CARRIED)
 		p->where = AT_CARRIED;
+	else if (p->member == MEMBER_LOST)
+		p->where = AT_LOST;
 	else
 		p->where = p->member == MEMBER_GONE ? AT_GONE : AT_LIST;
 	return 1;

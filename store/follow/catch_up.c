@@ -137,6 +137,6 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	clone->applied = chain.newest.n;
-	clone->newest = chain.newest;
+	clone->newest = manifest_head(&chain.newest);
 	return 0;
 }
