@@ -39,7 +39,7 @@ if(TARGET protofs_base_objects AND TARGET protofs_engine_objects)
 	# "engine/engine.h" includes "base/..." and <protofs/...>: the same folders as in the source
 	set(headers "${CMAKE_INSTALL_INCLUDEDIR}/protofs-engine")
 	set(base_headers array attr buf clock cond digits fd hash hex invariant io
-		le mutation reterr sleeper slice uuid)
+		le mutation reterr segment_ranges sleeper slice uuid)
 	list(TRANSFORM base_headers REPLACE ".+" "base/\\0.h")
 	file(GLOB interfaces CONFIGURE_DEPENDS include/protofs/*.h)
 	install(FILES engine/engine.h engine/disk.h

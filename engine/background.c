@@ -2,7 +2,7 @@
  * The engine's three background threads:
  *
  *   flusher  commits pending bytes after flush_interval, or earlier under pressure; publishes a
- *            dangling root once its atom is complete; frees buffers when idle
+ *            dangling root once its atom is complete; saves corrupt ranges; frees buffers when idle
  *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
  *            commits, so that writes overlap flushes
  *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes
@@ -95,6 +95,7 @@ static void flush_all(struct engine *e)
 	/* Failures were reported at their source, and a later commit returns them again. */
 	if (commit_all(e, NULL) == -ENOSPC)
 		atomic_store(&e->background.dirty, true);
+	(void)!damage_save(e, NULL); /* the next round retries, and the close returns the error */
 }
 
 uint64_t engine_flush_interval_ms(const struct engine *e)

@@ -216,7 +216,8 @@ int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **re
 	uint8_t *head = malloc(size);
 	if (!head)
 		return -ENOMEM;
-	int r = engine_read(segment->engine, segment, head, size, end - size, 0, &got, err);
+	int r = engine_read(segment->engine, segment, head, size, end - size, ENGINE_READ_FILL,
+			    &got, err);
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r < 0) {

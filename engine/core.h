@@ -14,6 +14,7 @@
 #include "base/invariant.h"
 #include "engine/append.h"
 #include "engine/background.h"
+#include "engine/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/listen.h"
@@ -41,6 +42,9 @@ enum {
 	APPEND_PIECE_MAX = 1 << 20, /* accepted at once; larger appends go in pieces */
 	FLUSH_SIZE = 8 << 20,       /* pending bytes that trigger a background commit */
 };
+
+/* With ENGINE_READ_DISK: a corrupt chunk is restored from a copy, as in any other read. */
+enum { ENGINE_READ_HEAL = 1 << 18 };
 
 /*
  * One file of a segment. Reference-counted. START, *WAL and *SEALED are immutable, except as wal.h
@@ -85,6 +89,9 @@ struct engine_segment {
 	/* 0, or the number of the first point that lacks it. Set under both locks by points.c. */
 	atomic_uint_least64_t retired;
 	struct engine_segment *retired_next; /* under points.lock */
+
+	/* Removed, and its lost ranges belong to a successor. Under damage_table.saving. */
+	bool ranges_passed_on;
 
 	/* Removals in progress. Raised under PUBLISHING; blocks new roots that point here. */
 	atomic_uint removers;
@@ -192,6 +199,7 @@ struct engine {
 	struct reserve reserve;
 	struct listeners listeners;
 	struct quota_hook quota;
+	struct damage_table damage;
 	struct catalogue *catalogue;
 	struct root_log *root_log;
 	struct pool *pool;
@@ -288,13 +296,13 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 
 /*
- * Fetches exactly SIZE bytes, which must exist. May block for long: hold no lock or claim. -EIO
+ * Fetches exactly SIZE bytes, with zeros for lost ones. May block for long: hold no lock or claim. -EIO
  * READER is NULL; -EBADMSG the remote lacks them; or the reader's errors.
  */
-MUST_CHECK int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data,
+MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err);
 /* The same through READER's read_unverified, which it must have. The caller verifies the bytes. */
-MUST_CHECK int remote_read_unverified(struct remote_reader *reader, const struct uuid *segment,
+MUST_CHECK int remote_read_unverified(struct remote_reader *reader, struct engine_segment *segment,
 				      void *data, size_t size, uint64_t offset, struct reterr *err);
 /* Whether reading OFFSET needs the remote. Takes the lock. */
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);

@@ -36,7 +36,8 @@ static int frames_before(struct engine_segment *segment, struct part *before, ui
 	size_t size = (size_t)(start - request->header_start);
 	if (size >= ENGINE_FRAME_HEADER_SIZE)
 		return reterr_set(err, -EBADMSG, "the table of a part contradicts the next part");
-	r = engine_read(e, segment, carry, size, request->header_start, 0, &got, err);
+	r = engine_read(e, segment, carry, size, request->header_start, ENGINE_READ_FILL, &got,
+			err);
 	request->header = carry;
 	return r == 0 && got != size ? -EIO : r;
 }

@@ -131,6 +131,7 @@ static void init_locks(struct engine *e)
 	superblock_writer_init(&e->superblock_writer);
 	reserve_init(&e->reserve);
 	listeners_init(&e->listeners);
+	damage_table_init(&e->damage);
 }
 
 static void destroy(struct engine *e)
@@ -152,6 +153,7 @@ static void destroy(struct engine *e)
 	engine_state_done(&e->state);
 	superblock_writer_done(&e->superblock_writer);
 	listeners_done(&e->listeners);
+	damage_table_done(&e->damage);
 	free(e);
 }
 
@@ -329,6 +331,8 @@ static int load(struct engine *e, struct reterr *err)
 	struct reterr damage = {0};
 
 	int r = load_superblock(e, err);
+	if (r == 0)
+		r = damage_load(e, err);
 	if (r < 0)
 		return r;
 	r = catalogue_open(e->disk, &e->superblock.store, engine_is_read_only(e), load_record, e,
@@ -408,6 +412,8 @@ int engine_close(struct engine *e, struct reterr *err)
 	if (e->opened.writable) {
 		r = commit_all(e, err); /* locally, without the durability barrier */
 		roots_end(e);           /* the dangling root may have become complete */
+		const int saved = damage_save(e, r == 0 ? err : NULL);
+		r = r < 0 ? r : saved;
 	}
 	if (e->opened.writable && !engine_is_read_only(e)) {
 		int sealed = engine_seal(e, NULL, r == 0 ? err : NULL);

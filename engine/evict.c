@@ -149,7 +149,9 @@ static int write_marker(struct engine_segment *segment, const struct part *part,
 
 	if (!bytes)
 		return -ENOMEM;
-	int r = size ? engine_read(e, segment, bytes, size, kept, ENGINE_READ_DISK, &got, err) : 0;
+	int r = size ? engine_read(e, segment, bytes, size, kept,
+				   ENGINE_READ_DISK | ENGINE_READ_FILL, &got, err)
+		     : 0;
 	if (r < 0 || got != size) {
 		free(bytes);
 		return r < 0 ? r : -EIO;

@@ -10,17 +10,27 @@
 enum { SHRINK_FACTOR = 16 };
 
 /* Continues a read of which *DONE bytes have arrived. */
-static int read_copy(struct remote_reader *copy, const struct uuid *segment, uint8_t *data,
+static int read_copy(const struct fetch *fetch, struct remote_reader *copy, uint8_t *data,
 		     size_t size, uint64_t offset, size_t *done, struct reterr *err)
 {
 	for (size_t got = 0; *done < size; *done += got) {
-		int r = copy ? copy->ops->read(copy, segment, data + *done, size - *done,
-					       offset + *done, &got, err)
+		const struct segment_range rest = {*fetch->segment, offset + *done, offset + size};
+		struct segment_range lost = {.from = rest.to};
+
+		if (fetch->lost && segment_ranges_find(fetch->lost, &rest, &lost) &&
+		    lost.from == rest.from) {
+			got = (size_t)(lost.to - lost.from);
+			memset(data + *done, 0, got);
+			continue;
+		}
+		const size_t wanted = (size_t)(lost.from - rest.from);
+		int r = copy ? copy->ops->read(copy, fetch->segment, data + *done, wanted,
+					       rest.from, &got, err)
 			     : reterr_set(err, -EIO,
 					  "the store's bucket is not configured: restore its "
 					  "cloud.conf, or mount it with --cloud URL");
 		/* Callers would take -ENOENT for a removed segment. */
-		if (r < 0 || got == 0 || got > size - *done)
+		if (r < 0 || got == 0 || got > wanted)
 			return r < 0 && r != -ENOENT ? r : -EBADMSG;
 	}
 	return 0;
@@ -35,8 +45,7 @@ int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t off
 
 	for (size_t i = 0; i < fetch->count; i++) {
 		struct reterr why = {0};
-		int r = read_copy(fetch->copies[i], fetch->segment, data, size, offset, &done,
-				  &why);
+		int r = read_copy(fetch, fetch->copies[i], data, size, offset, &done, &why);
 		if (fetch->checksum) {
 			const struct hash actual = hash_of(data, done);
 			r = r == 0 && !hash_equal(&actual, fetch->checksum) ? -EBADMSG : r;

@@ -9,6 +9,7 @@
 #define PROTOFS_ENGINE_FETCH_H
 
 #include "base/hash.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 
@@ -18,6 +19,7 @@ struct fetch {
 	const struct uuid *segment;
 	/* If set, one copy must supply all bytes, and match. If not, a copy resumes the one before. */
 	const struct hash *checksum;
+	const struct segment_ranges *lost; /* optional: zeroed instead of fetched */
 };
 
 /* Reads exactly SIZE bytes. */

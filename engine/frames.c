@@ -1,6 +1,9 @@
 /*
  * Finds and lists a segment's atoms: by the index of a sealed part, or by following frame headers
  * from the first frame of a page.
+ *
+ * A lost header ends the listing, unless an index predates the loss. Later atoms are then found only
+ * by their pointers.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -17,13 +20,16 @@ struct walk {
 	uint64_t window_at;
 	size_t window_size;
 	uint8_t window[WALK_WINDOW];
-	bool bad; /* the last header was invalid, as opposed to unreadable */
+	bool bad; /* the last header was invalid or lost, as opposed to unreadable */
 };
 
 /* -ENODATA the stream ends inside the header; -EBADMSG invalid or corrupt. */
 static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, uint8_t *ret_format)
 {
-	walk->bad = false;
+	walk->bad = damage_find(walk->segment, ENGINE_DAMAGE_LOST, offset,
+				offset + ENGINE_FRAME_HEADER_SIZE, NULL);
+	if (walk->bad)
+		return -EBADMSG;
 	if (offset < walk->window_at ||
 	    offset + ENGINE_FRAME_HEADER_SIZE > walk->window_at + walk->window_size) {
 		int r = engine_read(walk->e, walk->segment, walk->window, WALK_WINDOW, offset, 0,
@@ -137,6 +143,9 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	if (from - known <= 1 || !reader || !segment->inherited)
 		return 0;
 	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, NULL);
+	if ((r == -ENOENT || r == -EBADMSG) &&
+	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, from + 1, NULL))
+		return 0; /* the hint was lost with its object */
 	if (r < 0)
 		return r == -ENOENT ? -EBADMSG : r;
 	if (hint > from)
@@ -177,8 +186,9 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 	return r;
 }
 
-int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
-		  struct engine_frame *frames, size_t count, size_t *ret)
+/* The last frame may be incomplete, and those after a lost range may be spurious. */
+static int list_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
+		       struct engine_frame *frames, size_t count, size_t *ret)
 {
 	struct walk walk = {.e = e, .segment = segment};
 	size_t n = 0;
@@ -204,8 +214,51 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 		n = 0;
 		r = follow_headers(&walk, from, frames, count, &n);
 	}
+	*ret = n;
+	return r;
+}
+
+/*
+ * Lowers *END to the first header that an index has taken from the zeros of a lost range, which
+ * parse as empty frames.
+ */
+static int find_spurious(struct engine *e, struct engine_segment *segment, uint64_t *end)
+{
+	for (struct segment_range lost = {0};
+	     damage_find(segment, ENGINE_DAMAGE_LOST, lost.to, UINT64_MAX, &lost) &&
+	     lost.from < *end;) {
+		const uint64_t from = lost.from > INDEX_BIAS ? lost.from - INDEX_BIAS : 0;
+		struct engine_frame frame = {0};
+		size_t n;
+
+		int r = list_frames(e, segment, from, &frame, 1, &n);
+		if (r < 0)
+			return r;
+		const bool predates_loss = frame.size > 0 && frame.offset >= lost.from &&
+					   frame.offset + ENGINE_FRAME_HEADER_SIZE <= lost.to;
+		if (n == 0)
+			*end = from;
+		else if (frame.offset < lost.to && frame.offset < *end && !predates_loss)
+			*end = frame.offset;
+	}
+	return 0;
+}
+
+int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
+		  struct engine_frame *frames, size_t count, size_t *ret)
+{
+	size_t n;
+
+	*ret = 0;
+	int r = list_frames(e, segment, from, frames, count, &n);
+	if (r < 0 || n == 0)
+		return r;
+	uint64_t end = frames[n - 1].offset + ENGINE_FRAME_HEADER_SIZE;
+	r = segment->inherited ? 0 : find_spurious(e, segment, &end);
 	if (r < 0)
 		return r;
+	while (n && frames[n - 1].offset >= end)
+		n--;
 
 	/* The last one may not be whole yet. */
 	segment_lock(segment);
@@ -226,6 +279,23 @@ static bool segment_is_damaged(struct engine_segment *segment)
 	return damaged;
 }
 
+/* No listing reaches OFFSET, so a plausible header there is taken for a frame. */
+static int frame_after_loss(struct walk *walk, uint64_t offset, struct engine_frame *ret)
+{
+	struct engine_frame frame = {.offset = offset};
+
+	int r = walk_header(walk, offset, &frame.size, &frame.format);
+	if (r < 0)
+		return r == -ENODATA ? -ENOENT : r;
+	segment_lock(walk->segment);
+	const uint64_t left = walk->segment->length - offset - ENGINE_FRAME_HEADER_SIZE;
+	segment_unlock(walk->segment);
+	if (frame.size > left)
+		return -ENOENT;
+	*ret = frame;
+	return 0;
+}
+
 int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
 		    struct engine_frame *ret)
 {
@@ -240,6 +310,9 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	/* Past the point where corruption truncated a segment, absence is unknown. */
 	if (n == 0 && segment_is_damaged(segment))
 		return -EIO;
+	if (n == 0 &&
+	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, offset + ENGINE_FRAME_HEADER_SIZE, NULL))
+		return frame_after_loss(&walk, offset, ret);
 	if (n == 0 || frame.offset != offset)
 		return -ENOENT;
 	r = walk_header(&walk, offset, &size, &frame.format);
@@ -311,8 +384,8 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 	}
 	if (header->frames_next < end) {
 		size_t size = (size_t)(end - header->frames_next);
-		int r = engine_read(segment->engine, segment, carry, size, header->frames_next, 0,
-				    &got, err);
+		int r = engine_read(segment->engine, segment, carry, size, header->frames_next,
+				    ENGINE_READ_FILL, &got, err);
 		if (r < 0 || got != size)
 			return r < 0 ? r : -EIO;
 	}

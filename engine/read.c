@@ -2,6 +2,8 @@
  * The read path. Recent bytes come from the write buffer; all others are read in 64 KiB pages and
  * verified against their checksums. Small reads use the page cache, and runs of whole pages go
  * straight to the caller. An isolated small read of file data takes only its 4 KiB blocks.
+ *
+ * A corrupt page is fetched from a copy and rewritten. If either fails, it is recorded (damage.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -10,6 +12,7 @@
 #include "base/invariant.h"
 #include "engine/core.h"
 #include "engine/part/block_sums.h"
+#include "engine/part/list.h"
 #include "engine/tier.h"
 
 /*
@@ -89,7 +92,7 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 		return reterr_set(err, -EREMOTE, "the bytes are not on this disk");
 	if (away)
 		r = (source->unverified ? remote_read_unverified : remote_read)(
-			source->segment->engine->options.reader, &source->segment->uuid, data, away,
+			source->segment->engine->options.reader, source->segment, data, away,
 			source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
@@ -99,13 +102,14 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 		     : 0;
 }
 
-/* Whether a corrupt page may be fetched from a copy. Never with ENGINE_READ_DISK. */
+/* Whether a corrupt page may be fetched from a copy. */
 static bool has_copy(const struct source *source)
 {
 	const struct engine_options *options = &source->segment->engine->options;
 
 	return (options->reader || options->others) && !source->remote &&
-	       !(source->flags & (ENGINE_READ_DISK | ENGINE_READ_LOCAL));
+	       (source->flags & ENGINE_READ_HEAL ||
+		!(source->flags & (ENGINE_READ_DISK | ENGINE_READ_LOCAL)));
 }
 
 /* Fetches a page from READER (may be NULL), and verifies it against the local checksum WANTED. */
@@ -114,7 +118,7 @@ static bool read_copy_of(struct remote_reader *reader, const struct source *sour
 {
 	size_t size = page_size(source, page);
 
-	if (!reader || remote_read(reader, &source->segment->uuid, data, size,
+	if (!reader || remote_read(reader, source->segment, data, size,
 				   source->part->start + page * PART_PAGE_SIZE, NULL) < 0)
 		return false;
 	struct hash got = hash_of(data, size);
@@ -141,6 +145,37 @@ bool engine_has_asked_others(const struct engine *e)
 	return atomic_load(&e->read_other_copy);
 }
 
+/* Replaces a corrupt page of a sealed part. An open part is written only by its commits. */
+static bool rewrite_page(const struct source *source, uint64_t page, const uint8_t *data)
+{
+	struct engine_segment *segment = source->segment;
+	struct disk_file *file;
+
+	if (!source->sealed || !segment->engine->opened.writable ||
+	    part_file_open(segment->engine->disk, PART_DATA, &segment->uuid, source->part->start,
+			   DISK_WRITE, &file) < 0)
+		return false;
+	/* After a removal, the path may be that of a new segment with this UUID. */
+	segment_lock(segment);
+	const bool ours = segment->state != SEGMENT_REMOVED;
+	segment_unlock(segment);
+	const bool written = ours && disk_write_flush(file, data, page_size(source, page),
+						      page * PART_PAGE_SIZE) == 0;
+	disk_close(file);
+	return written;
+}
+
+static void record_page(const struct source *source, uint64_t page, bool intact)
+{
+	const uint64_t from = source->part->start + page * PART_PAGE_SIZE;
+	const uint64_t to = from + page_size(source, page);
+
+	if (intact)
+		damage_set_intact(source->segment, from, to);
+	else if (!source->unverified) /* otherwise read_located() tries again */
+		damage_set_corrupt(source->segment, from, to);
+}
+
 /* Fetches a locally corrupt page from a peer or the remote. WHY describes the corruption. */
 static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 		      const struct hash *wanted, const struct reterr *why)
@@ -152,63 +187,82 @@ static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 		return false;
 	/* Flag the segment first: this may block, and later readers should expect that. */
 	atomic_store(&source->segment->asks, true);
-	if (read_copy_of(e->options.others, source, page, data, wanted)) {
-		report_peer_read(source, why);
-		return true;
-	}
-	if (!read_copy_of(e->options.reader, source, page, data, wanted))
+	const bool from_peer = read_copy_of(e->options.others, source, page, data, wanted);
+	if (!from_peer && !read_copy_of(e->options.reader, source, page, data, wanted))
 		return false;
-	if (!atomic_exchange(&source->part->copy_reported, true)) {
-		reterr_set(&event, -EIO,
-			   "%.350s: they were read from the bucket. Check the disk; `protofs fsck "
-			   "--deep --repair` of the unmounted store repairs the local copy",
-			   why->text);
+	const bool healed = rewrite_page(source, page, data);
+	record_page(source, page, healed);
+	if (from_peer && !healed) {
+		report_peer_read(source, why);
+	} else if (!atomic_exchange(&source->part->copy_reported, true)) {
+		reterr_set(&event, healed ? -EBADMSG : -EIO, "%.350s: they were read from %s%s",
+			   why->text, from_peer ? "another member" : "the bucket",
+			   healed ? ", and repaired here. Check the disk"
+				  : ". Check the disk; `protofs fsck --deep --repair` of the "
+				    "unmounted store repairs the local copy");
 		engine_report(e, &event);
 	}
 	return true;
 }
 
-/* Verifies one page of a run. R is the result of reading the whole run. */
-static int check_page(const struct source *source, uint64_t page, uint8_t *data, int r,
-		      struct reterr *err)
-{
-	struct reterr why = {0};
-	struct hash wanted;
-
-	if (r < 0)
-		r = read_local(source, data, page_size(source, page), page, &why);
-	int known = page_checksum(source, page, &wanted);
-	if (known < 0)
-		return reterr_set(err, known, "a page's checksum cannot be read: %s",
-				  strerror(-known));
-	if (r == 0) {
-		struct hash got = hash_of(data, page_size(source, page));
-		if (hash_equal(&got, &wanted))
-			return 0;
-		r = damaged(source, page, "do not match their checksum", &why);
-	}
-	if (read_copy(source, page, data, &wanted, &why))
-		return 0;
-	if (err)
-		*err = why;
-	return r;
-}
-
-/* Reads whole pages into DATA and verifies them; a bare part's were verified by the reader. */
-static int read_pages(const struct source *source, uint64_t first, uint64_t count, uint8_t *data,
-		      struct reterr *err)
+static int read_run(const struct source *source, uint64_t first, uint64_t count, uint8_t *data,
+		    struct reterr *err)
 {
 	size_t size = (size_t)((count - 1) * PART_PAGE_SIZE) + page_size(source, first + count - 1);
 
-	/* After a read error, go page by page: a copy may supply the bad ones. */
-	bool copy = has_copy(source);
-	int read = source->remote ? read_remote(source, data, size, first, err)
-				  : read_local(source, data, size, first, copy ? NULL : err);
-	if (source->part->bare || (read < 0 && !copy))
-		return read;
+	return source->remote ? read_remote(source, data, size, first, err)
+			      : read_local(source, data, size, first, err);
+}
+
+/* Whether the failure R of a read concerns the bytes. From a remote, -EIO is an outage. */
+static bool is_damage(const struct source *source, int r)
+{
+	return r == -EBADMSG || (r == -EIO && !source->remote);
+}
+
+/* Verifies one page, and records the outcome. R is the result of reading it, and WHY its cause. */
+static int check_page(const struct source *source, uint64_t page, uint8_t *data, int r,
+		      struct reterr *why)
+{
+	struct hash wanted = {0};
+
+	/* A bare part has no checksums: the reader has verified it. */
+	int known = source->part->bare ? 0 : page_checksum(source, page, &wanted);
+	if (known < 0) {
+		record_page(source, page, false);
+		return reterr_set(why, known, "a page's checksum cannot be read: %s",
+				  strerror(-known));
+	}
+	if (r == 0 && !source->part->bare) {
+		struct hash got = hash_of(data, page_size(source, page));
+		if (!hash_equal(&got, &wanted))
+			r = damaged(source, page, "do not match their checksum", why);
+	}
+	if (r < 0 && read_copy(source, page, data, &wanted, why))
+		return 0;
+	if (r == 0 || is_damage(source, r))
+		record_page(source, page, r == 0);
+	return r;
+}
+
+/* Reads whole pages into DATA and verifies them. */
+static int read_pages(const struct source *source, uint64_t first, uint64_t count, uint8_t *data,
+		      struct reterr *err)
+{
+	struct reterr why = {0};
 	int r = 0;
-	for (uint64_t i = 0; i < count && r == 0; i++)
-		r = check_page(source, first + i, data + i * PART_PAGE_SIZE, read, err);
+
+	const int read = read_run(source, first, count, data, &why);
+	/* Go page by page to find the bad ones, which a copy may supply. */
+	const bool singly = read < 0 && count > 1 && (is_damage(source, read) || has_copy(source));
+	for (uint64_t i = 0; i < count && r == 0; i++) {
+		uint8_t *page = data + i * PART_PAGE_SIZE;
+
+		r = singly ? read_run(source, first + i, 1, page, &why) : read;
+		r = check_page(source, first + i, page, r, &why);
+	}
+	if (r < 0 && err)
+		*err = why;
 	return r;
 }
 
@@ -373,7 +427,7 @@ static bool read_from_peer(const struct source *source, uint64_t offset, uint8_t
 	if (!others || !has_copy(source))
 		return false;
 	atomic_store(&source->segment->asks, true);
-	if (remote_read(others, &source->segment->uuid, data, size, offset, NULL) < 0)
+	if (remote_read(others, source->segment, data, size, offset, NULL) < 0)
 		return false;
 	report_peer_read(source, why);
 	return true;
@@ -389,9 +443,11 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	if (!part->wal && !part->bare) {
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
-		if ((r == -EBADMSG || r == -EIO) &&
-		    read_from_peer(source, offset, data, size, &why))
-			return 0;
+		if (r == -EBADMSG || r == -EIO) {
+			damage_set_corrupt(source->segment, part->start, part->end);
+			if (read_from_peer(source, offset, data, size, &why))
+				return 0;
+		}
 		if (r < 0)
 			return why.code ? reterr_set(err, r, "%s", why.text) : r;
 	}
@@ -411,9 +467,24 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	return r;
 }
 
+static int read_lost(const struct segment_range *lost, uint8_t *data, unsigned flags, size_t *ret,
+		     struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (!(flags & ENGINE_READ_FILL))
+		return reterr_set(err, -EBADMSG,
+				  "segment %s: bytes %" PRIu64 " to %" PRIu64 " are lost",
+				  uuid_format(&lost->segment, text), lost->from, lost->to);
+	*ret = (size_t)(lost->to - lost->from);
+	memset(data, 0, *ret);
+	return 0;
+}
+
 static int read_once(struct engine *e, struct engine_segment *segment, uint64_t offset,
 		     uint8_t *data, size_t size, unsigned flags, size_t *ret, struct reterr *err)
 {
+	struct segment_range lost;
 	struct source source;
 	size_t piece;
 
@@ -431,10 +502,18 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 	}
 	if (size > length - offset)
 		size = (size_t)(length - offset);
+	if (damage_find(segment, ENGINE_DAMAGE_LOST, offset, offset + size, &lost)) {
+		if (lost.from == offset) {
+			segment_unlock(segment);
+			return read_lost(&lost, data, flags, ret, err);
+		}
+		size = (size_t)(lost.from - offset);
+	}
 	r = locate(segment, offset, data, size, flags, &source, &piece);
 	segment_unlock(segment);
 	if (r < 0) {
 		char text[UUID_TEXT_LENGTH + 1];
+		damage_set_corrupt(segment, offset, offset + size);
 		return reterr_set(err, r,
 				  "segment %s: the part that holds byte %" PRIu64 " is missing",
 				  uuid_format(&segment->uuid, text), offset);
@@ -467,6 +546,14 @@ static int check_end(struct engine_segment *segment, uint64_t offset, struct ret
 			  uuid_format(&segment->uuid, text), offset);
 }
 
+static void segment_set_all_corrupt(struct engine_segment *segment)
+{
+	segment_lock(segment);
+	const uint64_t length = segment->length;
+	segment_unlock(segment);
+	damage_set_corrupt(segment, 0, length);
+}
+
 int engine_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
 		uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
 {
@@ -474,6 +561,8 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 
 	*ret = 0;
 	int r = segment_load_parts(segment, err);
+	if (r == -EBADMSG)
+		segment_set_all_corrupt(segment);
 	while (r == 0 && *ret < size) {
 		size_t piece = 0;
 		r = read_once(e, segment, offset + *ret, to + *ret, size - *ret, flags, &piece,
@@ -483,80 +572,4 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 		*ret += piece;
 	}
 	return r == 0 && *ret == 0 && size > 0 ? check_end(segment, offset, err) : r;
-}
-
-/* ---- Checksums ------------------------------------------------------------------------------- */
-
-/* Checksums verified bytes that have no recorded checksum, such as the last partial MiB. */
-static int computed_checksum(struct engine *e, struct engine_segment *segment, uint64_t offset,
-			     size_t size, struct hash *ret)
-{
-	uint8_t *data = malloc(size);
-	size_t got;
-
-	if (!data)
-		return -ENOMEM;
-	int r = engine_read(e, segment, data, size, offset, 0, &got, NULL);
-	if (r == 0 && got != size)
-		r = -EIO;
-	if (r == 0)
-		*ret = hash_of(data, size);
-	free(data);
-	return r;
-}
-
-/* The recorded checksum of a whole MiB; computed for an inherited segment. */
-static int whole_checksum(struct engine *e, struct engine_segment *segment, uint64_t mib,
-			  struct hash *ret)
-{
-	struct sealed *sealed;
-
-	if (segment->inherited)
-		return computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
-
-	segment_lock(segment);
-	struct part *part = segment_part_at(segment, (mib + 1) * ENGINE_SUM_SIZE - 1);
-	segment_unlock(segment);
-	if (!part)
-		return -EBADMSG;
-	int r = 0;
-	if (part->wal) {
-		*ret = part->wal->sums->mibs[mib - part->wal->sums->mib_first];
-	} else {
-		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
-		if (r == 0) {
-			r = sealed_mib_checksum(sealed, mib, ret);
-			part_release_sealed(e, part, sealed);
-		}
-	}
-	part_unref(part);
-	return r;
-}
-
-int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from, uint64_t length,
-		struct engine_sum *sums, size_t count, size_t *ret)
-{
-	size_t n = 0;
-
-	*ret = 0;
-	int r = segment_load_parts(segment, NULL);
-	segment_lock(segment);
-	if (length > segment->durable)
-		length = segment->durable;
-	segment_unlock(segment);
-
-	for (uint64_t offset = from - from % ENGINE_SUM_SIZE;
-	     r == 0 && offset < length && n < count; offset += ENGINE_SUM_SIZE) {
-		struct engine_sum *sum = &sums[n];
-		sum->offset = offset;
-		sum->length = length - offset < ENGINE_SUM_SIZE ? length - offset : ENGINE_SUM_SIZE;
-		if (sum->length == ENGINE_SUM_SIZE)
-			r = whole_checksum(e, segment, offset / ENGINE_SUM_SIZE, &sum->hash);
-		else
-			r = computed_checksum(e, segment, offset, (size_t)sum->length, &sum->hash);
-		if (r == 0)
-			n++;
-	}
-	*ret = n;
-	return r;
 }

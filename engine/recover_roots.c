@@ -88,8 +88,8 @@ static bool read_header(struct audit *audit, struct engine_segment *segment, uin
 	if (segment->durable < end) {
 		if (!has_remote(audit))
 			return false;
-		int r = remote_read(e->options.reader, &segment->uuid, header,
-				    ENGINE_FRAME_HEADER_SIZE, offset, &audit->why);
+		int r = remote_read(e->options.reader, segment, header, ENGINE_FRAME_HEADER_SIZE,
+				    offset, &audit->why);
 		audit->unreachable = r < 0 && r != -EBADMSG;
 		return r == 0;
 	}

@@ -7,10 +7,17 @@
 #include "engine/core.h"
 #include "engine/fetch.h"
 
-int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data, size_t size,
-		uint64_t offset, struct reterr *err)
+int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
+		size_t size, uint64_t offset, struct reterr *err)
 {
-	return fetch_bytes(&(struct fetch){&reader, 1, segment, NULL}, data, size, offset, err);
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	const struct fetch fetch = {
+		.copies = &reader, .count = 1, .segment = &segment->uuid, .lost = &lost};
+
+	if (damage_find(segment, ENGINE_DAMAGE_LOST, offset, offset + size, NULL) &&
+	    engine_damage_list(segment->engine, ENGINE_DAMAGE_LOST, &lost) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	return fetch_bytes(&fetch, data, size, offset, err);
 }
 
 /* Presents the READ_UNVERIFIED of another reader as its READ. */
@@ -26,7 +33,7 @@ static int read_unverified(struct remote_reader *base, const struct uuid *segmen
 	return real->ops->read_unverified(real, segment, data, size, offset, ret, err);
 }
 
-int remote_read_unverified(struct remote_reader *reader, const struct uuid *segment, void *data,
+int remote_read_unverified(struct remote_reader *reader, struct engine_segment *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err)
 {
 	static const struct remote_reader_ops ops = {.read = read_unverified};

@@ -33,11 +33,11 @@ static int compare(struct engine_segment *segment, uint64_t from, size_t size, u
 	struct engine *e = segment->engine;
 	size_t got = 0;
 
-	int r = engine_read(e, segment, buffer, size, from, 0, &got, err);
+	int r = engine_read(e, segment, buffer, size, from, ENGINE_READ_FILL, &got, err);
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r == 0)
-		r = remote_read(e->options.reader, &segment->uuid, buffer + size, size, from, err);
+		r = remote_read(e->options.reader, segment, buffer + size, size, from, err);
 	if (r == 0 && memcmp(buffer, buffer + size, size) != 0)
 		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on differ in the bucket",
 			       from);
@@ -65,7 +65,8 @@ static int compare_ends(struct engine_segment *segment, uint64_t here, uint64_t 
 
 int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct reterr *err)
 {
-	const struct fetch cloud = {&segment->engine->options.reader, 1, &segment->uuid, NULL};
+	const struct fetch cloud = {
+		.copies = &segment->engine->options.reader, .count = 1, .segment = &segment->uuid};
 	uint64_t at = segment->durable;
 
 	int r = compare_ends(segment, at, length, err);
@@ -99,7 +100,8 @@ static int append_piece(void *arg, struct slice bytes)
 static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t to, uint64_t *ret_at,
 		       struct reterr *err)
 {
-	const struct fetch cloud = {&segment->engine->options.reader, 1, &segment->uuid, NULL};
+	const struct fetch cloud = {
+		.copies = &segment->engine->options.reader, .count = 1, .segment = &segment->uuid};
 	struct tail tail = {.segment = segment};
 	struct reterr failure = {0};
 	uint64_t at = from;

@@ -215,6 +215,8 @@ int segment_remove_files(struct engine_segment *segment)
 	if (r == 0)
 		r = disk_sync_dir(disk, "sealed");
 	if (r == 0)
+		r = damage_drop(segment);
+	if (r == 0)
 		r = segment_record(segment, CATALOGUE_FORGOTTEN, NULL);
 	return r;
 }
@@ -390,6 +392,8 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 	segment_unlock(segment);
 	if (r < 0)
 		return r;
+	damage_set_intact(segment, 0,
+			  UINT64_MAX); /* even if a point pins it, nothing needs repair */
 	reserve_restore(e);
 	engine_changed(e);
 	return 0;

@@ -41,7 +41,7 @@ static int read_copies(struct fsck *f, const struct uuid *segment, uint8_t *data
 		       uint64_t offset, const struct hash *checksum)
 {
 	const size_t count = checksum ? f->options.copy_count : f->options.copies_verified;
-	const struct fetch copies = {f->options.copies, count, segment, checksum};
+	const struct fetch copies = {f->options.copies, count, segment, checksum, NULL};
 	struct reterr why = {0};
 
 	return fetched(f, fetch_bytes(&copies, data, size, offset, &why), &why);
@@ -276,7 +276,8 @@ static int write_piece(void *arg, struct slice bytes)
 static int copy_in(struct fsck *f, const struct uuid *segment, struct disk_file *file,
 		   uint64_t start, uint64_t to, uint64_t *ret)
 {
-	const struct fetch copies = {f->options.copies, f->options.copies_verified, segment, NULL};
+	const struct fetch copies = {f->options.copies, f->options.copies_verified, segment, NULL,
+				     NULL};
 	struct new_part part = {.file = file, .start = start, .end = start};
 	struct reterr why = {0};
 

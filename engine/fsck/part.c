@@ -17,7 +17,7 @@ static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, u
 		     size_t size)
 {
 	const struct sealed_header *h = &sealed->header;
-	const struct fetch cloud = {&f->options.reader, 1, &h->segment, NULL};
+	const struct fetch cloud = {&f->options.reader, 1, &h->segment, NULL, NULL};
 	int r;
 
 	if (sealed->data)

@@ -43,10 +43,12 @@ enum {
 /* The format of the bucket; an older version would upload plain objects into it. */
 #define SUPERBLOCK_INCOMPAT_COMPRESSED ((uint64_t)16)
 #define SUPERBLOCK_INCOMPAT_ENCRYPTED ((uint64_t)32)
+/* Segments may have lost ranges; an older version would read their filler as data. */
+#define SUPERBLOCK_INCOMPAT_LOST ((uint64_t)64)
 #define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
 	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
 	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_COMPRESSED |                               \
-	 SUPERBLOCK_INCOMPAT_ENCRYPTED)
+	 SUPERBLOCK_INCOMPAT_ENCRYPTED | SUPERBLOCK_INCOMPAT_LOST)
 
 struct superblock {
 	uint32_t version;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
 #include "engine/tier.h"
@@ -173,8 +174,8 @@ static int read_segment(struct engine *e, const struct uuid *uuid, void *data, s
 	*ret = 0;
 	if (left == 0)
 		return 0;
-	return engine_read(e, segment, data, left < size ? (size_t)left : size, offset, flags, ret,
-			   err);
+	return engine_read(e, segment, data, left < size ? (size_t)left : size, offset,
+			   flags | ENGINE_READ_FILL, ret, err);
 }
 
 static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
@@ -253,13 +254,25 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 		/* The header of an incomplete frame also counts. */
 		engine_segment_info(e, segment, &info);
 		begin = info.frames_end;
-		if (info.frames_bad || begin < from || begin >= info.length)
+		if (info.frames_bad || begin < from || begin >= info.length ||
+		    engine_damage_find(e, ENGINE_DAMAGE_LOST,
+				       &(struct segment_range){*uuid, 0, begin}, NULL))
 			return -ENOENT;
 	}
 	if (begin >= to)
 		return -ENOENT;
 	*ret = begin;
 	return 0;
+}
+
+static int source_lost(struct segment_source *source, struct segment_ranges *ret)
+{
+	return engine_damage_list(engine_of(source), ENGINE_DAMAGE_LOST, ret);
+}
+
+static void source_note_missing(struct segment_source *source, const struct segment_range *range)
+{
+	engine_damage_note(engine_of(source), range);
 }
 
 static void source_listen(struct segment_source *source, segment_source_changed_fn *fn, void *arg)
@@ -467,6 +480,8 @@ static const struct segment_source_ops source_ops = {
 	.point_broken = source_point_broken,
 	.point_next = source_point_next,
 	.point_find = source_point_find,
+	.lost = source_lost,
+	.note_missing = source_note_missing,
 };
 
 /* ---- The sink ------------------------------------------------------------------------------- */

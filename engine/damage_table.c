@@ -1,0 +1,295 @@
+/*
+ * Lost ranges are saved before their caller goes on. Corrupt ones are saved by the flusher, since a
+ * read must not wait for that, and another read would find them again.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "engine/core.h"
+
+void damage_table_init(struct damage_table *table)
+{
+	(void)pthread_mutex_init(&table->saving, NULL);
+	(void)pthread_mutex_init(&table->lock, NULL);
+}
+
+void damage_table_done(struct damage_table *table)
+{
+	damage_file_done(&table->file);
+	(void)pthread_mutex_destroy(&table->lock);
+	(void)pthread_mutex_destroy(&table->saving);
+}
+
+static void changed_locked(struct damage_table *table)
+{
+	const unsigned corrupt = table->file.corrupt.count ? ENGINE_DAMAGE_CORRUPT : 0;
+	const unsigned lost = table->file.lost.count ? ENGINE_DAMAGE_LOST : 0;
+
+	table->unsaved = true;
+	atomic_store(&table->kinds, corrupt | lost);
+	atomic_fetch_add(&table->changes, 1);
+}
+
+/* ---- The files ------------------------------------------------------------------------------- */
+
+int damage_load(struct engine *e, struct reterr *err)
+{
+	struct damage_table *table = &e->damage;
+
+	const int r = damage_file_read(e->disk, &e->superblock, &table->file, err);
+	if (r < 0)
+		return r;
+	changed_locked(table);
+	/* A crash may have come between the two copies, or before the feature bit. */
+	table->unsaved = r > 0 || (table->file.lost.count > 0 &&
+				   !(e->superblock.incompat & SUPERBLOCK_INCOMPAT_LOST));
+	if (table->unsaved)
+		background_flush(e);
+	return 0;
+}
+
+static int write_files(struct engine *e, const struct damage_file *file, struct reterr *err)
+{
+	int r = damage_file_write(e->disk, file, err);
+
+	/* Removing a segment must work on a full disk. */
+	if (r == -ENOSPC && reserve_release(e)) {
+		r = damage_file_write(e->disk, file, err);
+		reserve_restore(e);
+	}
+	if (r == 0 && file->lost.count > 0)
+		r = superblock_require(e, 0, SUPERBLOCK_INCOMPAT_LOST, 0, err);
+	return r;
+}
+
+/* Holds SAVING. */
+static int save(struct engine *e, struct reterr *err)
+{
+	struct damage_table *table = &e->damage;
+	CLEANUP(damage_file_done) struct damage_file copy = {0};
+
+	(void)pthread_mutex_lock(&table->lock);
+	if (!table->unsaved || e->options.read_only) {
+		(void)pthread_mutex_unlock(&table->lock);
+		return 0;
+	}
+	const uint64_t changes = atomic_load(&table->changes);
+	copy.generation = ++table->file.generation;
+	int r = segment_ranges_add_all(&copy.lost, &table->file.lost);
+	if (r == 0)
+		r = segment_ranges_add_all(&copy.corrupt, &table->file.corrupt);
+	(void)pthread_mutex_unlock(&table->lock);
+
+	r = r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : write_files(e, &copy, err);
+	(void)pthread_mutex_lock(&table->lock);
+	table->unsaved = r < 0 || changes != atomic_load(&table->changes);
+	(void)pthread_mutex_unlock(&table->lock);
+	return r;
+}
+
+int damage_save(struct engine *e, struct reterr *err)
+{
+	(void)pthread_mutex_lock(&e->damage.saving);
+	const int r = save(e, err);
+	(void)pthread_mutex_unlock(&e->damage.saving);
+	return r;
+}
+
+/* ---- Queries --------------------------------------------------------------------------------- */
+
+int engine_damage_list(struct engine *e, enum engine_damage kinds, struct segment_ranges *ret)
+{
+	struct damage_table *table = &e->damage;
+	int r = 0;
+
+	if (!(atomic_load(&table->kinds) & kinds))
+		return 0;
+	(void)pthread_mutex_lock(&table->lock);
+	if (kinds & ENGINE_DAMAGE_LOST)
+		r = segment_ranges_add_all(ret, &table->file.lost);
+	if (r == 0 && kinds & ENGINE_DAMAGE_CORRUPT)
+		r = segment_ranges_add_all(ret, &table->file.corrupt);
+	(void)pthread_mutex_unlock(&table->lock);
+	return r;
+}
+
+bool engine_damage_find(struct engine *e, enum engine_damage kinds,
+			const struct segment_range *range, struct segment_range *ret)
+{
+	struct damage_table *table = &e->damage;
+	struct segment_range rest = *range, first = {0};
+
+	if (!(atomic_load(&table->kinds) & kinds))
+		return false;
+	(void)pthread_mutex_lock(&table->lock);
+	bool found = kinds & ENGINE_DAMAGE_LOST &&
+		     segment_ranges_find(&table->file.lost, &rest, &first);
+	if (found)
+		rest.to = first.from;
+	if (kinds & ENGINE_DAMAGE_CORRUPT)
+		found |= segment_ranges_find(&table->file.corrupt, &rest, &first);
+	(void)pthread_mutex_unlock(&table->lock);
+	if (found && ret)
+		*ret = first;
+	return found;
+}
+
+bool damage_find(struct engine_segment *segment, enum engine_damage kinds, uint64_t from,
+		 uint64_t to, struct segment_range *ret)
+{
+	return engine_damage_find(segment->engine, kinds,
+				  &(struct segment_range){segment->uuid, from, to}, ret);
+}
+
+uint64_t engine_damage_bytes(struct engine *e, enum engine_damage kinds)
+{
+	struct damage_table *table = &e->damage;
+	uint64_t bytes = 0;
+
+	(void)pthread_mutex_lock(&table->lock);
+	if (kinds & ENGINE_DAMAGE_LOST)
+		bytes += segment_ranges_bytes(&table->file.lost);
+	if (kinds & ENGINE_DAMAGE_CORRUPT)
+		bytes += segment_ranges_bytes(&table->file.corrupt);
+	(void)pthread_mutex_unlock(&table->lock);
+	return bytes;
+}
+
+uint64_t engine_damage_changes(const struct engine *e)
+{
+	return atomic_load(&e->damage.changes);
+}
+
+/* ---- Corrupt ranges -------------------------------------------------------------------------- */
+
+/* Returns whether anything was new. A finding that does not fit is dropped: its read still fails. */
+static bool add_corrupt_locked(struct damage_file *file, struct segment_range rest)
+{
+	bool added = false;
+
+	while (rest.from < rest.to) {
+		struct segment_range lost = {.from = rest.to, .to = rest.to};
+
+		(void)segment_ranges_find(&file->lost, &rest, &lost);
+		const struct segment_range piece = {rest.segment, rest.from, lost.from};
+		if (!segment_ranges_cover(&file->corrupt, &piece))
+			added |= segment_ranges_add(&file->corrupt, &piece) == 0;
+		rest.from = lost.to;
+	}
+	return added;
+}
+
+void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t to)
+{
+	struct damage_table *table = &segment->engine->damage;
+
+	/* A read that races with a removal misses the files, which is no damage. */
+	segment_lock(segment);
+	(void)pthread_mutex_lock(&table->lock);
+	const bool added =
+		!segment_is_removed(segment) &&
+		add_corrupt_locked(&table->file, (struct segment_range){segment->uuid, from, to});
+	if (added)
+		changed_locked(table);
+	(void)pthread_mutex_unlock(&table->lock);
+	segment_unlock(segment);
+	if (added)
+		background_dirty(segment->engine);
+}
+
+void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t to)
+{
+	struct damage_table *table = &segment->engine->damage;
+	const struct segment_range range = {segment->uuid, from, to};
+
+	if (!damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, NULL))
+		return;
+	(void)pthread_mutex_lock(&table->lock);
+	if (segment_ranges_remove(&table->file.corrupt, &range) == 0)
+		changed_locked(table);
+	(void)pthread_mutex_unlock(&table->lock);
+	background_dirty(segment->engine);
+}
+
+/* ---- Lost ranges ----------------------------------------------------------------------------- */
+
+static bool would_drop_ranges(const struct engine_segment *segment)
+{
+	return segment_is_removed(segment) && segment->registered && !segment->ranges_passed_on;
+}
+
+/* Holds SAVING: keeps the deletion of an earlier segment with this UUID from dropping the ranges. */
+static void pass_on_ranges(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *old;
+
+	while ((old = segment_find_and_lock(e, uuid, would_drop_ranges))) {
+		old->ranges_passed_on = true;
+		segment_unlock(old);
+	}
+}
+
+int engine_damage_lose(struct engine *e, const struct segment_ranges *ranges, struct reterr *err)
+{
+	struct damage_table *table = &e->damage;
+	bool known = true;
+	int r = 0;
+
+	if (ranges->count == 0)
+		return 0;
+	(void)pthread_mutex_lock(&table->saving);
+	for (size_t i = 0; i < ranges->count; i++) {
+		pass_on_ranges(e, &ranges->items[i].segment);
+		known &= segment_ranges_cover(&table->file.lost, &ranges->items[i]);
+	}
+	if (!known) {
+		(void)pthread_mutex_lock(&table->lock);
+		r = damage_file_lose(&table->file, ranges, err);
+		changed_locked(table);
+		(void)pthread_mutex_unlock(&table->lock);
+	}
+	if (r == 0)
+		r = save(e, err);
+	(void)pthread_mutex_unlock(&table->saving);
+	return r;
+}
+
+/* Holds SAVING. */
+static int drop_ranges(struct engine *e, const struct uuid *uuid, struct reterr *err)
+{
+	struct damage_table *table = &e->damage;
+	const struct segment_range all = {*uuid, 0, UINT64_MAX};
+
+	if (engine_damage_find(e, ENGINE_DAMAGE_ANY, &all, NULL)) {
+		(void)pthread_mutex_lock(&table->lock);
+		/* No range is split, so neither call can fail. */
+		(void)!segment_ranges_remove(&table->file.lost, &all);
+		(void)!segment_ranges_remove(&table->file.corrupt, &all);
+		changed_locked(table);
+		(void)pthread_mutex_unlock(&table->lock);
+	}
+	return save(e, err);
+}
+
+int damage_drop(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+
+	(void)pthread_mutex_lock(&e->damage.saving);
+	const int r = segment->ranges_passed_on ? 0 : drop_ranges(e, &segment->uuid, NULL);
+	(void)pthread_mutex_unlock(&e->damage.saving);
+	return r;
+}
+
+int engine_damage_forget(struct engine *e, const struct uuid *segment, struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	(void)pthread_mutex_lock(&e->damage.saving);
+	const int r = engine_segment_find_readable(e, segment)
+			      ? reterr_set(err, -EEXIST, "segment %s already exists",
+					   uuid_format(segment, text))
+			      : drop_ranges(e, segment, err);
+	(void)pthread_mutex_unlock(&e->damage.saving);
+	return r;
+}

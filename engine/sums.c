@@ -1,0 +1,80 @@
+/* The checksums of each MiB of a segment, which verify its copies. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "engine/core.h"
+
+/* Checksums verified bytes that have no recorded checksum, such as the last partial MiB. */
+static int computed_checksum(struct engine *e, struct engine_segment *segment, uint64_t offset,
+			     size_t size, struct hash *ret)
+{
+	uint8_t *data = malloc(size);
+	size_t got;
+
+	if (!data)
+		return -ENOMEM;
+	int r = engine_read(e, segment, data, size, offset, ENGINE_READ_FILL, &got, NULL);
+	if (r == 0 && got != size)
+		r = -EIO;
+	if (r == 0)
+		*ret = hash_of(data, size);
+	free(data);
+	return r;
+}
+
+/* The recorded checksum of a whole MiB; computed if it is inherited, or has lost bytes. */
+static int whole_checksum(struct engine *e, struct engine_segment *segment, uint64_t mib,
+			  struct hash *ret)
+{
+	struct sealed *sealed;
+
+	if (segment->inherited || damage_find(segment, ENGINE_DAMAGE_LOST, mib * ENGINE_SUM_SIZE,
+					      (mib + 1) * ENGINE_SUM_SIZE, NULL))
+		return computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
+
+	segment_lock(segment);
+	struct part *part = segment_part_at(segment, (mib + 1) * ENGINE_SUM_SIZE - 1);
+	segment_unlock(segment);
+	if (!part)
+		return -EBADMSG;
+	int r = 0;
+	if (part->wal) {
+		*ret = part->wal->sums->mibs[mib - part->wal->sums->mib_first];
+	} else {
+		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
+		if (r == 0) {
+			r = sealed_mib_checksum(sealed, mib, ret);
+			part_release_sealed(e, part, sealed);
+		}
+	}
+	part_unref(part);
+	return r;
+}
+
+int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from, uint64_t length,
+		struct engine_sum *sums, size_t count, size_t *ret)
+{
+	size_t n = 0;
+
+	*ret = 0;
+	int r = segment_load_parts(segment, NULL);
+	segment_lock(segment);
+	if (length > segment->durable)
+		length = segment->durable;
+	segment_unlock(segment);
+
+	for (uint64_t offset = from - from % ENGINE_SUM_SIZE;
+	     r == 0 && offset < length && n < count; offset += ENGINE_SUM_SIZE) {
+		struct engine_sum *sum = &sums[n];
+		sum->offset = offset;
+		sum->length = length - offset < ENGINE_SUM_SIZE ? length - offset : ENGINE_SUM_SIZE;
+		if (sum->length == ENGINE_SUM_SIZE)
+			r = whole_checksum(e, segment, offset / ENGINE_SUM_SIZE, &sum->hash);
+		else
+			r = computed_checksum(e, segment, offset, (size_t)sum->length, &sum->hash);
+		if (r == 0)
+			n++;
+	}
+	*ret = n;
+	return r;
+}
