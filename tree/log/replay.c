@@ -23,11 +23,6 @@ struct reader {
 	bool near_damage; /* no read-ahead, so as to get every frame before a corrupt page */
 };
 
-static bool is_damage(int r)
-{
-	return r == -EBADMSG || r == -EIO;
-}
-
 /*
  * Chooses the read-ahead. A follower makes many short reads at the tail, for which the page faults
  * of a large buffer would cost more than the transactions.
@@ -97,88 +92,7 @@ MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, st
 	return 1;
 }
 
-/* ---- Log headers ----------------------------------------------------------------------------- */
-
-/* Finds nothing in a torn or just removed segment; with MAY_BE_DATA, nor in a data segment. */
-MUST_CHECK static int header_read(struct tree_log *log, struct engine_segment *segment,
-				  bool may_be_data, struct log_header *ret, struct reterr *err)
-{
-	uint8_t bytes[ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX];
-	size_t got;
-
-	int r = engine_read(log->engine, segment, bytes, sizeof(bytes), 0, 0, &got, err);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	uint64_t size = got < ENGINE_FRAME_HEADER_SIZE ? 0 : load_le64(bytes);
-	if (got < ENGINE_FRAME_HEADER_SIZE ||
-	    (size <= LOG_HEADER_SIZE_MAX && got < ENGINE_FRAME_HEADER_SIZE + size))
-		return 0;
-	const struct slice header = {.data = bytes + ENGINE_FRAME_HEADER_SIZE,
-				     .size = (size_t)size};
-	if (size > LOG_HEADER_SIZE_MAX || bytes[8] != FORMAT_LOG_HEADER ||
-	    log_header_parse(header, ret) < 0)
-		return may_be_data
-			       ? 0
-			       : reterr_set(err, -EBADMSG, "it does not begin with a log header");
-	ret->segment = segment;
-	ret->uuid = *engine_segment_uuid(segment);
-	return 1;
-}
-
-/* A restored segment has lost its class, but only the tree's segments have time-ordered UUIDs. */
-static bool may_be_log(const struct engine_segment_info *info, bool restored)
-{
-	if (restored)
-		return info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid);
-	return info->class == ENGINE_CLASS_TREE_LOG;
-}
-
-/* Returns the newest candidate log segment with a UUID below BELOW, restored or not as requested. */
-static struct engine_segment *log_before(struct tree_log *log, bool restored,
-					 const struct uuid *below, struct engine_segment_info *ret)
-{
-	struct engine_segment_info info = {.number = 0};
-	struct engine_segment *segment, *newest = NULL;
-
-	while ((segment = engine_segment_next(log->engine, info.number))) {
-		engine_segment_info(log->engine, segment, &info);
-		if (may_be_log(&info, restored) &&
-		    (!below || memcmp(&info.uuid, below, sizeof(*below)) < 0) &&
-		    (!newest || memcmp(&info.uuid, &ret->uuid, sizeof(info.uuid)) > 0)) {
-			newest = segment;
-			*ret = info;
-		}
-	}
-	return newest;
-}
-
-/* Finds the newest header among the candidates. Older ones are not read, and may be corrupt. */
-MUST_CHECK static int header_among(struct tree_log *log, bool restored, const struct uuid *below,
-				   struct log_header *ret, struct reterr *err)
-{
-	struct engine_segment_info info;
-	struct engine_segment *segment;
-	struct uuid last;
-
-	while ((segment = log_before(log, restored, below, &info))) {
-		int r = header_read(log, segment, restored, ret, err);
-		/* Skip a corrupt local header. Remote ones could each cost another timeout. */
-		if (is_damage(r) && log_is_damaged(log) && info.remote == 0)
-			r = 0;
-		if (r != 0)
-			return r;
-		last = info.uuid;
-		below = &last;
-	}
-	return 0;
-}
-
-int header_newest(struct tree_log *log, const struct uuid *below, struct log_header *ret,
-		  struct reterr *err)
-{
-	int r = log->restored ? 0 : header_among(log, false, below, ret, err);
-	return r == 0 ? header_among(log, true, below, ret, err) : r;
-}
+/* ---- Runs ------------------------------------------------------------------------------------ */
 
 /* Whether the segment came from another store, so that the newest segments may be missing. */
 static bool is_copied(struct tree_log *log, const struct log_header *header)
@@ -608,38 +522,6 @@ MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, 
 	}
 }
 
-/* New UUIDs must also exceed those of invalid segments, such as a failed leader's. */
-static void note_newest(struct tree_log *log)
-{
-	struct engine_segment *segment;
-	struct engine_segment_info info;
-
-	for (uint32_t number = 0; (segment = engine_segment_next(log->engine, number));
-	     number = engine_segment_number(segment)) {
-		engine_segment_info(log->engine, segment, &info);
-		if (may_be_log(&info, false) && !log->restored)
-			atomic_store(&log->owned, true);
-		if ((may_be_log(&info, false) || may_be_log(&info, true)) &&
-		    memcmp(&info.uuid, &log->index->uuid_last, sizeof(info.uuid)) > 0)
-			log->index->uuid_last = info.uuid;
-	}
-}
-
-bool log_may_be_remote(struct tree_log *log)
-{
-	struct engine_segment *segment;
-	struct engine_segment_info info;
-
-	for (uint32_t number = 0; (segment = engine_segment_next(log->engine, number));
-	     number = engine_segment_number(segment)) {
-		engine_segment_info(log->engine, segment, &info);
-		if (info.remote > 0 && (may_be_log(&info, false) || may_be_log(&info, true) ||
-					info.class == ENGINE_CLASS_TREE_RUN))
-			return true;
-	}
-	return false;
-}
-
 /* Whether the engine knows that SEGMENT has lost a tail of unknown length. */
 static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_t *ret_length)
 {
@@ -717,6 +599,6 @@ int log_replay(struct tree_log *log, struct reterr *err)
 		if (again == -ENOMEM)
 			r = -ENOMEM;
 	}
-	note_newest(log);
+	headers_note_newest(log);
 	return r;
 }

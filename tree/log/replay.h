@@ -4,9 +4,27 @@
 
 #include "tree/log/log.h"
 
+static inline bool is_damage(int r)
+{
+	return r == -EBADMSG || r == -EIO;
+}
+
+/* ---- headers.c ---- */
+
+/* Finds nothing in a torn or just removed segment; with MAY_BE_DATA, nor in a data segment. */
+MUST_CHECK int header_read(struct tree_log *log, struct engine_segment *segment, bool may_be_data,
+			   struct log_header *ret, struct reterr *err);
 /* Finds the newest header with a UUID below BELOW (NULL: any). Prefers the store's own log. */
 MUST_CHECK int header_newest(struct tree_log *log, const struct uuid *below, struct log_header *ret,
 			     struct reterr *err);
+/* The same, but skips unreadable headers even if the log is not damaged. */
+MUST_CHECK int header_readable(struct tree_log *log, const struct uuid *below,
+			       struct log_header *ret);
+/* Makes new UUIDs exceed those of all log segments, also of invalid ones. Sets log.owned. */
+void headers_note_newest(struct tree_log *log);
+
+/* ---- replay.c ---- */
+
 /* Finds the header's runs; in a copy, also the data that they reference. ERR may name a gap. */
 MUST_CHECK int header_open_runs(struct tree_log *log, const struct log_header *header,
 				struct run_set **ret, struct reterr *err);

@@ -1,0 +1,149 @@
+/* Finds and reads log headers. Searches return 1 for found, 0 for not found, or an error. */
+#include <errno.h>
+#include <string.h>
+
+#include "tree/log/replay.h"
+
+/* Reads the first frame, or SIZE bytes. A lost range may begin right after that frame. */
+MUST_CHECK static int read_start(struct tree_log *log, struct engine_segment *segment,
+				 uint8_t *bytes, size_t size, size_t *ret, struct reterr *err)
+{
+	enum { PREFIX = ENGINE_FRAME_HEADER_SIZE };
+	struct reterr why = {0};
+
+	int r = engine_read(log->engine, segment, bytes, size, 0, 0, ret, &why);
+	if (r == -EBADMSG &&
+	    engine_read(log->engine, segment, bytes, PREFIX, 0, 0, ret, NULL) == 0 &&
+	    *ret == PREFIX && load_le64(bytes) <= size - PREFIX)
+		return engine_read(log->engine, segment, bytes, PREFIX + (size_t)load_le64(bytes),
+				   0, 0, ret, err);
+	return r < 0 && why.code ? reterr_set(err, r, "%s", why.text) : r;
+}
+
+int header_read(struct tree_log *log, struct engine_segment *segment, bool may_be_data,
+		struct log_header *ret, struct reterr *err)
+{
+	uint8_t bytes[ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX];
+	size_t got;
+
+	int r = read_start(log, segment, bytes, sizeof(bytes), &got, err);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	uint64_t size = got < ENGINE_FRAME_HEADER_SIZE ? 0 : load_le64(bytes);
+	if (got < ENGINE_FRAME_HEADER_SIZE ||
+	    (size <= LOG_HEADER_SIZE_MAX && got < ENGINE_FRAME_HEADER_SIZE + size))
+		return 0;
+	const struct slice header = {.data = bytes + ENGINE_FRAME_HEADER_SIZE,
+				     .size = (size_t)size};
+	if (size > LOG_HEADER_SIZE_MAX || bytes[8] != FORMAT_LOG_HEADER ||
+	    log_header_parse(header, ret) < 0)
+		return may_be_data
+			       ? 0
+			       : reterr_set(err, -EBADMSG, "it does not begin with a log header");
+	ret->segment = segment;
+	ret->uuid = *engine_segment_uuid(segment);
+	return 1;
+}
+
+/* A restored segment has lost its class, but only the tree's segments have time-ordered UUIDs. */
+static bool may_be_log(const struct engine_segment_info *info, bool restored)
+{
+	if (restored)
+		return info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid);
+	return info->class == ENGINE_CLASS_TREE_LOG;
+}
+
+/* Returns the newest candidate log segment with a UUID below BELOW, restored or not as requested. */
+static struct engine_segment *log_before(struct tree_log *log, bool restored,
+					 const struct uuid *below, struct engine_segment_info *ret)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment, *newest = NULL;
+
+	while ((segment = engine_segment_next(log->engine, info.number))) {
+		engine_segment_info(log->engine, segment, &info);
+		if (may_be_log(&info, restored) &&
+		    (!below || memcmp(&info.uuid, below, sizeof(*below)) < 0) &&
+		    (!newest || memcmp(&info.uuid, &ret->uuid, sizeof(info.uuid)) > 0)) {
+			newest = segment;
+			*ret = info;
+		}
+	}
+	return newest;
+}
+
+/* Whether R, from a read of this segment, is not just the failure of an unreachable remote. */
+static bool is_unreadable(int r, const struct engine_segment_info *info)
+{
+	return r == -EBADMSG || (r == -EIO && info->remote == 0);
+}
+
+/* Finds the newest header among the candidates. Older ones are not read, and may be corrupt. */
+MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool skips,
+				   const struct uuid *below, struct log_header *ret,
+				   struct reterr *err)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment;
+	struct uuid last;
+
+	while ((segment = log_before(log, restored, below, &info))) {
+		int r = header_read(log, segment, restored, ret, err);
+		if (skips && is_unreadable(r, &info))
+			r = 0;
+		if (r != 0)
+			return r;
+		last = info.uuid;
+		below = &last;
+	}
+	return 0;
+}
+
+MUST_CHECK static int header_below(struct tree_log *log, bool skips, const struct uuid *below,
+				   struct log_header *ret, struct reterr *err)
+{
+	int r = log->restored ? 0 : header_among(log, false, skips, below, ret, err);
+	return r == 0 ? header_among(log, true, skips, below, ret, err) : r;
+}
+
+int header_newest(struct tree_log *log, const struct uuid *below, struct log_header *ret,
+		  struct reterr *err)
+{
+	return header_below(log, log_is_damaged(log), below, ret, err);
+}
+
+int header_readable(struct tree_log *log, const struct uuid *below, struct log_header *ret)
+{
+	return header_below(log, true, below, ret, NULL);
+}
+
+void headers_note_newest(struct tree_log *log)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+
+	for (uint32_t number = 0; (segment = engine_segment_next(log->engine, number));
+	     number = engine_segment_number(segment)) {
+		engine_segment_info(log->engine, segment, &info);
+		if (may_be_log(&info, false) && !log->restored)
+			atomic_store(&log->owned, true);
+		if ((may_be_log(&info, false) || may_be_log(&info, true)) &&
+		    memcmp(&info.uuid, &log->index->uuid_last, sizeof(info.uuid)) > 0)
+			log->index->uuid_last = info.uuid;
+	}
+}
+
+bool log_may_be_remote(struct tree_log *log)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+
+	for (uint32_t number = 0; (segment = engine_segment_next(log->engine, number));
+	     number = engine_segment_number(segment)) {
+		engine_segment_info(log->engine, segment, &info);
+		if (info.remote > 0 && (may_be_log(&info, false) || may_be_log(&info, true) ||
+					info.class == ENGINE_CLASS_TREE_RUN))
+			return true;
+	}
+	return false;
+}
