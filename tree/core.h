@@ -71,7 +71,9 @@ void atimes_forget(struct tree *tree, uint64_t inode);
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
 /* After a change of contents: clears capabilities, and the set-id bits if MODE has any. */
 MUST_CHECK int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);
-/* owners.c. Reports each line of tree_lost(). */
+/* paths.c. Decodes a directory entry. False for any other item. */
+bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TREE_NAME_MAX + 1]);
+/* lost.c. Reports each line of tree_lost(). */
 void owners_report_lost(struct tree *tree);
 /* background.c */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);

@@ -1,275 +1,415 @@
-/* Reverse lookups for corruption reports: from a segment range to inodes, and on to their paths. */
+/*
+ * From segment ranges to paths. The index has no back references, so two scans of all stored
+ * versions collect what is needed, however many snapshots there are:
+ *
+ *   1. the *hits*: extent maps that point into the ranges;
+ *   2. the *links*: directory entries of the inodes that were hit, and of all directories.
+ *
+ * Each has the lifetime of its version. The paths of a snapshot are then built in memory from
+ * the hits and links that were alive at its sequence number.
+ */
+#include "tree/owners.h"
+
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/array.h"
+#include "base/layout.h"
+#include "base/utf8.h"
 #include "tree/core.h"
 
-enum { OWNERS_MAX = 64, DEPTH_MAX = 1024 };
+#define PRESENT (UINT64_MAX - 1) /* a read point that only the newest versions include */
 
-/* ---- Paths ---------------------------------------------------------------------------------- */
-
-struct found_name {
-	uint64_t inode; /* the inode searched for */
-	uint64_t parent;
-	char name[TREE_NAME_MAX + 1];
-	bool found;
+/* A hit or a link of INODE, which the read points in [BORN, REPLACED) see. */
+struct fact {
+	uint64_t inode, born, replaced;
+	union {
+		struct {
+			enum tree_owner_kind kind;
+			uint64_t offset;
+		} hit;
+		struct {
+			uint64_t parent;
+			size_t name; /* an offset in search.names */
+		} link;
+	};
 };
 
-enum { NAME_HEADER_SIZE = 9 };
-
-/* Returns the inode to which a directory entry refers, or 0 for any other item. */
-static uint64_t inode_named(const struct item *item)
-{
-	if (key_type(item->key) != ITEM_NAME || item->value.size <= NAME_HEADER_SIZE ||
-	    item->value.size > NAME_HEADER_SIZE + TREE_NAME_MAX)
-		return 0;
-	return load_le64(item->value.data);
-}
-
-static void copy_name(const struct item *item, char ret[TREE_NAME_MAX + 1])
-{
-	const size_t size = item->value.size - NAME_HEADER_SIZE;
-
-	memcpy(ret, item->value.data + NAME_HEADER_SIZE, size);
-	ret[size] = '\0';
-}
-
-static bool match_name(void *arg, const struct item *item)
-{
-	struct found_name *entry = arg;
-
-	if (inode_named(item) != entry->inode)
-		return true;
-	copy_name(item, entry->name);
-	entry->parent = item->key.object;
-	entry->found = true;
-	return false;
-}
-
-/* A directory records its parent. Finding any other inode takes a scan of all entries. */
-MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
-{
-	struct inode inode;
-
-	*ret = (struct found_name){.inode = number};
-	int r = index_inode(tree->index, number, &inode);
-	if (r < 0)
-		return r;
-	if (S_ISDIR(inode.mode))
-		r = index_each(tree->index, key_of(ITEM_NAME, inode.parent, 0), match_name, ret);
-	else
-		r = index_all(tree->index, match_name, ret);
-	return r < 0 ? r : ret->found ? 0 : -ENOENT;
-}
-
-int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
-{
-	CLEANUP(buf_done) struct buf path = {.max = ret->max}, longer = {.max = ret->max};
-	struct found_name entry;
-	int r = 0;
-
-	for (int depth = 0; r == 0 && inode != TREE_TOP && depth < DEPTH_MAX; depth++) {
-		r = find_entry(tree, inode, &entry);
-		if (r < 0)
-			return r;
-		buf_clear(&longer);
-		r = buf_printf(&longer, "%s%s", entry.name, path.size ? "/" : "");
-		if (r == 0)
-			r = buf_append(&longer, path.data, path.size);
-		const struct buf shorter = path;
-		path = longer;
-		longer = shorter;
-		inode = entry.parent;
-	}
-	return r < 0 ? r : buf_append(ret, path.data, path.size);
-}
-
-struct name_visitor {
-	tree_name_fn *fn;
-	void *arg;
-};
-
-static bool visit_name(void *arg, const struct item *item)
-{
-	const struct name_visitor *visitor = arg;
-	const uint64_t inode = inode_named(item);
-	char name[TREE_NAME_MAX + 1];
-
-	if (inode == 0)
-		return true;
-	copy_name(item, name);
-	return visitor->fn(visitor->arg, name, inode);
-}
-
-int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg)
-{
-	struct name_visitor visitor = {.fn = fn, .arg = arg};
-
-	return index_all(tree->index, visit_name, &visitor);
-}
-
-/* ---- Owners --------------------------------------------------------------------------------- */
-
-struct owner {
-	uint64_t inode, offset;
-	bool xattr;
+/* Sorted by inode. */
+struct facts {
+	struct fact *items;
+	size_t count, capacity;
 };
 
 struct search {
-	uint32_t segment;
-	uint64_t from, to;
-	struct owner owners[OWNERS_MAX];
-	size_t count;
+	struct tree *tree;
+	const struct segment_ranges *ranges;
+	tree_owner_fn *fn;
+	void *arg;
+	const char *views; /* the directory of snap/, space/ and wal/; NULL is the top */
+
+	struct version_key previous; /* of the running scan */
+	struct facts hits, links;
+	struct buf names;
+	struct buf path, text; /* of the current owner */
+	int result;
 };
 
-static void add_owner(struct search *search, const struct owner *owner)
+MUST_CHECK static int facts_add(struct facts *facts, const struct fact *fact)
 {
-	for (size_t i = 0; i < search->count; i++) {
-		if (search->owners[i].inode == owner->inode)
-			return;
-	}
-	search->owners[search->count++] = *owner;
+	int r = array_reserve(&facts->items, &facts->capacity, facts->count + 1, sizeof(*fact));
+
+	if (r == 0)
+		facts->items[facts->count++] = *fact;
+	return r;
 }
 
-static bool match_owner(void *arg, const struct item *item)
+/* The index of the first fact about INODE or a later one. */
+static size_t facts_seek(const struct facts *facts, uint64_t inode)
+{
+	size_t low = 0, high = facts->count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (facts->items[middle].inode < inode)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+static bool is_about(const struct facts *facts, size_t index, uint64_t inode)
+{
+	return index < facts->count && facts->items[index].inode == inode;
+}
+
+/* The next fact about INODE that read point AT sees, or NULL. Start with AFTER NULL. */
+static const struct fact *facts_next(const struct facts *facts, const struct fact *after,
+				     uint64_t inode, uint64_t at)
+{
+	size_t i = after ? (size_t)(after - facts->items) + 1 : facts_seek(facts, inode);
+
+	for (; is_about(facts, i, inode); i++) {
+		if (facts->items[i].born <= at && at < facts->items[i].replaced)
+			return &facts->items[i];
+	}
+	return NULL;
+}
+
+/* ---- The scans ------------------------------------------------------------------------------ */
+
+/* Sets the lifetime of RET. False for a tombstone, and for a version that the scan repeats. */
+static bool take_version(struct search *search, const struct version *version, struct fact *ret)
+{
+	const bool newest = key_compare(version->item.key, search->previous.key) != 0;
+
+	ret->born = version->seq;
+	ret->replaced = newest ? UINT64_MAX : search->previous.seq;
+	if (ret->born >= ret->replaced)
+		return false;
+	search->previous = (struct version_key){.key = version->item.key, .seq = version->seq};
+	return !version->item.tombstone;
+}
+
+/* RET is the offset in its chunk of the first byte of EXTENT that lies in the ranges. */
+static bool extent_is_hit(const struct search *search, const struct extent *extent, uint64_t *ret)
+{
+	const struct tree_segment *segment =
+		segment_by_number(search->tree->index, pointer_segment(extent->pointer));
+	const uint64_t from = pointer_offset(extent->pointer);
+	struct segment_range overlap;
+
+	if (!segment)
+		return false;
+	const struct segment_range stored = {segment->uuid, from, from + extent_stored(extent)};
+	if (!segment_ranges_find(search->ranges, &stored, &overlap))
+		return false;
+	*ret = extent->first * (uint64_t)PAGE_SIZE_ + overlap.from - from;
+	return true;
+}
+
+static int collect_hit(void *arg, const struct version *version)
 {
 	struct search *search = arg;
-	uint64_t chunk = key_type(item->key) == ITEM_MAP ? key_rest(item->key) : 0;
+	const uint64_t chunk = key_rest(version->item.key);
+	struct fact fact = {.inode = version->item.key.object};
 	struct extent_map map;
+	uint64_t offset;
 
-	if (!item_map(item, &map))
-		return true;
+	if (!take_version(search, version, &fact) || !item_map(&version->item, &map))
+		return 0;
 	for (unsigned i = 0; i < map.count; i++) {
-		const struct extent *extent = &map.extents[i];
-		uint64_t begin = pointer_offset(extent->pointer);
-		if (pointer_segment(extent->pointer) != search->segment || begin >= search->to ||
-		    begin + extent_stored(extent) <= search->from)
+		if (!extent_is_hit(search, &map.extents[i], &offset))
 			continue;
-		uint64_t before = search->from > begin ? search->from - begin : 0;
-		const struct owner owner = {
-			.inode = item->key.object,
-			.offset =
-				chunk * CHUNK_SIZE + extent->first * (uint64_t)PAGE_SIZE_ + before,
-			.xattr = chunk >= CHUNKS_OF_XATTRS,
-		};
-		add_owner(search, &owner);
-		break;
+		const bool xattr = chunk >= CHUNKS_OF_XATTRS;
+		fact.hit.kind = xattr ? TREE_OWNER_XATTR : TREE_OWNER_CONTENTS;
+		fact.hit.offset = xattr ? 0 : chunk * CHUNK_SIZE + offset;
+		return facts_add(&search->hits, &fact);
 	}
-	return search->count < OWNERS_MAX;
+	return 0;
 }
 
-int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, uint64_t to,
-		struct buf *ret)
+static int collect_link(void *arg, const struct version *version)
 {
-	struct search search = {.from = from, .to = to};
+	struct search *search = arg;
+	struct fact fact = {
+		.link = {.parent = version->item.key.object, .name = search->names.size}};
+	struct dir_entry entry;
+	char name[TREE_NAME_MAX + 1];
+
+	if (!take_version(search, version, &fact) || !path_entry(&version->item, &entry, name))
+		return 0;
+	fact.inode = entry.inode;
+	if (!S_ISDIR(entry.mode) &&
+	    !is_about(&search->hits, facts_seek(&search->hits, fact.inode), fact.inode))
+		return 0;
+	int r = buf_append(&search->names, name, strlen(name) + 1);
+	return r < 0 ? r : facts_add(&search->links, &fact);
+}
+
+static int compare_links(const void *a, const void *b)
+{
+	const struct fact *left = a, *right = b;
+
+	if (left->inode != right->inode)
+		return left->inode < right->inode ? -1 : 1;
+	return left->link.name < right->link.name ? -1 : left->link.name > right->link.name;
+}
+
+MUST_CHECK static int scan(struct search *search, version_fn *fn)
+{
+	search->previous = (struct version_key){.seq = UINT64_MAX};
+	return index_versions(search->tree->index, fn, search);
+}
+
+/* ---- Paths and their text ------------------------------------------------------------------- */
+
+MUST_CHECK static int append_escaped(struct buf *out, const char *path)
+{
+	const struct slice bytes = {.data = (const uint8_t *)path, .size = strlen(path)};
+	const bool is_utf8 = utf8_valid(bytes, NULL);
 	int r = 0;
 
-	const struct tree_segment *known = segment_by_uuid(tree->index, segment, &(uint32_t){0});
-	search.segment = known ? known->number : 0;
-	if (search.segment)
-		r = index_all(tree->index, match_owner, &search);
-	for (size_t i = 0; r == 0 && i < search.count; i++) {
-		const struct owner *owner = &search.owners[i];
-		CLEANUP(buf_done) struct buf path = {.max = ret->max};
-		int named = tree_path(tree, owner->inode, &path);
-		if (named == -ENOENT || named == -ESTALE)
-			continue; /* unlinked */
-		if (named < 0)
-			return named;
-		r = owner->xattr
-			    ? buf_printf(ret, "an extended attribute of '%.*s'", (int)path.size,
-					 (const char *)path.data)
-			    : buf_printf(ret, "'%.*s', from byte %" PRIu64 " on", (int)path.size,
-					 (const char *)path.data, owner->offset);
-		if (r == 0)
-			r = buf_append(ret, "", 1);
+	for (size_t i = 0; r == 0 && i < bytes.size; i++) {
+		const uint8_t byte = bytes.data[i];
+		const bool plain = byte < 0x80 ? byte >= ' ' && byte != 0x7f && byte != '\\'
+					       : is_utf8;
+
+		r = plain ? buf_append(out, &byte, 1) : buf_printf(out, "\\x%02x", byte);
 	}
 	return r;
 }
 
-static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
+/* Completes OWNER from search.path, and passes it on. END is that of a segment's range. */
+MUST_CHECK static int announce(struct search *search, struct tree_owner *owner, uint64_t end)
 {
-	struct engine_segment *there = segment ? segment->engine : NULL;
-	struct engine_segment_info info = {.length = 0};
+	struct buf *text = &search->text;
+	const bool xattr = owner->kind == TREE_OWNER_XATTR;
 
-	if (there)
-		engine_segment_info(tree->engine, there, &info);
-	return info.length;
+	buf_clear(text);
+	int r = buf_append(&search->path, "", 1);
+	owner->path = (const char *)search->path.data;
+	if (r == 0)
+		r = buf_append_text(text, xattr ? "an extended attribute of '" : "'");
+	if (r == 0)
+		r = append_escaped(text, owner->path);
+	if (r < 0)
+		return r;
+	if (xattr)
+		r = buf_append_text(text, "'");
+	else if (end == UINT64_MAX)
+		r = buf_printf(text, "', from byte %" PRIu64 " on", owner->offset);
+	else
+		r = buf_printf(text, "', from byte %" PRIu64 " to byte %" PRIu64, owner->offset,
+			       end - 1);
+	if (r == 0)
+		r = buf_append(text, "", 1);
+	owner->text = (const char *)text->data;
+	return r < 0 ? r : search->fn(search->arg, owner);
 }
 
-int tree_owners_of_missing(struct tree *tree, struct buf *ret)
+MUST_CHECK static int prepend(struct buf *path, const char *name)
 {
+	const size_t size = strlen(name), rest = path->size;
+
+	int r = buf_append_zeros(path, size + (rest > 0));
+	if (r < 0)
+		return r;
+	if (rest > 0) {
+		memmove(path->data + size + 1, path->data, rest);
+		path->data[size] = '/';
+	}
+	memcpy(path->data, name, size); /* NOLINT(bugprone-not-null-terminated-result) */
+	return 0;
+}
+
+/* Prepends one of the mount's own directories. */
+MUST_CHECK static int prepend_view(struct search *search, const char *view)
+{
+	int r = prepend(&search->path, view);
+
+	return r < 0 || !search->views ? r : prepend(&search->path, search->views);
+}
+
+/* Reports the path that ends in LINK, or the top directory if that is NULL. */
+MUST_CHECK static int announce_path(struct search *search, const struct fact *hit,
+				    const struct fact *link, const char *snapshot, uint64_t at)
+{
+	struct tree_owner owner = {
+		.kind = hit->hit.kind, .snapshot = snapshot, .offset = hit->hit.offset};
+	uint64_t top = hit->inode;
 	int r = 0;
 
-	for (uint32_t i = 1; r == 0 && i < segments_count(tree->index); i++) {
-		const struct tree_segment *segment = segment_by_number(tree->index, i);
-		const uint64_t length = stored_length(tree, segment);
-
-		if (segment && length < segment->runs_end)
-			r = tree_owners(tree, &segment->uuid, length, UINT64_MAX, ret);
+	buf_clear(&search->path);
+	for (size_t depth = 0; r == 0 && link; depth++) {
+		if (depth == search->links.count)
+			return -ELOOP;
+		r = prepend(&search->path, (const char *)search->names.data + link->link.name);
+		top = link->link.parent;
+		link = facts_next(&search->links, NULL, top, at);
 	}
+	/* A deleted directory may have left entries. Snapshots do not show space/. */
+	if (r < 0 || (top != TREE_TOP && (top != TREE_SPACE || snapshot)))
+		return r;
+	if (snapshot)
+		r = prepend(&search->path, snapshot);
+	if (r == 0 && (snapshot || top == TREE_SPACE))
+		r = prepend_view(search, snapshot ? "snap" : "space");
+	if (r == 0 && search->path.size == 0)
+		r = prepend(&search->path, ".");
+	return r < 0 ? r : announce(search, &owner, UINT64_MAX);
+}
+
+MUST_CHECK static int announce_inode(struct search *search, uint64_t inode, const char *snapshot,
+				     uint64_t at)
+{
+	const struct fact *hit = facts_next(&search->hits, NULL, inode, at), *link = NULL;
+	int r = 0;
+
+	if (!hit)
+		return 0;
+	if (inode == TREE_TOP || inode == TREE_SPACE)
+		return announce_path(search, hit, NULL, snapshot, at);
+	while (r == 0 && (link = facts_next(&search->links, link, inode, at)))
+		r = announce_path(search, hit, link, snapshot, at);
 	return r;
 }
 
-/* ---- Data lost when a repair truncated a segment --------------------------------------------- */
-
-/* Describes the files whose extents point beyond LENGTH, the end of SEGMENT. */
-MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *segment,
-				uint64_t length, struct buf *ret)
+MUST_CHECK static int announce_files(struct search *search, const char *snapshot, uint64_t at)
 {
-	CLEANUP(buf_done) struct buf owners = {.max = 1 << 20};
+	const struct facts *hits = &search->hits;
+	int r = 0;
 
-	int r = tree_owners(tree, &segment->uuid, length, UINT64_MAX, &owners);
-	if (r == 0 && owners.size == 0)
-		return buf_append_text(
-			ret,
-			"bytes of a removed file or of a snapshot are lost. Clones and restores lack newer files "
-			"until such snapshots are removed, and `protofs gc MNT` has run\n");
-	for (size_t at = 0; r == 0 && at < owners.size;
-	     at += strlen((const char *)owners.data + at) + 1)
-		r = buf_printf(ret,
-			       "bytes of a file are lost: %.300s. Remove it, or copy it from a "
-			       "backup. Then run `protofs gc MNT`; until then, clones and restores "
-			       "lack newer files\n",
-			       (const char *)owners.data + at);
+	for (size_t i = 0; r == 0 && i < hits->count;
+	     i = facts_seek(hits, hits->items[i].inode + 1))
+		r = announce_inode(search, hits->items[i].inode, snapshot, at);
 	return r;
 }
 
-int tree_lost(struct tree *tree, struct buf *ret)
+static bool announce_snapshot(void *arg, const struct tree_snapshot *snapshot)
 {
-	int r = 0;
+	struct search *search = arg;
 
-	if (tree->damage.code == -EBADMSG)
-		return buf_printf(ret, "%s\n", tree->damage.text);
-	if (log_is_damaged(tree->log))
-		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
-	/* A follower opens a run only when it has all referenced data, but drops it if full. */
-	if (tree->options.follows && log_is_between_points(tree->log))
-		return buf_append_text(ret,
-				       "this member is catching up, and has no consistent state of "
-				       "the files; `protofs cluster wait MNT` waits for one\n");
-	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
-	     i++) {
-		const struct tree_segment *segment = segment_by_number(tree->index, i);
-		const uint64_t length = stored_length(tree, segment);
-
-		if (segment && length < segment->runs_end)
-			r = name_lost(tree, segment, length, ret);
-	}
-	return ret->size > 0 ? 0 : r;
+	search->result = announce_files(search, snapshot->name, snapshot->number);
+	return search->result == 0;
 }
 
-void owners_report_lost(struct tree *tree)
+MUST_CHECK static int find_files(struct search *search)
 {
-	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
-	struct reterr event;
-	struct slice line;
+	int r = scan(search, collect_hit);
+	if (r < 0 || search->hits.count == 0)
+		return r;
+	r = scan(search, collect_link);
+	if (r < 0)
+		return r;
+	if (search->links.count > 0)
+		qsort(search->links.items, search->links.count, sizeof(struct fact), compare_links);
+	r = announce_files(search, NULL, PRESENT);
+	if (r == 0)
+		r = tree_snapshots(search->tree, announce_snapshot, search);
+	return r < 0 ? r : search->result;
+}
 
-	(void)!tree_lost(tree, &lost);
-	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);) {
-		(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size, (const char *)line.data);
-		report_event(tree->log, &event);
+/* ---- Segments of atoms ---------------------------------------------------------------------- */
+
+static bool holds_atoms(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
+	struct engine_segment_info info = {.class = ENGINE_CLASS_RESTORED};
+
+	if (segment)
+		engine_segment_info(e, segment, &info);
+	/* An import does not keep the class, but only the tree orders its UUIDs. */
+	if (info.class == ENGINE_CLASS_RESTORED)
+		return !uuid_is_ordered(uuid);
+	return !engine_class_is_tree(info.class);
+}
+
+MUST_CHECK static int announce_segment(struct search *search, const struct segment_range *range)
+{
+	struct tree_owner owner = {.kind = TREE_OWNER_SEGMENT, .offset = range->from};
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	buf_clear(&search->path);
+	int r = prepend(&search->path, uuid_format(&range->segment, uuid));
+	if (r == 0)
+		r = prepend_view(search, "wal");
+	return r < 0 ? r : announce(search, &owner, range->to);
+}
+
+int tree_owners(struct tree *tree, const struct segment_ranges *ranges, tree_owner_fn *fn,
+		void *arg)
+{
+	struct search search = {
+		.tree = tree,
+		.ranges = ranges,
+		.fn = fn,
+		.arg = arg,
+		.names.max = TREE_REPORT_MAX,
+		.path.max = TREE_REPORT_MAX,
+		.text.max = TREE_REPORT_MAX,
+	};
+	struct engine_stats stats;
+
+	if (ranges->count == 0)
+		return 0;
+	engine_stats(tree->engine, &stats);
+	search.views = layout_of(&stats.store) == LAYOUT_FILES ? LAYOUT_DIRECTORY : NULL;
+	int r = find_files(&search);
+	for (size_t i = 0; r == 0 && i < ranges->count; i++) {
+		if (holds_atoms(tree->engine, &ranges->items[i].segment))
+			r = announce_segment(&search, &ranges->items[i]);
 	}
+	free(search.hits.items);
+	free(search.links.items);
+	buf_done(&search.names);
+	buf_done(&search.path);
+	buf_done(&search.text);
+	return r;
+}
+
+struct printer {
+	const char *prefix;
+	char end;
+	struct buf *out;
+};
+
+static int print_owner(void *arg, const struct tree_owner *owner)
+{
+	const struct printer *printer = arg;
+
+	return buf_printf(printer->out, "%s%s%c", printer->prefix, owner->text, printer->end);
+}
+
+int tree_owners_print(struct tree *tree, const struct segment_ranges *ranges, const char *prefix,
+		      char end, struct buf *ret)
+{
+	struct printer printer = {.prefix = prefix, .end = end, .out = ret};
+
+	return tree_owners(tree, ranges, print_owner, &printer);
 }

@@ -70,7 +70,7 @@ struct tree_options {
 	uint64_t term;    /* the leader's election term */
 	/* Optional: tells a follower without metadata whether its tree is really empty. */
 	enum tree_replica (*replica)(void *arg);
-	/* Replay even what points to missing data, for tree_owners_of_missing(). Write nothing. */
+	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */
 	bool assume_data;
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
@@ -350,15 +350,9 @@ MUST_CHECK int tree_check_quota(struct tree *tree, uint64_t size);
 
 /* Appends one relative path of INODE, without a NUL. Scans all entries. -ENOENT: unlinked. */
 MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
-/* Appends "'PATH', from byte N on" and a NUL for up to 64 files with data in this range. */
-MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from,
-			   uint64_t to, struct buf *ret);
-/* Likewise for all data that the store lacks. */
-MUST_CHECK int tree_owners_of_missing(struct tree *tree, struct buf *ret);
 /*
  * Describes, a line each, losses that checksums do not reveal: an incomplete log, a follower without
- * a whole state, or files whose data a repair has truncated (up to 64 a segment, as RET allows). An
- * error means "unknown".
+ * a whole state, or files whose data a repair has truncated. An error means "unknown".
  */
 MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
 /*

@@ -10,9 +10,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"
-#include "tree/tree.h"
-
-enum { NAMES_SIZE_MAX = 1 << 20 };
+#include "tree/owners.h"
 
 struct restore {
 	struct restore_from *from;
@@ -62,12 +60,14 @@ static int import_segment(void *arg, const struct uuid *segment, uint64_t size)
 static void name_lost_files(const struct restore *restore)
 {
 	const struct tree_options options = {.no_flusher = true, .assume_data = true};
-	CLEANUP(buf_done) struct buf names = {.max = NAMES_SIZE_MAX};
+	CLEANUP(buf_done) struct buf names = {.max = TREE_REPORT_MAX};
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
 	struct tree *tree;
 
 	if (tree_open(restore->engine, &options, NULL, &tree) < 0)
 		return;
-	if (tree_owners_of_missing(tree, &names) < 0)
+	if (tree_missing_ranges(tree, &missing) < 0 ||
+	    tree_owners_print(tree, &missing, "", '\0', &names) < 0)
 		log_warning("cannot list all affected files");
 	(void)!tree_close(tree, NULL); /* it was only read */
 	for (size_t at = 0, size = 0; at < names.size; at += size + 1) {

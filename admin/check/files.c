@@ -10,8 +10,7 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "tree/check/check.h"
-
-enum { LIST_SIZE_MAX = 256 << 10 };
+#include "tree/owners.h"
 
 enum access { ACCESS_LOCAL, ACCESS_CLOUD, ACCESS_REPAIR };
 
@@ -69,7 +68,7 @@ static void on_finding(void *arg, const char *pass, const char *text)
 /* Sets RET_BAD if a file has lost data or the namespace is inconsistent. */
 MUST_CHECK static int check_namespace(struct open_tree *open, bool *ret_bad)
 {
-	CLEANUP(buf_done) struct buf lost = {.max = LIST_SIZE_MAX};
+	CLEANUP(buf_done) struct buf lost = {.max = TREE_REPORT_MAX};
 	uint64_t problems = 0;
 	struct slice line;
 
@@ -134,7 +133,8 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 void fsck_files_name(struct store *store, const char *path, bool use_cloud,
 		     const struct buf *ranges, const char *label)
 {
-	CLEANUP(buf_done) struct buf names = {.max = LIST_SIZE_MAX};
+	CLEANUP(buf_done) struct buf names = {.max = TREE_REPORT_MAX};
+	CLEANUP(segment_ranges_done) struct segment_ranges set = {0};
 	const struct fsck_range *range = (const struct fsck_range *)ranges->data;
 	struct open_tree open = {.store = store, .path = path};
 	struct reterr err = {0};
@@ -142,13 +142,14 @@ void fsck_files_name(struct store *store, const char *path, bool use_cloud,
 	if (ranges->size == 0)
 		return;
 	int r = open_tree(&open, use_cloud ? ACCESS_CLOUD : ACCESS_LOCAL, &err);
-	for (size_t i = 0; r == 0 && i < ranges->size / sizeof(*range); i++) {
-		buf_clear(&names);
-		r = tree_owners(open.tree, &range[i].segment, range[i].from, range[i].to, &names);
-		const char *text = (const char *)names.data;
-		for (size_t at = 0; r == 0 && at < names.size; at += strlen(text + at) + 1)
-			log_error("'%s': %s: %s", path, label, text + at);
-	}
+	for (size_t i = 0; r == 0 && i < ranges->size / sizeof(*range); i++)
+		r = segment_ranges_add(&set, &(struct segment_range){range[i].segment,
+								     range[i].from, range[i].to});
+	if (r == 0)
+		r = tree_owners_print(open.tree, &set, "", '\0', &names);
+	const char *text = (const char *)names.data;
+	for (size_t at = 0; at < names.size; at += strlen(text + at) + 1)
+		log_error("'%s': %s: %s", path, label, text + at);
 	if (r == 0 && tree_is_damaged(open.tree))
 		r = reterr_set(&err, -EIO, "the metadata log cannot be read to its end");
 	if (r < 0)

@@ -27,7 +27,7 @@
 #include "store/remote/properties.h"
 #include "store/report.h"
 #include "store/store.h"
-#include "tree/tree.h"
+#include "tree/owners.h"
 
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
@@ -505,8 +505,11 @@ int target_direct_upload(struct target *target, struct reterr *err)
 static int direct_files(struct target *target, const struct uuid *segment, uint64_t from,
 			uint64_t to, struct buf *ret)
 {
+	const struct segment_ranges ranges = {.items = &(struct segment_range){*segment, from, to},
+					      .count = 1};
+
 	int r = open_tree(direct_of(target));
-	return r < 0 ? r : tree_owners(direct_of(target)->tree, segment, from, to, ret);
+	return r < 0 ? r : tree_owners_print(direct_of(target)->tree, &ranges, "", '\0', ret);
 }
 
 static int direct_lost(struct target *target, struct buf *ret)

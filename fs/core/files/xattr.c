@@ -9,7 +9,7 @@
 
 #include "codec/render.h"
 #include "engine/engine.h"
-#include "tree/tree.h"
+#include "tree/owners.h"
 
 #define PREFIX "user.protofs."
 
@@ -177,9 +177,12 @@ int xattr_segment(struct fs_request *request, struct engine_segment *segment, co
 	char end;
 
 	if (sscanf(name, PREFIX "files.%" SCNu64 "-%" SCNu64 "%c", &from, &to, &end) == 2) {
+		struct segment_range range = {*engine_segment_uuid(segment), from, to};
+		const struct segment_ranges ranges = {.items = &range, .count = from < to};
+
 		request_block(request);
-		return tree_owners(fs_state(request->fs, FS_MODULE_TREE),
-				   engine_segment_uuid(segment), from, to, ret);
+		return tree_owners_print(fs_state(request->fs, FS_MODULE_TREE), &ranges, "", '\0',
+					 ret);
 	}
 	enum xattr which = xattr_of(name);
 	if (which == XATTR_OTHER)

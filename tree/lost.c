@@ -1,0 +1,91 @@
+/* Describes what the tree has lost. */
+#include <errno.h>
+
+#include "tree/core.h"
+#include "tree/owners.h"
+
+enum { REPORTED_MAX = 64 }; /* lines that the open passes to the log */
+
+static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
+{
+	struct engine_segment *there = segment ? segment->engine : NULL;
+	struct engine_segment_info info = {.length = 0};
+
+	if (there)
+		engine_segment_info(tree->engine, there, &info);
+	return info.length;
+}
+
+int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
+{
+	int r = 0;
+
+	for (uint32_t i = 1; r == 0 && i < segments_count(tree->index); i++) {
+		const struct tree_segment *segment = segment_by_number(tree->index, i);
+		const uint64_t length = stored_length(tree, segment);
+
+		if (segment && length < segment->runs_end)
+			r = segment_ranges_add(
+				ret, &(struct segment_range){segment->uuid, length, UINT64_MAX});
+	}
+	return r;
+}
+
+static int print_truncated(void *arg, const struct tree_owner *owner)
+{
+	return buf_printf(
+		arg,
+		"bytes of a file are lost: %s. Remove %s. Then run `protofs gc MNT`; until then, "
+		"clones and restores lack newer files\n",
+		owner->text, owner->snapshot ? "that snapshot" : "it, or copy it from a backup");
+}
+
+/* Describes the files whose extents point beyond the end of a segment. */
+MUST_CHECK static int name_truncated(struct tree *tree, struct buf *ret)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
+	const size_t before = ret->size;
+
+	int r = tree_missing_ranges(tree, &missing);
+	if (r == 0)
+		r = tree_owners(tree, &missing, print_truncated, ret);
+	if (r < 0 || missing.count == 0 || ret->size > before)
+		return r;
+	return buf_append_text(
+		ret, "bytes of a removed file are lost. Clones and restores lack newer files "
+		     "until `protofs gc MNT` has run\n");
+}
+
+int tree_lost(struct tree *tree, struct buf *ret)
+{
+	if (tree->damage.code == -EBADMSG)
+		return buf_printf(ret, "%s\n", tree->damage.text);
+	if (log_is_damaged(tree->log))
+		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
+	/* A follower opens a run only when it has all referenced data, but drops it if full. */
+	if (tree->options.follows && log_is_between_points(tree->log))
+		return buf_append_text(ret,
+				       "this member is catching up, and has no consistent state of "
+				       "the files; `protofs cluster wait MNT` waits for one\n");
+	return tree->options.follows ? 0 : name_truncated(tree, ret);
+}
+
+void owners_report_lost(struct tree *tree)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = TREE_REPORT_MAX};
+	struct reterr event;
+	struct slice line;
+	unsigned count = 0;
+
+	(void)!tree_lost(tree, &lost);
+	for (struct slice rest = buf_slice(&lost);
+	     count <= REPORTED_MAX && slice_line(&rest, &line); count++) {
+		if (count == REPORTED_MAX)
+			(void)reterr_set(&event, -EBADMSG,
+					 "more files have lost bytes; .ctl/lost lists them all");
+		else
+			(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size,
+					 (const char *)line.data);
+		report_event(tree->log, &event);
+	}
+}

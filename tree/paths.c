@@ -1,0 +1,102 @@
+/* Scans of all directory entries: from an inode to one of its paths, and every name. */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "tree/core.h"
+
+enum { DEPTH_MAX = 1024, NAME_HEADER_SIZE = 9 };
+
+struct found_name {
+	uint64_t inode; /* the inode searched for */
+	uint64_t parent;
+	char name[TREE_NAME_MAX + 1];
+	bool found;
+};
+
+bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TREE_NAME_MAX + 1])
+{
+	if (key_type(item->key) != ITEM_NAME || item->value.size <= NAME_HEADER_SIZE ||
+	    item->value.size > NAME_HEADER_SIZE + TREE_NAME_MAX)
+		return false;
+	const size_t size = item->value.size - NAME_HEADER_SIZE;
+	*ret = (struct dir_entry){
+		.hash = key_rest(item->key),
+		.inode = load_le64(item->value.data),
+		.mode = (uint32_t)item->value.data[8] << 12,
+	};
+	memcpy(ret_name, item->value.data + NAME_HEADER_SIZE, size);
+	ret_name[size] = '\0';
+	return ret->inode != 0;
+}
+
+static bool match_name(void *arg, const struct item *item)
+{
+	struct found_name *entry = arg;
+	struct dir_entry stored;
+
+	if (!path_entry(item, &stored, entry->name) || stored.inode != entry->inode)
+		return true;
+	entry->parent = item->key.object;
+	entry->found = true;
+	return false;
+}
+
+/* A directory records its parent. Finding any other inode takes a scan of all entries. */
+MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
+{
+	struct inode inode;
+
+	*ret = (struct found_name){.inode = number};
+	int r = index_inode(tree->index, number, &inode);
+	if (r < 0)
+		return r;
+	if (S_ISDIR(inode.mode))
+		r = index_each(tree->index, key_of(ITEM_NAME, inode.parent, 0), match_name, ret);
+	else
+		r = index_all(tree->index, match_name, ret);
+	return r < 0 ? r : ret->found ? 0 : -ENOENT;
+}
+
+int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
+{
+	CLEANUP(buf_done) struct buf path = {.max = ret->max}, longer = {.max = ret->max};
+	struct found_name entry;
+	int r = 0;
+
+	for (int depth = 0; r == 0 && inode != TREE_TOP && depth < DEPTH_MAX; depth++) {
+		r = find_entry(tree, inode, &entry);
+		if (r < 0)
+			return r;
+		buf_clear(&longer);
+		r = buf_printf(&longer, "%s%s", entry.name, path.size ? "/" : "");
+		if (r == 0)
+			r = buf_append(&longer, path.data, path.size);
+		const struct buf shorter = path;
+		path = longer;
+		longer = shorter;
+		inode = entry.parent;
+	}
+	return r < 0 ? r : buf_append(ret, path.data, path.size);
+}
+
+struct name_visitor {
+	tree_name_fn *fn;
+	void *arg;
+};
+
+static bool visit_name(void *arg, const struct item *item)
+{
+	const struct name_visitor *visitor = arg;
+	struct dir_entry entry;
+	char name[TREE_NAME_MAX + 1];
+
+	return !path_entry(item, &entry, name) || visitor->fn(visitor->arg, name, entry.inode);
+}
+
+int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg)
+{
+	struct name_visitor visitor = {.fn = fn, .arg = arg};
+
+	return index_all(tree->index, visit_name, &visitor);
+}
