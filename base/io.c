@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 
 enum { READ_CHUNK_SIZE = 16384, DIRECT_ALIGNMENT = 4096, TREE_FDS = 16 };
@@ -75,21 +76,6 @@ int io_sync_dir(int at)
 	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
 }
 
-DIR *io_open_dir(int at, const char *name)
-{
-	int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
-	if (!directory && fd >= 0)
-		(void)close(fd);
-	return directory;
-}
-
-void io_close_dir(DIR **directory)
-{
-	if (*directory)
-		(void)closedir(*directory);
-}
-
 int io_sync_parent(const char *path)
 {
 	char *copy = strdup(path);
@@ -103,18 +89,11 @@ int io_sync_parent(const char *path)
 
 int io_dir_is_empty(const char *path)
 {
-	DIR *directory = opendir(path);
-	const struct dirent *entry;
-	int empty = 1;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!directory)
-		return -errno;
-	for (errno = 0; empty && (entry = readdir(directory)); errno = 0)
-		empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
-	if (errno != 0)
-		empty = -errno;
-	(void)closedir(directory);
-	return empty;
+	int r = dir_iter_open(AT_FDCWD, path, &it);
+	const bool empty = !dir_iter_next(&it, &r);
+	return r < 0 ? r : empty;
 }
 
 static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *ftw)

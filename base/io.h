@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_IO_H
 #define PROTOFS_BASE_IO_H
 
-#include <dirent.h>
 #include <stddef.h>
 #include <sys/types.h>
 
@@ -19,11 +18,6 @@ MUST_CHECK int io_replace_file(int at, const char *name, const void *data, size_
 
 /* Syncs the directory AT. */
 MUST_CHECK int io_sync_dir(int at);
-
-/* Opens the directory NAME below AT for readdir(3). On failure returns NULL and sets errno. */
-DIR *io_open_dir(int at, const char *name);
-/* For CLEANUP. */
-void io_close_dir(DIR **directory);
 
 /* Syncs the directory that contains PATH. */
 MUST_CHECK int io_sync_parent(const char *path);

@@ -1,7 +1,6 @@
 /* The process between `protofs run` and its command; see keeper.h. */
 #include "process/keeper.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -15,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "process/log.h"
 #include "process/tripwire.h"
@@ -75,17 +75,14 @@ static bool has_own_proc(void)
 static void sweep(void)
 {
 	const bool sees_parents = has_own_proc();
-	DIR *processes = opendir("/proc");
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!processes)
-		return; /* the caller keeps waiting for them */
-	while ((entry = readdir(processes))) {
-		const long pid = strtol(entry->d_name, NULL, 10);
+	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
+	while (dir_iter_next(&it, &r)) { /* after an error, the caller keeps waiting for them */
+		const long pid = strtol(it.name, NULL, 10);
 		if (pid > 0 && (is_child(pid) || (sees_parents && is_descendant(pid))))
 			(void)kill((pid_t)pid, SIGKILL);
 	}
-	(void)closedir(processes);
 }
 
 /* Returns when none is left. The children of a killed child become children of this process. */

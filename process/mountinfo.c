@@ -4,7 +4,6 @@
  */
 #include "process/mountinfo.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libmount.h>
@@ -16,6 +15,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "process/spawn.h"
 #include "process/store_link.h"
 
@@ -163,18 +163,15 @@ int mountinfo_holding(const char *path, struct mountinfo *ret)
 pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 {
 	const struct mountinfo_query query = {.source = mount->source, .device = mount->device};
-	DIR *proc = opendir("/proc");
-	const struct dirent *entry;
-	pid_t pid = 0;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	while (proc && pid == 0 && (entry = readdir(proc))) {
-		const pid_t next = (pid_t)strtol(entry->d_name, NULL, 10);
-		if (next > 0 && mountinfo_find(next, &query, NULL) == 0)
-			pid = next;
+	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
+	while (dir_iter_next(&it, &r)) {
+		const pid_t pid = (pid_t)strtol(it.name, NULL, 10);
+		if (pid > 0 && mountinfo_find(pid, &query, NULL) == 0)
+			return pid;
 	}
-	if (proc)
-		(void)closedir(proc);
-	return pid;
+	return 0;
 }
 
 bool mountinfo_is_dead(const struct mountinfo *mount)

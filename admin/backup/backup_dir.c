@@ -2,7 +2,6 @@
 #include "admin/backup/backup_dir.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -14,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/utc.h"
@@ -161,7 +161,7 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 /* The names of a backup, and lost+found on a dedicated disk. */
 static bool is_expected(const char *name)
 {
-	static const char *const names[] = {".", "..", "wal", "roots", "lost+found"};
+	static const char *const names[] = {"wal", "roots", "lost+found"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
 		if (strcmp(name, names[i]) == 0)
@@ -172,31 +172,29 @@ static bool is_expected(const char *name)
 /* Refuses a directory with other contents, in case DIR was mistyped. */
 static int check_names(int top, struct reterr *err)
 {
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(top, ".");
-	const struct dirent *entry;
-	int r = 0;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!directory)
-		return reterr_set(err, -errno, "%s", strerror(errno));
-	for (errno = 0; r == 0 && (entry = readdir(directory)); errno = 0) {
-		const char *name = entry->d_name;
-		if (!is_expected(name))
-			r = reterr_set(err, -ENOTEMPTY,
-				       "it holds '%.200s', which is not part of a backup; specify "
-				       "an empty or new directory",
-				       name);
-	}
-	return r == 0 && errno ? reterr_set(err, -errno, "%s", strerror(errno)) : r;
+	int r = dir_iter_open(top, ".", &it);
+	while (dir_iter_next(&it, &r))
+		if (!is_expected(it.name))
+			return reterr_set(
+				err, -ENOTEMPTY,
+				"it holds '%.200s', which is not part of a backup; specify "
+				"an empty or new directory",
+				it.name);
+	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
 /* A bucket also has wal/ and roots/, so a mixture would be ambiguous for `restore`. */
 static int check_kind(const char *path, struct reterr *err)
 {
-	return backup_dir_is_bucket(path)
-		       ? reterr_set(err, -EEXIST,
-				    "it is the bucket of a store, whose manifests are in roots/: "
-				    "choose another directory")
-		       : 0;
+	bool is_bucket;
+
+	const int r = backup_dir_is_bucket(path, &is_bucket, err);
+	return is_bucket ? reterr_set(err, -EEXIST,
+				      "it is the bucket of a store, whose manifests are in roots/: "
+				      "choose another directory")
+			 : r;
 }
 
 /* Excludes concurrent backups, of which the one with the older root might finish last. */
@@ -274,19 +272,21 @@ fail:
 	return r;
 }
 
-bool backup_dir_is_bucket(const char *path)
+int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int top = open_top(path, NULL);
-	CLEANUP(io_close_dir) DIR *roots = top < 0 ? NULL : io_open_dir(top, "roots");
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	while (roots && (entry = readdir(roots))) {
+	*ret = false;
+	int r = top < 0 ? top : dir_iter_open(top, "roots", &it);
+	while (!*ret && dir_iter_next(&it, &r)) {
 		char key[BLOCK_KEY_MAX + 1];
-		int n = snprintf(key, sizeof(key), BLOCK_KEY_MANIFESTS "%s", entry->d_name);
-		if (n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, NULL) == 0)
-			return true;
+		int n = snprintf(key, sizeof(key), BLOCK_KEY_MANIFESTS "%s", it.name);
+		*ret = n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, NULL) == 0;
 	}
-	return false;
+	return r < 0 && r != -ENOENT && r != -ENOTDIR
+		       ? reterr_set(err, r, "cannot list roots/: %s", strerror(-r))
+		       : 0;
 }
 
 /* ---- The root ------------------------------------------------------------------------------- */
@@ -430,25 +430,23 @@ int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root
 int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns, uint64_t *ret_oldest_ns,
 		      uint64_t *ret_newest_ns, struct reterr *err)
 {
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	uint64_t time_ns;
 
 	*ret_oldest_ns = dir->time_ns;
 	*ret_newest_ns = dir->time_ns <= at_ns ? dir->time_ns : 0;
 	if (dir->made || dir->has_list)
 		return 0;
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
-	if (!directory)
-		return reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
-	for (errno = 0; (entry = readdir(directory)); errno = 0) {
-		if (!point_file_parse_name(entry->d_name, &time_ns))
+	int r = dir_iter_open(dir->segments, ".", &it);
+	while (dir_iter_next(&it, &r)) {
+		if (!point_file_parse_name(it.name, &time_ns))
 			continue;
 		if (*ret_oldest_ns == 0 || time_ns < *ret_oldest_ns)
 			*ret_oldest_ns = time_ns;
 		if (time_ns <= at_ns && time_ns > *ret_newest_ns)
 			*ret_newest_ns = time_ns;
 	}
-	return errno ? reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot list its segments: %s", strerror(-r)) : 0;
 }
 
 int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns, struct point_file *ret,
@@ -563,29 +561,25 @@ static int check_name(const char *name, const char *suffix, struct reterr *err)
 static int list_files(const struct backup_dir *dir, const char *suffix, bool listed,
 		      backup_dir_fn *fn, void *arg, struct reterr *err)
 {
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
-	const struct dirent *entry;
-	int r = 0;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!directory)
-		return reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
-	for (errno = 0; r == 0 && (entry = readdir(directory)); errno = 0) {
+	int r = dir_iter_open(dir->segments, ".", &it);
+	while (dir_iter_next(&it, &r)) {
 		struct uuid uuid;
 		struct stat st;
-		if (!parse_name(entry->d_name, suffix, &uuid)) {
-			r = check_name(entry->d_name, suffix, err);
+		int visited = 0;
+		if (!parse_name(it.name, suffix, &uuid))
+			visited = check_name(it.name, suffix, err);
+		else if (backup_dir_lists(dir, &uuid) != listed)
 			continue;
-		}
-		if (backup_dir_lists(dir, &uuid) != listed)
-			continue;
-		if (fstatat(dirfd(directory), entry->d_name, &st, 0) < 0)
-			r = reterr_set(err, -errno, "%s: %s", entry->d_name, strerror(errno));
+		else if (fstatat(it.fd, it.name, &st, 0) < 0)
+			visited = reterr_set(err, -errno, "%s: %s", it.name, strerror(errno));
 		else if (S_ISREG(st.st_mode))
-			r = fn(arg, &uuid, (uint64_t)st.st_size);
+			visited = fn(arg, &uuid, (uint64_t)st.st_size);
+		if (visited < 0)
+			return visited;
 	}
-	if (r == 0 && errno)
-		r = reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
-	return r;
+	return r < 0 ? reterr_set(err, r, "cannot list its segments: %s", strerror(-r)) : 0;
 }
 
 int backup_dir_list(const struct backup_dir *dir, backup_dir_fn *fn, void *arg, struct reterr *err)
@@ -692,19 +686,17 @@ static bool is_small_file(int at, const char *name)
 
 int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err)
 {
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	*ret = 0;
 	if (!is_space(dir))
 		return 0;
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
-	if (!directory)
-		return reterr_set(err, -errno, "cannot list its files: %s", strerror(errno));
-	for (errno = 0; (entry = readdir(directory)); errno = 0) {
-		if (!is_small_file(dirfd(directory), entry->d_name))
+	int r = dir_iter_open(dir->segments, ".", &it);
+	while (dir_iter_next(&it, &r)) {
+		if (!is_small_file(it.fd, it.name))
 			continue;
-		log_warning("'%s' is an auxiliary file, and is not restored", entry->d_name);
+		log_warning("'%s' is an auxiliary file, and is not restored", it.name);
 		++*ret;
 	}
-	return errno ? reterr_set(err, -errno, "cannot list its files: %s", strerror(errno)) : 0;
+	return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;
 }

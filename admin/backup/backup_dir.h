@@ -59,7 +59,7 @@ MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct 
 MUST_CHECK int backup_dir_make(const char *path, const struct uuid *store, struct backup_dir *ret,
 			       struct reterr *err);
 /* Whether PATH is the directory of a bucket, with manifests in roots/. */
-bool backup_dir_is_bucket(const char *path);
+MUST_CHECK int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err);
 void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to open */
 
 /* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */

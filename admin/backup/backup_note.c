@@ -40,16 +40,24 @@ static bool encrypts(const char *where)
 
 int backup_note_encryption(const char *where, const char *dir, struct reterr *err)
 {
-	if (!encrypts(where) || backup_note_is_encrypted(dir))
-		return 0;
+	bool noted;
+
+	int r = backup_note_is_encrypted(dir, &noted, err);
+	if (r < 0 || noted || !encrypts(where))
+		return r;
 	log_warning("the bucket of '%s' is encrypted, but the backup in '%s' is not", where, dir);
 	CLEANUP(fd_close) int roots = open_roots(dir);
-	int r = roots < 0 ? roots : io_replace_file(roots, NOTE, "", 0, 0600);
+	r = roots < 0 ? roots : io_replace_file(roots, NOTE, "", 0, 0600);
 	return r < 0 ? reterr_set(err, r, "cannot write roots/" NOTE ": %s", strerror(-r)) : 0;
 }
 
-bool backup_note_is_encrypted(const char *dir)
+int backup_note_is_encrypted(const char *dir, bool *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int roots = open_roots(dir);
-	return roots >= 0 && faccessat(roots, NOTE, F_OK, 0) == 0;
+
+	const int r = roots < 0 ? roots : faccessat(roots, NOTE, F_OK, 0) < 0 ? -errno : 0;
+	*ret = r == 0;
+	return r < 0 && r != -ENOENT && r != -ENOTDIR
+		       ? reterr_set(err, r, "roots/" NOTE ": %s", strerror(-r))
+		       : 0;
 }

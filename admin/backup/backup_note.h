@@ -12,6 +12,6 @@
 
 /* Writes the note into the backup DIR, and warns, if the store or mount WHERE encrypts. */
 MUST_CHECK int backup_note_encryption(const char *where, const char *dir, struct reterr *err);
-bool backup_note_is_encrypted(const char *dir);
+MUST_CHECK int backup_note_is_encrypted(const char *dir, bool *ret, struct reterr *err);
 
 #endif

@@ -1,7 +1,6 @@
 /* Walks a directory of a snapshot, and recreates each file with its data, links and attributes. */
 #include "admin/branch/copy_tree.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -11,6 +10,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
 #include "process/progress.h"
@@ -52,36 +52,22 @@ MUST_CHECK static int path_push(char path[static PATH_MAX], const char *name)
 	return (size_t)snprintf(path + length, room, "/%s", name) < room ? 0 : -ENAMETOOLONG;
 }
 
-static int is_child(const struct dirent *entry)
-{
-	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
-}
+typedef int visit_fn(void *arg, const struct dir_iter *entry);
 
-typedef int visit_fn(void *arg, const struct dirent *entry);
-
-/*
- * Calls VISIT with each entry of the directory PATH appended to PATH. An error leaves it appended.
- * fts(3) and nftw(3) will not do: they take a failed readdir for the end of the directory.
- */
+/* Calls VISIT with each entry of the directory PATH appended to PATH. An error leaves it appended. */
 MUST_CHECK static int each_child(char path[static PATH_MAX], visit_fn *visit, void *arg)
 {
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	const size_t length = strlen(path);
-	struct dirent **entries;
-	int r = 0;
 
-	const int count = scandir(path, &entries, is_child, NULL);
-	if (count < 0)
-		return -errno;
-	for (int i = 0; r == 0 && i < count; i++) {
-		r = path_push(path, entries[i]->d_name);
+	int r = dir_iter_load(AT_FDCWD, path, &it);
+	while (dir_iter_next(&it, &r)) {
+		r = path_push(path, it.name);
 		if (r == 0)
-			r = visit(arg, entries[i]);
+			r = visit(arg, &it);
 		if (r == 0)
 			path[length] = '\0';
 	}
-	for (int i = 0; i < count; i++)
-		free(entries[i]);
-	free((void *)entries);
 	return r;
 }
 
@@ -253,26 +239,26 @@ MUST_CHECK static int copy_current(struct copy *copy)
 
 /* ---- The tree -------------------------------------------------------------------------------- */
 
-static bool is_omitted(const struct copy *copy, const struct dirent *entry)
+static bool is_omitted(const struct copy *copy, const struct dir_iter *entry)
 {
-	return entry->d_type == DT_DIR && copy->options->omits(entry->d_name);
+	return entry->type == DT_DIR && copy->options->omits(entry->name);
 }
 
-static int copy_child(void *arg, const struct dirent *entry)
+static int copy_child(void *arg, const struct dir_iter *entry)
 {
 	struct copy *copy = arg;
 	const size_t length = strlen(copy->to);
 
 	if (is_omitted(copy, entry))
 		return 0;
-	int r = atomic_load(copy->options->stop) ? -EINTR : path_push(copy->to, entry->d_name);
+	int r = atomic_load(copy->options->stop) ? -EINTR : path_push(copy->to, entry->name);
 	if (r == 0)
 		r = copy_current(copy);
 	copy->to[length] = '\0';
 	return r;
 }
 
-static int count_child(void *arg, const struct dirent *entry)
+static int count_child(void *arg, const struct dir_iter *entry)
 {
 	struct copy *copy = arg;
 
@@ -281,7 +267,7 @@ static int count_child(void *arg, const struct dirent *entry)
 	if (atomic_load(copy->options->stop))
 		return -EINTR;
 	progress_at(++copy->total);
-	return entry->d_type == DT_DIR ? each_child(copy->from, count_child, copy) : 0;
+	return entry->type == DT_DIR ? each_child(copy->from, count_child, copy) : 0;
 }
 
 static void copy_free(struct copy *copy)
@@ -319,7 +305,7 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 	return r;
 }
 
-static int remove_path(void *arg, const struct dirent *entry)
+static int remove_path(void *arg, const struct dir_iter *entry)
 {
 	char *path = arg;
 

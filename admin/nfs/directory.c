@@ -1,7 +1,6 @@
 /* Finds, checks and prepares an exported directory; see directory.h. */
 #include "admin/nfs/directory.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -11,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
@@ -180,25 +180,21 @@ int nfs_directory_check(const struct nfs_directory *directory, struct reterr *er
 static void remove_abandoned_lists(int state)
 {
 	char path[64 + NAME_MAX];
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d/v4recov", state);
-	DIR *lists = opendir(path);
-	if (!lists)
-		return;
-	while ((entry = readdir(lists))) {
-		const char *name = entry->d_name, *dot = strchr(name, '.');
+	int r = dir_iter_open(state, "v4recov", &it);
+	while (dir_iter_next(&it, &r)) { /* after an error, the next server tries again */
+		const char *name = it.name, *dot = strchr(name, '.');
 		char node[NAME_MAX + 1], current[NAME_MAX + 1] = "";
 
 		if (!dot || dot == name)
 			continue;
 		(void)snprintf(node, sizeof(node), "%.*s", (int)(dot - name), name);
-		(void)snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", dirfd(lists), name);
-		if ((readlinkat(dirfd(lists), node, current, NAME_MAX) > 0 || errno == ENOENT) &&
+		(void)snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", it.fd, name);
+		if ((readlinkat(it.fd, node, current, NAME_MAX) > 0 || errno == ENOENT) &&
 		    strcmp(current, name) != 0)
 			io_remove_tree(path);
 	}
-	(void)closedir(lists);
 }
 
 int nfs_directory_prepare(const struct nfs_directory *directory, struct reterr *err)

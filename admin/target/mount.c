@@ -15,6 +15,7 @@
 #include "admin/target/gc.h"
 #include "base/buf.h"
 #include "base/decimal.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "codec/point_file.h"
@@ -92,25 +93,23 @@ static int look_at_segment(struct mounted *mounted, struct target_segment *found
 static int mounted_segments(struct target *target, target_segment_fn *fn, void *arg,
 			    struct reterr *err)
 {
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct mounted *mounted = target_mount_of(target);
-	const struct dirent *entry;
 
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, "wal");
-	if (!directory)
-		return target_mount_failed(mounted, -errno, "wal", err);
 	mounted->point_ns = 0;
-	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+	int r = dir_iter_open(mounted->top, "wal", &it);
+	while (dir_iter_next(&it, &r)) {
 		struct target_segment found = {0};
-		if (point_file_parse_name(entry->d_name, &mounted->point_ns) ||
-		    uuid_parse(entry->d_name, &found.uuid) < 0)
+		if (point_file_parse_name(it.name, &mounted->point_ns) ||
+		    uuid_parse(it.name, &found.uuid) < 0)
 			continue;
-		int r = look_at_segment(mounted, &found, err);
-		if (r == 0)
-			r = fn(arg, &found);
-		if (r < 0)
-			return r;
+		int visited = look_at_segment(mounted, &found, err);
+		if (visited == 0)
+			visited = fn(arg, &found);
+		if (visited < 0)
+			return visited;
 	}
-	return errno ? target_mount_failed(mounted, -errno, "wal", err) : 0;
+	return r < 0 ? target_mount_failed(mounted, r, "wal", err) : 0;
 }
 
 static int mounted_point(struct target *target, struct point_file *ret, struct reterr *err)

@@ -11,8 +11,8 @@
 #include "admin/target/input.h"
 #include "admin/target/mount.h"
 #include "base/decimal.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/io.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "process/log.h"
@@ -148,24 +148,22 @@ int target_mount_atoms(struct target *target, const struct uuid *segment, target
 {
 	struct mounted *mounted = target_mount_of(target);
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	(void)snprintf(path, sizeof(path), "atoms/%s", uuid_format(segment, uuid));
-	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, path);
-	if (!directory && errno == ENOENT)
+	int r = dir_iter_open(mounted->top, path, &it);
+	if (r == -ENOENT)
 		return target_mount_no_segment(segment, err);
-	if (!directory)
-		return target_mount_failed(mounted, -errno, path, err);
-	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+	while (dir_iter_next(&it, &r)) {
 		uint64_t offset;
 		struct stat st;
-		if (decimal_parse_digits(entry->d_name, &offset) < 0)
+		if (decimal_parse_digits(it.name, &offset) < 0)
 			continue;
-		if (fstatat(dirfd(directory), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-			return target_mount_failed(mounted, -errno, entry->d_name, err);
-		int r = fn(arg, offset, (uint64_t)st.st_size);
-		if (r < 0)
-			return r;
+		if (fstatat(it.fd, it.name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+			return target_mount_failed(mounted, -errno, it.name, err);
+		const int visited = fn(arg, offset, (uint64_t)st.st_size);
+		if (visited < 0)
+			return visited;
 	}
-	return errno ? target_mount_failed(mounted, -errno, path, err) : 0;
+	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }

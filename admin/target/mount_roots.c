@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/decimal.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "codec/root_json.h"
@@ -30,24 +31,21 @@ int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret
 		       struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	uint64_t first = 0, last = 0;
 
-	CLEANUP(io_close_dir)
-	DIR *directory = io_open_dir(mounted->top, "roots");
-	if (!directory)
-		return target_mount_failed(mounted, -errno, "roots", err);
-	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+	int r = dir_iter_open(mounted->top, "roots", &it);
+	while (dir_iter_next(&it, &r)) {
 		uint64_t seq;
-		if (decimal_parse_digits(entry->d_name, &seq) < 0 || seq == 0)
+		if (decimal_parse_digits(it.name, &seq) < 0 || seq == 0)
 			continue;
 		if (first == 0 || seq < first)
 			first = seq;
 		if (seq > last)
 			last = seq;
 	}
-	if (errno)
-		return target_mount_failed(mounted, -errno, "roots", err);
+	if (r < 0)
+		return target_mount_failed(mounted, r, "roots", err);
 	*ret_first = first;
 	*ret_last = last;
 	return 0;

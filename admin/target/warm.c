@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <fts.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <search.h>
@@ -18,6 +17,7 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/text_size.h"
 #include "fs/warm.h"
@@ -45,6 +45,7 @@ struct warming {
 	size_t count, capacity;
 	void *by_block; /* a tree of search.h */
 	uint64_t files, bytes, cache_size;
+	struct stat views; /* their directory */
 	bool failed;
 
 	atomic_size_t next; /* the job to start */
@@ -133,15 +134,15 @@ static int list_file(struct warming *w, const char *path, uint64_t size)
 }
 
 /* Whether ENTRY is a view in their directory TOP. A walk enters only one that it was given. */
-static bool is_view(const FTSENT *entry, const struct stat *top)
+static bool is_view(const struct dir_walk_entry *entry, const struct stat *top)
 {
 	static const char *const views[] = {".ctl", "atoms", "roots", "snap", "space", "wal"};
 	bool named = false;
 
-	if (entry->fts_level < 1 || entry->fts_parent->fts_statp->st_ino != top->st_ino)
+	if (!entry->parent || entry->parent->st.st_ino != top->st_ino)
 		return false;
 	for (size_t i = 0; i < ARRAY_SIZE(views); i++)
-		named |= strcmp(entry->fts_name, views[i]) == 0;
+		named |= strcmp(entry->name, views[i]) == 0;
 	return named;
 }
 
@@ -154,33 +155,29 @@ static void complain(struct warming *w, const char *path, int r)
 	w->failed = true;
 }
 
-static void list_path(struct warming *w, char *path, const char *mountpoint)
+static enum dir_walk_step list_entry(void *arg, const struct dir_walk_entry *entry)
+{
+	struct warming *w = arg;
+	int r = entry->error;
+
+	if (r == 0 && S_ISDIR(entry->st.st_mode) &&
+	    (entry->st.st_dev != w->views.st_dev || is_view(entry, &w->views)))
+		return DIR_WALK_SKIP;
+	if (r == 0 && S_ISREG(entry->st.st_mode))
+		r = list_file(w, entry->path, (uint64_t)entry->st.st_size);
+	if (r < 0)
+		complain(w, entry->path, r);
+	return fits(w) ? DIR_WALK_CONTINUE : DIR_WALK_STOP;
+}
+
+static void list_path(struct warming *w, const char *path, const char *mountpoint)
 {
 	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
-	struct stat top;
-	FTS *walk = views >= 0 && fstat(views, &top) == 0
-			    ? fts_open((char *[]){path, NULL},
-				       FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR | FTS_XDEV, NULL)
-			    : NULL;
-	FTSENT *entry;
 
-	if (!walk) {
+	if (views < 0 || fstat(views, &w->views) < 0)
 		complain(w, path, views < 0 ? views : -errno);
-		return;
-	}
-	while (fits(w) && (entry = fts_read(walk)) != NULL) {
-		int r = 0;
-		if (entry->fts_info == FTS_D && is_view(entry, &top))
-			(void)fts_set(walk, entry, FTS_SKIP);
-		else if (entry->fts_info == FTS_F)
-			r = list_file(w, entry->fts_path, (uint64_t)entry->fts_statp->st_size);
-		else if (entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR ||
-			 entry->fts_info == FTS_NS)
-			r = -entry->fts_errno;
-		if (r < 0)
-			complain(w, entry->fts_path, r);
-	}
-	(void)fts_close(walk);
+	else
+		dir_walk(path, list_entry, w);
 }
 
 /* Finds the one mount that holds all PATHS. Logs if there is none. */

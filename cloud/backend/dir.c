@@ -11,7 +11,6 @@
  * Keys are validated and symlinks are never followed. The kernel provides all synchronization, so
  * several processes may share a directory.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -25,10 +24,10 @@
 #include <unistd.h>
 
 #include "base/decimal.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/invariant.h"
-#include "base/io.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/backend/dir.h"
@@ -493,13 +492,12 @@ static void remove_leftover(int dir_fd, const char *name)
 /* Best effort: correctness does not depend on it. */
 static void remove_leftovers(int dir_fd)
 {
-	CLEANUP(io_close_dir) DIR *dir = io_open_dir(dir_fd, ".");
-	if (!dir)
-		return;
-	const struct dirent *entry;
-	while ((entry = readdir(dir)) != NULL) {
-		if (strncmp(entry->d_name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) == 0)
-			remove_leftover(dir_fd, entry->d_name);
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	int r = dir_iter_open(dir_fd, ".", &it);
+	while (dir_iter_next(&it, &r)) {
+		if (strncmp(it.name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) == 0)
+			remove_leftover(dir_fd, it.name);
 	}
 }
 

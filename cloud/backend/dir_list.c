@@ -2,7 +2,6 @@
  * Lists the file:// backend in key order: keylog/, keys/, owner, roots/, then wal/ and its segments. One
  * directory is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,7 +11,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
-#include "base/io.h"
+#include "base/dir_iter.h"
 #include "base/uuid.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/dir.h"
@@ -58,22 +57,12 @@ static int compare_names(const void *a, const void *b)
 /* Reads the names that sort after AFTER. FD is borrowed. */
 static int names_read(int fd, const char *after, struct names *ret)
 {
-	CLEANUP(io_close_dir) DIR *dir = io_open_dir(fd, ".");
-	if (!dir)
-		return -errno;
-	int r = 0;
-	for (;;) {
-		errno = 0;
-		const struct dirent *entry = readdir(dir);
-		if (!entry) {
-			r = -errno;
-			break;
-		}
-		if (strcmp(entry->d_name, after) > 0)
-			r = names_add(ret, entry->d_name);
-		if (r < 0)
-			break;
-	}
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	int r = dir_iter_open(fd, ".", &it);
+	while (dir_iter_next(&it, &r))
+		if (strcmp(it.name, after) > 0)
+			r = names_add(ret, it.name);
 	if (r == 0 && ret->count)
 		qsort((void *)ret->names, ret->count, sizeof(*ret->names), compare_names);
 	return r;

@@ -4,7 +4,6 @@
  * `used + reserved <= size_max` always holds: RESERVED counts a file before it is created, and USED
  * until it is unlinked. Every file has a header, so this also bounds the table.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -16,9 +15,9 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/invariant.h"
-#include "base/io.h"
 #include "cloud/read/block_cache.h"
 
 enum {
@@ -263,13 +262,11 @@ static int look_at(struct block_cache *cache, struct findings *findings, const c
 
 static int look_around(struct block_cache *cache, struct findings *findings)
 {
-	CLEANUP(io_close_dir) DIR *dir = io_open_dir(findings->fd, ".");
-	if (!dir)
-		return -errno;
-	int r = 0;
-	const struct dirent *entry;
-	while (r == 0 && (entry = readdir(dir)) != NULL)
-		r = look_at(cache, findings, entry->d_name);
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	int r = dir_iter_open(findings->fd, ".", &it);
+	while (dir_iter_next(&it, &r))
+		r = look_at(cache, findings, it.name);
 	return r;
 }
 

@@ -85,9 +85,11 @@ static int find_range(struct history *history, struct reterr *err)
 	if (mountinfo_at(path, NULL) == 0)
 		return reterr_set(err, -EINVAL,
 				  "it is a mount: specify its bucket's URL, or a backup");
-	if (!backup_dir_is_bucket(history->source))
-		return range_of_backup(history, err);
-	return range_of_remote(history, url, err);
+	bool is_bucket;
+	const int r = backup_dir_is_bucket(history->source, &is_bucket, err);
+	if (r < 0)
+		return r;
+	return is_bucket ? range_of_remote(history, url, err) : range_of_backup(history, err);
 }
 
 static void print_range(const struct history *history)

@@ -246,11 +246,15 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 	if (restore->keys.encrypt && restore->no_encrypt)
 		return reterr_set(err, -EINVAL,
 				  "--no-encrypt cannot be combined with a new passphrase");
-	if (backup_note_is_encrypted(dir) && !restore->keys.encrypt && !restore->no_encrypt)
+	bool encrypted;
+	int r = backup_note_is_encrypted(dir, &encrypted, err);
+	if (r < 0)
+		return r;
+	if (encrypted && !restore->keys.encrypt && !restore->no_encrypt)
 		return reterr_set(err, -ENOKEY,
 				  "the original encrypted its bucket. Pass --encrypt to set a new "
 				  "passphrase, or --no-encrypt");
-	int r = key_args_create(&restore->keys, &restore->settings, err);
+	r = key_args_create(&restore->keys, &restore->settings, err);
 	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
 }
 
@@ -287,7 +291,11 @@ static int open_from(struct restore *restore, struct reterr *err)
 		return open_bucket(restore, err);
 	if (strncmp(dir, "file://", strlen("file://")) == 0)
 		dir += strlen("file://");
-	if (!backup_dir_is_bucket(dir))
+	bool is_bucket;
+	const int r = backup_dir_is_bucket(dir, &is_bucket, err);
+	if (r < 0)
+		return r;
+	if (!is_bucket)
 		return open_backup(restore, dir, err);
 	if (store_cloud_is_backup(dir))
 		return reterr_set(

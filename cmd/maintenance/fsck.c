@@ -1,6 +1,5 @@
 /* protofs fsck: checks a store, and repairs it. */
 #include <errno.h>
-#include <fts.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
 #include "admin/check/session.h"
+#include "base/dir_iter.h"
 #include "base/json_writer.h"
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
@@ -178,44 +178,41 @@ static int refuse_mountpoint(const char *path)
 }
 
 /* Whether ENTRY is unreadable because it belongs to a user other than the store's owner. */
-static bool is_foreign(const FTSENT *entry, uid_t owner)
+static bool is_foreign(const struct dir_walk_entry *entry, uid_t owner)
 {
-	bool is_dir = entry->fts_info == FTS_D || entry->fts_info == FTS_DNR;
+	const bool is_dir = S_ISDIR(entry->st.st_mode);
 
-	if (!is_dir && entry->fts_info != FTS_F)
-		return false;
-	return entry->fts_statp->st_uid != owner &&
-	       eaccess(entry->fts_path, is_dir ? R_OK | X_OK : R_OK) < 0 && errno == EACCES;
+	return (is_dir || S_ISREG(entry->st.st_mode)) && entry->st.st_uid != owner &&
+	       eaccess(entry->path, is_dir ? R_OK | X_OK : R_OK) < 0 && errno == EACCES;
+}
+
+/* Sets the exit code ARG. The check itself reports what cannot be listed. */
+static enum dir_walk_step check_owner(void *arg, const struct dir_walk_entry *entry)
+{
+	const struct dir_walk_entry *top = entry;
+
+	while (top->parent)
+		top = top->parent;
+	/* If mkfs has created it, it belongs to root. */
+	if (entry->parent == top && strcmp(entry->name, "lost+found") == 0)
+		return DIR_WALK_SKIP;
+	if (!is_foreign(entry, top->st.st_uid))
+		return DIR_WALK_CONTINUE;
+	log_error("cannot check '%s': '%s' belongs to another user; as root, `chown -R "
+		  "--reference='%s' '%s'` restores the ownership",
+		  top->path, entry->path, top->path, top->path);
+	*(int *)arg = EXIT_CODE_FAILED;
+	return DIR_WALK_STOP;
 }
 
 /* Refuses a store with such files, because a repair would take them for corrupt. */
 static int refuse_foreign(const char *path)
 {
 	char *store = realpath(path, NULL);
-	char *const paths[] = {store, NULL};
-	struct stat top;
-	FTSENT *entry;
 	int code = EXIT_CODE_DONE;
 
-	FTS *tree = store && stat(store, &top) == 0
-			    ? fts_open(paths, FTS_PHYSICAL | FTS_NOCHDIR, NULL)
-			    : NULL;
-	if (!tree) {
-		free(store);
-		return code; /* the check reports the cause */
-	}
-	while (code == EXIT_CODE_DONE && (entry = fts_read(tree))) {
-		/* If mkfs has created it, it belongs to root. */
-		if (entry->fts_level == 1 && strcmp(entry->fts_name, "lost+found") == 0)
-			(void)fts_set(tree, entry, FTS_SKIP);
-		else if (is_foreign(entry, top.st_uid))
-			code = EXIT_CODE_FAILED;
-	}
-	if (code != EXIT_CODE_DONE)
-		log_error("cannot check '%s': '%s' belongs to another user; as root, `chown -R "
-			  "--reference='%s' '%s'` restores the ownership",
-			  store, entry->fts_path, store, store);
-	(void)fts_close(tree);
+	if (store)
+		dir_walk(store, check_owner, &code);
 	free(store);
 	return code;
 }

@@ -1,12 +1,11 @@
 /* Summarizes the contents of a mountpoint for a warning. */
 #include "daemon/guard/hidden.h"
 
-#include <dirent.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "base/io.h"
+#include "base/dir_iter.h"
 
 enum {
 	NAMES = 3,
@@ -48,21 +47,17 @@ static void add(struct found *found, const char *name)
 char *hidden_describe(int at, const char *directory, char text[static HIDDEN_TEXT_LENGTH])
 {
 	struct found found = {0};
-	const struct dirent *entry;
-	DIR *dir = io_open_dir(at, directory);
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	text[0] = '\0';
-	if (!dir)
-		return text;
-	while (found.count < COUNT_MAX && (entry = readdir(dir)))
-		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
-			add(&found, entry->d_name);
-	(void)closedir(dir);
+	int r = dir_iter_open(at, directory, &it);
+	while (found.count < COUNT_MAX && dir_iter_next(&it, &r))
+		add(&found, it.name);
 	if (found.count == 0)
 		return text;
 
 	int used = snprintf(text, HIDDEN_TEXT_LENGTH, "%s%u file%s (",
-			    found.count == COUNT_MAX ? "at least " : "", found.count,
+			    found.count == COUNT_MAX || r < 0 ? "at least " : "", found.count,
 			    found.count == 1 ? "" : "s");
 	for (size_t i = 0; i < NAMES && found.names[i][0] != '\0'; i++)
 		used += snprintf(text + used, HIDDEN_TEXT_LENGTH - (size_t)used, "%s'%s'",

@@ -1,7 +1,6 @@
 /* The disk backend for a directory: opening, reading, preallocation and namespace operations. */
 #include "engine/disk/posix.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
@@ -15,6 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/slice.h"
 #include "engine/disk/path.h"
@@ -316,52 +316,36 @@ static int posix_sync_dir(struct disk *base, const char *path)
 	return r;
 }
 
-static int entry_is_dir(DIR *dir, const struct dirent *entry, bool *ret)
+static int entry_is_dir(const struct dir_iter *entry, bool *ret)
 {
-	if (entry->d_type != DT_UNKNOWN) {
-		*ret = entry->d_type == DT_DIR;
+	if (entry->type != DT_UNKNOWN) {
+		*ret = entry->type == DT_DIR;
 		return 0;
 	}
 	struct stat st;
-	if (fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+	if (fstatat(entry->fd, entry->name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return -errno;
 	*ret = S_ISDIR(st.st_mode);
 	return 0;
 }
 
-static int list_entries(DIR *dir, disk_list_fn *fn, void *arg)
-{
-	for (;;) {
-		errno = 0;
-		const struct dirent *entry = readdir(dir);
-		if (!entry)
-			return -errno;
-		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
-			continue;
-		bool is_dir = false;
-		int r = entry_is_dir(dir, entry, &is_dir);
-		if (r == -ENOENT)
-			continue; /* removed meanwhile */
-		if (r == 0)
-			r = fn(arg, entry->d_name, is_dir);
-		if (r < 0)
-			return r;
-	}
-}
-
 static int posix_list(struct disk *base, const char *path, disk_list_fn *fn, void *arg)
 {
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	int fd = open_dir(posix_disk_of(base), path);
-	if (fd < 0)
-		return fd;
-	DIR *dir = fdopendir(fd);
-	if (!dir) {
-		int r = -errno;
-		(void)close(fd);
-		return r;
+
+	int r = fd < 0 ? fd : dir_iter_open(fd, ".", &it);
+	fd_close(&fd);
+	while (dir_iter_next(&it, &r)) {
+		bool is_dir = false;
+		int visited = entry_is_dir(&it, &is_dir);
+		if (visited == -ENOENT)
+			continue; /* removed meanwhile */
+		if (visited == 0)
+			visited = fn(arg, it.name, is_dir);
+		if (visited < 0)
+			return visited;
 	}
-	int r = list_entries(dir, fn, arg);
-	(void)closedir(dir);
 	return r;
 }
 

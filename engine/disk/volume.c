@@ -8,7 +8,6 @@
  *
  * All of these survive a reboot and a change of device number.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -20,9 +19,9 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
-#include "base/io.h"
 #include "engine/disk/posix.h"
 
 #define ZFS_SUPER_MAGIC 0x2fc12fc1
@@ -45,23 +44,17 @@ static bool add_line(int device, const char *name, char text[static PATH_MAX])
 /* Opens the sole device underlying DEVICE. */
 static int open_slave(int device)
 {
-	CLEANUP(io_close_dir) DIR *dir = io_open_dir(device, "slaves");
-	const struct dirent *entry;
-	int slave = -ENOENT;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!dir)
+	int r = dir_iter_open(device, "slaves", &it);
+	if (!dir_iter_next(&it, &r))
+		return r < 0 ? r : -ENOENT;
+	CLEANUP(fd_close) int slave = openat(it.fd, it.name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (slave < 0)
+		return -errno;
+	if (dir_iter_next(&it, &r))
 		return -ENOENT;
-	while ((entry = readdir(dir))) {
-		if (entry->d_name[0] == '.')
-			continue;
-		if (slave >= 0) {
-			fd_close(&slave);
-			slave = -ENOENT;
-			break;
-		}
-		slave = openat(dirfd(dir), entry->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	}
-	return slave;
+	return r < 0 ? r : fd_take(&slave);
 }
 
 static bool has_prefix(const char *text, const char *prefix)
@@ -144,14 +137,14 @@ static bool is_on_disk(int device, unsigned depth)
 bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE])
 {
 	CLEANUP(fd_close) int own = open_device(dir_fd);
-	CLEANUP(io_close_dir) DIR *all = io_open_dir(AT_FDCWD, "/sys/class/block");
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (own < 0 || !all || !is_on_disk(own, 0))
+	if (own < 0 || !is_on_disk(own, 0))
 		return false;
-	while ((entry = readdir(all))) {
+	int r = dir_iter_open(AT_FDCWD, "/sys/class/block", &it);
+	while (dir_iter_next(&it, &r)) {
 		CLEANUP(fd_close)
-		int device = openat(dirfd(all), entry->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		int device = openat(it.fd, it.name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 		char text[PATH_MAX] = "";
 		if (device < 0 || !describe(device, 0, text))
 			continue;
@@ -159,7 +152,7 @@ bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE])
 		if (memcmp(id.bytes, former, HASH_SIZE) == 0)
 			return false;
 	}
-	return true;
+	return r == 0; /* only a complete listing proves that the former volume is gone */
 }
 
 void posix_volume(int dir_fd, uint8_t ret[static HASH_SIZE])

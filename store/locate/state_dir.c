@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/dir_iter.h"
 #include "base/hash.h"
 #include "base/io.h"
 #include "store/config/settings.h"
@@ -87,19 +88,20 @@ static int find_moved(const char *url, char **path)
 {
 	char other[PATH_MAX];
 	const int length = (int)(strrchr(*path, '/') - *path);
-	const struct dirent *entry;
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	(void)snprintf(other, sizeof(other), "%.*s", length, *path);
-	CLEANUP(io_close_dir) DIR *dir = io_open_dir(AT_FDCWD, other);
-	while (dir && (entry = readdir(dir))) {
-		(void)snprintf(other, sizeof(other), "%.*s/%s", length, *path, entry->d_name);
-		if (!is_current_name(entry->d_name) || !settings_name_url(other, url))
+	int r = dir_iter_open(AT_FDCWD, other, &it);
+	while (dir_iter_next(&it, &r)) {
+		(void)snprintf(other, sizeof(other), "%.*s/%s", length, *path, it.name);
+		if (!is_current_name(it.name) || !settings_name_url(other, url))
 			continue;
 		free(*path);
 		*path = strdup(other);
 		return *path ? 0 : -ENOMEM;
 	}
-	return 0;
+	/* With these errors, no store can be opened or created there either. */
+	return r == -ENOENT || r == -ENOTDIR || r == -EACCES ? 0 : r;
 }
 
 int state_dir_path(const char *url, char **ret, struct reterr *err)
@@ -112,9 +114,14 @@ int state_dir_path(const char *url, char **ret, struct reterr *err)
 		return reterr_set(err, -ENOENT, "you have no home directory" ELSEWHERE);
 	label_of(url, label);
 	if (asprintf(&path, "%s%s/protofs/%s.%016" PRIx64, base, state ? "" : "/.local/state",
-		     *label ? label : "store", hash64_of(url, strlen(url))) < 0 ||
-	    (access(path, F_OK) < 0 && find_moved(url, &path) < 0))
+		     *label ? label : "store", hash64_of(url, strlen(url))) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
+	const int r = access(path, F_OK) < 0 ? find_moved(url, &path) : 0;
+	if (r < 0) {
+		free(path);
+		return reterr_set(err, r, "cannot list the stores below '%.300s': %s", base,
+				  strerror(-r));
+	}
 	*ret = path;
 	return 0;
 }

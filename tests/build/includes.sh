@@ -51,5 +51,11 @@ while IFS=: read -r file line name; do
 	done
 done <<<"$includes"
 
+# These make it easy to take a failed listing for a short one.
+while IFS=: read -r file line _; do
+	complain "$file:$line: list directories through base/dir_iter.h"
+done < <(grep -rHnE '[ (!](readdir|scandir|fts_open)\([^0-9]' --include='*.c' --exclude=dir_iter.c \
+	--exclude-dir={build,tests,bench})
+
 ((failed)) || echo "$(wc -l <<<"$includes") includes, all within the table"
 exit "$failed"
