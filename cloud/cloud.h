@@ -383,6 +383,7 @@ struct uploader_options {
 	 * fenced unless TAKE_BACK is set.
 	 */
 	bool take_over, take_back;
+	bool audit; /* compare the remote with the journal, at the start and daily: upload/audit.h */
 	bool claim; /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
@@ -533,13 +534,11 @@ struct cloud_check_options {
 	bool in_cloud; /* without a journal: SOURCE may have been uploaded before */
 	/* Called for each finding. FIXED: it was repaired. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
-	/* Optional. Called once for each segment whose missing objects were not repaired. */
+	/* Optional. Called once for each segment with unrepaired objects, and with NULL for a broken chain. */
 	void (*gaps)(void *arg, const struct uuid *segment);
 	void (*progress)(void *arg, uint64_t done, uint64_t total); /* bytes; may be NULL */
-	/*
-	 * Optional. Called for bytes from FROM on that are neither in the remote nor on this disk.
-	 */
-	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
+	/* Optional. Called for each range that no intact object and no local copy has, unless it is lost. */
+	void (*gone)(void *arg, const struct segment_range *range);
 	void *arg;
 };
 
@@ -569,6 +568,12 @@ MUST_CHECK int cloud_check(struct segment_source *source, struct block_store *st
 MUST_CHECK int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 				 const struct uuid *store, uint64_t block_size,
 				 struct reterr *finding, struct reterr *err);
+/*
+ * Returns 1 if STORE owns the remote, and SOURCE has lost ranges that the newest manifest lacks. Its
+ * uploader lists them when it starts. Otherwise 0.
+ */
+MUST_CHECK int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *remote,
+				      const struct uuid *store, struct reterr *err);
 /*
  * Records in the journal that the uploader must write a full manifest when it starts. No uploader
  * may be running. -EROFS another store owns the remote; -E2BIG too many segments.

@@ -7,8 +7,10 @@
  *
  * Objects are never overwritten, so repair deletes a corrupt object and uploads it again; a crash
  * in between leaves it missing, which the next repair fixes. Only the owner of the remote may
- * repair, and only from bytes on this disk: evicted or inherited bytes would come from that very
- * object.
+ * repair. An object that merely differs is replaced only from bytes on this disk: evicted or
+ * inherited bytes could come from that very object.
+ *
+ * Lost ranges need no object, and are not compared.
  *
  * If the journal marks a segment as lost, the remote has acknowledged bytes that this disk no
  * longer has. Its objects are left untouched.
@@ -27,6 +29,11 @@
 
 enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
 
+enum flaw {
+	FLAW_CORRUPT, /* no reader accepts the object */
+	FLAW_DIFFERS, /* it is intact, so the store may be at fault */
+};
+
 struct check {
 	struct segment_source *source;
 	struct block_store *store;
@@ -43,6 +50,9 @@ struct check {
 	bool owns;               /* this store owns the remote: a difference is corruption */
 	uint8_t *mine, *theirs;  /* a block each */
 	uint64_t done, total;
+	struct segment_ranges lost_ranges;
+	struct segment_ranges unlisted; /* those of them that the newest manifest lacks */
+	int error;                      /* the list of gone ranges is incomplete */
 
 	/* The current segment. */
 	bool any;
@@ -60,6 +70,11 @@ struct check {
 	bool gaps;            /* objects of it are missing, and were not put again */
 	bool outdated;        /* the owner has removed it since this clone was made */
 };
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
 
 static void found(struct check *c, const struct reterr *finding, bool fixed)
 {
@@ -85,6 +100,16 @@ static int leave_lost(struct reterr *why)
 	return reterr_set(why, -EPERM,
 			  "the local segment has lost data, or is a different segment with the "
 			  "same UUID: the bucket's copy is left unchanged");
+}
+
+/* Reads the bytes of a new object into MINE. */
+static int read_for_put(struct check *c, uint64_t from, uint64_t to, struct reterr *why)
+{
+	if (segment_ranges_find(&c->unlisted, &(struct segment_range){c->uuid, from, to}, NULL))
+		return reterr_set(
+			why, -EPERM,
+			"no manifest records its lost bytes yet: mount the bucket's owner");
+	return upload_read(c->source, &c->uuid, from, to, c->mine, why);
 }
 
 /*
@@ -115,7 +140,7 @@ static uint64_t put_missing(struct check *c, uint64_t from, uint64_t to, struct 
 	}
 	if (end > c->segment.durable || end <= from)
 		return 0;
-	if (upload_read(c->source, &c->uuid, start, end, c->mine, why) < 0)
+	if (read_for_put(c, start, end, why) < 0)
 		return 0;
 	int r = upload_put(c->source, &c->uuid, start, end, c->mine, c->store,
 			   block_key_format(&key, text), why);
@@ -134,13 +159,35 @@ static bool came(struct check *c, const char *text, uint64_t position, uint64_t 
 	return block_store_head(c->store, text, &head, NULL) == 0 && position + head.size >= end;
 }
 
-/* Whether the missing range is not on this disk either. Unknown (false) for a mounted store. */
-static bool is_gone(const struct check *c, uint64_t from, uint64_t to)
+/* Whether the source has a verified copy of the range, if only in its cache. */
+static bool is_readable(struct check *c, uint64_t from, uint64_t to)
 {
+	return to - from <= c->block_size &&
+	       upload_read(c->source, &c->uuid, from, to, c->mine, NULL) == 0;
+}
+
+/*
+ * The remote lacks [FROM, TO). Reports the bytes that this store lacks too, and returns whether there
+ * are any. Unknown (false) for a mounted store.
+ */
+static bool report_gone(struct check *c, uint64_t from, uint64_t to)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges gone = {0};
+
 	if (!c->options->owner || !c->here || from >= c->segment.durable)
 		return false;
 	to = to < c->segment.durable ? to : c->segment.durable;
-	return c->segment.inherited || !c->source->ops->here(c->source, &c->uuid, from, to);
+	int r = upload_find_absent(c->source, &(struct segment_range){c->uuid, from, to}, &gone);
+	if (r == 0)
+		r = segment_ranges_remove_all(&gone, &c->lost_ranges);
+	if (r < 0)
+		c->error = r;
+	if (r < 0 || gone.count == 0 || is_readable(c, from, to))
+		return false;
+	c->result.gone += segment_ranges_bytes(&gone);
+	for (size_t i = 0; i < gone.count && c->options->gone; i++)
+		c->options->gone(c->options->arg, &gone.items[i]);
+	return true;
 }
 
 /* Reports the missing range [FROM, TO) of block TEXT. WHY is the error of a failed repair. */
@@ -148,7 +195,7 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 			   bool fixed, const struct reterr *why)
 {
 	struct reterr finding;
-	bool gone = !fixed && is_gone(c, from, to);
+	bool gone = !fixed && report_gone(c, from, to);
 
 	(void)reterr_set(
 		&finding, -ENOENT,
@@ -158,11 +205,6 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 		gone ? ", and are not on this disk either: only a copy of the bucket can have them"
 		     : "",
 		why->code ? ", and cannot be uploaded: " : "", why->code ? why->text : "");
-	if (gone) {
-		c->result.gone += (to < c->local_start ? to : c->local_start) - from;
-		if (c->options->gone)
-			c->options->gone(c->options->arg, &c->uuid, from);
-	}
 	found(c, &finding, fixed);
 	c->gaps |= !fixed;
 }
@@ -173,7 +215,8 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
  */
 static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 {
-	for (unsigned reported = 0; from < to;) {
+	for (unsigned reported = 0;
+	     (from = upload_lost_skip(&c->lost_ranges, &c->uuid, from)) < to;) {
 		char text[BLOCK_KEY_MAX + 1];
 		struct reterr why = {0};
 		const uint64_t position = from - from % c->block_size;
@@ -213,7 +256,7 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 }
 
 /* Deletes the object and uploads it again. On failure WHY says why it was left. */
-static int replace(struct check *c, const char *text, struct reterr *why)
+static int replace(struct check *c, const char *text, enum flaw flaw, struct reterr *why)
 {
 	struct block_key key;
 	uint64_t from, to;
@@ -228,11 +271,12 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 			"only the store that owns the bucket can upload it again, while unmounted");
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
 		return reterr_set(why, -ENODATA, "its data is not on this disk");
-	if (!c->source->ops->here(c->source, &c->uuid, from, to))
+	const bool local = c->source->ops->here(c->source, &c->uuid, from, to);
+	int r = local || flaw == FLAW_CORRUPT ? read_for_put(c, from, to, why) : -ENODATA;
+	if (r < 0 && !local)
 		return reterr_set(
 			why, -ENODATA,
 			"it is kept, since its data is not on this disk: it may be the only copy");
-	int r = upload_read(c->source, &c->uuid, from, to, c->mine, why);
 	if (r < 0)
 		return r;
 	r = block_store_delete(c->store, text, why);
@@ -241,21 +285,16 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 	return upload_put(c->source, &c->uuid, from, to, c->mine, c->store, text, why);
 }
 
-/* Reports a corrupt object, and returns whether it was repaired. */
-static bool damaged(struct check *c, const char *text, const char *what)
+/* Reports a bad object, and returns whether it was repaired. */
+static bool damaged(struct check *c, const char *text, enum flaw flaw, const char *what)
 {
 	struct reterr finding, why = {0};
-	int r = replace(c, text, &why);
+	int r = replace(c, text, flaw, &why);
 	(void)reterr_set(&finding, -EBADMSG, "%s %s%s%.200s", text, what, r < 0 ? "; " : "",
 			 r < 0 ? why.text : "");
 	found(c, &finding, r == 0);
+	c->gaps |= r < 0;
 	return r == 0;
-}
-
-static int reported(struct check *c, const char *text, const char *what)
-{
-	(void)damaged(c, text, what);
-	return 0;
 }
 
 static void orphan(struct check *c)
@@ -263,50 +302,88 @@ static void orphan(struct check *c)
 	c->result.orphans++;
 }
 
-/* Gets the object's checksum: from its metadata or, with DEEP, from its bytes. */
-static int sum_of(struct check *c, const char *text, uint64_t size, struct block_head *head)
+/* Gets the object's checksum: from its metadata or, with DEEP or lost bytes, from its bytes. */
+static int sum_of(struct check *c, const char *text, const struct segment_range *range,
+		  struct block_head *head)
 {
-	if (!c->options->deep)
+	const uint64_t size = range->to - range->from;
+	const bool partly_lost = segment_ranges_find(&c->lost_ranges, range, NULL);
+
+	if (!c->options->deep && !partly_lost)
 		return block_store_head(c->store, text, head, c->err);
 	int r = block_store_get(c->store, text, c->theirs, (size_t)size, head, c->err);
 	if (r < 0)
 		return r == -EFBIG ? -EBADMSG : r;
 	struct hash recorded = head->hash;
 	head->hash = hash_of(c->theirs, (size_t)head->size);
-	return head->recorded && !hash_equal(&recorded, &head->hash) ? -EBADMSG : 0;
+	if (head->recorded && !hash_equal(&recorded, &head->hash))
+		return -EBADMSG;
+	if (partly_lost) {
+		segment_ranges_zero(&c->lost_ranges, range, c->theirs);
+		head->hash = hash_of(c->theirs, (size_t)head->size);
+	}
+	return 0;
 }
 
-/* Compares the object for [FROM, FROM + SIZE) with the local segment. */
-static int compare(struct check *c, const char *text, uint64_t from, uint64_t size)
+/* Reports the object for RANGE. Returns 0. */
+static int reported(struct check *c, const char *text, const struct segment_range *range,
+		    enum flaw flaw, const char *what)
 {
+	if (!damaged(c, text, flaw, what) && flaw == FLAW_CORRUPT)
+		(void)report_gone(c, larger(range->from, c->covered), range->to);
+	return 0;
+}
+
+/* Reads RANGE into MINE. A mount refuses to read lost bytes, so they are zeroed here. */
+static int read_mine(struct check *c, const struct segment_range *range, struct reterr *err)
+{
+	int r = 0;
+
+	for (struct segment_range rest = *range; r == 0 && rest.from < rest.to;) {
+		struct segment_range lost = {.from = rest.to, .to = rest.to};
+		(void)segment_ranges_find(&c->lost_ranges, &rest, &lost);
+		r = upload_read(c->source, &c->uuid, rest.from, lost.from,
+				c->mine + (rest.from - range->from), err);
+		rest.from = lost.to;
+	}
+	segment_ranges_zero(&c->lost_ranges, range, c->mine);
+	return r;
+}
+
+/* Compares the object for RANGE with the local segment. */
+static int compare(struct check *c, const char *text, const struct segment_range *range)
+{
+	const uint64_t size = range->to - range->from;
 	struct block_head head;
-	int r = sum_of(c, text, size, &head);
+	int r = sum_of(c, text, range, &head);
 	progress(c, size);
 	if (r == -ENOENT)
 		return 0; /* a delta that its block has replaced */
 	if (r == -EBADMSG)
-		return reported(c, text, "is corrupt: its checksum does not match");
+		return reported(c, text, range, FLAW_CORRUPT,
+				"is corrupt: its checksum does not match");
 	if (r < 0)
 		return r;
 	if (head.size != size)
-		return reported(c, text, "changed its size");
-	if (!c->here || from + size > c->segment.durable)
+		return reported(c, text, range, FLAW_CORRUPT, "changed its size");
+	if (!c->here || range->to > c->segment.durable)
 		return 0; /* only the remote has these bytes */
 	/* Reading bytes that are not on this disk would download the object. */
 	if (!c->options->deep && head.recorded &&
-	    !c->source->ops->here(c->source, &c->uuid, from, from + size))
+	    !c->source->ops->here(c->source, &c->uuid, range->from, range->to))
 		return 0;
 	struct reterr why = {0};
-	r = upload_read(c->source, &c->uuid, from, from + size, c->mine, &why);
-	if (r < 0) {
-		(void)reterr_set(c->err, r, "%.400s", why.text);
-		return r == -ENOMEM
-			       ? r
-			       : reported(c, text, "cannot be compared: it cannot be read here");
-	}
+	r = read_mine(c, range, &why);
+	if (r == -ENOMEM)
+		return reterr_set(c->err, r, "%.400s", why.text);
+	/* Only the store's checksums verify an object that has lost its own. */
+	if (r < 0)
+		return reported(c, text, range,
+				r == -EBADMSG && !head.recorded ? FLAW_CORRUPT : FLAW_DIFFERS,
+				"cannot be compared: it cannot be read here");
 	struct hash mine = hash_of(c->mine, (size_t)size);
 	if (!hash_equal(&mine, &head.hash))
-		return reported(c, text, "differs from this store's data");
+		return reported(c, text, range, FLAW_DIFFERS, "differs from this store's data");
 	return 0;
 }
 
@@ -333,9 +410,13 @@ static int check_object(struct check *c, const struct block_object *object)
 	bool delta = key->kind == BLOCK_KEY_DELTA;
 	uint64_t from = object->from, size = object->size;
 	uint64_t known = c->here && c->segment.durable > c->listed ? c->segment.durable : c->listed;
+	const uint64_t end = key->position + (delta ? key->to : c->block_size);
+	if (from < known &&
+	    upload_lost_skip(&c->lost_ranges, &c->uuid, from) >= (end < known ? end : known))
+		return 0;
 	if (!block_object_is_possible(object, c->block_size)) {
 		uint64_t to;
-		if (!damaged(c, text, "has an invalid size or offset") ||
+		if (!damaged(c, text, FLAW_CORRUPT, "has an invalid size or offset") ||
 		    !should_have(c, key, &from, &to))
 			return 0;
 		size = to - from; /* after the repair */
@@ -350,16 +431,19 @@ static int check_object(struct check *c, const struct block_object *object)
 		pass_gap(c, from);
 	/* A block that is neither full nor the last one. */
 	bool cut = !delta && size < c->block_size && from + size < c->listed;
-	if (cut && damaged(c, text, "is too short")) {
-		c->covered = c->block_end = from + c->block_size;
+	struct segment_range range = {c->uuid, from, from + size};
+	int r = 0;
+	if (cut) {
+		range.to = from + c->block_size < c->listed ? from + c->block_size : c->listed;
+		r = reported(c, text, &range, FLAW_CORRUPT, "is too short");
 		progress(c, size);
-		return 0;
+	} else {
+		r = compare(c, text, &range);
 	}
-	if (from + size > c->covered)
-		c->covered = from + size;
+	c->covered = larger(c->covered, range.to);
 	if (!delta)
-		c->block_end = from + size;
-	return compare(c, text, from, size);
+		c->block_end = range.to;
+	return r;
 }
 
 /* ---- All segments ---- */
@@ -395,11 +479,6 @@ static uint64_t local_from(const struct check *c)
 			low = middle + 1;
 	}
 	return high;
-}
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
 }
 
 static void enter(struct check *c, const struct uuid *uuid)
@@ -475,7 +554,9 @@ static int check_all(struct check *c)
 		leave(c);
 	}
 	check_unseen(c);
-	return 0;
+	return c->error ? reterr_set(c->err, c->error, "cannot list the missing bytes: %s",
+				     strerror(-c->error))
+			: 0;
 }
 
 static int make_lists(struct check *c)
@@ -486,6 +567,24 @@ static int make_lists(struct check *c)
 	c->visited = calloc(c->chain.count + 1, sizeof(*c->visited));
 	c->seen = calloc((size_t)c->last_number + 1, sizeof(*c->seen));
 	return c->visited && c->seen ? 0 : reterr_set(c->err, -ENOMEM, "out of memory for a list");
+}
+
+/* The owner needs every byte of its segments that it has not given up itself. */
+static int read_lost(struct check *c)
+{
+	const struct segment_ranges *listed = &c->chain.newest.lost;
+	struct source_segment segment;
+
+	int r = upload_read_lost(c->source, &c->lost_ranges);
+	for (size_t i = 0; i < listed->count && r == 0; i++)
+		if (!c->owns ||
+		    !c->source->ops->find(c->source, &listed->items[i].segment, &segment))
+			r = segment_ranges_add(&c->lost_ranges, &listed->items[i]);
+	if (r == 0)
+		r = segment_ranges_add_all(&c->unlisted, &c->lost_ranges);
+	if (r == 0)
+		r = segment_ranges_remove_all(&c->unlisted, listed);
+	return r < 0 ? reterr_set(c->err, r, "cannot list the lost ranges: %s", strerror(-r)) : 0;
 }
 
 /* A broken manifest chain is a finding, not an error. */
@@ -563,10 +662,9 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 			  .options = options,
 			  .err = err,
 			  .mine = malloc((size_t)block_size),
-			  .theirs = options->deep ? malloc((size_t)block_size) : NULL};
-	int r = c.mine && (c.theirs || !options->deep)
-			? read_chain(&c)
-			: reterr_set(err, -ENOMEM, "out of memory for two blocks");
+			  .theirs = malloc((size_t)block_size)};
+	int r = c.mine && c.theirs ? read_chain(&c)
+				   : reterr_set(err, -ENOMEM, "out of memory for two blocks");
 	if (r == 0)
 		r = read_journal(&c);
 	/* Never repair into an empty bucket that may be the wrong one. */
@@ -576,10 +674,14 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 	if (r == 0)
 		r = make_lists(&c);
 	if (r == 0)
+		r = read_lost(&c);
+	if (r == 0)
 		r = check_all(&c);
 	/* Their copies hide the loss of these deltas until the next manifest. */
 	if (r == 0 && options->repair && c.owns)
 		r = carried_put_all(store, &c.chain.newest, err);
+	segment_ranges_done(&c.lost_ranges);
+	segment_ranges_done(&c.unlisted);
 	free(c.visited);
 	free(c.seen);
 	free(c.mine);

@@ -54,6 +54,29 @@ int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 	return 1;
 }
 
+int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *remote,
+			   const struct uuid *store, struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	struct source_segment segment;
+	struct reterr why = {0};
+
+	int r = upload_read_lost(source, &lost);
+	if (r < 0 || lost.count == 0)
+		return r;
+	r = manifest_chain_read(remote, &why, &chain);
+	if (r < 0) /* cloud_check() reports a broken chain */
+		return r == -ENOENT || r == -EBADMSG ? 0 : reterr_set(err, r, "%s", why.text);
+	if (!uuid_equal(&chain.newest.owner, store) || !uuid_is_zero(&chain.newest.cluster))
+		return 0;
+	for (size_t i = 0; i < lost.count; i++)
+		if (!segment_ranges_cover(&chain.newest.lost, &lost.items[i]) &&
+		    source->ops->find(source, &lost.items[i].segment, &segment))
+			return 1;
+	return 0;
+}
+
 bool cloud_is_removed(struct block_store *remote, const struct uuid *segment)
 {
 	struct manifest_chain chain = {.count = 0};

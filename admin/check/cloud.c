@@ -45,11 +45,11 @@ static void on_gaps(void *arg, const struct uuid *segment)
 			    uuid_format(segment, uuid), store_why(&why, r));
 }
 
-static void on_gone(void *arg, const struct uuid *segment, uint64_t from)
+static void on_gone(void *arg, const struct segment_range *range)
 {
 	const struct cloud_fsck *fsck = arg;
 	if (fsck->gone)
-		fsck->gone(fsck->gone_arg, segment, from);
+		fsck->gone(fsck->gone_arg, range);
 }
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)
@@ -181,15 +181,12 @@ struct opened {
 	struct block_store *remote;
 };
 
-/* Makes the uploader put a full manifest. If this is interrupted, the next mount puts it. */
-static int renew_chain(struct opened *in, struct reterr *err)
+/* Runs the uploader until it is done. If this is interrupted, the next mount continues. */
+static int upload(struct opened *in, struct reterr *err)
 {
 	struct store_cloud *cloud = in->store->cloud;
 
-	int r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
-				  in->stats.block_size, err);
-	if (r == 0)
-		r = store_cloud_start(cloud, in->store->engine, false, false, err);
+	int r = store_cloud_start(cloud, in->store->engine, false, false, err);
 	if (r < 0)
 		return r;
 	progress_begin("uploading what the bucket lacks", 0);
@@ -197,6 +194,23 @@ static int renew_chain(struct opened *in, struct reterr *err)
 	progress_end();
 	store_cloud_end_upload(cloud);
 	return r;
+}
+
+/* Uploads a manifest with the store's new lost ranges. The check reports other failures. */
+static int record_lost(struct opened *in, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	int r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
+	if (r <= 0)
+		return r;
+	const int uploaded = upload(in, &why);
+	if (uploaded == 0)
+		return 0;
+	r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
+	return r <= 0 ? r
+		      : reterr_set(err, uploaded, "cannot record the loss in the bucket: %.300s",
+				   store_why(&why, uploaded));
 }
 
 /* Repairs the manifest chain. Comes first, because the objects are compared with the manifests. */
@@ -209,8 +223,11 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	int r = cloud_chain_check(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, &finding, err);
 	if (r <= 0)
-		return r;
-	r = renew_chain(in, &why);
+		return r < 0 ? r : record_lost(in, err);
+	r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
+			      in->stats.block_size, &why);
+	if (r == 0)
+		r = upload(in, &why);
 	if (r < 0) { /* the check finds it again */
 		log_error("'%s', cloud: no new manifest was written: %s", fsck->store,
 			  store_why(&why, r));

@@ -10,9 +10,9 @@
 
 struct block_store;
 struct bucket_format;
+struct segment_range;
 struct segment_source;
 struct store;
-struct uuid;
 struct target;
 
 struct cloud_fsck {
@@ -20,8 +20,8 @@ struct cloud_fsck {
 	bool deep;         /* download and compare every object */
 	bool repair;       /* upload what is missing */
 	bool json;
-	/* If set, receives each gap that is neither remote nor local, and nothing is printed. */
-	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
+	/* If set, receives each range that is neither remote, local nor lost, and nothing is printed. */
+	void (*gone)(void *arg, const struct segment_range *range);
 	void *gone_arg;
 	/* The check sets the remaining fields. */
 	const struct bucket_format *format;

@@ -197,8 +197,10 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 /* ---- What the cloud has lost ---------------------------------------------------------------- */
 
 /* Gaps arrive in ascending order for each segment. Only the first matters. */
-static void note_gone(void *arg, const struct uuid *segment, uint64_t from)
+static void note_gone(void *arg, const struct segment_range *range)
 {
+	const struct uuid *segment = &range->segment;
+	const uint64_t from = range->from;
 	struct fsck_session *session = arg;
 	const struct fsck_range gone = {.segment = *segment, .from = from, .to = UINT64_MAX};
 	const struct fsck_range *known = (const struct fsck_range *)session->gone.data;

@@ -173,13 +173,31 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 	return 0;
 }
 
+/* Passes over the store's lost ranges too, which the manifests may not list yet. */
+static int find_coverage(struct upload_io *io, struct upload_plan *plan, struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	struct manifest_chain chain = plan->chain_read;
+
+	int r = segment_ranges_add_all(&lost, &chain.newest.lost);
+	if (r == 0)
+		r = upload_read_lost(io->source, &lost);
+	if (r < 0)
+		return r;
+	chain.newest.lost = lost;
+	for (size_t i = 0; i < chain.count; i++)
+		if (upload_lost_any(&lost, &chain.segments[i].segment.uuid))
+			chain.segments[i].segment.summed = false;
+	return restore_cover(io->store, &chain, false, err, &plan->coverage);
+}
+
 int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
 		 struct upload_result *ret)
 {
 	const struct manifest_chain *chain = &plan->chain_read;
 	struct source_root root;
 
-	int r = restore_cover(io->store, chain, false, &ret->err, &plan->coverage);
+	int r = find_coverage(io, plan, &ret->err);
 	if (r < 0)
 		return r;
 	if (!io->buffer)

@@ -29,6 +29,11 @@ static bool is_change(const struct upload_plan *plan, const struct upload_segmen
 	       (length > s->listed || length == upload_covered(s));
 }
 
+bool upload_manifest_first(const struct upload_plan *plan)
+{
+	return plan->lost.unlisted;
+}
+
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 {
 	if (!plan->round.open)
@@ -222,9 +227,12 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	if (!plan->draft.sum)
 		return -ENOMEM;
 	for (size_t i = 0; i < draft->segment_count; i++) {
-		const struct manifest_segment *entry = &draft->segments[i];
+		struct manifest_segment *entry = &draft->segments[i];
 		const struct upload_segment *s = upload_table_find(table, &entry->uuid);
-		plan->draft.sum[i] = !entry->summed && !entry->gone && !(s && s->lost);
+		if (upload_lost_any(&draft->lost, &entry->uuid))
+			entry->summed = false;
+		else
+			plan->draft.sum[i] = !entry->summed && !entry->gone && !(s && s->lost);
 	}
 	return 0;
 }
@@ -282,7 +290,9 @@ static int prepare(struct upload_plan *plan, bool claim)
 			plan->draft.manifest.since_hash = chain->runs[kept - 1].hash;
 	}
 	plan->draft.manifest.since = since;
-	int r = fill(plan, since, changes, going);
+	int r = upload_lost_list(plan, &plan->draft.manifest.lost);
+	if (r == 0)
+		r = fill(plan, since, changes, going);
 	return r < 0 ? r : upload_carry_list(plan, &plan->draft.manifest);
 }
 
@@ -428,6 +438,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->point_ns = draft->point_ns;
 	chain->clock_step = draft->clock_step;
 	chain->owner = draft->owner;
+	upload_lost_listed(plan, &plan->draft.manifest.lost);
 	plan->draft.confirmed_ms = now_ms;
 	upload_eviction_wanted(&plan->eviction);
 	if (plan->draft.closes)
@@ -451,6 +462,7 @@ void upload_draft_done(struct upload_draft *draft)
 void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain)
 {
 	plan->chain = *chain;
+	upload_lost_done(&plan->lost);
 	if (chain->n >= plan->draft.manifest.n)
 		plan->draft.state = DRAFT_NONE;
 }
@@ -481,6 +493,7 @@ void upload_chain_forget(struct upload_plan *plan)
 	plan->chain =
 		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
 	plan->since_run = 0;
+	upload_lost_listed(plan, &(struct segment_ranges){0});
 	upload_draft_done(&plan->draft);
 	plan->draft.manifest.n = 0;
 }

@@ -40,6 +40,8 @@ struct upload_draft {
 	uint64_t confirmed_ms; /* when the last manifest was confirmed */
 };
 
+/* Whether all uploads wait for a manifest, which needs no round. */
+bool upload_manifest_first(const struct upload_plan *plan);
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 /* False: the round has brought nothing new, and needs no manifest. */
 bool upload_has_news(const struct upload_plan *plan);

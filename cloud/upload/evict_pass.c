@@ -23,6 +23,7 @@ struct cover {
 	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
 	size_t count, capacity;
 	struct buf block;
+	struct segment_ranges lost; /* need no object */
 };
 
 static int take_object(void *arg, const struct block_object *object)
@@ -32,7 +33,8 @@ static int take_object(void *arg, const struct block_object *object)
 
 	if (object->from > (owner ? cover->wanted : cover->end) || cover->count == OBJECTS_MAX)
 		return -ERANGE;
-	if (object->to <= cover->end || object->to > cover->durable ||
+	if (upload_lost_skip(&cover->lost, &object->key.segment, object->from) >= object->to ||
+	    object->to <= cover->end || object->to > cover->durable ||
 	    (owner && object->key.kind != BLOCK_KEY_BLOCK) ||
 	    !block_object_is_possible(object, cover->pass->block_size))
 		return 0;
@@ -41,7 +43,7 @@ static int take_object(void *arg, const struct block_object *object)
 	cover->objects[cover->count] = *object;
 	cover->objects[cover->count++].text = NULL;
 	if (object->from <= cover->end)
-		cover->end = object->to;
+		cover->end = upload_lost_skip(&cover->lost, &object->key.segment, object->to);
 	return object->to < cover->wanted ? 0 : -ERANGE;
 }
 
@@ -55,6 +57,7 @@ static int list_cover(struct cover *cover, const struct source_part *part, struc
 	cover->count = 0;
 	if (cover->end > 0)
 		(void)block_key_of_block(&part->segment, cover->end - 1, after);
+	cover->end = upload_lost_skip(&cover->lost, &part->segment, cover->end);
 	int r = block_list_segment(cover->pass->store, &part->segment, after, take_object, cover,
 				   err);
 	return r == -ERANGE ? 0 : r;
@@ -97,7 +100,8 @@ static int fill_gaps(struct cover *cover, const struct source_part *part, struct
 		struct reterr err = {0};
 		while (i < cover->count && cover->objects[i].to < end)
 			i++;
-		if (i < cover->count && cover->objects[i].from == at)
+		if ((i < cover->count && cover->objects[i].from == at) ||
+		    upload_lost_skip(&cover->lost, &part->segment, at) >= end)
 			continue;
 		const int r = reupload(cover, part, at, &err);
 		if (r < 0) {
@@ -150,6 +154,12 @@ static int confirm(struct cover *cover, const struct block_object *object, struc
 		return r == -ENOENT ? UNPROVEN : r; /* a block has just replaced this delta */
 	if (head.size == size && (!member || hash_equal(&sum, &head.hash)))
 		return PROVEN;
+	const struct segment_range range = {*segment, object->from, object->to};
+	if (member)
+		r = upload_equals_but_lost(source, &range, cover->block.data, cover->pass->store,
+					   key, why);
+	if (r != 0)
+		return r < 0 ? r : PROVEN;
 	(void)reterr_set(why, -EBADMSG,
 			 "%s differs from the bytes on this disk: run `protofs fsck --cloud`%s",
 			 key, member ? " on the leader" : "");
@@ -241,10 +251,10 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count)
 {
 	struct cover cover = {.pass = pass, .block.max = (size_t)pass->block_size};
-	int r = PROVEN;
+	int r = upload_read_lost(pass->source, &cover.lost);
 
 	pass->used = pass->source->ops->disk_used(pass->source);
-	for (size_t i = 0; i < count && pass->used > pass->threshold; i++) {
+	for (size_t i = 0; r >= 0 && i < count && pass->used > pass->threshold; i++) {
 		r = evict_part(pass, &cover, &parts[i]);
 		/* An owner's manifests wait for the pass, so it ends after an upload. */
 		const bool last = r < 0 || r == REPAIRED || i + 1 == count;
@@ -256,5 +266,6 @@ int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t co
 	}
 	buf_done(&cover.block);
 	free(cover.objects);
+	segment_ranges_done(&cover.lost);
 	return r < 0 ? r : 0;
 }

@@ -124,6 +124,7 @@ static void put(struct upload_io *io, const struct upload_step *step, const char
 {
 	struct block_head head;
 	size_t size = (size_t)(step->to - step->from);
+	const struct segment_range range = {step->segment, step->from, step->to};
 	int r = -EEXIST;
 	if (step->look_first) {
 		r = block_store_head(io->store, key, &head, &ret->err);
@@ -143,6 +144,9 @@ static void put(struct upload_io *io, const struct upload_step *step, const char
 	if (r != -EEXIST)
 		goto out;
 	r = is_ours(io, step, key, &head, &ret->err);
+	if (r == 0)
+		r = upload_equals_but_lost(io->source, &range, io->buffer, io->store, key,
+					   &ret->err);
 	if (r == 0) {
 		collision(key, &head, ret);
 		return;
@@ -423,9 +427,9 @@ static int compare_object(void *arg, const struct block_object *object)
 	const bool whole = object->key.kind == BLOCK_KEY_BLOCK;
 	const uint64_t from = object->from, size = object->size;
 	const uint64_t left = from < durable ? durable - from : 0;
-	bool same = size <= left && size <= block_size &&
-		    (!whole || size == (left < block_size ? left : block_size));
-	if (same) {
+	const bool fits = size <= left && size <= block_size &&
+			  (!whole || size == (left < block_size ? left : block_size));
+	if (fits) {
 		int r = block_store_head(c->io->store, object->text, &head, err);
 		if (r == -ENOENT)
 			return err->code = 0; /* a superseded delta was deleted */
@@ -438,10 +442,14 @@ static int compare_object(void *arg, const struct block_object *object)
 			return r;
 		}
 		const struct hash hash = hash_of(c->io->buffer, (size_t)size);
-		same = head.size == size && hash_equal(&hash, &head.hash);
+		const struct segment_range range = {c->step->segment, from, object->to};
+		if (head.size == size && hash_equal(&hash, &head.hash))
+			return 0;
+		r = upload_equals_but_lost(c->io->source, &range, c->io->buffer, c->io->store,
+					   object->text, err);
+		if (r != 0)
+			return r < 0 ? r : 0;
 	}
-	if (same)
-		return 0;
 	c->result->local = true;
 	return reterr_set(err, -EBADMSG,
 			  "segment %s: the local data differs from the bucket's (%s), which is "

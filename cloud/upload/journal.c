@@ -9,7 +9,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
 
-enum item { ITEM_CHAIN = 1, ITEM_SEGMENT = 2, ITEM_MANIFEST = 3, ITEM_FENCED = 4 };
+enum item { ITEM_CHAIN = 1, ITEM_SEGMENT = 2, ITEM_MANIFEST = 3, ITEM_FENCED = 4, ITEM_LOST = 5 };
 
 enum {
 	RECORD_MAGIC = 0x314a5550, /* "PUJ1" */
@@ -119,6 +119,14 @@ int upload_record_chain(struct buf *record, const struct upload_chain *chain)
 		put_bytes(record, chain->runs[i].hash.bytes, HASH_SIZE);
 	}
 	return 0;
+}
+
+int upload_record_lost(struct buf *record, const struct segment_ranges *lost)
+{
+	if (lost->count == 0)
+		return 0;
+	int r = begin_item(record, ITEM_LOST, 4 + lost->count * SEGMENT_RANGE_ENCODED_SIZE);
+	return r < 0 ? r : segment_ranges_encode(lost, record);
 }
 
 static uint8_t flags_of(const struct upload_segment *s)
@@ -329,6 +337,18 @@ static int visit_fenced(struct slice in, const struct upload_record_visitor *vis
 	return visitor->fenced(visitor->arg, why, &remote);
 }
 
+static int visit_lost(struct slice in, const struct upload_record_visitor *visitor)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+
+	int r = segment_ranges_decode(&in, &lost);
+	if (r < 0 || in.size > 0)
+		return r == -ENOMEM ? r : -EBADMSG;
+	if (visitor->lost)
+		visitor->lost(visitor->arg, &lost);
+	return 0;
+}
+
 static int visit(uint32_t item, struct slice in, struct upload_chain *chain,
 		 const struct upload_record_visitor *visitor)
 {
@@ -344,6 +364,8 @@ static int visit(uint32_t item, struct slice in, struct upload_chain *chain,
 		if (n == 0)
 			return take_extension(in, chain);
 		return visitor->manifest(visitor->arg, n, in);
+	case ITEM_LOST:
+		return visit_lost(in, visitor);
 	case ITEM_FENCED:
 		return visit_fenced(in, visitor);
 	default:

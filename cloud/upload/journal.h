@@ -39,6 +39,8 @@ struct upload_chain {
 /* Building a record: begin, items, end. All: 0; -ENOMEM; -EFBIG. RECORD's max is set by begin. */
 MUST_CHECK int upload_record_begin(struct buf *record);
 MUST_CHECK int upload_record_chain(struct buf *record, const struct upload_chain *chain);
+/* Follows the chain whose newest manifest has these ranges. Writes nothing if there are none. */
+MUST_CHECK int upload_record_lost(struct buf *record, const struct segment_ranges *lost);
 MUST_CHECK int upload_record_segment(struct buf *record, const struct upload_segment *segment);
 /* As above, and notes in SEGMENT what will be durable once the record is written. */
 MUST_CHECK int upload_record_note(struct buf *record, struct upload_segment *segment);
@@ -59,6 +61,7 @@ struct upload_record_visitor {
 	int (*segment)(void *arg, const struct upload_segment *segment);
 	int (*manifest)(void *arg, uint64_t n, struct slice text);
 	int (*fenced)(void *arg, struct slice why, const struct hash *remote);
+	void (*lost)(void *arg, struct segment_ranges *ranges); /* optional; may take them out */
 	void *arg;
 };
 

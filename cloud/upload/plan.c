@@ -49,6 +49,8 @@ void upload_plan_done(struct upload_plan *plan)
 	upload_table_done(&plan->remembered);
 	free(plan->source.scan.segments);
 	free(plan->source.scan.seen);
+	segment_ranges_done(&plan->source.scan.lost);
+	upload_lost_done(&plan->lost);
 	upload_draft_done(&plan->draft);
 	buf_done(&plan->draft.text);
 	buf_done(&plan->journal.record);
@@ -122,6 +124,8 @@ static bool check_age(struct upload_plan *plan, uint64_t now_ms, struct upload_s
 
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
+	if (upload_manifest_first(plan))
+		return issue(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
 	if (upload_scan_due(plan, now_ms))
 		return issue(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	upload_raise_targets(plan, now_ms);
@@ -219,7 +223,7 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 		return save(plan, now_ms, SAVING_SOME, ret);
 	/* Evict only after this session has verified the remote. */
 	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN &&
-	    now_ms >= plan->eviction.after_ms)
+	    now_ms >= plan->eviction.after_ms && !plan->lost.unlisted)
 		return issue(plan, now_ms, 0, UPLOAD_PARTS, ret);
 	if (!may_send(plan, now_ms))
 		return false;
@@ -319,8 +323,8 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	bool found = (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC) &&
 		     upload_next_removal(plan, now_ms, ret);
 	if (!found)
-		found = !plan->no_transfer && may_send(plan, now_ms) &&
-			next_upload(plan, now_ms, ret);
+		found = !plan->no_transfer && !upload_manifest_first(plan) &&
+			may_send(plan, now_ms) && next_upload(plan, now_ms, ret);
 	plan->transfers_out += found;
 	return found;
 }

@@ -31,6 +31,7 @@
 #include "cloud/upload/draft.h"
 #include "cloud/upload/eviction.h"
 #include "cloud/upload/journal.h"
+#include "cloud/upload/lost_ranges.h"
 #include "cloud/upload/remove.h"
 #include "cloud/upload/round.h"
 #include "cloud/upload/state.h"
@@ -84,6 +85,7 @@ struct upload_plan {
 	/* The journal's old table, kept until RECOVER has read the remote. */
 	struct upload_table remembered;
 	struct upload_chain chain;
+	struct upload_lost_ranges lost;
 	uint64_t since_run; /* segments listed since the newest run */
 
 	/* What is in progress. */

@@ -372,6 +372,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	plan->source.root = scan->root;
 	for (size_t i = 0; i < scan->count && r == 0; i++)
 		r = take_one(plan, &scan->segments[i], i < scan->asked ? scan->seen[i] : SEEN_HERE);
+	upload_lost_scanned(plan, &scan->lost);
 	if (r < 0)
 		return r;
 	scan->after = known_up_to(scan);
@@ -397,7 +398,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 
 bool upload_dirty(const struct upload_plan *plan)
 {
-	if (plan->source.root.seq > plan->chain.root.seq ||
+	if (plan->source.root.seq > plan->chain.root.seq || upload_manifest_first(plan) ||
 	    plan->backoff.damage.gaps > plan->backoff.damage.gaps_left)
 		return true;
 	/* A change of owner needs a manifest even if nothing else has changed. */

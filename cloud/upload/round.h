@@ -57,6 +57,7 @@ struct upload_scan {
 	struct source_segment *segments;
 	enum upload_seen *seen; /* for each requested segment */
 	size_t asked, count, capacity;
+	struct segment_ranges lost;
 	bool all;          /* all known segments were requested */
 	bool held_back;    /* the source has more, which no majority has yet */
 	uint64_t removals; /* the source's removal count at the start */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SUMS_AT_ONCE = 256, INHERITED_AT_ONCE = 32768 };
+enum { SUMS_AT_ONCE = 256, INHERITED_AT_ONCE = 32768, PROBE_SIZE = 65536 };
 
 /* ---- The bytes of segments ------------------------------------------------------------------ */
 
@@ -47,6 +47,85 @@ int upload_put(struct segment_source *source, const struct uuid *segment, uint64
 	return block_store_put(remote, key, bytes, (size_t)(to - from),
 			       upload_first_frame(source, segment, from, to), err);
 }
+
+/* ---- Lost and absent bytes ---- */
+
+int upload_read_lost(struct segment_source *source, struct segment_ranges *ret)
+{
+	return source->ops->lost ? source->ops->lost(source, ret) : 0;
+}
+
+int upload_equals_but_lost(struct segment_source *source, const struct segment_range *range,
+			   const uint8_t *bytes, struct block_store *remote, const char *key,
+			   struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	const size_t size = (size_t)(range->to - range->from);
+	CLEANUP(buf_done) struct buf there = {.max = size};
+	size_t got = 0;
+
+	int r = upload_read_lost(source, &lost);
+	if (r < 0 || !segment_ranges_find(&lost, range, NULL))
+		return r;
+	if (segment_ranges_cover(&lost, range))
+		return 1;
+	r = buf_reserve(&there, size);
+	if (r == 0)
+		r = block_store_get_range(remote, key, there.data, size, 0, &got, err);
+	if (r < 0)
+		return r;
+	segment_ranges_zero(&lost, range, there.data);
+	return upload_lost_skip(&lost, &range->segment, range->from + got) >= range->to &&
+	       memcmp(there.data, bytes, got) == 0;
+}
+
+/* HERE overlooks the tail that the marker of an evicted part keeps. */
+static bool is_local(struct segment_source *source, const struct uuid *segment, uint64_t offset)
+{
+	uint8_t byte;
+	size_t got = 0;
+
+	return source->ops->here(source, segment, offset, offset + 1) ||
+	       (source->ops->read_local &&
+		source->ops->read_local(source, segment, &byte, 1, offset, &got, NULL) == 0 &&
+		got == 1);
+}
+
+/* Finds where the bytes that are as LOCAL as the first one of RANGE end. */
+static uint64_t find_boundary(struct segment_source *source, const struct segment_range *range,
+			      bool local)
+{
+	uint64_t low = range->from, high = range->to - 1;
+
+	if (is_local(source, &range->segment, high) == local)
+		return range->to;
+	while (high - low > 1) {
+		const uint64_t middle = low + (high - low) / 2;
+		if (is_local(source, &range->segment, middle) == local)
+			low = middle;
+		else
+			high = middle;
+	}
+	return high;
+}
+
+int upload_find_absent(struct segment_source *source, const struct segment_range *range,
+		       struct segment_ranges *ret)
+{
+	int r = 0;
+
+	for (struct segment_range piece = *range; r == 0 && piece.from < range->to;
+	     piece.from = piece.to) {
+		const bool local = is_local(source, &piece.segment, piece.from);
+		piece.to = range->to - piece.from > PROBE_SIZE ? piece.from + PROBE_SIZE
+							       : range->to;
+		piece.to = find_boundary(source, &piece, local);
+		r = local ? 0 : segment_ranges_add(ret, &piece);
+	}
+	return r;
+}
+
+/* ---- Checksums ---- */
 
 void upload_tails_done(struct upload_tails *tails)
 {

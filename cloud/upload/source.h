@@ -18,6 +18,20 @@ MUST_CHECK int upload_put(struct segment_source *source, const struct uuid *segm
 			  uint64_t to, const uint8_t *bytes, struct block_store *remote,
 			  const char *key, struct reterr *err);
 
+/* Adds the lost ranges of SOURCE to RET. -ENOMEM. */
+MUST_CHECK int upload_read_lost(struct segment_source *source, struct segment_ranges *ret);
+/*
+ * For an object KEY whose checksum is not that of BYTES, the source's RANGE: returns 1 if it differs
+ * only in lost ranges, else 0. Downloads it if RANGE is partly lost.
+ */
+MUST_CHECK int upload_equals_but_lost(struct segment_source *source,
+				      const struct segment_range *range, const uint8_t *bytes,
+				      struct block_store *remote, const char *key,
+				      struct reterr *err);
+/* Adds the parts of RANGE that are not on this disk to RET. -ENOMEM, -E2BIG. */
+MUST_CHECK int upload_find_absent(struct segment_source *source, const struct segment_range *range,
+				  struct segment_ranges *ret);
+
 enum { UPLOAD_TAILS_MAX = 4 };
 
 /* The running checksum of a segment's incomplete last MiB, so that a commit hashes only its own bytes. */

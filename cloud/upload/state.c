@@ -50,6 +50,12 @@ static int load_manifest(void *arg, uint64_t n, struct slice text)
 	return upload_draft_loaded(&load->plan->draft, n, text);
 }
 
+static void load_lost(void *arg, struct segment_ranges *ranges)
+{
+	struct load *load = arg;
+	upload_lost_listed(load->plan, ranges);
+}
+
 /* Whether the fence belongs to a remote other than the configured one. */
 static bool is_elsewhere(const struct upload_plan *plan, const struct hash *remote_id)
 {
@@ -80,6 +86,7 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 		.segment = load_segment,
 		.manifest = load_manifest,
 		.fenced = load_fenced,
+		.lost = load_lost,
 		.arg = &load,
 	};
 	if (record.size == 0) {
@@ -183,6 +190,12 @@ static int record_some(struct upload_plan *plan, struct buf *record)
 	return r < 0 ? r : upload_record_end(record);
 }
 
+static int record_chain(const struct upload_plan *plan, struct buf *record)
+{
+	const int r = upload_record_chain(record, &plan->chain);
+	return r < 0 ? r : upload_record_lost(record, &plan->lost.listed);
+}
+
 static int record_confirmed(struct upload_plan *plan, struct buf *record)
 {
 	const struct upload_chain *chain = &plan->chain;
@@ -190,7 +203,7 @@ static int record_confirmed(struct upload_plan *plan, struct buf *record)
 	if (r == 0 && plan->removals.waiting > 0)
 		r = upload_record_newer(record);
 	if (r == 0)
-		r = upload_record_chain(record, chain);
+		r = record_chain(plan, record);
 	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
 		struct upload_segment *s =
 			upload_table_find(&plan->table, &plan->draft.manifest.segments[i].uuid);
@@ -305,7 +318,7 @@ int upload_compact_prepare(struct upload_plan *plan)
 		if (r == 0 && i == 0 && has_gone(&plan->table))
 			r = upload_record_newer(&plan->journal.record);
 		if (r == 0 && i == 0)
-			r = upload_record_chain(&plan->journal.record, &plan->chain);
+			r = record_chain(plan, &plan->journal.record);
 		if (r == 0)
 			r = compact_segments(plan, &next);
 		if (r == 0)
@@ -419,6 +432,7 @@ int upload_recovered(struct upload_plan *plan)
 	if (r < 0)
 		return r;
 	upload_chain_resume(plan, read);
+	upload_lost_listed(plan, &plan->chain_read.newest.lost);
 	upload_table_done(&plan->remembered);
 	return 0;
 }
