@@ -278,11 +278,13 @@ static int check_grown(struct engine *e, struct engine_segment *segment)
  */
 static int read_unknown(struct engine *e, const struct uuid *uuid)
 {
-	const struct catalogue_record record = {
+	struct catalogue_record record = {
 		.node = e->superblock.node, .epoch = 1, .state = CATALOGUE_OPEN};
 	struct engine_segment *segment;
 
 	int r = part_list_class(e->disk, uuid);
+	if (r == ENGINE_CLASS_RESTORED)
+		record.flags = CATALOGUE_FILELESS;
 	if (r >= 0)
 		r = segment_add(e, uuid, 0, (enum engine_class)r, &segment);
 	return r < 0 ? r : apply_record(segment, &record);

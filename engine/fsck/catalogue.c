@@ -131,6 +131,57 @@ static void drop_superseded(struct fsck *f)
 	f->segment_count = kept;
 }
 
+static void set_class(struct catalogue_record *record, enum engine_class class)
+{
+	record->class = (uint8_t) class;
+	if (class != ENGINE_CLASS_RESTORED)
+		return;
+	record->flags |= CATALOGUE_FILELESS;
+	record->epoch++; /* recovery would delete it as an interrupted import */
+}
+
+/* Earlier repairs adopted the tree's segments as those of a client, without a time of creation. */
+static int true_class(struct fsck *f, const struct catalogue_record *record)
+{
+	const bool suspect = record->class == ENGINE_CLASS_FOREIGN && record->created_ns == 0 &&
+			     !(record->flags & CATALOGUE_INHERITED) &&
+			     uuid_is_ordered(&record->uuid);
+
+	return suspect ? part_list_class(f->disk, &record->uuid) : record->class;
+}
+
+/* Returns 1 if the newest log segment has a wrong class, which hides the files. */
+static int newest_log_is_hidden(struct fsck *f)
+{
+	for (size_t i = f->segment_count; i-- > 0;) {
+		const int class = true_class(f, &f->segments[i].record);
+		if (class < 0)
+			return class;
+		if (class == ENGINE_CLASS_TREE_LOG)
+			return f->segments[i].record.class != class;
+	}
+	return 0;
+}
+
+/* Once a later log exists, the classes stay: it may be of a new tree, which would collect the old. */
+static int check_classes(struct fsck *f)
+{
+	const int hidden = newest_log_is_hidden(f);
+	if (hidden <= 0)
+		return hidden;
+	for (size_t i = 0; i < f->segment_count; i++) {
+		struct catalogue_record *record = &f->segments[i].record;
+		const int class = true_class(f, record);
+		if (class < 0)
+			return class;
+		if (class != record->class)
+			set_class(record, (enum engine_class) class);
+	}
+	f->catalogue_damaged = true;
+	fsck_damage(f, "catalogue: an earlier repair recorded the file tree as client segments");
+	return 0;
+}
+
 int fsck_check_catalogue(struct fsck *f)
 {
 	struct catalogue *catalogue = NULL;
@@ -148,6 +199,8 @@ int fsck_check_catalogue(struct fsck *f)
 		return 0;
 	}
 	sort(f);
+	if (r == 0)
+		r = check_classes(f);
 	return r < 0 ? r : part_list_segments(f->disk, check_known, f);
 }
 
@@ -224,6 +277,15 @@ static int uuid_was_reused(struct fsck *f, const struct uuid *uuid)
 	return whole ? part_list_has_bytes(f->disk, &f->geometry, uuid) : 0;
 }
 
+static const char *describe_class(enum engine_class class)
+{
+	if (engine_class_is_tree(class))
+		return "a segment of the file tree";
+	if (class == ENGINE_CLASS_RESTORED)
+		return "an imported segment";
+	return class == ENGINE_CLASS_META ? "a segment of auxiliary files" : "a client segment";
+}
+
 /* Adds a record for a segment directory that has none. Called once per directory. */
 static int adopt_unknown(void *arg, const struct uuid *uuid)
 {
@@ -247,12 +309,11 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 						    .number = ++unknown->number_last,
 						    .node = f->superblock.node,
 						    .epoch = 1,
-						    .class = (uint8_t) class,
 						    .state = CATALOGUE_OPEN};
+	set_class(&segment->record, (enum engine_class) class);
 	fsck_fixed(f, "segment %s: found %s, adopted as %s", uuid_format(uuid, text),
 		   removed ? "intact, although it is recorded as removed" : "without a record",
-		   segment->record.class == ENGINE_CLASS_META ? "a segment of auxiliary files"
-							      : "a client segment");
+		   describe_class((enum engine_class) class));
 	return 0;
 }
 

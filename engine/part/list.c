@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "engine/part/class.h"
 #include "engine/part/format.h"
 #include "engine/part/scan.h"
 
@@ -218,5 +219,5 @@ int part_list_class(struct disk *disk, const struct uuid *segment)
 	disk_close(file);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	return header[8] == ENGINE_FORMAT_SMALL_FILE ? ENGINE_CLASS_META : ENGINE_CLASS_FOREIGN;
+	return (int)class_by_first_frame(segment, header);
 }

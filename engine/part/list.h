@@ -72,10 +72,7 @@ MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *a
 MUST_CHECK int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 				   const struct uuid *segment);
 
-/*
- * Infers the enum engine_class of a segment that the catalogue has lost: META if its first frame is
- * an auxiliary file, otherwise FOREIGN. Or returns the disk's error.
- */
+/* class_by_first_frame() of a segment that the catalogue has lost, or the disk's error. */
 MUST_CHECK int part_list_class(struct disk *disk, const struct uuid *segment);
 
 #endif

@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "engine/part/class.h"
 #include "fs/collect/mark.h"
 
 struct sweep {
@@ -27,6 +28,18 @@ static bool holds_only_atoms(const struct engine_segment_info *info)
 	if (info->class == ENGINE_CLASS_RESTORED)
 		return !info->small_files && !uuid_is_ordered(&info->uuid);
 	return info->class == ENGINE_CLASS_FOREIGN || info->class == ENGINE_CLASS_LOG;
+}
+
+/* Earlier repairs of the catalogue gave the tree's segments the class of a client's. */
+static bool may_hold_files(struct engine *e, struct engine_segment *segment,
+			   const struct engine_segment_info *info)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	size_t got;
+
+	return uuid_is_ordered(&info->uuid) &&
+	       (engine_read(e, segment, header, sizeof(header), 0, 0, &got, NULL) < 0 ||
+		class_by_first_frame(&info->uuid, header) != ENGINE_CLASS_FOREIGN);
 }
 
 /* Whether the segment may hold atoms that a client has yet to publish. */
@@ -57,7 +70,8 @@ static int choose_victims(struct sweep *sweep)
 		if (!holds_only_atoms(&info))
 			continue;
 		sweep->has_writers |= info.writers > 0;
-		if (info.length == 0 || marks_reach(&sweep->marks, info.number))
+		if (info.length == 0 || marks_reach(&sweep->marks, info.number) ||
+		    may_hold_files(e, segment, &info))
 			continue;
 		if (is_in_use(&info, &sweep->oldest)) {
 			defer(sweep, &info);
