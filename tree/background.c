@@ -71,9 +71,9 @@ int tree_check_quota(struct tree *tree, uint64_t size)
 	return quota_check(tree->gc, size);
 }
 
-int tree_estimate(struct tree *tree, struct tree_estimate *ret)
+int tree_estimate(struct tree *tree, bool all, struct tree_estimate *ret)
 {
-	return plan_estimate(tree->gc, ret);
+	return plan_estimate(tree->gc, all ? LIVE_PERCENT_ALL : LIVE_PERCENT_IDLE, ret);
 }
 
 void tree_progress(struct tree *tree, struct tree_progress *ret)
@@ -90,6 +90,11 @@ void tree_progress(struct tree *tree, struct tree_progress *ret)
 int tree_collect(struct tree *tree, bool always)
 {
 	return gc_run(tree->gc, always);
+}
+
+int tree_collect_all(struct tree *tree)
+{
+	return gc_run_all(tree->gc);
 }
 
 enum tree_residence tree_residence(struct tree *tree)
@@ -240,6 +245,7 @@ static void gc_if_due(struct flusher *flusher)
 		(void)!gc_run_short(gc);
 	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
 		(void)!gc_run_idle(gc);
+	(void)!gc_run_damaged(gc); /* after a failure, the damage stays on record */
 }
 
 /* Keeps the reserve, the promises and the cached usage in step with the files. */

@@ -289,6 +289,8 @@ MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
 MUST_CHECK int tree_collect(struct tree *tree, bool always);
+/* Rewrites every segment that has a dead byte, and no damaged live one. -EBUSY some have stayed. */
+MUST_CHECK int tree_collect_all(struct tree *tree);
 
 struct tree_usage {
 	uint64_t files, snapshots;
@@ -309,10 +311,12 @@ uint64_t tree_other_segments_size(struct tree *tree);
 struct tree_estimate {
 	uint64_t live, garbage;
 	uint64_t freed, copied;
+	uint64_t blocked_segments,
+		blocked; /* segments with damaged live bytes, and their garbage */
 };
 
-/* Computes what tree_collect() with ALWAYS would do, and writes nothing. */
-MUST_CHECK int tree_estimate(struct tree *tree, struct tree_estimate *ret);
+/* Computes what tree_collect() with ALWAYS, or tree_collect_all(), would do. Writes nothing. */
+MUST_CHECK int tree_estimate(struct tree *tree, bool all, struct tree_estimate *ret);
 
 struct tree_progress {
 	bool running;

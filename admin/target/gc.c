@@ -105,7 +105,8 @@ int target_gc_mounted(struct target *target, const struct collect_options *optio
 		      struct collect_result *ret, struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	const char *command = collect_command(options);
+	char text[COLLECT_COMMAND_SIZE];
+	const char *command = collect_command(options, text);
 	struct bar bar = {.top = mounted->top};
 	struct collect_report report = {0};
 	CLEANUP(fd_close) int fd = openat(mounted->top, control, O_WRONLY | O_CLOEXEC);
@@ -118,6 +119,8 @@ int target_gc_mounted(struct target *target, const struct collect_options *optio
 	bar_stop(&bar);
 	const int reported = read_report(mounted->top, &report);
 	(void)flock(fd, LOCK_UN); /* in a cluster, the release after a close is asynchronous */
+	if (r == -EINVAL && options->all) /* it does not know the command */
+		return explain(mounted, -ENOENT, err);
 	if (r < 0 && report.error[0])
 		return reterr_set(err, r, "%s", report.error);
 	if (r < 0 || reported < 0)

@@ -10,6 +10,8 @@
 #include "process/log.h"
 #include "store/store.h"
 
+enum { OPTION_ALL = 256 };
+
 struct gc_args {
 	const char *target;
 	struct collect_options options;
@@ -17,12 +19,15 @@ struct gc_args {
 };
 
 static const struct argp_option gc_options[] = {
+	{"all", OPTION_ALL, NULL, 0,
+	 "Rewrite every segment that holds deleted file data or names, however little", 0},
 	{"atoms", 'a', NULL, 0,
 	 "Also remove the segments that are unreachable from the retained roots", 0},
 	{"dry-run", 'n', NULL, 0, "Only show what would be freed", 0},
 	{"force", 'f', NULL, 0,
 	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
+	{"a", 'a', NULL, OPTION_HIDDEN, NULL, 0}, /* a released abbreviation of --atoms */
 	{0},
 };
 
@@ -32,6 +37,9 @@ static error_t parse_gc(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'a':
 		gc->options.atoms = true;
+		return 0;
+	case OPTION_ALL:
+		gc->options.all = true;
 		return 0;
 	case 'n':
 		gc->options.dry_run = true;
@@ -55,6 +63,7 @@ static void print_json(const struct collect_options *options, const struct colle
 
 	json_name_bool(&w, "dry_run", options->dry_run);
 	json_name_bool(&w, "atoms", options->atoms);
+	json_name_bool(&w, "all", options->all);
 	collect_result_as_json(result, &w);
 	json_line_end(&w);
 }
@@ -69,6 +78,10 @@ static void print_text(const struct collect_options *options, const struct colle
 	if (result->postponed_bytes > 0)
 		(void)printf("postponed %s until a file is changed, which ends a restore\n",
 			     text_size(result->postponed_bytes, a));
+	if (result->blocked_segments > 0)
+		(void)printf("blocked   %s in %" PRIu64
+			     " segments with damaged files: replace those that .ctl/lost lists\n",
+			     text_size(result->blocked_bytes, a), result->blocked_segments);
 	if (options->atoms)
 		(void)printf("atoms     %s %s in %" PRIu64 " segments; %s reachable from %" PRIu64
 			     " roots\n",

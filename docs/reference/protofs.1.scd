@@ -331,10 +331,13 @@ that of an earlier root, after making all earlier writes durable.
 
 Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. A dry run is the default, and overrides *--yes*.
 
-## gc [-a|--atoms [-f|--force]] [-n|--dry-run]
+## gc [--all] [-a|--atoms [-f|--force]] [-n|--dry-run]
 
 Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
 In a restored store, the collection is postponed until a file has been changed.
+
+A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* rewrites every segment that holds any deleted
+data or name. A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
 
 *--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
 MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten
@@ -738,7 +741,7 @@ These files in _.ctl/_ take commands:
 |  _sweep_
 :  "1" compacts the metadata and collects garbage
 |  _gc_
-:  "files" or "atoms", optionally with " dry-run", or "atoms force": as *protofs gc*; reading gives the progress or last result
+:  "files" or "atoms", optionally with " dry-run", or "atoms force", each optionally with " all": as *protofs gc*; reading gives the progress or last result
 |  _prune_
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)

@@ -15,13 +15,17 @@ static int collect_files(struct collection *run)
 	struct tree_estimate estimate = {0};
 
 	tree_progress(run->tree, &before);
-	int r = dry_run ? 0 : tree_collect(run->tree, true);
+	int r = 0;
+	if (!dry_run)
+		r = run->options.all ? tree_collect_all(run->tree) : tree_collect(run->tree, true);
 	tree_progress(run->tree, &after);
 	if (r == 0)
-		r = tree_estimate(run->tree, &estimate);
+		r = tree_estimate(run->tree, run->options.all && dry_run, &estimate);
 	if (r < 0) /* a partial restore looks damaged */
 		return postpones && tree_is_damaged(run->tree) ? 0 : r;
 	run->result.live_bytes = estimate.live;
+	run->result.blocked_segments = estimate.blocked_segments;
+	run->result.blocked_bytes = estimate.blocked;
 	if (postpones) {
 		run->result.postponed_bytes = estimate.freed;
 		return 0;
@@ -42,6 +46,10 @@ int collect_run(struct collection *run, struct reterr *err)
 	r = collect_files(run);
 	if (r == -EROFS && run->member)
 		return reterr_set(err, r, "in a cluster, run this on the leader");
+	if (r == -EBUSY)
+		return reterr_set(
+			err, r,
+			"some segments with deleted data are still in use. Run this again while no program writes");
 	return r < 0 ? reterr_set(err, r, "%s. No file has changed; see `protofs status`",
 				  strerror(-r))
 		     : 0;

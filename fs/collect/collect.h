@@ -14,13 +14,15 @@ enum { COLLECT_GRACE_MINUTES = 10 };
 
 struct collect_options {
 	bool atoms;   /* also remove the segments that no kept root reaches */
+	bool all;     /* rewrite every segment of files that has a dead byte */
 	bool dry_run; /* change nothing, and estimate the result */
 	bool force;   /* no open transaction is older than the oldest kept root */
 };
 
 struct collect_result {
 	uint64_t live_bytes, freed_bytes, copied_bytes; /* of files and snapshots */
-	uint64_t postponed_bytes; /* garbage that stays until a file is changed */
+	uint64_t postponed_bytes;                 /* garbage that stays until a file is changed */
+	uint64_t blocked_segments, blocked_bytes; /* garbage that stays with damaged files */
 	uint64_t roots, reachable_atoms, reachable_bytes;
 	uint64_t removed_segments, removed_bytes;
 	uint64_t deferred_segments, deferred_bytes; /* unreachable, but open or too recent */

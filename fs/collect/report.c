@@ -4,30 +4,27 @@
 #include <errno.h>
 #include <yajl/yajl_tree.h>
 
-const char *collect_command(const struct collect_options *options)
+const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE])
 {
-	if (!options->atoms)
-		return options->dry_run ? "files dry-run" : "files";
-	return options->dry_run ? "atoms dry-run" : options->force ? "atoms force" : "atoms";
+	const char *mode = options->atoms && options->force ? " force" : "";
+
+	(void)snprintf(text, COLLECT_COMMAND_SIZE, "%s%s%s", options->atoms ? "atoms" : "files",
+		       options->dry_run ? " dry-run" : mode, options->all ? " all" : "");
+	return text;
 }
 
 int collect_command_parse(const char *text, struct collect_options *ret)
 {
-	static const struct collect_options commands[] = {
-		{.atoms = false},
-		{.dry_run = true},
-		{.atoms = true},
-		{.atoms = true, .dry_run = true},
-		{.atoms = true, .force = true},
-	};
+	const struct collect_options options = {.atoms = strstr(text, "atoms") != NULL,
+						.all = strstr(text, "all") != NULL,
+						.dry_run = strstr(text, "dry-run") != NULL,
+						.force = strstr(text, "force") != NULL};
+	char canonical[COLLECT_COMMAND_SIZE];
 
-	for (size_t i = 0; i < ARRAY_SIZE(commands); i++) {
-		if (strcmp(text, collect_command(&commands[i])) == 0) {
-			*ret = commands[i];
-			return 0;
-		}
-	}
-	return -EINVAL;
+	if (strcmp(text, collect_command(&options, canonical)) != 0)
+		return -EINVAL;
+	*ret = options;
+	return 0;
 }
 
 static const struct {
@@ -38,6 +35,8 @@ static const struct {
 	{"freed_bytes", offsetof(struct collect_result, freed_bytes)},
 	{"copied_bytes", offsetof(struct collect_result, copied_bytes)},
 	{"postponed_bytes", offsetof(struct collect_result, postponed_bytes)},
+	{"blocked_segments", offsetof(struct collect_result, blocked_segments)},
+	{"blocked_bytes", offsetof(struct collect_result, blocked_bytes)},
 	{"roots", offsetof(struct collect_result, roots)},
 	{"reachable_atoms", offsetof(struct collect_result, reachable_atoms)},
 	{"reachable_bytes", offsetof(struct collect_result, reachable_bytes)},

@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "base/clock.h"
+#include "engine/damage.h"
 #include "tree/gc/collector.h"
 
 struct scan {
@@ -54,6 +55,18 @@ uint64_t census_others(struct collector *gc)
 	return sum_segments(gc, false);
 }
 
+static void count_span(struct collector *gc, const struct span *span, struct candidate *candidate)
+{
+	candidate->live += span->size;
+	candidate->spans++;
+	if (candidate->damage != DAMAGE_DEAD)
+		return;
+	const uint64_t from = pointer_offset(span->pointer);
+	const struct segment_range range = {candidate->segment->uuid, from, from + span->size};
+	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &range, NULL))
+		candidate->damage = DAMAGE_LIVE;
+}
+
 typedef int scan_fn(struct tree_index *index, item_fn *fn, void *arg);
 
 /* Memory is bounded: if the spans do not fit, further passes count the remaining segments. */
@@ -73,8 +86,7 @@ MUST_CHECK static int census_of(struct collector *gc, scan_fn *scan_index,
 			const uint32_t number = pointer_segment(scan.spans.spans[i].pointer);
 			if (!segments || number >= count)
 				break;
-			segments[number].live += scan.spans.spans[i].size;
-			segments[number].spans++;
+			count_span(gc, &scan.spans.spans[i], &segments[number]);
 		}
 		ret->metadata = scan.metadata;
 		begin = scan.spans.end;

@@ -21,6 +21,7 @@ enum {
 	GARBAGE_MIN = 64 << 20,
 	UNUSED_SHARE = 3, /* deferred garbage takes one part in this many of the unused space */
 	PIN_WAIT_MS = 100,
+	PASSES_MAX = 3, /* of gc_run_all() */
 };
 
 int gc_new(struct file_table *files, struct collector **ret)
@@ -124,7 +125,7 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 }
 
 /* Drops the marked victims from PLAN. Each gets one attempt, so that no block is fetched twice. */
-static void drop_victims(struct plan *plan)
+static void drop_victims(const struct collector *gc, struct plan *plan)
 {
 	size_t count = 0;
 
@@ -132,6 +133,10 @@ static void drop_victims(struct plan *plan)
 		const struct candidate victim = plan->victims[i];
 		if (!victim.segment->victim && victim.segment->engine)
 			plan->victims[count++] = victim;
+		/* The open segment and the replayed log are newer than a gc_run_all(). */
+		else if (victim.segment->engine && !victim.open &&
+			 !log_is_replayed(gc->log, victim.segment->class, &victim.segment->uuid))
+			plan->missed++;
 		victim.segment->victim = false;
 	}
 	plan->count = count;
@@ -170,10 +175,12 @@ MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal,
 	atomic_store(&gc->to_copy, plan->copied);
 	while (r == 0 && plan->count > 0 && !atomic_load(&gc->stopping) && !gc_reaches(gc, goal)) {
 		r = choose_victims(gc, plan) ? empty_victims(gc) : -ENOSPC;
-		drop_victims(plan);
+		drop_victims(gc, plan);
 		if (goal->yields && atomic_load(&gc->log->garbage) > gc->garbage_min)
 			break;
 	}
+	if (r == 0 && goal->percent == LIVE_PERCENT_ALL && plan->count + plan->missed > 0)
+		return -EBUSY;
 	return r;
 }
 
@@ -260,6 +267,24 @@ int gc_run(struct collector *gc, bool always)
 	if (always || census_stored(gc) > gc->garbage_min)
 		r = gc_collect(gc, &goal);
 	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
+/* A victim survives a pass if a writer has staged pages in it, or if it turns out to be corrupt. */
+int gc_run_all(struct collector *gc)
+{
+	int r = gc->log->read_only ? -EROFS : -EBUSY;
+
+	for (int pass = 0; r == -EBUSY && pass < PASSES_MAX; pass++) {
+		r = data_segment_end(gc->log);
+		if (r == 0)
+			r = writeback_all(gc->files, false);
+		if (r < 0)
+			return r;
+		(void)pthread_mutex_lock(&gc->lock);
+		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_ALL});
+		(void)pthread_mutex_unlock(&gc->lock);
+	}
 	return r;
 }
 

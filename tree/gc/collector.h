@@ -11,8 +11,10 @@ enum {
 	LIVE_PERCENT_BUSY = 60,
 	LIVE_PERCENT_IDLE = 90,
 	LIVE_PERCENT_FULL = 99,
-	SPANS_MAX = 1 << 22, /* in memory at a time */
-	FULL_SIZE = 1 << 20, /* a disk is full if files cannot grow by this much */
+	LIVE_PERCENT_ALL = 100, /* one dead byte makes a victim */
+	LIVE_PERCENT_NONE = 0,  /* only damage does */
+	SPANS_MAX = 1 << 22,    /* in memory at a time */
+	FULL_SIZE = 1 << 20,    /* a disk is full if files cannot grow by this much */
 };
 
 static inline uint64_t size_min(uint64_t a, uint64_t b)
@@ -102,6 +104,7 @@ struct collector {
 	size_t read_point_count;
 	uint64_t retry_ms;        /* until then, a writer does not repeat a futile collection */
 	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
+	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
 };
 
 /* What a write is for. free_space.c says how much of the disk each may take. */
@@ -127,6 +130,7 @@ MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const st
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
 void gc_free(struct collector *gc); /* accepts NULL */
 MUST_CHECK int gc_run(struct collector *gc, bool always);
+MUST_CHECK int gc_run_all(struct collector *gc);   /* implements tree_collect_all() */
 MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
 MUST_CHECK int gc_run_idle(struct collector *gc); /* if there is too much garbage for an idle tree */
 bool gc_is_due(struct collector *gc);
@@ -134,12 +138,18 @@ bool gc_is_due(struct collector *gc);
 MUST_CHECK int gc_collect(struct collector *gc, const struct goal *goal);
 bool gc_reaches(struct collector *gc, const struct goal *goal);
 
-/* plan.c */
+/* damaged.c. Collects if that removes corrupt or lost bytes. Cheap enough for every round. */
+MUST_CHECK int gc_run_damaged(struct collector *gc);
+
+/* plan.c. Whether a segment has corrupt or lost bytes, and whether any of them is live. */
+enum segment_damage { DAMAGE_NONE, DAMAGE_DEAD, DAMAGE_LIVE };
+
 struct candidate {
 	struct tree_segment *segment;
 	uint64_t length, live, spans;
 	bool open, replayed; /* the open data segment; a log segment that a mount would replay */
 	bool small;          /* merged with others, even without garbage */
+	enum segment_damage damage;
 };
 
 struct plan {
@@ -147,6 +157,8 @@ struct plan {
 	struct candidate *victims; /* the best first */
 	size_t count;
 	uint64_t copied, kept; /* live bytes of the victims; garbage in the other segments */
+	uint64_t blocked_segments, blocked; /* those with DAMAGE_LIVE, and their part of KEPT */
+	size_t missed;                      /* victims that have survived their step */
 };
 
 /* Requires gc.lock. Call plan_done() also after a failure. */
@@ -154,9 +166,9 @@ MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *re
 /* Drops the costliest victims while at most ALLOWANCE of garbage stays. Returns theirs. */
 uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 void plan_done(struct plan *plan);
-MUST_CHECK int plan_estimate(struct collector *gc, struct tree_estimate *ret);
+MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
 
-/* census.c. Also adds to LIVE and SPANS of the COUNT SEGMENTS, which are indexed by number. */
+/* census.c. Also updates LIVE, SPANS and DAMAGE of the COUNT SEGMENTS, which are indexed by number. */
 MUST_CHECK int census_take(struct collector *gc, struct candidate *segments, size_t count,
 			   struct census *ret);
 uint64_t census_stored(struct collector *gc); /* the total size of the tree's segments */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/damage.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -30,12 +31,32 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 		.replayed = log_is_replayed(gc->log, info.class, &info.uuid),
 	};
 	(void)pthread_mutex_unlock(&gc->log->lock);
+	const struct segment_range all = {.segment = info.uuid, .to = UINT64_MAX};
+	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, NULL))
+		ret->damage = DAMAGE_DEAD; /* until the census finds otherwise */
+}
+
+/* Whether anything but frame headers lies between the live bytes. True if in doubt. */
+static bool has_dead_bytes(struct collector *gc, const struct candidate *c)
+{
+	struct engine_frame frames[256];
+	uint64_t headers = 0, from = 0;
+	size_t count;
+
+	if (c->length - c->live > c->spans * ENGINE_FRAME_HEADER_SIZE)
+		return true;
+	while (engine_frames(gc->engine, c->segment->engine, from, frames, ARRAY_SIZE(frames),
+			     &count) == 0) {
+		if (count == 0)
+			return c->live + headers != c->length;
+		headers += count * ENGINE_FRAME_HEADER_SIZE;
+		from = frames[count - 1].offset + 1;
+	}
+	return true;
 }
 
 static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t segment_max)
 {
-	if (!c->segment || c->length == 0)
-		return false;
 	if (c->live * 100 < c->length * percent &&
 	    c->length - c->live >= size_min(GAIN_MIN, segment_max / 64))
 		return true;
@@ -43,6 +64,19 @@ static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t 
 	if (c->replayed)
 		return false;
 	return c->live * 100 < c->length * LIVE_PERCENT_BUSY || c->small;
+}
+
+static bool is_victim(struct collector *gc, const struct candidate *c, unsigned percent,
+		      uint64_t segment_max)
+{
+	if (!c->segment || c->length == 0)
+		return false;
+	/* Unreadable live bytes cannot move, so copying the others would free nothing. */
+	if (c->damage != DAMAGE_NONE)
+		return c->damage == DAMAGE_DEAD;
+	if (percent == LIVE_PERCENT_ALL)
+		return has_dead_bytes(gc, c);
+	return percent != LIVE_PERCENT_NONE && is_worthwhile(c, percent, segment_max);
 }
 
 static int by_live_share(const void *left, const void *right)
@@ -77,11 +111,15 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 		candidate.live = size_min(candidate.live, candidate.length);
 		candidate.small = !candidate.open &&
 				  candidate.length < size_min(SMALL_SIZE, segment_max / 4);
-		if (is_worthwhile(&candidate, percent, segment_max)) {
+		if (is_victim(gc, &candidate, percent, segment_max)) {
 			ret->victims[ret->count++] = candidate;
 			ret->copied += candidate.live;
 		} else {
 			ret->kept += candidate.length - candidate.live;
+		}
+		if (candidate.damage == DAMAGE_LIVE) {
+			ret->blocked_segments++;
+			ret->blocked += candidate.length - candidate.live;
 		}
 	}
 	qsort(ret->victims, ret->count, sizeof(*ret->victims), by_live_share);
@@ -118,20 +156,22 @@ void plan_done(struct plan *plan)
 	free(plan->victims);
 }
 
-int plan_estimate(struct collector *gc, struct tree_estimate *ret)
+int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret)
 {
 	struct plan plan;
 
 	if (gc->log->options->follows || log_is_damaged(gc->log))
 		return -EROFS;
 	(void)pthread_mutex_lock(&gc->lock);
-	int r = plan_make(gc, LIVE_PERCENT_IDLE, &plan);
+	int r = plan_make(gc, percent, &plan);
 	(void)pthread_mutex_unlock(&gc->lock);
 	if (r == 0)
 		*ret = (struct tree_estimate){.live = plan.census.live,
 					      .garbage = plan.census.garbage,
 					      .freed = size_minus(plan.census.garbage, plan.kept),
-					      .copied = plan.copied};
+					      .copied = plan.copied,
+					      .blocked_segments = plan.blocked_segments,
+					      .blocked = plan.blocked};
 	plan_done(&plan);
 	return r;
 }

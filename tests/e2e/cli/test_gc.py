@@ -1,4 +1,6 @@
 """protofs gc, and the usage that status and df report."""
+import pytest
+
 from cloud_lib import *
 from cluster_lib import Cluster
 import protobase_lib as protobase
@@ -163,3 +165,66 @@ def test_members_follow_the_leaders_collection():
         wait_for(lambda: segments(absent) == live and stats(absent)["roots_last"] == 3, "the returning member")
         prune(cluster.leader())
         check_eq(gc(cluster.leader(), "--atoms")["reachable_atoms"], len(live), "atoms after a failover")
+
+
+def holders(needle, *directories):
+    """The files below DIRECTORIES that contain NEEDLE."""
+    return run(["grep", "-rlsF", needle, *directories], ok=(0, 1, 2)).out.split()
+
+
+@pytest.mark.parametrize("mounted", [True, False])
+def test_all_purges_a_file_from_store_and_bucket(mounted):
+    kept = random_bytes(5 * MIB)
+    with temporary_dir() as bucket, Store("--block-size", "64K", "--cloud", f"file://{bucket}/b") as store:
+        with store.mount(QUICK, "bucket_keep=1s") as mnt:
+            write(mnt / "kept", kept, sync=True)
+            write(mnt / "PURGED-moved", b"PURGED 9\n", sync=True)  # as long as a frame header
+            write(mnt / "garbage", random_bytes(MIB), sync=True)
+            os.unlink(mnt / "garbage")
+            gc(mnt, "--all")  # puts both files into one segment
+            os.unlink(mnt / "PURGED-moved")
+            gc(mnt)
+            flush(mnt)
+            check(holders("PURGED 9", store) and holders("PURGED 9", bucket), "the test needs bytes that a plain gc leaves")
+            mnt.remount()
+            write(mnt / "PURGED-large", b"PURGED" * 50_000, sync=True)
+            write(mnt / "cut", b"public, PURGED", sync=True)
+            os.setxattr(mnt / "cut", "user.note", b"PURGED")
+            os.removexattr(mnt / "cut", "user.note")
+            os.truncate(mnt / "cut", 6)
+            os.unlink(mnt / "PURGED-large")
+            flush(mnt)
+            if not mounted:
+                mnt.umount()
+            where = mnt if mounted else store
+            check(gc(where, "--all", "--dry-run")["copied_bytes"] >= len(kept), "the estimate")
+            check(gc(where, "--all")["copied_bytes"] >= len(kept), "the result")
+            check_eq(gc(where, "--all", "--dry-run")["copied_bytes"], 0, "what a second run would copy")
+            if not mounted:
+                mnt.start()
+            flush(mnt)
+            wait_for(lambda: not holders("PURGED", store, bucket), "the last copy to go")
+            mnt.remount()
+            check_eq((read(mnt / "kept"), read(mnt / "cut")), (kept, b"public"), "the other files")
+        store.fsck("--deep", "--cloud")
+
+
+def test_a_corrupt_segment_goes_with_its_last_damaged_file():
+    kept, hit = random_bytes(5 * MIB), random_bytes(MIB // 4)
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "kept", kept, sync=True)
+        write(mnt / "hit", hit, sync=True)
+        os.mkdir(mnt / "snap/one")
+        mnt.umount()
+        part = max((part for segment in store.segments() for part in store.parts(segment)), key=os.path.getsize)
+        flip(part, read(part).index(hit[MIB // 8:][:32]))
+        mnt.start()
+        check_errno(errno.EIO, "the damaged file", read, mnt / "hit")
+        os.unlink(mnt / "hit")
+        done = gc(mnt, "--all")
+        check_eq((done["blocked_segments"], done["copied_bytes"]), (1, 0), "while the snapshot has the file")
+        check_in(".ctl/lost", protofs("gc", mnt).out, "the text")
+        os.rmdir(mnt / "snap/one")
+        wait_for(lambda: not os.path.exists(part), "the background collection")
+        check_eq(read(mnt / "kept"), kept, "the other file")
+        protofs("scrub", mnt)

@@ -271,7 +271,7 @@ START_TEST(shared_bytes_count_once)
 	mount();
 	ck_assert(usage().files == 11 && usage().snapshots == 10);
 	ck_assert_uint_eq(usage().live / PIECE, MIB / PIECE);
-	OK(tree_estimate(tree, &estimate));
+	OK(tree_estimate(tree, false, &estimate));
 	ck_assert_uint_eq((estimate.freed + PIECE / 2) / PIECE, 8 * MIB / PIECE);
 	OK(tree_collect(tree, true));
 	tree_progress(tree, &progress);
