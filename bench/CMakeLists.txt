@@ -5,8 +5,10 @@ list(REMOVE_ITEM shared ${programs})
 list(FILTER shared EXCLUDE REGEX "/(nullfs|slow_flush)\\.c$")
 protofs_include_root(bench "${CMAKE_CURRENT_SOURCE_DIR}" root)
 
-protofs_program(nullfs nullfs.c)
-target_link_libraries(nullfs PRIVATE protofs_base PkgConfig::FUSE3)
+if(FUSE3_VERSION VERSION_GREATER_EQUAL 3.12)	# it uses libfuse's own thread pool
+	protofs_program(nullfs nullfs.c)
+	target_link_libraries(nullfs PRIVATE protofs_base PkgConfig::FUSE3)
+endif()
 add_library(slow_flush MODULE slow_flush.c)
 target_link_libraries(slow_flush PRIVATE protofs_options)
 set_target_properties(slow_flush PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")

@@ -1,4 +1,4 @@
-/* The FUSE session: mount options, capability negotiation, mounting and unmounting. */
+/* The FUSE session: mount options, limits, mounting and unmounting. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -13,6 +13,7 @@
 #include "base/invariant.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
+#include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
 
@@ -21,47 +22,9 @@ enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
 	const struct fs *fs = userdata;
-	/*
-	 * On a standalone mount the kernel keeps all locks, which is faster. ProtoBase takes one
-	 * for each root.
-	 */
-	static const unsigned wanted =
-		FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_READ |
-		FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV |
-		FUSE_CAP_EXPORT_SUPPORT | FUSE_CAP_POSIX_ACL | FUSE_CAP_DONT_MASK;
-	/*
-	 * If the role can change, files change unknown to the kernel. It then checks mtime and size
-	 * before each read.
-	 */
-	const unsigned changing = fs->opens ? FUSE_CAP_AUTO_INVAL_DATA : 0;
-	const unsigned member = fs->options.cluster ? FUSE_CAP_FLOCK_LOCKS : 0;
-	/*
-	 * Splice gains nothing, because data is verified in memory. Files that change by another
-	 * path use direct_io instead of invalidation: with EXPLICIT_INVAL_DATA their new tail would
-	 * read as zeros. Asynchronous direct I/O would reorder appends to a segment, and makes
-	 * reads uninterruptible. Cached symlinks never expire, but roots/current changes with every
-	 * root.
-	 */
-	static const unsigned unwanted = FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE |
-					 FUSE_CAP_SPLICE_MOVE | FUSE_CAP_AUTO_INVAL_DATA |
-					 FUSE_CAP_EXPLICIT_INVAL_DATA | FUSE_CAP_WRITEBACK_CACHE |
-					 FUSE_CAP_CACHE_SYMLINKS | FUSE_CAP_POSIX_LOCKS |
-					 FUSE_CAP_FLOCK_LOCKS | FUSE_CAP_ASYNC_DIO;
-	conn->want |= conn->capable & wanted;
-	conn->want &= ~unwanted;
-	conn->want |= conn->capable & (changing | member);
-	if (fs->options.read_ahead_size < conn->max_readahead)
-		conn->max_readahead = (unsigned)fs->options.read_ahead_size;
-	conn->max_write = FS_SCRATCH_SIZE;
-	conn->max_read =
-		fs->options.read_size_max; /* as the mount option, or libfuse ends the session */
-	/*
-	 * Buffered reads of local files need a slot too, so those that wait for the remote must not
-	 * take them all. Congestion only suspends read-ahead.
-	 */
-	conn->max_background = fs->options.cloud ? WORKERS_THREADS_MAX / 2 : 256;
-	conn->congestion_threshold = 192;
-	conn->time_gran = 1;
+
+	/* libfuse ends the session unless this equals the mount option. */
+	conn->max_read = fs->options.read_size_max;
 }
 
 void session_drop_listing(void *fs, uint64_t id)
@@ -230,19 +193,6 @@ void session_abort(void *arg)
 	fs_report(fs, &why);
 }
 
-static ssize_t read_request(int fd, void *data, size_t size, void *arg)
-{
-	struct fs *fs = arg;
-	return fs->opens ? protocol_read_whole(&fs->protocol, fd, data, size)
-			 : protocol_read(&fs->protocol, fd, data, size);
-}
-
-static ssize_t write_reply(int fd, struct iovec *iov, int count, void *arg)
-{
-	struct fs *fs = arg;
-	return protocol_write(&fs->protocol, fd, iov, count);
-}
-
 int fs_mount(struct fs *fs, struct reterr *err)
 {
 	invariant(!fs->session);
@@ -267,9 +217,6 @@ int fs_mount(struct fs *fs, struct reterr *err)
 				  options ? "; the kernel may not support one of the options " : "",
 				  options ? options : "");
 	}
-	static const struct fuse_custom_io io = {.read = read_request, .writev = write_reply};
-	if (fuse_session_custom_io(fs->session, &io, fuse_session_fd(fs->session)) < 0)
-		return reterr_set(err, -ENOMEM, "libfuse is out of memory");
 	fs->mounted = true;
 	fs->device = device_there(fs);
 	mount_flags_add(fs->mount_flags, fs->options.mountpoint,
@@ -282,7 +229,20 @@ int fs_mount(struct fs *fs, struct reterr *err)
 int fs_run(struct fs *fs, struct reterr *err)
 {
 	invariant(fs->session);
-	int r = workers_run(fs->workers, fs->session);
+	const struct connection connection = {
+		.session = fs->session,
+		.changes_role = fs->opens != NULL,
+		.serves_flocks = fs->options.cluster != NULL,
+		.read_ahead_size = fs->options.read_ahead_size,
+		.write_size_max = FS_SCRATCH_SIZE,
+		/*
+		 * Buffered reads of local files need a slot too, so those that wait for the remote
+		 * must not take them all. Congestion only suspends read-ahead.
+		 */
+		.background_max = fs->options.cloud ? WORKERS_THREADS_MAX / 2 : 256,
+		.congestion_threshold = 192,
+	};
+	int r = workers_run(fs->workers, &connection);
 	if (r < 0)
 		return reterr_set(err, r, "the connection to the kernel failed: %s", strerror(-r));
 	return 0;

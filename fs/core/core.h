@@ -73,7 +73,6 @@ struct fs {
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */
-	struct protocol protocol;
 	bool mounted; /* used only by the thread that calls fs_mount, fs_run and fs_unmount */
 	bool aborted; /* likewise; session_abort() has ended the connection */
 	dev_t device; /* of the mount, from fs_mount on; 0: unknown */

@@ -1,71 +1,59 @@
-/* The protocol shim: rewrites requests and replies between /dev/fuse and libfuse. */
+/* The protocol shim: requests and replies that not every version of libfuse knows. */
 #include "fs/fuse/protocol.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
-#include <poll.h>
-#include <pthread.h>
+#include <string.h>
 #include <sys/sysmacros.h>
-#include <unistd.h>
 
-enum { OPCODE_STATX = 52 };
+#include "base/invariant.h"
 
-/*
- * A thread cancelled in read(2) does not unwind this frame, which would confuse AddressSanitizer.
- */
-__attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *protocol, int fd,
-							      void *data, size_t size)
+/* Older kernel headers lack these. */
+enum { OPCODE_TMPFILE = 51, OPCODE_STATX = 52, OPEN_NOFLUSH = 1 << 5 };
+
+void protocol_translate(void *request)
 {
-	struct fuse_in_header *header = data;
-	ssize_t got = read(fd, data, size);
+	struct fuse_in_header *header = request;
 
-	/* Also an unmount. libfuse would print this one, and leak if it is cancelled meanwhile. */
-	if (got < 0 && errno == ECONNABORTED)
-		errno = ENODEV;
-	if (got < (ssize_t)sizeof(*header))
-		return got;
-	if (header->opcode == FUSE_TMPFILE) {
+	if (header->opcode == OPCODE_TMPFILE) {
 		header->opcode = FUSE_CREATE;
 	} else if (header->opcode == OPCODE_STATX) {
 		/* Its arguments begin like those of GETATTR, whose padding takes the mark. */
 		struct fuse_getattr_in *getattr = (void *)(header + 1);
 		header->opcode = FUSE_GETATTR;
 		getattr->dummy = OPCODE_STATX;
-	} else if (header->opcode == FUSE_INIT &&
-		   got >= (ssize_t)(sizeof(*header) + sizeof(struct fuse_init_in))) {
-		const struct fuse_init_in *init = (const void *)(header + 1);
-		atomic_store(&protocol->flags, init->flags);
-		atomic_store(&protocol->init, header->unique);
 	}
-	return got;
 }
 
-__attribute__((no_sanitize("address"))) ssize_t protocol_read_whole(struct protocol *protocol,
-								    int fd, void *data, size_t size)
+static struct fuse_open_out open_out_of(const struct protocol_open *file)
 {
-	struct pollfd device = {.fd = fd, .events = POLLIN};
-	int state;
-
-	if (poll(&device, 1, -1) < 0)
-		return -1;
-	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
-	return protocol_read(protocol, fd, data, size); /* EAGAIN: another thread was faster */
+	return (struct fuse_open_out){
+		.fh = file->handle,
+		.open_flags = (file->direct_io ? FOPEN_DIRECT_IO : 0U) |
+			      (file->keep_cache ? FOPEN_KEEP_CACHE : 0U) |
+			      (file->cache_readdir ? FOPEN_CACHE_DIR : 0U) |
+			      (file->flushless ? OPEN_NOFLUSH : 0U),
+	};
 }
 
-ssize_t protocol_write(struct protocol *protocol, int fd, struct iovec *iov, int count)
+int protocol_reply_open(fuse_req_t req, const struct protocol_open *file)
 {
-	const struct fuse_out_header *header = iov[0].iov_base;
+	const struct fuse_open_out reply = open_out_of(file);
 
-	if (header->unique && header->unique == atomic_load(&protocol->init) &&
-	    header->error == 0 && count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE) {
-		const uint32_t offered = atomic_load(&protocol->flags);
-		struct fuse_init_out *init = iov[1].iov_base;
-		if (offered & FUSE_HANDLE_KILLPRIV_V2)
-			init->flags &= ~(uint32_t)FUSE_HANDLE_KILLPRIV;
-		init->flags |= offered & (FUSE_HANDLE_KILLPRIV_V2 | FUSE_PARALLEL_DIROPS);
-	}
-	return writev(fd, iov, count);
+	return fuse_reply_buf(req, (const char *)&reply, sizeof(reply));
+}
+
+int protocol_reply_create(fuse_req_t req, const struct fuse_entry_param *entry,
+			  const struct protocol_open *file)
+{
+	const struct fuse_open_out opened = open_out_of(file);
+	_Alignas(struct fuse_direntplus) char reply[sizeof(struct fuse_direntplus)];
+
+	/* This reply begins like an entry of READDIRPLUS, which libfuse can encode. */
+	const size_t size = fuse_add_direntry_plus(req, reply, sizeof(reply), "", entry, 0);
+	invariant(size == sizeof(reply));
+	memcpy(reply + sizeof(struct fuse_entry_out), &opened, sizeof(opened));
+	return fuse_reply_buf(req, reply, sizeof(struct fuse_entry_out) + sizeof(opened));
 }
 
 size_t protocol_repeatable(const void *request)

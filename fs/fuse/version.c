@@ -3,17 +3,17 @@
 
 #include <errno.h>
 
-#if FUSE_MAJOR_VERSION != 3 || FUSE_VERSION < FUSE_MAKE_VERSION(3, 14)
-#error "protofs needs libfuse 3.14 or later of the 3 series"
+#if FUSE_MAJOR_VERSION != 3 || FUSE_VERSION < FUSE_MAKE_VERSION(3, 10)
+#error "protofs needs libfuse 3.10 or later of the 3 series"
 #endif
 
 int version_check(struct reterr *err)
 {
 	/* Symbol versioning rejects most older libraries, but not all. */
-	if (fuse_version() < FUSE_MAKE_VERSION(3, 14) || fuse_version() >= FUSE_MAKE_VERSION(4, 0))
+	if (fuse_version() < FUSE_MAKE_VERSION(3, 10) || fuse_version() >= FUSE_MAKE_VERSION(4, 0))
 		return reterr_set(
 			err, -ENOTSUP,
-			"protofs needs libfuse 3.14 or later of the 3 series, but found %s",
+			"protofs needs libfuse 3.10 or later of the 3 series, but found %s",
 			fuse_pkgversion());
 	return 0;
 }

@@ -2,14 +2,14 @@
 #ifndef PROTOFS_FS_FUSE_VERSION_H
 #define PROTOFS_FS_FUSE_VERSION_H
 
-#define FUSE_USE_VERSION FUSE_MAKE_VERSION(3, 14)
+#define FUSE_USE_VERSION 35
 
 #include <fuse_lowlevel.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
 
-/* -ENOTSUP unless the loaded libfuse is 3.14 or a later 3.x. */
+/* -ENOTSUP unless the loaded libfuse is 3.10 or a later 3.x. */
 MUST_CHECK int version_check(struct reterr *err);
 
 /* "libfuse 3.14.0" */

@@ -145,31 +145,16 @@ static bool worker_join(struct worker *worker)
 	return !ending;
 }
 
-/*
- * Marks frames that a cancelled thread never returns from. AddressSanitizer would leave their stack
- * poisoned.
- */
-#define CANCELLED_FRAME __attribute__((no_sanitize("address")))
-
-/* The only cancellation point of a worker. */
-CANCELLED_FRAME static int worker_receive(struct worker *worker)
-{
-	int state;
-	pthread_setcancelstate(PTHREAD_CANCEL_ENABLE, &state);
-	int r = fuse_session_receive_buf(worker->workers->session, &worker->request);
-	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
-	return r;
-}
-
-/* The next request, as worker_receive() returns it. */
+/* The next request, as connection_receive() returns it. The only cancellation point of a worker. */
 CANCELLED_FRAME static int worker_await(struct worker *worker)
 {
 	struct workers *workers = worker->workers;
 
 	if (workers->spin.limit_ns == 0)
-		return worker_receive(worker);
-	const struct spin_wait wait = spin_begin(&workers->spin, fuse_session_fd(workers->session));
-	int r = worker_receive(worker);
+		return connection_receive(&workers->connection, &worker->request);
+	const struct spin_wait wait =
+		spin_begin(&workers->spin, fuse_session_fd(workers->connection.session));
+	int r = connection_receive(&workers->connection, &worker->request);
 	spin_end(&workers->spin, &wait);
 	return r;
 }
@@ -192,7 +177,7 @@ static bool worker_repeat(struct worker *worker)
 	worker->is_large = false;
 	worker->large_size = 0;
 	worker->served = request->bytes;
-	fuse_session_process_buf(workers->session, &buf);
+	fuse_session_process_buf(workers->connection.session, &buf);
 	free(request);
 	return true;
 }
@@ -211,17 +196,20 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 		if (atomic_load(&workers->repeats) && worker_repeat(worker))
 			continue;
 		int r = worker_await(worker);
-		if (r == -EINTR || r == -EAGAIN)
+		if (r == -EAGAIN)
 			continue;
-		if (r <= 0 || fuse_session_exited(workers->session)) {
-			const bool unmounted = r >= 0 || r == -ENODEV;
-			workers_end(workers, unmounted ? 0 : r);
+		if (r <= 0) {
+			workers_end(workers, r);
 			break;
 		}
 		worker->is_large = r > WORKERS_LARGE_SIZE;
 		worker->large_size = worker->is_large ? (size_t)r : 0;
 		worker->served = worker->request.mem;
-		fuse_session_process_buf(workers->session, &worker->request);
+		r = connection_serve(&workers->connection, &worker->request);
+		if (r < 0) {
+			workers_end(workers, r);
+			break;
+		}
 		if (!atomic_load(&workers->is_ready) && !atomic_exchange(&workers->is_ready, true))
 			workers->options.ready(workers->options.arg);
 	}

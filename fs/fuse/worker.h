@@ -6,8 +6,8 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 
+#include "fs/fuse/connection.h"
 #include "fs/fuse/spin.h"
-#include "fs/fuse/version.h"
 #include "fs/fuse/worker_pool.h"
 
 /* One thread. Fields are private to it, unless they name the pool's lock. */
@@ -38,7 +38,7 @@ struct postponed {
 
 struct workers {
 	struct workers_options options;
-	struct fuse_session *session;
+	struct connection connection;
 	atomic_bool ended; /* the run has to end */
 	sem_t wake;        /* posted when ENDED is set, and by workers_poll() */
 	struct spin spin;

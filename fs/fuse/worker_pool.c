@@ -238,12 +238,12 @@ static void workers_wait(struct workers *workers)
 	workers->waiting_size = 0;
 }
 
-int workers_run(struct workers *workers, struct fuse_session *session)
+int workers_run(struct workers *workers, const struct connection *connection)
 {
-	workers->session = session;
+	workers->connection = *connection;
 
-	int r = standby_start(fuse_session_fd(session), workers_on_unread_request, workers,
-			      &workers->standby);
+	int r = standby_start(fuse_session_fd(connection->session), workers_on_unread_request,
+			      workers, &workers->standby);
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&workers->lock);

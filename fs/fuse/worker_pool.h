@@ -24,7 +24,7 @@
 enum { WORKERS_THREADS_MAX = 4096 };
 
 struct workers;
-struct fuse_session;
+struct connection;
 
 struct workers_options {
 	unsigned listeners; /* listening workers; at least 1 */
@@ -55,10 +55,10 @@ MUST_CHECK int workers_new(const struct workers_options *options, struct workers
 void workers_free(struct workers *workers); /* accepts NULL */
 
 /*
- * Serves SESSION until it is unmounted, its device fails or workers_stop() is called. Operations in
+ * Serves CONNECTION until it is unmounted, its device fails or workers_stop() is called. Operations in
  * progress complete. Returns 0 or -errno.
  */
-MUST_CHECK int workers_run(struct workers *workers, struct fuse_session *session);
+MUST_CHECK int workers_run(struct workers *workers, const struct connection *connection);
 
 /* Async-signal-safe. */
 void workers_stop(struct workers *workers);

@@ -189,54 +189,53 @@ void reply_attr(struct fs_request *request, const struct entry *entry)
 
 /* Returns false if the request has ended without an open file. */
 static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
-			int flags, struct fuse_file_info *ret)
+			int flags, struct protocol_open *ret)
 {
 	/* The page cache may hold data that was lost with an earlier leader. */
 	const bool keeps = !fs_only_reads(request->fs) && !request->fs->had_role[FS_ROLE_LEADER];
 
-	*ret = (struct fuse_file_info){
-		.flags = flags,
-		.fh = opened->handle,
+	*ret = (struct protocol_open){
+		.handle = opened->handle,
 		.direct_io = opened->direct_io,
 		.keep_cache = opened->keep_cache && keeps,
 		.cache_readdir = opened->cache_readdir && keeps,
-		.noflush = opened->flushless,
+		.flushless = opened->flushless,
 	};
-	int r = open_table_add(request->fs, id, flags, &ret->fh);
+	int r = open_table_add(request->fs, id, flags, &ret->handle);
 	if (r < 0) {
 		reply_error(request, r);
 		return false;
 	}
 	if (request_claim(request))
 		return true;
-	(void)open_table_remove(request->fs, &ret->fh);
+	(void)open_table_remove(request->fs, &ret->handle);
 	return false;
 }
 
 bool reply_open(struct fs_request *request, const struct opened *opened, int flags)
 {
-	struct fuse_file_info info;
+	struct protocol_open info;
 
 	if (!open_finish(request, request->id, opened, flags, &info))
 		return false;
-	if (reply_arrived(request, fuse_reply_open(request->req, &info)))
+	if (reply_arrived(request, protocol_reply_open(request->req, &info)))
 		return true;
-	(void)open_table_remove(request->fs, &info.fh);
+	(void)open_table_remove(request->fs, &info.handle);
 	return false;
 }
 
 bool reply_create(struct fs_request *request, const struct entry *entry,
 		  const struct opened *opened, int flags)
 {
-	struct fuse_file_info info;
+	struct protocol_open info;
 
 	if (!open_finish(request, entry->id, opened, flags, &info))
 		return false;
 	struct fuse_entry_param param = entry_param(request->fs, entry);
 	struct node *node = entry_ref(request, entry);
-	if (entry_arrived(request, node, fuse_reply_create(request->req, &param, &info)))
+	if (entry_arrived(request, node, protocol_reply_create(request->req, &param, &info)))
 		return true;
-	(void)open_table_remove(request->fs, &info.fh);
+	(void)open_table_remove(request->fs, &info.handle);
 	return false;
 }
 

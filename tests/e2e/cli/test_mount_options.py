@@ -456,3 +456,19 @@ def test_starts_in_time_and_small():
                 memory = mnt.daemon.memory()[0]
         print(f"      started and mounted in {best * 1000:.0f} ms, {memory >> 10} KiB resident when idle")
         check(best < PROMPT, "it takes too long to mount an empty store")
+
+
+@pytest.mark.parametrize("kernel", [{}, {"INIT_SHORT": "1"}], ids=["new_kernel", "old_kernel"])
+def test_capabilities_do_not_depend_on_libfuse(kernel):
+    bits = {"ASYNC_READ": 0, "ATOMIC_O_TRUNC": 3, "EXPORT_SUPPORT": 4, "BIG_WRITES": 5, "DONT_MASK": 6,
+            "DO_READDIRPLUS": 13, "READDIRPLUS_AUTO": 14, "PARALLEL_DIROPS": 18, "POSIX_ACL": 20, "MAX_PAGES": 22,
+            "HANDLE_KILLPRIV_V2": 28}
+    with Store() as store, temporary_dir() as scratch:
+        env = os.environ | kernel | {
+            "LD_PRELOAD": os.path.join(os.environ["PROTOFS_BUILD"], "tests/e2e/other_fuse.so"),
+            "INIT_FLAGS": f"{scratch}/flags",
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        with store.mount(env=env) as mnt:
+            os.close(os.open(mnt.path, os.O_TMPFILE | os.O_RDWR))
+        offered, taken = map(int, read(f"{scratch}/flags").split())
+        check_eq(hex(taken), hex(offered & sum(1 << bit for bit in bits.values())), "the flags of the reply to INIT")

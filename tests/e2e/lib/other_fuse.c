@@ -1,0 +1,93 @@
+/*
+ * A library to preload: it imitates other versions of libfuse and Linux, and records the capabilities
+ * that a mount negotiates.
+ *
+ *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] protofs mount...
+ *
+ * Custom I/O is disabled, as since libfuse 3.18.3. With INIT_SHORT, INIT has 16 bytes, as before
+ * Linux 5.17. FILE receives the flags that the kernel offered, and those of the reply.
+ */
+#undef _FORTIFY_SOURCE /* which would define read() inline */
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <linux/fuse.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+enum { SHORT_MINOR = 34, SHORT_FLAGS = (1 << 30) - 1 };
+
+struct short_init {
+	struct fuse_in_header header;
+	uint32_t major, minor, max_readahead, flags;
+};
+
+union next {
+	void *symbol;
+	ssize_t (*read)(int fd, void *data, size_t size);
+	ssize_t (*writev)(int fd, const struct iovec *parts, int count);
+};
+
+/* The INIT that this thread has yet to answer. */
+static _Thread_local struct short_init pending;
+
+int fuse_session_custom_io(void);
+int fuse_session_custom_io_317(void);
+
+int fuse_session_custom_io(void)
+{
+	return -ENOTSUP;
+}
+
+int fuse_session_custom_io_317(void)
+{
+	return -ENOTSUP;
+}
+
+static ssize_t note_init(void *data, ssize_t size)
+{
+	struct short_init init;
+
+	if (size < (ssize_t)sizeof(init))
+		return size;
+	memcpy(&init, data, sizeof(init));
+	if (init.header.len != size || init.header.opcode != FUSE_INIT)
+		return size;
+	if (getenv("INIT_SHORT")) {
+		init.header.len = sizeof(init);
+		init.minor = SHORT_MINOR;
+		init.flags &= SHORT_FLAGS;
+		memcpy(data, &init, sizeof(init));
+	}
+	pending = init;
+	return init.header.len;
+}
+
+/* Workers are cancelled in here, and AddressSanitizer would leave this frame poisoned. */
+__attribute__((no_sanitize("address"))) ssize_t read(int fd, void *data, size_t size)
+{
+	const union next next = {.symbol = dlsym(RTLD_NEXT, "read")};
+
+	return note_init(data, next.read(fd, data, size));
+}
+
+ssize_t writev(int fd, const struct iovec *parts, int count)
+{
+	const union next next = {.symbol = dlsym(RTLD_NEXT, "writev")};
+
+	if (pending.header.unique && count == 2 &&
+	    ((const struct fuse_out_header *)parts[0].iov_base)->unique == pending.header.unique) {
+		const struct fuse_init_out *reply = parts[1].iov_base;
+		const char *path = getenv("INIT_FLAGS");
+		FILE *file = path ? fopen(path, "we") : NULL;
+		if (!file || fprintf(file, "%u %u\n", pending.flags, reply->flags) < 0 ||
+		    fclose(file) != 0)
+			abort();
+		pending.header.unique = 0;
+	}
+	return next.writev(fd, parts, count);
+}
