@@ -24,7 +24,8 @@ struct flusher {
 	bool failed;  /* the last round failed, and reported it */
 	uint64_t seq; /* log.seq at the end of the last round */
 	/* State of the collector thread: */
-	bool checkpoint_failed, localize_failed;
+	bool checkpoint_failed, localize_failed, repair_failed;
+	unsigned repair_pause; /* rounds until the next attempt */
 	unsigned localize_pause; /* rounds until the next attempt */
 	uint64_t changes;        /* index.changes at the last round */
 	unsigned idle;           /* rounds since then */
@@ -109,7 +110,7 @@ enum tree_residence tree_residence(struct tree *tree)
 
 static bool is_requested(const struct flusher *flusher)
 {
-	return atomic_load(&flusher->compact) ||
+	return atomic_load(&flusher->compact) || atomic_load(&flusher->tree->stop_wanted) ||
 	       (atomic_load(&flusher->woken) && !flusher->checkpoint_failed);
 }
 
@@ -223,6 +224,25 @@ MUST_CHECK static int compact_all(struct collector *gc)
 	return r;
 }
 
+/* A new owner writes nothing by itself, because any upload would rule out take_back. */
+MUST_CHECK static int protect(struct flusher *flusher)
+{
+	struct collector *gc = flusher->tree->gc;
+
+	if (log_is_inherited(gc->log) || engine_check_writable(gc->engine, NULL) < 0)
+		return 0;
+	(void)pthread_mutex_lock(&gc->lock);
+	if (flusher->repair_pause-- == 0) {
+		const int repaired = checkpoint_if_damaged(gc);
+		report_once(flusher, repaired, &flusher->repair_failed, "cannot rewrite damaged metadata",
+			    "Retrying every minute; `protofs scrub` finds all corruption");
+		flusher->repair_pause = repaired != 0 ? PAUSE_S : 0;
+	}
+	int r = checkpoint_if_old(gc, clock_now_ms());
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
 static void gc_if_due(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
@@ -233,6 +253,8 @@ static void gc_if_due(struct flusher *flusher)
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
 	int r = compact ? compact_all(gc) : checkpoint_run(gc, false);
+	if (r == 0)
+		r = protect(flusher);
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
 		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
@@ -274,8 +296,37 @@ static void update_accounts(struct flusher *flusher)
 	}
 }
 
+void last_checkpoint(struct tree *tree)
+{
+	(void)pthread_mutex_lock(&tree->gc->lock);
+	const int r = checkpoint_for_stop(tree->gc);
+	(void)pthread_mutex_unlock(&tree->gc->lock);
+	if (r != -ECANCELED && r != -EROFS) /* the stop has not waited for the bucket or a majority */
+		report_failure(tree->log, r, "cannot write a metadata checkpoint", "The next mount replays the log");
+}
+
+void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller)
+{
+	struct flusher *flusher = tree->flusher;
+
+	if (!flusher)
+		return;
+	(void)pthread_mutex_lock(&flusher->lock);
+	atomic_store(&tree->stop_wanted, true);
+	(void)pthread_cond_broadcast(&flusher->wake);
+	(void)pthread_mutex_unlock(&flusher->lock);
+	while (atomic_load(&tree->stop_wanted) && !caller->gone(caller->arg))
+		clock_sleep_ms(1);
+}
+
 static void gc_round(struct flusher *flusher)
 {
+	if (atomic_load(&flusher->tree->stop_wanted)) {
+		if (tree_flush(flusher->tree) == 0) /* the close reports a failure */
+			last_checkpoint(flusher->tree);
+		atomic_store(&flusher->tree->stop_wanted, false);
+		return;
+	}
 	atomic_store(&flusher->woken, false);
 	update_accounts(flusher);
 	atomic_store(&flusher->collecting, true);

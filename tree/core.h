@@ -14,12 +14,14 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
+	atomic_bool stop_wanted; /* tree_prepare_stop() awaits its checkpoint */
 	pthread_rwlock_t snapshot_gate; /* see snapshot.c */
 };
 
 /* tree.c. Creates an empty tree without reading the log. */
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
 void tree_free(struct tree *tree); /* accepts NULL */
+void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);
@@ -76,6 +78,7 @@ bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TR
 /* lost.c. Reports each line of tree_lost(). */
 void owners_report_lost(struct tree *tree);
 /* background.c */
+void last_checkpoint(struct tree *tree); /* that of a stop; reports its failure */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_request_compaction(struct flusher *flusher);
 /* A file is about to be read or written, which may make work due at once. Accepts NULL. */

@@ -13,4 +13,18 @@
  */
 MUST_CHECK int tree_missing(struct tree *tree, struct segment_ranges *ret);
 
+/*
+ * Describes what tree_accept_loss() would give up, and writes nothing. The first line has the time of
+ * the last surviving change; each other line names a path. Returns 1, or 0 if the log is intact.
+ * -EREMOTE as above.
+ */
+typedef void tree_line_fn(void *arg, const char *line);
+MUST_CHECK int tree_describe_loss(struct tree *tree, tree_line_fn *fn, void *arg);
+
+/*
+ * Rewrites the runs and log headers of which one copy is damaged, as a mount does by itself. Loses
+ * nothing. Returns 1; or 0 if there are none, or if the tree needs tree_accept_loss().
+ */
+MUST_CHECK int tree_rewrite_damaged(struct tree *tree);
+
 #endif

@@ -24,8 +24,14 @@ MUST_CHECK static int require_runs(struct tree *tree, const struct log_header *h
 {
 	int r = 0;
 
-	for (unsigned i = 0; r == 0 && i < header->run_count; i++)
-		r = require(tree, &header->runs[i].uuid, header->runs[i].length, ret);
+	for (unsigned i = 0; r == 0 && i < header->run_count; i++) {
+		const struct run_handle *run = &header->runs[i];
+		const struct uuid twin = run_twin(&run->uuid);
+		r = require(tree, &run->uuid, run->length, ret);
+		/* The runs of earlier versions have no second segment. */
+		if (r == 0 && engine_segment_find(tree->engine, &twin))
+			r = require(tree, &twin, run->length, ret);
+	}
 	return r;
 }
 

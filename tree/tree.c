@@ -172,7 +172,7 @@ bool tree_has_own_log(const struct tree *tree)
  * Programs on other members may still hold inode numbers that were lost with the old leader. A new
  * leader therefore skips a gap, and starts in a range for its term in case no log survived.
  */
-static void skip_inodes(struct tree *tree)
+void tree_skip_inodes(struct tree *tree)
 {
 	const uint64_t gap = (uint64_t)1 << 24, end = TREE_INODE_MAX / 2;
 
@@ -189,7 +189,7 @@ static void skip_inodes(struct tree *tree)
 static void begin_as_leader(struct tree *tree)
 {
 	(void)pthread_mutex_lock(&tree->log->lock);
-	skip_inodes(tree);
+	tree_skip_inodes(tree);
 	int r = !tree->log->read_only && !tree->log->segment && tree_has_own_log(tree)
 			? log_rotate(tree->log)
 			: 0;
@@ -235,35 +235,6 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	}
 	*ret = tree;
 	return 0;
-}
-
-int tree_accept_loss(struct tree *tree, struct reterr *err)
-{
-	struct engine_stats stats;
-
-	if (!tree_is_damaged(tree))
-		return 0;
-	if (tree_log_is_unreachable(tree))
-		return reterr_set(
-			err, -EREMOTE,
-			"--allow-data-loss discards nothing: the metadata log is in the bucket, "
-			"and may be intact. Mount the store while the bucket is reachable");
-	if (tree->damage.code != -EBADMSG && tree->damage.code != -EIO)
-		return reterr_set(err, tree->damage.code, "%s", tree->damage.text);
-	engine_stats(tree->engine, &stats);
-	if (stats.bytes_remote > 0)
-		return reterr_set(err, -EREMOTE,
-				  "the unreadable data may be in its bucket: clone the bucket");
-	int r = engine_check_writable(tree->engine, err);
-	if (r < 0)
-		return r;
-	/* Start a new log over one run. The old log applies until the new header is durable. */
-	tree->log->read_only = false;
-	tree->log->previous = (struct uuid){0};
-	tree->log->previous_end = 0;
-	skip_inodes(tree);
-	r = tree_collect(tree, true);
-	return r < 0 ? reterr_set(err, r, "cannot rewrite the metadata: %s", strerror(-r)) : 1;
 }
 
 int tree_open_restored(struct tree *tree, struct tree **ret)
@@ -378,21 +349,6 @@ int tree_flush(struct tree *tree)
 	return r;
 }
 
-/* Makes the metadata independent of the log, unless nothing was logged or space is short. */
-MUST_CHECK static int last_checkpoint(struct tree *tree)
-{
-	if (!tree->options.only_copy || !tree->log->segment ||
-	    atomic_load(&tree->log->replay_size) == 0 ||
-	    engine_check_writable(tree->engine, NULL) < 0 || !free_space_fits_checkpoint(tree->gc))
-		return 0;
-	(void)pthread_mutex_lock(&tree->gc->lock);
-	int r = log_commit(tree->log, true, NULL, NULL); /* in case of a kill below */
-	if (r == 0)
-		r = checkpoint(tree->gc, COMPACT_SMALL, NULL);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
-	return r;
-}
-
 int tree_close(struct tree *tree, struct reterr *err)
 {
 	if (!tree)
@@ -403,10 +359,8 @@ int tree_close(struct tree *tree, struct reterr *err)
 	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)
 		reterr_set(err, r, "writeback failed: %s", strerror(-r));
-	else
-		report_failure(tree->log, last_checkpoint(tree),
-			       "cannot write a metadata checkpoint",
-			       "The next mount replays the log");
+	else if (tree->options.only_copy || atomic_load(&tree->stop_wanted))
+		last_checkpoint(tree);
 	tree_free(tree);
 	return r;
 }

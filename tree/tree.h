@@ -64,7 +64,7 @@ struct tree_options {
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
 	bool member;
-	/* No remote or peer could repair a corrupt log, so tree_close() writes a checkpoint. */
+	/* There is no remote or peer, so tree_close() writes a checkpoint without being asked. */
 	bool only_copy;
 	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
 	uint64_t term;    /* the leader's election term */
@@ -287,6 +287,12 @@ MUST_CHECK int tree_sync_files(struct tree *tree, uint64_t directory,
 /* Writes the memtable to a run if that is due, or if ALWAYS. Also runs in the background. */
 MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 
+/*
+ * Has the collector thread write back and checkpoint what this mount has changed, while commits can
+ * still reach a bucket or a majority. Waits for that until CALLER aborts. Failures are reported.
+ */
+void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller);
+
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
 MUST_CHECK int tree_collect(struct tree *tree, bool always);
 /* Rewrites every segment that has a dead byte, and no damaged live one. -EBUSY some have stayed. */
@@ -360,7 +366,7 @@ MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
  */
 MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
 /*
- * Makes the visible state of a damaged tree permanent, and discards the rest of its log and data.
+ * Makes the visible state of a damaged tree permanent, and moves the rest to lost+found/.
  * Returns 1, or 0 if the tree is intact. Needs exclusive use of TREE, which must be closed next.
  */
 MUST_CHECK int tree_accept_loss(struct tree *tree, struct reterr *err);

@@ -89,6 +89,7 @@ MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
 	reset_declarations(gc);
 	index_freeze(gc->index, fresh);
 	atomic_store(&gc->log->replay_size, 0);
+	gc->checkpoint_due_ms = 0;
 	return 0;
 }
 
@@ -123,6 +124,9 @@ MUST_CHECK static int begin(struct collector *gc)
 	/* A damaged tree comes here only from tree_accept_loss(). */
 	bool has_log = gc->log->segment || !uuid_is_zero(&gc->log->previous) ||
 		       log_is_damaged(gc->log);
+	/* No crash may leave a run without any log: a mount takes that for damage. */
+	if (r == 0 && gc->index->run_set->count == 0)
+		r = log_commit_local(gc->log);
 	if (r == 0 && has_log && !log_is_damaged(gc->log))
 		r = leave_log_segment(gc);
 	if (r == 0 && has_log)
@@ -146,6 +150,13 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 	while (count < set->count && ((set->runs[count]->name.length <= size && size <= limit) ||
 				      set->count - count >= RUNS_MAX))
 		size += set->runs[count++]->name.length;
+	for (unsigned i = count; i < set->count; i++) {
+		const enum run_redundancy redundancy = run_redundancy(gc->engine, set->runs[i]);
+		size += set->runs[i]->name.length;
+		if ((redundancy == RUN_DEGRADED && compaction == COMPACT_REPAIR) ||
+		    (redundancy == RUN_ONE_SEGMENT && size <= limit))
+			count = i + 1;
+	}
 	return count;
 }
 
@@ -301,34 +312,6 @@ uint64_t gc_count_live(struct collector *gc)
 	return sum + size;
 }
 
-static bool is_run_of(const struct run_set *set, const struct uuid *uuid)
-{
-	for (unsigned i = 0; i < set->count; i++) {
-		if (uuid_equal(&set->runs[i]->name.uuid, uuid))
-			return true;
-	}
-	return false;
-}
-
-/* Only the tree writes these formats, so the first frame distinguishes its segments from a client's. */
-static enum engine_class class_by_format(struct collector *gc, struct engine_segment *segment)
-{
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
-
-	if (segment_read(gc->engine, segment, header, sizeof(header), 0) < 0)
-		return ENGINE_CLASS_RESTORED;
-	switch (header[ENGINE_FRAME_HEADER_SIZE - 1]) {
-	case FORMAT_LOG_HEADER:
-		return ENGINE_CLASS_TREE_LOG;
-	case FORMAT_DATA:
-		return ENGINE_CLASS_TREE_DATA;
-	case FORMAT_BLOCK:
-		return ENGINE_CLASS_TREE_RUN;
-	default:
-		return ENGINE_CLASS_RESTORED;
-	}
-}
-
 bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine_segment_info *info,
 	     const struct tree_segment *known)
 {
@@ -336,7 +319,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 		if (known)
 			info->class = known->class;
 		else if (info->state == ENGINE_SEGMENT_SEALED) /* not while it is being imported */
-			info->class = class_by_format(gc, segment);
+			info->class = class_by_format(gc->engine, segment);
 	}
 	/* After the import, the auxiliary segments of 0.1.0 belong to the tree. */
 	return engine_class_is_tree(info->class) ||
@@ -348,7 +331,7 @@ static bool is_live(const struct collector *gc, const struct engine_segment_info
 		    const struct tree_segment *known)
 {
 	if (info->class == ENGINE_CLASS_TREE_RUN)
-		return is_run_of(gc->index->run_set, &info->uuid);
+		return run_set_has(gc->index->run_set, &info->uuid);
 	if (log_is_replayed(gc->log, info->class, &info->uuid))
 		return true;
 	if (!known)
@@ -417,13 +400,18 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 	r = engine_require_runs(gc->engine, NULL);
 	if (r == 0)
 		r = compact(gc, count, relocation, &run);
+	struct run_set *old = run_set_get(gc->index->run_set);
 	if (r == 0)
 		r = publish(gc, run, count);
+	/* By name, because a restored copy that has lost its first frame is not recognizable. */
+	for (unsigned i = 0; r == 0 && i < count; i++)
+		run_remove(gc->engine, old->runs[i]);
+	run_set_put(old);
 	if (r == 0)
 		remove_dead_segments(gc);
 	/* Remove an unpublished run at once, because the disk may be full. */
-	else if (run && !is_run_of(gc->index->run_set, &run->name.uuid))
-		(void)!engine_segment_remove(gc->engine, run->segment);
+	else if (run && !run_set_has(gc->index->run_set, &run->name.uuid))
+		run_remove(gc->engine, run);
 	run_put(run);
 	return r;
 }

@@ -102,6 +102,7 @@ struct collector {
 	struct replay_point frozen_at; /* end of the last transaction in the frozen memtable */
 	uint64_t *read_points;         /* as of that moment: see struct filter */
 	size_t read_point_count;
+	uint64_t checkpoint_due_ms; /* by age; 0 until a change is seen */
 	uint64_t retry_ms;        /* until then, a writer does not repeat a futile collection */
 	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
@@ -188,8 +189,13 @@ void relocate_item(const struct relocation *relocation, struct item *item, uint8
 /* Likewise for the items in the memtable, with a transaction each. Requires gc.lock. */
 MUST_CHECK int relocate_changed(struct relocation *relocation);
 
-/* checkpoint.c. Which runs to compact: the newest while they are small, the newest, or all. */
-enum compaction { COMPACT_SMALL, COMPACT_NEWEST, COMPACT_ALL };
+/* checkpoint.c. Which runs to compact. */
+enum compaction {
+	COMPACT_SMALL,  /* the newest, while they are small */
+	COMPACT_NEWEST,
+	COMPACT_REPAIR, /* also those that have a damaged copy */
+	COMPACT_ALL,
+};
 /* Writes a run, and removes dead segments. RELOCATION may be NULL. Requires gc.lock. */
 MUST_CHECK int checkpoint(struct collector *gc, enum compaction compaction,
 			  struct relocation *relocation);
@@ -205,6 +211,13 @@ uint64_t gc_count_live(struct collector *gc);
 /* Whether SEGMENT is the tree's. If so, INFO gets the class that it had before a restore. */
 bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine_segment_info *info,
 	     const struct tree_segment *known);
+
+/* protect.c. All require gc.lock. The first implements tree_rewrite_damaged(). */
+enum { CHECKPOINT_AGE_MS = 5 * 60 * 1000 };
+MUST_CHECK int checkpoint_if_damaged(struct collector *gc);
+/* The age of a change counts from the first call that sees it. Both do nothing on a full disk. */
+MUST_CHECK int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
+MUST_CHECK int checkpoint_for_stop(struct collector *gc); /* if this mount has logged anything */
 
 /* localize.c. Whether some metadata is not on the local disk. Requires gc.lock. */
 bool localize_is_due(struct collector *gc);

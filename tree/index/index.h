@@ -186,7 +186,7 @@ MUST_CHECK int segment_read_pointer(struct tree_index *index, uint64_t pointer, 
 
 struct run_writer {
 	struct tree_index *index;
-	struct engine_segment *segment;
+	struct engine_segment *copies[2];
 	struct run_handle name;
 	struct buf block, block_index;
 	struct key last;
@@ -199,7 +199,7 @@ MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *ind
 MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
 /* Makes the run durable, but not the data to which it points. RET is NULL for an empty run. */
 MUST_CHECK int run_write_end(struct run_writer *writer, struct run **ret);
-/* Must always be called. Removes the segment unless run_write_end() has returned a run. */
+/* Must always be called. Removes the segments unless run_write_end() has returned a run. */
 void run_write_done(struct run_writer *writer);
 
 #endif

@@ -1,9 +1,8 @@
-/* Writes a run: blocks, block index, segment references, and then a second copy of all three. */
+/* Writes both copies of a run: blocks, block index, and segment references. */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "base/invariant.h"
 #include "tree/index/index.h"
 #include "tree/lsm/run_format.h"
 
@@ -14,16 +13,22 @@ int run_write_start(struct run_writer *writer, struct tree_index *index)
 		.block = {.max = BLOCK_SIZE_MAX},
 		.block_index = {.max = TAIL_SIZE_MAX},
 	};
-	return segment_begin_run(index, &writer->name.uuid, &writer->segment);
+	int r = segment_begin_run(index, &writer->name.uuid, &writer->copies[0]);
+	if (r < 0)
+		return r;
+	const struct uuid twin = run_twin(&writer->name.uuid);
+	return engine_segment_begin(index->engine, ENGINE_CLASS_TREE_RUN, &twin, &writer->copies[1]);
 }
 
 MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const void *data,
 			     size_t size, uint64_t *ret)
 {
 	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
-	uint64_t offset;
+	uint64_t offset = 0;
+	int r = 0;
 
-	int r = engine_reserve_atom(writer->index->engine, writer->segment, format, &iov, 1,
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(writer->copies); i++)
+		r = engine_reserve_atom(writer->index->engine, writer->copies[i], format, &iov, 1,
 				    &offset);
 	if (r < 0)
 		return r;
@@ -132,45 +137,10 @@ MUST_CHECK static int append_refs(struct run_writer *writer)
 	return r < 0 ? r : append_all(writer, FORMAT_REFERENCES, REFERENCE_SIZE, &bytes);
 }
 
-/* Appends a copy of the frame at *OFFSET, and advances OFFSET. PAYLOAD is scratch space. */
-MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *payload,
-				   uint64_t *offset)
-{
-	struct engine *e = writer->index->engine;
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
-	uint64_t unused;
-
-	int r = segment_read(e, writer->segment, header, sizeof(header), *offset);
-	if (r < 0)
-		return r;
-	const struct iovec iov = {.iov_base = payload, .iov_len = (size_t)load_le64(header)};
-	invariant(iov.iov_len <= TAIL_FRAME_MAX);
-	r = segment_read(e, writer->segment, payload, iov.iov_len, *offset + sizeof(header));
-	*offset += sizeof(header) + iov.iov_len;
-	return r < 0 ? r : engine_reserve_atom(e, writer->segment, header[8], &iov, 1, &unused);
-}
-
-/* The copy lies beyond the length that the run's handle records. */
-MUST_CHECK static int append_second_copy(const struct run_writer *writer)
-{
-	uint8_t *payload = calloc(1, TAIL_FRAME_MAX);
-	const struct iovec gap = {.iov_base = payload, .iov_len = GAP_SIZE};
-	uint64_t unused;
-
-	if (!payload)
-		return -ENOMEM;
-	int r = engine_reserve_atom(writer->index->engine, writer->segment, FORMAT_GAP, &gap, 1,
-				    &unused);
-	for (uint64_t offset = 0; r == 0 && offset < writer->name.length;)
-		r = repeat_frame(writer, payload, &offset);
-	free(payload);
-	return r;
-}
-
 int run_write_end(struct run_writer *writer, struct run **ret)
 {
 	struct engine *e = writer->index->engine;
-	const struct engine_position all = {.segment = writer->segment, .length = UINT64_MAX};
+	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX}, {.segment = writer->copies[1], .length = UINT64_MAX}};
 
 	*ret = NULL;
 	if (writer->block_index.size == 0)
@@ -183,27 +153,31 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 	if (r == 0)
 		r = append_refs(writer);
 	if (r == 0)
-		r = append_second_copy(writer);
-	if (r == 0)
-		r = engine_commit(e, &all, 1, NULL);
+		r = engine_commit(e, all, ARRAY_SIZE(all), NULL);
 	if (r == 0)
 		r = run_open(writer->index->engine, writer->index->options->report,
 			     writer->index->options->arg, &writer->name, ret, NULL);
-	if (r == 0) {
-		engine_segment_end(e, writer->segment);
-		writer->segment = NULL;
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(writer->copies); i++) {
+		engine_segment_end(e, writer->copies[i]);
+		writer->copies[i] = NULL;
 	}
 	return r;
 }
 
 void run_write_done(struct run_writer *writer)
 {
-	if (writer->segment && writer->name.length == 0) {
-		engine_segment_forget(writer->index->engine, writer->segment);
-	} else if (writer->segment) {
-		engine_segment_end(writer->index->engine, writer->segment);
+	struct engine *e = writer->index->engine;
+	struct engine_segment_info info;
+
+	for (size_t i = 0; i < ARRAY_SIZE(writer->copies) && writer->copies[i]; i++) {
+		engine_segment_info(e, writer->copies[i], &info);
+		if (info.length == 0) {
+			engine_segment_forget(e, writer->copies[i]);
+			continue;
+		}
+		engine_segment_end(e, writer->copies[i]);
 		/* After a failure, the next checkpoint removes the segment. */
-		(void)!engine_segment_remove(writer->index->engine, writer->segment);
+		(void)!engine_segment_remove(e, writer->copies[i]);
 	}
 	buf_done(&writer->block);
 	buf_done(&writer->block_index);

@@ -117,6 +117,109 @@ int header_readable(struct tree_log *log, const struct uuid *below, struct log_h
 	return header_below(log, true, below, ret, NULL);
 }
 
+enum engine_class class_by_format(struct engine *e, struct engine_segment *segment)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+
+	if (segment_read(e, segment, header, sizeof(header), 0) < 0)
+		return ENGINE_CLASS_RESTORED;
+	switch (header[ENGINE_FRAME_HEADER_SIZE - 1]) {
+	case FORMAT_LOG_HEADER:
+		return ENGINE_CLASS_TREE_LOG;
+	case FORMAT_DATA:
+		return ENGINE_CLASS_TREE_DATA;
+	case FORMAT_BLOCK:
+		return ENGINE_CLASS_TREE_RUN;
+	default:
+		return ENGINE_CLASS_RESTORED;
+	}
+}
+
+/* Whether the replayed state or the segment's first frame identify it as data or as a run. */
+static bool is_other(struct tree_log *log, struct engine_segment *segment)
+{
+	const struct uuid *uuid = engine_segment_uuid(segment), twin = run_twin(uuid);
+	const struct tree_segment *known = segment_by_uuid(log->index, uuid, &(uint32_t){0});
+	const enum engine_class class = known ? known->class : class_by_format(log->engine, segment);
+
+	return class == ENGINE_CLASS_TREE_DATA || class == ENGINE_CLASS_TREE_RUN ||
+	       engine_segment_find(log->engine, &twin);
+}
+
+struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid *after)
+{
+	const bool owned = atomic_load(&log->owned);
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment, *oldest = NULL;
+
+	while ((segment = engine_segment_next(log->engine, info.number))) {
+		engine_segment_info(log->engine, segment, &info);
+		if (memcmp(&info.uuid, after, sizeof(*after)) <= 0 ||
+		    (oldest && memcmp(&info.uuid, engine_segment_uuid(oldest), sizeof(*after)) > 0))
+			continue;
+		if (may_be_log(&info, true) ? !is_other(log, segment) : owned && may_be_log(&info, false))
+			oldest = segment;
+	}
+	return oldest;
+}
+
+/* The second header of a checkpoint repeats the first, so a segment of its size holds nothing else. */
+bool header_is_last(struct tree_log *log, const struct log_header *header)
+{
+	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE + (uint64_t)header->run_count * RUN_HANDLE_SIZE;
+	struct engine_segment_info info = {.uuid = header->uuid};
+	struct engine_segment *segment;
+	struct log_header unused;
+	unsigned repeats = 0;
+
+	while ((segment = log_segment_after(log, &info.uuid))) {
+		engine_segment_info(log->engine, segment, &info);
+		const int r = header_read(log, segment, may_be_log(&info, true), &unused, NULL);
+		if (r != 0 && (!is_unreadable(r, &info) || info.length != size ||
+			       info.state == ENGINE_SEGMENT_DAMAGED || ++repeats > 1))
+			return false;
+	}
+	return true;
+}
+
+/* Earlier versions made client segments of the log when they repaired the catalogue. */
+static bool is_misfiled_log(struct tree_log *log, struct engine_segment *segment,
+			    const struct engine_segment_info *info)
+{
+	struct log_header unused;
+
+	return info->class == ENGINE_CLASS_FOREIGN && uuid_is_ordered(&info->uuid) &&
+	       info->remote == 0 && header_read(log, segment, true, &unused, NULL) == 1;
+}
+
+/* Data may precede the first header: on the disk at a crash, in a restore, and on a member. */
+int headers_check_none(struct tree_log *log, struct reterr *err)
+{
+	struct engine_segment_info info = {.number = 0};
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct engine_segment *segment;
+	struct reterr event = {0};
+
+	if (log->restored || log->options->member)
+		return 0;
+	while ((segment = engine_segment_next(log->engine, info.number))) {
+		engine_segment_info(log->engine, segment, &info);
+		if (info.length == 0)
+			continue;
+		if (info.class == ENGINE_CLASS_TREE_RUN || is_misfiled_log(log, segment, &info))
+			return reterr_set(err, -EBADMSG, "segment %s holds file metadata, but the metadata log is missing",
+					  uuid_format(&info.uuid, uuid));
+		if (event.code == 0 && (info.class == ENGINE_CLASS_TREE_DATA || (may_be_log(&info, true) && is_other(log, segment))))
+			(void)reterr_set(&event, -ENODATA,
+					 "the filesystem is empty, because it has no metadata log, but segment %s holds "
+					 "parts of files. If it had files, write nothing, and recover it from a copy",
+					 uuid_format(&info.uuid, uuid));
+	}
+	if (event.code)
+		report_event(log, &event);
+	return 0;
+}
+
 void headers_note_newest(struct tree_log *log)
 {
 	struct engine_segment *segment;

@@ -178,10 +178,15 @@ void data_commit_local(struct tree_log *log);
 /* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
 MUST_CHECK int data_segment_end(struct tree_log *log);
 
-/* ---- Replay (replay.c, follow.c) ------------------------------------------------------------- */
+/* ---- Replay (headers.c, replay.c, dropped.c, follow.c) --------------------------------------- */
 
 /* Finds the newest log header, opens its runs and applies all valid transactions. */
 MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
+/* Calls FN for the items of the readable transactions that replay has not reached, in order. */
+typedef int dropped_fn(void *arg, const struct item *item);
+MUST_CHECK int log_each_dropped(struct tree_log *log, dropped_fn *fn, void *arg);
+/* Only the tree writes its formats, so the first frame tells the class. RESTORED: it does not. */
+enum engine_class class_by_format(struct engine *e, struct engine_segment *segment);
 /* Whether part of the log or of a run may exist only on the remote. */
 bool log_may_be_remote(struct tree_log *log);
 /* -EIO on a follower that has no whole state, and so must not appear empty. */

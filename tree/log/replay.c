@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/damage.h"
+
 /* ---- Frames --------------------------------------------------------------------------------- */
 
 /* A buffered, sequential reader of the frames of one segment. */
@@ -535,8 +537,10 @@ static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_
 MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *newest,
 				struct reterr *err)
 {
+	const struct segment_range rest = {.segment = log->previous, .from = log->previous_end, .to = UINT64_MAX};
 	uint64_t length, unused;
-	bool cut = is_cut(log, newest->segment, &length);
+	bool cut = is_cut(log, newest->segment, &length) ||
+		   engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &rest, NULL);
 
 	for (uint32_t i = 1; !cut && log->previous_end < length && i < segments_count(log->index);
 	     i++) {
@@ -566,6 +570,11 @@ MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bo
 			err);
 	if (r == 0 && chain.count)
 		r = check_end(log, &newest, err);
+	/* The unreadable headers that were skipped may have cost nothing. */
+	if (r == 0 && chain.count && log_is_damaged(log) && header_is_last(log, &newest)) {
+		log->state = TREE_INTACT;
+		log->read_only = false;
+	}
 	free(chain.headers);
 	return r;
 }
@@ -588,7 +597,10 @@ int log_replay(struct tree_log *log, struct reterr *err)
 {
 	bool begun;
 
+	headers_note_newest(log);
 	int r = replay_newest(log, err, &begun);
+	if (r == 0 && !begun)
+		return headers_check_none(log, err);
 	/* One corrupt header must not hide all files: fall back to an older, intact one. */
 	if (is_damage(r) && !begun) {
 		log->state = TREE_PARTIAL;
@@ -596,9 +608,8 @@ int log_replay(struct tree_log *log, struct reterr *err)
 		int again = replay_newest(log, NULL, &begun);
 		if (!begun && again != -ENOMEM)
 			again = begin_with_runs(log);
-		if (again == -ENOMEM)
-			r = -ENOMEM;
+		if (again == -ENOMEM || !log_is_damaged(log))
+			r = again;
 	}
-	headers_note_newest(log);
 	return r;
 }

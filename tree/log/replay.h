@@ -20,6 +20,12 @@ MUST_CHECK int header_newest(struct tree_log *log, const struct uuid *below, str
 /* The same, but skips unreadable headers even if the log is not damaged. */
 MUST_CHECK int header_readable(struct tree_log *log, const struct uuid *below,
 			       struct log_header *ret);
+/* After a replay from HEADER: whether no newer segment, readable or not, can hold a transaction. */
+bool header_is_last(struct tree_log *log, const struct log_header *header);
+/* For a store without a log header. -EBADMSG: its other segments show that it had files. */
+MUST_CHECK int headers_check_none(struct tree_log *log, struct reterr *err);
+/* Returns the segment with the least UUID above AFTER that may be part of the log, or NULL. */
+struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid *after);
 /* Makes new UUIDs exceed those of all log segments, also of invalid ones. Sets log.owned. */
 void headers_note_newest(struct tree_log *log);
 

@@ -7,8 +7,12 @@ void log_mark_resident(struct tree_log *log)
 {
 	const struct run_set *set = log->index->run_set;
 
-	for (unsigned i = 0; i < set->count; i++)
+	for (unsigned i = 0; i < set->count; i++) {
+		struct engine_segment *spare = run_spare(log->engine, set->runs[i]);
 		engine_set_resident(set->runs[i]->segment, true);
+		if (spare)
+			engine_set_resident(spare, true);
+	}
 	for (const struct tree_segment *segment = segment_after(log->index, 0); segment;
 	     segment = segment_after(log->index, segment->number)) {
 		if (segment->engine)

@@ -6,34 +6,120 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "engine/damage.h"
 #include "tree/lsm/run_format.h"
 
-_Static_assert((int)GAP_SIZE >= (int)ENGINE_PAGE_SIZE, "one damaged page leaves one copy");
+/* ---- The two copies -------------------------------------------------------------------------- */
 
-/* Falls back to the run's second copy, if it has one, when the first is corrupt. */
+struct uuid run_twin(const struct uuid *uuid)
+{
+	struct uuid twin = *uuid;
+
+	twin.bytes[sizeof(twin.bytes) - 1] ^= 1;
+	return twin;
+}
+
+/* Looked up each time, because a follower may receive it after the run was opened. */
+struct engine_segment *run_spare(struct engine *e, const struct run *run)
+{
+	const struct uuid twin = run_twin(engine_segment_uuid(run->segment));
+	return engine_segment_find(e, &twin);
+}
+
+static uint64_t length_of(struct engine *e, struct engine_segment *segment)
+{
+	struct engine_segment_info info = {.length = 0};
+
+	if (segment)
+		engine_segment_info(e, segment, &info);
+	return info.length;
+}
+
+/* Whether COPY, which may be NULL, has LENGTH bytes, and no damage of these KINDS. */
+static bool is_whole(struct engine *e, struct engine_segment *copy, uint64_t length, enum engine_damage kinds)
+{
+	if (!copy || length_of(e, copy) < length)
+		return false;
+	const struct segment_range all = {.segment = *engine_segment_uuid(copy), .to = UINT64_MAX};
+	return !engine_damage_find(e, kinds, &all, NULL);
+}
+
+static bool has_inner_copy(struct engine *e, const struct run *run)
+{
+	return length_of(e, run->segment) > run->name.length;
+}
+
+enum run_redundancy run_redundancy(struct engine *e, const struct run *run)
+{
+	if (atomic_load(&run->fell_back) || !is_whole(e, run->segment, run->name.length, ENGINE_DAMAGE_ANY))
+		return RUN_DEGRADED;
+	if (is_whole(e, run_spare(e, run), run->name.length, ENGINE_DAMAGE_ANY))
+		return RUN_REDUNDANT;
+	return has_inner_copy(e, run) ? RUN_ONE_SEGMENT : RUN_DEGRADED;
+}
+
+void run_remove(struct engine *e, const struct run *run)
+{
+	struct engine_segment *spare = run_spare(e, run);
+
+	(void)!engine_segment_remove(e, run->segment);
+	if (spare)
+		(void)!engine_segment_remove(e, spare);
+}
+
+/* Returns the copy to read first, or NULL. It is short only if neither copy is long enough. */
+static struct engine_segment *best_copy(struct engine *e, const struct run_handle *name)
+{
+	const struct uuid twin = run_twin(&name->uuid);
+	struct engine_segment *first = engine_segment_find(e, &name->uuid);
+	struct engine_segment *second = engine_segment_find(e, &twin);
+
+	if (is_whole(e, first, name->length, ENGINE_DAMAGE_LOST))
+		return first;
+	return length_of(e, second) >= name->length ? second : first;
+}
+
+/* Returns FAILURE, the error of the first copy, if the other one has no better answer. */
+MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *data, size_t size,
+				 uint64_t offset, int failure)
+{
+	const uint64_t inner = run->name.length + ENGINE_FRAME_HEADER_SIZE + GAP_SIZE;
+	struct engine_segment *spare = run_spare(e, run);
+	struct engine_segment_info info;
+
+	/* Do not wait twice for an unreachable remote. */
+	engine_segment_info(e, run->segment, &info);
+	if (failure == -EIO && info.remote > 0)
+		return failure;
+	if (spare)
+		return length_of(e, spare) < offset + size ? failure : segment_read(e, spare, data, size, offset);
+	if (info.length >= inner + offset + size)
+		return segment_read(e, run->segment, data, size, inner + offset);
+	/* A compaction may just have removed both. */
+	return engine_segment_find(e, &info.uuid) ? failure : -ENOENT;
+}
+
 MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
 			       uint64_t offset)
 {
-	const uint64_t second = run->name.length + ENGINE_FRAME_HEADER_SIZE + GAP_SIZE;
-	struct engine_segment_info info;
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
 	int r = segment_read(e, run->segment, data, size, offset);
 	if (r != -EBADMSG && r != -EIO)
 		return r;
-	engine_segment_info(e, run->segment, &info);
-	/* Do not wait twice for an unreachable remote. */
-	if ((r == -EIO && info.remote > 0) ||
-	    segment_read(e, run->segment, data, size, second + offset) < 0)
+	r = read_spare(e, run, data, size, offset, r);
+	if (r < 0)
 		return r;
-	if (run->report && !atomic_exchange(&run->damage_reported, true)) {
+	/* A lost range was reported when it was accepted. */
+	if (!atomic_exchange(&run->fell_back, true) && run->report &&
+	    is_whole(e, run->segment, run->name.length, ENGINE_DAMAGE_LOST)) {
 		(void)reterr_set(
 			&event, -EBADMSG,
 			"segment %s, which holds file metadata, is corrupt at byte %" PRIu64
 			". The second copy was read instead, "
 			"and nothing is lost. Check the disk: `protofs scrub` finds all corruption",
-			uuid_format(&run->name.uuid, uuid), offset);
+			uuid_format(engine_segment_uuid(run->segment), uuid), offset);
 		run->report(run->report_arg, &event);
 	}
 	return 0;
@@ -105,13 +191,10 @@ int run_open(struct engine *e, run_report_fn *report, void *arg, const struct ru
 	     struct run **ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_SIZE_MAX};
-	struct engine_segment *segment = engine_segment_find(e, &name->uuid);
-	struct engine_segment_info info;
+	struct engine_segment *segment = best_copy(e, name);
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	if (segment)
-		engine_segment_info(e, segment, &info);
-	if (!segment || info.length < name->length)
+	if (!segment || length_of(e, segment) < name->length)
 		return reterr_set(err, -ENOENT, "segment %s, which holds file metadata, is %s",
 				  uuid_format(&name->uuid, uuid),
 				  segment ? "too short" : "missing");
@@ -176,6 +259,18 @@ int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 	}
 	*ret = set;
 	return 0;
+}
+
+bool run_set_has(const struct run_set *set, const struct uuid *segment)
+{
+	const struct uuid twin = run_twin(segment);
+
+	for (unsigned i = 0; i < set->count; i++) {
+		const struct uuid *uuid = &set->runs[i]->name.uuid;
+		if (uuid_equal(uuid, segment) || uuid_equal(uuid, &twin))
+			return true;
+	}
+	return false;
 }
 
 struct run_set *run_set_get(struct run_set *set)

@@ -1,7 +1,7 @@
 /*
- * A run is an immutable sorted table (an SSTable) in a segment of its own. A run set lists the
+ * A run is an immutable sorted table (an SSTable) in two identical segments. A run set lists the
  * current runs, newest first. Both are reference-counted, but compaction may still remove the
- * segment of a run. Reads then fail with -EREMCHG, and a newer run set has the same items.
+ * segments of a run. Reads then fail with -EREMCHG, and a newer run set has the same items.
  */
 #ifndef PROTOFS_TREE_LSM_RUN_H
 #define PROTOFS_TREE_LSM_RUN_H
@@ -35,7 +35,7 @@ struct segment_ref {
 
 struct run {
 	atomic_uint users;
-	struct engine_segment *segment;
+	struct engine_segment *segment; /* the copy that is read first */
 	struct run_handle name;
 	struct run_block *blocks;
 	size_t block_count;
@@ -44,7 +44,7 @@ struct run {
 	size_t ref_count;
 	run_report_fn *report; /* receives the first corruption found; may be NULL */
 	void *report_arg;
-	atomic_bool damage_reported;
+	atomic_bool fell_back; /* a read has needed the other copy */
 };
 
 /* Whether the key range of RUN overlaps [FROM, TO]. */
@@ -59,6 +59,18 @@ MUST_CHECK int run_open(struct engine *e, run_report_fn *report, void *arg,
 struct run *run_get(struct run *run);
 void run_put(struct run *run); /* accepts NULL */
 
+/* Returns the UUID of either copy, given that of the other. Log headers name only the first. */
+struct uuid run_twin(const struct uuid *uuid);
+struct engine_segment *run_spare(struct engine *e, const struct run *run); /* the other copy, or NULL */
+enum run_redundancy {
+	RUN_REDUNDANT,
+	RUN_ONE_SEGMENT, /* an earlier version has put both copies there */
+	RUN_DEGRADED,    /* a copy is absent, short, or known to be damaged */
+};
+enum run_redundancy run_redundancy(struct engine *e, const struct run *run); /* does no I/O */
+/* Removes both copies. After a failure, the next checkpoint does. */
+void run_remove(struct engine *e, const struct run *run);
+
 struct run_set {
 	atomic_uint users;
 	unsigned count;
@@ -68,6 +80,7 @@ struct run_set {
 /* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be NULL. */
 MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 			   struct run_set **ret);
+bool run_set_has(const struct run_set *set, const struct uuid *segment); /* as either copy */
 struct run_set *run_set_get(struct run_set *set);
 void run_set_put(struct run_set *set); /* accepts NULL */
 

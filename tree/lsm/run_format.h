@@ -1,6 +1,7 @@
 /*
  * The layout of a run: blocks of versions, the block index, and segment references, all in frames.
- * A gap and a second copy follow, because one block may hold the only path to many files.
+ * Another segment holds the same bytes, because one block may hold the only path to many files.
+ * Earlier versions put that copy into the same segment, after a gap.
  */
 #ifndef PROTOFS_TREE_LSM_RUN_FORMAT_H
 #define PROTOFS_TREE_LSM_RUN_FORMAT_H
@@ -15,7 +16,7 @@ enum {
 	REFERENCE_SIZE = 40,   /* 16 UUID, u32 number, class; u64 bytes, end */
 	TAIL_FRAME_MAX = 512 << 10,
 	TAIL_SIZE_MAX = 1 << 30,
-	GAP_SIZE = 64 << 10, /* no checksum chunk overlaps both copies */
+	GAP_SIZE = 64 << 10, /* of those versions */
 };
 
 #endif
