@@ -13,7 +13,8 @@
 /* The piece at FROM ends with its checksum chunk, or at an edge of a lost range. */
 static uint64_t piece_end(struct engine *e, const struct uuid *segment, uint64_t from)
 {
-	const struct segment_range chunk = {.segment = *segment, .from = from,
+	const struct segment_range chunk = {.segment = *segment,
+					    .from = from,
 					    .to = (from / ENGINE_PAGE_SIZE + 1) * ENGINE_PAGE_SIZE};
 	struct segment_range lost;
 
@@ -57,7 +58,8 @@ MUST_CHECK static int copy_create(struct copy *copy)
 {
 	char name[DISK_PATH_MAX], uuid[UUID_TEXT_LENGTH + 1];
 
-	(void)snprintf(name, sizeof(name), "%s.%020" PRIu64, uuid_format(copy->segment, uuid), copy->from);
+	(void)snprintf(name, sizeof(name), "%s.%020" PRIu64, uuid_format(copy->segment, uuid),
+		       copy->from);
 	int r = lost_found_path(copy->disk, name, copy->path);
 	return r < 0 ? r : disk_open(copy->disk, copy->path, DISK_WRITE | DISK_CREATE, &copy->file);
 }

@@ -25,7 +25,7 @@ struct flusher {
 	uint64_t seq; /* log.seq at the end of the last round */
 	/* State of the collector thread: */
 	bool checkpoint_failed, localize_failed, repair_failed;
-	unsigned repair_pause; /* rounds until the next attempt */
+	unsigned repair_pause;   /* rounds until the next attempt */
 	unsigned localize_pause; /* rounds until the next attempt */
 	uint64_t changes;        /* index.changes at the last round */
 	unsigned idle;           /* rounds since then */
@@ -234,7 +234,8 @@ MUST_CHECK static int protect(struct flusher *flusher)
 	(void)pthread_mutex_lock(&gc->lock);
 	if (flusher->repair_pause-- == 0) {
 		const int repaired = checkpoint_if_damaged(gc);
-		report_once(flusher, repaired, &flusher->repair_failed, "cannot rewrite damaged metadata",
+		report_once(flusher, repaired, &flusher->repair_failed,
+			    "cannot rewrite damaged metadata",
 			    "Retrying every minute; `protofs scrub` finds all corruption");
 		flusher->repair_pause = repaired != 0 ? PAUSE_S : 0;
 	}
@@ -301,8 +302,10 @@ void last_checkpoint(struct tree *tree)
 	(void)pthread_mutex_lock(&tree->gc->lock);
 	const int r = checkpoint_for_stop(tree->gc);
 	(void)pthread_mutex_unlock(&tree->gc->lock);
-	if (r != -ECANCELED && r != -EROFS) /* the stop has not waited for the bucket or a majority */
-		report_failure(tree->log, r, "cannot write a metadata checkpoint", "The next mount replays the log");
+	if (r != -ECANCELED &&
+	    r != -EROFS) /* the stop has not waited for the bucket or a majority */
+		report_failure(tree->log, r, "cannot write a metadata checkpoint",
+			       "The next mount replays the log");
 }
 
 void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller)

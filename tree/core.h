@@ -14,13 +14,13 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
-	atomic_bool stop_wanted; /* tree_prepare_stop() awaits its checkpoint */
+	atomic_bool stop_wanted;        /* tree_prepare_stop() awaits its checkpoint */
 	pthread_rwlock_t snapshot_gate; /* see snapshot.c */
 };
 
 /* tree.c. Creates an empty tree without reading the log. */
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
-void tree_free(struct tree *tree); /* accepts NULL */
+void tree_free(struct tree *tree);        /* accepts NULL */
 void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */

@@ -91,7 +91,8 @@ static int note_unwritten(struct report *report, const struct item *item)
 /* Returns the inode of a directory entry; 0 for a deleted one, and for any other item. */
 static uint64_t inode_of(const struct item *item)
 {
-	return key_type(item->key) == ITEM_NAME && !item->tombstone ? load_le64(item->value.data) : 0;
+	return key_type(item->key) == ITEM_NAME && !item->tombstone ? load_le64(item->value.data)
+								    : 0;
 }
 
 /* Returns the inode of the surviving entry with this key, or 0. */
@@ -231,7 +232,8 @@ static int name_surviving(struct report *report, const struct item *item)
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	return name_entry(report, item,
-			  effect.value.data[0] == EFFECT_OLDER ? "lacks later changes" : "may lack its last writes");
+			  effect.value.data[0] == EFFECT_OLDER ? "lacks later changes"
+							       : "may lack its last writes");
 }
 
 static int name_missing(struct report *report, const struct item *item)
@@ -241,7 +243,8 @@ static int name_missing(struct report *report, const struct item *item)
 	uint64_t old;
 
 	if (key_type(item->key) == ITEM_SNAPSHOT && snapshot_parse(item, &snapshot))
-		return emit(report, &line, buf_printf(&line, "'snap/%s' is missing", snapshot.name));
+		return emit(report, &line,
+			    buf_printf(&line, "'snap/%s' is missing", snapshot.name));
 	if (inode_of(item) == 0)
 		return 0;
 	int r = surviving_entry(report, item->key, &old);
@@ -257,16 +260,19 @@ MUST_CHECK static int state_bound(const struct report *report)
 
 	if (report->last_ns > 0 && gmtime_r(&seconds, &tm))
 		(void)strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
-	return emit(report, &line,
-		    buf_printf(&line,
-			       "every change to files after %s is lost, even if it was synced, and so are writes "
-			       "that awaited writeback then. Changes in the unreadable part of the metadata cannot be listed",
-			       when));
+	return emit(
+		report, &line,
+		buf_printf(
+			&line,
+			"every change to files after %s is lost, even if it was synced, and so are writes "
+			"that awaited writeback then. Changes in the unreadable part of the metadata cannot be listed",
+			when));
 }
 
 int tree_describe_loss(struct tree *tree, tree_line_fn *fn, void *arg)
 {
-	struct report report = {.tree = tree, .fn = fn, .arg = arg, .prefix = {.max = LINE_SIZE_MAX}};
+	struct report report = {
+		.tree = tree, .fn = fn, .arg = arg, .prefix = {.max = LINE_SIZE_MAX}};
 
 	if (!tree_is_damaged(tree))
 		return 0;

@@ -39,7 +39,8 @@ static uint64_t dropped_from(const struct tree *tree, const struct engine_segmen
 		return run_set_has(tree->index->run_set, &info->uuid) ? info->length : 0;
 	if (!known || log_is_replayed(tree->log, info->class, &info->uuid))
 		return 0;
-	return info->class == ENGINE_CLASS_TREE_DATA && known->number >= recent ? known->runs_end : info->length;
+	return info->class == ENGINE_CLASS_TREE_DATA && known->number >= recent ? known->runs_end
+										: info->length;
 }
 
 MUST_CHECK static int set_dropped_aside(struct tree *tree, struct reterr *err)
@@ -55,13 +56,16 @@ MUST_CHECK static int set_dropped_aside(struct tree *tree, struct reterr *err)
 		const struct tree_segment *known = segment_by_uuid(tree->index, &info.uuid, &at);
 		if (!gc_owns(tree->gc, segment, &info, known))
 			continue;
-		int r = engine_set_aside(tree->engine, segment, dropped_from(tree, &info, known, recent));
+		int r = engine_set_aside(tree->engine, segment,
+					 dropped_from(tree, &info, known, recent));
 		if (r < 0)
-			return reterr_set(err, r,
-					  "cannot copy segment %s to lost+found/: %s. Nothing was discarded; %s, and try again",
-					  uuid_format(&info.uuid, uuid), strerror(-r),
-					  r != -ENOSPC && info.remote > 0 ? "check that the bucket is reachable (fsck needs --cloud)"
-									  : "check the disk and its free space");
+			return reterr_set(
+				err, r,
+				"cannot copy segment %s to lost+found/: %s. Nothing was discarded; %s, and try again",
+				uuid_format(&info.uuid, uuid), strerror(-r),
+				r != -ENOSPC && info.remote > 0
+					? "check that the bucket is reachable (fsck needs --cloud)"
+					: "check the disk and its free space");
 	}
 	return 0;
 }

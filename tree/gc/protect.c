@@ -34,7 +34,8 @@ MUST_CHECK static int find_damage(struct collector *gc)
 	}
 	int r = engine_damage_list(gc->engine, ENGINE_DAMAGE_ANY, &damage);
 	for (size_t i = 0; r == 0 && i < damage.count; i++) {
-		struct engine_segment *segment = engine_segment_find(gc->engine, &damage.items[i].segment);
+		struct engine_segment *segment =
+			engine_segment_find(gc->engine, &damage.items[i].segment);
 		if (!segment)
 			continue;
 		engine_segment_info(gc->engine, segment, &info);

@@ -17,7 +17,8 @@ int run_write_start(struct run_writer *writer, struct tree_index *index)
 	if (r < 0)
 		return r;
 	const struct uuid twin = run_twin(&writer->name.uuid);
-	return engine_segment_begin(index->engine, ENGINE_CLASS_TREE_RUN, &twin, &writer->copies[1]);
+	return engine_segment_begin(index->engine, ENGINE_CLASS_TREE_RUN, &twin,
+				    &writer->copies[1]);
 }
 
 MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const void *data,
@@ -29,7 +30,7 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(writer->copies); i++)
 		r = engine_reserve_atom(writer->index->engine, writer->copies[i], format, &iov, 1,
-				    &offset);
+					&offset);
 	if (r < 0)
 		return r;
 	*ret = offset + ENGINE_FRAME_HEADER_SIZE;
@@ -140,7 +141,8 @@ MUST_CHECK static int append_refs(struct run_writer *writer)
 int run_write_end(struct run_writer *writer, struct run **ret)
 {
 	struct engine *e = writer->index->engine;
-	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX}, {.segment = writer->copies[1], .length = UINT64_MAX}};
+	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX},
+					      {.segment = writer->copies[1], .length = UINT64_MAX}};
 
 	*ret = NULL;
 	if (writer->block_index.size == 0)

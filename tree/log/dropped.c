@@ -78,7 +78,8 @@ static int add_piece(void *arg, const void *data, size_t size, uint64_t offset)
 
 int log_each_dropped(struct tree_log *log, dropped_fn *fn, void *arg)
 {
-	struct scan scan = {.after = log->seq, .fn = fn, .arg = arg, .window = {.max = WINDOW_SIZE}};
+	struct scan scan = {
+		.after = log->seq, .fn = fn, .arg = arg, .window = {.max = WINDOW_SIZE}};
 	struct engine_segment *segment = engine_segment_find(log->engine, &log->replay.segment);
 	uint64_t from = segment ? log->replay.offset : 0;
 	int r = 0;

@@ -243,7 +243,8 @@ static bool has_shown_state(const struct tree_log *log)
 	bool has = uuid_is_zero(&log->previous) || engine_segment_find(log->engine, &log->previous);
 
 	for (unsigned i = 0; has && i < set->count; i++)
-		has = engine_segment_find(log->engine, engine_segment_uuid(set->runs[i]->segment)) &&
+		has = engine_segment_find(log->engine,
+					  engine_segment_uuid(set->runs[i]->segment)) &&
 		      run_has_referenced_data(log, set->runs[i]);
 	return has;
 }

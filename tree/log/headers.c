@@ -140,7 +140,8 @@ static bool is_other(struct tree_log *log, struct engine_segment *segment)
 {
 	const struct uuid *uuid = engine_segment_uuid(segment), twin = run_twin(uuid);
 	const struct tree_segment *known = segment_by_uuid(log->index, uuid, &(uint32_t){0});
-	const enum engine_class class = known ? known->class : class_by_format(log->engine, segment);
+	const enum engine_class class =
+		known ? known->class : class_by_format(log->engine, segment);
 
 	return class == ENGINE_CLASS_TREE_DATA || class == ENGINE_CLASS_TREE_RUN ||
 	       engine_segment_find(log->engine, &twin);
@@ -157,7 +158,8 @@ struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid
 		if (memcmp(&info.uuid, after, sizeof(*after)) <= 0 ||
 		    (oldest && memcmp(&info.uuid, engine_segment_uuid(oldest), sizeof(*after)) > 0))
 			continue;
-		if (may_be_log(&info, true) ? !is_other(log, segment) : owned && may_be_log(&info, false))
+		if (may_be_log(&info, true) ? !is_other(log, segment)
+					    : owned && may_be_log(&info, false))
 			oldest = segment;
 	}
 	return oldest;
@@ -166,7 +168,8 @@ struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid
 /* The second header of a checkpoint repeats the first, so a segment of its size holds nothing else. */
 bool header_is_last(struct tree_log *log, const struct log_header *header)
 {
-	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE + (uint64_t)header->run_count * RUN_HANDLE_SIZE;
+	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE +
+			      (uint64_t)header->run_count * RUN_HANDLE_SIZE;
 	struct engine_segment_info info = {.uuid = header->uuid};
 	struct engine_segment *segment;
 	struct log_header unused;
@@ -207,13 +210,17 @@ int headers_check_none(struct tree_log *log, struct reterr *err)
 		if (info.length == 0)
 			continue;
 		if (info.class == ENGINE_CLASS_TREE_RUN || is_misfiled_log(log, segment, &info))
-			return reterr_set(err, -EBADMSG, "segment %s holds file metadata, but the metadata log is missing",
-					  uuid_format(&info.uuid, uuid));
-		if (event.code == 0 && (info.class == ENGINE_CLASS_TREE_DATA || (may_be_log(&info, true) && is_other(log, segment))))
-			(void)reterr_set(&event, -ENODATA,
-					 "the filesystem is empty, because it has no metadata log, but segment %s holds "
-					 "parts of files. If it had files, write nothing, and recover it from a copy",
-					 uuid_format(&info.uuid, uuid));
+			return reterr_set(
+				err, -EBADMSG,
+				"segment %s holds file metadata, but the metadata log is missing",
+				uuid_format(&info.uuid, uuid));
+		if (event.code == 0 && (info.class == ENGINE_CLASS_TREE_DATA ||
+					(may_be_log(&info, true) && is_other(log, segment))))
+			(void)reterr_set(
+				&event, -ENODATA,
+				"the filesystem is empty, because it has no metadata log, but segment %s holds "
+				"parts of files. If it had files, write nothing, and recover it from a copy",
+				uuid_format(&info.uuid, uuid));
 	}
 	if (event.code)
 		report_event(log, &event);

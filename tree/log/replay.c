@@ -537,7 +537,8 @@ static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_
 MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *newest,
 				struct reterr *err)
 {
-	const struct segment_range rest = {.segment = log->previous, .from = log->previous_end, .to = UINT64_MAX};
+	const struct segment_range rest = {
+		.segment = log->previous, .from = log->previous_end, .to = UINT64_MAX};
 	uint64_t length, unused;
 	bool cut = is_cut(log, newest->segment, &length) ||
 		   engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &rest, NULL);

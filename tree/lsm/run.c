@@ -36,7 +36,8 @@ static uint64_t length_of(struct engine *e, struct engine_segment *segment)
 }
 
 /* Whether COPY, which may be NULL, has LENGTH bytes, and no damage of these KINDS. */
-static bool is_whole(struct engine *e, struct engine_segment *copy, uint64_t length, enum engine_damage kinds)
+static bool is_whole(struct engine *e, struct engine_segment *copy, uint64_t length,
+		     enum engine_damage kinds)
 {
 	if (!copy || length_of(e, copy) < length)
 		return false;
@@ -51,7 +52,8 @@ static bool has_inner_copy(struct engine *e, const struct run *run)
 
 enum run_redundancy run_redundancy(struct engine *e, const struct run *run)
 {
-	if (atomic_load(&run->fell_back) || !is_whole(e, run->segment, run->name.length, ENGINE_DAMAGE_ANY))
+	if (atomic_load(&run->fell_back) ||
+	    !is_whole(e, run->segment, run->name.length, ENGINE_DAMAGE_ANY))
 		return RUN_DEGRADED;
 	if (is_whole(e, run_spare(e, run), run->name.length, ENGINE_DAMAGE_ANY))
 		return RUN_REDUNDANT;
@@ -92,7 +94,9 @@ MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *
 	if (failure == -EIO && info.remote > 0)
 		return failure;
 	if (spare)
-		return length_of(e, spare) < offset + size ? failure : segment_read(e, spare, data, size, offset);
+		return length_of(e, spare) < offset + size
+			       ? failure
+			       : segment_read(e, spare, data, size, offset);
 	if (info.length >= inner + offset + size)
 		return segment_read(e, run->segment, data, size, inner + offset);
 	/* A compaction may just have removed both. */

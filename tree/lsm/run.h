@@ -61,7 +61,8 @@ void run_put(struct run *run); /* accepts NULL */
 
 /* Returns the UUID of either copy, given that of the other. Log headers name only the first. */
 struct uuid run_twin(const struct uuid *uuid);
-struct engine_segment *run_spare(struct engine *e, const struct run *run); /* the other copy, or NULL */
+struct engine_segment *run_spare(struct engine *e,
+				 const struct run *run); /* the other copy, or NULL */
 enum run_redundancy {
 	RUN_REDUNDANT,
 	RUN_ONE_SEGMENT, /* an earlier version has put both copies there */

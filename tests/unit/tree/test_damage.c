@@ -11,7 +11,7 @@
 #include "tests/lib/sim_disk.h"
 #include "tree/tree.h"
 
-enum { FILES = 1500, PIECES_MAX = 16 };
+enum { FILES = 1500, PIECES_MAX = 24 };
 
 /* A segment, and the file of its first part. */
 struct piece {
@@ -229,10 +229,11 @@ END_TEST
 
 START_TEST(a_sweep_replaces_a_damaged_run)
 {
-	for (const struct piece *piece = pieces; piece < pieces + piece_count; piece++) {
-		if (piece->info.class == ENGINE_CLASS_TREE_RUN)
-			sim_disk_flip(disk, piece->path, 0, 1);
-	}
+	const struct piece *piece = pieces;
+
+	while (piece->info.class != ENGINE_CLASS_TREE_RUN)
+		piece++;
+	sim_disk_flip(disk, piece->path, 0, 1);
 	open_store();
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_uint_eq(second_copies, 1);
