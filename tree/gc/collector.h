@@ -103,8 +103,8 @@ struct collector {
 	uint64_t *read_points;         /* as of that moment: see struct filter */
 	size_t read_point_count;
 	uint64_t checkpoint_due_ms; /* by age; 0 until a change is seen */
-	uint64_t retry_ms;        /* until then, a writer does not repeat a futile collection */
-	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
+	uint64_t retry_ms;          /* until then, a writer does not repeat a futile collection */
+	uint64_t idle_recount_at;   /* below this log.garbage, an idle tree is within its limit */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
 };
 
@@ -191,7 +191,7 @@ MUST_CHECK int relocate_changed(struct relocation *relocation);
 
 /* checkpoint.c. Which runs to compact. */
 enum compaction {
-	COMPACT_SMALL,  /* the newest, while they are small */
+	COMPACT_SMALL, /* the newest, while they are small */
 	COMPACT_NEWEST,
 	COMPACT_REPAIR, /* also those that have a damaged copy */
 	COMPACT_ALL,
