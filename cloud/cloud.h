@@ -272,9 +272,9 @@ struct restore_segment {
 	struct uuid uuid;
 	uint8_t class;            /* enum engine_class of its store */
 	bool ended;               /* nothing follows LENGTH, ever */
-	uint64_t length;          /* covered by objects without a gap */
+	uint64_t length;          /* the listed bytes, and the objects that follow without a gap */
 	uint64_t length_manifest; /* listed by the manifests; at most LENGTH */
-	uint64_t lost;            /* listed bytes past LENGTH, after a missing object */
+	bool unlisted;            /* only the listing shows it, so CLASS is unknown */
 	bool summed;              /* SUM is known */
 	/* Of [0, LENGTH_MANIFEST): XXH3-128 of the XXH3-128s of each SOURCE_SUM_SIZE, the last one short. */
 	struct hash sum;
@@ -293,6 +293,11 @@ struct restore_point {
 	struct restore_segment *segments; /* by UUID */
 	size_t segment_count;
 	uint64_t unverifiable; /* bytes that neither a manifest nor object metadata has a checksum of */
+	struct segment_ranges lost;    /* the bytes of SEGMENTS that cannot be read */
+	struct segment_ranges missing; /* ... of those, the ones that no manifest records as lost */
+	struct reterr damage;          /* names the first missing object */
+	uint64_t gap;                  /* the newest missing or corrupt manifest; 0: none */
+	uint64_t omitted; /* unlisted segments of the tree that are newer than all of SEGMENTS */
 };
 
 /*
@@ -302,12 +307,20 @@ struct restore_point {
  */
 MUST_CHECK int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
 				  struct restore_point *ret);
-/*
- * As restore_point_find() with CHECK_TAILS, but a segment ends at its first missing object, and
- * LOST counts the rest. The root may point into lost bytes.
- */
+/* The same, but a missing object only adds to MISSING. The root may point into lost bytes. */
+MUST_CHECK int restore_point_find_holes(struct block_store *store, bool check_tails,
+					struct reterr *err, struct restore_point *ret);
+/* Likewise, and lost manifests are made up for (manifest/rebuild.h). The root may point anywhere. */
 MUST_CHECK int restore_point_find_left(struct block_store *store, struct reterr *err,
 				       struct restore_point *ret);
+/* Adds RANGE to LOST and, unless it was there, to MISSING. -E2BIG too many ranges. */
+MUST_CHECK int restore_point_lose(struct restore_point *point, const struct segment_range *range,
+				  struct reterr *err);
+/* NULL if POINT has no such segment. */
+struct restore_segment *restore_point_segment(const struct restore_point *point,
+					      const struct uuid *uuid);
+/* Sets ERR to WHY and the commands that repair or salvage a bucket. Returns -EBADMSG. */
+int restore_point_refuse(const char *why, struct reterr *err);
 void restore_point_done(struct restore_point *point); /* accepts a zeroed one */
 
 /* ---- Reading segments back ------------------------------------------------------------------ */

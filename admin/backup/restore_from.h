@@ -11,6 +11,7 @@
 #include "base/attr.h"
 #include "base/layout.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/uuid.h"
 
 struct engine;
@@ -23,6 +24,8 @@ typedef int restore_segment_fn(void *arg, const struct uuid *segment, uint64_t s
 struct restore_from_ops {
 	/* -ENOENT if the source has no root. */
 	int (*root)(struct restore_from *from, struct engine_root *ret, struct reterr *err);
+	/* Optional. Each call finds the next older root. Returns 1, or 0 if there is none. */
+	int (*older_root)(struct restore_from *from, struct engine_root *ret, struct reterr *err);
 	/* Calls FN for each segment; its negative return ends the listing with that value. */
 	int (*list)(struct restore_from *from, restore_segment_fn *fn, void *arg,
 		    struct reterr *err);
@@ -43,9 +46,10 @@ struct restore_options {
 struct restore_from {
 	const struct restore_from_ops *ops;
 	struct restore_options options;
-	uint64_t time_ns;   /* of the chosen point; 0 if not recorded */
-	bool of_follower;   /* as in struct point_file */
-	enum layout layout; /* of the original store; LAYOUT_STANDARD if not recorded */
+	uint64_t time_ns;               /* of the chosen point; 0 if not recorded */
+	bool of_follower;               /* as in struct point_file */
+	enum layout layout;             /* of the original store; LAYOUT_STANDARD if not recorded */
+	struct segment_ranges accepted; /* what the source records as lost; CLOSE frees it */
 };
 
 /* -ERANGE no point is as old as OPTIONS ask. */
@@ -58,9 +62,18 @@ MUST_CHECK int restore_from_bucket(const struct settings *settings,
 
 struct block_store;
 struct restore_point;
-/* Finds the point of REMOTE that OPTIONS select, and warns of each segment that has lost objects. */
+/* Finds the point of REMOTE that OPTIONS select, and warns of its missing ranges. */
 MUST_CHECK int restore_choose_point(struct block_store *remote,
 				    const struct restore_options *options, struct reterr *err,
 				    struct restore_point *ret);
+
+/*
+ * For a clone: names the losses of POINT as a restore would, and fails unless there are none or OPTIONS allow
+ * them. If they do, it downloads every object. POINT gains the corrupt ranges, and may change its
+ * root. Returns 1 if POINT differs from what the manifests say, else 0.
+ */
+MUST_CHECK int restore_examine_point(const struct settings *settings,
+				     const struct restore_options *options,
+				     struct restore_point *point, struct reterr *err);
 
 #endif

@@ -15,11 +15,12 @@
 #include <protofs/segment_source.h>
 
 #include "admin/backup/restore_from.h"
-#include "base/hash.h"
-#include "cloud/cloud.h"
+#include "admin/backup/restore_loss.h"
+#include "admin/backup/salvage.h"
+#include "cloud/manifest/chain.h"
 #include "cloud/manifest/history.h"
 #include "cloud/manifest/segment_checksum.h"
-#include "engine/engine.h"
+#include "engine/damage.h"
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/adapters/segments.h"
@@ -27,10 +28,14 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
+enum { ROOT_MANIFESTS_MAX = 4096 }; /* that are read in search of an older root */
+
 struct bucket {
 	struct restore_from from;
 	struct restore_point point;
 	struct store_cloud *cloud;
+	struct source_root root; /* the last one that was handed out */
+	uint64_t root_manifest;  /* ... and the manifest that has it */
 };
 
 static struct bucket *bucket_of(struct restore_from *from)
@@ -51,6 +56,29 @@ static int bucket_root(struct restore_from *from, struct engine_root *ret, struc
 	return r;
 }
 
+static int bucket_older_root(struct restore_from *from, struct engine_root *ret, struct reterr *err)
+{
+	struct bucket *bucket = bucket_of(from);
+	struct block_store *remote;
+
+	int r = store_cloud_remote(bucket->cloud, err, &remote);
+	while (r == 0 && bucket->point.manifest - bucket->root_manifest < ROOT_MANIFESTS_MAX) {
+		CLEANUP(manifest_done) struct manifest manifest = {0};
+		struct hash hash;
+		r = manifest_get_until(remote, bucket->root_manifest - 1, err, &manifest, &hash,
+				       NULL);
+		if (r < 0 || manifest.root.seq == 0)
+			break;
+		bucket->root_manifest = manifest.n;
+		if (manifest.root.seq == bucket->root.seq)
+			continue;
+		bucket->root = manifest.root;
+		r = store_segments_root(&bucket->root, ret, err);
+		return r < 0 ? r : 1;
+	}
+	return r == -ENOENT ? 0 : r;
+}
+
 static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
 		       struct reterr *err)
 {
@@ -64,117 +92,130 @@ static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *
 }
 
 struct fetch {
-	struct remote_reader *reader;
+	struct bucket *bucket;
+	struct engine *engine;
 	const struct restore_segment *segment;
 	struct segment_checksum checksum;
 	struct reterr err;
 };
 
-/* Hashes DATA, and compares with the manifest once its length is reached. */
-static int verify(struct fetch *fetch, const uint8_t *data, size_t size)
+static bool differs(const struct fetch *fetch)
 {
-	const struct restore_segment *segment = fetch->segment;
+	return fetch->segment->summed &&
+	       segment_checksum_differs(&fetch->checksum, &fetch->segment->sum);
+}
 
-	segment_checksum_add(&fetch->checksum, data, size);
-	if (segment->summed && segment_checksum_differs(&fetch->checksum, &segment->sum))
-		return reterr_set(&fetch->err, -EBADMSG,
-				  "its first %" PRIu64
-				  " bytes do not match the manifest's checksum: an object "
-				  "is corrupt",
-				  segment->length_manifest);
-	return 0;
+/* Makes the segment's corrupt objects lost ranges. */
+static int lose_corrupt(struct fetch *fetch)
+{
+	struct restore_point *point = &fetch->bucket->point;
+
+	fetch->err = (struct reterr){0};
+	int r = salvage_verify(fetch->bucket->cloud, point, fetch->segment, &fetch->err);
+	return r < 0 ? r : engine_damage_lose(fetch->engine, &point->lost, &fetch->err);
 }
 
 static int read_fetch(void *arg, void *data, size_t size, uint64_t offset)
 {
 	struct fetch *fetch = arg;
-	uint8_t *to = data;
+	const struct bucket *bucket = fetch->bucket;
+	const struct segment_range range = {fetch->segment->uuid, offset, offset + size};
 
-	while (size > 0) {
-		size_t n = 0;
-		int r = fetch->reader->ops->read(fetch->reader, &fetch->segment->uuid, to, size,
-						 offset, &n, &fetch->err);
-		if (r == 0 && n == 0)
-			r = reterr_set(&fetch->err, -ENODATA, "byte %" PRIu64 " is missing",
-				       offset);
-		if (r == 0)
-			r = verify(fetch, to, n);
-		if (r < 0)
-			return r;
-		to += n;
-		size -= n;
-		offset += n;
-		progress_add(n);
-	}
-	return 0;
+	int r = salvage_read(bucket->cloud, &bucket->point, &range, data, &fetch->err);
+	if (salvage_is_damage(r) && (r = lose_corrupt(fetch)) == 0)
+		r = salvage_read(bucket->cloud, &bucket->point, &range, data, &fetch->err);
+	if (r < 0)
+		return r;
+	fetch->err = (struct reterr){0};
+	progress_add(size);
+	segment_checksum_add(&fetch->checksum, data, size);
+	r = differs(fetch) ? lose_corrupt(fetch) : 0;
+	if (r == 0 && differs(fetch))
+		return reterr_set(&fetch->err, -EIO,
+				  "it was corrupted during its download: try again");
+	return r;
 }
 
-static int compare_uuid(const void *key, const void *segment)
+/* The bytes of SEGMENT that are not lost, and that no checksum of a manifest covers. */
+static uint64_t count_unverified(const struct restore_point *point,
+				 const struct restore_segment *segment)
 {
-	const struct uuid *uuid = key;
-	return memcmp(uuid->bytes, ((const struct restore_segment *)segment)->uuid.bytes,
-		      sizeof(uuid->bytes));
+	struct segment_range lost,
+		rest = {segment->uuid, segment->summed ? segment->length_manifest : 0,
+			segment->length};
+	uint64_t bytes = rest.to - rest.from;
+
+	for (; segment_ranges_find(&point->lost, &rest, &lost); rest.from = lost.to)
+		bytes -= lost.to - lost.from;
+	return bytes;
 }
 
 static int bucket_import(struct restore_from *from, struct engine *e, const struct uuid *uuid,
 			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
 {
 	struct bucket *bucket = bucket_of(from);
-	const struct restore_segment *segment = bsearch(uuid, bucket->point.segments,
-							bucket->point.segment_count,
-							sizeof(*segment), compare_uuid);
-	struct fetch fetch = {
-		.reader = store_cloud_reader(bucket->cloud),
-		.segment = segment,
-	};
+	const struct restore_segment *segment = restore_point_segment(&bucket->point, uuid);
+	struct fetch fetch = {.bucket = bucket, .engine = e, .segment = segment};
 	struct reterr cause = {0};
 
 	*ret_bytes = segment ? segment->length : 0;
 	*ret_unverified = 0;
 	if (*ret_bytes == 0)
 		return 0;
-	*ret_unverified = segment->length - (segment->summed ? segment->length_manifest : 0);
 	int r = segment_checksum_init(&fetch.checksum, segment->length_manifest);
+	if (r == 0)
+		r = engine_damage_lose(e, &bucket->point.lost, &cause);
 	if (r == 0)
 		r = engine_import_from(e, uuid, segment->length, read_fetch, &fetch, &cause);
 	segment_checksum_done(&fetch.checksum);
+	*ret_unverified = count_unverified(&bucket->point, segment);
 	return r < 0 ? reterr_set(err, r, "%s", store_why(fetch.err.code ? &fetch.err : &cause, r))
 		     : 0;
 }
 
 /* ---- Opening and closing --------------------------------------------------------------------- */
 
+static void disconnect(struct bucket *bucket)
+{
+	store_cloud_stop(bucket->cloud);
+	store_cloud_free(bucket->cloud);
+	segment_ranges_done(&bucket->from.accepted);
+}
+
 static void bucket_close(struct restore_from *from)
 {
 	struct bucket *bucket = bucket_of(from);
-	store_cloud_stop(bucket->cloud);
-	store_cloud_free(bucket->cloud);
+	disconnect(bucket);
 	restore_point_done(&bucket->point);
 	free(bucket);
 }
 
 static const struct restore_from_ops bucket_ops = {
 	.root = bucket_root,
+	.older_root = bucket_older_root,
 	.list = bucket_list,
 	.import = bucket_import,
 	.close = bucket_close,
 };
 
-static void warn_lost(const struct restore_point *point)
+static void warn_of_damage(const struct restore_point *point, const struct restore_options *options)
 {
-	char uuid[UUID_TEXT_LENGTH + 1];
+	char key[BLOCK_KEY_MAX + 1];
 
-	for (size_t i = 0; i < point->segment_count; i++) {
-		const struct restore_segment *segment = &point->segments[i];
-		bool files = segment->class == ENGINE_CLASS_META ||
-			     segment->class == ENGINE_CLASS_RESTORED ||
-			     engine_class_is_tree((enum engine_class)segment->class);
-		if (segment->lost)
-			log_warning(
-				"segment %s: the object with byte %" PRIu64
-				" is missing; the %" PRIu64 " bytes from there on are left out%s",
-				uuid_format(&segment->uuid, uuid), segment->length, segment->lost,
-				files ? ", and files may be missing or outdated" : "");
+	if (point->gap > 0)
+		log_warning(
+			"%s is missing or corrupt, so the state is rebuilt from the other manifests and the listing. It may be incomplete%s",
+			block_key_of_manifest(point->gap, key),
+			point->gap == point->manifest ? ", and its root outdated" : "");
+	if (point->omitted > 0 && !options->accept && !options->at_ns)
+		log_info(
+			"the bucket has data that no manifest lists: an upload is unfinished, or the newest manifest is lost. --allow-data-loss includes that data");
+	for (size_t i = 0; i < point->missing.count; i++) {
+		const struct segment_range *range = &point->missing.items[i];
+		log_warning("%s: bytes %" PRIu64 " to %" PRIu64 " of the segment are missing",
+			    block_key_of_block(&range->segment,
+					       range->from - range->from % point->block_size, key),
+			    range->from, range->to);
 	}
 }
 
@@ -189,13 +230,40 @@ int restore_choose_point(struct block_store *remote, const struct restore_option
 	else if (options->accept)
 		r = restore_point_find_left(remote, &cause, ret);
 	else
-		r = restore_point_find(remote, true, &cause, ret);
+		r = restore_point_find_holes(remote, true, &cause, ret);
 	if (r < 0)
 		return reterr_set(err, r, "%s%s",
 				  r == -ENOENT ? "no store was ever uploaded there: " : "",
 				  store_why(&cause, r));
-	warn_lost(ret);
-	return 0;
+	warn_of_damage(ret, options);
+	r = salvage_classify(remote, ret, err);
+	if (r < 0)
+		restore_point_done(ret);
+	return r;
+}
+
+/* Prepares BUCKET to read its point. */
+static int connect_bucket(struct bucket *bucket, const struct settings *settings,
+			  struct reterr *err)
+{
+	struct restore_point *point = &bucket->point;
+	const struct store_cloud_options options = {
+		.settings = settings,
+		.read_only = true,
+		.block_size = point->block_size,
+	};
+
+	bucket->from.layout = layout_of(&point->owner);
+	bucket->from.time_ns = point->time_ns;
+	bucket->root = point->root;
+	bucket->root_manifest = point->manifest;
+	if (segment_ranges_add_all(&bucket->from.accepted, &point->lost) < 0 ||
+	    segment_ranges_remove_all(&bucket->from.accepted, &point->missing) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
+	int r = store_cloud_new(&options, err, &bucket->cloud);
+	if (r == 0)
+		r = store_cloud_connect(bucket->cloud, err);
+	return r == 0 && point->gap > 0 ? salvage_add_vanished(bucket->cloud, point, err) : r;
 }
 
 static int open_bucket(struct bucket *bucket, const struct settings *settings, struct reterr *err)
@@ -207,15 +275,7 @@ static int open_bucket(struct bucket *bucket, const struct settings *settings, s
 		return r;
 	r = restore_choose_point(remote, &bucket->from.options, err, &bucket->point);
 	block_store_free(remote);
-	if (r < 0)
-		return r;
-	const struct store_cloud_options options = {
-		.settings = settings,
-		.read_only = true,
-		.block_size = bucket->point.block_size,
-	};
-	r = store_cloud_new(&options, err, &bucket->cloud);
-	return r < 0 ? r : store_cloud_connect(bucket->cloud, err);
+	return r < 0 ? r : connect_bucket(bucket, settings, err);
 }
 
 int restore_from_bucket(const struct settings *settings, const struct restore_options *options,
@@ -231,8 +291,93 @@ int restore_from_bucket(const struct settings *settings, const struct restore_op
 		bucket_close(&bucket->from);
 		return r;
 	}
-	bucket->from.layout = layout_of(&bucket->point.owner);
-	bucket->from.time_ns = bucket->point.time_ns;
 	*ret = &bucket->from;
 	return 0;
+}
+
+/* ---- For a clone ----------------------------------------------------------------------------- */
+
+/* A clone that will probably be refused downloads only the segments that have holes. */
+static int verify_segments(struct bucket *bucket, struct reterr *err)
+{
+	struct restore_point *point = &bucket->point;
+	uint64_t total = 0;
+	int r = 0;
+
+	for (size_t i = 0; i < point->segment_count; i++)
+		total += point->segments[i].length;
+	progress_begin("verifying", total);
+	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
+		const struct restore_segment *segment = &point->segments[i];
+		const struct segment_range all = {segment->uuid, 0, segment->length};
+		if (bucket->from.options.accept || segment_ranges_find(&point->missing, &all, NULL))
+			r = salvage_verify(bucket->cloud, point, segment, err);
+		progress_add(segment->length);
+	}
+	progress_end();
+	return r;
+}
+
+/* An older root gets the next number, since replicas take a lower one for a rollback. */
+static int choose_root(struct bucket *bucket, struct engine *e, struct reterr *err)
+{
+	const uint64_t seq = bucket->point.root.seq;
+	struct engine_root root;
+
+	if (seq == 0 || !bucket->from.options.accept)
+		return 0;
+	int r = bucket_root(&bucket->from, &root, err);
+	if (r == 0)
+		r = restore_loss_choose_root(&bucket->from, e, &root, err);
+	if (r == 0)
+		bucket->point.root = (struct source_root){0};
+	if (r > 0 && bucket->root.seq != seq) {
+		bucket->point.root = bucket->root;
+		bucket->point.root.seq = seq + 1;
+	}
+	return r < 0 ? r : 0;
+}
+
+static int examine(struct bucket *bucket, struct reterr *err)
+{
+	struct reterr why = {0};
+	struct store store;
+
+	int r = salvage_open(bucket->cloud, &bucket->point, err, &store);
+	if (r < 0)
+		return r;
+	r = restore_loss_name(&bucket->from, store.engine, &why);
+	if (r < 0)
+		(void)reterr_set(err, r, "%s", why.text);
+	else if (r > 0 && !bucket->from.options.accept)
+		r = restore_point_refuse(bucket->point.damage.text, err);
+	else if (r > 0)
+		log_warning("%s", why.text);
+	if (r >= 0)
+		r = choose_root(bucket, store.engine, err);
+	store_abandon(&store);
+	return r;
+}
+
+int restore_examine_point(const struct settings *settings, const struct restore_options *options,
+			  struct restore_point *point, struct reterr *err)
+{
+	struct bucket bucket = {.from = {.ops = &bucket_ops, .options = *options}, .point = *point};
+	const uint64_t seq = point->root.seq;
+
+	if (!options->accept && point->missing.count == 0)
+		return 0;
+	int r = connect_bucket(&bucket, settings, err);
+	if (r == 0)
+		r = verify_segments(&bucket, err);
+	if (r == 0)
+		r = examine(&bucket, err);
+	disconnect(&bucket);
+	*point = bucket.point;
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < point->segment_count; i++)
+		if (point->segments[i].unlisted)
+			return 1;
+	return point->gap > 0 || point->missing.count > 0 || point->root.seq != seq;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/encoding/object.h"
 
@@ -189,6 +190,39 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	return 0;
 }
 
+/* Bisects for the last manifest below N; 0 if there is none. */
+static int find_previous(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
+{
+	uint64_t low = 0, high = n;
+
+	for (uint64_t probe = n - 1; high - low > 1; probe = low + (high - low) / 2) {
+		uint64_t next = 0;
+		int r = manifest_find_next(store, probe - 1, err, &next);
+		if (r < 0)
+			return r;
+		if (next >= probe && next < high)
+			low = next;
+		else
+			high = probe;
+	}
+	*ret = low;
+	return 0;
+}
+
+int manifest_get_until(struct block_store *store, uint64_t n, struct reterr *err,
+		       struct manifest *ret, struct hash *ret_hash, struct block_head *ret_head)
+{
+	for (unsigned steps = 0; n > 0 && steps < MANIFEST_STEPS_MAX; steps++) {
+		int r = manifest_get(store, n, err, ret, ret_hash, ret_head);
+		if (r != -ENOENT && r != -EBADMSG)
+			return r;
+		r = find_previous(store, n, err, &n);
+		if (r < 0)
+			return r;
+	}
+	return reterr_set(err, -ENOENT, "no valid manifest is left");
+}
+
 /* ---- Reading the chain ---- */
 
 void manifest_chain_done(struct manifest_chain *chain)
@@ -257,7 +291,7 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 	return 0;
 }
 
-/* Reads manifest N, whose hash must be WANTED, into the chain. */
+/* Reads manifest N, whose hash must be WANTED unless that is NULL, into the chain. */
 static int step(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		const struct hash *wanted, struct reterr *err, struct manifest *ret)
 {
@@ -268,7 +302,7 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 				  "manifest %" PRIu64 " is missing: the chain is broken", n);
 	if (r < 0)
 		return r;
-	if (!hash_equal(&hash, wanted))
+	if (wanted && !hash_equal(&hash, wanted))
 		r = reterr_set(err, -EBADMSG,
 			       "manifest %" PRIu64
 			       " does not match the reference to it in a later manifest",
@@ -281,37 +315,61 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 	return r;
 }
 
-static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t n,
-		  uint64_t known, struct reterr *err)
+/* What a reader does at a missing or corrupt manifest. */
+enum gaps { GAPS_FAIL, GAPS_SKIP };
+
+static int start(struct block_store *store, struct manifest_chain *chain, uint64_t n,
+		 enum gaps gaps, struct reterr *err)
 {
 	CLEANUP(manifest_done) struct manifest newest = {0};
-	struct block_head head;
-	int r = manifest_get(store, n, err, &newest, &chain->hash, &head);
+	struct block_head head = {0};
+	int r = gaps == GAPS_SKIP ? manifest_get_until(store, n, err, &newest, &chain->hash, &head)
+				  : manifest_get(store, n, err, &newest, &chain->hash, &head);
+	if (r == -ENOENT && gaps == GAPS_SKIP)
+		return reterr_set(err, -EBADMSG, "all its manifests (roots/) are corrupt");
 	if (r < 0)
 		return r;
+	chain->gap = newest.n < n ? n : 0;
 	chain->has_metadata = head.recorded;
 	chain->newest = manifest_head(&newest);
 	chain->newest.lost = newest.lost;
 	newest.lost = (struct segment_ranges){0};
-	r = absorb(chain, &newest, &chain->hash, err);
+	return absorb(chain, &newest, &chain->hash, err);
+}
 
-	uint64_t since = chain->newest.since;
-	struct hash wanted = chain->newest.since_hash;
-	for (unsigned steps = 1; r == 0 && since > known; steps++) {
+static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t known,
+		  enum gaps gaps, struct reterr *err)
+{
+	const struct hash *wanted = &chain->since_hash;
+
+	chain->since = chain->newest.since;
+	chain->since_hash = chain->newest.since_hash;
+	for (unsigned steps = 1; chain->since > known; steps++) {
 		struct manifest m;
+		uint64_t previous = 0;
 		if (steps == MANIFEST_STEPS_MAX)
 			return reterr_set(err, -E2BIG,
 					  "none of the last %d manifests has a full segment list",
 					  MANIFEST_STEPS_MAX);
-		r = step(store, chain, since, &wanted, err, &m);
-		if (r < 0)
+		int r = step(store, chain, chain->since, wanted, err, &m);
+		if (r == 0) {
+			chain->since = m.since;
+			chain->since_hash = m.since_hash;
+			wanted = &chain->since_hash;
+			continue;
+		}
+		if (r != -EBADMSG || gaps == GAPS_FAIL)
 			return r;
-		since = m.since;
-		wanted = m.since_hash;
+		if (chain->gap == 0)
+			chain->gap = chain->since;
+		r = find_previous(store, chain->since, err, &previous);
+		/* The claims that pruning has left are long outdated. */
+		if (r < 0 || previous == 0 || previous < chain->newest.pruned)
+			return r;
+		chain->since = previous;
+		wanted = NULL;
 	}
-	chain->since = since;
-	chain->since_hash = wanted;
-	return r;
+	return 0;
 }
 
 static void reverse(struct manifest_chain *chain)
@@ -340,31 +398,82 @@ static void part_gone(struct manifest_chain *chain)
 	chain->count -= chain->gone;
 }
 
-int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
-			   struct manifest_chain *ret)
+/* A checksum may be of the old bytes of a lost range or of zeros, so it verifies nothing. */
+static void drop_sums_of_lost(struct manifest_chain *chain)
 {
-	return manifest_chain_read_since(store, n, 0, err, ret);
+	for (size_t i = 0; chain->newest.lost.count > 0 && i < chain->count; i++) {
+		struct manifest_segment *entry = &chain->segments[i].segment;
+		const struct segment_range all = {entry->uuid, 0, entry->length};
+		if (segment_ranges_find(&chain->newest.lost, &all, NULL))
+			entry->summed = false;
+	}
 }
 
-int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
-			      struct reterr *err, struct manifest_chain *ret)
+static int arrange(struct manifest_chain *chain, struct reterr *err)
+{
+	unite(chain);
+	part_gone(chain);
+	drop_sums_of_lost(chain);
+	if (chain->count > MANIFEST_CHAIN_SEGMENTS_MAX)
+		return reterr_set(err, -E2BIG, "the manifests list more than %zu segments",
+				  MANIFEST_CHAIN_SEGMENTS_MAX);
+	return 0;
+}
+
+int manifest_chain_add(struct manifest_chain *chain, const struct manifest_segment *entries,
+		       size_t count, struct reterr *err)
+{
+	size_t added = 0;
+	const size_t total = chain->count + chain->gone;
+
+	if (array_reserve(&chain->segments, &chain->capacity, total + count + 1,
+			  sizeof(*chain->segments)) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
+	for (size_t i = 0; i < count; i++)
+		if (!manifest_chain_find(chain, &entries[i].uuid))
+			chain->segments[total + added++] =
+				(struct chain_segment){.segment = entries[i]};
+	chain->count = total + added;
+	chain->gone = 0;
+	return arrange(chain, err);
+}
+
+static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enum gaps gaps,
+		      struct reterr *err, struct manifest_chain *ret)
 {
 	struct manifest_chain chain = {.count = 0};
-	int r = follow(store, &chain, n, known, err);
-	if (r == 0) {
-		unite(&chain);
-		reverse(&chain);
-		part_gone(&chain);
-		if (chain.count > MANIFEST_CHAIN_SEGMENTS_MAX)
-			r = reterr_set(err, -E2BIG, "the manifests list more than %zu segments",
-				       MANIFEST_CHAIN_SEGMENTS_MAX);
-	}
+	int r = start(store, &chain, n, gaps, err);
+	if (r == 0)
+		r = follow(store, &chain, known, gaps, err);
+	if (r == 0)
+		r = arrange(&chain, err);
+	reverse(&chain);
 	if (r < 0) {
 		manifest_chain_done(&chain);
 		return r;
 	}
 	*ret = chain;
 	return 0;
+}
+
+int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
+			   struct manifest_chain *ret)
+{
+	return read_chain(store, n, 0, GAPS_FAIL, err, ret);
+}
+
+int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
+			      struct reterr *err, struct manifest_chain *ret)
+{
+	return read_chain(store, n, known, GAPS_FAIL, err, ret);
+}
+
+int manifest_chain_read_left(struct block_store *store, struct reterr *err,
+			     struct manifest_chain *ret)
+{
+	uint64_t n;
+	int r = manifest_find_newest(store, err, &n);
+	return r < 0 ? r : read_chain(store, n, 0, GAPS_SKIP, err, ret);
 }
 
 int manifest_chain_read(struct block_store *store, struct reterr *err, struct manifest_chain *ret)

@@ -45,6 +45,7 @@ struct manifest_chain {
 	size_t gone;    /* removed segments that follow them, also sorted */
 	uint64_t since; /* the segments are those that changed after this manifest; 0: all */
 	struct hash since_hash;
+	uint64_t gap; /* the newest manifest that was skipped as missing or corrupt; 0: none */
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first */
 };
@@ -65,6 +66,10 @@ MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct 
 MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,
 			    struct manifest *ret, struct hash *ret_hash,
 			    struct block_head *ret_head);
+/* The same for the last valid manifest that is not after N. -ENOENT there is none. */
+MUST_CHECK int manifest_get_until(struct block_store *store, uint64_t n, struct reterr *err,
+				  struct manifest *ret, struct hash *ret_hash,
+				  struct block_head *ret_head);
 
 /*
  * Reads the newest state. -ENOENT no manifest; -EBADMSG broken chain; -E2BIG beyond the limits;
@@ -78,6 +83,16 @@ MUST_CHECK int manifest_chain_read_at(struct block_store *store, uint64_t n, str
 /* The same, but reads no further back than needed by a caller that has the state as of KNOWN. */
 MUST_CHECK int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
 					 struct reterr *err, struct manifest_chain *ret);
+/*
+ * Reads the newest state, but skips missing and corrupt manifests. Entries from before GAP may be
+ * outdated, and segments may be absent. NEWEST is the newest valid manifest, so GAP may follow it.
+ */
+MUST_CHECK int manifest_chain_read_left(struct block_store *store, struct reterr *err,
+					struct manifest_chain *ret);
+/* Adds those of the ENTRIES that CHAIN lacks, with manifest number 0, and sorts it again. */
+MUST_CHECK int manifest_chain_add(struct manifest_chain *chain,
+				  const struct manifest_segment *entries, size_t count,
+				  struct reterr *err);
 void manifest_chain_done(struct manifest_chain *chain); /* accepts a zeroed one */
 
 /* NULL: it is not listed. */

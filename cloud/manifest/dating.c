@@ -24,7 +24,7 @@ static bool clocks_agree(const struct dated *m)
 	       !is_after(m->stored_ns, m->stamp_ns);
 }
 
-/* Reads the first manifest from N on, and takes its stamp for its time. */
+/* Reads the first valid manifest from N on, and takes its stamp for its time. */
 static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 {
 	struct manifest manifest;
@@ -34,7 +34,8 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 
 	*ret = (struct dated){0};
 	while ((r = manifest_get(dating->store, n, dating->err, &manifest, &hash, &head)) ==
-	       -ENOENT) {
+		       -ENOENT ||
+	       (r == -EBADMSG && n < dating->newest.n)) {
 		const uint64_t missing = n;
 		r = manifest_find_next(dating->store, missing, dating->err, &n);
 		if (r < 0)
@@ -54,7 +55,8 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 			      .clock_step = manifest.clock_step,
 			      .pruned = manifest.pruned,
 			      .is_full = manifest.since == 0,
-			      .is_claim = manifest.is_claim};
+			      .is_claim = manifest.is_claim,
+			      .has_lost = manifest.lost.count > 0};
 	manifest_done(&manifest);
 	return 0;
 }

@@ -61,13 +61,17 @@ static enum state state_of(const struct restore_point *point)
 {
 	enum state state = STATE_WITHOUT_FILES;
 
-	for (size_t i = 0; i < point->segment_count; i++) {
-		if (point->segments[i].lost)
-			return STATE_LOST;
+	for (size_t i = 0; i < point->segment_count; i++)
 		if (uuid_is_ordered(&point->segments[i].uuid))
 			state = STATE_WITH_FILES;
-	}
-	return point->time_ns ? state : STATE_LOST;
+	return point->time_ns && point->missing.count == 0 ? state : STATE_LOST;
+}
+
+/* Zeros may since have replaced bytes of manifest N. Only the newest manifest tells. */
+static int read_point(const struct dating *dating, uint64_t n, struct restore_point *ret)
+{
+	return restore_point_at(dating->store, n, dating->newest.has_lost ? dating->newest.n : 0,
+				dating->err, ret);
 }
 
 /* Returns the enum state of manifest N, or an error. */
@@ -75,7 +79,7 @@ static int probe_state(const struct dating *dating, uint64_t n)
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
 
-	int r = restore_point_at(dating->store, n, dating->err, &point);
+	int r = read_point(dating, n, &point);
 	if (r == -ENOENT || r == -EBADMSG)
 		return STATE_LOST;
 	return r < 0 ? r : (int)state_of(&point);
@@ -205,7 +209,7 @@ int history_find(struct block_store *store, uint64_t at_ns, bool accept, struct 
 		return refuse(&dating, at_ns);
 	r = dating_rewind(&dating, &found);
 	if (r == 0)
-		r = restore_point_at(store, found.n, err, &point);
+		r = read_point(&dating, found.n, &point);
 	if (r != 0)
 		return r;
 	if (!accept && state_of(&point) == STATE_LOST) {

@@ -9,6 +9,7 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
+#include "cloud/manifest/rebuild.h"
 
 enum {
 	LOOKS_MAX = 3, /* listings of a segment that races with the uploader */
@@ -20,13 +21,43 @@ struct cover {
 	struct block_store *store;
 	struct reterr *err;
 	uint64_t block_size;
-	const struct manifest_segment *said;
+	const struct segment_ranges *lost; /* these need no object */
 	bool check_tails;
+	struct segment_ranges missing; /* the holes of all segments so far */
+
+	const struct manifest_segment *said;
 	struct restore_coverage coverage;
 	struct block_key delta; /* the last delta that extended the coverage; to 0: none */
+	uint64_t hidden;        /* readers find an invalid block, not the deltas below this byte */
+	bool has_hole;
+	struct reterr cause; /* of its first hole */
 };
 
 /* ---- What overlaps must be equal --------------------------------------------------- */
+
+/* Returns 1 if KEY fails its own checksum, else 0. */
+static int is_corrupt(struct cover *c, const char *key)
+{
+	struct block_head head;
+	void *bytes = malloc((size_t)c->block_size);
+	int r = bytes ? block_store_get(c->store, key, bytes, (size_t)c->block_size, &head, c->err)
+		      : reterr_set(c->err, -ENOMEM, "cannot compare deltas: out of memory");
+	free(bytes);
+	return r == -EBADMSG ? 1 : r;
+}
+
+/* Only two intact objects can conflict. Reads reject a corrupt one. */
+static int judge_difference(struct cover *c, const char *one, const char *two)
+{
+	int r = is_corrupt(c, one);
+	if (r == 0)
+		r = is_corrupt(c, two);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	return reterr_set(c->err, -EBADMSG,
+			  "%s and %s overlap and differ: two owners wrote to this bucket", one,
+			  two);
+}
 
 static int compare_range(struct cover *c, const struct block_key *a, const struct block_key *b,
 			 uint64_t from, uint64_t to)
@@ -44,15 +75,18 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 		if (r == 0)
 			r = block_store_get_range(c->store, two, bytes + COMPARE_SIZE, size,
 						  from - b->from, &got[1], c->err);
+		const struct segment_range range = {a->segment, a->position + from,
+						    a->position + from + size};
+		segment_ranges_zero(c->lost, &range, bytes);
+		segment_ranges_zero(c->lost, &range, bytes + COMPARE_SIZE);
 		if (r == 0 && (got[0] != size || got[1] != size ||
 			       memcmp(bytes, bytes + COMPARE_SIZE, size) != 0))
-			r = reterr_set(
-				c->err, -EBADMSG,
-				"%s and %s overlap and differ: two owners wrote to this bucket",
-				one, two);
+			r = -EBADMSG;
 		from += size;
 	}
 	free(bytes);
+	if (r == -EBADMSG)
+		r = judge_difference(c, one, two);
 	/* A block replaced them meanwhile. */
 	return r == -ENOENT ? 0 : r;
 }
@@ -94,8 +128,61 @@ static int check_head(struct cover *c, const char *text, uint64_t size)
 	return r;
 }
 
+static int refuse_ranges(int r, struct reterr *err)
+{
+	return reterr_set(err, r, "cannot list the lost ranges: %s",
+			  r == -E2BIG ? "there are too many" : "out of memory");
+}
+
+static void pass_lost_blocks(struct cover *c)
+{
+	struct segment_range lost = {c->said->uuid, c->coverage.blocks, c->said->length};
+
+	if (!segment_ranges_find(c->lost, &lost, &lost) || lost.from > c->coverage.blocks)
+		return;
+	if (!c->said->ended || lost.to < c->said->length)
+		lost.to -= lost.to % c->block_size;
+	if (lost.to > c->coverage.blocks)
+		c->coverage.blocks = lost.to;
+}
+
+/* No further object begins before TO, so the listed bytes up to there are lost or missing. */
+static int pass_hole(struct cover *c, uint64_t to)
+{
+	char text[BLOCK_KEY_MAX + 1];
+	const struct segment_range hole = {c->said->uuid, c->coverage.length,
+					   to < c->said->length ? to : c->said->length};
+
+	if (hole.to > hole.from)
+		c->coverage.length = hole.to;
+	if (segment_ranges_cover(c->lost, &hole))
+		return 0;
+	c->has_hole = true;
+	if (c->cause.code == 0)
+		(void)reterr_set(&c->cause, -EBADMSG,
+				 "%s is missing, or its deltas: no object has bytes %" PRIu64
+				 " to %" PRIu64,
+				 block_key_of_block(&hole.segment,
+						    hole.from - hole.from % c->block_size, text),
+				 hole.from, hole.to);
+	int r = segment_ranges_add(&c->missing, &hole);
+	return r < 0 ? refuse_ranges(r, c->err) : 0;
+}
+
+/* An invalid object counts as absent. */
+static void skip_invalid(struct cover *c, const struct block_object *object)
+{
+	if (object->key.kind == BLOCK_KEY_BLOCK && object->from % c->block_size == 0)
+		c->hidden = object->from + c->block_size;
+	if (c->cause.code == 0)
+		(void)reterr_set(&c->cause, -EBADMSG, "%s has an invalid size of %" PRIu64 " bytes",
+				 object->text, object->size);
+}
+
 static void take_block(struct cover *c, const struct block_object *block)
 {
+	if (block->from > c->coverage.blocks)
+		pass_lost_blocks(c);
 	if (block->from == c->coverage.blocks)
 		c->coverage.blocks = block->to;
 	if (block->from <= c->coverage.length && block->to > c->coverage.length)
@@ -124,12 +211,15 @@ static int take_delta(struct cover *c, const struct block_object *delta)
 static int take_object(void *arg, const struct block_object *object)
 {
 	struct cover *c = arg;
-	const uint64_t before = c->coverage.length;
-	int r = 0;
 
-	if (!block_object_is_possible(object, c->block_size))
-		return reterr_set(c->err, -EBADMSG, "%s has an invalid size of %" PRIu64 " bytes",
-				  object->text, object->size);
+	if (object->from < c->hidden || !block_object_is_possible(object, c->block_size)) {
+		skip_invalid(c, object);
+		return 0;
+	}
+	int r = pass_hole(c, object->from);
+	if (r < 0)
+		return r;
+	const uint64_t before = c->coverage.length;
 	if (object->key.kind == BLOCK_KEY_BLOCK)
 		take_block(c, object);
 	else
@@ -141,33 +231,41 @@ static int take_object(void *arg, const struct block_object *object)
 	return r;
 }
 
-/* Describes the missing object in ERR, and returns 1. */
-static int missing(const struct cover *c)
+static void begin_segment(struct cover *c, const struct manifest_segment *said)
 {
-	char text[BLOCK_KEY_MAX + 1];
-	const uint64_t position = c->coverage.length - c->coverage.length % c->block_size;
-	(void)reterr_set(c->err, -EBADMSG,
-			 "%s is missing, or its deltas: the manifests record %" PRIu64
-			 " bytes of the segment, but the objects end at %" PRIu64,
-			 block_key_of_block(&c->said->uuid, position, text), c->said->length,
-			 c->coverage.length);
-	return 1;
+	c->said = said;
+	c->coverage = (struct restore_coverage){.deltas = UINT64_MAX};
+	c->delta = (struct block_key){.to = 0};
+	c->hidden = 0;
+	c->has_hole = false;
+	c->cause.code = 0;
 }
 
-/* Fills COVERAGE. Returns 1 if it is less than the listed length. */
-static int cover_segment(struct cover *c)
+static int end_segment(struct cover *c)
 {
+	pass_lost_blocks(c);
+	return pass_hole(c, c->said->length);
+}
+
+/* Lists one segment by itself. Returns 1 if it has a hole. */
+static int cover_segment(struct cover *c, const struct manifest_segment *said)
+{
+	const struct segment_range all = {said->uuid, 0, UINT64_MAX};
+
 	/* A block may replace deltas during the listing. */
 	for (unsigned look = 0; look < LOOKS_MAX; look++) {
-		c->coverage = (struct restore_coverage){.deltas = UINT64_MAX};
-		c->delta = (struct block_key){.to = 0};
-		int r = block_list_segment(c->store, &c->said->uuid, "", take_object, c, c->err);
+		begin_segment(c, said);
+		int r = segment_ranges_remove(&c->missing, &all);
+		if (r == 0)
+			r = block_list_segment(c->store, &said->uuid, "", take_object, c, c->err);
+		if (r == 0)
+			r = end_segment(c);
 		if (r < 0)
 			return r;
-		if (c->coverage.length >= c->said->length)
+		if (!c->has_hole)
 			return 0;
 	}
-	return missing(c);
+	return 1;
 }
 
 /* ---- All segments in one listing -------------------------------------------------------------- */
@@ -176,106 +274,184 @@ struct walk {
 	const struct manifest_chain *chain;
 	struct restore_coverage *coverage;
 	struct cover cover;
-	size_t current; /* index in the chain; its count: none */
+	struct uuid segment; /* of the last object */
+	size_t current;      /* its index in the chain; the chain's count: none */
+	uint64_t omitted;    /* as in struct restore_point, like DAMAGE */
+	struct reterr damage;
 };
 
-static void leave(struct walk *w)
+static void walk_done(struct walk *w)
 {
-	if (w->current < w->chain->count)
-		w->coverage[w->current] = w->cover.coverage;
+	free(w->coverage);
+	segment_ranges_done(&w->cover.missing);
 }
 
-static void enter(struct walk *w, const struct chain_segment *found)
+/* A segment with a hole gets no coverage, and so is listed again. */
+static int leave(struct walk *w)
 {
-	leave(w);
-	w->current = w->chain->count;
-	if (!found)
-		return;
-	w->current = (size_t)(found - w->chain->segments);
-	w->cover.said = &found->segment;
-	w->cover.coverage = (struct restore_coverage){.deltas = UINT64_MAX};
-	w->cover.delta = (struct block_key){.to = 0};
+	if (w->current == w->chain->count)
+		return 0;
+	int r = end_segment(&w->cover);
+	if (r == 0 && !w->cover.has_hole)
+		w->coverage[w->current] = w->cover.coverage;
+	return r;
+}
+
+static void enter(struct walk *w, const struct uuid *segment)
+{
+	const struct chain_segment *found = manifest_chain_find(w->chain, segment);
+
+	w->segment = *segment;
+	w->current = found ? (size_t)(found - w->chain->segments) : w->chain->count;
+	if (found)
+		begin_segment(&w->cover, &found->segment);
+	if (uuid_is_ordered(segment))
+		w->omitted = found || manifest_chain_is_gone(w->chain, segment) ? 0
+										: w->omitted + 1;
 }
 
 static int walk_object(void *arg, const struct block_object *object)
 {
 	struct walk *w = arg;
-	const struct uuid *segment = &object->key.segment;
-	if (w->current == w->chain->count || !uuid_equal(&w->cover.said->uuid, segment))
-		enter(w, manifest_chain_find(w->chain, segment));
+
+	if (!uuid_equal(&w->segment, &object->key.segment)) {
+		int r = leave(w);
+		if (r < 0)
+			return r;
+		enter(w, &object->key.segment);
+	}
 	return w->current < w->chain->count ? take_object(&w->cover, object) : 0;
 }
 
 /*
  * Lists all segments at once, which costs one request per thousand objects. Only segments that fall
- * short are listed again. Returns 1 if one stays short and the loss is not allowed.
+ * short are listed again.
  */
 static int cover_all(struct block_store *store, const struct manifest_chain *chain,
-		     bool check_tails, bool accept, struct reterr *err,
-		     struct restore_coverage **ret)
+		     bool check_tails, bool allow_holes, struct reterr *err, struct walk *w)
 {
-	struct walk w = {
+	*w = (struct walk){
 		.chain = chain,
-		.coverage = calloc(chain->count + 1, sizeof(*w.coverage)),
+		.coverage = calloc(chain->count + 1, sizeof(*w->coverage)),
 		.cover = {.store = store,
 			  .err = err,
 			  .block_size = chain->newest.block_size,
+			  .lost = &chain->newest.lost,
 			  .check_tails = check_tails},
 		.current = chain->count,
 	};
-	if (!w.coverage)
+	if (!w->coverage)
 		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; i < chain->count; i++)
-		w.coverage[i].deltas = UINT64_MAX;
-	int r = chain->count > 0 ? block_list_segment(store, NULL, "", walk_object, &w, err) : 0;
+		w->coverage[i].deltas = UINT64_MAX;
+	int r = chain->count > 0 || check_tails
+			? block_list_segment(store, NULL, "", walk_object, w, err)
+			: 0;
 	if (r == 0)
-		leave(&w);
-	for (size_t i = 0; i < chain->count && r == 0; i++) {
+		r = leave(w);
+	for (size_t i = 0; i < chain->count && r >= 0; i++) {
 		const struct manifest_segment *said = &chain->segments[i].segment;
-		if (w.coverage[i].length >= said->length)
+		if (w->coverage[i].length >= said->length)
 			continue;
-		w.cover.said = said;
-		r = cover_segment(&w.cover);
-		w.coverage[i] = w.cover.coverage;
-		if (r > 0 && accept)
-			r = 0;
+		r = cover_segment(&w->cover, said);
+		w->coverage[i] = w->cover.coverage;
+		if (r > 0 && !allow_holes)
+			return reterr_set(err, -EBADMSG, "%s", w->cover.cause.text);
+		if (r > 0 && w->damage.code == 0)
+			w->damage = w->cover.cause;
 	}
-	if (r != 0) {
-		free(w.coverage);
-		return r;
-	}
-	*ret = w.coverage;
-	return 0;
+	return r < 0 ? r : 0;
 }
 
 int restore_cover(struct block_store *store, const struct manifest_chain *chain, bool check_tails,
 		  struct reterr *err, struct restore_coverage **ret)
 {
-	int r = cover_all(store, chain, check_tails, false, err, ret);
-	return r > 0 ? -EBADMSG : r;
+	CLEANUP(walk_done) struct walk w = {0};
+
+	int r = cover_all(store, chain, check_tails, false, err, &w);
+	if (r < 0)
+		return r;
+	*ret = w.coverage;
+	w.coverage = NULL;
+	return 0;
 }
 
 /* ---- Restore points ---- */
 
-static int fill(const struct manifest_chain *chain, const struct restore_coverage *coverage,
-		struct reterr *err, struct restore_point *ret)
+static int compare_uuid(const void *uuid, const void *segment)
 {
+	return memcmp(uuid, &((const struct restore_segment *)segment)->uuid, sizeof(struct uuid));
+}
+
+struct restore_segment *restore_point_segment(const struct restore_point *point,
+					      const struct uuid *uuid)
+{
+	return bsearch(uuid, point->segments, point->segment_count, sizeof(*point->segments),
+		       compare_uuid);
+}
+
+int restore_point_lose(struct restore_point *point, const struct segment_range *range,
+		       struct reterr *err)
+{
+	struct restore_segment *segment = restore_point_segment(point, &range->segment);
+	struct segment_range all = *range, known;
+	int r = 0;
+
+	if (!segment || all.from >= segment->length)
+		return 0;
+	if (all.to > segment->length)
+		all.to = segment->length;
+	if (all.from < segment->length_manifest)
+		segment->summed = false;
+	struct segment_range rest = all;
+	for (; r == 0 && segment_ranges_find(&point->lost, &rest, &known); rest.from = known.to)
+		r = segment_ranges_add(
+			&point->missing,
+			&(struct segment_range){rest.segment, rest.from, known.from});
+	if (r == 0)
+		r = segment_ranges_add(&point->missing, &rest);
+	if (r == 0)
+		r = segment_ranges_add(&point->lost, &all);
+	return r < 0 ? refuse_ranges(r, err) : 0;
+}
+
+static int fill_lost(const struct walk *w, struct restore_point *point, struct reterr *err)
+{
+	const struct segment_ranges *recorded = w->cover.lost, *missing = &w->cover.missing;
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < recorded->count; i++)
+		r = restore_point_lose(point, &recorded->items[i], err);
+	segment_ranges_done(&point->missing);
+	for (size_t i = 0; r == 0 && i < missing->count; i++)
+		r = restore_point_lose(point, &missing->items[i], err);
+	for (size_t i = 0; i < point->segment_count && !w->chain->has_metadata; i++) {
+		const struct restore_segment *segment = &point->segments[i];
+		point->unverifiable +=
+			segment->length - (segment->summed ? segment->length_manifest : 0);
+	}
+	if (!w->chain->has_metadata)
+		point->unverifiable -= segment_ranges_bytes(&point->lost);
+	return r;
+}
+
+static int fill(const struct walk *w, struct reterr *err, struct restore_point *ret)
+{
+	const struct manifest_chain *chain = w->chain;
 	struct restore_segment *segments = calloc(chain->count + 1, sizeof(*segments));
 	if (!segments)
 		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; i < chain->count; i++) {
 		const struct manifest_segment *said = &chain->segments[i].segment;
-		uint64_t there = coverage[i].length;
-		uint64_t lost = there < said->length ? said->length - there : 0;
 		segments[i] = (struct restore_segment){
 			.uuid = said->uuid,
 			.class = said->class,
 			.ended = said->ended,
 			/* Ignore what another owner uploaded past the segment's end. */
-			.length = said->ended && !lost ? said->length : there,
-			.length_manifest = said->length - lost,
-			.lost = lost,
-			.summed = said->summed && !lost,
+			.length = said->ended ? said->length : w->coverage[i].length,
+			.length_manifest = said->length,
+			.unlisted = chain->segments[i].n == 0,
+			.summed = said->summed,
 			.sum = said->sum,
 		};
 	}
@@ -289,11 +465,26 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		.root = chain->newest.root,
 		.segments = segments,
 		.segment_count = chain->count,
+		.damage = w->damage,
+		.gap = chain->gap,
+		.omitted = w->omitted,
 	};
-	for (size_t i = 0; i < chain->count && !chain->has_metadata; i++)
-		ret->unverifiable +=
-			segments[i].length - (segments[i].summed ? segments[i].length_manifest : 0);
 	memcpy(ret->owner_name, chain->newest.host, sizeof(chain->newest.host));
+	return fill_lost(w, ret, err);
+}
+
+/* A corrupt newest manifest keeps its number, since only the next one fences its writer. */
+static int move_to_gap(struct block_store *store, struct restore_point *point, struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head = {0};
+
+	int r = block_store_head(store, block_key_of_manifest(point->gap, key), &head, err);
+	if (r < 0 && r != -EBADMSG)
+		return r;
+	point->manifest = point->position.n = point->gap;
+	point->position.hash = head.hash;
+	point->position.epoch++; /* it may have been a claim */
 	return 0;
 }
 
@@ -301,60 +492,47 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 static int check_root(const struct restore_point *point, struct reterr *err)
 {
 	const struct source_root *root = &point->root;
+	const struct restore_segment *segment = restore_point_segment(point, &root->segment);
 	char uuid[UUID_TEXT_LENGTH + 1];
-	if (root->seq == 0)
+
+	if (root->seq == 0 || (segment && root->offset < segment->length_manifest))
 		return 0;
-	for (size_t i = 0; i < point->segment_count; i++)
-		if (uuid_equal(&point->segments[i].uuid, &root->segment) &&
-		    root->offset < point->segments[i].length_manifest + point->segments[i].lost)
-			return 0;
 	return reterr_set(err, -EBADMSG,
 			  "manifest %" PRIu64 " has root %s/%" PRIu64
 			  ", which is outside the recorded segments",
 			  point->manifest, uuid_format(&root->segment, uuid), root->offset);
 }
 
-/* Appends repair advice. MISSING_OBJECT: the chain itself is intact. */
-static void add_advice(struct reterr *err, bool missing_object)
+int restore_point_refuse(const char *why, struct reterr *err)
 {
-	const struct reterr why = *err;
-	(void)reterr_set(
-		err, why.code,
-		"%.280s; run `protofs fsck --cloud --repair` on the store that owns the bucket%s",
-		why.text,
-		missing_object ? "; if that store is gone, `protofs clone URL STORE "
-				 "--allow-data-loss` recovers what is left, as does `protofs "
-				 "restore DIR STORE --allow-data-loss` from a copy"
-			       : "");
+	return reterr_set(
+		err, -EBADMSG,
+		"%.210s; run `protofs fsck --cloud --repair` on the store that owns the bucket. If it "
+		"is gone, `protofs clone URL NEW --take-over --allow-data-loss` recovers the rest, as "
+		"does `protofs restore URL NEW --allow-data-loss`",
+		why);
 }
 
-/* N is the manifest, or 0 for the newest one and the objects uploaded after it. */
-static int find(struct block_store *store, uint64_t n, bool check_tails, bool accept,
-		struct reterr *err, struct restore_point *ret)
+/* The damage that a search accepts. Each includes the ones before. */
+enum tolerance { TOLERATE_NOTHING, TOLERATE_OBJECTS, TOLERATE_MANIFESTS };
+
+/* N is the chain's manifest, or 0 to include the objects that were uploaded after it. */
+static int find(struct block_store *store, const struct manifest_chain *chain, uint64_t n,
+		bool check_tails, enum tolerance tolerance, struct reterr *err,
+		struct restore_point *ret)
 {
-	struct manifest_chain chain = {.count = 0};
-	struct restore_coverage *coverage = NULL;
+	CLEANUP(walk_done) struct walk w = {0};
 	struct restore_point point = {.manifest = 0};
-	int r = n ? manifest_chain_read_at(store, n, err, &chain)
-		  : manifest_chain_read(store, err, &chain);
-	if (r == 0 && !accept)
-		r = carried_compare(store, &chain.newest, err);
+
+	int r = cover_all(store, chain, check_tails, tolerance > TOLERATE_NOTHING, err, &w);
+	for (size_t i = 0; r == 0 && n > 0 && i < chain->count; i++)
+		w.coverage[i].length = chain->segments[i].segment.length;
 	if (r == 0)
-		r = cover_all(store, &chain, check_tails, accept, err, &coverage);
-	bool missing_object = r > 0;
-	if (missing_object)
-		r = -EBADMSG;
-	for (size_t i = 0; r == 0 && n > 0 && i < chain.count; i++)
-		if (coverage[i].length > chain.segments[i].segment.length)
-			coverage[i].length = chain.segments[i].segment.length;
-	if (r == 0)
-		r = fill(&chain, coverage, err, &point);
-	if (r == 0)
+		r = fill(&w, err, &point);
+	if (r == 0 && point.gap > point.manifest)
+		r = move_to_gap(store, &point, err);
+	if (r == 0 && tolerance < TOLERATE_MANIFESTS)
 		r = check_root(&point, err);
-	free(coverage);
-	manifest_chain_done(&chain);
-	if (r == -EBADMSG && err && n == 0)
-		add_advice(err, missing_object);
 	if (r < 0) {
 		restore_point_done(&point);
 		return r;
@@ -363,22 +541,58 @@ static int find(struct block_store *store, uint64_t n, bool check_tails, bool ac
 	return 0;
 }
 
+static int find_newest(struct block_store *store, bool check_tails, enum tolerance tolerance,
+		       struct reterr *err, struct restore_point *ret)
+{
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	struct reterr why = {0};
+
+	int r = manifest_chain_read(store, &why, &chain);
+	if (r == 0)
+		r = carried_compare(store, &chain.newest, &why);
+	if (r == 0)
+		r = find(store, &chain, 0, check_tails, tolerance, &why, ret);
+	if (r < 0 && err)
+		*err = why;
+	return r == -EBADMSG ? restore_point_refuse(why.text, err) : r;
+}
+
 int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
 		       struct restore_point *ret)
 {
-	return find(store, 0, check_tails, false, err, ret);
+	return find_newest(store, check_tails, TOLERATE_NOTHING, err, ret);
+}
+
+int restore_point_find_holes(struct block_store *store, bool check_tails, struct reterr *err,
+			     struct restore_point *ret)
+{
+	return find_newest(store, check_tails, TOLERATE_OBJECTS, err, ret);
 }
 
 int restore_point_find_left(struct block_store *store, struct reterr *err,
 			    struct restore_point *ret)
 {
-	return find(store, 0, true, true, err, ret);
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+
+	int r = rebuild_chain(store, err, &chain);
+	return r < 0 ? r : find(store, &chain, 0, false, TOLERATE_MANIFESTS, err, ret);
 }
 
-int restore_point_at(struct block_store *store, uint64_t n, struct reterr *err,
+int restore_point_at(struct block_store *store, uint64_t n, uint64_t newest, struct reterr *err,
 		     struct restore_point *ret)
 {
-	return find(store, n, false, true, err, ret);
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	CLEANUP(manifest_done) struct manifest later = {0};
+	struct hash hash;
+
+	int r = manifest_chain_read_at(store, n, err, &chain);
+	if (r == 0 && newest > n)
+		r = manifest_get(store, newest, err, &later, &hash, NULL);
+	if (r < 0)
+		return r;
+	r = segment_ranges_add_all(&chain.newest.lost, &later.lost);
+	return r < 0 ? refuse_ranges(r, err)
+		     : find(store, &chain, n, false, TOLERATE_OBJECTS, err, ret);
 }
 
 void restore_point_done(struct restore_point *point)
@@ -386,4 +600,6 @@ void restore_point_done(struct restore_point *point)
 	free(point->segments);
 	point->segments = NULL;
 	point->segment_count = 0;
+	segment_ranges_done(&point->lost);
+	segment_ranges_done(&point->missing);
 }

@@ -12,8 +12,8 @@
 #include "cloud/manifest/chain.h"
 
 struct restore_coverage {
-	uint64_t length; /* blocks and deltas cover [0, length) */
-	uint64_t blocks; /* ... blocks alone */
+	uint64_t length; /* blocks, deltas and lost ranges cover [0, length) */
+	uint64_t blocks; /* ... blocks alone, including wholly lost ones */
 	uint64_t deltas; /* the first block that has deltas; UINT64_MAX: none */
 	/*
 	 * Set by the uploader: the local segment conflicts from LOST_AT on (cloud/upload/table.h).
@@ -32,10 +32,10 @@ MUST_CHECK int restore_cover(struct block_store *store, const struct manifest_ch
 			     bool check_tails, struct reterr *err, struct restore_coverage **ret);
 
 /*
- * Exactly the state that manifest N lists, without later bytes. As in restore_point_find_left(), a
- * segment ends at its first missing object.
+ * Exactly the state that manifest N lists, without later bytes; otherwise as
+ * restore_point_find_holes(). The lost ranges of manifest NEWEST apply too, unless that is 0.
  */
-MUST_CHECK int restore_point_at(struct block_store *store, uint64_t n, struct reterr *err,
-				struct restore_point *ret);
+MUST_CHECK int restore_point_at(struct block_store *store, uint64_t n, uint64_t newest,
+				struct reterr *err, struct restore_point *ret);
 
 #endif

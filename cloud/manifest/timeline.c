@@ -73,30 +73,24 @@ int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err
 	return reterr_set(err, -EEXIST, "manifest %" PRIu64 " follows manifest %" PRIu64, next, n);
 }
 
-int timeline_claim(struct block_store *store, const struct manifest *last, const struct hash *hash,
-		   const struct timeline_writer *writer, struct reterr *err)
+int timeline_append(struct block_store *store, const struct cloud_position *last,
+		    const struct manifest *content, const struct timeline_writer *writer,
+		    struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
 	char key[BLOCK_KEY_MAX + 1];
-	struct manifest claim = *last;
+	struct manifest claim = *content;
 	struct uuid random;
 
-	/* A claim outlives bucket_keep, so it must not carry the contents of files. */
-	for (size_t i = 0; i < last->carried_count; i++) {
-		int r = carried_put(store, &last->carried[i], err);
-		if (r < 0)
-			return r == -EEXIST ? -EBADMSG : r;
-	}
 	int r = uuid_random(&random);
 	if (r < 0)
 		return reterr_set(err, r, "cannot generate a random session ID");
 	claim.session = hash64_of(&random, sizeof(random));
-	claim.segment_count = claim.carried_count = 0;
 	claim.n = last->n + 1;
-	claim.since = last->n;
-	claim.previous = *hash;
+	claim.epoch = last->epoch;
+	claim.previous = last->hash;
 	claim.is_claim = true;
-	claim.last_claim = manifest_position(last, hash).claim;
+	claim.last_claim = last->claim;
 	claim.owner = writer->store;
 	claim.cluster = writer->cluster;
 	claim.term = writer->term;
@@ -107,6 +101,23 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 	r = block_store_put(store, block_key_of_manifest(claim.n, key), text.data, text.size,
 			    BLOCK_NO_FRAME, err);
 	return r < 0 ? r : timeline_check_end(store, claim.n, err);
+}
+
+int timeline_claim(struct block_store *store, const struct manifest *last, const struct hash *hash,
+		   const struct timeline_writer *writer, struct reterr *err)
+{
+	const struct cloud_position position = manifest_position(last, hash);
+	struct manifest content = *last;
+
+	/* A claim outlives bucket_keep, so it must not carry the contents of files. */
+	for (size_t i = 0; i < last->carried_count; i++) {
+		int r = carried_put(store, &last->carried[i], err);
+		if (r < 0)
+			return r == -EEXIST ? -EBADMSG : r;
+	}
+	content.segment_count = content.carried_count = 0;
+	content.since = last->n;
+	return timeline_append(store, &position, &content, writer, err);
 }
 
 /* Returns 1 if manifest N is of the session of LATER, which names no claim; else 0. */

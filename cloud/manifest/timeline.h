@@ -38,6 +38,10 @@ struct timeline_writer {
 MUST_CHECK int timeline_claim(struct block_store *store, const struct manifest *last,
 			      const struct hash *hash, const struct timeline_writer *writer,
 			      struct reterr *err);
+/* The same for a claim after LAST that has the lists, the root and the settings of CONTENT. */
+MUST_CHECK int timeline_append(struct block_store *store, const struct cloud_position *last,
+			       const struct manifest *content, const struct timeline_writer *writer,
+			       struct reterr *err);
 
 /*
  * Rule 1: sets RET_KEEP for each of the ascending manifest NUMBERS that is a claim, or is too damaged

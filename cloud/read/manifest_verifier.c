@@ -120,7 +120,7 @@ static int load_chain(struct verifier *verifier, struct reterr *err)
 {
 	struct manifest_chain chain = {0};
 
-	int r = manifest_chain_read(verifier->wrapper.below, err, &chain);
+	int r = manifest_chain_read_left(verifier->wrapper.below, err, &chain);
 	if (r >= 0 && !(verifier->scans = calloc(chain.count + 1, sizeof(*verifier->scans))))
 		r = reterr_set(err, -ENOMEM, "out of memory for the list of segments");
 	if (r < 0)

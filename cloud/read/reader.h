@@ -46,6 +46,7 @@ struct tail {
 	uint64_t position;
 	struct delta *deltas; /* by FROM, then TO */
 	size_t count;
+	struct reterr invalid; /* names a listed delta that was left out for its size */
 };
 
 /* The read-ahead state of one sequential reader. */

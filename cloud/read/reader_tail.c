@@ -134,11 +134,13 @@ static int add(void *arg, const char *text, uint64_t size)
 	struct block_key key;
 	if (block_key_parse(text, &key) < 0 || key.kind != BLOCK_KEY_DELTA)
 		return 0;
-	if (key.to > listing->block_size || size != key.to - key.from)
-		return reterr_set(listing->err, -EBADMSG,
-				  "%s is not a delta of this store: it has %" PRIu64
-				  " bytes, and the block size is %" PRIu64,
-				  text, size, listing->block_size);
+	if (key.to > listing->block_size || size != key.to - key.from) {
+		(void)reterr_set(&tail->invalid, -EBADMSG,
+				 "%s is not a delta of this store: it has %" PRIu64
+				 " bytes, and the block size is %" PRIu64,
+				 text, size, listing->block_size);
+		return 0;
+	}
 	if (tail->count == listing->capacity && tail->count >= CROWDED)
 		drop_contained(tail);
 	if (tail->count == READER_DELTAS_MAX)
@@ -293,7 +295,7 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 	return 0;
 }
 
-/* Checks bytes [from, to) of DELTA against HAVE, which came from overlapping deltas. */
+/* Checks bytes [from, to) of DELTA against HAVE, from overlapping deltas. Returns 1 if they differ. */
 static int compare(struct cloud_reader *reader, const struct tail *tail, const struct delta *delta,
 		   enum read_access access, const uint8_t *have, uint64_t from, uint64_t to,
 		   struct reterr *err)
@@ -305,8 +307,9 @@ static int compare(struct cloud_reader *reader, const struct tail *tail, const s
 		r = read_delta(reader, tail, delta, access, chunk, at, end, err);
 		if (r == 0 && memcmp(chunk, have + (at - from), (size_t)(end - at)) != 0) {
 			char key[BLOCK_KEY_MAX + 1];
-			r = reterr_set(err, -EBADMSG, "%s differs from an overlapping delta",
-				       delta_key(tail, delta, key));
+			r = 1;
+			(void)reterr_set(err, -EBADMSG, "%s differs from an overlapping delta",
+					 delta_key(tail, delta, key));
 		}
 		at = end;
 	}
@@ -333,11 +336,20 @@ static size_t want(struct cloud_reader *reader, const struct tail *tail, size_t 
 	return next;
 }
 
+static int fail_with(const struct reterr *why, struct reterr *err)
+{
+	if (err)
+		*err = *why;
+	return why->code;
+}
+
 int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct location *location,
 	      void *data, size_t size, size_t *ret, struct reterr *err)
 {
 	uint8_t *bytes = data;
 	uint64_t begin = location->offset, end = begin + size, covered = begin;
+	struct reterr corrupt = tail->invalid; /* matters unless other deltas have its bytes */
+	struct reterr why = {0};
 	for (size_t i = 0, wanted = 0; i < tail->count; i++) {
 		const struct delta *delta = &tail->deltas[i];
 		if (delta->from > covered || delta->from >= end)
@@ -351,15 +363,19 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 		int r = 0;
 		if (from < known)
 			r = compare(reader, tail, delta, location->access, bytes + (from - begin),
-				    from, known, err);
+				    from, known, &why);
 		if (r == 0 && to > covered) {
 			r = read_delta(reader, tail, delta, location->access,
-				       bytes + (covered - begin), covered, to, err);
-			covered = to;
+				       bytes + (covered - begin), covered, to, &why);
+			covered = r == 0 ? to : covered;
 		}
-		if (r < 0)
-			return r;
+		if (r == -EBADMSG)
+			corrupt = why;
+		else if (r != 0)
+			return fail_with(&why, err);
 	}
+	if (covered < end && corrupt.code)
+		return fail_with(&corrupt, err);
 	if (covered == begin && size > 0)
 		return -ENOENT;
 	*ret = (size_t)(covered - begin);

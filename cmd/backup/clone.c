@@ -13,6 +13,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/backup/restore_from.h"
+#include "admin/backup/restore_loss.h"
 #include "base/io.h"
 #include "base/json_writer.h"
 #include "base/layout.h"
@@ -53,6 +54,7 @@ struct clone {
 	struct key_args keys;
 	struct destination destination;
 	struct restore_point point;
+	bool salvaged; /* POINT differs from what the manifests say */
 };
 
 static error_t parse_clone(int key, char *arg, struct argp_state *state)
@@ -85,11 +87,6 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 			argp_error(state,
 				   "an earlier state cannot take over its bucket: copy files "
 				   "out of the clone, or restore a backup of it");
-		if (clone->options.accept && clone->take_over)
-			argp_error(
-				state,
-				"a bucket that has lost data cannot be taken over: restore a backup of "
-				"the clone, and give it an empty bucket");
 		break;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0 && settings_set(&clone->settings, "cloud", arg, &err) < 0)
@@ -106,35 +103,13 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 
 /* ---- Building the store ---------------------------------------------------------------------- */
 
-static int inherit(const struct clone *clone, struct engine *e,
-		   const struct restore_segment *segment, struct reterr *err)
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	struct reterr cause = {0};
-
-	if (segment->length == 0)
-		return 0;
-	(void)uuid_format(&segment->uuid, uuid);
-	const struct manifest_segment entry = {
-		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
-	struct engine_inherited inherited;
-	int r = catch_up_describe(&entry, clone->point.root.node, clone->point.position.epoch,
-				  &inherited, err);
-	if (r < 0)
-		return r;
-	r = engine_inherit(e, &inherited, &cause);
-	if (r < 0)
-		return reterr_set(err, r, "segment %s: %.400s", uuid, store_why(&cause, r));
-	return 0;
-}
-
 static int make_clone(const struct clone *clone, struct engine *e, struct reterr *err)
 {
 	const struct source_root *from = &clone->point.root;
 	struct engine_root root;
 
 	int r = store_segments_root(from, &root, err);
-	if (r == 0 && (clone->options.at_ns || clone->options.accept))
+	if (r == 0 && (clone->options.at_ns || clone->options.accept) && !clone->take_over)
 		r = engine_fix_clone(e, err);
 	if (r < 0)
 		return r;
@@ -163,8 +138,8 @@ static int fill(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = store_open(&store, &(struct engine_options){0}, err);
-	for (size_t i = 0; r == 0 && i < clone->point.segment_count; i++)
-		r = inherit(clone, store.engine, &clone->point.segments[i], err);
+	if (r == 0)
+		r = catch_up_inherit(store.engine, &clone->point, err);
 	if (r == 0)
 		r = make_clone(clone, store.engine, err);
 	return finish(&store, r, err);
@@ -188,6 +163,10 @@ static int build(struct clone *clone, struct reterr *err)
 		r = settings_save(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
 		r = settings_save_properties(clone->destination.partial, &clone->settings, err);
+	/* Until the bucket has this state, the store must not be mountable as an ordinary clone. */
+	if (r == 0 && clone->salvaged && clone->take_over)
+		r = replica_repair_bucket(&clone->settings, &clone->point, &clone->format.store,
+					  err);
 	if (r == 0)
 		r = destination_take(&clone->destination, err);
 	if (r < 0)
@@ -204,8 +183,11 @@ static int find_point(struct clone *clone, struct reterr *err)
 		return r;
 	r = restore_choose_point(remote, &clone->options, err, &clone->point);
 	block_store_free(remote);
+	if (r == 0)
+		r = restore_examine_point(&clone->settings, &clone->options, &clone->point, err);
 	if (r < 0)
 		return r;
+	clone->salvaged = r > 0;
 	if (clone->point.unverifiable > 0)
 		log_warning("%" PRIu64
 			    " bytes cannot be verified: no manifest has their checksum, and "
@@ -216,8 +198,8 @@ static int find_point(struct clone *clone, struct reterr *err)
 
 /* ---- Taking over ---------------------------------------------------------------------------- */
 
-int clone_take_over(const char *path, const struct settings *settings, uint64_t manifest,
-		    struct reterr *err)
+static int take_over(const char *path, const struct settings *settings, uint64_t manifest,
+		     bool accept_loss, struct reterr *err)
 {
 	const struct engine_options options = {.take_over = true, .report = log_event};
 	struct store store;
@@ -229,9 +211,16 @@ int clone_take_over(const char *path, const struct settings *settings, uint64_t 
 	if (r == 0)
 		r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_UPLOAD, &options,
 					  err);
+	if (r == 0 && accept_loss)
+		r = restore_loss_accept(store.engine, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	return finish(&store, r, err);
+}
+
+int clone_take_over(const char *path, const struct settings *settings, struct reterr *err)
+{
+	return take_over(path, settings, 0, false, err);
 }
 
 /* ---- The subcommand -------------------------------------------------------------------------- */
@@ -336,7 +325,8 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
-		r = clone_take_over(clone->slots[1], &clone->settings, clone->point.manifest, err);
+		r = take_over(clone->slots[1], &clone->settings, clone->point.manifest,
+			      clone->options.accept || clone->salvaged, err);
 		if (r < 0)
 			log_warning(
 				"'%s' was created, but has not taken over; finish with `protofs mount -o take_over`",
@@ -387,8 +377,8 @@ static const struct argp_option clone_options[] = {
 	 "Fetch everything now, and keep it in the cache on this disk", 0},
 	{"take-over", OPTION_TAKE_OVER, NULL, 0,
 	 "Make the clone writable, and fence the bucket's previous owner", 0},
-	{"allow-data-loss", 'a', NULL, 0, "List missing or unverifiable data, and clone the rest",
-	 0},
+	{"allow-data-loss", 'a', NULL, 0,
+	 "Verify all data, list the lost files, and clone the rest", 0},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},

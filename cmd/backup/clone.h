@@ -11,11 +11,8 @@
 MUST_CHECK int clone_store(const char *path, struct settings *settings, const struct key_args *keys,
 			   struct reterr *err);
 
-/*
- * Returns once the bucket has a manifest of the clone in PATH, which fences the previous owner.
- * MANIFEST is as for replica_fence_owner().
- */
-MUST_CHECK int clone_take_over(const char *path, const struct settings *settings, uint64_t manifest,
+/* Returns once the bucket has a manifest of the clone in PATH, which fences the previous owner. */
+MUST_CHECK int clone_take_over(const char *path, const struct settings *settings,
 			       struct reterr *err);
 
 #endif

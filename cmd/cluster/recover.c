@@ -198,7 +198,7 @@ static int take_bucket(struct recovery *recovery, struct reterr *err)
 	}
 	return r < 0 || !store_is_clone(recovery->clone)
 		       ? r
-		       : clone_take_over(recovery->clone, &recovery->settings, 0, err);
+		       : clone_take_over(recovery->clone, &recovery->settings, err);
 }
 
 static int move(const char *from, const char *to, struct reterr *err)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/io.h"
+#include "engine/damage.h"
 #include "engine/engine.h"
 #include "process/progress.h"
 #include "store/config/settings.h"
@@ -52,7 +53,8 @@ static int fetch_segment(struct engine *e, struct engine_segment *segment, void 
 	for (uint64_t at = 0; at < info.durable;) {
 		struct reterr cause = {0};
 		size_t n = 0;
-		int r = engine_read(e, segment, chunk, CHUNK_SIZE, at, 0, &n, &cause);
+		int r = engine_read(e, segment, chunk, CHUNK_SIZE, at, ENGINE_READ_FILL, &n,
+				    &cause);
 		if (r == 0 && n == 0)
 			r = reterr_set(&cause, -ENODATA, "unexpected end of segment");
 		if (r < 0)

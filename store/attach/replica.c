@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "cloud/manifest/rebuild.h"
+#include "engine/damage.h"
 #include "process/log.h"
 #include "store/adapters/segments.h"
 #include "store/config/settings.h"
@@ -64,6 +66,21 @@ static int end(struct store *store, int r, struct reterr *err)
 	return r < 0 ? r : shut;
 }
 
+/* Refuses a bucket that lacks objects, unless the clone has given up their bytes. */
+static int check_objects(const struct catch_up *clone, struct restore_point *ret,
+			 struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+
+	if (engine_damage_list(clone->engine, ENGINE_DAMAGE_LOST, &lost) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
+	int r = restore_point_find_holes(clone->remote, false, err, ret);
+	for (size_t i = 0; r == 0 && i < ret->missing.count; i++)
+		if (!segment_ranges_cover(&lost, &ret->missing.items[i]))
+			return restore_point_refuse(ret->damage.text, err);
+	return r;
+}
+
 int replica_refresh(struct store *store, const char *path, const struct settings *settings,
 		    struct restore_point *ret, struct reterr *err)
 {
@@ -71,7 +88,7 @@ int replica_refresh(struct store *store, const char *path, const struct settings
 
 	int r = begin(store, path, settings, &clone, err);
 	if (r == 0)
-		r = restore_point_find(clone.remote, false, err, ret);
+		r = check_objects(&clone, ret, err);
 	if (r == 0)
 		r = catch_up(&clone, err);
 	return end(store, r, err);
@@ -93,6 +110,30 @@ static int inherit(const struct catch_up *clone, struct properties *properties, 
 				  has_manifest ? &clone->newest.policy : &fetched.policy, err);
 }
 
+static struct timeline_writer writer_of(const struct uuid *store,
+					char host[static MANIFEST_HOST_MAX + 1])
+{
+	if (gethostname(host, MANIFEST_HOST_MAX) < 0)
+		host[0] = '\0';
+	host[MANIFEST_HOST_MAX] = '\0';
+	return (struct timeline_writer){.store = *store, .host = host};
+}
+
+int replica_repair_bucket(const struct settings *settings, const struct restore_point *point,
+			  const struct uuid *store, struct reterr *err)
+{
+	char host[MANIFEST_HOST_MAX + 1];
+	const struct timeline_writer writer = writer_of(store, host);
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = rebuild_claim(remote, point, &writer, err);
+	block_store_free(remote);
+	return r;
+}
+
 /* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
 static int fence(struct catch_up *clone, struct properties *properties, struct reterr *err)
 {
@@ -100,9 +141,7 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	struct engine_stats stats;
 
 	engine_stats(clone->engine, &stats);
-	if (gethostname(host, sizeof(host) - 1) < 0)
-		host[0] = '\0';
-	const struct timeline_writer writer = {.store = stats.store, .host = host};
+	const struct timeline_writer writer = writer_of(&stats.store, host);
 	int r = catch_up(clone, err);
 	if (r == 0)
 		r = inherit(clone, properties, err);
@@ -128,9 +167,8 @@ int replica_fence_owner(struct store *store, const char *path, const struct sett
 	if (r < 0 || !geometry.clone || !settings->cloud)
 		return r;
 	r = begin(store, path, settings, &clone, &why);
-	/* If the bucket has lost objects, only its owner can repair it. */
 	if (r == 0 && manifest == 0)
-		r = restore_point_find(clone.remote, false, &why, &point);
+		r = check_objects(&clone, &point, &why);
 	if (r == 0 || (r == -ENOENT && clone.remote))
 		r = fence(&clone, store->properties, &why);
 	r = end(store, r, &why);

@@ -10,6 +10,7 @@
 struct restore_point;
 struct settings;
 struct store;
+struct uuid;
 
 /* After store_disk(): -EINVAL, with advice, unless STORE is a clone that may move. */
 MUST_CHECK int replica_check(const struct store *store, const struct settings *settings,
@@ -33,5 +34,10 @@ MUST_CHECK int replica_refresh(struct store *store, const char *path,
 MUST_CHECK int replica_fence_owner(struct store *store, const char *path,
 				   const struct settings *settings, uint64_t manifest,
 				   struct reterr *err);
+
+/* Fences the owner of a damaged bucket for the new clone STORE, as rebuild_claim(). */
+MUST_CHECK int replica_repair_bucket(const struct settings *settings,
+				     const struct restore_point *point, const struct uuid *store,
+				     struct reterr *err);
 
 #endif

@@ -1,18 +1,21 @@
 /*
  * Applies manifests to a clone's catalogue; no data is fetched. The order is that of a recovery
- * point: data, the tree's log that points into it, the root, and last the removals. Neither a
+ * point: lost ranges, data, the tree's log that points into it, the root, and last the removals. Neither a
  * reader nor a restart therefore finds a reference to bytes that the clone lacks.
  */
 #include "store/follow/catch_up.h"
 
 #include <errno.h>
 
+#include "engine/damage.h"
 #include "engine/follow.h"
 #include "store/adapters/segments.h"
 #include "store/follow/position.h"
+#include "store/store.h"
 
-int catch_up_describe(const struct manifest_segment *entry, uint32_t node, uint64_t epoch,
-		      struct engine_inherited *ret, struct reterr *err)
+/* NODE may be 0. */
+static int describe(const struct manifest_segment *entry, uint32_t node, uint64_t epoch,
+		    struct engine_inherited *ret, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	const bool fileless = entry->class == CLOUD_CLASS_FILELESS;
@@ -32,6 +35,34 @@ int catch_up_describe(const struct manifest_segment *entry, uint32_t node, uint6
 	return 0;
 }
 
+static int inherit(struct engine *engine, const struct restore_point *point,
+		   const struct restore_segment *segment, struct reterr *err)
+{
+	const struct manifest_segment entry = {
+		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct engine_inherited inherited;
+	struct reterr cause = {0};
+
+	int r = describe(&entry, point->root.node, point->position.epoch, &inherited, err);
+	if (r < 0)
+		return r;
+	r = engine_inherit(engine, &inherited, &cause);
+	return r < 0 ? reterr_set(err, r, "segment %s: %.400s", uuid_format(&segment->uuid, uuid),
+				  store_why(&cause, r))
+		     : 0;
+}
+
+int catch_up_inherit(struct engine *engine, const struct restore_point *point, struct reterr *err)
+{
+	int r = engine_damage_lose(engine, &point->lost, err);
+
+	for (size_t i = 0; r == 0 && i < point->segment_count; i++)
+		if (point->segments[i].length > 0)
+			r = inherit(engine, point, &point->segments[i], err);
+	return r;
+}
+
 /*
  * A new clone may have bytes that no manifest lists yet. It keeps them, unless a new owner has
  * ended the segment before them.
@@ -47,6 +78,21 @@ static bool is_current(struct engine *engine, const struct manifest_segment *ent
 	       (info.length > entry->length && !entry->ended);
 }
 
+/* Every manifest repeats the ranges, so those of a segment that is not listed yet can wait. */
+static int apply_lost(struct engine *engine, const struct manifest_chain *chain, struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+
+	for (size_t i = 0; i < chain->newest.lost.count; i++) {
+		const struct segment_range *range = &chain->newest.lost.items[i];
+		if ((manifest_chain_find(chain, &range->segment) ||
+		     engine_segment_find(engine, &range->segment)) &&
+		    segment_ranges_add(&lost, range) < 0)
+			return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
+	}
+	return engine_damage_lose(engine, &lost, err);
+}
+
 /* Applies either the segments of the tree's log, which sort by age, or all others. */
 static int apply_segments(struct engine *engine, const struct manifest_chain *chain, bool logs,
 			  struct reterr *err)
@@ -58,8 +104,7 @@ static int apply_segments(struct engine *engine, const struct manifest_chain *ch
 		struct engine_inherited inherited;
 		if ((entry->class == SOURCE_CLASS_TREE_LOG) != logs || is_current(engine, entry))
 			continue;
-		r = catch_up_describe(entry, chain->newest.root.node, chain->newest.epoch,
-				      &inherited, err);
+		r = describe(entry, chain->newest.root.node, chain->newest.epoch, &inherited, err);
 		if (r == 0)
 			r = engine_follow_segment(engine, &inherited, err);
 	}
@@ -126,6 +171,8 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 	if (r <= 0)
 		return r;
 	r = advance(clone, &chain, err);
+	if (r == 0)
+		r = apply_lost(clone->engine, &chain, err);
 	if (r == 0)
 		r = apply_segments(clone->engine, &chain, false, err);
 	if (r == 0)

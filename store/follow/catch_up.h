@@ -22,8 +22,8 @@ struct catch_up {
  */
 MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
 
-/* Describes a manifest's entry for the engine. NODE may be 0. -EBADMSG the class is unknown. */
-MUST_CHECK int catch_up_describe(const struct manifest_segment *entry, uint32_t node,
-				 uint64_t epoch, struct engine_inherited *ret, struct reterr *err);
+/* Gives a new store the segments and the lost ranges of POINT. -EBADMSG a class is unknown. */
+MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_point *point,
+				struct reterr *err);
 
 #endif

@@ -16,6 +16,7 @@
 #include "base/waiting.h"
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
+#include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
 #include "engine/resident.h"
@@ -115,6 +116,15 @@ static uint64_t segment_length(void *arg, const struct uuid *uuid)
 	return find_segment(arg, uuid, &info) ? info.durable : UINT64_MAX;
 }
 
+static bool has_lost(struct store_cloud *cloud, const struct segment_range *range)
+{
+	(void)pthread_mutex_lock(&cloud->engine_lock);
+	struct engine *engine = atomic_load(&cloud->engine);
+	const bool lost = engine && engine_damage_find(engine, ENGINE_DAMAGE_LOST, range, NULL);
+	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	return lost;
+}
+
 /* The engine has checksums of the segments that were written here, but not of inherited ones. */
 static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length)
 {
@@ -125,7 +135,8 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 	if (!find_segment(cloud, uuid, &info))
 		return cloud->store != NULL;
 	*ret_length = info.durable;
-	return info.inherited;
+	/* A manifest's checksum cannot verify the bytes around a lost range. */
+	return info.inherited && !has_lost(cloud, &(struct segment_range){*uuid, 0, info.durable});
 }
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)

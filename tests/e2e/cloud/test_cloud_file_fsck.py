@@ -240,8 +240,7 @@ def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
         # A store that lacks the bytes too must not report the remote as complete. Other uploads continue.
         os.unlink(key)
         with cloned(store, "--accept") as other, other.mount() as there:
-            check_eq(read(there / f"wal/{name}"), segments[name][:BLOCK], "what is left")
-        refused("clone", store.cloud.url, f"{store.base}/new", "--accept", "--take-over", code=2, says=["empty bucket"])
+            check_second_block_lost(there / f"wal/{name}", segments[name])
         store.fsck("--cloud", "--repair")
         with cloned(store, "--take-over") as other, other.mount(QUICK) as there:
             os.unlink(key)
@@ -340,6 +339,13 @@ def test_a_bucket_directory_is_restored():
         refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
 
 
+def check_second_block_lost(path, data):
+    with open(path, "rb", buffering=0) as file:
+        check_eq(os.pread(file.fileno(), BLOCK, 0), data[:BLOCK], "the bytes before the hole")
+        check_errno(errno.EIO, "reading the hole", os.pread, file.fileno(), 1, BLOCK)
+        check_eq(os.pread(file.fileno(), len(data), 2 * BLOCK), data[2 * BLOCK:], "the bytes after it")
+
+
 def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
     with clouded() as store, store.mount() as mnt:
         name = new_uuid()
@@ -348,24 +354,24 @@ def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
         mnt.umount()
         bucket, key = store.cloud.dir, f"wal/{name}/{BLOCK:020}"
         os.unlink(f"{bucket}/{key}")
-        for verb in (("clone", store.cloud.url), ("restore", bucket)):
-            refused(*verb, f"{store.base}/new", says=[key, "fsck --cloud --repair", "restore DIR STORE --allow-data-loss"])
+        refused("clone", store.cloud.url, f"{store.base}/new", says=[key, "fsck --cloud --repair", "restore URL NEW --allow-data-loss"])
+        refused("restore", bucket, f"{store.base}/new", says=[key, "--allow-data-loss"])
         with Store(base=store.base, init=False) as other:
             done = protofs("restore", bucket, other.dir, "--accept")
-            for word in (name, f"byte {BLOCK} is missing", f"the {len(segments[name]) - BLOCK} bytes"):
-                check_in(word, done.err, "the warning")
-            check_eq(done.err.count("missing"), 1, "warnings")
+            check_in(f"{key}: bytes {BLOCK} to {2 * BLOCK}", done.err, "the warning")
+            check_eq(done.err.count("not restored"), 1, "warnings")
             with other.mount() as there:
-                want = segments | {name: segments[name][:BLOCK]}
-                check_eq({n: d for n, d in wal(there).items() if n in want}, want, "the restored segments")
+                check_second_block_lost(there / f"wal/{name}", segments.pop(name))
+                for segment, data in segments.items():
+                    check_eq(read(there / f"wal/{segment}"), data, "a restored segment")
                 check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")
                 check_eq(read(there / "space/notes"), b"a small file", "the auxiliary file")
-        # A root whose atom is lost is refused, as it is of a backup.
         files, = (n for n, data in segments.items() if b"a small file" in data)
         for lost in (files, pointer.segment):
             shutil.rmtree(f"{bucket}/wal/{lost}")
-        refused("restore", bucket, f"{store.base}/new", "--accept",
-                says=[files, "files may be missing", f"its root points at {pointer}"])
+        said = protofs("restore", bucket, f"{store.base}/new", "--accept").err
+        for word in (files, "'space/notes'", f"its root points at {pointer}"):
+            check_in(word, said, "the warnings")
 
 
 def test_a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():

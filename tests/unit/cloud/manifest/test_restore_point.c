@@ -1,6 +1,7 @@
 /* Finding restore points in intact, corrupt and hostile remotes. */
 #include <inttypes.h>
 
+#include "cloud/manifest/restore_point.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct watch_store *remote;
@@ -171,17 +172,19 @@ START_TEST(test_missing)
 }
 END_TEST
 
-/* Only the bytes before the gap count, and the checksum covers more bytes than are left. */
-static void check_left(uint64_t length, uint64_t lost)
+/* The segment keeps its length, with LOST bytes in all from FIRST on. */
+static void check_left(uint64_t first, uint64_t lost)
 {
 	struct restore_point point;
 	ck_assert_int_eq(restore_point_find_left(stack, NULL, &point), 0);
 	ck_assert_uint_eq(point.segment_count, 1);
 	const struct restore_segment *left = &point.segments[0];
-	ck_assert_uint_eq(left->length, length);
-	ck_assert_uint_eq(left->lost, lost);
+	ck_assert_uint_eq(left->length, 2 * BLOCK + 10);
+	ck_assert_uint_eq(segment_ranges_bytes(&point.missing), lost);
+	ck_assert_uint_eq(segment_ranges_bytes(&point.lost), lost);
+	ck_assert(lost == 0 || point.missing.items[0].from == first);
 	ck_assert(left->summed == (lost == 0));
-	ck_assert_uint_eq(left->length_manifest + left->lost, 2 * BLOCK + 10);
+	ck_assert_uint_eq(left->length_manifest, 2 * BLOCK + 10);
 	ck_assert_uint_eq(point.root.offset, BLOCK);
 	restore_point_done(&point);
 }
@@ -195,17 +198,61 @@ START_TEST(test_left)
 	check_left(0, 2 * BLOCK + 10);
 	put_object(P2 "+0000000000-0000000010", 10, 'c');
 	put_object(P0, BLOCK, 'a');
-	check_left(BLOCK, BLOCK + 10);
+	check_left(BLOCK, BLOCK);
 	put_object(P1 "+0000000000-0000000010", 10, 'b');
 	put_object(P1 "+0000000011-0000000020", 9, 'b');
-	check_left(BLOCK + 10, BLOCK);
-	ck_assert_int_eq(find("`protofs restore DIR STORE --allow-data-loss`"), -EBADMSG);
+	check_left(BLOCK + 10, BLOCK - 19);
+	ck_assert_int_eq(find("`protofs restore URL NEW --allow-data-loss`"), -EBADMSG);
 	put_object(P1, BLOCK, 'b');
 	check_left(2 * BLOCK + 10, 0);
-	/* Nothing else that is wrong is taken. */
+	/* An invalid block hides its deltas from readers. */
 	put_object(P2, BLOCK + 1, 'c');
-	ck_assert_int_eq(restore_point_find_left(stack, NULL, &(struct restore_point){0}),
-			 -EBADMSG);
+	check_left(2 * BLOCK, 10);
+}
+END_TEST
+
+START_TEST(test_recorded_loss)
+{
+	struct segment_range range = {segment, BLOCK, 2 * BLOCK};
+	struct restore_coverage *coverage;
+	struct manifest_chain chain;
+	struct restore_point point;
+
+	put_round(1, 3 * BLOCK);
+	put_manifest((struct manifest){.since = 1, .lost = {&range, 1, 1}}, 2, 0, false);
+	put_object(P2, BLOCK, 'c');
+	ck_assert_int_eq(find(P0 " is missing"), -EBADMSG);
+	put_object(P0, BLOCK, 'a');
+	ck_assert_int_eq(find(NULL), 3 * BLOCK);
+	ck_assert_int_eq(manifest_chain_read(stack, NULL, &chain), 0);
+	ck_assert_int_eq(restore_cover(stack, &chain, false, NULL, &coverage), 0);
+	ck_assert_uint_eq(coverage->blocks, 3 * BLOCK);
+	free(coverage);
+	manifest_chain_done(&chain);
+	/* An older state must not read the filler. */
+	put_object(P1, BLOCK, 0);
+	ck_assert_int_eq(restore_point_at(stack, 1, 2, NULL, &point), 0);
+	ck_assert(segment_ranges_cover(&point.lost, &range));
+	ck_assert_uint_eq(point.missing.count, 0);
+	restore_point_done(&point);
+}
+END_TEST
+
+/* Manifest 40 is the full one. Pruning has left only the outdated manifest 1 before it. */
+START_TEST(test_lost_full_manifest)
+{
+	struct restore_point point;
+
+	put_manifest_of((struct manifest){0}, 1,
+			&(struct manifest_segment){.uuid = owner, .length = 1, .class = 6});
+	put_manifest((struct manifest){.since = 40, .pruned = 40}, 41, 0, false);
+	put_object(P0, BLOCK, 'a');
+	ck_assert_int_eq(find("manifest 40 is missing"), -EBADMSG);
+	ck_assert_int_eq(restore_point_find_left(stack, NULL, &point), 0);
+	ck_assert_uint_eq(point.gap, 40);
+	ck_assert_uint_eq(point.segment_count, 1);
+	ck_assert(point.segments[0].unlisted && point.segments[0].length == BLOCK);
+	restore_point_done(&point);
 }
 END_TEST
 
@@ -314,7 +361,7 @@ END_TEST
 
 START_TEST(test_no_manifest)
 {
-	static char junk[7 << 20];
+	static char junk[MANIFEST_SIZE_MAX + 1];
 	const char *key = "roots/00000000000000000001";
 	ck_assert_int_eq(block_store_put(store, key, "hello", 5, BLOCK_NO_FRAME, NULL), 0);
 	ck_assert_int_eq(find("not JSON"), -EBADMSG);
@@ -369,6 +416,8 @@ int main(void)
 	tcase_add_test(tcase, test_ended);
 	tcase_add_test(tcase, test_missing);
 	tcase_add_test(tcase, test_left);
+	tcase_add_test(tcase, test_recorded_loss);
+	tcase_add_test(tcase, test_lost_full_manifest);
 	tcase_add_test(tcase, test_sizes);
 	tcase_add_test(tcase, test_delta_size);
 	tcase_add_test(tcase, test_odd_position);

@@ -1,0 +1,189 @@
+/* The losses of a restore or a clone: files, changes and the root. */
+#include "admin/backup/restore_loss.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "codec/text.h"
+#include "engine/damage.h"
+#include "fs/posix/view_top.h"
+#include "process/log.h"
+#include "store/store.h"
+#include "tree/loss.h"
+#include "tree/owners.h"
+
+/* ---- Files ---- */
+
+struct naming {
+	const struct restore_from *from;
+	uint64_t paths;
+	struct reterr loss; /* the first one that replay reported */
+};
+
+static int log_lost(void *arg, const struct tree_owner *owner)
+{
+	struct naming *naming = arg;
+
+	naming->paths++;
+	if (naming->from->options.accept)
+		log_warning("not restored: %s", owner->text);
+	else
+		log_error("cannot restore %s", owner->text);
+	return 0;
+}
+
+static int log_lost_earlier(void *arg, const struct tree_owner *owner)
+{
+	(void)arg;
+	log_warning("already lost in the original: %s", owner->text);
+	return 0;
+}
+
+static void log_change(void *arg, const char *line)
+{
+	(void)arg;
+	log_warning("%s", line);
+}
+
+static void note_first_event(void *arg, const struct reterr *event)
+{
+	struct naming *naming = arg;
+
+	if (naming->loss.code == 0)
+		naming->loss = *event;
+}
+
+void restore_loss_name_absent(const struct restore_from *from, struct engine *e)
+{
+	const struct tree_options options = {.no_flusher = true, .assume_data = true};
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
+	struct naming naming = {.from = from};
+	struct tree *tree = NULL;
+
+	if (tree_open(e, &options, NULL, &tree) < 0 || tree_missing_ranges(tree, &missing) < 0 ||
+	    tree_owners(tree, &missing, log_lost, &naming) < 0)
+		log_warning("cannot list all affected files");
+	(void)!tree_close(tree, NULL); /* it was only read */
+}
+
+static int name_owners(struct naming *naming, struct engine *e, struct tree *tree)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+
+	int r = engine_damage_list(e, ENGINE_DAMAGE_LOST, &lost);
+	if (r == 0)
+		r = segment_ranges_remove_all(&lost, &naming->from->accepted);
+	if (r == 0)
+		r = tree_owners(tree, &naming->from->accepted, log_lost_earlier, NULL);
+	return r < 0 ? r : tree_owners(tree, &lost, log_lost, naming);
+}
+
+/* -EBADMSG the metadata is damaged. */
+static int examine(struct naming *naming, struct engine *e, struct tree *tree, struct reterr *err)
+{
+	if (tree_log_is_unreachable(tree))
+		return reterr_set(err, -EIO, "%s", store_why(&naming->loss, -EIO));
+	int r = tree_describe_loss(tree, log_change, NULL);
+	if (r >= 0)
+		r = name_owners(naming, e, tree);
+	if (r < 0) {
+		log_warning("cannot list all affected files: %s", strerror(-r));
+		return r;
+	}
+	return tree_is_damaged(tree) ? -EBADMSG : top_check_layout(tree, naming->from->layout, err);
+}
+
+int restore_loss_name(const struct restore_from *from, struct engine *e, struct reterr *why)
+{
+	struct naming naming = {.from = from};
+	const struct tree_options options = {
+		.no_flusher = true, .report = note_first_event, .arg = &naming};
+	struct reterr cause = {0};
+	struct tree *tree;
+
+	int r = tree_open(e, &options, &cause, &tree);
+	if (r == 0) {
+		r = examine(&naming, e, tree, &cause);
+		(void)!tree_close(tree, NULL); /* it was only read */
+	}
+	if (r < 0 && r != -EBADMSG)
+		return reterr_set(why, r, "%s", store_why(&cause, r));
+	/* A follower receives segments in any order, so its whole state may not be its newest. */
+	if (r == 0 && from->of_follower && !from->options.accept)
+		naming.loss.code = 0;
+	const bool whole = r == 0 && naming.loss.code == 0;
+	if (!whole || from->options.accept)
+		restore_loss_name_absent(from, e);
+	if (!whole)
+		(void)reterr_set(why, -ENODATA, "%s",
+				 naming.loss.code ? naming.loss.text : store_why(&cause, r));
+	else if (naming.paths > 0)
+		(void)reterr_set(why, -ENODATA, "data of %" PRIu64 " %s is missing or corrupt",
+				 naming.paths, naming.paths == 1 ? "path" : "paths");
+	return !whole || naming.paths > 0;
+}
+
+int restore_loss_accept(struct engine *e, struct reterr *err)
+{
+	struct reterr why = {0};
+	struct tree *tree;
+
+	int r = tree_open(e, &(struct tree_options){.no_flusher = true}, err, &tree);
+	if (r < 0)
+		return r;
+	r = tree_accept_loss(tree, &why);
+	if (r == 0)
+		r = tree_rewrite_damaged(tree);
+	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	return r < 0 ? reterr_set(err, r, "cannot make the files writable: %.400s",
+				  store_why(&why, r))
+		     : closed;
+}
+
+/* ---- The root ---- */
+
+/* Returns 1 if the atom at POINTER is whole. Otherwise returns 0, and RET has its known bytes. */
+static int is_whole(struct engine *e, const struct engine_pointer *pointer,
+		    struct segment_range *ret, struct reterr *err)
+{
+	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
+	struct engine_frame frame;
+
+	*ret = (struct segment_range){pointer->segment, pointer->offset,
+				      pointer->offset + ENGINE_FRAME_HEADER_SIZE};
+	if (!segment || engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, NULL))
+		return 0;
+	int r = engine_frame_at(e, segment, pointer->offset, &frame);
+	if (r == -ENOENT || r == -EBADMSG)
+		return 0;
+	if (r < 0)
+		return reterr_set(err, r, "cannot read the atom of its root: %s", strerror(-r));
+	ret->to += frame.size;
+	return !engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, NULL);
+}
+
+int restore_loss_choose_root(struct restore_from *from, struct engine *e, struct engine_root *root,
+			     struct reterr *err)
+{
+	char lost[TEXT_POINTER_LENGTH], older[TEXT_POINTER_LENGTH];
+	struct segment_range atom;
+
+	int r = is_whole(e, &root->pointer, &atom, err);
+	if (r != 0)
+		return r;
+	(void)text_pointer(&root->pointer, lost);
+	if (!from->options.accept && !segment_ranges_find(&from->accepted, &atom, NULL))
+		return reterr_set(err, -ENODATA,
+				  "its root points at %s, and the copy has no complete atom there; "
+				  "--allow-data-loss restores the rest",
+				  lost);
+	while (r == 0 && from->ops->older_root && (r = from->ops->older_root(from, root, err)) > 0)
+		r = is_whole(e, &root->pointer, &atom, err);
+	if (r > 0)
+		log_warning("its root points at %s, which is lost: an older root, %s, replaces it",
+			    lost, text_pointer(&root->pointer, older));
+	else if (r == 0)
+		log_warning("its root points at %s, which is lost, and no older root is left",
+			    lost);
+	return r;
+}

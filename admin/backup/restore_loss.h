@@ -1,0 +1,30 @@
+/*
+ * Says what a restore or a clone has lost, and refuses it unless the source allows data loss. The
+ * engine E has the segments of FROM, and their lost ranges.
+ */
+#ifndef PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
+#define PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
+
+#include "admin/backup/restore_from.h"
+
+/*
+ * Logs each lost file, in the present and in snapshots, and the changes that a damaged log costs.
+ * Returns 1 if anything is lost that FROM had not given up before; WHY then has a summary. Also
+ * refuses a layout that hides a file.
+ */
+MUST_CHECK int restore_loss_name(const struct restore_from *from, struct engine *e,
+				 struct reterr *why);
+/* Logs the files whose data lies in absent segments, or beyond the ends of segments. */
+void restore_loss_name_absent(const struct restore_from *from, struct engine *e);
+
+/*
+ * If the atom of ROOT is lost, says so, and replaces ROOT by the newest one whose atom is whole.
+ * Returns 1, or 0 if no root is left. -ENODATA the loss is not allowed.
+ */
+MUST_CHECK int restore_loss_choose_root(struct restore_from *from, struct engine *e,
+					struct engine_root *root, struct reterr *err);
+
+/* Makes the files writable if their log is damaged, and gives metadata its second copy again. */
+MUST_CHECK int restore_loss_accept(struct engine *e, struct reterr *err);
+
+#endif

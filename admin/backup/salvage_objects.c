@@ -1,0 +1,153 @@
+/* Reads a bucket around its lost ranges, and finds its corrupt objects. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/backup/salvage.h"
+#include "base/array.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/manifest/segment_checksum.h"
+#include "process/log.h"
+#include "store/remote/cloud.h"
+
+enum {
+	ATTEMPTS = 3, /* a mismatch may come from the transfer */
+	EDGES_MAX = 1 << 22,
+};
+
+bool salvage_is_damage(int r)
+{
+	return r == -EBADMSG || r == -ENOENT;
+}
+
+int salvage_read(struct store_cloud *cloud, const struct restore_point *point,
+		 const struct segment_range *range, void *data, struct reterr *err)
+{
+	struct remote_reader *reader = store_cloud_reader(cloud);
+
+	segment_ranges_zero(&point->lost, range, data);
+	for (struct segment_range rest = *range, lost; rest.from < rest.to;) {
+		size_t n = 0;
+		if (!segment_ranges_find(&point->lost, &rest, &lost))
+			lost.from = lost.to = rest.to;
+		if (lost.from == rest.from) {
+			rest.from = lost.to;
+			continue;
+		}
+		int r = reader->ops->read(reader, &rest.segment,
+					  (uint8_t *)data + (rest.from - range->from),
+					  (size_t)(lost.from - rest.from), rest.from, &n, err);
+		if (r < 0)
+			return r;
+		if (n == 0)
+			return reterr_set(err, -ENOENT, "byte %" PRIu64 " is missing", rest.from);
+		rest.from += n;
+	}
+	return 0;
+}
+
+/* Objects may overlap. The same ones hold all bytes between two neighbouring *edges*. */
+struct verification {
+	struct store_cloud *cloud;
+	struct restore_point *point;
+	uint64_t *edges;
+	size_t count, capacity;
+	uint8_t *block;
+	struct segment_checksum checksum;
+	struct reterr *err;
+};
+
+static void verification_done(struct verification *v)
+{
+	free(v->edges);
+	free(v->block);
+	segment_checksum_done(&v->checksum);
+}
+
+static int note_edges(void *arg, const struct block_object *object)
+{
+	struct verification *v = arg;
+
+	if (v->count == EDGES_MAX ||
+	    array_reserve(&v->edges, &v->capacity, v->count + 2, sizeof(*v->edges)) < 0)
+		return reterr_set(v->err, -ENOMEM, "out of memory for a list of objects");
+	v->edges[v->count++] = object->from;
+	v->edges[v->count++] = object->to;
+	return 0;
+}
+
+static int compare_edges(const void *a, const void *b)
+{
+	const uint64_t *x = a, *y = b;
+	return (*x > *y) - (*x < *y);
+}
+
+static int lose(struct verification *v, const struct segment_range *range, const char *why)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	log_warning("segment %s: bytes %" PRIu64 " to %" PRIu64 " are corrupt: %s",
+		    uuid_format(&range->segment, uuid), range->from, range->to, why);
+	return restore_point_lose(v->point, range, v->err);
+}
+
+static int verify_piece(struct verification *v, const struct segment_range *piece)
+{
+	struct reterr why = {0};
+	int r = -EBADMSG;
+
+	if (segment_ranges_cover(&v->point->lost, piece))
+		return 0;
+	for (unsigned i = 0; i < ATTEMPTS && salvage_is_damage(r); i++)
+		r = salvage_read(v->cloud, v->point, piece, v->block, &why);
+	if (salvage_is_damage(r))
+		return lose(v, piece, why.text);
+	if (r < 0)
+		return reterr_set(v->err, r, "%s", why.text);
+	segment_checksum_add(&v->checksum, v->block, (size_t)(piece->to - piece->from));
+	return 0;
+}
+
+static int verify_pieces(struct verification *v, const struct restore_segment *segment)
+{
+	struct segment_range piece = {.segment = segment->uuid};
+	size_t next = 0;
+	int r = 0;
+
+	if (v->count > 0)
+		qsort(v->edges, v->count, sizeof(*v->edges), compare_edges);
+	for (; r == 0 && piece.from < segment->length; piece.from = piece.to) {
+		while (next < v->count && v->edges[next] <= piece.from)
+			next++;
+		piece.to = next < v->count && v->edges[next] < segment->length ? v->edges[next]
+									       : segment->length;
+		if (piece.to - piece.from > v->point->block_size &&
+		    !segment_ranges_cover(&v->point->lost, &piece))
+			piece.to = piece.from + v->point->block_size;
+		r = verify_piece(v, &piece);
+	}
+	return r;
+}
+
+int salvage_verify(struct store_cloud *cloud, struct restore_point *point,
+		   const struct restore_segment *segment, struct reterr *err)
+{
+	CLEANUP(verification_done)
+	struct verification v = {.cloud = cloud, .point = point, .err = err};
+	struct block_store *remote;
+
+	v.block = malloc((size_t)point->block_size);
+	if (!v.block || segment_checksum_init(&v.checksum, segment->length_manifest) < 0)
+		return reterr_set(err, -ENOMEM, "cannot verify a segment: out of memory");
+	int r = store_cloud_remote(cloud, err, &remote);
+	if (r == 0)
+		r = block_list_segment(remote, &segment->uuid, "", note_edges, &v, err);
+	if (r == 0)
+		r = verify_pieces(&v, segment);
+	if (r < 0 || !segment->summed || !segment_checksum_differs(&v.checksum, &segment->sum))
+		return r;
+	return lose(&v, &(struct segment_range){segment->uuid, 0, segment->length_manifest},
+		    "they do not match the manifest's checksum. Only a copy of the bucket with its "
+		    "object metadata can tell which object is at fault");
+}
