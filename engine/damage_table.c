@@ -162,23 +162,6 @@ uint64_t engine_damage_changes(const struct engine *e)
 
 /* ---- Corrupt ranges -------------------------------------------------------------------------- */
 
-/* Returns whether anything was new. A finding that does not fit is dropped: its read still fails. */
-static bool add_corrupt_locked(struct damage_file *file, struct segment_range rest)
-{
-	bool added = false;
-
-	while (rest.from < rest.to) {
-		struct segment_range lost = {.from = rest.to, .to = rest.to};
-
-		(void)segment_ranges_find(&file->lost, &rest, &lost);
-		const struct segment_range piece = {rest.segment, rest.from, lost.from};
-		if (!segment_ranges_cover(&file->corrupt, &piece))
-			added |= segment_ranges_add(&file->corrupt, &piece) == 0;
-		rest.from = lost.to;
-	}
-	return added;
-}
-
 void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
 	struct damage_table *table = &segment->engine->damage;
@@ -186,9 +169,9 @@ void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t 
 	/* A read that races with a removal misses the files, which is no damage. */
 	segment_lock(segment);
 	(void)pthread_mutex_lock(&table->lock);
-	const bool added =
-		!segment_is_removed(segment) &&
-		add_corrupt_locked(&table->file, (struct segment_range){segment->uuid, from, to});
+	const bool added = !segment_is_removed(segment) &&
+			   damage_file_add_corrupt(
+				   &table->file, &(struct segment_range){segment->uuid, from, to});
 	if (added)
 		changed_locked(table);
 	(void)pthread_mutex_unlock(&table->lock);

@@ -39,6 +39,7 @@
 struct disk;
 struct engine;
 struct engine_segment;
+struct segment_ranges;
 
 /* ---- Frame formats -------------------------------------------------------------------------- */
 
@@ -817,7 +818,7 @@ bool engine_disk_is_full(struct engine *e);
 
 struct engine_fsck_options {
 	bool deep;   /* read and verify every byte, not only the structures */
-	bool repair; /* needs exclusive access; truncated data goes to lost+found/ */
+	bool repair; /* needs exclusive access; replaced bytes go to lost+found/ */
 	/*
 	 * With REPAIR: keep the newest root even if its bytes are missing; the remote may have
 	 * them.
@@ -825,7 +826,7 @@ struct engine_fsck_options {
 	bool keep_root;
 	/* Called for each problem. FIXED: it was repaired. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
-	/* Optional. Called for each range of a sealed part that remains corrupt. */
+	/* Optional. Called for each range that is corrupt or missing, and not restored. */
 	void (*damaged)(void *arg, const struct uuid *segment, uint64_t from, uint64_t to);
 	/* Bytes done and to do. May be NULL. */
 	void (*progress)(void *arg, uint64_t done, uint64_t total);
@@ -835,7 +836,7 @@ struct engine_fsck_options {
 	 * With REPAIR: sources of corrupt or missing bytes, in order of preference. Fetched bytes
 	 * must match the local checksum or, without one, follow an identical prefix. Only DEEP
 	 * finds corruption inside sealed parts. If a source is unreachable, the repair stops before
-	 * truncating anything.
+	 * it gives anything up.
 	 */
 	struct remote_reader *const *copies;
 	size_t copy_count;
@@ -849,12 +850,30 @@ struct engine_fsck_options {
 	uint64_t (*known)(void *arg, const struct uuid *segment);
 	/*
 	 * Optional, with REPAIR. Returns the first evicted offset of SEGMENT that the remote has
-	 * lost, or UINT64_MAX. Unless a copy has it, the segment is truncated there.
+	 * lost, or UINT64_MAX. From there on, evicted bytes that no copy has become lost.
 	 */
 	uint64_t (*gone)(void *arg, const struct uuid *segment);
 	/* Optional, with REPAIR. Reports that SEGMENT now ends at LENGTH, short of KNOWN. */
 	void (*lost)(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns);
-	uint64_t reserved[16];
+	union {
+		uint64_t reserved[16];
+		struct {
+			/*
+			 * With REPAIR: corrupt chunks of sealed parts and MISSING bytes become lost
+			 * for good if no copy has them. Other damage needs no permission, since the
+			 * store is read-only until it is given up. Reading lost bytes fails.
+			 */
+			bool allow_data_loss;
+			/* Optional, with REPAIR. All that the remote has lost; replaces GONE. */
+			const struct segment_ranges *missing;
+			/*
+			 * Optional. The length that SEGMENT must have, if need be with lost bytes.
+			 * END_DAMAGED: its end is damaged, so missing bytes are no torn write.
+			 */
+			uint64_t (*required)(void *arg, const struct uuid *segment,
+					     bool end_damaged);
+		};
+	};
 };
 
 struct engine_fsck_result {

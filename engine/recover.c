@@ -83,7 +83,7 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 	segment_enter(segment, SEGMENT_DAMAGED);
 	(void)reterr_set(&damage, -EBADMSG,
 			 "segment %s: damage at byte %" PRIu64
-			 ": %s; `protofs fsck --repair` keeps a copy of the data that it truncates",
+			 ": %s; `protofs fsck --repair` makes the store writable again",
 			 uuid_format(&segment->uuid, text), at, why);
 	engine_note_damage(segment->engine, &damage);
 	return 0;

@@ -10,13 +10,19 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "tree/check/check.h"
+#include "tree/loss.h"
 #include "tree/owners.h"
 
-enum access { ACCESS_LOCAL, ACCESS_CLOUD, ACCESS_REPAIR };
+enum access {
+	ACCESS_READ,
+	ACCESS_ASSUME_DATA, /* also shows the files whose data is missing */
+	ACCESS_REPAIR,
+};
 
 struct open_tree {
 	struct store *store;
 	const char *path;
+	bool use_cloud;
 	struct settings settings;
 	struct tree *tree;
 	struct reterr corruption; /* the last one that the tree has reported */
@@ -30,22 +36,36 @@ static void on_event(void *arg, const struct reterr *event)
 	*(event->code == -EBADMSG ? &open->corruption : &open->notice) = *event;
 }
 
+MUST_CHECK static int open_engine(struct open_tree *open, enum access access, struct reterr *err)
+{
+	const struct engine_options options = {.read_only = access != ACCESS_REPAIR,
+					       .report = access == ACCESS_REPAIR ? log_event
+										 : NULL};
+
+	if (!open->use_cloud)
+		return store_open(open->store, &options, err);
+	int r = settings_load(open->path, &open->settings, err);
+	return r < 0 ? r
+		     : store_open_with_cloud(open->store, open->path, &open->settings,
+					     STORE_CLOUD_READ, &options, err);
+}
+
+MUST_CHECK static int open_files(struct open_tree *open, enum access access, struct reterr *err)
+{
+	const struct tree_options options = {.no_flusher = true,
+					     .member = identity_exists(open->path),
+					     .assume_data = access == ACCESS_ASSUME_DATA,
+					     .report = on_event,
+					     .arg = open};
+
+	return tree_open(open->store->engine, &options, err, &open->tree);
+}
+
 /* Must be followed by close_tree(), also after an error. */
 MUST_CHECK static int open_tree(struct open_tree *open, enum access access, struct reterr *err)
 {
-	const struct engine_options engine = {.read_only = access != ACCESS_REPAIR,
-					      .report = access == ACCESS_REPAIR ? log_event : NULL};
-	const struct tree_options tree = {.no_flusher = true,
-					  .member = identity_exists(open->path),
-					  .report = on_event,
-					  .arg = open};
-
-	int r = access == ACCESS_CLOUD ? settings_load(open->path, &open->settings, err)
-				       : store_open(open->store, &engine, err);
-	if (r == 0 && access == ACCESS_CLOUD)
-		r = store_open_with_cloud(open->store, open->path, &open->settings,
-					  STORE_CLOUD_READ, &engine, err);
-	return r < 0 ? r : tree_open(open->store->engine, &tree, err, &open->tree);
+	int r = open_engine(open, access, err);
+	return r < 0 ? r : open_files(open, access, err);
 }
 
 static int close_tree(struct open_tree *open, struct reterr *err)
@@ -95,20 +115,18 @@ static void report_corruption(const struct open_tree *open)
 		fsck_advise_member(open->path);
 	else if (open->tree && tree_is_damaged(open->tree))
 		log_error("'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` "
-			  "may repair that. Otherwise restore the backup, clone the bucket, or "
-			  "mount the store and copy the files that it shows to a new one. `protofs "
-			  "fsck --repair --allow-data-loss` keeps those files and permanently "
-			  "discards the rest",
+			  "may repair that. Otherwise `protofs fsck --allow-data-loss` shows what "
+			  "is lost, and `protofs fsck --repair --allow-data-loss` gives it up",
 			  open->path);
 }
 
 enum fsck_files fsck_files_check(struct store *store, const char *path, bool use_cloud)
 {
-	struct open_tree open = {.store = store, .path = path};
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
 	struct reterr err = {0};
 	bool bad = false;
 
-	int r = open_tree(&open, use_cloud ? ACCESS_CLOUD : ACCESS_LOCAL, &err);
+	int r = open_tree(&open, ACCESS_READ, &err);
 	const bool remote =
 		r == 0 && !use_cloud &&
 		(tree_log_is_unreachable(open.tree) || tree_may_wait_for_cloud(open.tree));
@@ -130,71 +148,105 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 
 /* ---- Listing a loss ------------------------------------------------------------------------- */
 
-void fsck_files_name(struct store *store, const char *path, bool use_cloud,
-		     const struct buf *ranges, const char *label)
+struct naming {
+	const char *path, *label;
+	bool any;
+};
+
+static void log_line(void *arg, const char *line)
 {
-	CLEANUP(buf_done) struct buf names = {.max = TREE_REPORT_MAX};
-	CLEANUP(segment_ranges_done) struct segment_ranges set = {0};
-	const struct fsck_range *range = (const struct fsck_range *)ranges->data;
-	struct open_tree open = {.store = store, .path = path};
+	struct naming *naming = arg;
+
+	log_error("'%s': %s: %s", naming->path, naming->label, line);
+	naming->any = true;
+}
+
+static int log_owner(void *arg, const struct tree_owner *owner)
+{
+	log_line(arg, owner->text);
+	return 0;
+}
+
+/* Before a repair, replay would stop at the damaged end of a segment. */
+static int find_owners(struct open_tree *open, const struct segment_ranges *ranges,
+		       struct naming *naming, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	int r = open_engine(open, ACCESS_READ, err);
+	if (r < 0)
+		return r;
+	engine_stats(open->store->engine, &stats);
+	r = open_files(open, stats.damaged ? ACCESS_ASSUME_DATA : ACCESS_READ, err);
+	return r < 0 ? r : tree_owners(open->tree, ranges, log_owner, naming);
+}
+
+bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
+		     const struct segment_ranges *ranges, const char *label)
+{
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	struct naming naming = {.path = path, .label = label};
 	struct reterr err = {0};
 
-	if (ranges->size == 0)
-		return;
-	int r = open_tree(&open, use_cloud ? ACCESS_CLOUD : ACCESS_LOCAL, &err);
-	for (size_t i = 0; r == 0 && i < ranges->size / sizeof(*range); i++)
-		r = segment_ranges_add(&set, &(struct segment_range){range[i].segment,
-								     range[i].from, range[i].to});
-	if (r == 0)
-		r = tree_owners_print(open.tree, &set, "", '\0', &names);
-	const char *text = (const char *)names.data;
-	for (size_t at = 0; at < names.size; at += strlen(text + at) + 1)
-		log_error("'%s': %s: %s", path, label, text + at);
+	if (ranges->count == 0)
+		return false;
+	int r = find_owners(&open, ranges, &naming, &err);
 	if (r == 0 && tree_is_damaged(open.tree))
 		r = reterr_set(&err, -EIO, "the metadata log cannot be read to its end");
 	if (r < 0)
 		log_error("'%s': cannot list all affected files: %s", path, store_why(&err, r));
 	(void)close_tree(&open, NULL); /* read-only */
+	return naming.any || r < 0;
 }
 
-static bool count_entry(void *arg, const char *name, uint64_t inode)
+void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,
+			   struct segment_ranges *ret)
 {
-	(void)name;
-	(void)inode;
-	++*(uint64_t *)arg;
-	return true;
-}
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	struct reterr err = {0};
 
-/* The lost transactions are unreadable, so the loss can only be described by what remains. */
-MUST_CHECK static int list_log_loss(const struct open_tree *open)
-{
-	uint64_t entries = 0;
-
-	int r = tree_all_names(open->tree, count_entry, &entries);
+	int r = open_tree(&open, ACCESS_ASSUME_DATA, &err);
 	if (r == 0)
-		log_error(
-			"'%s': data loss: every change to files after the corruption, even if it was synced. "
-			"The %" PRIu64 " directory entries that a mount shows remain. Cause: %s",
-			open->path, entries,
-			open->corruption.code ? open->corruption.text : open->notice.text);
+		r = tree_missing(open.tree, ret);
+	if (r < 0)
+		log_warning("'%s': cannot tell which missing bytes the files need: %s", path,
+			    store_why(&err, r));
+	(void)close_tree(&open, NULL); /* read-only */
+}
+
+int fsck_files_describe_loss(struct store *store, const char *path, bool use_cloud,
+			     struct reterr *err)
+{
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	struct naming naming = {.path = path, .label = "data loss"};
+
+	int r = open_tree(&open, ACCESS_READ, err);
+	if (r == 0)
+		r = tree_describe_loss(open.tree, log_line, &naming);
+	if (r == -EREMOTE)
+		(void)reterr_set(err, r,
+				 "its metadata is in the bucket, which cannot be read: %.300s",
+				 open.notice.text);
+	(void)close_tree(&open, NULL); /* read-only */
 	return r;
 }
 
-int fsck_files_truncate_log(struct store *store, const char *path, bool discard, struct reterr *err)
+int fsck_files_repair(struct store *store, const char *path, bool use_cloud, bool drop,
+		      struct reterr *err)
 {
-	struct open_tree open = {.store = store, .path = path};
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
 
-	int r = open_tree(&open, discard ? ACCESS_REPAIR : ACCESS_LOCAL, err);
-	if (r == 0 && tree_is_damaged(open.tree) && !tree_log_is_unreachable(open.tree))
-		r = list_log_loss(&open);
-	if (r == 0 && discard)
+	int r = open_tree(&open, ACCESS_REPAIR, err);
+	if (r == 0 && drop)
 		r = tree_accept_loss(open.tree, err);
-	if (r == 1)
+	else if (r == 0 && engine_check_writable(store->engine, NULL) == 0)
+		r = tree_rewrite_damaged(open.tree);
+	if (r == 1 && drop)
 		log_error("'%s': those changes are DISCARDED, and the files are writable again. "
-			  "Inspect them: some may be old, short or missing",
+			  "lost+found/ in the store has their bytes",
 			  path);
-	int closed = close_tree(&open, r < 0 ? NULL : err);
-	return r < 0 ? r : closed;
+	const int closed = close_tree(&open, r < 0 ? NULL : err);
+	return r >= 0 && closed < 0 ? closed : r;
 }
 
 void fsck_advise_member(const char *store)

@@ -6,15 +6,8 @@
 #ifndef PROTOFS_ADMIN_CHECK_FILES_H
 #define PROTOFS_ADMIN_CHECK_FILES_H
 
-#include "base/buf.h"
-#include "base/uuid.h"
+#include "base/segment_ranges.h"
 #include "store/store.h"
-
-/* Bytes [FROM, TO) of a segment. */
-struct fsck_range {
-	struct uuid segment;
-	uint64_t from, to;
-};
 
 enum fsck_files {
 	FSCK_FILES_CLEAN,
@@ -25,16 +18,24 @@ enum fsck_files {
 /* Checks that the metadata log is complete, no file has lost data, and the namespace is valid. */
 enum fsck_files fsck_files_check(struct store *store, const char *path, bool use_cloud);
 
-/* Logs "LABEL: file" for each file with data in RANGES, an array of struct fsck_range. */
-void fsck_files_name(struct store *store, const char *path, bool use_cloud,
-		     const struct buf *ranges, const char *label);
+/* Logs "LABEL: file" for each file with data in RANGES. Returns false only if there is none. */
+bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
+		     const struct segment_ranges *ranges, const char *label);
+
+/* Adds what the metadata references beyond the ends of segments, as far as it can be read. */
+void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,
+			   struct segment_ranges *ret);
+
+/* If the metadata log is damaged, logs what lies behind the damage, and returns 1. */
+MUST_CHECK int fsck_files_describe_loss(struct store *store, const char *path, bool use_cloud,
+					struct reterr *err);
 
 /*
- * If the metadata log is corrupt, lists what lies behind the corruption and, with DISCARD, drops it
- * for good. -EREMOTE nothing was dropped, because the cloud may still have it.
+ * Rewrites metadata of which one copy is damaged. With DROP, also gives up what lies behind the
+ * damage of the log. Returns 1 if it changed anything.
  */
-MUST_CHECK int fsck_files_truncate_log(struct store *store, const char *path, bool discard,
-				       struct reterr *err);
+MUST_CHECK int fsck_files_repair(struct store *store, const char *path, bool use_cloud, bool drop,
+				 struct reterr *err);
 
 /* Logs how to replace STORE, a corrupt cluster member. */
 void fsck_advise_member(const char *store);

@@ -1,4 +1,4 @@
-/* Reads and appends to the upload journal without an engine. */
+/* Reads the upload journal without an engine. */
 #include "admin/check/journal.h"
 
 #include <errno.h>
@@ -30,15 +30,8 @@ static int source_load(struct segment_source *source, segment_source_record_fn *
 	return journal_load(journal_of(source), fn, arg, err);
 }
 
-static int source_append(struct segment_source *source, const void *record, size_t size,
-			 struct reterr *err)
-{
-	return journal_append(journal_of(source), record, size, err);
-}
-
 static const struct segment_source_ops journal_ops = {
 	.journal_load = source_load,
-	.journal_append = source_append,
 };
 
 /* ---- Known lengths --------------------------------------------------------------------------- */
@@ -111,17 +104,4 @@ uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uu
 					 sizeof(*journal->segments), by_uuid)
 			       : NULL;
 	return found ? found->length : 0;
-}
-
-int fsck_journal_record_loss(struct disk *disk, const struct store_geometry *store,
-			     const struct upload_lost *lost, size_t count, struct reterr *err)
-{
-	struct journal_source source = {.source.ops = &journal_ops};
-
-	int r = journal_new(disk, &store->uuid, false, &source.journal);
-	if (r == 0)
-		r = upload_give_up(&source.source, &store->uuid, store->block_size, lost, count,
-				   err);
-	journal_free(source.journal);
-	return r;
 }

@@ -11,7 +11,6 @@
 
 struct disk;
 struct store_geometry;
-struct upload_lost;
 
 struct fsck_journal {
 	struct fsck_journal_segment {
@@ -28,10 +27,5 @@ void fsck_journal_done(struct fsck_journal *journal); /* accepts a zeroed one */
 
 /* Returns 0 for an unknown segment. */
 uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment);
-
-/* Records permanent losses. The journal forgets these lengths, and the segments' upload stops. */
-MUST_CHECK int fsck_journal_record_loss(struct disk *disk, const struct store_geometry *store,
-					const struct upload_lost *lost, size_t count,
-					struct reterr *err);
 
 #endif

@@ -1,6 +1,4 @@
-/*
- * Runs engine_fsck() with a store's copies, and records unrecoverable data in the upload journal.
- */
+/* Runs engine_fsck() with a store's copies, and reports what a repair loses. */
 #include "admin/check/session.h"
 
 #include <errno.h>
@@ -10,28 +8,21 @@
 
 #include "admin/check/backup.h"
 #include "admin/check/cloud.h"
-#include "cloud/cloud.h"
-#include "engine/disk.h"
+#include "engine/disk/overlay.h"
 #include "engine/engine.h"
-#include "engine/meta/superblock.h"
+#include "engine/fetch.h"
+#include "engine/meta/damage_file.h"
 #include "process/log.h"
 #include "process/progress.h"
-
-/* Corrupt ranges beyond this number are not mapped to files. */
-enum { DAMAGE_MAX = 4096 };
-
-static int by_uuid(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
-}
+#include "store/remote/cloud.h"
 
 void fsck_session_end(struct fsck_session *session)
 {
 	fsck_copies_done(&session->copies);
 	disk_free(session->store.disk);
-	buf_done(&session->lost);
-	buf_done(&session->gone);
-	buf_done(&session->damaged);
+	segment_ranges_done(&session->lost_before);
+	segment_ranges_done(&session->damaged);
+	segment_ranges_done(&session->referenced);
 }
 
 /* Rephrases why a store cannot be checked. */
@@ -60,25 +51,47 @@ static int lock(struct disk *disk, bool repair, struct reterr *err)
 	return r < 0 ? explain(r, &cause, err) : 0;
 }
 
+static int read_damage(const struct fsck_session *session, struct damage_file *ret,
+		       struct reterr *err)
+{
+	struct superblock superblock;
+
+	int r = superblock_read(session->store.disk, &superblock, err);
+	if (r == 0)
+		r = damage_file_read(session->store.disk, &superblock, ret, err);
+	return r < 0 ? r : 0;
+}
+
 int fsck_session_begin(const struct fsck_session_options *options, struct fsck_session *session,
 		       struct reterr *err)
 {
-	*session = (struct fsck_session){
-		.options = options,
-		.lost.max = SIZE_MAX,
-		.gone.max = SIZE_MAX,
-		.damaged.max = DAMAGE_MAX * sizeof(struct fsck_range),
-	};
+	CLEANUP(damage_file_done) struct damage_file damage = {0};
+
+	*session = (struct fsck_session){.options = options};
 	int r = store_disk(options->store, 0, err, &session->store);
 	if (r < 0)
 		return r;
-	r = lock(session->store.disk, options->repair, err);
+	r = lock(session->store.disk, options->mode == FSCK_REPAIR, err);
+	if (r == 0 && options->mode == FSCK_DRY_RUN)
+		r = disk_overlay_new(session->store.disk, &session->store.disk);
 	if (r == 0)
-		r = fsck_copies_open(&session->store, options->store, options->repair,
+		r = read_damage(session, &damage, err);
+	if (r == 0)
+		r = segment_ranges_add_all(&session->lost_before, &damage.lost);
+	if (r == 0)
+		r = fsck_copies_open(&session->store, options->store, options->mode != FSCK_CHECK,
 				     options->from, &session->copies, err);
 	if (r < 0)
 		fsck_session_end(session);
 	return r;
+}
+
+/* ---- The segments ---------------------------------------------------------------------------- */
+
+static void note_error(struct fsck_session *session, int r)
+{
+	if (session->error == 0)
+		session->error = r;
 }
 
 static uint64_t on_known(void *arg, const struct uuid *segment)
@@ -87,66 +100,38 @@ static uint64_t on_known(void *arg, const struct uuid *segment)
 	return fsck_copies_known(&session->copies, segment);
 }
 
-/* Finds nothing until fsck_session_discard_remote() has examined the cloud. */
-static uint64_t on_gone(void *arg, const struct uuid *segment)
-{
-	const struct fsck_session *session = arg;
-	const struct fsck_range *gone = session->gone.size
-						? bsearch(segment, session->gone.data,
-							  session->gone.size / sizeof(*gone),
-							  sizeof(*gone), by_uuid)
-						: NULL;
-	return gone ? gone->from : UINT64_MAX;
-}
-
-/* Only losses of data that the upload journal knows need to be recorded there. */
-static void on_lost(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns)
+/* A segment that is shorter than this would stop its upload, or end the replay of the log. */
+static uint64_t on_required(void *arg, const struct uuid *segment, bool end_damaged)
 {
 	struct fsck_session *session = arg;
-	const struct upload_lost lost = {
-		.segment = *segment,
-		.length = length,
-		.created_ns = created_ns,
-		.there = on_gone(session, segment) != UINT64_MAX,
-	};
+	struct segment_range rest = {
+		*segment, fsck_journal_length(&session->copies.journal, segment), UINT64_MAX};
 
-	if (fsck_journal_length(&session->copies.journal, segment) > length &&
-	    buf_append(&session->lost, &lost, sizeof(lost)) < 0)
-		session->error = -ENOMEM;
-}
-
-/*
- * Records the losses, so that no mount waits for the data. The segments are no longer uploaded to
- * this remote; a new, empty remote receives them in full.
- */
-static int note_lost(struct fsck_session *session, struct reterr *err)
-{
-	const struct upload_lost *lost = (const struct upload_lost *)session->lost.data;
-	const size_t count = session->lost.size / sizeof(*lost);
-	char text[UUID_TEXT_LENGTH + 1];
-
-	if (count == 0)
-		return 0;
-	int r = fsck_journal_record_loss(session->store.disk, &session->copies.geometry, lost,
-					 count, err);
-	for (size_t i = 0; i < count && r == 0 && session->gone.size == 0; i++)
-		log_error("'%s': segment %s: it will no longer be uploaded",
-			  session->options->store, uuid_format(&lost[i].segment, text));
-	buf_clear(&session->lost);
-	return r;
+	if (!end_damaged)
+		return rest.from;
+	if (!session->referenced_known)
+		fsck_files_referenced(&session->store, session->options->store,
+				      session->copies.cloud != NULL, &session->referenced);
+	session->referenced_known = true;
+	for (struct segment_range found; segment_ranges_find(&session->referenced, &rest, &found);)
+		rest.from = found.to;
+	return rest.from;
 }
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	const struct fsck_session *session = arg;
-	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? " (repaired)" : "");
+	const char *outcome = session->options->mode == FSCK_REPAIR ? " (repaired)" : " (dry run)";
+
+	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? outcome : "");
 }
 
 static void on_damaged(void *arg, const struct uuid *segment, uint64_t from, uint64_t to)
 {
 	struct fsck_session *session = arg;
-	const struct fsck_range damage = {.segment = *segment, .from = from, .to = to};
-	session->damaged_unlisted += buf_append(&session->damaged, &damage, sizeof(damage)) < 0;
+
+	note_error(session, segment_ranges_add(&session->damaged,
+					       &(struct segment_range){*segment, from, to}));
 }
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)
@@ -156,34 +141,32 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 	progress_at(done);
 }
 
-int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
-		       struct reterr *err)
+/* Completes OPTIONS, and runs engine_fsck(). */
+static int run(struct fsck_session *session, struct engine_fsck_options *options,
+	       struct engine_fsck_result *result, struct reterr *err)
 {
-	const struct engine_fsck_options options = {
-		.deep = session->options->deep,
-		.repair = session->options->repair,
-		.found = on_found,
-		.damaged = on_damaged,
-		.progress = on_progress,
-		.copies = session->copies.readers,
-		.copy_count = session->copies.count,
-		.copies_verified = session->copies.verified,
-		.known = on_known,
-		.lost = on_lost,
-		.gone = on_gone,
-		.arg = session,
-	};
 	struct reterr cause = {0};
 
-	buf_clear(&session->damaged);
-	session->damaged_unlisted = 0;
+	options->repair = session->options->mode != FSCK_CHECK;
+	options->found = on_found;
+	options->damaged = options->repair ? NULL : on_damaged; /* a repair stores them */
+	options->progress = on_progress;
+	options->copies = session->copies.readers;
+	options->copy_count = session->copies.count;
+	options->copies_verified = session->copies.verified;
+	options->known = on_known;
+	options->required = on_required;
+	options->arg = session;
 	progress_begin("checking", 0);
-	int r = engine_fsck(session->store.disk, &options, result, &cause);
+	int r = engine_fsck(session->store.disk, options, result, &cause);
 	progress_end();
-	if (r == 0)
-		r = note_lost(session, &cause);
 	if (r == 0 && session->copies.backup)
 		r = fsck_backup_error(session->copies.backup, &cause);
+	if (r == 0 && session->error == -E2BIG)
+		return reterr_set(
+			err, -E2BIG,
+			"more than %d ranges are damaged; `protofs export` saves the files that can still be read",
+			SEGMENT_RANGES_MAX);
 	if (r == 0)
 		return session->error;
 	if (r == -EAGAIN && session->copies.geometry.in_cloud)
@@ -194,52 +177,144 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 	return explain(r, &cause, err);
 }
 
-/* ---- What the cloud has lost ---------------------------------------------------------------- */
-
-/* Gaps arrive in ascending order for each segment. Only the first matters. */
-static void note_gone(void *arg, const struct segment_range *range)
+int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
+		       struct reterr *err)
 {
-	const struct uuid *segment = &range->segment;
-	const uint64_t from = range->from;
-	struct fsck_session *session = arg;
-	const struct fsck_range gone = {.segment = *segment, .from = from, .to = UINT64_MAX};
-	const struct fsck_range *known = (const struct fsck_range *)session->gone.data;
-	const size_t count = session->gone.size / sizeof(*known);
+	struct engine_fsck_options options = {.deep = session->options->deep};
 
-	if (count > 0 && uuid_equal(&known[count - 1].segment, segment))
-		return;
-	if (buf_append(&session->gone, &gone, sizeof(gone)) < 0)
-		session->error = -ENOMEM;
+	options.allow_data_loss = session->options->allowed & FSCK_LOSS_LOCAL;
+	return run(session, &options, result, err);
 }
 
-static void list_gone(struct fsck_session *session)
+/* ---- What the cloud has lost ----------------------------------------------------------------- */
+
+struct missing {
+	struct fsck_session *session;
+	struct segment_ranges ranges;
+};
+
+static void note_missing(void *arg, const struct segment_range *range)
 {
-	const struct fsck_range *gone = (const struct fsck_range *)session->gone.data;
+	struct missing *missing = arg;
+	note_error(missing->session, segment_ranges_add(&missing->ranges, range));
+}
+
+/* A listing does not show corrupt objects, so this reads the blocks in which a read has failed. */
+static int find_corrupt_objects(struct missing *missing, const struct segment_range *recorded,
+				struct reterr *err)
+{
+	const struct fsck_copies *copies = &missing->session->copies;
+	struct remote_reader *reader = store_cloud_reader(copies->cloud);
+	const uint64_t block_size = copies->geometry.block_size;
+	const struct fetch bucket = {.copies = &reader, .count = 1, .segment = &recorded->segment};
+	struct segment_range piece = *recorded;
+
+	for (; piece.from < recorded->to; piece.from = piece.to) {
+		const uint64_t start = piece.from - piece.from % block_size;
+		const struct segment_range block = {piece.segment, start, start + block_size};
+		struct reterr why = {0};
+
+		piece.to = block.to < recorded->to ? block.to : recorded->to;
+		if (segment_ranges_find(&missing->ranges, &piece, NULL))
+			continue;
+		const int r = fetch_range(&bucket, &piece.from, piece.to, NULL, NULL, &why);
+		if (r == -EBADMSG)
+			note_missing(missing, &block);
+		else if (r < 0)
+			return reterr_set(err, r, "%s", why.text);
+	}
+	return 0;
+}
+
+int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_result *result,
+			       struct reterr *err)
+{
+	CLEANUP(damage_file_done) struct damage_file damage = {0};
+	struct missing missing = {.session = session};
+	struct cloud_fsck look = {.store = session->options->store,
+				  .deep = session->options->deep_cloud,
+				  .gone = note_missing,
+				  .gone_arg = &missing};
+	struct engine_fsck_options options = {0};
+	struct engine_fsck_result remote = {0};
+	uint64_t left;
+
+	if (!session->copies.cloud || result->segments_remote == 0)
+		return 0;
+	int r = cloud_fsck(&look, &session->store, &left, err);
+	if (r == 0)
+		r = read_damage(session, &damage, err);
+	for (size_t i = 0; r == 0 && i < damage.corrupt.count; i++)
+		r = find_corrupt_objects(&missing, &damage.corrupt.items[i], err);
+	options.allow_data_loss = session->options->allowed & FSCK_LOSS_CLOUD;
+	options.missing = &missing.ranges;
+	if (r == 0 && missing.ranges.count + damage.corrupt.count > 0)
+		r = run(session, &options, &remote, err);
+	result->problems += remote.problems;
+	result->fixed += remote.fixed;
+	segment_ranges_done(&missing.ranges);
+	return r < 0 ? r : session->error;
+}
+
+/* ---- The files ------------------------------------------------------------------------------- */
+
+static void name_lost(struct fsck_session *session, const struct segment_ranges *lost)
+{
 	const char *path = session->options->store;
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	for (size_t i = 0; i < session->gone.size / sizeof(*gone); i++)
-		log_error("'%s': data loss: segment %s from byte %" PRIu64 " on%s", path,
-			  uuid_format(&gone[i].segment, uuid), gone[i].from,
-			  session->options->from ? ", unless the backup has it" : "");
-	fsck_files_name(&session->store, path, true, &session->gone, "data loss");
+	for (size_t i = 0; i < lost->count; i++)
+		log_error("'%s': segment %s: bytes %" PRIu64 " to %" PRIu64 " %s lost", path,
+			  uuid_format(&lost->items[i].segment, uuid), lost->items[i].from,
+			  lost->items[i].to,
+			  session->options->mode == FSCK_REPAIR ? "are" : "would be");
+	session->lost_data |= fsck_files_name(&session->store, path, session->copies.cloud != NULL,
+					      lost, "data loss");
 }
 
-int fsck_session_discard_remote(struct fsck_session *session, struct engine_fsck_result *result,
-				struct reterr *err)
+/* Rewriting the metadata may have removed corrupt segments. */
+static int recount(struct fsck_session *session, struct engine_fsck_result *result,
+		   struct reterr *err)
 {
-	struct cloud_fsck look = {
-		.store = session->options->store, .gone = note_gone, .gone_arg = session};
-	uint64_t left;
+	struct engine_fsck_result now;
 
-	*result = (struct engine_fsck_result){0};
-	int r = cloud_fsck(&look, &session->store, &left, err);
+	int r = engine_fsck(session->store.disk, &(struct engine_fsck_options){0}, &now, err);
+	const uint64_t left = now.problems + result->unmended;
+	if (r == 0 && left < result->problems)
+		result->fixed = result->problems - left;
+	return r;
+}
+
+int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_result *result,
+			      struct reterr *err)
+{
+	CLEANUP(damage_file_done) struct damage_file damage = {0};
+	const struct fsck_session_options *options = session->options;
+	const bool use_cloud = session->copies.cloud != NULL;
+
+	int r = read_damage(session, &damage, err);
 	if (r == 0)
-		r = session->error;
-	if (r < 0 || session->gone.size == 0)
+		r = segment_ranges_remove_all(&damage.lost, &session->lost_before);
+	if (r < 0)
 		return r;
-	qsort(session->gone.data, session->gone.size / sizeof(struct fsck_range),
-	      sizeof(struct fsck_range), by_uuid);
-	list_gone(session);
-	return session->options->repair ? fsck_session_check(session, result, err) : 0;
+	name_lost(session, &damage.lost);
+	/* While bytes are only corrupt, a copy may still complete the log. */
+	const bool may_drop = damage.corrupt.count == 0 && result->problems == result->fixed &&
+			      (options->allowed & FSCK_LOSS_LOCAL || damage.lost.count > 0);
+	const int drops =
+		may_drop ? fsck_files_describe_loss(&session->store, options->store, use_cloud, err)
+			 : 0;
+	if (drops < 0)
+		return drops;
+	session->lost_data |= drops > 0;
+	result->problems += drops > 0;
+	result->fixed += drops > 0;
+	if (options->mode == FSCK_REPAIR && (drops || damage.lost.count + damage.corrupt.count > 0))
+		r = fsck_files_repair(&session->store, options->store, use_cloud, drops > 0, err);
+	if (r > 0)
+		r = recount(session, result, err);
+	damage_file_done(&damage);
+	if (r == 0)
+		r = read_damage(session, &damage, err);
+	return r < 0 ? r : segment_ranges_add_all(&session->damaged, &damage.corrupt);
 }

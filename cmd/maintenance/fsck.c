@@ -23,16 +23,12 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-/* What may be discarded. Each older spelling of --allow-data-loss keeps its narrower scope. */
-enum loss { LOSS_LOG = 1, LOSS_CLOUD = 2, LOSS_ANY = LOSS_LOG | LOSS_CLOUD };
-
 enum { OPTION_ALLOW_DATA_LOSS = 256 };
 
 struct fsck {
 	struct fsck_session_options options;
 	bool cloud;
-	bool deep_cloud;  /* download every object; --allow-data-loss alone does not ask for that */
-	unsigned allowed; /* enum loss */
+	bool repair;
 	bool json;
 };
 
@@ -42,14 +38,12 @@ static const struct argp_option fsck_options[] = {
 	 0},
 	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures", 0},
 	{"repair", 'r', NULL, 0,
-	 "Repair the store; truncated data is kept in lost+found/ of the store", 0},
+	 "Repair the store; replaced data is kept in lost+found/ of the store", 0},
 	{"from", 'f', "DIR", 0,
-	 "With --repair: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
+	 "With --repair or --allow-data-loss: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
 	 0},
 	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
-	 "List unrecoverable data and, with --repair, discard it permanently: the "
-	 "changes after a corruption in the metadata log and, with --cloud, data "
-	 "that only the bucket had",
+	 "List the files whose bytes no copy has. With --repair, give up those bytes for good; with --cloud, also those that the bucket has lost",
 	 0},
 	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
 	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
@@ -65,7 +59,7 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->options.deep = true;
 		return 0;
 	case 'r':
-		fsck->options.repair = true;
+		fsck->repair = true;
 		return 0;
 	case 'c':
 		fsck->cloud = true;
@@ -75,24 +69,26 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->options.deep = true;
 		return 0;
 	case 'g':
-		fsck->allowed |= LOSS_CLOUD;
+		fsck->options.allowed |= FSCK_LOSS_CLOUD;
 		return 0;
 	case 'a':
 	case OPTION_ALLOW_DATA_LOSS:
-		fsck->allowed |= key == 'a' ? LOSS_LOG : LOSS_ANY;
+		fsck->options.allowed |= key == 'a' ? FSCK_LOSS_LOCAL : FSCK_LOSS_ANY;
 		fsck->options.deep |= key == 'a';
 		return 0;
 	case 'j':
 		fsck->json = true;
 		return 0;
 	case ARGP_KEY_END:
-		fsck->deep_cloud = fsck->options.deep;
-		fsck->options.deep |= fsck->allowed == LOSS_ANY;
-		if (fsck->options.from && !fsck->options.repair)
+		fsck->options.deep_cloud = fsck->options.deep;
+		fsck->options.deep |= fsck->options.allowed == FSCK_LOSS_ANY;
+		if (fsck->repair || fsck->options.allowed)
+			fsck->options.mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
+		if (fsck->options.from && fsck->options.mode == FSCK_CHECK)
 			argp_error(state, "--from requires --repair");
-		if (fsck->allowed == LOSS_LOG && !fsck->options.repair)
+		if (fsck->options.allowed == FSCK_LOSS_LOCAL && !fsck->repair)
 			argp_error(state, "--accept requires --repair");
-		if (fsck->allowed == LOSS_CLOUD && !(fsck->cloud && fsck->options.repair))
+		if (fsck->options.allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
 			argp_error(state, "--give-up requires --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
@@ -100,7 +96,8 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static void print_result(const struct fsck *fsck, const struct engine_fsck_result *result)
+static void print_result(const struct fsck *fsck, bool lost_data,
+			 const struct engine_fsck_result *result)
 {
 	char verified[TEXT_SIZE_LENGTH], unverified[TEXT_SIZE_LENGTH];
 
@@ -115,6 +112,7 @@ static void print_result(const struct fsck *fsck, const struct engine_fsck_resul
 		json_name_uint(&w, "problems", result->problems);
 		json_name_uint(&w, "fixed", result->fixed);
 		json_name_uint(&w, "torn_bytes", result->torn_bytes);
+		json_name_bool(&w, "data_loss", lost_data);
 		json_line_end(&w);
 		return;
 	}
@@ -221,24 +219,20 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 {
 	struct cloud_fsck options = {
 		.store = fsck->options.store,
-		.deep = fsck->deep_cloud,
-		.repair = fsck->options.repair,
+		.deep = fsck->options.deep_cloud,
+		.repair = fsck->repair,
 		.json = fsck->json,
 	};
-	struct engine_fsck_result discarded = {0};
 	struct reterr err = {0};
 	uint64_t left = 0;
 
-	int r = fsck->allowed & LOSS_CLOUD ? fsck_session_discard_remote(session, &discarded, &err)
-					   : 0;
-	if (r == 0)
-		r = cloud_fsck(&options, &session->store, &left, &err);
+	int r = cloud_fsck(&options, &session->store, &left, &err);
 	if (r < 0) {
 		log_error("cannot check the bucket of '%s': %s", fsck->options.store,
 			  store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	if (left && !fsck->options.repair)
+	if (left && !fsck->repair)
 		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
 			  "re-uploads the missing objects",
 			  fsck->options.store);
@@ -248,7 +242,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 			"bucket nor on this disk: restore the bucket from a copy. Without a copy, "
 			"`protofs fsck --cloud --repair --allow-data-loss` discards that data",
 			fsck->options.store);
-	return left || discarded.problems > discarded.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 /* A repair could drop data that the member has acknowledged to its cluster. */
@@ -274,41 +268,71 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 		fsck_advise_member(fsck->options.store);
 		return;
 	}
-	if (!fsck->options.repair && result->problems > result->pages_damaged)
+	if (fsck->options.mode == FSCK_CHECK && result->problems > result->pages_damaged)
 		log_error(
-			"'%s' has problems; %s`protofs fsck --repair` repairs them and keeps a copy of what it truncates",
+			"'%s' has problems; %s`protofs fsck --repair` repairs them and keeps a copy of what it replaces",
 			fsck->options.store,
 			result->roots_short
 				? "if it has a bucket, the next mount downloads the data that its roots "
 				  "need; "
 				: "");
-	fsck_files_name(&session->store, fsck->options.store, false, &session->damaged, "damaged");
-	if (session->damaged_unlisted)
-		log_error("'%s': cannot list all affected files: %" PRIu64
-			  " more ranges are corrupt",
-			  fsck->options.store, session->damaged_unlisted);
 	if (result->pages_damaged)
-		log_error(
-			"'%s': corrupt bytes in a sealed part can only be repaired from a copy: "
-			"`protofs fsck --deep --repair` reads them from the bucket, or from a "
-			"backup with `--from DIR`. Without a copy, `protofs gc MNT` may drop them "
-			"if no file needs them. If the files are read-only, see `--repair "
-			"--allow-data-loss`",
-			fsck->options.store);
+		log_error("'%s': corrupt bytes in a sealed part can only be repaired from a copy: "
+			  "`protofs fsck --deep --repair` reads them from the bucket, or from a "
+			  "backup with `--from DIR`. Without a copy, `protofs fsck --repair "
+			  "--allow-data-loss` gives them up",
+			  fsck->options.store);
 }
 
-/* Checks the segments. A corrupt metadata log is truncated only after copies had their chance. */
-static int check_segments(const struct fsck *fsck, struct fsck_session *session,
-			  struct engine_fsck_result *result, struct reterr *err)
+static bool problems_remain(const struct engine_fsck_result *result)
 {
+	return result->problems > result->fixed;
+}
+
+/* Sets RET_BAD if the segments on this disk still have problems. */
+static int check_segments(const struct fsck *fsck, struct fsck_session *session,
+			  struct engine_fsck_result *result, bool *ret_bad, struct reterr *err)
+{
+	const bool repairs = fsck->options.mode != FSCK_CHECK;
+
 	int r = fsck_session_check(session, result, err);
-	if (r < 0 || !(fsck->allowed & LOSS_LOG))
+	*ret_bad = problems_remain(result);
+	if (r == 0 && repairs && fsck->cloud && !*ret_bad)
+		r = fsck_session_repair_remote(session, result, err);
+	if (r == 0 && repairs)
+		r = fsck_session_repair_files(session, result, err);
+	if (r < 0)
 		return r;
-	r = fsck_files_truncate_log(&session->store, fsck->options.store, fsck->options.repair,
-				    err);
-	if (r == -EREMOTE && fsck->cloud && fsck->allowed & LOSS_CLOUD)
-		return 0; /* the check of the cloud decides */
-	return r == 0 && fsck->options.repair ? fsck_session_check(session, result, err) : r;
+	*ret_bad &= problems_remain(result);
+	(void)fsck_files_name(&session->store, fsck->options.store, session->copies.cloud != NULL,
+			      &session->damaged, "damaged");
+	if (session->damaged.count > 0 && !problems_remain(result)) {
+		result->problems++;
+		log_error(
+			"'%s': its bucket lacks data that is not on this disk; `protofs fsck --cloud "
+			"--allow-data-loss` shows what a repair would lose",
+			fsck->options.store);
+	}
+	return 0;
+}
+
+static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
+		       struct engine_fsck_result *result)
+{
+	const bool incomplete = problems_remain(result);
+
+	result->fixed = 0;
+	print_result(fsck, session->lost_data, result);
+	if (identity_exists(fsck->options.store))
+		fsck_advise_member(fsck->options.store);
+	else
+		log_error("'%s': nothing was changed. With --repair, %s%s", fsck->options.store,
+			  session->lost_data ? "the data listed above would be lost"
+					     : "no data would be lost",
+			  incomplete ? ", and problems would remain" : "");
+	if (fsck->cloud)
+		(void)check_cloud(fsck, session);
+	return EXIT_CODE_FAILED;
 }
 
 /* Segments, then files, then the cloud. Each stage relies on a clean result of the one before. */
@@ -318,20 +342,23 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	struct engine_fsck_result result = {0};
 	enum fsck_files files = FSCK_FILES_CLEAN;
 	struct reterr err = {0};
+	bool segments_bad;
 
-	int r = check_segments(fsck, session, &result, &err);
+	int r = check_segments(fsck, session, &result, &segments_bad, &err);
 	if (r < 0) {
 		log_error("cannot check '%s': %s", path, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	const bool segments_bad = result.problems > result.fixed;
-	if (!cloud_is_unknown(fsck, &result) && !segments_bad)
+	if (fsck->options.mode == FSCK_DRY_RUN && result.problems > 0)
+		return end_dry_run(fsck, session, &result);
+	const bool no_bucket = cloud_is_unknown(fsck, &result);
+	if (!no_bucket && !segments_bad)
 		files = fsck_files_check(&session->store, path, false);
 	result.problems += files == FSCK_FILES_BAD;
-	print_result(fsck, &result);
+	print_result(fsck, session->lost_data, &result);
 	if (segments_bad)
 		advise(fsck, session, &result);
-	if (result.problems > result.fixed)
+	if (segments_bad || no_bucket || files == FSCK_FILES_BAD)
 		return EXIT_CODE_FAILED;
 
 	int code = fsck->cloud ? check_cloud(fsck, session) : EXIT_CODE_DONE;
@@ -339,9 +366,16 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 		log_warning("'%s': the files were not checked, because their metadata is in the "
 			    "bucket; `protofs fsck --cloud` checks them",
 			    path);
-	else if (code == EXIT_CODE_DONE && (files == FSCK_FILES_UNCHECKED || session->gone.size))
+	else if (code == EXIT_CODE_DONE && files == FSCK_FILES_UNCHECKED)
 		files = fsck_files_check(&session->store, path, true);
-	return files == FSCK_FILES_BAD ? EXIT_CODE_FAILED : code;
+	if (files == FSCK_FILES_BAD || problems_remain(&result))
+		return EXIT_CODE_FAILED;
+	if (code != EXIT_CODE_DONE || !session->lost_data)
+		return code;
+	log_error("'%s' is repaired, and data was lost. Reading the lost bytes fails; replace or "
+		  "delete their files, which .ctl/lost of the mount lists",
+		  path);
+	return EXIT_CODE_DATA_LOST;
 }
 
 static int check_store(struct fsck *fsck)
@@ -351,7 +385,7 @@ static int check_store(struct fsck *fsck)
 	int code = refuse_mountpoint(fsck->options.store);
 	if (code == EXIT_CODE_DONE)
 		code = refuse_foreign(fsck->options.store);
-	if (code == EXIT_CODE_DONE && fsck->options.repair)
+	if (code == EXIT_CODE_DONE && fsck->repair)
 		code = refuse_member(fsck->options.store);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -396,9 +430,10 @@ const struct command command_fsck = {
 	.usage = "STORE",
 	.doc = "Check an unmounted store: its superblock, catalogue, root log, segments, files "
 	       "and snapshots.\v"
-	       "The exit code is 0 if the store is clean or fully repaired, and 1 if problems "
-	       "remain.",
-	.examples = {"fsck /srv/store --deep", "fsck /srv/store --repair --from /backup/data"},
+	       "The exit code is 0 if the store is clean or was repaired without loss, 3 if it was "
+	       "repaired and data was lost, and 1 if problems remain.",
+	.examples = {"fsck /srv/store --deep", "fsck /srv/store --allow-data-loss",
+		     "fsck /srv/store --repair --from /backup/data"},
 	.options = fsck_options,
 	.parser = parse_fsck,
 	.run = fsck_main,

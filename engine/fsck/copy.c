@@ -1,13 +1,8 @@
 /*
- * Restores corrupt or missing data of a segment from its copies, a backup or the cloud.
+ * Reads a segment's copies, a backup or the cloud, and restores sealed parts from them. Each chunk
+ * must match the part's table. One that no copy has stays zero, and so fails its checksum.
  *
- *    corrupt chunk or commit      overwritten with bytes that match the local checksum
- *    missing or short sealed part rebuilt from chunks that match its table; a chunk that no copy has
- *                                 stays zero, and so fails its checksum
- *    missing part and table,      appended as an open part, which recovery seals. The last local bytes
- *    or missing tail              must match the copy, because the UUID may have been reused
- *
- * Nothing is discarded before every copy has answered: -EAGAIN aborts the repair.
+ * Nothing is given up before every copy has answered: -EAGAIN aborts the repair.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -16,12 +11,8 @@
 
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
-#include "engine/meta/lost_found.h"
-#include "engine/part/scan.h"
 
 enum { COMPARE_SIZE = 64 << 10 };
-
-#define NEW_PART_PATH "staging/part"
 
 /* ---- Fetching -------------------------------------------------------------------------------- */
 
@@ -36,26 +27,80 @@ static int fetched(struct fsck *f, int r, const struct reterr *why)
 	return -EAGAIN;
 }
 
-/* Without a checksum, only copies that verify their own data are read. Returns as fetched(). */
-static int read_copies(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
-		       uint64_t offset, const struct hash *checksum)
+/* Without a checksum, only copies that verify their own data are read. */
+static struct fetch copies_of(const struct fsck *f, const struct uuid *segment,
+			      const struct hash *checksum)
 {
 	const size_t count = checksum ? f->options.copy_count : f->options.copies_verified;
-	const struct fetch copies = {f->options.copies, count, segment, checksum, NULL};
+
+	return (struct fetch){.copies = f->options.copies,
+			      .count = f->options.repair ? count : 0,
+			      .segment = segment,
+			      .checksum = checksum,
+			      .lost = &f->damage.lost};
+}
+
+int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
+		     const struct hash *checksum)
+{
+	const struct fetch copies = copies_of(f, &range->segment, checksum);
 	struct reterr why = {0};
 
-	return fetched(f, fetch_bytes(&copies, data, size, offset, &why), &why);
+	return fetched(
+		f, fetch_bytes(&copies, data, (size_t)(range->to - range->from), range->from, &why),
+		&why);
 }
 
-static bool has_copies(const struct fsck *f)
+struct stream {
+	fsck_bytes_fn *fn;
+	void *arg;
+	int error; /* of FN */
+};
+
+static int pass_piece(void *arg, struct slice bytes)
 {
-	return f->options.repair && f->options.copy_count > 0;
+	struct stream *stream = arg;
+	return stream->error = stream->fn(stream->arg, bytes.data, bytes.size);
 }
 
-/* Whether data without a local checksum can be restored. */
-static bool can_fill(const struct fsck *f)
+int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_bytes_fn *fn,
+		       void *arg)
 {
-	return f->options.repair && f->options.copies_verified > 0;
+	const struct fetch copies = copies_of(f, &range->segment, NULL);
+	struct stream stream = {.fn = fn, .arg = arg};
+	struct reterr why = {0};
+	uint64_t at = range->from;
+
+	int r = fetch_range(&copies, &at, range->to, pass_piece, &stream, &why);
+	r = stream.error ? stream.error : fetched(f, r, &why);
+	return r < 0 ? r : 0;
+}
+
+int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
+{
+	const uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
+	struct segment_range range = {segment->record.uuid, segment->length - size,
+				      segment->length};
+	size_t here = 0;
+
+	if (copies_of(f, &range.segment, NULL).count == 0)
+		return 0;
+	uint8_t *local = calloc(1, 2 * COMPARE_SIZE + 1);
+	if (!local)
+		return -ENOMEM;
+	uint8_t *copy = local + COMPARE_SIZE;
+	/* Neither evicted nor corrupt bytes can be compared. */
+	int r = segment_ranges_find(&f->damage.corrupt, &range, NULL)
+			? 0
+			: part_list_read(f->disk, &range.segment, range.from, local, (size_t)size,
+					 &here);
+	segment_ranges_zero(&f->damage.lost, &range, local);
+	range.to++; /* one extra byte proves that the copy is longer */
+	if (r == 0)
+		r = fsck_read_copies(f, &range, copy, NULL);
+	const bool same = r == 1 && (here < size || memcmp(local, copy, size) == 0);
+	free(local);
+	return r < 0 ? r : same;
 }
 
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)
@@ -63,301 +108,155 @@ uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)
 	return f->options.known ? f->options.known(f->options.arg, segment) : 0;
 }
 
-/* ---- Corrupt data ---------------------------------------------------------------------------- */
+/* ---- Sealed parts ---------------------------------------------------------------------------- */
 
-static int overwrite(struct fsck *f, const struct uuid *segment, uint64_t start,
-		     const uint8_t *data, size_t size, uint64_t at)
+struct segment_range fsck_chunk(const struct sealed_header *h, uint64_t page)
 {
+	const uint64_t from = page * PART_PAGE_SIZE, to = from + PART_PAGE_SIZE;
+
+	return (struct segment_range){h->segment, h->start + from,
+				      h->start + (to < h->length ? to : h->length)};
+}
+
+int fsck_rewrite_chunk(struct fsck *f, const struct sealed *sealed,
+		       const struct segment_range *chunk, const uint8_t *data)
+{
+	const uint64_t start = sealed->header.start;
 	struct disk_file *file;
 
-	int r = part_file_open(f->disk, PART_DATA, segment, start, DISK_WRITE, &file);
+	int r = part_file_open(f->disk, sealed->data ? PART_DATA : PART_MARKER, &chunk->segment,
+			       start, DISK_WRITE, &file);
 	if (r < 0)
 		return r;
-	r = disk_write_flush(file, data, size, at);
+	r = disk_write_flush(file, data, (size_t)(chunk->to - chunk->from),
+			     chunk->from - start - sealed->local_from);
 	disk_close(file);
 	return r;
 }
 
-int fsck_restore_page(struct fsck *f, const struct sealed_header *header, uint64_t at,
-		      uint8_t *page, size_t size, const struct hash *wanted)
-{
-	if (!has_copies(f))
-		return 0;
-	int r = read_copies(f, &header->segment, page, size, header->start + at, wanted);
-	/* An unreachable copy does not abort the repair here: the chunk is left as it is. */
-	f->unreachable = (struct reterr){0};
-	if (r != 1)
-		return 0;
-	r = overwrite(f, &header->segment, header->start, page, size, at);
-	return r < 0 ? r : 1;
-}
-
-/* Saves the corrupt commit in lost+found/, because it was once acknowledged. */
-static int keep_commit(struct fsck *f, const struct part_scan *scan, const struct part_entry *entry)
-{
-	char lost[DISK_PATH_MAX];
-	uint64_t at = entry->offset - scan->start;
-
-	int r = fsck_lost_path(f, &scan->segment, entry->offset, lost);
-	return r < 0 ? r : lost_found_copy(f->disk, scan->file, at, at + entry->length, lost);
-}
-
-static int restore_commit(void *arg, const struct part_scan *scan, const struct part_entry *entry)
-{
-	struct fsck *f = arg;
-	char text[UUID_TEXT_LENGTH + 1];
-	uint8_t *data = malloc(entry->length);
-
-	int r = data ? read_copies(f, &scan->segment, data, entry->length, entry->offset,
-				   &entry->hash)
-		     : -ENOMEM;
-	if (r == 1) {
-		r = keep_commit(f, scan, entry);
-		if (r == 0)
-			r = overwrite(f, &scan->segment, scan->start, data, entry->length,
-				      entry->offset - scan->start);
-		r = r < 0 ? r : 1;
-	}
-	free(data);
-	if (r != 1)
-		return r;
-	f->result.problems++;
-	fsck_fixed(f,
-		   "segment %s: bytes %" PRIu64 " to %" PRIu64
-		   ", which did not match their checksum, were restored from a copy",
-		   uuid_format(&scan->segment, text), entry->offset, entry->offset + entry->length);
-	return 1;
-}
-
-int fsck_restore_open(struct fsck *f, struct part_scan *scan)
-{
-	if (!has_copies(f) || !scan->damaged)
-		return 0;
-	scan->repair = restore_commit;
-	scan->repair_arg = f;
-	return part_scan(scan);
-}
-
-/* ---- A missing or short sealed part ---------------------------------------------------------- */
-
-/* Creates the directory of SEGMENT's parts, in case it was lost with them. */
-static int make_dir(struct fsck *f, const struct uuid *segment, char dir[static DISK_PATH_MAX])
+int fsck_make_dir(struct fsck *f, const struct uuid *segment, char dir[static DISK_PATH_MAX])
 {
 	part_dir(PART_DATA, segment, dir);
 	int r = disk_mkdir(f->disk, dir);
 	return r == 0 || r == -EEXIST ? disk_sync_dir(f->disk, "segments") : r;
 }
 
-/* Opens the part's file, creating it if it is missing. */
-static int open_short(struct fsck *f, const struct sealed_header *h, struct disk_file **ret)
+struct refill {
+	struct fsck *f;
+	struct sealed_header header;
+	void *table;
+	const struct sealed *evicted; /* if set, its marker supplies the last chunks */
+	struct disk_file *file;
+	uint8_t *page;
+	uint64_t received, lacking; /* chunks */
+};
+
+static void refill_done(struct refill *refill)
+{
+	disk_close(refill->file);
+	free(refill->table);
+	free(refill->page);
+}
+
+static int refill_chunk(struct refill *refill, uint64_t page)
+{
+	const struct segment_range chunk = fsck_chunk(&refill->header, page);
+	const size_t size = (size_t)(chunk.to - chunk.from);
+	const struct sealed *evicted = refill->evicted;
+	const uint64_t at = page * PART_PAGE_SIZE;
+	struct fsck *f = refill->f;
+	struct hash wanted;
+	int r = 1;
+
+	if (segment_ranges_cover(&f->damage.lost, &chunk))
+		return 0;
+	memcpy(wanted.bytes, (uint8_t *)refill->table + SEALED_HEADER_SIZE + page * HASH_SIZE,
+	       HASH_SIZE);
+	if (!evicted || at < evicted->local_from ||
+	    disk_read_full(evicted->marker, refill->page, size, at - evicted->local_from) < 0)
+		r = fsck_read_copies(f, &chunk, refill->page, &wanted);
+	if (r < 0)
+		return r;
+	if (r == 0) {
+		refill->lacking++;
+		fsck_set_corrupt(f, &chunk);
+		return 0;
+	}
+	refill->received++;
+	fsck_set_intact(f, &chunk);
+	return disk_write(refill->file, refill->page, size, at);
+}
+
+/* Fetches the chunks beyond the first HAVE bytes, and gives the file its full size. */
+static int refill_file(struct refill *refill, uint64_t have)
+{
+	refill->page = malloc(PART_PAGE_SIZE);
+	int r = refill->page ? 0 : -ENOMEM;
+
+	for (uint64_t i = have / PART_PAGE_SIZE; i < refill->header.page_count && r == 0; i++)
+		r = refill_chunk(refill, i);
+	/* Once the file has its size, only the record shows its holes to a shallow check. */
+	if (r == 0)
+		r = fsck_save_damage(refill->f, NULL);
+	if (r == 0)
+		r = disk_truncate(refill->file, refill->header.length);
+	return r < 0 ? r : disk_flush(refill->file);
+}
+
+/* A part takes precedence over its marker, so it appears only when it is complete. */
+static int refill_missing(struct refill *refill)
 {
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
+	struct disk *disk = refill->f->disk;
 
-	part_path(PART_DATA, &h->segment, h->start, path);
-	int r = disk_open(f->disk, path, DISK_WRITE, ret);
-	if (r != -ENOENT)
-		return r;
-	r = make_dir(f, &h->segment, dir);
+	part_path(PART_DATA, &refill->header.segment, refill->header.start, path);
+	int r = disk_open(disk, FSCK_NEW_PART_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE,
+			  &refill->file);
 	if (r == 0)
-		r = disk_open(f->disk, path, DISK_WRITE | DISK_CREATE, ret);
-	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
+		r = refill_file(refill, 0);
+	if (r == 0)
+		r = fsck_make_dir(refill->f, &refill->header.segment, dir);
+	if (r == 0)
+		r = disk_rename(disk, FSCK_NEW_PART_PATH, path);
+	if (r < 0)
+		(void)!disk_unlink(disk, FSCK_NEW_PART_PATH);
+	return r < 0 ? r : disk_sync_dir(disk, dir);
 }
 
-/* Fetches the chunks beyond the first HAVE bytes. Counts the fetched and the unavailable ones. */
-static int fetch_chunks(struct fsck *f, const struct sealed_header *h, const uint8_t *sums,
-			uint64_t have, uint64_t *ret_received, uint64_t *ret_lacking)
+static int refill_part(struct fsck *f, const struct uuid *segment, uint64_t start,
+		       const struct sealed *evicted)
 {
-	struct disk_file *file = NULL;
-	uint8_t *page = malloc(PART_PAGE_SIZE);
-	int r = page ? 0 : -ENOMEM;
-
-	for (uint64_t i = have / PART_PAGE_SIZE; i < h->page_count && r == 0; i++) {
-		uint64_t at = i * PART_PAGE_SIZE;
-		size_t size = h->length - at < PART_PAGE_SIZE ? (size_t)(h->length - at)
-							      : PART_PAGE_SIZE;
-		struct hash wanted;
-		memcpy(wanted.bytes, sums + i * HASH_SIZE, HASH_SIZE);
-		r = read_copies(f, &h->segment, page, size, h->start + at, &wanted);
-		*ret_received += r == 1;
-		*ret_lacking += r == 0;
-		if (r == 1)
-			r = file ? 0 : open_short(f, h, &file);
-		else
-			continue;
-		if (r == 0)
-			r = disk_write(file, page, size, at);
-	}
-	if (r == 0 && file)
-		r = disk_truncate(file, h->length);
-	if (r == 0 && file)
-		r = disk_flush(file);
-	disk_close(file);
-	free(page);
-	return r;
-}
-
-/* Removes a partly restored part, so that it counts as evicted again. */
-static int drop_part(struct fsck *f, const struct uuid *segment, uint64_t start)
-{
-	char path[DISK_PATH_MAX];
-
-	part_path(PART_DATA, segment, start, path);
-	return disk_unlink(f->disk, path);
-}
-
-int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start, bool whole)
-{
+	CLEANUP(refill_done) struct refill refill = {.f = f, .evicted = evicted};
 	char text[UUID_TEXT_LENGTH + 1];
-	struct sealed_header h;
-	uint64_t have = 0, received = 0, lacking = 0;
-	void *table;
+	uint64_t have = 0;
 
-	if (!has_copies(f) || sealed_load_table(f->disk, segment, start, NULL, &h, &table) < 0)
+	if (!f->options.repair ||
+	    sealed_load_table(f->disk, segment, start, NULL, &refill.header, &refill.table) < 0)
 		return 0;
-	int r = part_file_size(f->disk, segment, start, &have);
-	if (r == -ENOENT)
-		r = 0;
-	if (r == 0 && have < h.length)
-		r = fetch_chunks(f, &h, (const uint8_t *)table + SEALED_HEADER_SIZE, have,
-				 &received, &lacking);
-	free(table);
-	if (r == 0 && received > 0 && lacking > 0 && whole)
-		return drop_part(f, segment, start);
-	if (r < 0 || received == 0)
+	int r = part_file_open(f->disk, PART_DATA, segment, start, DISK_WRITE, &refill.file);
+	if (r == 0)
+		r = disk_size(refill.file, &have);
+	if (r == 0 && have >= refill.header.length)
+		return 0;
+	if (r == 0 || r == -ENOENT)
+		r = r == 0 ? refill_file(&refill, have) : refill_missing(&refill);
+	if (r < 0)
 		return r;
 	f->result.problems++;
-	fsck_fixed(f,
-		   "segment %s: the part at byte %" PRIu64 ", which was missing or too short, was "
-		   "restored from a copy%s",
-		   uuid_format(segment, text), start,
-		   lacking ? ", except for chunks that no copy has: reading them fails" : "");
-	/* A deep check counts the missing chunks itself. */
-	f->result.unmended += lacking && !f->options.deep;
+	fsck_fixed(
+		f, "segment %s: the part at byte %" PRIu64 ", which was missing or too short, %s%s",
+		uuid_format(segment, text), start,
+		refill.received ? "was restored from a copy" : "is readable again",
+		refill.lacking ? ", except for chunks that no copy has: reading them fails" : "");
 	return 1;
 }
 
-/* ---- Parts without checksums, and the end of a segment -------------------------------------- */
-
-/* Returns 1 if a copy matches the last local bytes of SEGMENT and is longer; else 0 or -EAGAIN. */
-static int copy_continues(struct fsck *f, const struct fsck_segment *segment)
+int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
-	uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
-	uint64_t from = segment->length - size;
-	size_t here = 0;
-	uint8_t *bytes = malloc(2 * COMPARE_SIZE + 1);
-
-	int r = bytes ? part_list_read(f->disk, &segment->record.uuid, from, bytes, (size_t)size,
-				       &here)
-		      : -ENOMEM;
-	/* One extra byte proves that the copy is longer. */
-	if (r == 0)
-		r = read_copies(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
-				from, NULL);
-	/* Evicted bytes cannot be compared. */
-	bool same = r == 1 && (here < size || memcmp(bytes, bytes + COMPARE_SIZE, size) == 0);
-	free(bytes);
-	return r < 0 ? r : same;
+	return refill_part(f, segment, start, NULL);
 }
 
-struct new_part {
-	struct disk_file *file;
-	uint64_t start, end; /* in the segment */
-	int error;           /* of the last write */
-};
-
-static int write_piece(void *arg, struct slice bytes)
+int fsck_unevict(struct fsck *f, const struct sealed *sealed)
 {
-	struct new_part *part = arg;
-	return part->error =
-		       disk_write(part->file, bytes.data, bytes.size, part->end - part->start);
-}
-
-/* Writes what the copies have of [START, TO) to FILE, and stores its size in RET. */
-static int copy_in(struct fsck *f, const struct uuid *segment, struct disk_file *file,
-		   uint64_t start, uint64_t to, uint64_t *ret)
-{
-	const struct fetch copies = {f->options.copies, f->options.copies_verified, segment, NULL,
-				     NULL};
-	struct new_part part = {.file = file, .start = start, .end = start};
-	struct reterr why = {0};
-
-	int r = fetch_range(&copies, &part.end, to, write_piece, &part, &why);
-	r = part.error ? part.error : fetched(f, r, &why);
-	*ret = part.end - start;
-	return r < 0 ? r : 0;
-}
-
-/* Renames the complete part from the staging directory into its segment. */
-static int name_part(struct fsck *f, const struct uuid *segment, uint64_t start)
-{
-	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
-
-	part_path(PART_DATA, segment, start, path);
-	int r = make_dir(f, segment, dir);
-	if (r == 0)
-		r = disk_rename(f->disk, NEW_PART_PATH, path);
-	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
-}
-
-static int add_part(struct fsck *f, const struct uuid *segment, uint64_t start, uint64_t to,
-		    uint64_t *ret)
-{
-	struct disk_file *file;
-
-	int r = disk_open(f->disk, NEW_PART_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &file);
-	if (r < 0)
-		return r;
-	r = copy_in(f, segment, file, start, to, ret);
-	if (r == 0 && *ret > 0)
-		r = fsck_write_entries(f, file, segment, start, *ret);
-	disk_close(file);
-	if (r == 0 && *ret > 0)
-		r = name_part(f, segment, start);
-	(void)!disk_unlink(f->disk, NEW_PART_PATH); /* unless it was renamed */
-	return r;
-}
-
-int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, uint64_t to)
-{
-	/* Only an open part can be continued: later parts may follow a missing one. */
-	if (!can_fill(f) || !segment->damaged || !segment->open || segment->length >= to)
-		return 0;
-	int r = copy_continues(f, segment);
-	if (r <= 0)
-		return r;
-	r = fsck_truncate_open_part(f, segment, true);
-	segment->damaged = r < 0;
-	segment->filled = true;
-	return r;
-}
-
-int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-	const uint64_t from = segment->length;
-	uint64_t received = 1;
-
-	if (!can_fill(f) || from >= to)
-		return 0;
-	int r = fsck_pass_damage(f, segment, to);
-	if (r == 0)
-		r = segment->damaged ? 0 : copy_continues(f, segment);
-	if (r <= 0)
-		return r;
-	for (r = 0; r == 0 && received > 0 && segment->length < to;) {
-		uint64_t capacity = f->geometry.data_size, left = to - segment->length;
-		r = add_part(f, &segment->record.uuid, segment->length,
-			     segment->length + (left < capacity ? left : capacity), &received);
-		if (r == 0)
-			segment->length += received;
-	}
-	if (segment->length == from)
-		return r;
-	segment->filled = true;
-	f->result.problems++;
-	fsck_fixed(f,
-		   "segment %s: bytes %" PRIu64 " to %" PRIu64
-		   ", which were missing here, were restored from a copy",
-		   uuid_format(&segment->record.uuid, text), from, segment->length);
-	return r;
+	return refill_part(f, &sealed->header.segment, sealed->header.start, sealed);
 }

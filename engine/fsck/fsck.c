@@ -10,16 +10,16 @@
  *
  *    corrupt or missing          repair
  *    one superblock copy         rewritten from the other
- *    a commit of an open part,   the rest is copied to lost+found/ (0xdb for unreadable blocks),
- *    or a tail that a root needs and its entries in the commit table are zeroed
- *    a part                      the segment ends there; later parts move to lost+found/
+ *    a commit of an open part    copied to lost+found/ (0xdb for unreadable blocks), and becomes a
+ *                                lost range; later commits stay
+ *    bytes without a checksum    become a lost range
  *    table or index of a part    the part is verified by its table, if that is intact, and becomes
  *                                an open part, which recovery seals again
  *    the data of a root          the newest intact root is published again; if there is none, the
  *                                root log moves to lost+found/ and starts empty
  *    the upload journal          copied to lost+found/, and truncated to its valid prefix
  *    the catalogue               rebuilt from its valid records and the segment directories
- *    a chunk of a sealed part    none: it is reported, and reading it fails
+ *    a chunk of a sealed part    recorded as corrupt, or with ALLOW_DATA_LOSS as lost
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -48,10 +48,20 @@ static int check_journal(struct fsck *f)
 	return 0;
 }
 
+static int refuse_unreachable(const struct fsck *f, struct reterr *err)
+{
+	return reterr_set(
+		err, -EAGAIN,
+		"nothing was discarded: bytes are missing here, and a copy that may have them is unreachable: %.400s",
+		f->unreachable.text);
+}
+
 /* F must be zeroed, except for DISK and OPTIONS. Findings are not errors. */
 static int fsck_check(struct fsck *f, struct reterr *err)
 {
 	int r = superblock_read(f->disk, &f->superblock, err);
+	if (r == 0)
+		r = fsck_load_damage(f, err);
 	if (r < 0)
 		return r;
 	f->geometry = part_geometry_of(f->superblock.block_size);
@@ -66,10 +76,7 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = check_journal(f);
 	if (f->unreachable.code)
-		return reterr_set(
-			err, -EAGAIN,
-			"nothing was repaired: bytes are missing here, and a copy that may have them is unreachable: %.400s",
-			f->unreachable.text);
+		return refuse_unreachable(f, err);
 	if (r < 0)
 		return reterr_set(err, r, "the check cannot continue: %s", strerror(-r));
 	return 0;
@@ -79,22 +86,30 @@ static void fsck_done(struct fsck *f)
 {
 	free(f->segments);
 	free(f->removed);
+	damage_file_done(&f->damage);
 }
 
 /* ---- The repair ------------------------------------------------------------------------------ */
 
+/* Repeats the check of SEGMENT, and gives up what it finds. */
+static int repair_damage(struct fsck *f, struct fsck_segment *segment)
+{
+	const struct engine_fsck_result counted = f->result;
+
+	f->pass = FSCK_PASS_REPAIR;
+	int r = fsck_check_segment(f, segment);
+	f->pass = FSCK_PASS_CHECK;
+	f->result = counted;
+	return r < 0 ? r : fsck_save_damage(f, NULL);
+}
+
 static int repair_segment(struct fsck *f, struct fsck_segment *segment)
 {
-	bool changed = segment->damaged || segment->filled;
-	int r = 0;
+	int r = segment->damaged && !segment->unreadable ? repair_damage(f, segment) : 0;
+	bool changed = segment->filled;
 
-	if (segment->bad_tables)
+	if (r == 0 && segment->bad_tables)
 		r = fsck_unseal_parts(f, segment, &changed);
-	if (r == 0 && segment->damaged) {
-		r = fsck_truncate_open_part(f, segment, false);
-		if (r == 0)
-			r = fsck_move_parts(f, segment, segment->length);
-	}
 	if (changed) {
 		/* Recovery will scan the parts and determine the length. */
 		segment->record.flags &= (uint8_t)~CATALOGUE_BEGUN;
@@ -167,6 +182,8 @@ static int fsck_repair(struct fsck *f, struct reterr *err)
 		r = fsck_repair_roots(f, err);
 	if (r == 0)
 		r = repair_journal(f, err);
+	if (f->unreachable.code)
+		return refuse_unreachable(f, err);
 	if (r == -EAGAIN)
 		return reterr_set(err, r, "a read error was transient: run it again");
 	if (r < 0 && !(err && err->code))
@@ -198,6 +215,8 @@ int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
 	if (r < 0)
 		return r;
 	r = fsck_check(&f, err);
+	if (r == 0 && options->repair)
+		r = fsck_save_damage(&f, err);
 	if (r == 0 && options->repair && f.result.problems) {
 		r = fsck_repair(&f, err);
 		if (r == 0)

@@ -10,6 +10,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"
+#include "engine/meta/damage_file.h"
 #include "engine/meta/superblock.h"
 #include "engine/part/format.h"
 #include "engine/part/list.h"
@@ -17,22 +18,32 @@
 
 struct part_scan;
 
+#define FSCK_NEW_PART_PATH "staging/part"
+
+enum fsck_pass {
+	FSCK_PASS_CHECK,  /* reports findings; a repair also restores what copies have */
+	FSCK_PASS_REPAIR, /* visits the damaged segments again, and gives up what no copy has */
+};
+
 struct fsck_segment {
 	struct catalogue_record record;
-	uint64_t length;        /* of the prefix that verifies, or that a corrupt table covered */
-	bool unreadable;        /* reading beyond LENGTH failed; the data may still exist */
-	bool refused;           /* with DAMAGED: the cause is a persistent read error */
-	bool damaged;           /* the segment cannot continue past LENGTH, and must be truncated */
-	uint64_t damaged_start; /* offset of the part that holds the corruption */
-	unsigned bad_tables;    /* sealed parts whose table or index is damaged */
-	bool open;              /* its last part is an open one, which begins at OPEN_START */
-	uint64_t open_start;
-	uint64_t needed;  /* if above LENGTH: the length that a root requires */
-	uint64_t torn;    /* unacknowledged bytes beyond LENGTH */
-	bool filled;      /* has parts from a copy that the catalogue does not know yet */
-	bool discarded;   /* was truncated where the cloud has lost its data */
-	bool half_import; /* the last surviving record shows an unfinished import */
+	uint64_t length;     /* as far as it has been checked, including gaps */
+	bool unreadable;     /* reading beyond LENGTH failed; the data may still exist */
+	bool damaged;        /* needs FSCK_PASS_REPAIR */
+	bool end_damaged;    /* acknowledged bytes may have followed LENGTH */
+	unsigned bad_tables; /* sealed parts whose table or index is damaged */
+	uint64_t open_start; /* of the last open part */
+	uint64_t torn;       /* bytes of that part beyond LENGTH */
+	uint64_t needed;     /* a length that is proved to have been durable */
+	bool filled;         /* has new parts that the catalogue does not know yet */
+	bool half_import;    /* the last surviving record shows an unfinished import */
 };
+
+static inline void fsck_need(struct fsck_segment *segment, uint64_t length)
+{
+	if (length > segment->needed)
+		segment->needed = length;
+}
 
 struct fsck {
 	struct disk *disk;
@@ -40,6 +51,9 @@ struct fsck {
 	struct engine_fsck_result result;
 	struct superblock superblock;
 	struct part_geometry geometry;
+	enum fsck_pass pass;
+	struct damage_file damage;
+	bool damage_changed;
 	struct fsck_segment *segments; /* sorted by UUID up to SEGMENT_SORTED; adopted ones follow */
 	size_t segment_count, segment_capacity, segment_sorted;
 	struct catalogue_record *removed; /* segments whose files may be left, by UUID */
@@ -70,15 +84,15 @@ MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
  */
 MUST_CHECK int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 				 uint64_t *ret_end, struct reterr *finding);
-/* Checks an open part that ends at or before LIMIT. */
+/* Checks an open part that ends at or before LIMIT, and sets the length of SEGMENT. */
 MUST_CHECK int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
-			       uint64_t limit, uint64_t *ret_end);
+			       uint64_t limit);
 
 /* ---- roots.c --------------------------------------------------------------------------------- */
 
 /* Checks the root log. The segments must have been checked. */
 MUST_CHECK int fsck_check_roots(struct fsck *f);
-/* Repairs the log and marks its newest root as acknowledged. Must precede any truncation. */
+/* Repairs the log and marks its newest root as acknowledged. Must precede FSCK_PASS_REPAIR. */
 MUST_CHECK int fsck_repair_root_log(struct fsck *f, struct reterr *err);
 /* After the segments are repaired: falls back to the newest root whose data exists. */
 MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
@@ -98,30 +112,47 @@ void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
 /* Makes the next open recover all parts of the segment. RECORD's length becomes a lower bound. */
 void fsck_reopen(struct catalogue_record *record);
 
+/* ---- remote.c -------------------------------------------------------------------------------- */
+
+MUST_CHECK int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
+MUST_CHECK int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
+
+/* ---- rebuild.c ------------------------------------------------------------------------------- */
+
+/* In a repair: extends SEGMENT with new parts, up to TO or as far as the copies reach. */
+MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+/* Extends SEGMENT up to TO with a lost range. */
+MUST_CHECK int fsck_fill_as_lost(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+/* Replaces the open part that SCAN has just passed, gaps included. -EAGAIN it reads otherwise now. */
+MUST_CHECK int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
+				 struct part_scan *scan);
+
 /* ---- copy.c ---------------------------------------------------------------------------------- */
 
-/* These act only in a repair that has copies. -EAGAIN a copy is unreachable: see F->unreachable. */
+/* Only a repair has copies. -EAGAIN a copy is unreachable: see F->unreachable. */
 
 /* The length that SEGMENT once had, according to the upload journal or a backup. */
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment);
-/*
- * Rewrites SIZE bytes at AT of a sealed part from a copy that matches WANTED. PAGE is scratch
- * space. Returns 1 if done, 0 if no copy has them, or the error of the write.
- */
-MUST_CHECK int fsck_restore_page(struct fsck *f, const struct sealed_header *header, uint64_t at,
-				 uint8_t *page, size_t size, const struct hash *wanted);
-/* Scans a corrupt open part again, and rewrites the commits that fail their checksums. */
-MUST_CHECK int fsck_restore_open(struct fsck *f, struct part_scan *scan);
-/*
- * Refills a missing or short sealed part whose checksum table survives; returns 1 if it did.
- * Without WHOLE, a part is kept even if no copy has some of its chunks.
- */
-MUST_CHECK int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start,
-				bool whole);
-/* If a copy has what follows the corruption in an open part, truncates it and clears DAMAGED. */
-MUST_CHECK int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, uint64_t to);
-/* Extends SEGMENT with new parts, up to TO or as far as the copies reach. */
-MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+/* Returns 1, or 0 if no copy has RANGE. CHECKSUM may be NULL. */
+MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
+				const struct hash *checksum);
+/* Passes RANGE to FN, as far as the copies have it. */
+typedef int fsck_bytes_fn(void *arg, const void *data, size_t size);
+MUST_CHECK int fsck_stream_copies(struct fsck *f, const struct segment_range *range,
+				  fsck_bytes_fn *fn, void *arg);
+/* Returns 1 if a copy is longer than SEGMENT, and has its last bytes: a UUID may have been reused. */
+MUST_CHECK int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment);
+struct segment_range fsck_chunk(const struct sealed_header *h, uint64_t page);
+/* Overwrites CHUNK in the part, or in its eviction marker. */
+MUST_CHECK int fsck_rewrite_chunk(struct fsck *f, const struct sealed *sealed,
+				  const struct segment_range *chunk, const uint8_t *data);
+/* Creates the directory of SEGMENT's parts, in case it was lost with them. */
+MUST_CHECK int fsck_make_dir(struct fsck *f, const struct uuid *segment,
+			     char dir[static DISK_PATH_MAX]);
+/* Refills a missing or short sealed part whose checksum table survives; returns 1 if it did. */
+MUST_CHECK int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start);
+/* The same for an evicted part. */
+MUST_CHECK int fsck_unevict(struct fsck *f, const struct sealed *sealed);
 
 /* ---- reseal.c -------------------------------------------------------------------------------- */
 
@@ -131,26 +162,27 @@ MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t 
  */
 int fsck_classify_error(struct disk *disk, const struct uuid *segment, uint64_t start, int r);
 /* For a part without a checksum table: 1 if it once had one, 0 if it is open, or an I/O error. */
-MUST_CHECK int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start);
+MUST_CHECK int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment,
+			       const struct part_found *found);
 /* Writes a commit table over the first LENGTH bytes of FILE, making it the open part at START. */
 MUST_CHECK int fsck_write_entries(struct fsck *f, struct disk_file *file,
 				  const struct uuid *segment, uint64_t start, uint64_t length);
 /* Turns parts with a corrupt table or index into open parts. Sets RET_ANY if there was one. */
 MUST_CHECK int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_any);
 
-/* ---- truncate.c ------------------------------------------------------------------------------ */
+/* ---- loss.c ---------------------------------------------------------------------------------- */
 
-/* The path in lost+found/ for the data of SEGMENT from OFFSET on. */
-MUST_CHECK int fsck_lost_path(struct fsck *f, const struct uuid *segment, uint64_t offset,
-			      char path[static DISK_PATH_MAX]);
-/*
- * Truncates the open part at its first corrupt commit, and saves the rest in lost+found/. With
- * COPY_GOES_ON, the report mentions that a copy is about to replace the rest.
- */
-MUST_CHECK int fsck_truncate_open_part(struct fsck *f, struct fsck_segment *segment,
-				       bool copy_goes_on);
-/* Moves the parts at and after FROM to lost+found/. */
-MUST_CHECK int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from);
+MUST_CHECK int fsck_load_damage(struct fsck *f, struct reterr *err);
+/* Makes the changes of the next three functions durable. */
+MUST_CHECK int fsck_save_damage(struct fsck *f, struct reterr *err);
+void fsck_set_corrupt(struct fsck *f, const struct segment_range *range);
+void fsck_set_intact(struct fsck *f, const struct segment_range *range);
+MUST_CHECK int fsck_set_lost(struct fsck *f, const struct segment_range *range);
+/* Copies RANGE to lost+found/ from FILE, whose first byte is byte START of the segment. */
+MUST_CHECK int fsck_keep_bytes(struct fsck *f, struct disk_file *file, uint64_t start,
+			       const struct segment_range *range);
+/* Moves the part at START there. */
+MUST_CHECK int fsck_keep_part(struct fsck *f, const struct uuid *segment, uint64_t start);
 
 /* ---- report.c -------------------------------------------------------------------------------- */
 
@@ -158,6 +190,8 @@ void fsck_progress(struct fsck *f, uint64_t bytes);
 void fsck_found(struct fsck *f, const struct reterr *finding);
 /* Reports a finding with the code -EBADMSG. */
 void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Passes RANGE to the option `damaged`. */
+void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 

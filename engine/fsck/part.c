@@ -12,80 +12,147 @@
 #include "engine/part/sealed.h"
 #include "engine/part/wal.h"
 
-/* Returns 1 if the chunk was read, 0 if it is evicted and there is no reader, or an error. */
-static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
-		     size_t size)
-{
-	const struct sealed_header *h = &sealed->header;
-	const struct fetch cloud = {&f->options.reader, 1, &h->segment, NULL, NULL};
-	int r;
+struct chunk_check {
+	struct fsck *f;
+	struct fsck_segment *segment;
+	const struct sealed *sealed;
+	uint8_t *data;
+	struct segment_range chunk;
+	struct hash wanted;
+	bool local;
+};
 
-	if (sealed->data)
-		r = disk_read_full(sealed->data, page, size, at);
-	else if (at >= sealed->local_from)
-		r = disk_read_full(sealed->marker, page, size, at - sealed->local_from);
-	else if (f->options.reader)
-		r = fetch_bytes(&cloud, page, size, h->start + at, NULL);
-	else
-		return 0;
-	return r < 0 ? r : 1;
+static int read_chunk(struct chunk_check *check)
+{
+	const struct sealed *sealed = check->sealed;
+	const size_t size = (size_t)(check->chunk.to - check->chunk.from);
+	const struct fetch cloud = {.copies = &check->f->options.reader,
+				    .count = 1,
+				    .segment = &check->chunk.segment,
+				    .lost = &check->f->damage.lost};
+
+	if (!check->local)
+		return fetch_bytes(&cloud, check->data, size, check->chunk.from, NULL);
+	return disk_read_full(sealed->data ? sealed->data : sealed->marker, check->data, size,
+			      check->chunk.from - sealed->header.start - sealed->local_from);
 }
 
-/*
- * Reports a corrupt or, without READ, unreadable chunk, and tries to restore it. PAGE is scratch.
- */
-static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
-			 size_t size, bool read, const struct hash *wanted)
+/* Garbage collection will remove the part, so the corrupt bytes are saved unless they are a hole. */
+static int lose_chunk(struct chunk_check *check)
 {
-	const struct sealed_header *h = &sealed->header;
-	const uint64_t from = h->start + at;
-	char text[UUID_TEXT_LENGTH + 1];
+	const struct sealed *sealed = check->sealed;
+	const struct slice bytes = {check->data, (size_t)(check->chunk.to - check->chunk.from)};
+	int r = 0;
 
-	int restored = sealed->data ? fsck_restore_page(f, h, at, page, size, wanted) : 0;
-	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
-		    uuid_format(&h->segment, text), from, from + size,
-		    read ? "do not match their checksum" : "cannot be read",
-		    sealed->data ? "" : " in the bucket",
-		    restored < 0 ? "; a copy has them, but they cannot be written here: " : "",
-		    restored < 0 ? strerror(-restored) : "");
-	f->result.pages_damaged += sealed->data != NULL;
-	if (restored <= 0 && sealed->data && f->options.damaged)
-		f->options.damaged(f->options.arg, &h->segment, from, from + size);
-	if (restored > 0)
+	if (read_chunk(check) < 0 || !slice_is_zero(bytes))
+		r = fsck_keep_bytes(check->f, sealed->data ? sealed->data : sealed->marker,
+				    sealed->header.start + sealed->local_from, &check->chunk);
+	return r < 0 ? r : fsck_set_lost(check->f, &check->chunk);
+}
+
+/* Restores a corrupt local chunk from a copy, or else records it. */
+static int repair_chunk(struct chunk_check *check)
+{
+	const struct segment_range *chunk = &check->chunk;
+	char text[UUID_TEXT_LENGTH + 1];
+	struct fsck *f = check->f;
+
+	const int found = fsck_read_copies(f, chunk, check->data, &check->wanted);
+	if (found < 0 && f->options.allow_data_loss)
+		return found;
+	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
+	if (found == 0 && f->options.allow_data_loss && f->pass == FSCK_PASS_REPAIR)
+		return lose_chunk(check);
+	const int r = found > 0 ? fsck_rewrite_chunk(f, check->sealed, chunk, check->data) : 0;
+	(void)uuid_format(&chunk->segment, text);
+	if (found > 0 && r == 0) {
+		fsck_set_intact(f, chunk);
 		fsck_fixed(f,
 			   "segment %s: bytes %" PRIu64 " to %" PRIu64 " were restored from a copy",
-			   text, from, from + size);
+			   text, chunk->from, chunk->to);
+		return 0;
+	}
+	if (r < 0) {
+		f->result.unmended++;
+		fsck_damage(f, "segment %s: a copy has them, but they cannot be written here: %s",
+			    text, strerror(-r));
+	}
+	check->segment->damaged = true;
+	fsck_set_corrupt(f, chunk);
+	fsck_damaged_range(f, chunk);
+	return 0;
 }
 
-/* Verifies every checksum chunk of a sealed part. */
-static int check_pages(struct fsck *f, const struct sealed *sealed)
+static int check_chunk(struct chunk_check *check)
 {
-	const struct sealed_header *h = &sealed->header;
-	uint8_t *page = malloc(PART_PAGE_SIZE);
-	int r = page ? 0 : -ENOMEM;
+	const struct segment_range *chunk = &check->chunk;
+	const size_t size = (size_t)(chunk->to - chunk->from);
+	char text[UUID_TEXT_LENGTH + 1];
+	struct fsck *f = check->f;
 
-	for (uint64_t i = 0; i < h->page_count && r == 0; i++) {
-		uint64_t at = i * PART_PAGE_SIZE;
-		size_t size = h->length - at < PART_PAGE_SIZE ? (size_t)(h->length - at)
-							      : PART_PAGE_SIZE;
-		struct hash wanted, got;
-
-		int read = read_page(f, sealed, at, page, size);
-		r = sealed_page_checksum(sealed, i, &wanted);
-		fsck_progress(f, size);
-		if (read == 0)
-			f->result.bytes_unverified += size;
-		if (r < 0 || read == 0)
-			continue;
-		got = hash_of(page, size);
-		if (read == 1 && hash_equal(&got, &wanted)) {
+	const bool read = read_chunk(check) == 0;
+	if (read) {
+		const struct hash got = hash_of(check->data, size);
+		if (hash_equal(&got, &check->wanted)) {
 			f->result.bytes_verified += size;
+			fsck_set_intact(f, chunk);
+			return 0;
+		}
+	}
+	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s",
+		    uuid_format(&chunk->segment, text), chunk->from, chunk->to,
+		    read ? "do not match their checksum" : "cannot be read",
+		    check->local ? "" : " in the bucket");
+	f->result.pages_damaged += check->local;
+	return check->local ? repair_chunk(check) : 0;
+}
+
+/* Verifies the chunks that are recorded as corrupt and, in a deep check, all others. */
+static int check_chunks(struct fsck *f, struct fsck_segment *segment, const struct sealed *sealed)
+{
+	const bool all = f->options.deep && f->pass == FSCK_PASS_CHECK;
+	struct chunk_check check = {.f = f, .segment = segment, .sealed = sealed};
+
+	if (!all && f->damage.corrupt.count == 0)
+		return 0;
+	check.data = malloc(PART_PAGE_SIZE);
+	int r = check.data ? 0 : -ENOMEM;
+	for (uint64_t i = 0; i < sealed->header.page_count && r == 0; i++) {
+		check.chunk = fsck_chunk(&sealed->header, i);
+		check.local = i * PART_PAGE_SIZE >= sealed->local_from;
+		const uint64_t size = check.chunk.to - check.chunk.from;
+		if (all)
+			fsck_progress(f, size);
+		if (all ? segment_ranges_cover(&f->damage.lost, &check.chunk)
+			: !check.local ||
+				    !segment_ranges_find(&f->damage.corrupt, &check.chunk, NULL))
+			continue;
+		if (!check.local && !f->options.reader) {
+			f->result.bytes_unverified += size;
 			continue;
 		}
-		damaged_page(f, sealed, at, page, size, read == 1, &wanted);
+		r = sealed_page_checksum(sealed, i, &check.wanted);
+		if (r == 0)
+			r = check_chunk(&check);
 	}
-	free(page);
+	free(check.data);
 	return r;
+}
+
+static int short_part(struct fsck *f, const struct sealed *sealed, struct reterr *finding)
+{
+	const struct sealed_header *h = &sealed->header;
+	const uint64_t size = h->length - sealed->missing;
+	struct segment_range missing = fsck_chunk(h, size / PART_PAGE_SIZE);
+	char path[DISK_PATH_MAX];
+
+	missing.to = h->start + h->length;
+	if (!f->options.repair)
+		fsck_damaged_range(f, &missing);
+	part_path(PART_DATA, &h->segment, h->start, path);
+	return reterr_set(finding, -EBADMSG,
+			  "%s: holds %" PRIu64 " of the sealed part's %" PRIu64 " bytes", path,
+			  size, h->length);
 }
 
 int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
@@ -98,13 +165,16 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
 		return 0;
 	if (r < 0)
 		return fsck_classify_error(f->disk, &segment->record.uuid, start, r);
-	f->result.parts++;
-	f->result.parts_remote += sealed->data == NULL;
-	f->result.bytes_remote += sealed->local_from;
-	f->result.frames += sealed->header.frame_count;
-	*ret_end = start + sealed->header.length;
-	if (f->options.deep)
-		r = check_pages(f, sealed);
+	r = sealed->missing ? short_part(f, sealed, finding) : check_chunks(f, segment, sealed);
+	if (r == 0 && !sealed->data)
+		r = fsck_check_evicted(f, sealed);
+	if (r == 0) {
+		f->result.parts++;
+		f->result.parts_remote += sealed->data == NULL;
+		f->result.bytes_remote += sealed->local_from;
+		f->result.frames += sealed->header.frame_count;
+		*ret_end = start + sealed->header.length;
+	}
 	sealed_close(sealed);
 	return r < 0 ? r : 1;
 }
@@ -139,47 +209,95 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 	return r;
 }
 
-int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t limit,
-		    uint64_t *ret_end)
+struct open_check {
+	struct fsck *f;
+	unsigned gaps;
+	uint64_t verified_from; /* the end of the last gap */
+};
+
+static void report_commit(struct fsck *f, const struct uuid *segment, uint64_t at, bool unreadable)
 {
 	char text[UUID_TEXT_LENGTH + 1];
+
+	fsck_damage(f, "segment %s: damage at byte %" PRIu64 ": %s", uuid_format(segment, text), at,
+		    unreadable ? "the disk cannot read what follows"
+			       : "acknowledged bytes do not match their checksum");
+}
+
+static void note_verified(struct open_check *check, const struct part_scan *scan)
+{
+	const struct segment_range range = {scan->segment, check->verified_from,
+					    scan->start + scan->length};
+
+	check->f->result.bytes_verified += range.to - range.from;
+	fsck_set_intact(check->f, &range);
+}
+
+static int note_gap(void *arg, const struct part_scan *scan, const struct part_gap *gap)
+{
+	const struct segment_range range = {scan->segment, gap->from, gap->to};
+	struct open_check *check = arg;
+
+	note_verified(check, scan);
+	check->verified_from = gap->to;
+	check->gaps++;
+	report_commit(check->f, &scan->segment, gap->from, gap->unreadable);
+	fsck_set_corrupt(check->f, &range);
+	fsck_damaged_range(check->f, &range);
+	return 0;
+}
+
+static int check_commits(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)
+{
+	struct open_check check = {.f = f, .verified_from = scan->start};
+	char text[UUID_TEXT_LENGTH + 1];
+	uint64_t size = 0;
+
+	scan->gap = note_gap;
+	scan->arg = &check;
+	int r = part_scan(scan);
+	scan->arg = NULL;
+	if (r == 0)
+		r = disk_size(scan->file, &size);
+	if (r < 0)
+		return r;
+	scan->copy_damaged |= scan->length > 0 &&
+			      size < part_table_offset(&f->geometry, PART_TABLE_COPIES);
+	note_verified(&check, scan);
+	fsck_progress(f, scan->length);
+	f->result.parts++;
+	segment->length = scan->start + scan->length;
+	segment->open_start = scan->start;
+	if (scan->copy_damaged)
+		fsck_damage(f,
+			    "segment %s: a copy of the commit table of the part at byte %" PRIu64
+			    " is damaged; the other one is used",
+			    uuid_format(&scan->segment, text), scan->start);
+	if (scan->damaged) { /* no entry says where it ends */
+		report_commit(f, &scan->segment, segment->length, scan->unreadable);
+		segment->torn = f->geometry.data_size - scan->length;
+		segment->end_damaged |= scan->limit == UINT64_MAX;
+		fsck_need(segment, segment->length + 1);
+	} else if (segment->length < scan->limit) {
+		r = torn_bytes(scan, &segment->torn);
+	}
+	if (r < 0 || (check.gaps == 0 && !scan->copy_damaged))
+		return r;
+	segment->damaged = true;
+	return f->pass == FSCK_PASS_REPAIR ? fsck_rebuild_open(f, segment, scan) : 0;
+}
+
+int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t limit)
+{
 	struct part_scan scan = {.geometry = f->geometry,
 				 .segment = segment->record.uuid,
 				 .start = start,
 				 .limit = limit};
-	uint64_t torn = 0;
 
 	int r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start,
 			       DISK_READ | DISK_READ_ONCE, &scan.file);
 	if (r == 0)
-		r = part_scan(&scan);
-	if (r == 0)
-		r = fsck_restore_open(f, &scan);
-	if (r == 0 && limit == UINT64_MAX && !scan.damaged)
-		r = torn_bytes(&scan, &torn);
+		r = check_commits(f, segment, &scan);
 	disk_close(scan.file);
-	if (r < 0)
-		return r;
-	fsck_progress(f, scan.length);
-	f->result.parts++;
-	f->result.bytes_verified += scan.length;
-	*ret_end = start + scan.length;
-	segment->open = true;
-	segment->open_start = start;
-	segment->torn = torn;
-	if (scan.copy_damaged)
-		fsck_damage(f,
-			    "segment %s: a copy of the commit table of the part at byte %" PRIu64
-			    " is damaged; the other one is used",
-			    uuid_format(&segment->record.uuid, text), start);
-	if (!scan.damaged)
-		return 0;
-	segment->damaged = true;
-	segment->refused = scan.unreadable;
-	segment->damaged_start = start;
-	fsck_damage(f, "segment %s: damage at byte %" PRIu64 ": %s",
-		    uuid_format(&segment->record.uuid, text), *ret_end,
-		    scan.unreadable ? "the disk cannot read what follows"
-				    : "acknowledged bytes do not match their checksum");
-	return 0;
+	return r;
 }

@@ -39,13 +39,14 @@ int fsck_classify_error(struct disk *disk, const struct uuid *segment, uint64_t 
 }
 
 /* The catalogue may lag. But sealing trims the file to its data, and an open part is larger. */
-int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start)
+int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment,
+		    const struct part_found *found)
 {
 	uint64_t size;
 
-	if (segment->record.state == CATALOGUE_SEALED)
+	if (segment->record.state == CATALOGUE_SEALED || found->has_marker)
 		return 1;
-	int r = part_file_size(f->disk, &segment->record.uuid, start, &size);
+	int r = part_file_size(f->disk, &segment->record.uuid, found->start, &size);
 	return r < 0 ? r : size > 0 && size <= f->geometry.data_size;
 }
 
@@ -83,6 +84,10 @@ static int verify_by_table(struct reseal *reseal, bool *ret_has_table)
 		uint64_t at = (uint64_t)i * PART_PAGE_SIZE;
 		size_t n = h.length - at < PART_PAGE_SIZE ? (size_t)(h.length - at)
 							  : PART_PAGE_SIZE;
+		if (segment_ranges_cover(
+			    &reseal->f->damage.lost,
+			    &(struct segment_range){h.segment, h.start + at, h.start + at + n}))
+			continue;
 		r = read_sealed(reseal, n, at);
 		struct hash sum = hash_of(reseal->piece, n);
 		if (r == 0 && memcmp(sum.bytes, sums + (size_t)i * HASH_SIZE, HASH_SIZE) != 0)
@@ -154,8 +159,12 @@ static int drop_table(struct reseal *reseal)
 {
 	char path[DISK_PATH_MAX];
 
-	part_path(PART_TABLE, &reseal->segment, reseal->start, path);
+	/* The part was evicted, and has been fetched again. */
+	part_path(PART_MARKER, &reseal->segment, reseal->start, path);
 	int r = disk_unlink(reseal->f->disk, path);
+	part_path(PART_TABLE, &reseal->segment, reseal->start, path);
+	if (r == 0 || r == -ENOENT)
+		r = disk_unlink(reseal->f->disk, path);
 	if (r == -ENOENT)
 		r = 0;
 	part_dir(PART_TABLE, &reseal->segment, path);
@@ -218,7 +227,7 @@ int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_an
 		if (judged == 0)
 			sealed_close(sealed);
 		judged = fsck_classify_error(f->disk, &segment->record.uuid, start, judged);
-		int gone = judged == -ENOENT ? fsck_was_sealed(f, segment, start) : 0;
+		int gone = judged == -ENOENT ? fsck_was_sealed(f, segment, &list.items[i]) : 0;
 		if (gone < 0)
 			r = gone;
 		else if ((judged == -EBADMSG || gone) && end > start)

@@ -2,8 +2,8 @@
  * Checks that the data which was durable when a root was published still exists.
  *
  * Recovery examines the newest ROOTS_CHECKED_MAX roots of one epoch, and stays read-only if one of
- * them lacks data. If no copy has it, the repair publishes the newest intact root again in a higher
- * epoch, so that recovery ignores the others. If no root is intact, the log moves to lost+found/.
+ * them lacks data. If no copy has it, that data becomes a lost range. If the newest root's atom is
+ * lost, the repair publishes the newest intact root again. If none is, the log moves to lost+found/.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -29,6 +29,13 @@ static struct fsck_segment *find_segment(struct fsck *f, const struct root_recor
 
 /* ---- The bytes that a root needs ------------------------------------------------------------ */
 
+static bool is_lost(const struct fsck *f, const struct engine_pointer *pointer, uint64_t end)
+{
+	return segment_ranges_find(&f->damage.lost,
+				   &(struct segment_range){pointer->segment, pointer->offset, end},
+				   NULL);
+}
+
 /* The end of the frame at POINTER, or of its header if that is unreadable. */
 static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 {
@@ -36,6 +43,11 @@ static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 	uint64_t end = pointer->offset + sizeof(header);
 	size_t have;
 
+	if (is_lost(f, pointer, end) ||
+	    segment_ranges_find(&f->damage.corrupt,
+				&(struct segment_range){pointer->segment, pointer->offset, end},
+				NULL))
+		return end;
 	int r = part_list_read(f->disk, &pointer->segment, pointer->offset, header, sizeof(header),
 			       &have);
 	uint64_t size = r == 0 && have == sizeof(header) ? load_le64(header) : 0;
@@ -62,7 +74,8 @@ static bool barrier_met(struct fsck *f, const struct root_record *record)
 	for (unsigned i = 0; i < record->barrier_count; i++) {
 		const struct fsck_segment *segment =
 			find_segment(f, record, &record->barrier[i].segment);
-		if (segment && !segment->damaged && !has_bytes(segment, record->barrier[i].length))
+		if (segment && !segment->end_damaged &&
+		    !has_bytes(segment, record->barrier[i].length))
 			return false;
 	}
 	return true;
@@ -97,12 +110,8 @@ static bool check_bytes(struct fsck *f, const struct root_record *record,
 		    ", which ends at %" PRIu64,
 		    record->root.seq, uuid_format(&segment->record.uuid, text), needed,
 		    segment->length);
-	if (needed > segment->needed)
-		segment->needed = needed;
-	if (!segment->damaged && segment->open) {
-		segment->damaged = true;
-		segment->damaged_start = segment->open_start;
-	}
+	fsck_need(segment, needed);
+	segment->damaged = true;
 	return false;
 }
 
@@ -124,6 +133,17 @@ static void check_needed_bytes(struct fsck *f, const struct root_record *record)
 	f->result.roots_short += !whole;
 }
 
+static void check_atom(struct fsck *f, const struct root_record *record)
+{
+	struct fsck_segment *segment;
+	const uint64_t end = needed_of(f, record, &segment);
+
+	if (!segment || !is_lost(f, &record->root.pointer, end))
+		return;
+	f->root_broken = true;
+	fsck_damage(f, "root %" PRIu64 ": its atom is lost", record->root.seq);
+}
+
 static void check_recent_roots(struct fsck *f, struct root_log *log)
 {
 	struct root_record newest, record;
@@ -131,10 +151,12 @@ static void check_recent_roots(struct fsck *f, struct root_log *log)
 	if (root_log_last(log, &newest) < 0)
 		return;
 	/* Recovery drops a torn root. */
-	if (!barrier_met(f, &newest) && !root_log_last_is_acknowledged(log))
+	if (!barrier_met(f, &newest) && !root_log_last_is_acknowledged(log)) {
 		f->torn_root = newest.root.seq;
-	else
+	} else {
 		check_needed_bytes(f, &newest);
+		check_atom(f, &newest);
+	}
 	for (uint64_t i = 1; i < ROOTS_CHECKED_MAX && newest.root.seq > i; i++) {
 		int r = root_log_get(log, newest.root.seq - i, &record);
 		if (r == 0 && record.epoch != newest.epoch)
@@ -204,7 +226,8 @@ static int find_whole(struct fsck *f, struct root_log *log, struct root_record *
 		if (r < 0)
 			return r;
 		uint64_t needed = needed_of(f, ret, &segment);
-		if (segment && has_bytes(segment, needed))
+		if (segment && has_bytes(segment, needed) &&
+		    !is_lost(f, &ret->root.pointer, needed))
 			return 0;
 	}
 	return -ENOENT;
@@ -265,7 +288,7 @@ static int repair_damaged_log(struct fsck *f, struct reterr *err)
 }
 
 /*
- * A truncated segment is short but not corrupt. Unless the newest root is marked as acknowledged,
+ * A half-repaired segment is short but not corrupt. Unless the newest root is marked as acknowledged,
  * recovery would take it for torn. A root that really is torn is dropped.
  */
 int fsck_repair_root_log(struct fsck *f, struct reterr *err)

@@ -1,6 +1,6 @@
 /*
  * Checks that the parts of a segment are contiguous, and reach the length that the segment is known
- * to have had. A repair fills each gap from the copies (copy.c) before it checks the next part.
+ * to have had. A repair fills each gap from the copies, or else with a lost range (rebuild.c).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -12,47 +12,108 @@
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
 
-static void length_finding(struct fsck *f, struct fsck_segment *segment, uint64_t length)
+/* Makes SEGMENT reach TO. Only FSCK_PASS_REPAIR always does so; a check reports what is missing. */
+static int reach(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
+	int r = fsck_fill(f, segment, to);
+	if (r < 0 || segment->length >= to)
+		return r;
+	if (f->pass == FSCK_PASS_REPAIR)
+		return fsck_fill_as_lost(f, segment, to);
 	segment->damaged = true;
-	segment->damaged_start = length;
 	fsck_damage(f, "segment %s: bytes from %" PRIu64 " on are missing: no part holds them",
-		    uuid_format(&segment->record.uuid, text), length);
+		    uuid_format(&segment->record.uuid, text), segment->length);
+	fsck_damaged_range(f, &(struct segment_range){segment->record.uuid, segment->length, to});
+	return 0;
+}
+
+/* Whether an evicted part can be replaced: without a copy, that would hide the bucket's bytes. */
+static bool can_refetch(const struct fsck *f, const struct part_found *found)
+{
+	return found->data || !found->has_marker || f->options.copies_verified > 0;
+}
+
+/* Sets RET to the offset after the last nonzero byte of FILE, which has SIZE bytes. */
+static int find_last_nonzero(struct disk_file *file, uint64_t size, uint64_t *ret)
+{
+	uint8_t block[DISK_BLOCK_SIZE];
+
+	*ret = 0;
+	for (uint64_t at = 0; at < size; at = disk_next_data(file, at + sizeof(block))) {
+		size_t got;
+		int r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
+		if (r < 0)
+			return r;
+		if (slice_is_zero((struct slice){block, got}))
+			continue;
+		while (block[got - 1] == 0)
+			got--;
+		*ret = at + got;
+	}
+	return 0;
+}
+
+/* The tree writes no empty frames, so the first one is where preallocated zeros begin. */
+static int end_of_tree_frames(struct fsck *f, const struct uuid *segment, uint64_t start,
+			      struct disk_file *file, uint64_t *end)
+{
+	struct sealed_header before = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	void *table;
+
+	while (before.start + before.length < start) {
+		if (sealed_load_table(f->disk, segment, before.start + before.length, NULL, &before,
+				      &table) < 0)
+			return -ENOENT;
+		free(table);
+		if (before.length == 0)
+			return -ENOENT;
+	}
+	if (before.frames_bad || before.frames_next < start)
+		return -ENOENT;
+	uint64_t at = before.frames_next - start;
+	while (at < *end) {
+		if (disk_read_full(file, header, sizeof(header), at) < 0 ||
+		    load_le64(header) == 0 || load_le64(header) > ENGINE_FRAME_PAYLOAD_MAX)
+			return -ENOENT;
+		at += sizeof(header) + load_le64(header);
+	}
+	*end = at;
+	return 0;
 }
 
 /*
- * A truncated open part loses its commit table, but keeps its preallocated zeros. Reduces SIZE so
- * that trailing zeros beyond the segment's known length do not count as data.
+ * A truncated open part loses its commit table, but may keep its preallocated zeros. Reduces SIZE
+ * so that they do not count as data, as far as anything tells them apart.
  */
-static int pass_zeros(struct fsck *f, const struct fsck_segment *segment,
-		      const struct part_scan *part, uint64_t *size)
+static int pass_zeros(struct fsck *f, struct fsck_segment *segment, const struct part_scan *part,
+		      uint64_t *size)
 {
-	uint64_t known = fsck_known_length(f, &segment->record.uuid), end = 0;
-	uint8_t block[DISK_BLOCK_SIZE];
-	size_t got = 1;
-	int r = 0;
+	const uint64_t known = fsck_known_length(f, &part->segment);
+	const bool is_tree = engine_class_is_tree((enum engine_class)segment->record.class);
+	uint64_t end;
 
-	if (known <= part->start || part->start + *size <= known)
-		return 0;
-	end = known - part->start;
-	for (uint64_t at = end; r == 0 && got > 0 && at < *size; at += got) {
-		r = disk_read_around(part->file, block, sizeof(block), at, &got, NULL);
-		for (size_t i = 0; r == 0 && i < got; i++)
-			if (block[i])
-				end = at + i + 1;
-	}
-	*size = end;
-	return r;
+	int r = find_last_nonzero(part->file, *size, &end);
+	if (r < 0)
+		return r;
+	const bool exact = is_tree && end_of_tree_frames(f, &part->segment, part->start, part->file,
+							 &end) == 0;
+	if (is_tree && (exact ? end > *size : end + ENGINE_FRAME_HEADER_SIZE > *size))
+		fsck_need(segment, part->start + *size + 1); /* the cut is within a frame */
+	if (known > part->start + end)
+		end = known - part->start;
+	if ((exact || known > part->start) && end < *size)
+		*size = end;
+	return 0;
 }
 
 /*
  * Determines the end of a last part with a corrupt table, index or size. Asks the catalogue if the
  * segment is sealed, then the table, and finally the size of the file.
  */
-static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint64_t start,
-			uint64_t *ret)
+static int bad_part_end(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t *ret)
 {
 	struct part_scan scan = {.geometry = f->geometry,
 				 .segment = segment->record.uuid,
@@ -75,6 +136,7 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 	r = fsck_classify_error(f->disk, &segment->record.uuid, start, r);
 	if (r != -ENOENT && r != -EBADMSG)
 		return r;
+	segment->end_damaged = true;
 	r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start, DISK_READ, &scan.file);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
@@ -87,21 +149,22 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 }
 
 /* Returns 1 if sealed, 0 if open, and -EBADMSG with FINDING if its table is lost or corrupt. */
-static int check_table(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+static int check_table(struct fsck *f, struct fsck_segment *segment, const struct part_found *found,
 		       uint64_t *ret_end, struct reterr *finding)
 {
 	char text[UUID_TEXT_LENGTH + 1];
+	const uint64_t start = found->start;
 	int r = fsck_check_sealed(f, segment, start, ret_end, finding);
 
-	if (r == -EBADMSG) {
-		int filled = fsck_fill_sealed(f, &segment->record.uuid, start, false);
+	if (r == -EBADMSG && can_refetch(f, found)) {
+		int filled = fsck_fill_sealed(f, &segment->record.uuid, start);
 		if (filled != 0)
 			r = filled < 0 ? filled
 				       : fsck_check_sealed(f, segment, start, ret_end, finding);
 	}
 	if (r != 0)
 		return r;
-	r = fsck_was_sealed(f, segment, start);
+	r = fsck_was_sealed(f, segment, found);
 	if (r != 1)
 		return r;
 	return reterr_set(finding, -EBADMSG,
@@ -109,71 +172,30 @@ static int check_table(struct fsck *f, struct fsck_segment *segment, uint64_t st
 			  uuid_format(&segment->record.uuid, text), start);
 }
 
-/* Skips a corrupt sealed part, unless it is lost entirely. LIMIT is the start of the next part. */
+/* Passes a sealed part whose files do not open. LIMIT is the start of the next part. */
 static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 			 const struct part_found *found, uint64_t limit)
 {
+	const struct uuid *uuid = &segment->record.uuid;
 	uint64_t size = 0;
 
-	segment->damaged_start = found->start;
-	segment->damaged = part_is_lost(f->disk, &segment->record.uuid, found);
-	if (segment->damaged)
-		return 0;
-	/* A table can be rebuilt only from local data. */
-	segment->bad_tables += found->data;
-	int r = part_file_size(f->disk, &segment->record.uuid, found->start, &size);
-	if (r == -ENOENT)
-		r = 0;
-	if (r < 0)
+	segment->bad_tables++;
+	int r = part_file_size(f->disk, uuid, found->start, &size);
+	if (r < 0 && r != -ENOENT)
 		return r;
 	/* The file still has a commit table: sealing is unfinished, or a repair reopened it. */
 	if (size > f->geometry.data_size)
-		return fsck_check_open(f, segment, found->start, limit, &segment->length);
-	if (limit == UINT64_MAX)
-		r = bad_part_end(f, segment, found->start, &limit);
-	/* A copy may have what the file lacks. */
-	if (r == 0 && found->data && found->start + size < limit) {
-		segment->length = found->start + size;
-		r = fsck_fill(f, segment, limit);
-	}
+		return fsck_check_open(f, segment, found->start, limit);
+	r = limit == UINT64_MAX ? bad_part_end(f, segment, found->start, &limit) : 0;
+	if (r < 0)
+		return r;
+	segment->length = found->start + size;
+	if (f->options.repair && can_refetch(f, found))
+		r = reach(f, segment, limit);
+	else if (part_is_lost(f->disk, uuid, found))
+		fsck_damaged_range(f, &(struct segment_range){*uuid, found->start, limit});
 	segment->length = limit;
 	return r;
-}
-
-/* The first remote byte of SEGMENT that the cloud has lost, or UINT64_MAX. */
-static uint64_t gone_from(const struct fsck *f, const struct fsck_segment *segment)
-{
-	return f->options.repair && f->options.gone
-		       ? f->options.gone(f->options.arg, &segment->record.uuid)
-		       : UINT64_MAX;
-}
-
-static void report_gone(struct fsck *f, const struct fsck_segment *segment, uint64_t from)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-
-	f->result.problems++;
-	fsck_fixed(f,
-		   "segment %s: bytes from %" PRIu64
-		   " on are discarded: the bucket has lost the only copy",
-		   uuid_format(&segment->record.uuid, text), from);
-}
-
-/*
- * The cloud has lost data of the evicted part at START. Unless a backup has the whole part, drops
- * it and moves later parts to lost+found/. check_length() then fetches the prefix that survives.
- */
-static int discard_part(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t gone)
-{
-	int r = fsck_fill_sealed(f, &segment->record.uuid, start, true);
-
-	if (r != 0)
-		return r < 0 ? r : 0;
-	report_gone(f, segment, gone);
-	segment->filled = segment->discarded = true;
-	segment->open = false;
-	r = fsck_move_parts(f, segment, start);
-	return r < 0 ? r : 1;
 }
 
 /* Checks a sealed or open part. LIMIT is the start of the next one. */
@@ -181,52 +203,53 @@ static int check_part(struct fsck *f, struct fsck_segment *segment, const struct
 		      uint64_t limit)
 {
 	struct reterr finding = {0};
-	uint64_t end = found->start;
 
-	int r = check_table(f, segment, found->start, &end, &finding);
+	segment->length = found->start;
+	segment->torn = 0;
+	int r = check_table(f, segment, found, &segment->length, &finding);
 	if (r == -EBADMSG) {
 		fsck_found(f, &finding);
 		return pass_bad_part(f, segment, found, limit);
 	}
 	if (r == 0)
-		r = fsck_check_open(f, segment, found->start, limit, &end);
-	segment->length = end;
-	if (r >= 0 && segment->damaged && limit != UINT64_MAX)
-		r = fsck_pass_damage(f, segment, limit);
+		r = fsck_check_open(f, segment, found->start, limit);
 	return r < 0 ? r : 0;
 }
 
-/* Checks the parts in order, and sets SEGMENT's length to their contiguous prefix. */
+/* A part that starts within its predecessor does not belong to the segment. */
+static int check_stray(struct fsck *f, struct fsck_segment *segment, const struct part_found *found)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	segment->damaged = true;
+	fsck_damage(f, "segment %s: the part at byte %" PRIu64 " overlaps the one before it",
+		    uuid_format(&segment->record.uuid, text), found->start);
+	return f->pass == FSCK_PASS_REPAIR ? fsck_keep_part(f, &segment->record.uuid, found->start)
+					   : 0;
+}
+
 static int check_parts(struct fsck *f, struct fsck_segment *segment, const struct part_list *list)
 {
 	const bool sealed_state = segment->record.state == CATALOGUE_SEALED;
-	const uint64_t gone = gone_from(f, segment);
 	int r = 0;
 
-	for (size_t i = 0; i < list->count && r == 0 && !segment->damaged; i++) {
+	segment->length = segment->torn = 0;
+	for (size_t i = 0; i < list->count && r == 0; i++) {
 		const struct part_found *found = &list->items[i];
 		uint64_t limit = i + 1 < list->count ? list->items[i + 1].start : UINT64_MAX;
 
 		/* A part beyond the end of a sealed segment has never held data. */
 		if (sealed_state && found->start >= segment->record.length)
 			break;
-		r = fsck_fill(f, segment, found->start);
-		segment->open = false;
-		if (r == 0 && found->start != segment->length)
-			length_finding(f, segment, segment->length);
-		else if (r == 0 && gone < limit && part_is_remote(found))
-			r = discard_part(f, segment, found->start, gone);
-		if (r == 0 && !segment->damaged)
+		if (found->start < segment->length) {
+			r = check_stray(f, segment, found);
+			continue;
+		}
+		r = reach(f, segment, found->start);
+		if (r == 0)
 			r = check_part(f, segment, found, limit);
 	}
-	return r < 0 ? r : 0;
-}
-
-static void report_lost(struct fsck *f, const struct fsck_segment *segment)
-{
-	if (f->options.lost)
-		f->options.lost(f->options.arg, &segment->record.uuid, segment->length,
-				segment->record.created_ns);
+	return r;
 }
 
 /* Reports that SEGMENT is shorter than KNOWN. In a repair the copies have failed, so it is lost. */
@@ -244,51 +267,37 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 	f->result.problems++;
 	if (f->options.found)
 		f->options.found(f->options.arg, &finding, f->options.repair);
-	if (f->options.repair)
-		report_lost(f, segment);
+	if (f->options.repair && f->options.lost)
+		f->options.lost(f->options.arg, &segment->record.uuid, segment->length,
+				segment->record.created_ns);
 }
 
-/* Compares the length with the catalogue, the upload journal and the backup. */
+/* Compares the length with the catalogue, and with what the caller knows and requires. */
 static int check_length(struct fsck *f, struct fsck_segment *segment)
 {
-	const bool sealed_state = segment->record.state == CATALOGUE_SEALED;
-	const uint64_t recorded = segment->record.length;
-	const uint64_t known = fsck_known_length(f, &segment->record.uuid);
+	struct catalogue_record *record = &segment->record;
+	const bool sealed_state = record->state == CATALOGUE_SEALED;
+	const uint64_t known = fsck_known_length(f, &record->uuid);
+	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
+	const uint64_t recorded =
+		record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
 
+	segment->end_damaged |= segment->length < recorded || segment->length < known;
 	int r = fsck_fill(f, segment, known > recorded ? known : recorded);
 	if (r < 0)
 		return r;
-	if (segment->discarded) {
-		if (segment->length < known)
-			report_lost(f, segment);
-		return 0;
-	}
 	/* Sealed parts never grow, so the record is of an older segment with this UUID. */
 	if (sealed_state && segment->length > recorded)
-		fsck_reopen(&segment->record);
-	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
-	bool begun = !sealed_state && segment->record.flags & CATALOGUE_BEGUN;
-	if (!segment->damaged && segment->length < recorded + begun)
-		length_finding(f, segment, segment->length);
-	if (segment->length < known && (f->options.repair || !segment->damaged))
-		report_missing(f, segment, known);
+		fsck_reopen(record);
+	fsck_need(segment, recorded);
+	if (f->options.required)
+		fsck_need(segment,
+			  f->options.required(f->options.arg, &record->uuid, segment->end_damaged));
+	if (segment->length >= known || f->pass == FSCK_PASS_REPAIR)
+		return reach(f, segment, segment->needed);
+	report_missing(f, segment, known);
+	segment->damaged |= segment->length < segment->needed;
 	return 0;
-}
-
-/* Truncates a segment that came with a clone. It has no local parts. */
-static void truncate_inherited(struct fsck *f, struct fsck_segment *segment, uint64_t gone)
-{
-	struct catalogue_record *record = &segment->record;
-
-	report_gone(f, segment, gone);
-	record->length = gone;
-	if (record->frames_next > gone)
-		record->frames_next = gone;
-	if (gone == 0)
-		record->state = CATALOGUE_REMOVED;
-	f->catalogue_changed = true;
-	segment->length = gone;
-	report_lost(f, segment);
 }
 
 /* A read error is a finding, so that the other segments are still checked. */
@@ -299,19 +308,12 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 	struct part_list list;
 
 	f->result.segments++;
-	if (segment->record.flags & CATALOGUE_INHERITED &&
-	    gone_from(f, segment) < segment->record.length)
-		truncate_inherited(f, segment, gone_from(f, segment));
-	if (segment->record.flags & CATALOGUE_INHERITED) {
-		segment->length = segment->record.length;
-		f->result.segments_remote++;
-		f->result.bytes_remote += segment->length;
-		f->result.bytes_unverified += f->options.deep ? segment->length : 0;
-		return 0; /* no local checksums: the cloud reader verifies it */
-	}
+	if (segment->record.flags & CATALOGUE_INHERITED)
+		return fsck_check_inherited(f, segment);
 	uint64_t parts_remote = f->result.parts_remote;
 	int r = part_list_load(f->disk, &segment->record.uuid, &list);
-	fsck_reopen_if_stale(f, segment, r == 0 ? &list : NULL);
+	if (f->pass == FSCK_PASS_CHECK)
+		fsck_reopen_if_stale(f, segment, r == 0 ? &list : NULL);
 	if (r == 0) {
 		r = check_parts(f, segment, &list);
 		if (r == 0)
@@ -319,8 +321,8 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 		part_list_done(&list);
 	}
 	f->result.segments_remote += f->result.parts_remote > parts_remote;
-	f->result.torn_bytes += segment->filled ? 0 : segment->torn;
-	if (r == 0 || r == -ENOMEM || f->unreachable.code)
+	f->result.torn_bytes += segment->end_damaged ? 0 : segment->torn;
+	if (r == 0 || r == -ENOMEM || f->unreachable.code || f->pass == FSCK_PASS_REPAIR)
 		return r;
 	segment->unreadable = true;
 	(void)reterr_set(&finding, r, "segment %s: cannot be read at byte %" PRIu64 ": %s",

@@ -103,6 +103,23 @@ int damage_file_write(struct disk *disk, const struct damage_file *file, struct 
 	return r < 0 ? reterr_set(err, r, "cannot save the list of damage: %s", strerror(-r)) : 0;
 }
 
+bool damage_file_add_corrupt(struct damage_file *file, const struct segment_range *range)
+{
+	struct segment_range rest = *range;
+	bool added = false;
+
+	while (rest.from < rest.to) {
+		struct segment_range lost = {.from = rest.to, .to = rest.to};
+
+		(void)segment_ranges_find(&file->lost, &rest, &lost);
+		const struct segment_range piece = {rest.segment, rest.from, lost.from};
+		if (!segment_ranges_cover(&file->corrupt, &piece))
+			added |= segment_ranges_add(&file->corrupt, &piece) == 0;
+		rest.from = lost.to;
+	}
+	return added;
+}
+
 int damage_file_lose(struct damage_file *file, const struct segment_ranges *ranges,
 		     struct reterr *err)
 {

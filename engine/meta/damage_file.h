@@ -31,6 +31,8 @@ MUST_CHECK int damage_file_read(struct disk *disk, const struct superblock *supe
 MUST_CHECK int damage_file_write(struct disk *disk, const struct damage_file *file,
 				 struct reterr *err);
 
+/* Returns whether anything was new. A finding that does not fit is dropped: its read still fails. */
+bool damage_file_add_corrupt(struct damage_file *file, const struct segment_range *range);
 /* Moves RANGES from the corrupt to the lost ranges of FILE. */
 MUST_CHECK int damage_file_lose(struct damage_file *file, const struct segment_ranges *ranges,
 				struct reterr *err);

@@ -29,6 +29,9 @@ struct tables {
 	uint8_t *data;
 	uint32_t first; /* slot of the first entry in COPY */
 	uint64_t tag;
+	/* The first entry that find_later() has seen beyond the valid bytes; slot 0: none. */
+	uint32_t later_slot;
+	uint64_t later_offset;
 };
 
 static void tables_done(struct tables *tables)
@@ -232,19 +235,6 @@ static bool same_data(const struct part_entry *a, const struct part_entry *b)
 	return a->offset == b->offset && a->length == b->length && hash_equal(&a->hash, &b->hash);
 }
 
-/* Like check_data(), but first lets the repair callback restore corrupt data. */
-static int check_or_repair(struct part_scan *scan, struct tables *tables,
-			   const struct part_entry *entry, struct hash_stream *stream)
-{
-	int r = check_data(scan, tables, entry, stream);
-	if ((r != -EBADMSG && r != -EIO) || !scan->repair)
-		return r;
-	int repaired = scan->repair(scan->repair_arg, scan, entry);
-	if (repaired == 0)
-		return r;
-	return repaired < 0 ? repaired : check_data(scan, tables, entry, stream);
-}
-
 /* 1: a valid slot, delivered; 0: not valid; negative: the disk's error. */
 static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slot,
 		     struct hash_stream *stream)
@@ -259,7 +249,7 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
 		if (!usable[copy] || (unreadable && same_data(unreadable, &entry[copy])))
 			continue;
-		int r = check_or_repair(scan, tables, &entry[copy], stream);
+		int r = check_data(scan, tables, &entry[copy], stream);
 		if (r == -EIO)
 			unreadable = &entry[copy];
 		if (r == -EBADMSG || r == -EIO)
@@ -316,40 +306,69 @@ static int find_later(struct part_scan *scan, struct tables *tables, uint32_t sl
 			    entry.offset >= scan->limit || entry.offset < scan->start)
 				continue;
 			note_lost(scan, &entry);
+			if (tables->later_slot == 0 && entry.offset > scan->start + scan->length &&
+			    entry.offset - scan->start < scan->geometry.data_size) {
+				tables->later_slot = slot;
+				tables->later_offset = entry.offset;
+			}
 		}
 	}
 	return 0;
 }
 
+/* Judges the invalid *SLOT. Returns 1 if it was passed as a gap, and the scan goes on at *SLOT. */
+static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t *slot)
+{
+	struct part_entry entry = {0};
+	const bool has_entry = candidate(scan, tables, 0, *slot, &entry) ||
+			       candidate(scan, tables, 1, *slot, &entry);
+
+	if (is_unreadable(tables, *slot) && !has_ended(scan)) {
+		scan->damaged = scan->unreadable = true;
+		scan->later_end = scan->geometry.data_size; /* unknown */
+	}
+	tables->later_slot = 0;
+	int r = find_later(scan, tables, *slot + 1);
+	if (r < 0 || !scan->gap || !scan->damaged || !(has_entry || tables->later_slot))
+		return r;
+
+	const struct part_gap gap = {
+		.from = scan->start + scan->length,
+		.to = has_entry ? entry.offset + entry.length : tables->later_offset,
+		.checksum = has_entry ? &entry.hash : NULL,
+		.unreadable = scan->unreadable,
+	};
+	r = scan->gap(scan->arg, scan, &gap);
+	*slot = has_entry ? *slot + 1 : tables->later_slot;
+	scan->length = gap.to - scan->start;
+	scan->damaged = scan->unreadable = false;
+	scan->later_end = 0;
+	return r < 0 ? r : 1;
+}
+
 static int scan_slots(struct part_scan *scan, struct tables *tables, struct hash_stream *stream)
 {
 	bool acknowledged_copy_damaged = false;
+	int r = 1;
 
-	for (uint32_t slot = 0; slot < scan->geometry.entries_max; slot++) {
-		if (slot % SLOTS_PER_READ == 0) {
-			int r = tables_load(scan, tables, slot);
-			if (r < 0)
-				return r;
-		}
-		bool before = scan->copy_damaged;
-		int r = take_slot(scan, tables, slot, stream);
-		if (r < 0)
-			return r;
+	for (uint32_t slot = 0; r > 0 && slot < scan->geometry.entries_max;) {
+		const bool loaded = slot > 0 && slot >= tables->first &&
+				    slot - tables->first < SLOTS_PER_READ;
+		const bool before = scan->copy_damaged;
+
+		r = loaded ? 0 : tables_load(scan, tables, slot);
+		if (r == 0)
+			r = take_slot(scan, tables, slot, stream);
 		if (r == 0) {
-			scan->copy_damaged = acknowledged_copy_damaged;
-			if (is_unreadable(tables, slot) && !has_ended(scan)) {
-				scan->damaged = scan->unreadable = true;
-				scan->later_end = scan->geometry.data_size; /* unknown */
-			}
-			return find_later(scan, tables, slot + 1);
+			r = pass_invalid(scan, tables, &slot);
+			continue;
 		}
-		/*
-		 * A bad copy is a torn write in the last entry, and corruption in an earlier one.
-		 */
+		/* A bad copy is a torn write in the last entry, and corruption in an earlier one. */
 		acknowledged_copy_damaged |= before;
+		slot++;
 	}
 	scan->copy_damaged = acknowledged_copy_damaged;
-	return 0;
+	return r < 0 ? r : 0;
 }
 
 /*

@@ -7,6 +7,13 @@
 #include "engine/disk.h"
 #include "engine/part/format.h"
 
+/* Acknowledged bytes [FROM, TO) of the segment that are corrupt, or have lost their entries. */
+struct part_gap {
+	uint64_t from, to;
+	const struct hash *checksum; /* NULL without an entry */
+	bool unreadable;
+};
+
 struct part_scan {
 	/* in */
 	struct disk_file *file;
@@ -16,13 +23,12 @@ struct part_scan {
 	uint64_t limit; /* where the next part starts: entries from there on are ignored; UINT64_MAX none */
 	/* Optional. Receives the valid bytes in order; an error ends the scan. */
 	int (*bytes)(void *arg, const void *data, size_t size);
-	void *arg;
 	/*
-	 * Optional. Restores the corrupt data of ENTRY: 1 done, 0 no copy has it. An error ends the
-	 * scan.
+	 * Optional. With it, the scan passes over damage whose end is known, and LENGTH includes
+	 * those gaps. An error ends the scan.
 	 */
-	int (*repair)(void *arg, const struct part_scan *scan, const struct part_entry *entry);
-	void *repair_arg;
+	int (*gap)(void *arg, const struct part_scan *scan, const struct part_gap *gap);
+	void *arg;
 	/* out */
 	uint64_t length;    /* valid bytes from the part's start */
 	uint32_t entries;   /* valid ones */

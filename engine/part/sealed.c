@@ -193,9 +193,7 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	if (size == 0)
 		return part_lost(sealed, err);
 	/* A longer file is an interrupted seal; the excess is never read. */
-	if (size < h->length)
-		return reterr_set(err, -EBADMSG, "%s: holds %llu of the sealed part's %llu bytes",
-				  path, (unsigned long long)size, (unsigned long long)h->length);
+	sealed->missing = size < h->length ? h->length - size : 0;
 	part_path(PART_BLOCK_SUMS, &h->segment, h->start, path);
 	(void)!disk_open(disk, path, DISK_READ, &sealed->blocks); /* optional */
 	return 0;

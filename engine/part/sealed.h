@@ -97,6 +97,7 @@ struct sealed {
 	struct disk_file *data;   /* NULL if not requested, or evicted */
 	struct disk_file *marker; /* the eviction marker: holds the bytes from LOCAL_FROM on */
 	uint64_t local_from;      /* bytes below it are remote; page-aligned */
+	uint64_t missing;         /* bytes cut off the end of DATA; the rest can be read */
 	struct disk_file *table;
 	struct disk_file *index;
 	struct disk_file *blocks; /* see block_sums.h; NULL without it, or without DATA */

@@ -1,0 +1,213 @@
+/*
+ * Makes new open parts, which recovery seals: for bytes that no part holds, and in place of an open
+ * part with corrupt commits. Bytes come from the old part, else from a copy, else they are lost.
+ *
+ * A part is written in staging/ and renamed. Its lost ranges are saved before that, and the corrupt
+ * bytes that it replaces are in lost+found/.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "engine/fsck/fsck.h"
+#include "engine/part/scan.h"
+
+struct new_part {
+	struct fsck *f;
+	struct fsck_segment *segment;
+	struct disk_file *file;
+	uint64_t start, end; /* in the segment */
+};
+
+static int new_part_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+			 struct new_part *part)
+{
+	*part = (struct new_part){.f = f, .segment = segment, .start = start, .end = start};
+	return disk_open(f->disk, FSCK_NEW_PART_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE,
+			 &part->file);
+}
+
+static void new_part_close(struct new_part *part)
+{
+	disk_close(part->file);
+	if (part->file)
+		(void)!disk_unlink(part->f->disk, FSCK_NEW_PART_PATH); /* unless it was renamed */
+}
+
+static int new_part_append(void *arg, const void *data, size_t size)
+{
+	struct new_part *part = arg;
+
+	int r = disk_write(part->file, data, size, part->end - part->start);
+	if (r == 0)
+		part->end += size;
+	return r;
+}
+
+/* Appends a lost range, which is a hole in the file. */
+static int new_part_skip(struct new_part *part, uint64_t to)
+{
+	const struct segment_range lost = {part->segment->record.uuid, part->end, to};
+
+	part->end = to;
+	return fsck_set_lost(part->f, &lost);
+}
+
+static int new_part_install(struct new_part *part)
+{
+	const struct uuid *uuid = &part->segment->record.uuid;
+	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
+	struct fsck *f = part->f;
+
+	part_path(PART_DATA, uuid, part->start, path);
+	fsck_set_intact(f, &(struct segment_range){*uuid, part->start, part->end});
+	int r = disk_truncate(part->file, part->end - part->start);
+	if (r == 0)
+		r = fsck_write_entries(f, part->file, uuid, part->start, part->end - part->start);
+	if (r == 0)
+		r = fsck_save_damage(f, NULL);
+	if (r == 0)
+		r = fsck_make_dir(f, uuid, dir);
+	if (r == 0)
+		r = disk_rename(f->disk, FSCK_NEW_PART_PATH, path);
+	part->segment->filled |= r == 0;
+	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
+}
+
+static void report_restored(struct fsck *f, const struct segment_range *range, const char *cause)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	fsck_fixed(f,
+		   "segment %s: bytes %" PRIu64 " to %" PRIu64
+		   ", which %s, were restored from a copy",
+		   uuid_format(&range->segment, text), range->from, range->to, cause);
+}
+
+/* ---- Bytes that no part holds ---------------------------------------------------------------- */
+
+/* A new part ends the open part before it, so this saves what follows that part's last commit. */
+static int keep_tail(struct fsck *f, struct fsck_segment *segment)
+{
+	const struct segment_range tail = {segment->record.uuid, segment->length,
+					   segment->length + segment->torn};
+	struct disk_file *file;
+
+	if (segment->torn == 0)
+		return 0;
+	int r = part_file_open(f->disk, PART_DATA, &tail.segment, segment->open_start, DISK_READ,
+			       &file);
+	if (r < 0)
+		return r;
+	r = fsck_keep_bytes(f, file, segment->open_start, &tail);
+	disk_close(file);
+	if (r == 0)
+		segment->torn = 0;
+	return r;
+}
+
+enum filling { FILL_FROM_COPIES, FILL_AS_LOST };
+
+/* Adds one part that ends at or before TO. Returns 1, or 0 if the copies have nothing. */
+static int add_part(struct fsck *f, struct fsck_segment *segment, uint64_t to, enum filling filling)
+{
+	CLEANUP(new_part_close) struct new_part part = {0};
+	struct segment_range range = {segment->record.uuid, segment->length, to};
+
+	if (range.to - range.from > f->geometry.data_size)
+		range.to = range.from + f->geometry.data_size;
+	int r = new_part_open(f, segment, range.from, &part);
+	if (r == 0)
+		r = filling == FILL_AS_LOST ? new_part_skip(&part, range.to)
+					    : fsck_stream_copies(f, &range, new_part_append, &part);
+	if (r < 0 || part.end == part.start)
+		return r;
+	r = keep_tail(f, segment);
+	if (r == 0)
+		r = new_part_install(&part);
+	if (r < 0)
+		return r;
+	segment->length = part.end;
+	return 1;
+}
+
+int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	const uint64_t from = segment->length;
+
+	int r = from < to ? fsck_copy_continues(f, segment) : 0;
+	while (r > 0 && segment->length < to)
+		r = add_part(f, segment, to, FILL_FROM_COPIES);
+	if (segment->length > from) {
+		f->result.problems++;
+		report_restored(
+			f, &(struct segment_range){segment->record.uuid, from, segment->length},
+			"were missing here");
+	}
+	return r < 0 ? r : 0;
+}
+
+int fsck_fill_as_lost(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	int r = 0;
+
+	while (r >= 0 && segment->length < to)
+		r = add_part(f, segment, to, FILL_AS_LOST);
+	return r < 0 ? r : 0;
+}
+
+/* ---- An open part with corrupt commits ------------------------------------------------------- */
+
+static int append_commit(struct new_part *part, const struct segment_range *commit,
+			 const struct hash *checksum)
+{
+	const size_t size = (size_t)(commit->to - commit->from);
+	uint8_t *data = malloc(size);
+
+	int r = data ? fsck_read_copies(part->f, commit, data, checksum) : -ENOMEM;
+	if (r == 1)
+		r = new_part_append(part, data, size);
+	free(data);
+	return r;
+}
+
+static int replace_gap(void *arg, const struct part_scan *scan, const struct part_gap *gap)
+{
+	struct new_part *part = arg;
+	struct segment_range range = {scan->segment, gap->from, gap->to};
+	int r;
+
+	part->segment->length = gap->from;
+	if (gap->checksum)
+		r = append_commit(part, &range, gap->checksum);
+	else if ((r = fsck_copy_continues(part->f, part->segment)) > 0)
+		r = fsck_stream_copies(part->f, &range, new_part_append, part);
+	if (r == 0)
+		r = fsck_keep_bytes(part->f, scan->file, scan->start, &range);
+	if (r < 0)
+		return r;
+	range.to = part->end;
+	if (range.to > range.from)
+		report_restored(part->f, &range, "did not match their checksum");
+	return part->end < gap->to ? new_part_skip(part, gap->to) : 0;
+}
+
+int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)
+{
+	CLEANUP(new_part_close) struct new_part part = {0};
+
+	scan->bytes = new_part_append;
+	scan->gap = replace_gap;
+	scan->arg = &part;
+	const uint64_t length = scan->length;
+	int r = new_part_open(f, segment, scan->start, &part);
+	if (r == 0)
+		r = part_scan(scan);
+	scan->arg = NULL;
+	if (r == 0 && scan->length != length)
+		r = -EAGAIN;
+	segment->length = scan->start + length;
+	if (r == 0)
+		r = keep_tail(f, segment);
+	return r < 0 ? r : new_part_install(&part);
+}

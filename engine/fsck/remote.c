@@ -1,0 +1,126 @@
+/*
+ * Repairs evicted and inherited bytes that the bucket has lost. If a backup or the block cache has
+ * them, their part or segment becomes local again, so that the next upload restores the bucket.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "engine/fsck/fsck.h"
+
+/* The first bytes of RANGE that the bucket lacks. */
+static bool find_missing(const struct fsck *f, const struct segment_range *range,
+			 struct segment_range *ret)
+{
+	if (f->options.missing)
+		return segment_ranges_find(f->options.missing, range, ret);
+	const uint64_t gone = f->options.gone ? f->options.gone(f->options.arg, &range->segment)
+					      : UINT64_MAX;
+	*ret = (struct segment_range){range->segment, gone > range->from ? gone : range->from,
+				      range->to};
+	return ret->from < ret->to;
+}
+
+struct search {
+	struct fsck *f;
+	const struct sealed *sealed; /* NULL: an inherited segment */
+	uint8_t *page;
+	uint64_t available, lacking; /* missing bytes that a copy has, and that none has */
+};
+
+static bool may_lose(const struct fsck *f)
+{
+	return f->options.allow_data_loss || f->options.gone;
+}
+
+/* Looks for the first chunk of MISSING, and reduces MISSING to what it has covered. */
+static int search_chunk(struct search *search, const struct segment_range *remote,
+			struct segment_range *missing)
+{
+	const uint64_t page = (missing->from - remote->from) / PART_PAGE_SIZE;
+	const uint64_t start = remote->from + page * PART_PAGE_SIZE;
+	struct fsck *f = search->f;
+	struct hash checksum;
+
+	/* A chunk that has a checksum can only be read whole. */
+	if (search->sealed)
+		*missing = (struct segment_range){remote->segment, start, remote->to};
+	if (missing->to > start + PART_PAGE_SIZE)
+		missing->to = start + PART_PAGE_SIZE;
+	if (segment_ranges_cover(&f->damage.lost, missing))
+		return 0;
+	int r = search->sealed ? sealed_page_checksum(search->sealed, page, &checksum) : 0;
+	if (r == 0)
+		r = fsck_read_copies(f, missing, search->page, search->sealed ? &checksum : NULL);
+	if (r < 0)
+		return r;
+	*(r ? &search->available : &search->lacking) += missing->to - missing->from;
+	if (r == 0 && may_lose(f))
+		return fsck_set_lost(f, missing);
+	fsck_set_corrupt(f, missing);
+	return 0;
+}
+
+/* Returns 1 if REMOTE should become local. */
+static int search_copies(struct fsck *f, const struct sealed *sealed,
+			 const struct segment_range *remote)
+{
+	struct search search = {.f = f, .sealed = sealed};
+	struct segment_range rest = *remote, missing;
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (!f->options.repair || f->pass != FSCK_PASS_CHECK)
+		return 0;
+	if (f->options.missing)
+		fsck_set_intact(f, remote);
+	if (!find_missing(f, &rest, &missing))
+		return 0;
+	search.page = malloc(PART_PAGE_SIZE);
+	int r = search.page ? 0 : -ENOMEM;
+	for (; r == 0 && find_missing(f, &rest, &missing); rest.from = missing.to)
+		r = search_chunk(&search, remote, &missing);
+	free(search.page);
+	if (r < 0)
+		return r;
+	if (search.lacking == 0)
+		return search.available > 0;
+	fsck_damage(f, "segment %s: the bucket has lost the only copy of %" PRIu64 " bytes",
+		    uuid_format(&remote->segment, text), search.lacking);
+	f->result.unmended += !may_lose(f);
+	return may_lose(f) && search.available > 0;
+}
+
+int fsck_check_evicted(struct fsck *f, const struct sealed *sealed)
+{
+	const struct sealed_header *h = &sealed->header;
+
+	int r = search_copies(
+		f, sealed,
+		&(struct segment_range){h->segment, h->start, h->start + sealed->local_from});
+	if (r > 0)
+		r = fsck_unevict(f, sealed);
+	return r < 0 ? r : 0;
+}
+
+int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
+{
+	struct catalogue_record *record = &segment->record;
+
+	int r = search_copies(f, NULL, &(struct segment_range){record->uuid, 0, record->length});
+	segment->length = 0;
+	if (r > 0)
+		r = fsck_fill(f, segment, record->length);
+	/* While the record says that it is inherited, its parts are ignored. */
+	segment->filled = r == 0 && segment->length == record->length;
+	if (segment->filled) {
+		record->flags &= (uint8_t)~CATALOGUE_INHERITED;
+		record->epoch++; /* not an interrupted import */
+		return 0;
+	}
+	segment->length = record->length;
+	f->result.segments_remote++;
+	f->result.bytes_remote += record->length;
+	/* It has no local checksums: the bucket's reader verifies it. */
+	f->result.bytes_unverified += f->options.deep ? record->length : 0;
+	return r;
+}
