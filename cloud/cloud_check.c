@@ -598,6 +598,8 @@ static int read_chain(struct check *c)
 		return 0;
 	if (r == -EBADMSG || r == -E2BIG) {
 		found(c, &why, false);
+		if (c->options->gaps)
+			c->options->gaps(c->options->arg, NULL);
 		return 0;
 	}
 	if (r < 0)

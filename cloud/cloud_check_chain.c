@@ -184,10 +184,7 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 /* A full manifest must be able to list every segment. */
 static int check_capacity(const struct upload_plan *plan, struct reterr *err)
 {
-	size_t count = UPLOAD_CHANGES_MAX;
-	for (size_t i = 0; i < plan->table.count; i++)
-		count += plan->table.segments[i].listed_n > 0;
-	return count <= MANIFEST_SEGMENTS_MAX
+	return upload_full_fits(plan)
 		       ? 0
 		       : reterr_set(err, -E2BIG,
 				    "one manifest cannot list all segments of this store: upload "

@@ -54,8 +54,10 @@ struct fs_cloud {
 	 * interrupted; -EROFS: the upload has stopped for good; -ECANCELED after STOP.
 	 */
 	int (*flush)(void *arg, const struct remote_caller *caller, struct reterr *err);
-	/* Uploads the missing objects of SEGMENT again. -ENOENT: never uploaded; -EROFS. */
+	/* Repairs the objects of SEGMENT or, if it is NULL, starts an audit. -ENOENT: never uploaded; -EROFS. */
 	int (*note_gaps)(void *arg, const struct uuid *segment, struct reterr *err);
+	/* As uploader_scrub(). Without an uploader, it skips the segment. */
+	int (*scrub)(void *arg, const struct uuid *segment, uint64_t *offset, struct reterr *err);
 	/* Confirms that an empty remote may be filled. -ENOENT: no such question; -EROFS. */
 	int (*accept_empty)(void *arg, struct reterr *err);
 	/* Fetches the block at POSITION onto the cache's disk. May be NULL. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/json_writer.h"
 #include "base/text_size.h"
@@ -144,6 +145,27 @@ MUST_CHECK static int text_removed(const struct cloud_status *status, struct buf
 			  text_size(status->bytes_removed, size), status->segments_removed);
 }
 
+static uint64_t audit_seconds(const struct cloud_status *status)
+{
+	return status->audit_ns / 1000000000;
+}
+
+MUST_CHECK static int text_audit(const struct cloud_status *status, struct buf *out)
+{
+	const time_t seconds = (time_t)audit_seconds(status);
+	char when[32];
+	struct tm tm;
+
+	if (seconds == 0 || !gmtime_r(&seconds, &tm) ||
+	    strftime(when, sizeof(when), "%F %T UTC", &tm) == 0)
+		return 0;
+	if (status->audit_problems == 0 && status->unrepaired == 0)
+		return buf_printf(out, "audit      %s: the bucket was complete\n", when);
+	return buf_printf(out,
+			  "audit      %s: %" PRIu64 " problems found, %" PRIu64 " unrepaired now\n",
+			  when, status->audit_problems, status->unrepaired);
+}
+
 MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
@@ -240,6 +262,8 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 	if (r == 0)
 		r = text_removed(status, out);
 	if (r == 0)
+		r = text_audit(status, out);
+	if (r == 0)
 		r = usage_as_text(&status->usage, out);
 	if (r == 0)
 		r = buf_printf(out, "fsync      waits for %s\n",
@@ -264,7 +288,7 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 	return r < 0 ? r : text_error(status, out);
 }
 
-int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
+static int summary_state(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
 
@@ -292,6 +316,12 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 	return r < 0 ? r : text_error(status, out);
 }
 
+int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
+{
+	const int r = summary_state(status, out);
+	return r < 0 ? r : text_audit(status, out);
+}
+
 int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 {
 	if (!cloud_status_error(status))
@@ -304,7 +334,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 static const char metric_prefix[] = "protofs_cloud_";
 
-enum { NUMBERS = 23 };
+enum { NUMBERS = 26 };
 
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
@@ -322,6 +352,12 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		 s->segments_removed},
 		{"bytes_removed", GAUGE, "Bytes of removed segments awaiting deletion.",
 		 s->bytes_removed},
+		{"audit_timestamp_seconds", GAUGE,
+		 "When the last audit of the bucket ended; 0 before the first.", audit_seconds(s)},
+		{"audit_problems", GAUGE, "Damaged segments and manifest chains at the last audit.",
+		 s->audit_problems},
+		{"unrepaired", GAUGE, "Damaged segments and manifest chains in the bucket now.",
+		 s->unrepaired},
 		{"bytes_sent", COUNTER, "Bytes sent in request bodies.", s->remote.bytes_sent},
 		{"bytes_received", COUNTER, "Bytes received in response bodies.",
 		 s->remote.bytes_received},

@@ -38,8 +38,9 @@ struct cloud_status {
 	uint64_t bytes_behind; /* written but not yet uploaded */
 	/* Age of the oldest of them. On a read replica: since it last had the newest manifest. */
 	uint64_t ms_behind;
-	bool stale;            /* a read replica fails to follow, or has not caught up yet */
-	struct reterr corrupt; /* why a read of the cloud failed verification; code 0: none did */
+	bool stale; /* a read replica fails to follow, or has not caught up yet */
+	struct reterr
+		corrupt; /* what a read or the audit has found wrong in the bucket; code 0: nothing */
 	uint64_t bytes_uploaded, blocks_uploaded, deltas_uploaded, manifests; /* since the mount */
 	uint64_t manifest; /* number of the newest; 0 none */
 	uint64_t root_seq; /* the newest uploaded root; 0 none */
@@ -49,6 +50,10 @@ struct cloud_status {
 	uint64_t retry_ms;                        /* until the next attempt; 0: none is planned */
 	struct reterr error;                      /* code 0: none */
 	bool conditional;                         /* the remote supports conditional writes */
+
+	uint64_t audit_ns; /* when the last audit ended; 0: none since the mount */
+	/* Segments with missing or corrupt objects, plus one for a broken chain: then, and now. */
+	uint64_t audit_problems, unrepaired;
 
 	struct block_store_status remote;
 	struct bucket_usage usage;

@@ -40,6 +40,8 @@ static void on_gaps(void *arg, const struct uuid *segment)
 	int r = fsck->target->ops->note_gaps(fsck->target, segment, &why);
 	if (r == 0)
 		fsck->requeued++;
+	else if (!segment)
+		log_warning("the mount cannot upload a new manifest: %s", store_why(&why, r));
 	else
 		log_warning("the mount cannot upload segment %s again: %s",
 			    uuid_format(segment, uuid), store_why(&why, r));
@@ -186,6 +188,7 @@ static int upload(struct opened *in, struct reterr *err)
 {
 	struct store_cloud *cloud = in->store->cloud;
 
+	store_cloud_skip_audit(cloud); /* the check reports what it would repair silently */
 	int r = store_cloud_start(cloud, in->store->engine, false, false, err);
 	if (r < 0)
 		return r;

@@ -259,8 +259,9 @@ static int mounted_note_gaps(struct target *target, const struct uuid *segment, 
 	static const char path[] = ".ctl/flush";
 	struct mounted *mounted = target_mount_of(target);
 	char text[UUID_TEXT_LENGTH + 1];
+	const char *command = segment ? uuid_format(segment, text) : "audit";
 	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : fd_write(fd, uuid_format(segment, text), UUID_TEXT_LENGTH);
+	int r = fd < 0 ? -errno : fd_write(fd, command, strlen(command));
 	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 

@@ -29,8 +29,7 @@ struct cover {
 	struct restore_coverage coverage;
 	struct block_key delta; /* the last delta that extended the coverage; to 0: none */
 	uint64_t hidden;        /* readers find an invalid block, not the deltas below this byte */
-	bool has_hole;
-	struct reterr cause; /* of its first hole */
+	struct reterr cause;    /* of its first hole */
 };
 
 /* ---- What overlaps must be equal --------------------------------------------------- */
@@ -157,7 +156,7 @@ static int pass_hole(struct cover *c, uint64_t to)
 		c->coverage.length = hole.to;
 	if (segment_ranges_cover(c->lost, &hole))
 		return 0;
-	c->has_hole = true;
+	c->coverage.has_hole = true;
 	if (c->cause.code == 0)
 		(void)reterr_set(&c->cause, -EBADMSG,
 				 "%s is missing, or its deltas: no object has bytes %" PRIu64
@@ -237,7 +236,6 @@ static void begin_segment(struct cover *c, const struct manifest_segment *said)
 	c->coverage = (struct restore_coverage){.deltas = UINT64_MAX};
 	c->delta = (struct block_key){.to = 0};
 	c->hidden = 0;
-	c->has_hole = false;
 	c->cause.code = 0;
 }
 
@@ -262,7 +260,7 @@ static int cover_segment(struct cover *c, const struct manifest_segment *said)
 			r = end_segment(c);
 		if (r < 0)
 			return r;
-		if (!c->has_hole)
+		if (!c->coverage.has_hole)
 			return 0;
 	}
 	return 1;
@@ -292,7 +290,7 @@ static int leave(struct walk *w)
 	if (w->current == w->chain->count)
 		return 0;
 	int r = end_segment(&w->cover);
-	if (r == 0 && !w->cover.has_hole)
+	if (r == 0 && !w->cover.coverage.has_hole)
 		w->coverage[w->current] = w->cover.coverage;
 	return r;
 }
@@ -363,12 +361,12 @@ static int cover_all(struct block_store *store, const struct manifest_chain *cha
 	return r < 0 ? r : 0;
 }
 
-int restore_cover(struct block_store *store, const struct manifest_chain *chain, bool check_tails,
+int restore_cover(struct block_store *store, const struct manifest_chain *chain, bool allow_holes,
 		  struct reterr *err, struct restore_coverage **ret)
 {
 	CLEANUP(walk_done) struct walk w = {0};
 
-	int r = cover_all(store, chain, check_tails, false, err, &w);
+	int r = cover_all(store, chain, false, allow_holes, err, &w);
 	if (r < 0)
 		return r;
 	*ret = w.coverage;

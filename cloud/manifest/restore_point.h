@@ -15,6 +15,7 @@ struct restore_coverage {
 	uint64_t length; /* blocks, deltas and lost ranges cover [0, length) */
 	uint64_t blocks; /* ... blocks alone, including wholly lost ones */
 	uint64_t deltas; /* the first block that has deltas; UINT64_MAX: none */
+	bool has_hole;   /* LENGTH passes over listed bytes that are missing, and not lost */
 	/*
 	 * Set by the uploader: the local segment conflicts from LOST_AT on (cloud/upload/table.h).
 	 */
@@ -25,11 +26,11 @@ struct restore_coverage {
 
 /*
  * Allocates RET with one entry per segment of CHAIN, each covering at least the listed length.
- * CHECK_TAILS sends a HEAD for each object beyond that. -EBADMSG a listed object is missing or has
- * an impossible size, or overlapping deltas differ; ERR names it.
+ * -EBADMSG overlapping deltas differ or, without ALLOW_HOLES, a listed object is missing or has an
+ * impossible size; ERR names it.
  */
 MUST_CHECK int restore_cover(struct block_store *store, const struct manifest_chain *chain,
-			     bool check_tails, struct reterr *err, struct restore_coverage **ret);
+			     bool allow_holes, struct reterr *err, struct restore_coverage **ret);
 
 /*
  * Exactly the state that manifest N lists, without later bytes; otherwise as

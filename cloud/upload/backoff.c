@@ -134,6 +134,8 @@ void upload_set_gaps(struct upload_backoff *backoff, struct upload_segment *s,
 	backoff->damage.gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
 	backoff->damage.gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
 	s->gaps = state;
+	if (state == GAPS_UNKNOWN)
+		s->suspect_to = 0;
 }
 
 void upload_note_gaps_left(struct upload_backoff *backoff, struct upload_segment *s,

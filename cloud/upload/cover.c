@@ -98,6 +98,15 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (!io->source->ops->find(io->source, &entry->uuid, &here))
 		return compare_absent(plan, i, title, ret);
 	coverage->created_ns = here.created_ns;
+	/* Missing blocks count as confirmed, so that their repair holds up no round. */
+	if (coverage->has_hole) {
+		const bool ends_short = entry->ended && !here.foreign &&
+					coverage->deltas == UINT64_MAX;
+		const uint64_t blocks =
+			entry->length - (ends_short ? 0 : entry->length % io->block_size);
+		if (coverage->blocks < blocks)
+			coverage->blocks = blocks;
+	}
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
 	/*
@@ -174,7 +183,8 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 }
 
 /* Passes over the store's lost ranges too, which the manifests may not list yet. */
-static int find_coverage(struct upload_io *io, struct upload_plan *plan, struct reterr *err)
+static int find_coverage(struct upload_io *io, struct upload_plan *plan, bool allow_holes,
+			 struct reterr *err)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
 	struct manifest_chain chain = plan->chain_read;
@@ -188,7 +198,7 @@ static int find_coverage(struct upload_io *io, struct upload_plan *plan, struct 
 	for (size_t i = 0; i < chain.count; i++)
 		if (upload_lost_any(&lost, &chain.segments[i].segment.uuid))
 			chain.segments[i].segment.summed = false;
-	return restore_cover(io->store, &chain, false, err, &plan->coverage);
+	return restore_cover(io->store, &chain, allow_holes, err, &plan->coverage);
 }
 
 int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
@@ -197,7 +207,8 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 	const struct manifest_chain *chain = &plan->chain_read;
 	struct source_root root;
 
-	int r = find_coverage(io, plan, &ret->err);
+	/* The audit fills the holes in what this store or its cluster has written. */
+	int r = find_coverage(io, plan, plan->audit.enabled && title != TITLE_SUCCESSOR, &ret->err);
 	if (r < 0)
 		return r;
 	if (!io->buffer)

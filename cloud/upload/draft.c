@@ -31,7 +31,8 @@ static bool is_change(const struct upload_plan *plan, const struct upload_segmen
 
 bool upload_manifest_first(const struct upload_plan *plan)
 {
-	return plan->lost.unlisted;
+	return plan->lost.unlisted || plan->audit.needs_manifest ||
+	       plan->audit.chain == CHAIN_BROKEN;
 }
 
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -53,7 +54,8 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 bool upload_has_news(const struct upload_plan *plan)
 {
 	bool news = !upload_round_reached(&plan->round) ||
-		    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq);
+		    (!plan->round.lacks && (plan->round.root.seq > plan->chain.root.seq ||
+					    plan->audit.chain == CHAIN_PARTLY_READ));
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
 		news = is_change(plan, s) || upload_marks_gone(plan, s);
@@ -95,6 +97,11 @@ static struct listed count_listed(const struct upload_table *table)
 		listed.deleted += s->gone == GONE_DELETED;
 	}
 	return listed;
+}
+
+bool upload_full_fits(const struct upload_plan *plan)
+{
+	return count_listed(&plan->table).live + UPLOAD_CHANGES_MAX <= MANIFEST_SEGMENTS_MAX;
 }
 
 /* A full list must free at least as many manifests and table entries as it has entries. */
@@ -237,6 +244,45 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	return 0;
 }
 
+/* Whether the draft replaces a broken chain. WHOLE: it closes a round that has missed nothing. */
+static bool restarts_chain(struct upload_plan *plan, bool whole)
+{
+	if (plan->audit.chain == CHAIN_PARTLY_READ) {
+		/* An outdated entry may name a segment whose objects are deleted. */
+		for (size_t i = 0; i < plan->table.active_count && whole; i++) {
+			const struct upload_segment *s =
+				&plan->table.segments[plan->table.active[i]];
+			whole = !upload_removal_unlisted(s) || upload_marks_gone(plan, s);
+		}
+		return whole && upload_full_fits(plan);
+	}
+	if (plan->audit.chain != CHAIN_INTACT)
+		upload_audit_note_broken(plan); /* the number of segments may have changed */
+	return plan->audit.chain == CHAIN_BROKEN;
+}
+
+/* Sets the manifest after which the draft's list begins. */
+static int choose_since(struct upload_plan *plan, size_t changes, bool all, bool whole)
+{
+	const struct upload_chain *chain = &plan->chain;
+	struct manifest *draft = &plan->draft.manifest;
+
+	if (restarts_chain(plan, whole))
+		return 0;
+	if (!run_due(plan)) {
+		draft->since = chain->n;
+		return 0;
+	}
+	int kept = choose_runs(plan, changes, all);
+	if (kept == 0 && plan->audit.chain == CHAIN_PARTLY_READ)
+		kept = 1;
+	if (kept > 0) {
+		draft->since = chain->runs[kept - 1].n;
+		draft->since_hash = chain->runs[kept - 1].hash;
+	}
+	return kept < 0 ? kept : 0;
+}
+
 static int prepare(struct upload_plan *plan, bool claim)
 {
 	const struct upload_chain *chain = &plan->chain;
@@ -280,19 +326,11 @@ static int prepare(struct upload_plan *plan, bool claim)
 	if (plan->draft.manifest.point_ns < chain->point_ns)
 		plan->draft.manifest.clock_step = chain->n + 1;
 
-	uint64_t since = chain->n;
-	if (run_due(plan)) {
-		int kept = choose_runs(plan, changes + going, all);
-		if (kept < 0)
-			return kept;
-		since = kept > 0 ? chain->runs[kept - 1].n : 0;
-		if (kept > 0)
-			plan->draft.manifest.since_hash = chain->runs[kept - 1].hash;
-	}
-	plan->draft.manifest.since = since;
-	int r = upload_lost_list(plan, &plan->draft.manifest.lost);
+	int r = choose_since(plan, changes + going, all, whole);
 	if (r == 0)
-		r = fill(plan, since, changes, going);
+		r = upload_lost_list(plan, &plan->draft.manifest.lost);
+	if (r == 0)
+		r = fill(plan, plan->draft.manifest.since, changes, going);
 	return r < 0 ? r : upload_carry_list(plan, &plan->draft.manifest);
 }
 
@@ -439,6 +477,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->clock_step = draft->clock_step;
 	chain->owner = draft->owner;
 	upload_lost_listed(plan, &plan->draft.manifest.lost);
+	upload_audit_listed(&plan->audit, draft->since == 0);
 	plan->draft.confirmed_ms = now_ms;
 	upload_eviction_wanted(&plan->eviction);
 	if (plan->draft.closes)
@@ -483,6 +522,11 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->run_count = read->run_count;
 		memcpy(chain->runs, read->runs, sizeof(chain->runs));
 	}
+	if (read && read->gap > 0) { /* until it is restarted, every list must lead to the gap */
+		plan->audit.chain = CHAIN_PARTLY_READ;
+		chain->runs[0] = (struct manifest_run){.n = chain->n, .hash = chain->hash};
+		chain->run_count = 1;
+	}
 	plan->since_run = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
 		plan->since_run += plan->table.segments[i].listed_n > newest_run(chain);
@@ -494,6 +538,7 @@ void upload_chain_forget(struct upload_plan *plan)
 		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
 	plan->since_run = 0;
 	upload_lost_listed(plan, &(struct segment_ranges){0});
+	upload_audit_listed(&plan->audit, true);
 	upload_draft_done(&plan->draft);
 	plan->draft.manifest.n = 0;
 }

@@ -42,6 +42,8 @@ struct upload_draft {
 
 /* Whether all uploads wait for a manifest, which needs no round. */
 bool upload_manifest_first(const struct upload_plan *plan);
+/* Whether one manifest can list every segment. */
+bool upload_full_fits(const struct upload_plan *plan);
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 /* False: the round has brought nothing new, and needs no manifest. */
 bool upload_has_news(const struct upload_plan *plan);

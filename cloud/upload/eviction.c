@@ -17,7 +17,7 @@ static bool is_evictable(const struct upload_table *table, const struct source_p
 	 * the part's remainder, since listing it again would need the checksums of the evicted
 	 * bytes.
 	 */
-	bool same = s && s->here && s->number == part->number;
+	bool same = s && s->here && s->number == part->number && s->gaps == GAPS_UNKNOWN;
 	return same && !s->lost && s->listed_n > 0 && part->away <= s->full &&
 	       part->end <= s->listed;
 }

@@ -1,4 +1,4 @@
-/* Executes transfers: uploads, deletions, re-uploads of lost objects, and comparisons. */
+/* Executes transfers: uploads, deletions and comparisons. */
 #include "cloud/upload/exec.h"
 
 #include <errno.h>
@@ -136,7 +136,7 @@ static void put(struct upload_io *io, const struct upload_step *step, const char
 	if (!step->look_first || r == -ENOENT) {
 		r = upload_put(io->source, &step->segment, step->from, step->to, io->buffer,
 			       io->store, key, &ret->err);
-		ret->bytes = r == 0 ? size : 0;
+		ret->bytes += r == 0 ? size : 0;
 		if (r == -EEXIST)
 			r = block_store_head(io->store, key, &head, &ret->err) < 0 ? -EAGAIN
 										   : -EEXIST;
@@ -155,8 +155,7 @@ out:
 	ret->r = r < 0 ? r : 0;
 }
 
-/* Allocates IO's buffer on first use. Without memory, sets RET and returns false. */
-static bool has_buffer(struct upload_io *io, struct upload_result *ret)
+bool upload_has_buffer(struct upload_io *io, struct upload_result *ret)
 {
 	const size_t pages = ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
 	if (io->buffer)
@@ -171,7 +170,19 @@ static bool has_buffer(struct upload_io *io, struct upload_result *ret)
 	return true;
 }
 
-static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+void upload_read_object(struct upload_io *io, const struct upload_step *step,
+			struct upload_result *ret)
+{
+	invariant(step->to - step->from <= io->block_size);
+	if (!upload_has_buffer(io, ret))
+		return;
+	ret->r = read_object(io, step, &ret->err);
+	if (ret->r < 0)
+		blame(io, &step->segment, step->from, step->to, ret->r, ret);
+}
+
+void upload_send_object(struct upload_io *io, const struct upload_step *step,
+			struct upload_result *ret)
 {
 	char text[BLOCK_KEY_MAX + 1];
 	const struct block_key key = {
@@ -181,18 +192,16 @@ static void upload(struct upload_io *io, const struct upload_step *step, struct 
 		.from = step->from - step->position,
 		.to = step->to - step->position,
 	};
-	invariant(step->to - step->from <= io->block_size);
-	if (!has_buffer(io, ret))
-		return;
-	int r = read_object(io, step, &ret->err);
-	if (r < 0) {
-		ret->r = r;
-		blame(io, &step->segment, step->from, step->to, r, ret);
-		return;
-	}
 	enter(io->sending);
 	put(io, step, block_key_format(&key, text), ret);
 	leave(io->sending);
+}
+
+static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	upload_read_object(io, step, ret);
+	if (ret->r == 0)
+		upload_send_object(io, step, ret);
 }
 
 /* ---- Deleting ------------------------------------------------------------------------------- */
@@ -337,77 +346,6 @@ static void trace_full(struct upload_io *io, uint64_t n, struct upload_result *r
 	manifest_chain_done(&chain);
 }
 
-/* ---- Repair ---- */
-
-struct repair {
-	struct upload_io *io;
-	const struct upload_step *step;
-	struct upload_result *result;
-	uint64_t covered; /* by the objects so far */
-};
-
-/* Reports that the bytes of SUB are neither in the remote nor on this disk. */
-static void report_left(struct repair *m, const struct upload_step *sub)
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	struct upload_result *result = m->result;
-	if ((result->r != -ENOENT && result->r != -EBADMSG) ||
-	    !(result->local || result->remote_read))
-		return;
-	result->local = true;
-	result->r = reterr_set(
-		&result->err, -EBADMSG,
-		"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
-		", which this disk does not have either: only a copy of the bucket can have them",
-		uuid_format(&sub->segment, uuid), sub->from, sub->to);
-}
-
-/* Uploads the bytes up to TO: as blocks where the remote had blocks, otherwise as deltas. */
-static int fill_gap(struct repair *m, uint64_t to)
-{
-	const uint64_t size = m->io->block_size;
-	while (m->result->r == 0 && !m->result->fenced && m->covered < to) {
-		struct upload_step sub = *m->step;
-		sub.position = m->covered - m->covered % size;
-		const bool whole = sub.position < sub.full;
-		const uint64_t end = whole ? sub.full : to;
-		sub.kind = whole ? UPLOAD_BLOCK : UPLOAD_DELTA;
-		sub.from = whole ? sub.position : m->covered;
-		sub.to = end < sub.position + size ? end : sub.position + size;
-		sub.last = whole && sub.to - sub.from < size;
-		sub.look_first = true;
-		const uint64_t sent = m->result->bytes;
-		upload(m->io, &sub, m->result);
-		m->result->bytes += sent;
-		report_left(m, &sub);
-		m->covered = sub.to;
-	}
-	return m->result->fenced ? -EROFS : m->result->r;
-}
-
-static int repair_before(void *arg, const struct block_object *object)
-{
-	struct repair *m = arg;
-	int r = fill_gap(m, object->from < m->step->to ? object->from : m->step->to);
-	if (r == 0 && object->to > m->covered)
-		m->covered = object->to;
-	return r;
-}
-
-static void repair_segment(struct upload_io *io, const struct upload_step *step,
-			   struct upload_result *ret)
-{
-	struct repair m = {.io = io, .step = step, .result = ret};
-	struct reterr err = {0};
-	int r = block_list_segment(io->store, &step->segment, "", repair_before, &m, &err);
-	if (r == 0)
-		r = fill_gap(&m, step->to);
-	if (ret->r == 0 && !ret->fenced && r < 0) {
-		ret->r = r;
-		ret->err = err;
-	}
-}
-
 /* ---- Comparing ------------------------------------------------------------------------------ */
 
 struct comparison {
@@ -462,7 +400,7 @@ static void compare(struct upload_io *io, const struct upload_step *step, struct
 {
 	struct comparison comparison = {.io = io, .step = step, .result = ret};
 	struct reterr err = {0};
-	if (!has_buffer(io, ret))
+	if (!upload_has_buffer(io, ret))
 		return;
 	ret->r = block_list_segment(io->store, &step->segment, "", compare_object, &comparison,
 				    &err);
@@ -485,7 +423,7 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 	else if (step->kind == UPLOAD_COMPARE)
 		compare(io, step, ret);
 	else if (step->kind == UPLOAD_REPAIR)
-		repair_segment(io, step, ret);
+		upload_repair(io, step, ret);
 	else
 		upload_exec_serial(io, plan, step, ret);
 	if (ret->r < 0 && ret->err.code == 0)

@@ -30,6 +30,9 @@ struct upload_io {
 	 * concurrent requests, while further threads read ahead.
 	 */
 	struct upload_gate *reading, *sending;
+	/* Optional. Waits until the rate limit lets a repair send SIZE bytes. False: it must stop. */
+	bool (*pace)(void *arg, uint64_t size);
+	void *pace_arg;
 
 	uint8_t *buffer;           /* one block, allocated on first use; aligned for O_DIRECT */
 	struct source_point point; /* held by the thread that runs the serial steps */
@@ -40,6 +43,23 @@ struct upload_io {
 void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		 struct upload_result *ret);
 void upload_io_done(struct upload_io *io);
+
+/* Allocates IO's buffer on first use. Without memory, sets RET and returns false. */
+bool upload_has_buffer(struct upload_io *io, struct upload_result *ret);
+/* The two halves of a BLOCK or DELTA step. The buffer holds the object in between. */
+void upload_read_object(struct upload_io *io, const struct upload_step *step,
+			struct upload_result *ret);
+void upload_send_object(struct upload_io *io, const struct upload_step *step,
+			struct upload_result *ret);
+
+/* exec_repair.c */
+void upload_repair(struct upload_io *io, const struct upload_step *step, struct upload_result *ret);
+/*
+ * Downloads the block at SUSPECT_FROM of a REPAIR step, or the deltas from there on. Returns 1 if
+ * they need that repair, else 0.
+ */
+MUST_CHECK int upload_scrub(struct upload_io *io, const struct upload_step *step,
+			    struct reterr *err);
 
 /* exec_serial.c */
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,

@@ -89,6 +89,26 @@ static enum upload_title title_of(const struct upload_plan *plan, enum attach_ca
 		       : TITLE_AUTHOR;
 }
 
+/*
+ * An elected leader has all that its cluster has uploaded, so it can restart a broken chain. The newest
+ * manifest must be intact, since it names the owner.
+ */
+static int read_chain(struct upload_io *io, struct upload_plan *plan, struct reterr *err)
+{
+	struct manifest_chain *chain = &plan->chain_read;
+	struct reterr why = {0};
+
+	int r = manifest_chain_read(io->store, err, chain);
+	if (r != -EBADMSG || !plan->audit.enabled || !upload_is_member(plan))
+		return r;
+	r = manifest_chain_read_left(io->store, &why, chain);
+	if (r < 0)
+		return reterr_set(err, r, "%s", why.text);
+	return chain->gap < chain->newest.n && title_of(plan, CASE_OURS) == TITLE_ELECTED
+		       ? 0
+		       : -EBADMSG;
+}
+
 /* Reads the remote's state into plan->chain_read, and decides by comparing the store with it. */
 static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool may_refill,
 			  struct upload_result *ret)
@@ -100,7 +120,7 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 
 	if (has_inherited(io->source))
 		store.role = ATTACH_WRITER;
-	int r = manifest_chain_read(io->store, &ret->err, chain);
+	int r = read_chain(io, plan, &ret->err);
 	if (r == 0)
 		attach_survey_from(io->store, &store, &chain->newest, &chain->hash, &bucket);
 	else if (r != -ENOENT)

@@ -56,6 +56,27 @@ static bool is_lost(int found)
 	return found == 0 || is_foreign(found);
 }
 
+/*
+ * Returns FOUND, the result of probing the confirmed manifest, or 1 if that manifest is merely corrupt:
+ * it is invalid, and follows one of this store. It still occupies its number, so the next one fences
+ * as usual.
+ */
+static int excuse_corrupt(struct upload_io *io, const struct upload_plan *plan, int found,
+			  struct upload_result *ret)
+{
+	const struct upload_chain *chain = &plan->chain;
+	CLEANUP(manifest_done) struct manifest manifest = {0};
+	struct hash hash;
+
+	if ((found != -EEXIST && found != -EBADMSG) || !plan->audit.enabled || chain->n < 2 ||
+	    manifest_get(io->store, chain->n, NULL, &manifest, &hash, NULL) != -EBADMSG ||
+	    manifest_get(io->store, chain->n - 1, NULL, &manifest, &hash, NULL) < 0)
+		return found;
+	ret->corrupt_end = uuid_equal(&manifest.owner, &plan->store) &&
+			   (manifest.session == chain->claim.session || chain->claim.n == chain->n);
+	return ret->corrupt_end ? 1 : found;
+}
+
 /* Returns 0 if the chain ends with the confirmed manifest or the draft; -EEXIST if it goes on. */
 static int check_end(struct upload_io *io, const struct upload_plan *plan, struct reterr *err)
 {
@@ -73,6 +94,7 @@ void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 {
 	const struct upload_chain *chain = &plan->chain;
 	int r = chain->n > 0 ? probe_manifest(io->store, chain->n, &chain->hash, &ret->err) : 1;
+	r = excuse_corrupt(io, plan, r, ret);
 	const bool lost = is_lost(r);
 
 	if (lost)
@@ -219,9 +241,10 @@ static int judge_put(const struct request *request, struct upload_result *ret)
  * Readers walk the chain backwards, so a manifest counts only if its predecessor is there. -EEXIST
  * the chain does not end with the draft.
  */
-static int put_draft(struct upload_io *io, const struct upload_draft *draft,
+static int put_draft(struct upload_io *io, const struct upload_plan *plan,
 		     const struct upload_step *step, struct upload_result *ret)
 {
+	const struct upload_draft *draft = &plan->draft;
 	const size_t count = DELTAS + draft->manifest.carried_count;
 	struct request requests[REQUESTS_MAX] = {0};
 	struct block_store_status status;
@@ -239,11 +262,13 @@ static int put_draft(struct upload_io *io, const struct upload_draft *draft,
 	if (step->early) {
 		requests[PREDECESSOR].send = status.encoded ? send_get : send_head;
 	} else {
-		requests[PREDECESSOR].r = send_head(&requests[PREDECESSOR]);
+		requests[PREDECESSOR].r =
+			excuse_corrupt(io, plan, send_head(&requests[PREDECESSOR]), ret);
 		if (requests[PREDECESSOR].r <= 0)
 			return judge_predecessor(io, &requests[PREDECESSOR], ret);
 	}
 	send_all(io, requests, count);
+	requests[PREDECESSOR].r = excuse_corrupt(io, plan, requests[PREDECESSOR].r, ret);
 	int r = judge_predecessor(io, &requests[PREDECESSOR], ret);
 	for (size_t i = MANIFEST; i < count; i++) {
 		ret->bytes += requests[i].bytes;
@@ -262,7 +287,7 @@ static int put_draft(struct upload_io *io, const struct upload_draft *draft,
 void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret)
 {
-	ret->r = put_draft(io, &plan->draft, step, ret);
+	ret->r = put_draft(io, plan, step, ret);
 	if (ret->r != -EEXIST)
 		return;
 	ret->r = upload_reconsider(io, plan, step, ret);

@@ -145,7 +145,7 @@ static void transfer_requeue(struct upload_plan *plan, const struct upload_step 
 	else if (step->kind == UPLOAD_COMPARE)
 		s->compare_sent = false;
 	else if (step->kind == UPLOAD_REPAIR)
-		upload_set_gaps(&plan->backoff, s, GAPS_REPORTED);
+		upload_set_gaps(&plan->backoff, s, s->here ? GAPS_REPORTED : GAPS_UNKNOWN);
 	else {
 		s->trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 		s->trash_sent = UPLOAD_NONE;
@@ -225,7 +225,8 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		upload_set_fenced(&plan->backoff, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
-	else if (step->kind == UPLOAD_REPAIR && result->local && result->r != -ENOMEM)
+	else if (step->kind == UPLOAD_REPAIR && s && s->here && result->local &&
+		 result->r != -ENOMEM && result->r != -ENOENT)
 		upload_note_gaps_left(&plan->backoff, s, &result->err);
 	else if (s && result->r != -ENOMEM &&
 		 (result->local || (result->remote_read && gives_up(plan, now_ms, s))))
@@ -234,9 +235,11 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		try_later(plan, now_ms, result);
 }
 
-/* Records that a step found the remote to lack conditional writes. */
+/* Records what a step has learned about the remote. */
 static void judge_remote(struct upload_plan *plan, const struct upload_result *result)
 {
+	if (result->corrupt_end && result->r == 0)
+		upload_audit_note_broken(plan);
 	if (result->weak && plan->conditional) {
 		plan->conditional = false;
 		upload_note_weak(&plan->backoff);
@@ -271,6 +274,10 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		plan->transfers_out--;
 	else
 		plan->serial_out = false;
+	if (s && step->kind == UPLOAD_REPAIR) {
+		s->repair_sent = false;
+		plan->repairs_out--;
+	}
 	if (plan->backoff.state == UPLOADER_FENCED)
 		return;
 	if (result.r == 0 || transfer)
@@ -313,7 +320,7 @@ void upload_plan_reverify(struct upload_plan *plan)
 int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, segment);
-	if (!s || !s->here || upload_covered(s) == 0)
+	if (!s || !s->here || s->lost || upload_covered(s) == 0)
 		return -ENOENT;
 	upload_set_gaps(&plan->backoff, s, GAPS_REPORTED);
 	upload_table_wake(&plan->table, s);

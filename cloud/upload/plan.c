@@ -25,6 +25,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 				     ? EMPTY_UNCONFIRMED
 				     : EMPTY_REFILL,
 		.carry.enabled = options->carry,
+		.audit.enabled = options->audit,
 		.look = true,
 		.source.changed = true,
 		.draft.text.max = MANIFEST_SIZE_MAX,
@@ -256,10 +257,14 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urg
 		s->compare_sent = true;
 		return true;
 	}
-	if (s->gaps == GAPS_REPORTED) {
+	if (s->gaps == GAPS_REPORTED && !s->repair_sent && plan->repairs_out < UPLOAD_REPAIRS_MAX) {
 		ret->kind = UPLOAD_REPAIR;
 		ret->to = upload_covered(s);
 		ret->full = s->full;
+		ret->suspect_from = s->suspect_from;
+		ret->suspect_to = s->suspect_to;
+		s->repair_sent = true;
+		plan->repairs_out++;
 		upload_set_gaps(&plan->backoff, s, GAPS_REPAIRING);
 		return true;
 	}
@@ -282,7 +287,8 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urg
 		upload_block_sent(table, s, position);
 		return true;
 	}
-	if (upload_deltas_stay(plan) || !upload_may_delete(s))
+	/* A repair would take deleted deltas for missing ones. */
+	if (upload_deltas_stay(plan) || s->repair_sent || !upload_may_delete(s))
 		return false;
 	ret->kind = UPLOAD_DELETE;
 	ret->from = s->trash;
@@ -321,6 +327,7 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 		return false;
 	/* Deletions go first, or steady writes would starve them. A full remote needs them too. */
 	bool found = (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC) &&
+		     plan->audit.chain != CHAIN_PARTLY_READ &&
 		     upload_next_removal(plan, now_ms, ret);
 	if (!found)
 		found = !plan->no_transfer && !upload_manifest_first(plan) &&

@@ -26,6 +26,7 @@
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/restore_point.h"
+#include "cloud/upload/audit.h"
 #include "cloud/upload/backoff.h"
 #include "cloud/upload/carry.h"
 #include "cloud/upload/draft.h"
@@ -97,13 +98,14 @@ struct upload_plan {
 	struct upload_eviction eviction;
 	struct upload_removals removals;
 	struct upload_backoff backoff;
+	struct upload_audit audit;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct restore_coverage *coverage;
 	struct upload_unlisted unlisted;
 
 	/* Steps in flight. */
 	bool serial_out;
-	unsigned transfers_out;
+	unsigned transfers_out, repairs_out;
 	size_t cursor;
 	bool no_transfer; /* none was found since the last change */
 
@@ -123,6 +125,7 @@ struct upload_plan_options {
 	bool take_over, take_back, claim, conditional;
 	bool trust_truncated; /* trust the remaining records of a truncated journal */
 	bool carry;           /* see carry.h */
+	bool audit;           /* see audit.h */
 	bool anonymous;       /* the remote: see struct block_store_status */
 	struct uploader_member member;
 	struct cloud_policy policy;

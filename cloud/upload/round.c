@@ -399,7 +399,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 bool upload_dirty(const struct upload_plan *plan)
 {
 	if (plan->source.root.seq > plan->chain.root.seq || upload_manifest_first(plan) ||
-	    plan->backoff.damage.gaps > plan->backoff.damage.gaps_left)
+	    upload_audit_repairs(plan))
 		return true;
 	/* A change of owner needs a manifest even if nothing else has changed. */
 	if (plan->phase == PHASE_CLAIM &&

@@ -29,7 +29,7 @@ enum upload_kind {
 	UPLOAD_DELTA,
 	UPLOAD_DELETE,
 	UPLOAD_COMPARE, /* check a re-imported segment against its objects */
-	UPLOAD_REPAIR,  /* upload missing objects again */
+	UPLOAD_REPAIR,  /* upload missing and corrupt objects again */
 	UPLOAD_REMOVE,  /* delete a removed segment or old manifests */
 };
 
@@ -39,11 +39,12 @@ struct upload_step {
 	uint32_t index;
 	struct uuid segment;
 	uint64_t position, from, to;
-	bool look_first;     /* it may exist: HEAD first */
-	bool last;           /* final block: a longer object with this prefix is accepted */
-	uint64_t full;       /* REPAIR: blocks cover the bytes below it */
-	uint64_t n;          /* the manifest; of COMPARE the segment's number */
-	struct hash pending; /* REMOVE: of our manifest n + 1 */
+	bool look_first; /* it may exist: HEAD first */
+	bool last;       /* final block: a longer object with this prefix is accepted */
+	uint64_t full;   /* REPAIR: blocks cover the bytes below it */
+	uint64_t suspect_from, suspect_to; /* REPAIR: as in struct upload_segment */
+	uint64_t n;                        /* the manifest; of COMPARE the segment's number */
+	struct hash pending;               /* REMOVE: of our manifest n + 1 */
 	bool has_pending;
 	bool traces;              /* REMOVE: only finds the full list of manifest TO, as OLD_N */
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
@@ -61,6 +62,7 @@ struct upload_result {
 	bool superseded;          /* ... which is a later leader of this cluster */
 	bool weak;                /* the remote lacks conditional writes */
 	bool empty;               /* the remote is empty, and is to be filled again */
+	bool corrupt_end;         /* the confirmed manifest is corrupt */
 	bool more;                /* of REMOVE: not all is deleted yet */
 	bool unreadable;          /* of SUM: a delta cannot be carried */
 	struct hash yield;        /* of MANIFEST: identifies a request to yield; zero: none */

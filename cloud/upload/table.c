@@ -108,7 +108,7 @@ void upload_table_wake(struct upload_table *table, struct upload_segment *segmen
 
 bool upload_is_idle(const struct upload_segment *s)
 {
-	return !s->compare_sent && !s->intent_sent && !s->removal_sent &&
+	return !s->compare_sent && !s->repair_sent && !s->intent_sent && !s->removal_sent &&
 	       s->trash_sent == UPLOAD_NONE && s->sent_mask == s->done_mask;
 }
 
@@ -121,7 +121,7 @@ static bool is_finished(const struct upload_segment *s)
 {
 	if (s->trash != UPLOAD_NONE || s->trash_sent != UPLOAD_NONE || s->unsaved ||
 	    s->intent_sent || s->sent_mask != 0 || s->compare_sent || s->gaps == GAPS_REPORTED ||
-	    s->gaps == GAPS_REPAIRING || s->removal_sent || upload_removal_unlisted(s))
+	    s->repair_sent || s->removal_sent || upload_removal_unlisted(s))
 		return false;
 	return !s->here || (s->listed_ended && upload_progress(s) == s->durable &&
 			    upload_ended(s) && !upload_unlisted(s));
@@ -178,7 +178,7 @@ void upload_segment_reimported(struct upload_segment *s)
 		s->doubt = UPLOAD_NONE;
 		s->trash = 0;
 	}
-	s->durable = s->needed = 0;
+	s->durable = s->needed = s->audit_to = 0;
 	s->lost = true;
 	s->lost_at = 0;
 	s->unsaved = true;
@@ -280,6 +280,8 @@ static void discard(struct upload_segment *s, uint64_t position)
 {
 	if (s->trash == UPLOAD_NONE || s->trash > position)
 		s->trash = position;
+	if (s->audit_to > position)
+		s->audit_to = position;
 	s->unsaved = true;
 }
 

@@ -35,7 +35,7 @@ enum {
 #define UPLOAD_SEGMENTS_MAX ((size_t)1 << 19)
 #define UPLOAD_NONE UINT64_MAX
 
-/* Whether confirmed objects of a segment are missing from the remote. */
+/* Whether confirmed objects of a segment are missing from the remote, or corrupt. */
 enum upload_gaps {
 	GAPS_UNKNOWN,   /* none reported */
 	GAPS_REPORTED,  /* reported by a check; repair is pending */
@@ -107,8 +107,12 @@ struct upload_segment {
 	bool lost;
 	uint64_t lost_at;
 	bool compare_sent; /* the comparison is running */
+	bool repair_sent;  /* a repair is running; GAPS may have changed since it began */
 	enum upload_gaps gaps;
-	uint64_t left_in; /* the scan that saw its removal; 0: none in this session */
+	uint64_t suspect_from, suspect_to; /* the repair downloads these objects too; to 0: none */
+	uint64_t audit_to,
+		audit_found; /* the prefix that the running audit expects, and has found */
+	uint64_t left_in;    /* the scan that saw its removal; 0: none in this session */
 	enum upload_gone gone;
 	bool removal_sent; /* its objects are being deleted */
 	bool vacant;       /* there is no such segment: the entry is free */

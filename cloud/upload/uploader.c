@@ -205,6 +205,18 @@ static void wait_bandwidth(struct uploader *u, uint64_t size)
 		u->owed_until_ms = end_ms;
 }
 
+static bool pace(void *arg, uint64_t size)
+{
+	struct uploader *u = arg;
+
+	pthread_mutex_lock(&u->lock);
+	wait_bandwidth(u, size);
+	const bool goes_on = !u->stopping && u->plan.backoff.state != UPLOADER_FENCED &&
+			     !u->plan.overtaken;
+	pthread_mutex_unlock(&u->lock);
+	return goes_on;
+}
+
 void uploader_waive_pause(struct uploader *uploader)
 {
 	pthread_mutex_lock(&uploader->lock);
@@ -296,6 +308,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.take_over = options->take_over,
 		.take_back = options->take_back,
 		.claim = options->claim,
+		.audit = options->audit,
 		.member = options->member,
 	};
 	if (options->remote_name)
@@ -409,6 +422,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 		.source = source, .store = store, .block_size = options->block_size};
 	u->io.reading = &u->reading;
 	u->io.sending = &u->sending;
+	u->io.pace = pace;
+	u->io.pace_arg = u;
 	u->bandwidth = options->bandwidth;
 	u->policy = options->policy;
 	u->held = options->held;

@@ -16,6 +16,7 @@ struct waiter {
 	const void *what;
 	uint64_t until_ms;
 	bool keeper;
+	bool whole; /* also waits for the audit and its repairs */
 	const struct remote_caller *caller;
 	uint64_t ticket; /* the awaited round; 0: none yet */
 };
@@ -34,7 +35,13 @@ static bool round_closed(const struct uploader *u, const struct waiter *w)
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
-	if (w->safe(u, w->what) || (round_closed(u, w) && plan->backoff.damage.gaps == 0))
+	const bool settled = round_closed(u, w) &&
+			     !(w->whole && (u->census.awaited || upload_audit_repairs(plan)));
+	const uint64_t unrepaired = w->whole ? upload_audit_unrepaired(plan, NULL)
+					     : plan->backoff.damage.gaps;
+	struct reterr why;
+
+	if (w->safe(u, w->what) || (settled && unrepaired == 0))
 		return 0;
 	if (plan->backoff.state == UPLOADER_FENCED) {
 		if (err)
@@ -47,8 +54,8 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 		return reterr_set(err, -EINTR, "the wait for the bucket was interrupted");
 	if (round_ended(u, w) && plan->backoff.damage.broken > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.broken_why.text);
-	if (round_closed(u, w) && plan->backoff.damage.gaps_left > 0)
-		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.gaps_why.text);
+	if (settled && !upload_audit_repairs(plan) && upload_audit_unrepaired(plan, &why) > 0)
+		return reterr_set(err, -EROFS, "%s", why.text);
 	if (uploader_now_ms(u) >= w->until_ms)
 		return reterr_set(err, -ETIMEDOUT, "the upload has not finished");
 	return -EAGAIN;
@@ -101,6 +108,7 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 	upload_plan_reverify(&u->plan);
 	pthread_mutex_unlock(&u->lock);
 	const struct waiter waiter = {.safe = never_safe,
+				      .whole = true,
 				      .until_ms = until_ms,
 				      .keeper = caller != NULL,
 				      .caller = caller};

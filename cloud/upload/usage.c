@@ -2,6 +2,7 @@
 #include "cloud/upload/usage.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cloud/upload/uploader.h"
@@ -10,6 +11,25 @@
 enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000 };
 
 /* ---- Following the plan ---- */
+
+static void end_census(struct uploader *u, struct ledger *ledger, bool complete)
+{
+	const bool again = u->census.again;
+
+	if (ledger->state == LEDGER_COUNTING && complete)
+		ledger_counted(ledger);
+	else if (ledger->state == LEDGER_COUNTING)
+		ledger_close(ledger);
+	u->census = (struct upload_census){.state = CENSUS_OVER, .number = u->census.number};
+	if (!u->plan.audit.enabled)
+		return;
+	if (complete)
+		upload_audit_end(&u->plan, u->clock->wall_ns(u->clock));
+	u->census.state = CENSUS_DUE;
+	u->census.after_ms = uploader_now_ms(u) + UPLOAD_AUDIT_MS;
+	if (again)
+		upload_usage_audit(u);
+}
 
 static void open_ledger(struct uploader *u, struct ledger *ledger)
 {
@@ -21,9 +41,10 @@ static void open_ledger(struct uploader *u, struct ledger *ledger)
 			ledger_set_gone(ledger, &plan->table.segments[i].uuid, true);
 	/* The first manifest precedes all other objects. */
 	const bool empty = plan->chain.n == 0 && plan->draft.state < DRAFT_PRINTED;
+	u->census.state = CENSUS_DUE;
+	u->census.awaited = plan->audit.enabled;
 	if (empty)
-		ledger_counted(ledger);
-	u->census.state = empty ? CENSUS_OVER : CENSUS_DUE;
+		end_census(u, ledger, true);
 }
 
 /* The segments that a manifest has changed stay active until the next scan. */
@@ -66,6 +87,8 @@ struct listing {
 	struct uploader *uploader;
 	struct metering *metering;
 	uint64_t number;
+	char cursor[BLOCK_KEY_MAX + 1]; /* where this attempt began */
+	bool encoded;
 };
 
 static int count_object(void *arg, const char *key, uint64_t size)
@@ -75,12 +98,15 @@ static int count_object(void *arg, const char *key, uint64_t size)
 	struct ledger *ledger = &listing->metering->ledger;
 
 	pthread_mutex_lock(&u->lock);
-	pthread_mutex_lock(&listing->metering->lock);
-	const bool wanted = !u->stopping && u->census.number == listing->number &&
-			    ledger->state == LEDGER_COUNTING;
-	if (wanted)
-		ledger_count(ledger, key, size);
-	pthread_mutex_unlock(&listing->metering->lock);
+	const bool wanted = !u->stopping && u->census.number == listing->number;
+	if (wanted) {
+		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", key);
+		upload_audit_object(&u->plan, key, size, listing->encoded);
+		pthread_mutex_lock(&listing->metering->lock);
+		if (ledger->state == LEDGER_COUNTING)
+			ledger_count(ledger, key, size);
+		pthread_mutex_unlock(&listing->metering->lock);
+	}
 	pthread_mutex_unlock(&u->lock);
 	return wanted ? 0 : -ECANCELED;
 }
@@ -89,12 +115,9 @@ static int count_object(void *arg, const char *key, uint64_t size)
 static int list_rest(struct listing *listing, const char *prefix)
 {
 	struct metering *metering = listing->metering;
-	char cursor[sizeof(metering->ledger.cursor)];
+	const char *cursor = listing->cursor;
 	struct reterr err = {0}; /* the store's status reports it */
 
-	pthread_mutex_lock(&metering->lock);
-	memcpy(cursor, metering->ledger.cursor, sizeof(cursor));
-	pthread_mutex_unlock(&metering->lock);
 	const int order = strncmp(cursor, prefix, strlen(prefix));
 	if (order > 0)
 		return 0;
@@ -107,7 +130,7 @@ static bool census_due(const struct uploader *u)
 	const struct upload_plan *plan = &u->plan;
 
 	if (u->census.state != CENSUS_DUE || uploader_now_ms(u) < u->census.after_ms ||
-	    plan->backoff.state == UPLOADER_FENCED)
+	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked)
 		return false;
 	/* The previous owner may write until this session's claim. */
 	return plan->phase == PHASE_RUN ||
@@ -122,36 +145,79 @@ static void retry_later(struct uploader *u)
 	census->state = CENSUS_DUE;
 	census->pause_ms = pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
 	census->after_ms = uploader_now_ms(u) + census->pause_ms;
-	(void)pthread_cond_signal(&u->planner_work);
+	census->awaited = false;
+}
+
+/* Returns 1 if a reader cannot follow the chain from manifest N, else 0. */
+static int is_chain_broken(struct block_store *store, uint64_t n)
+{
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+
+	const int r = n > 0 ? manifest_chain_read_at(store, n, NULL, &chain) : 0;
+	/* Damage takes many forms, and a needless full manifest does no harm. */
+	const bool unknown = r == -EAGAIN || r == -ETIMEDOUT || r == -EACCES || r == -ECANCELED ||
+			     r == -ENOMEM;
+	return unknown ? r : r < 0;
+}
+
+/* Sends the requests, without the lock. Returns as is_chain_broken(). */
+static int run_census(struct listing *listing, uint64_t newest)
+{
+	struct block_store *store = listing->uploader->io.store;
+	struct block_store_status status;
+
+	block_store_status(store, &status);
+	listing->encoded = status.encoded;
+	int r = list_rest(listing, BLOCK_KEY_MANIFESTS);
+	if (r == 0)
+		r = list_rest(listing, BLOCK_KEY_SEGMENTS);
+	return r < 0 ? r : is_chain_broken(store, newest);
 }
 
 bool upload_usage_count(struct uploader *u)
 {
 	if (!census_due(u))
 		return false;
-	struct listing listing = {u, metering_find(u->io.store), u->census.number};
+	struct upload_plan *plan = &u->plan;
+	struct listing listing = {
+		.uploader = u, .metering = metering_find(u->io.store), .number = u->census.number};
+	const uint64_t newest = plan->audit.enabled ? plan->chain.n : 0;
+	const uint64_t full = upload_first_needed(plan);
 
+	memcpy(listing.cursor, u->census.cursor, sizeof(listing.cursor));
+	if (listing.cursor[0] == '\0')
+		upload_audit_begin(plan);
 	u->census.state = CENSUS_RUNNING;
 	(void)pthread_cond_signal(&u->work);
 	pthread_mutex_unlock(&u->lock);
-	int r = list_rest(&listing, BLOCK_KEY_MANIFESTS);
-	if (r == 0)
-		r = list_rest(&listing, BLOCK_KEY_SEGMENTS);
+	const int r = run_census(&listing, newest);
 	pthread_mutex_lock(&u->lock);
 	if (u->census.number != listing.number)
 		return true;
+	(void)pthread_cond_signal(&u->planner_work);
+	(void)pthread_cond_broadcast(&u->done);
 	if (r < 0 && r != -ECANCELED && r != -E2BIG) {
 		retry_later(u);
 		return true;
 	}
-	u->census.state = CENSUS_OVER;
+	if (r > 0 && full == upload_first_needed(plan))
+		upload_audit_note_broken(plan);
 	pthread_mutex_lock(&listing.metering->lock);
-	if (r == 0)
-		ledger_counted(&listing.metering->ledger);
-	else
-		ledger_close(&listing.metering->ledger);
+	end_census(u, &listing.metering->ledger, r >= 0);
 	pthread_mutex_unlock(&listing.metering->lock);
 	return true;
+}
+
+void upload_usage_audit(struct uploader *u)
+{
+	struct upload_census *census = &u->census;
+
+	if (!u->plan.audit.enabled || census->state == CENSUS_UNVERIFIED)
+		return;
+	census->awaited = true;
+	census->again = census->state == CENSUS_RUNNING || census->cursor[0] != '\0';
+	census->after_ms = 0;
+	(void)pthread_cond_signal(&u->work);
 }
 
 uint64_t upload_usage_wake_ms(const struct uploader *u, uint64_t now_ms, uint64_t wake_ms)

@@ -2,6 +2,8 @@
  * The uploader's part in the ledger (cloud/usage/ledger.h): it opens it once the remote is verified,
  * runs the census on a transfer thread, and reports deletions and what has become history. No upload
  * waits for any of it. If the store has no metering wrapper, nothing is booked.
+ *
+ * The census also feeds the audit (audit.h), for which it is repeated daily.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_USAGE_H
 #define PROTOFS_CLOUD_UPLOAD_USAGE_H
@@ -21,6 +23,9 @@ struct upload_census {
 	} state;
 	uint64_t number; /* grows when the ledger is closed, which cancels a running census */
 	uint64_t after_ms, pause_ms;
+	char cursor[BLOCK_KEY_MAX + 1]; /* a retry continues after this key */
+	bool awaited;                   /* flushes wait for the end of this attempt */
+	bool again;                     /* an audit was requested while it ran */
 };
 
 /* ---- With the uploader's lock ---- */
@@ -30,7 +35,9 @@ void upload_usage_follow(struct uploader *uploader, const struct upload_step *st
 			 const struct upload_result *result);
 /* Runs the census if it is due, and then returns true. Temporarily releases the lock. */
 bool upload_usage_count(struct uploader *uploader);
-/* The earlier of WAKE_MS and the retry of a failed census. */
+/* Starts an audit now, for which flushes wait. */
+void upload_usage_audit(struct uploader *uploader);
+/* The earlier of WAKE_MS and the next census. */
 uint64_t upload_usage_wake_ms(const struct uploader *uploader, uint64_t now_ms, uint64_t wake_ms);
 
 /* ---- Without it ---- */

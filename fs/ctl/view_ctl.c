@@ -221,6 +221,8 @@ static int do_flush(struct fs_request *request, const char *text)
 
 	if (cloud && uuid_parse_typed(text, &uuid) == 0)
 		return cloud->note_gaps(cloud->arg, &uuid, &request->err);
+	if (cloud && strcmp(text, "audit") == 0)
+		return cloud->note_gaps(cloud->arg, NULL, &request->err);
 	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
 	if (strcmp(text, "last") == 0)

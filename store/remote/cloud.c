@@ -303,6 +303,11 @@ void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options
 	ret->room_arg = cloud;
 }
 
+void store_cloud_skip_audit(struct store_cloud *cloud)
+{
+	cloud->skips_audit = true;
+}
+
 int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
 		      bool take_back, struct reterr *err)
 {
@@ -335,6 +340,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.claim = cloud->options.claim,
 		.member = cloud->member,
 		.held = true,
+		.audit = !cloud->skips_audit,
 		.report = cloud->options.report,
 		.report_arg = cloud->options.report_arg,
 	};

@@ -82,7 +82,10 @@ bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment,
 MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
 				 bool take_back, struct reterr *err);
 
-/* The same for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
+/* Call before store_cloud_start(): the uploader does not audit the bucket. */
+void store_cloud_skip_audit(struct store_cloud *cloud);
+
+/* As store_cloud_start(), for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
 MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
 					const struct uploader_member *member, bool take_over,
 					void (*report)(void *arg, const struct reterr *event),

@@ -30,9 +30,11 @@ void corruption_note(struct corruption *corruption, const struct uuid *segment, 
 	pthread_mutex_unlock(&corruption->lock);
 }
 
-void corruption_get(struct corruption *corruption, struct reterr *ret)
+struct uuid corruption_get(struct corruption *corruption, struct reterr *ret)
 {
 	pthread_mutex_lock(&corruption->lock);
 	*ret = corruption->error;
+	const struct uuid segment = corruption->segment;
 	pthread_mutex_unlock(&corruption->lock);
+	return segment;
 }

@@ -21,6 +21,7 @@ void corruption_done(struct corruption *corruption);
 /* Takes the result R of a read. The record ends when the same bytes can be read. ERR may be NULL. */
 void corruption_note(struct corruption *corruption, const struct uuid *segment, uint64_t offset,
 		     uint64_t size, int r, const struct reterr *err);
-void corruption_get(struct corruption *corruption, struct reterr *ret);
+/* Returns the segment that RET is about. */
+struct uuid corruption_get(struct corruption *corruption, struct reterr *ret);
 
 #endif

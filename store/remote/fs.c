@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/waiting.h"
+#include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
 #include "status/cloud.h"
@@ -45,6 +46,7 @@ static struct bucket_usage usage_of(struct block_store *remote)
 
 static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret)
 {
+	const struct uploader_audit_status audit = uploader_audit_status(cloud->uploader);
 	struct uploader_status status = {0};
 
 	uploader_status(cloud->uploader, &status);
@@ -63,6 +65,11 @@ static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret
 	ret->retry_ms = status.retry_ms;
 	ret->conditional = status.conditional;
 	ret->error = status.error;
+	ret->audit_ns = audit.ended_ns;
+	ret->audit_problems = audit.problems;
+	ret->unrepaired = audit.unrepaired;
+	if (audit.unrepaired > 0)
+		ret->corrupt = audit.why;
 	if (status.state != UPLOADER_FENCED)
 		ret->usage = usage_of(cloud->remote);
 }
@@ -82,7 +89,9 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
 	block_store_status(cloud->remote, &ret->remote);
-	corruption_get(&cloud->corruption, &ret->corrupt);
+	const struct uuid corrupt = corruption_get(&cloud->corruption, &ret->corrupt);
+	if (ret->corrupt.code && cloud->engine && !engine_segment_find(cloud->engine, &corrupt))
+		ret->corrupt = (struct reterr){0}; /* the segment has been collected */
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
@@ -182,8 +191,24 @@ static int fs_flush(void *arg, const struct remote_caller *caller, struct reterr
 static int fs_note_gaps(void *arg, const struct uuid *segment, struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
-	return cloud->uploader ? uploader_note_gaps(cloud->uploader, segment, err)
-			       : reterr_set(err, -EROFS, "this mount is read-only");
+
+	if (!cloud->uploader)
+		return reterr_set(err, -EROFS, "this mount is read-only");
+	if (segment)
+		return uploader_note_corrupt(cloud->uploader,
+					     &(struct segment_range){*segment, 0, UINT64_MAX}, err);
+	uploader_audit(cloud->uploader);
+	return 0;
+}
+
+static int fs_scrub(void *arg, const struct uuid *segment, uint64_t *offset, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+
+	if (cloud->uploader)
+		return uploader_scrub(cloud->uploader, segment, offset, err);
+	*offset = UINT64_MAX;
+	return 0;
 }
 
 static int fs_accept_empty(void *arg, struct reterr *err)
@@ -248,6 +273,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.sum = fs_checksum,
 		.flush = fs_flush,
 		.note_gaps = fs_note_gaps,
+		.scrub = fs_scrub,
 		.accept_empty = fs_accept_empty,
 		.warm = fs_warm,
 		.stop = fs_stop_waiting,

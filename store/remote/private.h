@@ -19,6 +19,7 @@ struct store_cloud {
 	struct fs_cloud fs;
 	struct store_cloud_options options;
 	char *store; /* an owned copy of options.store */
+	bool skips_audit;
 
 	pthread_mutex_t connecting; /* serializes connecting, which sends no request */
 	atomic_bool connected;

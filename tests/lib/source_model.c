@@ -57,6 +57,10 @@ static void bytes(const struct source_model_segment *s, uint8_t *data, size_t si
 			memcpy(data + i, (uint8_t *)&word + skip, count);
 		i += count;
 	}
+	const uint64_t from = s->lost_from > offset ? s->lost_from : offset;
+	const uint64_t to = s->lost_to < offset + size ? s->lost_to : offset + size;
+	if (from < to)
+		memset(data + (from - offset), 0, (size_t)(to - from));
 }
 
 void source_model_bytes(const struct source_model *model, uint32_t number, void *data, size_t size,
@@ -160,6 +164,9 @@ static int model_read(struct segment_source *source, const struct uuid *segment,
 		return reterr_set(err, -ENOENT, "there is no such segment");
 	if (s->unreadable)
 		return reterr_set(err, -EIO, "the model's disk fails");
+	if (s->uncached && offset < s->evicted &&
+	    (offset < s->lost_from || s->lost_to < s->evicted))
+		return reterr_set(err, -EBADMSG, "the bucket lacks these bytes");
 	invariant(offset <= s->info.durable);
 	if (size > s->info.durable - offset)
 		size = (size_t)(s->info.durable - offset);
@@ -416,7 +423,31 @@ static bool model_point_find(struct segment_source *source, const struct source_
 	return true;
 }
 
+static int model_lost(struct segment_source *source, struct segment_ranges *ret)
+{
+	struct source_model *m = model_of(source);
+	int r = 0;
+
+	(void)pthread_mutex_lock(&m->lock);
+	for (unsigned i = 0; i < m->count && r == 0; i++) {
+		const struct source_model_segment *s = &m->segments[i];
+		if (s->lost_to > 0 && !s->removed)
+			r = segment_ranges_add(
+				ret,
+				&(struct segment_range){s->info.uuid, s->lost_from, s->lost_to});
+	}
+	(void)pthread_mutex_unlock(&m->lock);
+	return r;
+}
+
+static void model_note_missing(struct segment_source *source, const struct segment_range *range)
+{
+	model_of(source)->bytes_missing += range->to - range->from;
+}
+
 static const struct segment_source_ops model_ops = {
+	.lost = model_lost,
+	.note_missing = model_note_missing,
 	.root = model_root,
 	.root_at = model_root_at,
 	.next = model_next,

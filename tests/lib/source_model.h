@@ -20,9 +20,11 @@ struct source_model_segment {
 	uint64_t fork_at; /* ... and from here on, a multiple of 8, of fork_salt */
 	uint64_t fork_salt;
 	bool removed;
-	bool pinned;      /* by the point: it can be read even if it is removed */
-	bool hidden;      /* FIND and NEXT do not tell of it, though it is there: it is damaged */
-	bool unreadable;  /* read fails with -EIO */
+	bool pinned;     /* by the point: it can be read even if it is removed */
+	bool hidden;     /* FIND and NEXT do not tell of it, though it is there: it is damaged */
+	bool unreadable; /* read fails with -EIO */
+	bool uncached;   /* reads of evicted bytes fail with -EBADMSG, unless they are lost */
+	uint64_t lost_from, lost_to; /* a lost range, which reads as zeros */
 	uint64_t evicted; /* bytes from 0 whose parts are gone; reads of them still work */
 };
 
@@ -63,7 +65,8 @@ struct source_model {
 	uint64_t points; /* taken so far; also the time of the newest, of which one is held at most */
 	uint64_t broken_point; /* the number of a point that reports itself as broken; 0: none */
 
-	uint64_t part_size; /* sealed parts have it; 0: there are none */
+	uint64_t part_size;             /* sealed parts have it; 0: there are none */
+	_Atomic uint64_t bytes_missing; /* reported by note_missing */
 	_Atomic unsigned evictions;
 	_Atomic unsigned disk_used_calls;
 	_Atomic int evict_error; /* of every part of the first segment; 0 none */

@@ -1,0 +1,125 @@
+/* Finds what the remote has lost. audit.h has the rules. */
+#include "cloud/upload/audit.h"
+
+#include <errno.h>
+
+#include "cloud/backend/block_list.h"
+#include "cloud/encoding/object.h"
+#include "cloud/upload/plan.h"
+
+/* ---- The listing ---- */
+
+void upload_audit_begin(struct upload_plan *plan)
+{
+	for (size_t i = 0; i < plan->table.count; i++) {
+		struct upload_segment *s = &plan->table.segments[i];
+		s->audit_to = upload_covered(s);
+		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, 0);
+	}
+}
+
+/* Only its header has the size of a short last block, so that block is taken to be whole. */
+static uint64_t plain_size(const struct upload_table *table, const struct upload_segment *s,
+			   const struct block_key *key, uint64_t stored_size)
+{
+	const uint64_t size = object_implied_size(key, stored_size);
+	const bool last = key->kind == BLOCK_KEY_BLOCK &&
+			  key->position + table->block_size > s->full;
+
+	return size == 0 && last && stored_size > OBJECT_PREFIX_SIZE ? table->block_size : size;
+}
+
+void upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded)
+{
+	struct block_object object = {.text = text};
+	const struct block_key *key = &object.key;
+
+	if (block_key_parse(text, &object.key) < 0 ||
+	    (key->kind != BLOCK_KEY_BLOCK && key->kind != BLOCK_KEY_DELTA))
+		return;
+	struct upload_segment *s = upload_table_find(&plan->table, &key->segment);
+	if (!s)
+		return;
+	object.size = encoded ? plain_size(&plan->table, s, key, size) : size;
+	const uint64_t from = key->position + key->from, to = from + object.size;
+	if (block_object_is_possible(&object, plan->table.block_size) && from <= s->audit_found &&
+	    to > s->audit_found)
+		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, to);
+}
+
+void upload_audit_end(struct upload_plan *plan, uint64_t now_ns)
+{
+	struct reterr why;
+
+	for (size_t i = 0; i < plan->table.count; i++) {
+		const struct upload_segment *s = &plan->table.segments[i];
+		/* The operator may have restored what a repair had to leave. */
+		if ((s->audit_found < s->audit_to || s->gaps == GAPS_LEFT) &&
+		    upload_plan_note_gaps(plan, &s->uuid) == 0)
+			plan->audit.needs_manifest = true;
+	}
+	plan->audit.ended_ns = now_ns;
+	plan->audit.problems = upload_audit_unrepaired(plan, &why);
+	if (plan->audit.problems > 0)
+		upload_notify(&plan->backoff, why.code, "%s", why.text);
+}
+
+/* ---- Findings ---- */
+
+void upload_audit_note_broken(struct upload_plan *plan)
+{
+	if (plan->audit.chain != CHAIN_PARTLY_READ)
+		plan->audit.chain = upload_full_fits(plan) ? CHAIN_BROKEN : CHAIN_TOO_LARGE;
+}
+
+int upload_audit_note_corrupt(struct upload_plan *plan, const struct segment_range *range)
+{
+	const int r = upload_plan_note_gaps(plan, &range->segment);
+	if (r < 0)
+		return r;
+	struct upload_segment *s = upload_table_find(&plan->table, &range->segment);
+	if (s->suspect_to == 0 || range->from < s->suspect_from)
+		s->suspect_from = range->from;
+	if (range->to > s->suspect_to)
+		s->suspect_to = range->to;
+	plan->audit.needs_manifest = true;
+	return 0;
+}
+
+void upload_audit_listed(struct upload_audit *audit, bool full)
+{
+	audit->needs_manifest = false;
+	if (full)
+		audit->chain = CHAIN_INTACT;
+}
+
+uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *why)
+{
+	const struct upload_damage *damage = &plan->backoff.damage;
+	const enum upload_chain_state chain = plan->audit.chain;
+
+	if (damage->gaps_left > 0)
+		(void)reterr_set(why, damage->gaps_why.code, "%s", damage->gaps_why.text);
+	else if (chain == CHAIN_TOO_LARGE)
+		(void)reterr_set(why, -EBADMSG,
+				 "the bucket has lost a manifest, and a new one cannot list all "
+				 "segments of this store: upload to a new, empty bucket");
+	else if (damage->gaps > 0)
+		(void)reterr_set(
+			why, -EBADMSG,
+			"the bucket has missing or corrupt objects in %zu segments, which are "
+			"being uploaded again; check that no lifecycle rule expires objects",
+			damage->gaps);
+	else if (chain != CHAIN_INTACT)
+		(void)reterr_set(
+			why, -EBADMSG,
+			"the bucket has a missing or corrupt manifest, which a full one is "
+			"replacing; check that no lifecycle rule expires objects");
+	return damage->gaps + (chain != CHAIN_INTACT);
+}
+
+bool upload_audit_repairs(const struct upload_plan *plan)
+{
+	return plan->backoff.damage.gaps > plan->backoff.damage.gaps_left ||
+	       plan->audit.chain == CHAIN_BROKEN || plan->audit.chain == CHAIN_PARTLY_READ;
+}

@@ -1,0 +1,283 @@
+/*
+ * Executes the repair of a segment: uploads its missing objects again, and replaces corrupt ones. An
+ * object is deleted only once its replacement has been read and verified. A crash in between leaves it
+ * missing, which the next audit finds.
+ */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "cloud/backend/block_list.h"
+#include "cloud/upload/exec.h"
+#include "cloud/upload/usage.h"
+
+/* The cache or a peer may have evicted bytes. But each read that fails costs many requests. */
+enum { FAILED_READS_MAX = 8 };
+
+struct repair {
+	struct upload_io *io;
+	const struct upload_step *step;
+	struct upload_result *result;
+	struct segment_ranges lost;
+	uint64_t covered;      /* by the objects so far */
+	unsigned failed_reads; /* in a row */
+	struct reterr left;    /* the first thing that cannot be repaired; code 0: none */
+};
+
+static void repair_done(struct repair *m)
+{
+	segment_ranges_done(&m->lost);
+}
+
+static bool is_here(const struct repair *m, const struct upload_step *object)
+{
+	return m->io->source->ops->here(m->io->source, &object->segment, object->from, object->to);
+}
+
+/* ---- Judging an object ---- */
+
+/* The step that uploads KEY. Its range is empty for a block that was never confirmed. */
+static struct upload_step step_of(const struct repair *m, const struct block_key *key)
+{
+	const uint64_t size = m->io->block_size, full = m->step->full;
+	struct upload_step step = {.kind = UPLOAD_DELTA,
+				   .segment = key->segment,
+				   .position = key->position,
+				   .from = key->position + key->from,
+				   .to = key->position + key->to,
+				   .look_first = true};
+
+	if (key->kind == BLOCK_KEY_BLOCK) {
+		step.kind = UPLOAD_BLOCK;
+		step.last = key->position + size > full;
+		step.to = step.last ? full : key->position + size;
+	}
+	return step;
+}
+
+/* Whether OBJECT is confirmed, and has bytes that are neither lost nor in an earlier object. */
+static bool is_needed(const struct repair *m, const struct upload_step *object)
+{
+	const uint64_t size = m->io->block_size;
+
+	return object->position % size == 0 && object->to <= object->position + size &&
+	       object->to <= m->step->to && object->to > m->covered &&
+	       upload_lost_skip(&m->lost, &object->segment, object->from) < object->to;
+}
+
+/* Downloads KEY. Returns 1 if it fails its checksum or differs from the source, else 0. -ENOENT. */
+static int is_corrupt(struct repair *m, const char *key, const struct upload_step *object)
+{
+	const struct segment_range range = {object->segment, object->from, object->to};
+	const size_t size = (size_t)(range.to - range.from);
+	struct upload_io *io = m->io;
+	struct block_head head;
+
+	int r = block_store_get(io->store, key, io->buffer, (size_t)io->block_size, &head,
+				&m->result->err);
+	if (r < 0)
+		return r == -EBADMSG || r == -EFBIG ? 1 : r;
+	if (head.size < size)
+		return 1;
+	const bool here = is_here(m, object);
+	if (!here && head.recorded)
+		return 0;
+	segment_ranges_zero(&m->lost, &range, io->buffer);
+	const struct hash theirs = hash_of(io->buffer, size);
+	r = upload_read(io->source, &range.segment, range.from, range.to, io->buffer,
+			&m->result->err);
+	if (r < 0) /* a fault of this disk says nothing about the object */
+		return here ? 0 : r == -EBADMSG ? 1 : r;
+	const struct hash mine = hash_of(io->buffer, size);
+	return !hash_equal(&mine, &theirs);
+}
+
+/* Returns 1 if the LISTED object is not the one that OBJECT uploads, else 0. */
+static int is_bad(struct repair *m, const struct block_object *listed,
+		  const struct upload_step *object)
+{
+	const bool suspect = object->from < m->step->suspect_to &&
+			     object->to > m->step->suspect_from;
+
+	if (!is_needed(m, object))
+		return 0;
+	if (!block_object_is_possible(listed, m->io->block_size) || listed->to < object->to)
+		return 1;
+	const int r = suspect ? is_corrupt(m, listed->text, object) : 0;
+	return r == -ENOENT ? 0 : r; /* a block has just replaced this delta */
+}
+
+static void pass(struct repair *m, uint64_t to)
+{
+	if (to > m->covered)
+		m->covered = to;
+}
+
+/* ---- Repairing ---- */
+
+static void report_left(struct repair *m, const struct upload_step *object)
+{
+	const struct segment_range range = {object->segment, object->from, object->to};
+	struct segment_source *source = m->io->source;
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	m->failed_reads++;
+	if (source->ops->note_missing)
+		source->ops->note_missing(source, &range);
+	if (m->left.code == 0)
+		(void)reterr_set(
+			&m->left, -EBADMSG,
+			"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
+			", which this disk does not have either: only a copy of the bucket can "
+			"have them. Without one, unmount and run `protofs fsck --cloud --deep "
+			"--repair --allow-data-loss`",
+			uuid_format(&range.segment, uuid), range.from, range.to);
+}
+
+/* Reads OBJECT into the buffer. Returns 1, or 0 if no copy of it is left. */
+static int read_copy(struct repair *m, const struct upload_step *object)
+{
+	struct upload_result read = {.r = -EBADMSG};
+
+	if (m->failed_reads < FAILED_READS_MAX || is_here(m, object))
+		upload_read_object(m->io, object, &read);
+	if (read.r == -EBADMSG || (read.r == -EIO && read.local)) {
+		report_left(m, object);
+		return 0;
+	}
+	m->failed_reads = 0;
+	read.bytes = m->result->bytes;
+	*m->result = read;
+	return read.r < 0 ? read.r : 1;
+}
+
+/* A remote that refuses deletions must not pause the other uploads. Returns 1, or 0 if it does. */
+static int delete_bad(struct repair *m, const char *key)
+{
+	struct reterr *err = &m->result->err;
+	struct block_head stored = {.size = 0};
+
+	/* Only the ledger needs the size. */
+	(void)!block_store_head(upload_usage_stored(m->io->store), key, &stored, NULL);
+	const int r = upload_usage_delete(m->io->store, &key, &stored.size, 1, err);
+	if (r != -EACCES)
+		return r < 0 ? r : 1;
+	if (m->left.code == 0)
+		(void)reterr_set(
+			&m->left, -EBADMSG,
+			"%s is corrupt, and cannot be replaced: %.200s; delete it, and run "
+			"`protofs scrub --cloud`",
+			key, err->text);
+	return 0;
+}
+
+/* Uploads OBJECT, in place of the key BAD unless that is NULL. */
+static int upload_again(struct repair *m, const struct upload_step *object, const char *bad)
+{
+	pass(m, object->to);
+	int r = read_copy(m, object);
+	if (r > 0 && m->io->pace && !m->io->pace(m->io->pace_arg, object->to - object->from))
+		r = -ECANCELED;
+	if (r > 0 && bad)
+		r = delete_bad(m, bad);
+	if (r <= 0)
+		return r;
+	upload_send_object(m->io, object, m->result);
+	return m->result->r;
+}
+
+/* Uploads the bytes up to TO: as blocks where the remote had blocks, otherwise as deltas. */
+static int fill_gap(struct repair *m, uint64_t to)
+{
+	const uint64_t size = m->io->block_size;
+	const struct uuid *segment = &m->step->segment;
+	uint64_t from;
+	int r = 0;
+
+	while (r == 0 && (from = upload_lost_skip(&m->lost, segment, m->covered)) < to) {
+		struct block_key key = {.kind = BLOCK_KEY_BLOCK,
+					.segment = *segment,
+					.position = from - from % size};
+		if (from >= m->step->full) {
+			key.kind = BLOCK_KEY_DELTA;
+			key.from = from - key.position;
+			key.to = to - key.position < size ? to - key.position : size;
+		}
+		const struct upload_step object = step_of(m, &key);
+		r = upload_again(m, &object, NULL);
+	}
+	return r;
+}
+
+static int repair_object(void *arg, const struct block_object *listed)
+{
+	struct repair *m = arg;
+	const struct upload_step object = step_of(m, &listed->key);
+
+	int r = fill_gap(m, listed->from < m->step->to ? listed->from : m->step->to);
+	if (r == 0)
+		r = is_bad(m, listed, &object);
+	if (r > 0)
+		r = upload_again(m, &object, listed->text);
+	else if (r == 0 && block_object_is_possible(listed, m->io->block_size))
+		pass(m, listed->to);
+	m->result->r = r;
+	return r;
+}
+
+void upload_repair(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	CLEANUP(repair_done) struct repair m = {.io = io, .step = step, .result = ret};
+	struct reterr err = {0};
+
+	if (!upload_has_buffer(io, ret))
+		return;
+	int r = upload_read_lost(io->source, &m.lost);
+	if (r == 0)
+		r = block_list_segment(io->store, &step->segment, "", repair_object, &m, &err);
+	if (r < 0 && ret->r == 0)
+		ret->err = err;
+	ret->r = r < 0 ? r : fill_gap(&m, step->to);
+	if (ret->r == 0 && m.left.code) {
+		ret->r = m.left.code;
+		ret->err = m.left;
+		ret->local = true;
+	}
+}
+
+/* ---- Scrubbing ---- */
+
+/* Missing deltas are left to the audit, which knows when they are superseded. */
+static int scrub_delta(void *arg, const struct block_object *listed)
+{
+	struct repair *m = arg;
+	const struct upload_step object = step_of(m, &listed->key);
+
+	m->result->r = is_bad(m, listed, &object);
+	pass(m, listed->to);
+	return m->result->r != 0 ? -ERANGE : 0;
+}
+
+int upload_scrub(struct upload_io *io, const struct upload_step *step, struct reterr *err)
+{
+	const struct block_key key = {
+		.kind = BLOCK_KEY_BLOCK, .segment = step->segment, .position = step->suspect_from};
+	struct upload_result result = {.r = 0};
+	CLEANUP(repair_done) struct repair m = {.io = io, .step = step, .result = &result};
+	const struct upload_step block = step_of(&m, &key);
+	char text[BLOCK_KEY_MAX + 1];
+
+	if (!upload_has_buffer(io, &result) || upload_read_lost(io->source, &m.lost) < 0)
+		return upload_explain(err, -ENOMEM);
+	(void)block_key_format(&key, text);
+	if (key.position >= step->full) {
+		const int r =
+			block_list_segment(io->store, &key.segment, text, scrub_delta, &m, err);
+		if (result.r == 0)
+			return r;
+	} else if (is_needed(&m, &block)) {
+		result.r = is_corrupt(&m, text, &block);
+	}
+	if (result.r == -ENOENT)
+		return 1;
+	return result.r < 0 ? reterr_set(err, result.r, "%s", result.err.text) : result.r;
+}

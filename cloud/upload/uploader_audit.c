@@ -1,0 +1,70 @@
+/* Requests audits and repairs from a running uploader, and scrubs its remote. */
+#include "cloud/upload/uploader_audit.h"
+
+#include <errno.h>
+
+#include "cloud/upload/uploader.h"
+
+struct uploader_audit_status uploader_audit_status(struct uploader *u)
+{
+	pthread_mutex_lock(&u->lock);
+	struct uploader_audit_status status = {.ended_ns = u->plan.audit.ended_ns,
+					       .problems = u->plan.audit.problems};
+	/* Another owner may have deleted what seems to be missing. */
+	if (u->plan.backoff.state != UPLOADER_FENCED)
+		status.unrepaired = upload_audit_unrepaired(&u->plan, &status.why);
+	pthread_mutex_unlock(&u->lock);
+	return status;
+}
+
+void uploader_audit(struct uploader *u)
+{
+	pthread_mutex_lock(&u->lock);
+	upload_usage_audit(u);
+	pthread_mutex_unlock(&u->lock);
+}
+
+int uploader_note_corrupt(struct uploader *u, const struct segment_range *range, struct reterr *err)
+{
+	pthread_mutex_lock(&u->lock);
+	const int r = upload_audit_note_corrupt(&u->plan, range);
+	(void)pthread_cond_signal(&u->planner_work);
+	pthread_mutex_unlock(&u->lock);
+	return r < 0 ? reterr_set(err, r, "this store has not uploaded that segment") : 0;
+}
+
+/* Fills in what the remote has of STEP's segment. False: that is not known yet. */
+static bool find_confirmed(struct uploader *u, struct upload_step *step)
+{
+	const struct upload_plan *plan = &u->plan;
+
+	pthread_mutex_lock(&u->lock);
+	const struct upload_segment *s = upload_table_find(&plan->table, &step->segment);
+	const bool fenced = plan->backoff.state == UPLOADER_FENCED;
+	const bool known = fenced || (plan->phase >= PHASE_CLAIM && plan->source.looked);
+	if (s && s->here && !s->lost && !fenced) {
+		step->full = s->full;
+		step->to = upload_covered(s);
+	}
+	pthread_mutex_unlock(&u->lock);
+	return known;
+}
+
+int uploader_scrub(struct uploader *u, const struct uuid *segment, uint64_t *offset,
+		   struct reterr *err)
+{
+	CLEANUP(upload_io_done) struct upload_io io = u->io;
+	struct upload_step step = {.kind = UPLOAD_REPAIR, .segment = *segment};
+
+	if (!find_confirmed(u, &step))
+		return reterr_set(err, -EAGAIN, "the bucket has not been reached yet");
+	const uint64_t from = *offset - *offset % io.block_size;
+	step.suspect_from = from;
+	step.suspect_to = from < step.full ? from + io.block_size : step.to;
+	const int r = *offset < step.to ? upload_scrub(&io, &step, err) : 0;
+	if (r < 0)
+		return r;
+	*offset = step.suspect_to < step.to ? step.suspect_to : UINT64_MAX;
+	const struct segment_range range = {*segment, from, step.suspect_to};
+	return r > 0 && uploader_note_corrupt(u, &range, NULL) == 0;
+}
