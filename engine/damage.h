@@ -42,6 +42,12 @@ uint64_t engine_damage_bytes(struct engine *e, enum engine_damage kinds);
 /* Grows with each change of the ranges. */
 uint64_t engine_damage_changes(const struct engine *e);
 
+/* As engine_damage_list(), without removed segments that a copy in progress still pins. No I/O. */
+MUST_CHECK int engine_damage_list_live(struct engine *e, enum engine_damage kinds,
+				       struct segment_ranges *ret);
+/* Saves the CORRUPT ranges despite the option read_only. One process at a time. */
+MUST_CHECK int engine_damage_keep(struct engine *e, struct reterr *err);
+
 /*
  * Records as CORRUPT that the bucket lacks RANGE, as far as this disk lacks it too. Reads record
  * their own findings. The record is saved in the background.
@@ -65,6 +71,7 @@ MUST_CHECK int engine_damage_forget(struct engine *e, const struct uuid *segment
 /* Bytes, which engine_scrub() adds to. */
 struct engine_scrubbed {
 	uint64_t verified, repaired, corrupt;
+	uint64_t end; /* set to the end of the last chunk, which may lie beyond TO */
 };
 
 /*

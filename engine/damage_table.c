@@ -95,6 +95,22 @@ int damage_save(struct engine *e, struct reterr *err)
 	return r;
 }
 
+int engine_damage_keep(struct engine *e, struct reterr *err)
+{
+	CLEANUP(damage_file_done) struct damage_file file = {0};
+
+	if (engine_damage_changes(e) <= 1)
+		return 0; /* as loaded */
+	int r = damage_file_read(e->disk, &e->superblock, &file, err);
+	if (r < 0)
+		return r;
+	file.generation++;
+	segment_ranges_done(&file.corrupt);
+	r = engine_damage_list(e, ENGINE_DAMAGE_CORRUPT, &file.corrupt);
+	return r < 0 ? reterr_set(err, r, "%s", strerror(-r))
+		     : damage_file_write(e->disk, &file, err);
+}
+
 /* ---- Queries --------------------------------------------------------------------------------- */
 
 int engine_damage_list(struct engine *e, enum engine_damage kinds, struct segment_ranges *ret)

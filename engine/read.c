@@ -461,7 +461,8 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	}
 	if (source->sealed)
 		part_release_sealed(e, part, source->sealed);
-	if (!part->wal)
+	if (!part->wal &&
+	    !(source->flags & ENGINE_READ_DISK)) /* a scrub must not reorder eviction */
 		atomic_store_explicit(&part->used_ns, e->clock->wall_ns(e->clock),
 				      memory_order_relaxed);
 	return r;

@@ -56,6 +56,17 @@ void engine_damage_note(struct engine *e, const struct segment_range *range)
 			damage_set_corrupt(segment, chunks.from, chunks.to);
 }
 
+int engine_damage_list_live(struct engine *e, enum engine_damage kinds, struct segment_ranges *ret)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges all = {0};
+
+	int r = engine_damage_list(e, kinds, &all);
+	for (size_t i = 0; r == 0 && i < all.count; i++)
+		if (engine_segment_find(e, &all.items[i].segment))
+			r = segment_ranges_add(ret, &all.items[i]);
+	return r;
+}
+
 struct scrub {
 	struct engine_segment *segment;
 	uint8_t *buffer; /* SCRUB_READ_SIZE */
@@ -141,6 +152,7 @@ int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from
 	(void)!segment_load_parts(segment, NULL); /* a read returns the error */
 	for (; r == 0 && chunks_at(segment, from, to, SCRUB_READ_SIZE, &chunks); from = chunks.to)
 		r = scrub_chunks(&scrub, &chunks);
+	result->end = from;
 	free(scrub.buffer);
 	if (r < 0)
 		return reterr_set(err, r, "%s",

@@ -93,6 +93,8 @@ enum { FS_PROPERTIES_TEXT_MAX = 1024 };
 struct fs_schedule {
 	int64_t interval_ms; /* 0: no snapshots are made or deleted automatically */
 	int64_t keep_ms;
+	uint64_t scrub_interval_ms; /* 0: no background scrub */
+	bool scrub_bucket;
 };
 
 /* The settings that are stored in the tree. Thread-safe; all but SCHEDULE may block. */

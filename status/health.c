@@ -35,10 +35,13 @@ static const struct {
 			     "disk_max is reached, and nothing can be evicted"},
 	[HEALTH_CLOUD_BLOCKS_FSYNC] = {"cloud_blocks_fsync", HEALTH_FAILED,
 				       "fsync needs the bucket, and uploads fail"},
+	[HEALTH_CORRUPT] =
+		{"corrupt", HEALTH_DEGRADED,
+		 "some data is corrupt: `protofs status -v` names the files and the remedy"},
 	[HEALTH_CLOUD_ERROR] = {"cloud_error", HEALTH_DEGRADED, "bucket transfers are failing"},
 	[HEALTH_CLOUD_CORRUPT] =
 		{"cloud_corrupt", HEALTH_DEGRADED,
-		 "the bucket has a corrupt object: run `protofs scrub --cloud` on its owner"},
+		 "the bucket has missing or corrupt objects: run `protofs scrub --cloud` on its owner"},
 	[HEALTH_CLOUD_CREDENTIALS] = {"cloud_credentials", HEALTH_DEGRADED,
 				      "the S3 credentials cannot be renewed"},
 	[HEALTH_CLOUD_KEY] = {"cloud_key", HEALTH_DEGRADED,
@@ -95,6 +98,8 @@ static void check_store(const struct status_report *report, struct health *healt
 
 	if (stats->damaged)
 		add(health, HEALTH_DAMAGED, "");
+	if (report->scrub.corrupt_bytes > 0)
+		add(health, HEALTH_CORRUPT, "");
 	if (report->metadata_error.code)
 		add(health, HEALTH_METADATA_UNAVAILABLE, report->metadata_error.text);
 	if (stats->segments_remote > 0 && !report->has_cloud)

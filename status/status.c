@@ -211,6 +211,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0)
 		r = export_as_text(&report->export, out);
 	if (r == 0)
+		r = scrub_as_text(&report->scrub, out);
+	if (r == 0)
 		r = buf_printf(out, "errors     %" PRIu64 "%s\nhealth     ", stats.errors,
 			       stats.errors > 0 ? " (see .ctl/errors)" : "");
 	return r < 0 ? r : health_as_text(&health, true, out);
@@ -321,6 +323,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_identity(&w, &stats, report->now_ns);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
+	scrub_as_json(&report->scrub, &w);
 	activity_as_json(&report->activity, &w);
 	json_name_string(&w, "read_only_reason", stats.read_only_reason);
 	if (status_days_left(&stats, &report->growth, &days)) {
@@ -351,6 +354,8 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
 	if (r == 0)
 		r = metrics_as_text("protofs_", usage, usage_of(report, usage), out);
+	if (r == 0)
+		r = scrub_as_metrics(&report->scrub, out);
 	if (r == 0)
 		r = activity_as_metrics(&report->activity, out);
 	if (r == 0 && status_days_left(&stats, &report->growth, &days))

@@ -12,6 +12,7 @@
 #include "status/cloud.h"
 #include "status/export.h"
 #include "status/members.h"
+#include "status/scrub.h"
 #include "tree/tree.h"
 
 enum { STATUS_TEXT_MAX = 64 << 10 };
@@ -48,6 +49,7 @@ struct status_report {
 	struct reterr run_failing;    /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;    /* likewise, one whose supervisor only other members have */
 	struct export_status export;
+	struct scrub_status scrub;
 	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;

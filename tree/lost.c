@@ -1,6 +1,7 @@
 /* Describes what the tree has lost. */
 #include <errno.h>
 
+#include "engine/damage.h"
 #include "tree/core.h"
 #include "tree/owners.h"
 
@@ -68,6 +69,24 @@ int tree_lost(struct tree *tree, struct buf *ret)
 				       "this member is catching up, and has no consistent state of "
 				       "the files; `protofs cluster wait MNT` waits for one\n");
 	return tree->options.follows ? 0 : name_truncated(tree, ret);
+}
+
+int tree_damage_list(struct tree *tree, struct buf *ret)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0}, lost = {0};
+
+	int r = tree_lost(tree, ret);
+	const size_t before = ret->size;
+	if (r == 0)
+		r = engine_damage_list_live(tree->engine, ENGINE_DAMAGE_CORRUPT, &corrupt);
+	if (r == 0)
+		r = tree_owners_print(tree, &corrupt, TREE_DAMAGE_CORRUPT, '\n', ret);
+	if (r == 0 && corrupt.count > 0 && ret->size == before && !tree_is_damaged(tree))
+		r = buf_append_text(ret, TREE_DAMAGE_CORRUPT
+				    "only metadata or deleted data; run `protofs gc MNT`\n");
+	if (r == 0)
+		r = engine_damage_list_live(tree->engine, ENGINE_DAMAGE_LOST, &lost);
+	return r < 0 ? r : tree_owners_print(tree, &lost, TREE_DAMAGE_LOST, '\n', ret);
 }
 
 void owners_report_lost(struct tree *tree)

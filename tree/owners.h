@@ -42,4 +42,13 @@ MUST_CHECK int tree_owners_print(struct tree *tree, const struct segment_ranges 
 /* Adds the ranges to which the tree points, and which lie beyond the ends of their segments. */
 MUST_CHECK int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret);
 
+#define TREE_DAMAGE_CORRUPT "corrupt: "
+#define TREE_DAMAGE_LOST "lost: "
+
+/*
+ * The text of .ctl/lost: the lines of tree_lost(), and then a line with one of these prefixes for
+ * each owner of a range in engine/damage.h. After an error, the list is incomplete.
+ */
+MUST_CHECK int tree_damage_list(struct tree *tree, struct buf *ret);
+
 #endif

@@ -18,6 +18,7 @@
 #include "codec/text.h"
 #include "engine/disk.h"
 #include "fs/fs.h"
+#include "fs/scrub/record.h"
 #include "process/inherited.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -35,6 +36,7 @@ struct direct {
 	struct target target;
 	struct settings settings; /* from the store's cloud.conf */
 	bool is_member;           /* of a cluster */
+	struct scrub_record scrub;
 	struct store store;
 	struct engine *engine;
 	struct engine_point *point; /* pinned for a backup */
@@ -502,20 +504,10 @@ int target_direct_upload(struct target *target, struct reterr *err)
 	return cloud ? store_cloud_flush_all(cloud, err) : 0;
 }
 
-static int direct_files(struct target *target, const struct uuid *segment, uint64_t from,
-			uint64_t to, struct buf *ret)
-{
-	const struct segment_ranges ranges = {.items = &(struct segment_range){*segment, from, to},
-					      .count = 1};
-
-	int r = open_tree(direct_of(target));
-	return r < 0 ? r : tree_owners_print(direct_of(target)->tree, &ranges, "", '\0', ret);
-}
-
 static int direct_lost(struct target *target, struct buf *ret)
 {
 	int r = open_tree(direct_of(target));
-	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
+	return r < 0 ? r : tree_damage_list(direct_of(target)->tree, ret);
 }
 
 static int direct_collect(struct target *target, const struct collect_options *options,
@@ -563,6 +555,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	struct status_report report;
 
 	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
 	if (metadata_is_local(direct->engine) && open_tree(direct) == 0)
 		status_count_files(&report, direct->tree);
 	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
@@ -588,7 +581,6 @@ static const struct target_ops direct_ops = {
 	.atoms = direct_atoms,
 	.point = direct_point,
 	.read = direct_read,
-	.files = direct_files,
 	.lost = direct_lost,
 	.sum_known = direct_sum_known,
 	.sums = direct_sums,
@@ -688,6 +680,7 @@ int target_direct_open(const char *path, enum target_access access, struct reter
 		return r;
 	}
 	direct->engine = direct->store.engine;
+	scrub_record_load(path, &direct->scrub);
 	*ret = &direct->target;
 	return 0;
 }

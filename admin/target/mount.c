@@ -169,28 +169,6 @@ static int mounted_read(struct target *target, const struct uuid *segment, void 
 	return target_mount_failed(mounted, r, what, err);
 }
 
-static int mounted_files(struct target *target, const struct uuid *segment, uint64_t from,
-			 uint64_t to, struct buf *ret)
-{
-	enum { SIZE_MAX_ = 64 << 10 };
-	struct mounted *mounted = target_mount_of(target);
-	char path[PATH_MAX], name[96], uuid[UUID_TEXT_LENGTH + 1];
-
-	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->views_path,
-			 uuid_format(segment, uuid));
-	if (n < 0 || (size_t)n >= sizeof(path))
-		return -ENAMETOOLONG;
-	(void)snprintf(name, sizeof(name), "user.protofs.files.%" PRIu64 "-%" PRIu64, from, to);
-	int r = buf_reserve(ret, SIZE_MAX_);
-	if (r < 0)
-		return r;
-	ssize_t size = getxattr(path, name, ret->data + ret->size, SIZE_MAX_);
-	if (size < 0)
-		return -errno;
-	ret->size += (size_t)size;
-	return 0;
-}
-
 static int mounted_lost(struct target *target, struct buf *ret)
 {
 	return io_read_file(target_mount_of(target)->top, ".ctl/lost", ret);
@@ -296,7 +274,6 @@ static const struct target_ops mounted_ops = {
 	.atoms = target_mount_atoms,
 	.point = mounted_point,
 	.read = mounted_read,
-	.files = mounted_files,
 	.lost = mounted_lost,
 	.sum_known = mounted_sum_known,
 	.sums = mounted_sums,

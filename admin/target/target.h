@@ -85,10 +85,7 @@ struct target_ops {
 	 */
 	int (*read)(struct target *target, const struct uuid *segment, void *data, size_t size,
 		    uint64_t offset, bool from_disk, size_t *ret, struct reterr *err);
-	/* Appends a NUL-terminated text for each file with data in [FROM, TO) of SEGMENT. */
-	int (*files)(struct target *target, const struct uuid *segment, uint64_t from, uint64_t to,
-		     struct buf *ret);
-	/* As tree_lost(). */
+	/* As tree_damage_list(). */
 	int (*lost)(struct target *target, struct buf *ret);
 	/*
 	 * The hash over the per-MiB checksums of SEGMENT, which has LENGTH bytes. Returns false if

@@ -34,6 +34,7 @@ static const struct {
 	 "durability flush-interval upload-interval stop-timeout transfers bandwidth"},
 	{"Disk space and memory:", "quota disk-max cache-max cache-size size server-id"},
 	{"Snapshots:", "snapshot-interval snapshot-keep"},
+	{"Scrub:", "scrub-interval scrub-bucket"},
 	{"Replicas and ownership:", "follow take-over take-back same-machine"},
 	{"Failover:", "election-timeout run-handover fence-programs recover leave"},
 	{"etcd:", "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},

@@ -8,6 +8,7 @@
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
 #include "admin/target/cloud_unreachable.h"
+#include "admin/target/scrub.h"
 #include "admin/target/segments.h"
 #include "base/hash.h"
 #include "base/io.h"
@@ -20,6 +21,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"
+#include "tree/owners.h"
 
 enum { OPTION_QUICK = 256 };
 
@@ -29,7 +31,7 @@ struct scrub {
 	bool cloud;
 	bool quick;
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
-	uint64_t bytes;
+	uint64_t bytes, repaired;
 	uint64_t problems;
 	bool unreachable; /* the cloud has not answered */
 	uint64_t unread;  /* problems that an unreachable cloud could explain */
@@ -84,42 +86,46 @@ static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_
 	problem(scrub, segment, offset, store_why(err, r));
 }
 
-static void name_files(const struct scrub *scrub, struct target *target, const struct uuid *segment,
-		       uint64_t from, uint64_t to)
+/* Reads each checksum chunk by itself, so that the engine records every corrupt one. */
+static uint64_t unreadable_bytes(const struct scrub *scrub, struct target *target,
+				 const struct segment_range *range)
 {
-	CLEANUP(buf_done) struct buf files = {.max = 256 << 10};
+	uint64_t bytes = 0;
 
-	int r = target->ops->files(target, segment, from, to, &files);
-	if (r < 0 && r != -ENODATA)
-		log_error("'%s': cannot list all affected files: %s", scrub->path, strerror(-r));
-	for (size_t at = 0; r >= 0 && at < files.size;) {
-		const char *file = (const char *)files.data + at;
-		log_error("'%s': damaged: %s", scrub->path, file);
-		at += strlen(file) + 1;
+	for (uint64_t at = range->from; at < range->to; at += ENGINE_PAGE_SIZE) {
+		const uint64_t left = range->to - at;
+		size_t length = left < ENGINE_PAGE_SIZE ? (size_t)left : ENGINE_PAGE_SIZE, n;
+
+		if (target->ops->read(target, &range->segment, scrub->chunk, length, at, true, &n,
+				      NULL) < 0)
+			bytes += length;
 	}
+	return bytes;
 }
 
-/* Narrows a failed range down to 64 KiB checksum chunks, and names only the files in those. */
-static void name_damaged(const struct scrub *scrub, struct target *target,
-			 const struct uuid *segment, const struct engine_sum *sum)
+/* Returns whether a copy has made any bytes of [FROM, TO) readable again. */
+static bool repair(struct scrub *scrub, struct target *target, const struct uuid *segment,
+		   uint64_t from, uint64_t to)
 {
-	enum { PAGE = 64 << 10 };
-	uint64_t end = sum->offset + sum->length, begin = end;
+	char uuid[UUID_TEXT_LENGTH + 1];
+	uint64_t repaired = 0;
 
-	for (uint64_t at = sum->offset; at <= end; at = at / PAGE * PAGE + PAGE) {
-		uint64_t next = at / PAGE * PAGE + PAGE;
-		size_t length = (size_t)((next < end ? next : end) - at), n;
-		bool damaged = length > 0 && target->ops->read(target, segment, scrub->chunk,
-							       length, at, true, &n, NULL) < 0;
-		if (damaged && begin == end)
-			begin = at;
-		if (!damaged && begin != end) {
-			name_files(scrub, target, segment, begin, at < end ? at : end);
-			begin = end;
-		}
+	for (uint64_t at = from; at < to; at += ENGINE_SUM_SIZE) {
+		const struct segment_range range = {
+			*segment, at, to - at < ENGINE_SUM_SIZE ? to : at + ENGINE_SUM_SIZE};
+		const uint64_t before = unreadable_bytes(scrub, target, &range);
+
+		if (before == 0 || !target_scrub_repair(target, &range))
+			continue;
+		const uint64_t after = unreadable_bytes(scrub, target, &range);
+		repaired += after < before ? before - after : 0;
 	}
-	if (begin != end)
-		name_files(scrub, target, segment, begin, end);
+	if (repaired > 0)
+		log_warning("'%s': segment %s: %" PRIu64
+			    " corrupt bytes were restored from a copy. Check the disk",
+			    scrub->path, uuid_format(segment, uuid), repaired);
+	scrub->repaired += repaired;
+	return repaired > 0;
 }
 
 /* Verifies the range of one checksum, and counts problems. False if the segment was removed. */
@@ -131,21 +137,22 @@ static bool scrub_range(struct scrub *scrub, struct target *target, const struct
 
 	int r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
 				  &err);
+	if (r < 0 && r != -ENOENT &&
+	    repair(scrub, target, segment, sum->offset, sum->offset + length))
+		r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
+				      &err);
 	if (r == -ENOENT)
 		return false;
 	if (r < 0) {
 		cannot_read(scrub, segment, sum->offset, r, &err);
-		name_damaged(scrub, target, segment, sum);
 	} else if (n < length) {
 		problem(scrub, segment, sum->offset + n,
 			"the segment ends here, but its checksums cover more data");
 	} else {
 		struct hash hash = hash_of(scrub->chunk, length);
-		if (!hash_equal(&hash, &sum->hash)) {
+		if (!hash_equal(&hash, &sum->hash))
 			problem(scrub, segment, sum->offset,
 				"these bytes do not match their checksum");
-			name_files(scrub, target, segment, sum->offset, sum->offset + length);
-		}
 		scrub->bytes += length;
 	}
 	progress_add(length);
@@ -171,16 +178,14 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 	bool there = true;
 
 	int r = target->ops->sums(target, segment, &sums, &err);
+	/* The last checksum is computed from the data. Single chunks can still be verified. */
+	if ((r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub))) &&
+	    repair(scrub, target, segment, 0, found->length))
+		r = target->ops->sums(target, segment, &sums, &err);
 	if (r == -ENOENT)
 		return; /* removed since it was listed */
 	if (r < 0) {
 		cannot_read(scrub, segment, 0, r, &err);
-		/*
-		 * The last checksum is computed from the data. Single chunks can still be verified.
-		 */
-		if (r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub)))
-			name_damaged(scrub, target, segment,
-				     &(struct engine_sum){.length = found->length});
 		return;
 	}
 	for (size_t i = 0; there && i < sums.count; i++) {
@@ -197,20 +202,52 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 			"the segment is damaged, and was truncated here");
 }
 
-/* Reports files that refer to truncated data, which no checksum reveals. */
-static void scrub_files(struct scrub *scrub, struct target *target)
+static bool skip_prefix(struct slice *line, const char *prefix)
 {
-	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
+	const size_t size = strlen(prefix);
+	struct slice skipped;
+
+	return line->size >= size && memcmp(line->data, prefix, size) == 0 &&
+	       slice_take(line, size, &skipped) == 0;
+}
+
+/* Names the damaged files. Returns how many problems that shows; an accepted loss is none. */
+static uint64_t name_files(const struct scrub *scrub, struct target *target)
+{
+	CLEANUP(buf_done) struct buf list = {.max = TREE_REPORT_MAX};
+	uint64_t problems = 0;
 	struct slice line;
 
-	int r = target->ops->lost(target, &lost);
-	if (r < 0 && r != -ENOENT) { /* an older daemon has no such file */
-		log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
-			  strerror(-r));
-		scrub->problems++;
+	int r = target->ops->lost(target, &list);
+	for (struct slice rest = buf_slice(&list); slice_line(&rest, &line);) {
+		if (skip_prefix(&line, TREE_DAMAGE_LOST)) {
+			log_warning("'%s': lost earlier: %.*s", scrub->path, (int)line.size,
+				    (const char *)line.data);
+			continue;
+		}
+		const char *label = skip_prefix(&line, TREE_DAMAGE_CORRUPT) ? "damaged: " : "";
+		log_error("'%s': %s%.*s", scrub->path, label, (int)line.size,
+			  (const char *)line.data);
+		problems++;
 	}
-	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line); scrub->problems++)
-		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
+	if (r == 0 || r == -ENOENT) /* an older daemon has no such file */
+		return problems;
+	log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
+		  strerror(-r));
+	return problems + 1;
+}
+
+/* A scrub that could not reach the evicted data does not count. */
+static void record(struct scrub *scrub, struct target *target)
+{
+	struct reterr err = {0};
+
+	if (scrub->unread && cloud_is_missing(scrub))
+		return;
+	int r = target_scrub_record(target, scrub->bytes, scrub->repaired, &err);
+	if (r < 0)
+		log_warning("'%s': `protofs status` will not show this scrub: %s", scrub->path,
+			    store_why(&err, r));
 }
 
 static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *err)
@@ -225,13 +262,16 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 	for (size_t i = 0; i < segments.count; i++)
 		scrub_segment(scrub, target, &segments.items[i]);
 	progress_end();
-	if (scrub->problems == 0)
-		scrub_files(scrub, target);
+	const uint64_t named = name_files(scrub, target);
+	if (scrub->problems == 0) /* no checksum reveals a truncated segment or log */
+		scrub->problems = named;
+	record(scrub, target);
 	if (scrub->json) {
 		struct json_writer w = json_line_begin(stdout);
 		json_name_uint(&w, "segments", segments.count);
 		json_name_uint(&w, "bytes", scrub->bytes);
 		json_name_uint(&w, "problems", scrub->problems);
+		json_name_uint(&w, "repaired_bytes", scrub->repaired);
 		json_line_end(&w);
 	} else {
 		(void)printf("%zu segments, %s read and verified, %" PRIu64 " problems\n",
@@ -326,8 +366,8 @@ const struct command command_scrub = {
 	.summary = "verify all checksums, even while the store is in use",
 	.usage = "WHERE",
 	.doc = "Read all durable data from disk, and verify its checksums. The store may be "
-	       "mounted and in use.\v"
-	       "The exit code is 1 if any data is corrupt.",
+	       "mounted and in use. A mount repairs corrupt data from its bucket or cluster.\v"
+	       "The exit code is 1 if any data remains corrupt.",
 	.examples = {"scrub /srv/data", "scrub /srv/data --cloud --quick"},
 	.options = scrub_options,
 	.parser = parse_scrub,

@@ -9,13 +9,15 @@
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
+#include "tree/owners.h"
 
-enum { TEXT_MAX = 1 << 20, INTERVAL_MS = 1000 };
+enum { INTERVAL_MS = 1000 };
 
 struct status {
 	const char *target;
@@ -71,14 +73,57 @@ static int describe_upload(const struct stop_progress *left, bool json, struct b
 			  lock_owner_progress_text(left, text));
 }
 
+/* Adds LIST as the last member of the JSON object in OUT. */
+MUST_CHECK static int damage_as_json(struct slice list, struct buf *out)
+{
+	const uint8_t *end = out->size ? memrchr(out->data, '}', out->size) : NULL;
+	struct json_writer w = {.out = out};
+	struct slice line;
+
+	if (!end || end == out->data)
+		return -EBADMSG;
+	out->size = (size_t)(end - out->data) - (end[-1] == '\n');
+	int r = buf_append_text(out, ",\n  \"damage\": ");
+	if (r < 0)
+		return r;
+	json_open(&w, JSON_ARRAY);
+	while (slice_line(&list, &line))
+		json_string(&w, line, false);
+	r = json_close(&w, JSON_ARRAY);
+	return r < 0 ? r : buf_append_text(out, "\n}\n");
+}
+
+MUST_CHECK static int damage_as_text(struct slice list, struct buf *out)
+{
+	if (list.size == 0)
+		return buf_append_text(out, "\nNo file is known to be damaged.\n");
+	return buf_printf(
+		out,
+		"\n%.*s\n"
+		"To repair corrupt data from the bucket or another member, run `protofs scrub MNT`.\n"
+		"To repair it from a backup, unmount and run `protofs fsck --repair --from DIR STORE`.\n"
+		"Otherwise replace or delete these files and snapshots, and run `protofs gc MNT`.\n",
+		(int)list.size, (const char *)list.data);
+}
+
+MUST_CHECK static int add_damage(struct target *target, bool json, struct buf *out)
+{
+	CLEANUP(buf_done) struct buf list = {.max = TREE_REPORT_MAX};
+
+	int r = target->ops->lost(target, &list);
+	if (r < 0)
+		return r;
+	return json ? damage_as_json(buf_slice(&list), out) : damage_as_text(buf_slice(&list), out);
+}
+
 /* Reopens the target each time, since the store may have been mounted meanwhile. */
 static int print_snapshot(const struct status *status)
 {
-	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
 	struct reterr err = {0};
 	struct target *target;
 	struct stop_progress left;
-	int r;
+	int r, listed = 0;
 
 	if (is_uploading(status->target, &left)) {
 		r = describe_upload(&left, status->json, &text);
@@ -87,6 +132,8 @@ static int print_snapshot(const struct status *status)
 		if (code != EXIT_CODE_DONE)
 			return code;
 		r = target->ops->status(target, status->json, &text, &err);
+		if (r == 0 && log_shows(LOG_LEVEL_INFO))
+			listed = add_damage(target, status->json, &text);
 		target_close(target);
 	}
 	if (r < 0) {
@@ -99,7 +146,10 @@ static int print_snapshot(const struct status *status)
 	if (text.size && text.data[text.size - 1] != '\n')
 		(void)putchar('\n');
 	(void)fflush(stdout);
-	return EXIT_CODE_DONE;
+	if (listed < 0)
+		log_error("cannot list the damaged files of '%s': %s", status->target,
+			  strerror(-listed));
+	return listed < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 static int status_main(int argc, char **argv)
@@ -121,7 +171,8 @@ const struct command command_status = {
 	.name = "status",
 	.summary = "show health, sizes and the upload backlog",
 	.usage = "WHERE",
-	.doc = "Print a store's health, sizes, roots, pending writes and upload backlog.\v"
+	.doc = "Print a store's health, sizes, roots, pending writes and upload backlog. "
+	       "With -v, also list every damaged file.\v"
 	       "For throughput and latency, see `protofs stats`.",
 	.examples = {"status /srv/data", "status /srv/data --json"},
 	.options = status_options,

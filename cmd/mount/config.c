@@ -225,7 +225,8 @@ const struct command command_config = {
 		 "set WHERE SETTING=VALUE...",
 	.doc = "Show or change the settings of a filesystem.\v"
 	       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
-	       "snapshot_keep, run_handover, quota, sse, sse_kms_key and storage_class. They apply at once, and are "
+	       "snapshot_keep, run_handover, quota, scrub_interval, scrub_bucket, "
+	       "sse, sse_kms_key and storage_class. They apply at once, and are "
 	       "stored with the filesystem. An empty VALUE restores the default.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},

@@ -81,7 +81,9 @@ static void warn_of_mount(const struct mount *mount)
 			warn(options, NAMES("key_file"), "on an existing store");
 	}
 	if (options->read_only || options->follow)
-		warn(options, NAMES("snapshot_interval", "strictatime"), "on a read-only mount");
+		warn(options,
+		     NAMES("snapshot_interval", "scrub_interval", "scrub_bucket", "strictatime"),
+		     "on a read-only mount");
 	if (!options->allow_other)
 		warn(options, NAMES("private_views"), "without allow_other");
 	if (!options->http)

@@ -159,6 +159,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Take a snapshot in each interval; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
 	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
 
+*scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
+	Verify and repair the local disk in the background this often (default 30d); in a cluster, on every member. With
+	*scrub_bucket*, the owner also downloads and verifies its bucket (default no).
+
 *quota*=_SIZE_
 	Limit the data of files and atoms: at least 1M (default: none). Growth beyond it fails with EDQUOT; overwrites and deletions
 	pass. Snapshots, metadata and garbage do not count. *df*(1) shows the quota as the size.
@@ -263,6 +267,7 @@ exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snaps
 ## status [-w|--watch [-n|--count N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
+*-v* also lists every file that is known to be damaged, in the present and in each snapshot; in JSON, as _damage_.
 
 The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload in a day at
 the rate of the last ten minutes. All are bytes as stored, after compression and encryption, and only the mount that uploads knows
@@ -277,7 +282,8 @@ _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seco
 
 # SETTINGS
 
-*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *sse*, *sse_kms_key* and *storage_class* are
+*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
+*sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
@@ -371,7 +377,9 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 
 ## scrub [-c|--cloud [--quick]]
 
-Verifies every durable byte past all caches, also while the store is in use, and names files that have lost data. *--cloud*
+Verifies every durable byte past all caches, also while the store is in use, and names the damaged files. A mount repairs
+corrupt data from its bucket or cluster. Neither repaired data nor a loss that *fsck* has accepted counts as a problem. The result is
+stored for *status*. *--cloud*
 also reads every object, and makes a mount upload missing ones again. *--quick* compares only their sizes and recorded checksums.
 
 ## branch [-s|--snapshot NAME]
@@ -723,7 +731,8 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
-:  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data), _run_
+:  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (all damaged files),
+   _scrub_ (for *protofs scrub*), _run_
    and _supervisors_ (for *protofs run*)
 
 These files in _.ctl/_ take commands:

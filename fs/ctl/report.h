@@ -6,7 +6,7 @@
 
 struct fs;
 
-/* Fills all of RET but the growth rate. Never waits for the network. Any thread. */
+/* Fills all of RET but the growth rate and the scrub. Never waits for the network. Any thread. */
 void ctl_report(struct fs *fs, struct status_report *ret);
 
 #endif

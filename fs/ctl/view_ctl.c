@@ -6,6 +6,7 @@
  *    seal    "1": seal every open part
  *    sweep   "1": compact the metadata and collect garbage
  *    gc      see gc.h
+ *    scrub   see scrub.h
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
@@ -33,17 +34,20 @@
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
 #include "fs/ctl/run.h"
+#include "fs/ctl/scrub.h"
 #include "fs/ctl/snapshots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
 #include "status/cloud.h"
 #include "status/health.h"
 #include "status/status.h"
+#include "tree/owners.h"
 
 struct ctl {
 	pthread_mutex_t lock;          /* a leaf lock */
 	struct status_history history; /* guarded by lock */
 	struct ctl_gc gc;
+	struct scrubber *scrubber;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
@@ -60,6 +64,7 @@ static struct status_report report_now(struct fs *fs)
 	struct status_report report;
 
 	ctl_report(fs, &report);
+	scrubber_status(ctl->scrubber, &report.scrub);
 	pthread_mutex_lock(&ctl->lock);
 	status_sample(&ctl->history, now_ms, report.stats.bytes_stored);
 	report.growth = status_growth(&ctl->history, now_ms, report.stats.bytes_stored);
@@ -129,6 +134,12 @@ static int make_errors(struct fs_request *request, struct buf *out)
 
 	int r = fs_errors_text(request->fs, out);
 	return r < 0 || !report.has_cloud ? r : cloud_status_as_error(&report.cloud, out);
+}
+
+static int make_lost(struct fs_request *request, struct buf *out)
+{
+	out->max = TREE_REPORT_MAX;
+	return tree_damage_list(fs_state(request->fs, FS_MODULE_TREE), out);
 }
 
 static int make_gc(struct fs_request *request, struct buf *out)
@@ -213,6 +224,11 @@ static int do_gc(struct fs_request *request, const char *text)
 	return ctl_gc_run(&ctl_of(request->fs)->gc, request, text);
 }
 
+static int do_scrub(struct fs_request *request, const char *text)
+{
+	return ctl_scrub_command(ctl_of(request->fs)->scrubber, request, text);
+}
+
 static int do_flush(struct fs_request *request, const char *text)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
@@ -247,6 +263,7 @@ static int do_config(struct fs_request *request, const char *text)
 		r = engine_check_writable(request->engine, &request->err);
 	if (r == 0)
 		r = properties->change(properties->arg, tree, text, &request->err);
+	scrubber_wake(ctl_of(request->fs)->scrubber);
 	if (r == 0) /* a higher durability also covers the earlier writes */
 		r = sync_all(request);
 	return r < 0 || !cloud ? r : cloud->flush(cloud->arg, &caller, &request->err);
@@ -274,7 +291,7 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "stats.json", .make = make_stats},
 	{.name = "metrics", .make = make_metrics},
 	{.name = "errors", .make = make_errors},
-	{.name = "lost", .make = view_tree_lost},
+	{.name = "lost", .make = make_lost},
 	{.name = "roots", .view = &view_ctl_roots},
 	{.name = "sync", .command = do_sync, .takes = "1, or disk"},
 	{.name = "seal", .command = do_seal, .takes = "1"},
@@ -299,6 +316,10 @@ static const struct ctl_file ctl_files[] = {
 	 .command = ctl_run_hear,
 	 .takes = "the reports of `protofs run`"},
 	{.name = "attach-bucket", .command = do_attach_bucket, .takes = "1", .of_cloud = true},
+	{.name = "scrub",
+	 .stores_nothing = true,
+	 .command = do_scrub,
+	 .takes = "the requests of `protofs scrub`"},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -510,6 +531,11 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct ctl *ctl = calloc(1, sizeof(*ctl));
 	if (!ctl)
 		return reterr_set(err, -ENOMEM, "out of memory for .ctl/");
+	int r = ctl_scrub_start(fs, &ctl->scrubber);
+	if (r < 0) {
+		free(ctl);
+		return reterr_set(err, r, "cannot start the scrub: %s", strerror(-r));
+	}
 	pthread_mutex_init(&ctl->lock, NULL);
 	pthread_mutex_init(&ctl->gc.lock, NULL);
 	engine_stats(fs_engine(fs), &stats);
@@ -521,13 +547,24 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return 0;
 }
 
+static int module_ctl_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	const struct ctl *ctl = state;
+	(void)fs;
+	(void)err;
+	scrubber_stop(ctl->scrubber);
+	return 0;
+}
+
 static void module_ctl_stop(struct fs *fs, void *state)
 {
 	struct ctl *ctl = state;
 	(void)fs;
+	scrubber_free(ctl->scrubber);
 	pthread_mutex_destroy(&ctl->gc.lock);
 	pthread_mutex_destroy(&ctl->lock);
 	free(ctl);
 }
 
-const struct module module_ctl = {.start = module_ctl_start, .stop = module_ctl_stop};
+const struct module module_ctl = {
+	.start = module_ctl_start, .finish = module_ctl_finish, .stop = module_ctl_stop};

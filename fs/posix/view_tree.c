@@ -174,12 +174,6 @@ int view_tree_follow(struct fs *fs, struct reterr *err)
 	return r == -EAGAIN ? 0 : r; /* no complete transaction has arrived */
 }
 
-int view_tree_lost(struct fs_request *request, struct buf *ret)
-{
-	request_block(request);
-	return tree_lost(fs_state(request->fs, FS_MODULE_TREE), ret);
-}
-
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 {
 	int r = tree_flush(state);

@@ -56,7 +56,5 @@ MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 /* READDIR for a view whose own names occupy the offsets up to BASE. */
 MUST_CHECK int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 			      struct listing *listing);
-/* As tree_lost(): the text of .ctl/lost. */
-MUST_CHECK int view_tree_lost(struct fs_request *request, struct buf *ret);
 
 #endif

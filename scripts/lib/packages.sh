@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @containers @swift @haproxy @nfs @systemd zsh fish chromium abigail-tools"
+	[full]="@torture @containers @swift @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
@@ -35,6 +35,7 @@ declare -A installed_groups=(
 	[systemd]=""
 	[postgres]="tzdata"
 	[etcd]=""
+	[promtool]=""
 	[all]="@full @lint @bench @package"
 )
 
@@ -47,6 +48,7 @@ server_packages() {
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
 	systemd) echo systemd libsystemd-shared libsystemd0 ;; # installing these libraries could upgrade the init system
 	etcd) echo etcd-server ;;
+	promtool) apt-cache pkgnames promtool | grep -x promtool || echo prometheus ;; # Debian 12 ships it with the server
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
 	esac
 }
@@ -122,8 +124,8 @@ unpack() {
 	done
 	for deb in "$dir"/*.deb; do
 		dpkg-deb --field "$deb" Depends
-	done | sed 's/, /\n/g' | grep -E '^(lib|zlib|python3-)' | grep -vEf <(printf '^%s( |$)\n' "${packages[@]}") |
-		sort -u | paste -sd , >"$dir/depends"
+	done | sed 's/, /\n/g' | grep -E '^(lib|zlib|python3-)' | grep -v '^libjs-' |
+		grep -vEf <(printf '^%s( |$)\n' "${packages[@]}") | sort -u | paste -sd , >"$dir/depends"
 	rm -- "$dir"/*.deb
 	apt_install satisfy "$(<"$dir/depends")"
 }
@@ -144,7 +146,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|nfs|systemd)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }

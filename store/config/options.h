@@ -46,6 +46,8 @@ struct options {
 	uint64_t stop_timeout_ms; /* 0: a stop uploads nothing */
 	enum option_answer run_handover;
 	uint64_t snapshot_interval_ms, snapshot_keep_ms;
+	uint64_t scrub_interval_ms;
+	enum option_answer scrub_bucket;
 	uint64_t quota;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */

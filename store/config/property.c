@@ -20,6 +20,8 @@ static const struct {
 	[PROPERTY_SNAPSHOT_KEEP] = {"snapshot_keep", "30d"},
 	[PROPERTY_RUN_HANDOVER] = {"run_handover", "yes"},
 	[PROPERTY_QUOTA] = {"quota", ""},
+	[PROPERTY_SCRUB_INTERVAL] = {"scrub_interval", "30d"},
+	[PROPERTY_SCRUB_BUCKET] = {"scrub_bucket", "no"},
 	[PROPERTY_SSE] = {"sse", ""},
 	[PROPERTY_SSE_KMS_KEY] = {"sse_kms_key", ""},
 	[PROPERTY_STORAGE_CLASS] = {"storage_class", ""},
@@ -49,7 +51,8 @@ uint64_t property_ms(enum property_id id, const char *value)
 {
 	uint64_t ms;
 
-	int r = value_read(VALUE_AGE, *value ? value : rows[id].fallback, 0, UINT64_MAX, &ms, NULL);
+	int r = value_read(VALUE_PERIOD, *value ? value : rows[id].fallback, 0, UINT64_MAX, &ms,
+			   NULL);
 	return r < 0 ? 0 : ms;
 }
 
@@ -110,7 +113,8 @@ bool property_is_retention(enum property_id id)
 
 bool property_may_mean_months(enum property_id id, const char *text)
 {
-	return property_is_retention(id) && strcmp(text + strspn(text, "0123456789. "), "m") == 0;
+	return (property_is_retention(id) || id == PROPERTY_SCRUB_INTERVAL) &&
+	       strcmp(text + strspn(text, "0123456789. "), "m") == 0;
 }
 
 /* ---- Merging --------------------------------------------------------------------------------- */

@@ -20,6 +20,8 @@ enum property_id {
 	PROPERTY_SNAPSHOT_KEEP,
 	PROPERTY_RUN_HANDOVER,
 	PROPERTY_QUOTA,
+	PROPERTY_SCRUB_INTERVAL,
+	PROPERTY_SCRUB_BUCKET,
 	PROPERTY_SSE, /* from here on: how S3 stores objects */
 	PROPERTY_SSE_KMS_KEY,
 	PROPERTY_STORAGE_CLASS,
@@ -46,10 +48,10 @@ const char *property_name(enum property_id id);
 enum property_id property_find(const char *name);
 /* "" if the default is to have no value. That of durability depends on the store. */
 const char *property_default(enum property_id id);
-/* The VALUE of a duration, or else its default; 0 if it has neither. */
+/* The VALUE of a duration, or else its default; 0 if it has neither, or is off. */
 uint64_t property_ms(enum property_id id, const char *value);
 bool property_is_retention(enum property_id id);
-/* Whether TEXT is a retention such as "6m", which is read as minutes. */
+/* Whether TEXT is a long duration such as "6m", which is read as minutes. */
 bool property_may_mean_months(enum property_id id, const char *text);
 
 /* Validates TEXT, and makes it the undated value of ID. -EINVAL. */

@@ -41,7 +41,8 @@ enum { TIMES_PRINTED = 5 };
 
 static bool is_time(enum value_unit unit)
 {
-	return unit == VALUE_TIME || unit == VALUE_TIMEOUT || unit == VALUE_AGE;
+	return unit == VALUE_TIME || unit == VALUE_TIMEOUT || unit == VALUE_AGE ||
+	       unit == VALUE_PERIOD;
 }
 
 /* ---- Unit factors; 0 for an unknown unit ----------------------------------------------------- */
@@ -98,6 +99,7 @@ static uint64_t factor_of(enum value_unit unit, const char *name)
 	case VALUE_TIMEOUT:
 		return *name ? time_factor(name) : 1000;
 	case VALUE_AGE:
+	case VALUE_PERIOD:
 		return time_factor(name);
 	}
 	return *name ? 0 : 1;
@@ -152,6 +154,8 @@ const char *value_print(enum value_unit unit, uint64_t value, char text[static V
 	size_t count = is_time(unit) ? (size_t)TIMES_PRINTED : ARRAY_SIZE(sizes);
 	size_t best = 0;
 
+	if (unit == VALUE_PERIOD && value == 0)
+		return memcpy(text, "off", sizeof("off"));
 	for (size_t i = 1; unit != VALUE_COUNT && value && i < count; i++)
 		if (value % units[i].factor == 0)
 			best = i;
@@ -170,6 +174,7 @@ static int refuse_form(enum value_unit unit, const char *text, struct reterr *er
 		[VALUE_TIMEOUT] =
 			"time: use a number with ms, s, min, h, d or w, such as 30s or 5min",
 		[VALUE_AGE] = "age: use a number with min, h, d or w, such as 12h or 30d",
+		[VALUE_PERIOD] = "interval: use off, or a number with min, h, d or w, such as 30d",
 	};
 	return reterr_set(err, -EINVAL, "'%.100s' is not a valid %s", text, forms[unit]);
 }
@@ -197,8 +202,12 @@ int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t ma
 	       struct reterr *err)
 {
 	uint64_t value = 0;
-	int r = parse(unit, text, &value);
 
+	if (unit == VALUE_PERIOD && strcasecmp(text, "off") == 0) {
+		*ret = 0;
+		return 0;
+	}
+	int r = parse(unit, text, &value);
 	if (r == -EINVAL && unit != VALUE_COUNT)
 		return refuse_form(unit, text, err);
 	if (r == -ERANGE && max == UINT64_MAX && unit != VALUE_COUNT)

@@ -14,6 +14,7 @@ enum value_unit {
 	VALUE_TIME,    /* milliseconds: 500ms, 30s, 5min, 1.5h */
 	VALUE_TIMEOUT, /* the same; a bare number is in seconds */
 	VALUE_AGE,     /* the same, always with a unit */
+	VALUE_PERIOD,  /* an age, or "off", which is 0 whatever the minimum */
 };
 
 /*

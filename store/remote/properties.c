@@ -370,6 +370,9 @@ static struct fs_schedule schedule(void *arg)
 	return (struct fs_schedule){
 		.interval_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_INTERVAL),
 		.keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_KEEP),
+		.scrub_interval_ms = duration_ms(p, &values, PROPERTY_SCRUB_INTERVAL),
+		.scrub_bucket = strcmp(effective_value(p->settings, &values, PROPERTY_SCRUB_BUCKET),
+				       "yes") == 0,
 	};
 }
 

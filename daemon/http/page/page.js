@@ -210,12 +210,26 @@ function showSnapshots({snapshots, status, now_ms}) {
       older > 0 && none(`${count(older, "older snapshot")}: see protofs snapshot list.`));
 }
 
+function scrubFacts(status, now_ms) {
+  const {corrupt_bytes: corrupt, lost_bytes: lost, scrub_timestamp_seconds: ended} = status;
+  const found = ["verified", "repaired", "corrupt", "skipped"].filter(what => status[`scrub_${what}_bytes`] > 0)
+    .map(what => `, ${size(status[`scrub_${what}_bytes`])} ${what}`).join("");
+
+  return [
+    ["Last scrub", ...(ended ? [ago(ended * 1000, now_ms), found] : ["none yet"]),
+      status.scrub_in_progress && `; in progress, at ${size(status.scrub_progress_bytes)}`],
+    corrupt + lost > 0 &&
+      ["Damage", `${size(corrupt)} corrupt, ${size(lost)} lost: see `, html("code", "", "protofs status -v")],
+  ];
+}
+
 function showStore({status, now_ms}) {
   const {cloud, cluster} = status;
   const waits = {cloud: "the bucket", quorum: "a majority of the members", local: "the local disk"};
   const facts = [
     ["UUID", name(status.store)],
     ["Opened", ago(Date.parse(status.opened), now_ms), status.recovered && ", after a crash"],
+    ...scrubFacts(status, now_ms),
     status.read_only && ["Read-only", status.read_only_reason],
     cloud && ["Bucket", name(cloud.url)],
     cloud && ["Objects", cloud.encrypted ? "encrypted" : "not encrypted by protofs", cloud.compressed && ", compressed"],

@@ -4,7 +4,7 @@ import pytest
 from lib import *
 
 TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "lost", "roots"]
-COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss"]
+COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss", "scrub"]
 
 
 def command(mnt, name, data):

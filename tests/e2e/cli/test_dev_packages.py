@@ -1,7 +1,7 @@
 """What ./dev asks apt-get for on a bare machine. apt-get, dpkg-query, sudo and cmake are stubs, so nothing is installed."""
 from lib import *
 
-SERVERS = re.compile("ceph|radosgw|swift|memcached|haproxy|nfs|keepalived|postgres")
+SERVERS = re.compile("ceph|radosgw|swift|memcached|haproxy|nfs|keepalived|postgres|prometheus")
 STUBS = {
     "apt-get": """
         echo "$*" >>"$HOME/calls"

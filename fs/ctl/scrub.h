@@ -1,0 +1,18 @@
+/*
+ * .ctl/scrub: the daemon's side of `protofs scrub`, which reads the segments through wal/.
+ *
+ *    "repair UUID FROM TO"        restore the corrupt chunks of up to 1 MiB from a copy
+ *    "done VERIFIED REPAIRED"     record a whole scrub, with these bytes
+ */
+#ifndef PROTOFS_FS_CTL_SCRUB_H
+#define PROTOFS_FS_CTL_SCRUB_H
+
+#include "fs/core/view.h"
+#include "fs/scrub/scrubber.h"
+
+/* Starts the scrubber for the current role of FS. */
+MUST_CHECK int ctl_scrub_start(struct fs *fs, struct scrubber **ret);
+MUST_CHECK int ctl_scrub_command(struct scrubber *scrubber, struct fs_request *request,
+				 const char *text);
+
+#endif

@@ -1,0 +1,381 @@
+/*
+ * One thread verifies the store in small steps, and sleeps between them.
+ *
+ *     IDLE --- due ---> DISK --- with scrub_bucket ---> BUCKET
+ *       ^----------------+--------------------------------+
+ *
+ * Each phase visits the segments by number. The disk comes first, so that an outage of the bucket
+ * does not delay it. The position is saved once a minute and at a stop, and the next mount or role
+ * continues there. scrub_interval=off suspends a pass.
+ */
+#include "fs/scrub/scrubber.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/cond.h"
+#include "engine/damage.h"
+#include "fs/scrub/record.h"
+
+enum {
+	MS_NS = 1000000,
+	MINUTE_MS = 60000,
+	STEP_SIZE = 1 << 20,
+	BYTES_PER_SECOND = 32 << 20,
+	REST_FACTOR = 3,       /* a slow or busy disk serves the scrub a quarter of the time */
+	BUCKET_TRIES_MAX = 60, /* a minute apart */
+};
+
+struct scrubber {
+	struct scrubber_options options;
+	pthread_t thread;
+	bool has_thread;
+	uint64_t started_ms;
+	uint64_t oldest_ns; /* of the data at the start; a first scrub is due an interval later */
+
+	/* Only the thread uses these. */
+	uint64_t saved_ms;
+	unsigned failures; /* of consecutive steps */
+
+	pthread_mutex_t saving; /* serializes writes of the file; before LOCK */
+	pthread_mutex_t lock;   /* guards the rest */
+	pthread_cond_t changed;
+	bool stopping, woken;
+	struct scrub_record record; /* only the thread changes its pass */
+};
+
+static struct scrub_record record_now(struct scrubber *scrubber)
+{
+	pthread_mutex_lock(&scrubber->lock);
+	const struct scrub_record record = scrubber->record;
+	pthread_mutex_unlock(&scrubber->lock);
+	return record;
+}
+
+static struct fs_schedule schedule_now(const struct scrubber *scrubber)
+{
+	const struct fs_properties *properties = scrubber->options.properties;
+
+	return properties ? properties->schedule(properties->arg) : (struct fs_schedule){0};
+}
+
+static uint64_t due_ns(const struct scrubber *scrubber, const struct scrub_record *record,
+		       const struct fs_schedule *schedule)
+{
+	const uint64_t ended_ns = schedule->scrub_bucket ? record->bucket_ended_ns
+							 : record->ended_ns;
+	const uint64_t since_ns = ended_ns ? ended_ns : scrubber->oldest_ns;
+	const uint64_t interval_ns = schedule->scrub_interval_ms * MS_NS, now_ns = clock_wall_ns();
+
+	if (interval_ns == 0)
+		return 0;
+	/* A clock that was once far ahead must not postpone the scrub for years. */
+	return since_ns > now_ns + interval_ns ? now_ns : since_ns + interval_ns;
+}
+
+MUST_CHECK static int save(struct scrubber *scrubber, struct reterr *err)
+{
+	pthread_mutex_lock(&scrubber->saving);
+	const struct scrub_record record = record_now(scrubber);
+	int r = scrub_record_save(scrubber->options.store, &record, err);
+	pthread_mutex_unlock(&scrubber->saving);
+	return r;
+}
+
+/* ---- A pass --------------------------------------------------------------------------------- */
+
+/* Moves PASS to its next durable byte, and returns that segment. NULL at the end of the phase. */
+static struct engine_segment *seek(struct engine *e, struct scrub_pass *pass,
+				   struct engine_segment_info *ret)
+{
+	struct engine_segment *segment = engine_segment_at(e, (uint32_t)pass->segment);
+
+	for (;;) {
+		if (segment) {
+			engine_segment_info(e, segment, ret);
+			if (pass->offset < ret->durable)
+				return segment;
+		}
+		segment = engine_segment_next(e, (uint32_t)pass->segment);
+		if (!segment || engine_segment_number(segment) > pass->segment_last)
+			return NULL;
+		pass->segment = engine_segment_number(segment);
+		pass->offset = 0;
+	}
+}
+
+static void note_failure(struct scrubber *scrubber, const struct engine_segment_info *info, int r,
+			 const struct reterr *why)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	if (scrubber->failures++ > 0)
+		return;
+	(void)reterr_set(
+		&event, r,
+		"the scrub cannot check segment %s: %.300s. `protofs status` shows what it has skipped",
+		uuid_format(&info->uuid, uuid), why->code ? why->text : strerror(-r));
+	scrubber->options.report(scrubber->options.arg, &event);
+}
+
+/* A step returns false if it should be repeated later. */
+static bool step_disk(struct scrubber *scrubber, struct engine_segment *segment,
+		      const struct engine_segment_info *info, struct scrub_pass *pass)
+{
+	const uint64_t left = info->durable - pass->offset;
+	const uint64_t end = pass->offset + (left < STEP_SIZE ? left : STEP_SIZE);
+	struct engine_scrubbed found = {0};
+	struct reterr why = {0};
+
+	int r = engine_scrub(scrubber->options.engine, segment, pass->offset, end, false, &found,
+			     &why);
+	if (r == -ECANCELED || r == -ENOMEM)
+		return false;
+	pass->result.verified += found.verified;
+	pass->result.repaired += found.repaired;
+	pass->result.corrupt += found.corrupt;
+	if (r < 0 && r != -ENOENT) {
+		note_failure(scrubber, info, r, &why);
+		pass->result.skipped += end - pass->offset;
+	} else {
+		scrubber->failures = 0;
+	}
+	/* The tail of a growing segment is not chased. */
+	pass->offset = end == info->durable ? UINT64_MAX : found.end > end ? found.end : end;
+	return true;
+}
+
+static bool step_bucket(struct scrubber *scrubber, const struct engine_segment_info *info,
+			struct scrub_pass *pass)
+{
+	const struct fs_cloud *cloud = scrubber->options.cloud;
+	uint64_t next = pass->offset;
+	struct reterr why = {0};
+
+	int r = cloud->scrub(cloud->arg, &info->uuid, &next, &why);
+	if (r == -ECANCELED)
+		return false;
+	if (r >= 0) {
+		const uint64_t uploaded = cloud->safe_length(cloud->arg, &info->uuid);
+		const uint64_t end = next < uploaded ? next : uploaded;
+
+		pass->result.verified += r == 0 && end > pass->offset ? end - pass->offset : 0;
+		pass->result.bad_blocks += r > 0;
+		scrubber->failures = 0;
+	} else if (r != -ENOENT && r != -EROFS) { /* removed; or another store uploads */
+		note_failure(scrubber, info, r, &why);
+		if (scrubber->failures < BUCKET_TRIES_MAX)
+			return false;
+		pass->result.skipped += info->durable - pass->offset;
+	}
+	pass->offset = r < 0 ? UINT64_MAX : next;
+	return true;
+}
+
+static void end_pass(struct scrubber *scrubber, const struct scrub_pass *pass)
+{
+	struct scrub_record *record = &scrubber->record;
+	struct reterr event;
+
+	pthread_mutex_lock(&scrubber->lock);
+	record->ended_ns = clock_wall_ns();
+	if (pass->phase == SCRUB_BUCKET)
+		record->bucket_ended_ns = record->ended_ns;
+	record->last = pass->result;
+	record->pass = (struct scrub_pass){.phase = SCRUB_IDLE};
+	pthread_mutex_unlock(&scrubber->lock);
+	if (save(scrubber, &event) < 0)
+		scrubber->options.report(scrubber->options.arg, &event);
+	if (pass->result.corrupt > 0) {
+		(void)reterr_set(
+			&event, -EBADMSG,
+			"the scrub has found corrupt data that it cannot repair: `protofs status -v` names the files");
+		scrubber->options.report(scrubber->options.arg, &event);
+	}
+}
+
+static uint64_t rest_ms(uint64_t bytes, uint64_t took_ms)
+{
+	const uint64_t by_rate = bytes * 1000 / BYTES_PER_SECOND, by_time = took_ms * REST_FACTOR;
+
+	return by_rate > took_ms + by_time ? by_rate - took_ms : by_time;
+}
+
+/* Takes one step of PASS, and returns how long to rest. */
+static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool with_bucket)
+{
+	const uint64_t began_ms = clock_now_ms(), verified = pass.result.verified;
+	struct engine_segment_info info;
+	struct engine_segment *segment = seek(scrubber->options.engine, &pass, &info);
+	bool done = true;
+
+	if (segment && pass.phase == SCRUB_DISK) {
+		done = step_disk(scrubber, segment, &info, &pass);
+	} else if (segment && with_bucket && scrubber->options.cloud) {
+		done = step_bucket(scrubber, &info, &pass);
+	} else if (pass.phase == SCRUB_DISK && with_bucket) {
+		pass.phase = SCRUB_BUCKET;
+		pass.segment = pass.offset = 0;
+		scrubber->failures = 0;
+	} else {
+		end_pass(scrubber, &pass);
+		return 0;
+	}
+	pthread_mutex_lock(&scrubber->lock);
+	scrubber->record.pass = pass;
+	pthread_mutex_unlock(&scrubber->lock);
+	if (began_ms - scrubber->saved_ms >= MINUTE_MS) {
+		(void)!save(scrubber, NULL); /* the end of the pass reports a lasting failure */
+		scrubber->saved_ms = began_ms;
+	}
+	return done ? rest_ms(pass.result.verified - verified, clock_now_ms() - began_ms)
+		    : MINUTE_MS;
+}
+
+/* ---- The thread ----------------------------------------------------------------------------- */
+
+/* Does what is due, and returns how long to sleep. */
+static uint64_t work(struct scrubber *scrubber)
+{
+	const struct fs_schedule schedule = schedule_now(scrubber);
+	const uint64_t interval_ms = schedule.scrub_interval_ms;
+	const uint64_t quiet_ms = interval_ms < MINUTE_MS ? interval_ms : MINUTE_MS;
+	const uint64_t uptime_ms = clock_now_ms() - scrubber->started_ms;
+	struct scrub_record record = record_now(scrubber);
+
+	if (interval_ms == 0)
+		return MINUTE_MS;
+	if (record.pass.phase != SCRUB_IDLE)
+		return advance(scrubber, record.pass, schedule.scrub_bucket);
+	/* Programs need the disk most after a boot or a failover. */
+	if (uptime_ms < quiet_ms)
+		return quiet_ms - uptime_ms;
+	const uint64_t due = due_ns(scrubber, &record, &schedule), now = clock_wall_ns();
+	if (now < due)
+		return (due - now) / MS_NS + 1;
+	record.pass = (struct scrub_pass){
+		.phase = SCRUB_DISK, .segment_last = engine_number_last(scrubber->options.engine)};
+	return advance(scrubber, record.pass, schedule.scrub_bucket);
+}
+
+/* At most a minute, since the wall clock or a follower's properties may change. False at a stop. */
+static bool sleep_for(struct scrubber *scrubber, uint64_t wait_ms)
+{
+	const struct timespec deadline = cond_deadline(wait_ms < MINUTE_MS ? wait_ms : MINUTE_MS);
+	bool elapsed = wait_ms == 0;
+
+	pthread_mutex_lock(&scrubber->lock);
+	while (!elapsed && !scrubber->stopping && !scrubber->woken)
+		elapsed = pthread_cond_timedwait(&scrubber->changed, &scrubber->lock, &deadline) !=
+			  0;
+	scrubber->woken = false;
+	const bool stopping = scrubber->stopping;
+	pthread_mutex_unlock(&scrubber->lock);
+	return !stopping;
+}
+
+static void *run(void *arg)
+{
+	struct scrubber *scrubber = arg;
+
+	for (uint64_t wait_ms = 0; sleep_for(scrubber, wait_ms);)
+		wait_ms = work(scrubber);
+	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
+		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */
+	return NULL;
+}
+
+/* ---- The interface -------------------------------------------------------------------------- */
+
+/* Segments are numbered in the order of their creation. */
+static uint64_t oldest_data_ns(struct engine *e)
+{
+	struct engine_segment *first = engine_segment_next(e, 0);
+	struct engine_segment_info info = {.created_ns = 0};
+
+	if (first)
+		engine_segment_info(e, first, &info);
+	return info.created_ns ? info.created_ns : clock_wall_ns();
+}
+
+int scrubber_new(const struct scrubber_options *options, struct scrubber **ret)
+{
+	struct scrubber *scrubber = calloc(1, sizeof(*scrubber));
+
+	if (!scrubber)
+		return -ENOMEM;
+	scrubber->options = *options;
+	scrubber->started_ms = scrubber->saved_ms = clock_now_ms();
+	scrubber->oldest_ns = oldest_data_ns(options->engine);
+	scrub_record_load(options->store, &scrubber->record);
+	pthread_mutex_init(&scrubber->saving, NULL);
+	pthread_mutex_init(&scrubber->lock, NULL);
+	cond_init_monotonic(&scrubber->changed);
+	int r = options->properties ? -pthread_create(&scrubber->thread, NULL, run, scrubber) : 0;
+	if (r < 0) {
+		scrubber_free(scrubber);
+		return r;
+	}
+	scrubber->has_thread = options->properties != NULL;
+	*ret = scrubber;
+	return 0;
+}
+
+void scrubber_status(struct scrubber *scrubber, struct scrub_status *ret)
+{
+	const struct scrub_record record = record_now(scrubber);
+	const struct fs_schedule schedule = schedule_now(scrubber);
+
+	scrub_record_status(&record, scrubber->options.engine, ret);
+	ret->due_ns = due_ns(scrubber, &record, &schedule);
+}
+
+void scrubber_wake(struct scrubber *scrubber)
+{
+	pthread_mutex_lock(&scrubber->lock);
+	scrubber->woken = true;
+	pthread_cond_signal(&scrubber->changed);
+	pthread_mutex_unlock(&scrubber->lock);
+}
+
+int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t repaired,
+			  struct reterr *err)
+{
+	struct scrub_record ended = {0};
+
+	if (!scrubber->options.properties)
+		return -EROFS;
+	scrub_record_command(&ended, scrubber->options.engine, verified, repaired);
+	pthread_mutex_lock(&scrubber->lock);
+	scrubber->record.ended_ns = ended.ended_ns;
+	scrubber->record.last = ended.last;
+	pthread_mutex_unlock(&scrubber->lock);
+	return save(scrubber, err);
+}
+
+void scrubber_stop(struct scrubber *scrubber)
+{
+	if (!scrubber->has_thread)
+		return;
+	pthread_mutex_lock(&scrubber->lock);
+	scrubber->stopping = true;
+	pthread_cond_signal(&scrubber->changed);
+	pthread_mutex_unlock(&scrubber->lock);
+	(void)pthread_join(scrubber->thread, NULL);
+	scrubber->has_thread = false;
+}
+
+void scrubber_free(struct scrubber *scrubber)
+{
+	if (!scrubber)
+		return;
+	scrubber_stop(scrubber);
+	pthread_cond_destroy(&scrubber->changed);
+	pthread_mutex_destroy(&scrubber->lock);
+	pthread_mutex_destroy(&scrubber->saving);
+	free(scrubber);
+}

@@ -1,0 +1,33 @@
+/* The background scrub of a mount. All functions but the last two are thread-safe. */
+#ifndef PROTOFS_FS_SCRUB_SCRUBBER_H
+#define PROTOFS_FS_SCRUB_SCRUBBER_H
+
+#include "fs/fs.h"
+#include "status/scrub.h"
+
+struct scrubber;
+
+/* All pointers are borrowed until scrubber_free(). */
+struct scrubber_options {
+	struct engine *engine;
+	const char *store;                      /* as for scrub_record_load() */
+	const struct fs_properties *properties; /* NULL: only show the record, and write nothing */
+	const struct fs_cloud *cloud;           /* may be NULL */
+	void (*report)(void *arg, const struct reterr *event);
+	void *arg;
+};
+
+MUST_CHECK int scrubber_new(const struct scrubber_options *options, struct scrubber **ret);
+/* Does no I/O. */
+void scrubber_status(struct scrubber *scrubber, struct scrub_status *ret);
+/* The properties have changed. Without this call, the scrubber notices within a minute. */
+void scrubber_wake(struct scrubber *scrubber);
+/* Stores the result of `protofs scrub`, which postpones the next pass. -EROFS. */
+MUST_CHECK int scrubber_note_command(struct scrubber *scrubber, uint64_t verified,
+				     uint64_t repaired, struct reterr *err);
+
+/* Finishes the current step, and saves the position. Idempotent. */
+void scrubber_stop(struct scrubber *scrubber);
+void scrubber_free(struct scrubber *scrubber); /* accepts NULL */
+
+#endif
