@@ -5,13 +5,18 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/invariant.h"
 #include "base/utf8.h"
+#include "engine/damage.h"
 
 enum { OFFSET_DIGITS = 11, LENGTH_DIGITS = 7 };
+
+#define LOST_PREFIX "lost "
 
 uint64_t checksum_file_size(uint64_t length)
 {
@@ -38,6 +43,121 @@ void checksum_file_line(const struct engine_sum *sum, char *line)
 	*at++ = ' ';
 	memcpy(at, hash_format(&sum->hash, hex), HASH_TEXT_LENGTH);
 	at[HASH_TEXT_LENGTH] = '\n';
+}
+
+static char *lost_line(const struct segment_range *range,
+		       char line[static CHECKSUM_FILE_LOST_SIZE + 1])
+{
+	char *at = put_digits(stpcpy(line, LOST_PREFIX), range->from, OFFSET_DIGITS);
+	*at++ = ' ';
+	at = put_digits(at, range->to, OFFSET_DIGITS);
+	*at++ = ' ';
+	const size_t size = (size_t)(at - line);
+	(void)snprintf(at, CHECKSUM_FILE_LOST_SIZE + 1 - size, "%016" PRIx64 "\n",
+		       hash64_of(line, size));
+	return line;
+}
+
+int checksum_file_print(const struct checksum_file *file, struct buf *out)
+{
+	char line[CHECKSUM_FILE_LINE_SIZE];
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < file->lost.count; i++)
+		r = buf_append_text(out, lost_line(&file->lost.items[i], line));
+	for (size_t i = 0; r == 0 && i < file->count; i++) {
+		checksum_file_line(&file->sums[i], line);
+		r = buf_append(out, line, sizeof(line));
+	}
+	return r;
+}
+
+/* ---- Of a segment --------------------------------------------------------------------------- */
+
+/* Finds the first lost range in REST, and advances REST beyond it. */
+static bool take_lost(struct engine *e, struct segment_range *rest, struct segment_range *ret)
+{
+	if (rest->from >= rest->to || !engine_damage_find(e, ENGINE_DAMAGE_LOST, rest, ret))
+		return false;
+	rest->from = ret->to;
+	return true;
+}
+
+uint64_t checksum_file_size_of(struct engine *e, const struct uuid *segment, uint64_t length)
+{
+	struct segment_range rest = {.segment = *segment, .to = length}, lost;
+	uint64_t size = checksum_file_size(length);
+
+	while (take_lost(e, &rest, &lost))
+		size += CHECKSUM_FILE_LOST_SIZE;
+	return size;
+}
+
+int checksum_file_of(struct engine *e, struct engine_segment *segment, uint64_t length,
+		     struct checksum_file *ret)
+{
+	const size_t lines = (size_t)(checksum_file_size(length) / CHECKSUM_FILE_LINE_SIZE);
+	struct segment_range rest = {.segment = *engine_segment_uuid(segment), .to = length}, lost;
+
+	*ret = (struct checksum_file){.sums = calloc(lines + 1, sizeof(*ret->sums))};
+	int r = ret->sums ? 0 : -ENOMEM;
+	if (r == 0 && lines > 0)
+		r = engine_sums(e, segment, 0, length, ret->sums, lines, &ret->count);
+	if (ret->count > 0)
+		ret->length = checksum_file_range(ret, ret->count - 1).to;
+	if (r == 0 && ret->length < length)
+		r = -EBADMSG;
+	while (r == 0 && take_lost(e, &rest, &lost))
+		r = segment_ranges_add(&ret->lost,
+				       &(struct segment_range){.from = lost.from, .to = lost.to});
+	return r;
+}
+
+/* ---- Verifying ------------------------------------------------------------------------------ */
+
+struct segment_range checksum_file_range(const struct checksum_file *file, size_t line)
+{
+	const struct engine_sum *sum = &file->sums[line];
+	return (struct segment_range){.from = sum->offset, .to = sum->offset + sum->length};
+}
+
+bool checksum_file_verify(const struct checksum_file *file, size_t line, void *data)
+{
+	const struct segment_range range = checksum_file_range(file, line);
+
+	segment_ranges_zero(&file->lost, &range, data);
+	const struct hash hash = hash_of(data, (size_t)file->sums[line].length);
+	return hash_equal(&hash, &file->sums[line].hash);
+}
+
+int checksum_file_total(const struct checksum_file *file, struct hash *ret)
+{
+	struct hash_stream *stream;
+
+	const int r = hash_stream_new(&stream);
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < file->count; i++)
+		hash_stream_update(stream, file->sums[i].hash.bytes, HASH_SIZE);
+	*ret = hash_stream_sum(stream);
+	hash_stream_free(stream);
+	return 0;
+}
+
+int checksum_file_list_lost(const struct checksum_file *file, const struct uuid *segment,
+			    uint64_t length, struct segment_ranges *set)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < file->lost.count && file->lost.items[i].from < length;
+	     i++) {
+		struct segment_range range = file->lost.items[i];
+		range.segment = *segment;
+		if (range.to > length)
+			range.to = length;
+		r = segment_ranges_add(set, &range);
+	}
+	return r;
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
@@ -96,6 +216,20 @@ MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
 	return hash_parse(text, &ret->hash) < 0 ? -EBADMSG : 0;
 }
 
+/* Whether LINE is an intact record of a lost range. */
+static bool parse_lost(struct slice line, struct segment_range *ret)
+{
+	const size_t prefix = strlen(LOST_PREFIX);
+	char expected[CHECKSUM_FILE_LOST_SIZE + 1];
+
+	if (line.size != CHECKSUM_FILE_LOST_SIZE - 1)
+		return false;
+	struct slice rest = {.data = line.data + prefix, .size = line.size - prefix};
+	return take_number(&rest, OFFSET_DIGITS, &ret->from) == 0 &&
+	       take_number(&rest, OFFSET_DIGITS, &ret->to) == 0 && ret->from < ret->to &&
+	       strncasecmp((const char *)line.data, lost_line(ret, expected), line.size) == 0;
+}
+
 /* Lines must be contiguous, and each but the last must cover a whole MiB. */
 MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_sum *sum,
 			       size_t line, struct reterr *err)
@@ -127,8 +261,15 @@ MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct ch
 	for (size_t number = 1; r == 0 && text.size > 0; number++) {
 		const struct slice line = take_line(&text);
 		struct engine_sum sum;
+		struct segment_range lost = {0};
 		if (line.size == 0)
 			continue;
+		if (parse_lost(line, &lost)) {
+			r = segment_ranges_add(&file->lost, &lost);
+			if (r < 0)
+				return reterr_set(err, r, "line %zu: too many lost ranges", number);
+			continue;
+		}
 		if (parse_line(line, &sum) < 0)
 			return reterr_set(err, -EBADMSG,
 					  "line %zu is not \"<offset> <length> <32 hex digits>\"",
@@ -166,5 +307,6 @@ int checksum_file_parse(struct slice text, struct checksum_file *ret, struct ret
 void checksum_file_done(struct checksum_file *file)
 {
 	free(file->sums);
+	segment_ranges_done(&file->lost);
 	*file = (struct checksum_file){0};
 }

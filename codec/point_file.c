@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/decimal.h"
 #include "codec/root_json.h"
+#include "engine/damage.h"
 
 static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
 
@@ -35,7 +36,7 @@ int point_file_add(struct point_file *file, const struct point_segment *segment)
 	return r;
 }
 
-int point_file_of(const struct engine_point *point, struct point_file *file)
+int point_file_of(struct engine *e, const struct engine_point *point, struct point_file *file)
 {
 	struct engine_position at;
 	int r = 0;
@@ -49,6 +50,10 @@ int point_file_of(const struct engine_point *point, struct point_file *file)
 		};
 		after = engine_segment_number(at.segment);
 		r = point_file_add(file, &segment);
+		struct segment_range rest = {.segment = segment.uuid, .to = at.length}, lost;
+		for (; r == 0 && engine_damage_find(e, ENGINE_DAMAGE_LOST, &rest, &lost);
+		     rest.from = lost.to)
+			r = segment_ranges_add(&file->lost, &lost);
 	}
 	return r;
 }
@@ -56,39 +61,63 @@ int point_file_of(const struct engine_point *point, struct point_file *file)
 void point_file_done(struct point_file *file)
 {
 	free(file->segments);
+	segment_ranges_done(&file->lost);
 	*file = (struct point_file){0};
+}
+
+static void write_lost(struct json_writer *w, const struct segment_ranges *lost)
+{
+	char uuid[UUID_TEXT_LENGTH + 1], text[UUID_TEXT_LENGTH + 48];
+
+	json_key(w, "lost");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < lost->count; i++) {
+		const struct segment_range *range = &lost->items[i];
+		(void)snprintf(text, sizeof(text), "%s/%" PRIu64 "-%" PRIu64,
+			       uuid_format(&range->segment, uuid), range->from, range->to);
+		json_string(w, slice_of_text(text), false);
+	}
+	json_close(w, JSON_ARRAY);
+}
+
+void point_file_members(struct json_writer *w, const struct point_file *file)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	root_json_members_with_payload(w, &file->root);
+	if (file->of_follower)
+		json_name_bool(w, "follower", true);
+	json_key(w, "segments");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++)
+		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
+	json_close(w, JSON_ARRAY);
+	json_key(w, "lengths");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++) {
+		(void)snprintf(text, sizeof(text), "%" PRIu64, file->segments[i].length);
+		json_text(w, text);
+	}
+	json_close(w, JSON_ARRAY);
+	json_key(w, "checksums");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++) {
+		const struct point_segment *segment = &file->segments[i];
+		const char *hex = segment->has_checksum ? hash_format(&segment->checksum, text)
+							: no_checksum;
+		json_string(w, slice_of_text(hex), false);
+	}
+	json_close(w, JSON_ARRAY);
+	if (file->lost.count > 0)
+		write_lost(w, &file->lost);
 }
 
 int point_file_print(const struct point_file *file, struct buf *out)
 {
 	struct json_writer w = {.out = out, .style = JSON_LINE};
-	char text[UUID_TEXT_LENGTH + 1];
 
 	json_open(&w, JSON_MAP);
-	root_json_members_with_payload(&w, &file->root);
-	if (file->of_follower)
-		json_name_bool(&w, "follower", true);
-	json_key(&w, "segments");
-	json_open(&w, JSON_ARRAY);
-	for (size_t i = 0; i < file->count; i++)
-		json_string(&w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
-	json_close(&w, JSON_ARRAY);
-	json_key(&w, "lengths");
-	json_open(&w, JSON_ARRAY);
-	for (size_t i = 0; i < file->count; i++) {
-		(void)snprintf(text, sizeof(text), "%" PRIu64, file->segments[i].length);
-		json_text(&w, text);
-	}
-	json_close(&w, JSON_ARRAY);
-	json_key(&w, "checksums");
-	json_open(&w, JSON_ARRAY);
-	for (size_t i = 0; i < file->count; i++) {
-		const struct point_segment *segment = &file->segments[i];
-		const char *hex = segment->has_checksum ? hash_format(&segment->checksum, text)
-							: no_checksum;
-		json_string(&w, slice_of_text(hex), false);
-	}
-	json_close(&w, JSON_ARRAY);
+	point_file_members(&w, file);
 	json_line_end(&w);
 	return w.error;
 }
@@ -110,5 +139,7 @@ int point_file_parse(struct slice text, struct point_file *file)
 	int r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);
-	return r < 0 && r != -ENOENT ? r : root_parse_rows(text, add_row, file);
+	if (r == 0 || r == -ENOENT)
+		r = root_parse_lost(text, &file->lost);
+	return r < 0 ? r : root_parse_rows(text, add_row, file);
 }

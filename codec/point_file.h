@@ -2,12 +2,15 @@
  * wal/.point-<ns> describes a recovery point, so that a copy of wal/ records which prefixes of its
  * segments form a whole state. The name has the point's time. The text is a root (root_json.h) with
  * three parallel lists: "segments", "lengths" and "checksums". A follower adds "follower".
+ * "lost" repeats the lost ranges of the .sum files, in case one of those is damaged.
  */
 #ifndef PROTOFS_CODEC_POINT_FILE_H
 #define PROTOFS_CODEC_POINT_FILE_H
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 
@@ -28,6 +31,7 @@ struct point_file {
 	bool of_follower;        /* it may hold the beginning of a later state, too */
 	struct point_segment *segments;
 	size_t count, capacity;
+	struct segment_ranges lost; /* the checksums take them as zeros */
 };
 
 char *point_file_name(uint64_t time_ns, char name[static POINT_FILE_NAME_SIZE]);
@@ -35,11 +39,14 @@ bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
 
 /* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
 MUST_CHECK int point_file_add(struct point_file *file, const struct point_segment *segment);
-MUST_CHECK int point_file_of(const struct engine_point *point, struct point_file *file);
+MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
+			     struct point_file *file);
 MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 
 /* Appends the text. Its size does not depend on which checksums are known. */
 MUST_CHECK int point_file_print(const struct point_file *file, struct buf *out);
+/* Writes its members into an open map. */
+void point_file_members(struct json_writer *w, const struct point_file *file);
 
 #endif

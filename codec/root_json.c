@@ -24,13 +24,16 @@ enum key {
 	LENGTHS,
 	CHECKSUMS,
 	FOLLOWER,
+	LOST,
+	STORE,
+	ENCRYPTED,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",     "seq",     "time",      "node",     "payload",
-	"segments",       "point_time", "lengths", "checksums", "follower",
+	"transaction_id", "offset",  "seq",       "time",     "node", "payload", "segments",
+	"point_time",     "lengths", "checksums", "follower", "lost", "store",   "encrypted",
 };
 
 struct document {
@@ -298,6 +301,38 @@ int root_parse_rows(struct slice text, root_row_fn *fn, void *arg)
 		r = uuid && length && checksum ? fn(arg, uuid, length, checksum) : -EINVAL;
 	}
 	return r;
+}
+
+int root_parse_lost(struct slice text, struct segment_ranges *ret)
+{
+	CLEANUP(document_done) struct document doc = {0};
+	const char *item;
+	size_t at = 0;
+
+	int r = document_parse(&doc, text);
+	while (r == 0 && (item = next_element(&doc, LOST, &at))) {
+		struct segment_range range;
+		if (uuid_take(&item, &range.segment) < 0 || *item != '/')
+			return -EINVAL;
+		item++;
+		if (decimal_take_digits(&item, &range.from) < 0 || *item != '-' ||
+		    decimal_parse_digits(item + 1, &range.to) < 0 || range.from >= range.to)
+			return -EINVAL;
+		r = segment_ranges_add(ret, &range);
+	}
+	return r;
+}
+
+int root_parse_origin(struct slice text, struct uuid *ret_store, bool *ret_encrypted)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	const char *uuid = member(&doc, STORE, STRING);
+	*ret_encrypted = doc.type[ENCRYPTED] == LITERAL;
+	return uuid ? uuid_parse(uuid, ret_store) : -ENOENT;
 }
 
 static void write_pointer(struct json_writer *w, const struct engine_pointer *pointer)

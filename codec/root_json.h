@@ -16,6 +16,7 @@
 #include "base/buf.h"
 #include "base/json_writer.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 
@@ -39,6 +40,10 @@ MUST_CHECK int root_parse_point_time(struct slice text, uint64_t *ret_ns);
 /* Calls FN for each row of a point file's parallel lists, until FN returns an error. */
 typedef int root_row_fn(void *arg, const char *uuid, const char *length, const char *checksum);
 MUST_CHECK int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
+/* Adds the ranges of the optional list "lost" to RET. Each is "<uuid>/<from>-<to>". */
+MUST_CHECK int root_parse_lost(struct slice text, struct segment_ranges *ret);
+/* A backup's "store" and "encrypted". -ENOENT they were not recorded. */
+MUST_CHECK int root_parse_origin(struct slice text, struct uuid *ret_store, bool *ret_encrypted);
 
 /* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
 MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);

@@ -215,6 +215,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 		.source = serve->url,
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
+		.encrypted = options->settings.format.encrypted,
 		.noprotect = options->noprotect,
 		.properties = properties_fs(store->properties),
 		.fence_root = options->fence_root,

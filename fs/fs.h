@@ -130,6 +130,7 @@ struct fs_options {
 	unsigned long atime_flags; /* MS_NOATIME, MS_STRICTATIME, MS_NODIRATIME */
 
 	bool read_only;      /* every path answers EROFS to changes */
+	bool encrypted;      /* the store encrypts its bucket, or would if it had one */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
 	bool fence_programs; /* fences processes after a step-down; see fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/backup_segment.h"
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
 #include "base/buf.h"
@@ -29,6 +30,9 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"
+
+#define REMEDY                                                                                     \
+	"`protofs fsck --repair --allow-data-loss [--from BACKUP] STORE` restores or gives up corrupt data"
 
 enum {
 	ATTEMPTS_MAX = 10,
@@ -48,12 +52,12 @@ struct backup {
 	struct backup_result result;
 	struct target *target;
 	struct backup_dir dir;
-	uint8_t *chunk;    /* ENGINE_SUM_SIZE bytes */
-	struct buf listed; /* a struct uuid for each segment of RESULT */
-	uint64_t damaged;  /* segments that have lost data */
-	uint64_t missed;   /* unreadable segments whose copy is incomplete */
-	uint64_t kept;     /* unreadable segments whose copy is complete */
-	bool unreadable;   /* the last failure was a read of the store */
+	uint8_t *chunk;           /* 2 * ENGINE_SUM_SIZE bytes */
+	struct point_file listed; /* the segments of RESULT, as copied */
+	uint64_t damaged;         /* segments that have lost data */
+	uint64_t missed;          /* unreadable segments whose copy is incomplete */
+	uint64_t kept;            /* unreadable segments whose copy is complete */
+	bool unreadable;          /* the last failure was a read of the store */
 	enum point_state point;
 	struct reterr missed_first, kept_first, loss;
 	unsigned pauses; /* so far, of PAUSES_MAX */
@@ -62,143 +66,6 @@ struct backup {
 static bool is_damaged(const struct target_segment *segment)
 {
 	return strcmp(segment->state, TARGET_DAMAGED) == 0;
-}
-
-/*
- * Counts the leading checksums that OLD and NEW share. -ESTALE if the copy is not a prefix of the
- * segment.
- */
-static int lines_in_common(const struct checksum_file *old, const struct checksum_file *new,
-			   size_t *ret)
-{
-	size_t same = 0;
-
-	if (old->length > new->length)
-		return -ESTALE;
-	while (same < old->count &&
-	       old->sums[same].length == new->sums[same].length &&hash_equal(&old->sums[same].hash,
-									     &new->sums[same].hash))
-		same++;
-	/* Only the last line, of a MiB that was not full yet, may have been replaced. */
-	if (same + 1 < old->count ||
-	    (same < old->count && old->sums[same].length >= new->sums[same].length))
-		return -ESTALE;
-	*ret = same;
-	return 0;
-}
-
-static int mismatch(const struct uuid *segment, uint64_t offset, const char *what,
-		    struct reterr *err)
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	return reterr_set(err, -EBADMSG, "segment %s, byte %" PRIu64 ": %s",
-			  uuid_format(segment, uuid), offset, what);
-}
-
-/* Copies and verifies the range of one checksum. */
-static int copy_line(struct backup *backup, const struct uuid *segment,
-		     const struct engine_sum *sum, int fd, struct reterr *err)
-{
-	size_t length = (size_t)sum->length, n = 0;
-
-	int r = backup->target->ops->read(backup->target, segment, backup->chunk, length,
-					  sum->offset, false, &n, err);
-	struct hash hash = hash_of(backup->chunk, n);
-	if (r == 0 && (n < length || !hash_equal(&hash, &sum->hash)))
-		r = mismatch(segment, sum->offset,
-			     "these bytes do not match their checksum; see `protofs scrub`", err);
-	backup->unreadable = r < 0;
-	if (r < 0)
-		return r;
-	r = fd_write(fd, backup->chunk, length);
-	if (r < 0)
-		return reterr_set(err, r, "cannot write to '%.200s': %s", backup->dir.path,
-				  strerror(-r));
-	backup->result.copied += length;
-	progress_add(length);
-	return 0;
-}
-
-/* Reads the copy back from its disk. Advances AT to END, or to the first line that fails. */
-static int verify_lines(struct backup *backup, const struct uuid *segment,
-			const struct checksum_file *sums, size_t *at, size_t end, int fd,
-			struct reterr *err)
-{
-	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-	for (; *at < end; ++*at) {
-		const struct engine_sum *sum = &sums->sums[*at];
-		size_t length = (size_t)sum->length, n = 0;
-		int r = fd_read_at(fd, backup->chunk, length, sum->offset, &n);
-		if (r < 0)
-			return reterr_set(err, r, "cannot read '%.200s' back: %s", backup->dir.path,
-					  strerror(-r));
-		struct hash hash = hash_of(backup->chunk, n);
-		if (n < length || !hash_equal(&hash, &sum->hash))
-			return mismatch(segment, sum->offset,
-					"the copy differs from the data that was written", err);
-	}
-	return 0;
-}
-
-/* How many of the first COUNT lines of the copy are intact. The rest is copied again. */
-static size_t intact_lines(struct backup *backup, const struct uuid *segment,
-			   const struct checksum_file *sums, size_t count, int fd)
-{
-	struct reterr cause = {0};
-	size_t intact = 0;
-
-	if (verify_lines(backup, segment, sums, &intact, count, fd, &cause) < 0)
-		log_warning("%s; copying it again", cause.text);
-	return intact;
-}
-
-/*
- * Extends the copy of SEGMENT from the checksums OLD to NEW. A partial last MiB is overwritten with
- * the same verified bytes and more, so OLD stays valid if the backup is interrupted.
- */
-static int copy_lines(struct backup *backup, const struct uuid *segment,
-		      const struct checksum_file *old, const struct checksum_file *new, int fd,
-		      struct reterr *err)
-{
-	struct stat st;
-	size_t first = 0;
-
-	int r = lines_in_common(old, new, &first);
-	if (r < 0) {
-		char uuid[UUID_TEXT_LENGTH + 1];
-		return reterr_set(
-			err, r,
-			"segment %s in '%.150s' is not an earlier state of this one: back up "
-			"to another directory",
-			uuid_format(segment, uuid), backup->dir.path);
-	}
-	if (fstat(fd, &st) < 0)
-		return reterr_set(err, -errno, "%s", strerror(errno));
-	while (first > 0 &&
-	       new->sums[first - 1].offset + new->sums[first - 1].length > (uint64_t)st.st_size)
-		first--;
-	if (backup->options->verify)
-		first = intact_lines(backup, segment, new, first, fd);
-	uint64_t start = first ? new->sums[first - 1].offset + new->sums[first - 1].length : 0;
-	progress_add(start);
-	bool changed = (uint64_t)st.st_size != new->length || first < new->count;
-	if (lseek(fd, (off_t)start, SEEK_SET) < 0)
-		return reterr_set(err, -errno, "cannot write to '%.200s': %s", backup->dir.path,
-				  strerror(errno));
-	for (size_t i = first; r == 0 && i < new->count; i++)
-		r = copy_line(backup, segment, &new->sums[i], fd, err);
-	off_t end = (off_t)(new->length);
-	if (r == 0 && st.st_size > end && ftruncate(fd, end) < 0)
-		r = reterr_set(err, -errno, "cannot write to '%.200s': %s", backup->dir.path,
-			       strerror(errno));
-	if (r == 0 && changed && fsync(fd) < 0)
-		r = reterr_set(err, -errno, "cannot make '%.200s' durable: %s", backup->dir.path,
-			       strerror(errno));
-	if (r == 0)
-		r = verify_lines(backup, segment, new, &first, new->count, fd, err);
-	if (r == 0 && (changed || old->length != new->length))
-		r = backup_dir_write_checksums(&backup->dir, segment, new, err);
-	return r;
 }
 
 /* Reports a corrupt segment. Its remainder is copied unless the existing copy, OLD, is longer. */
@@ -256,9 +123,12 @@ static bool is_copied(struct backup *backup, const struct target_segment *found)
 		return false;
 	bool whole = sums.length > 0 && sums.length == found->length;
 	int fd = whole ? backup_dir_open_segment(&backup->dir, &found->uuid, false, &err) : -1;
-	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length &&
-		(!backup->options->verify || verify_lines(backup, &found->uuid, &sums, &(size_t){0},
-							  sums.count, fd, &err) == 0);
+	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length;
+	if (whole && backup->options->verify) {
+		(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+		for (size_t i = 0; whole && i < sums.count; i++)
+			whole = backup_dir_read_line(fd, &sums, i, backup->chunk) == 0;
+	}
 	fd_close(&fd);
 	checksum_file_done(&sums);
 	return whole;
@@ -270,24 +140,14 @@ static bool is_copied(struct backup *backup, const struct target_segment *found)
  */
 static bool matches_known_checksum(struct backup *backup, const struct target_segment *found)
 {
-	struct hash_stream *stream = NULL;
-	struct checksum_file sums = {0};
-	struct reterr err = {0};
+	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
 	struct hash wanted, got;
 
-	bool same =
-		backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) == 0 &&
-		sums.length > 0 && sums.length == found->length && hash_stream_new(&stream) == 0 &&
-		backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted);
-	for (size_t i = 0; i < sums.count && same; i++)
-		hash_stream_update(stream, sums.sums[i].hash.bytes, HASH_SIZE);
-	if (same) {
-		got = hash_stream_sum(stream);
-		same = hash_equal(&got, &wanted);
-	}
-	hash_stream_free(stream);
-	checksum_file_done(&sums);
-	return same && is_copied(backup, found);
+	return backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, NULL) == 0 &&
+	       sums.length > 0 && sums.length == found->length &&
+	       backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted) &&
+	       checksum_file_total(&sums, &got) == 0 && hash_equal(&got, &wanted) &&
+	       is_copied(backup, found);
 }
 
 static void count_complete(struct backup *backup, const struct target_segment *found)
@@ -306,41 +166,38 @@ static void count_kept(struct backup *backup, const struct target_segment *found
 static int copy_readable(struct backup *backup, const struct target_segment *found,
 			 struct reterr *err)
 {
-	const struct uuid *segment = &found->uuid;
-	bool damaged = is_damaged(found);
-	struct checksum_file old = {0}, new = {0};
+	CLEANUP(checksum_file_done) struct checksum_file old = {0}, new = {0};
+	const bool damaged = is_damaged(found);
 	struct reterr cause = {0};
-	int fd = -1;
 
 	int r = sums_of(backup, found, &new, err);
 	backup->unreadable = r < 0;
-	if (r < 0 || (new.count == 0 && !damaged)) {
-		checksum_file_done(&new);
+	if (r < 0 || (new.count == 0 && !damaged))
 		return r;
-	}
-	r = backup_dir_read_checksums(&backup->dir, segment, &old, &cause);
-	if (r == -EBADMSG) {
+	r = backup_dir_read_checksums(&backup->dir, &found->uuid, &old, &cause);
+	/* A read error may pass, so the .sum stays if the copy may have more than the store. */
+	if (r == -EBADMSG || (backup_dir_is_damage(r) && !damaged && new.lost.count == 0))
 		log_warning("'%s': %s; the segment is copied again", backup->dir.path, cause.text);
-		r = 0;
-	}
-	if (r == -ENOENT)
-		r = 0;
-	if (r < 0)
-		(void)reterr_set(err, r, "%s", store_why(&cause, r));
-	if (r == 0 && damaged && !damaged_is_wanted(backup, found, &old))
-		goto out;
-	if (r >= 0)
-		r = fd = backup_dir_open_segment(&backup->dir, segment, true, err);
-	if (r >= 0)
-		r = copy_lines(backup, segment, &old, &new, fd, err);
+	else if (r < 0 && r != -ENOENT)
+		return reterr_set(err, r, "%s", store_why(&cause, r));
+	if (damaged && !damaged_is_wanted(backup, found, &old))
+		return 0;
+	struct backup_segment job = {
+		.target = backup->target,
+		.dir = &backup->dir,
+		.uuid = &found->uuid,
+		.old = &old,
+		.source = &new,
+		.verify = backup->options->verify,
+		.chunks = backup->chunk,
+	};
+	r = backup_segment_update(&job, err);
+	backup->unreadable = job.unreadable;
+	backup->result.copied += job.copied;
 	if (r == 0) {
 		backup->result.segments++;
 		backup->result.bytes += new.length;
 	}
-out:
-	fd_close(&fd);
-	checksum_file_done(&old);
-	checksum_file_done(&new);
 	return r;
 }
 
@@ -453,7 +310,7 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	backup->result.root = point.root;
-	backup->dir.of_follower = point.of_follower;
+	backup->listed.of_follower = point.of_follower;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
 	return restrict_to(&point, segments);
@@ -476,7 +333,7 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	struct target *target = backup->target;
 	struct slice line;
 
-	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
+	const int r = target->ops->missing ? target->ops->missing(target, &lost) : 0;
 	struct slice text = buf_slice(&lost);
 	backup->loss = (struct reterr){0};
 	/* Other users may not ask, and version 0.1.0 has no files. */
@@ -492,10 +349,30 @@ static int check_older(struct backup *backup, struct reterr *err)
 	struct engine_root older;
 	int r = backup_dir_read_root(&backup->dir, &older, NULL);
 
+	if (r < 0 && r != -ENOENT)
+		return reterr_set(
+			err, r,
+			"its root is unreadable (%s), and the store has none: choose another directory",
+			strerror(-r));
 	return r == -ENOENT ? 0
 			    : reterr_set(err, -EEXIST,
 					 "it holds a root, and the store has none: choose another "
 					 "directory");
+}
+
+/* Adds the finished copy of SEGMENT to the new point. */
+static int list_segment(struct backup *backup, const struct uuid *segment, struct reterr *err)
+{
+	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+	struct point_segment listed = {.uuid = *segment, .has_checksum = true};
+
+	int r = backup_dir_read_checksums(&backup->dir, segment, &sums, err);
+	listed.length = sums.length;
+	if (r == 0)
+		r = checksum_file_total(&sums, &listed.checksum);
+	if (r == 0)
+		r = checksum_file_list_lost(&sums, segment, sums.length, &backup->listed.lost);
+	return r < 0 ? r : point_file_add(&backup->listed, &listed);
 }
 
 /* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
@@ -503,6 +380,7 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 {
 	CLEANUP(segments_done) struct segments segments = {0};
 
+	point_file_done(&backup->listed);
 	int r = take_point(backup, &segments, err);
 	if (r == 0 && backup->result.root.seq == 0)
 		r = check_older(backup, err);
@@ -512,7 +390,6 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 	*ret_broken = segments.removed;
 	backup->result.segments = backup->result.bytes = backup->damaged = 0;
 	backup->missed = backup->kept = 0;
-	buf_clear(&backup->listed);
 	progress_begin("copying", segments.bytes);
 	for (size_t i = 0; r == 0 && i < segments.count; i++) {
 		const uint64_t before = backup->result.segments;
@@ -522,8 +399,7 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 			r = 0;
 		}
 		if (r == 0 && backup->result.segments > before)
-			r = buf_append(&backup->listed, &segments.items[i].uuid,
-				       sizeof(struct uuid));
+			r = list_segment(backup, &segments.items[i].uuid, err);
 		if (r == 0 && backup->options->copied)
 			r = backup->options->copied(backup->options->arg);
 	}
@@ -544,14 +420,14 @@ static int check_unread(struct backup *backup, struct reterr *err)
 		return 0;
 	}
 	bool is_unreachable = cloud_is_unreachable(backup->target->path, &unreachable);
-	return reterr_set(err, -EIO,
-			  "%" PRIu64
-			  " segments cannot be read now, the first is %s; all others are copied, "
-			  "and the backup keeps its previous root. %s%.250s%s",
-			  backup->missed, backup->missed_first.text,
-			  is_unreachable ? "The bucket is unreachable: " : "See `protofs scrub`",
-			  is_unreachable ? unreachable.text : "",
-			  is_unreachable ? ". Run it again when it is back" : "");
+	return reterr_set(
+		err, -EIO,
+		"%" PRIu64 " segments cannot be read now, the first is %s; all others are copied, "
+		"and the backup keeps its previous root. %s%.250s%s",
+		backup->missed, backup->missed_first.text,
+		is_unreachable ? "The bucket is unreachable: " : "See `protofs scrub`. " REMEDY,
+		is_unreachable ? unreachable.text : "",
+		is_unreachable ? ". Run it again when it is back" : "");
 }
 
 /* A full disk breaks the pin. The next attempt copies only what is still missing. */
@@ -570,7 +446,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 	if (r == 0 && backup->damaged)
 		r = reterr_set(err, -EIO,
 			       "the store has lost data in %" PRIu64
-			       " segments; the backup keeps its previous root. See `protofs fsck`",
+			       " segments; the backup keeps its previous root. " REMEDY,
 			       backup->damaged);
 	if (r == 0 && backup->point == POINT_WORSE)
 		r = reterr_set(err, -ENODATA,
@@ -626,6 +502,25 @@ static int drop_obsolete(struct backup *backup, struct reterr *err)
 	return r;
 }
 
+static int note_encryption(struct backup *backup, struct reterr *err)
+{
+	struct target *target = backup->target;
+
+	if (backup->dir.encrypted || !target->ops->encrypts)
+		return 0;
+	const int r = target->ops->encrypts(target, &backup->dir.encrypted, err);
+	if (r == -ENODATA && target->ops->mounted) {
+		log_warning(
+			"the daemon of '%s' is too old to say whether it encrypts its bucket; if it does, restore this backup with --encrypt",
+			target->path);
+		return 0;
+	}
+	if (r == 0 && backup->dir.encrypted)
+		log_warning("the bucket of '%s' is encrypted, but the backup in '%s' is not",
+			    target->path, backup->dir.path);
+	return r;
+}
+
 static int advance(struct backup *backup, struct reterr *err)
 {
 	struct backup_result *result = &backup->result;
@@ -636,15 +531,18 @@ static int advance(struct backup *backup, struct reterr *err)
 	if (r == 0 && result->root.seq)
 		r = check_root(backup, &result->root, err);
 	if (r == 0)
-		r = backup_dir_write_root(&backup->dir, &result->root, result->time_ns,
-					  buf_slice(&backup->listed), err);
+		r = note_encryption(backup, err);
+	backup->listed.root = result->root;
+	backup->listed.time_ns = result->time_ns;
+	if (r == 0)
+		r = backup_dir_commit(&backup->dir, &backup->listed, err);
 	return r < 0 ? r : drop_obsolete(backup, err);
 }
 
 int backup_run(struct target *target, const char *dir, const struct backup_options *options,
 	       struct backup_result *ret, struct reterr *err)
 {
-	struct backup backup = {.options = options, .target = target, .listed.max = SIZE_MAX};
+	struct backup backup = {.options = options, .target = target};
 	struct uuid store;
 
 	int r = target->ops->uuid(target, &store, err);
@@ -652,11 +550,11 @@ int backup_run(struct target *target, const char *dir, const struct backup_optio
 		r = backup_dir_make(dir, &store, &backup.dir, err);
 	if (r < 0)
 		return r;
-	backup.chunk = io_alloc(ENGINE_SUM_SIZE);
+	backup.chunk = io_alloc(2 * (size_t)ENGINE_SUM_SIZE);
 	r = backup.chunk ? advance(&backup, err) : -ENOMEM;
 	backup_dir_close(&backup.dir);
 	free(backup.chunk);
-	buf_done(&backup.listed);
+	point_file_done(&backup.listed);
 	if (r == 0)
 		*ret = backup.result;
 	return r;

@@ -12,27 +12,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/backup/backup_record.h"
 #include "base/buf.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/utc.h"
 #include "cloud/backend/block_key.h"
 #include "codec/point_file.h"
-#include "codec/root_json.h"
-#include "codec/text.h"
 #include "engine/engine.h"
 #include "process/log.h"
 
 enum {
 	NAME_SIZE = UUID_TEXT_LENGTH + 8,
-	LIST_LINE_SIZE = UUID_TEXT_LENGTH + 4, /* with quotes, comma and separator */
-	DIR_MODE = 0700,                       /* as private as a store */
+	DIR_MODE = 0700, /* as private as a store */
 };
-
-/* A store has at most 2^25 segments. */
-#define LIST_MAX ((size_t)1 << 25)
-#define ROOT_SIZE_MAX (ROOT_PARSE_SIZE_MAX + LIST_MAX * LIST_LINE_SIZE)
 
 static int open_below(int at, const char *name)
 {
@@ -40,40 +33,30 @@ static int open_below(int at, const char *name)
 	return fd < 0 ? -errno : fd;
 }
 
-static bool is_directory(int at, const char *name)
+/* Returns the S_IFMT bits of NAME, 0 if it does not exist, or -errno. */
+static int type_of(int at, const char *name)
 {
 	struct stat st;
-	return fstatat(at, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
+
+	if (fstatat(at, name, &st, AT_SYMLINK_NOFOLLOW) == 0)
+		return (int)(st.st_mode & S_IFMT);
+	return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
 }
 
 /* Opens the directory of wal/ and roots/: PATH, or in a copy of a mount with LAYOUT_FILES, .protofs. */
 static int open_top(const char *path, enum layout *ret_layout)
 {
 	int top = open_below(AT_FDCWD, path);
-	if (top < 0 || !is_directory(top, LAYOUT_DIRECTORY "/wal"))
+	if (top < 0)
 		return top;
-	int views = open_below(top, LAYOUT_DIRECTORY);
+	const int type = type_of(top, LAYOUT_DIRECTORY "/wal");
+	if (type >= 0 && type != S_IFDIR)
+		return top;
+	int views = type < 0 ? type : open_below(top, LAYOUT_DIRECTORY);
 	fd_close(&top);
 	if (ret_layout)
 		*ret_layout = LAYOUT_FILES;
 	return views;
-}
-
-/* Reads roots/store, which only `protofs backup` writes. */
-static int read_origin(struct backup_dir *dir)
-{
-	char text[UUID_TEXT_LENGTH + 1] = "";
-	struct uuid store;
-	size_t size;
-
-	CLEANUP(fd_close) int fd = openat(dir->top, "roots/store", O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
-	dir->made = true;
-	int r = fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &size);
-	if (r == 0 && uuid_parse(text, &store) == 0)
-		dir->layout = layout_of(&store);
-	return r;
 }
 
 void backup_dir_close(struct backup_dir *dir)
@@ -81,46 +64,7 @@ void backup_dir_close(struct backup_dir *dir)
 	fd_close(&dir->segments);
 	fd_close(&dir->top);
 	buf_done(&dir->list);
-}
-
-static int compare_uuids(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
-}
-
-/* Reads the segment list. Manual copies and older backups have none. */
-static int read_list(struct backup_dir *dir, struct reterr *err)
-{
-	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
-
-	dir->list.max = LIST_MAX * sizeof(struct uuid);
-	buf_clear(&dir->list);
-	int r = io_read_file(dir->top, "roots/current", &text);
-	dir->unfinished = dir->made && r == -ENOENT;
-	if (r == 0 && text.size > 0)
-		r = root_parse_segments(buf_slice(&text), &dir->list);
-	else if (r == 0)
-		r = -ENOENT;
-	dir->has_list = r == 0;
-	dir->of_follower = dir->has_list && root_is_of_follower(buf_slice(&text));
-	if (dir->has_list && root_parse_point_time(buf_slice(&text), &dir->time_ns) < 0)
-		dir->time_ns = 0;
-	if (dir->list.size > 0)
-		qsort(dir->list.data, dir->list.size / sizeof(struct uuid), sizeof(struct uuid),
-		      compare_uuids);
-	if (r == -EINVAL)
-		return reterr_set(err, -EBADMSG, "roots/current: not a valid backup root");
-	return r < 0 && r != -ENOENT && r != -ENOTDIR
-		       ? reterr_set(err, r, "roots/current: %s", strerror(-r))
-		       : 0;
-}
-
-bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment)
-{
-	return !dir->has_list ||
-	       (dir->list.size > 0 &&
-		bsearch(segment, dir->list.data, dir->list.size / sizeof(struct uuid),
-			sizeof(struct uuid), compare_uuids));
+	point_file_done(&dir->point);
 }
 
 int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err)
@@ -132,7 +76,10 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	dir.top = open_top(path, &dir.layout);
 	if (dir.top < 0)
 		return reterr_set(err, dir.top, "%s", strerror(-dir.top));
-	dir.of_mount = is_directory(dir.top, "wal") && is_directory(dir.top, "roots/by-time");
+	int type = type_of(dir.top, "wal");
+	if (type == S_IFDIR)
+		type = type_of(dir.top, "roots/by-time");
+	dir.of_mount = type == S_IFDIR;
 	if (!dir.of_mount && fstatat(dir.top, "segments", &st, 0) == 0 &&
 	    fstatat(dir.top, "lock", &st, 0) == 0) {
 		backup_dir_close(&dir);
@@ -145,11 +92,11 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 		if (dir.segments != -ENOENT && dir.segments != -ENOTDIR)
 			break;
 	}
-	int r = dir.segments < 0 ? dir.segments : read_origin(&dir);
+	int r = dir.segments < 0 ? dir.segments : type;
 	if (r < 0)
 		(void)reterr_set(err, r, "%s", strerror(-r));
 	else
-		r = read_list(&dir, err);
+		r = backup_record_read(&dir, err);
 	if (r < 0) {
 		backup_dir_close(&dir);
 		return r;
@@ -211,31 +158,10 @@ static int lock_top(const struct backup_dir *dir, struct reterr *err)
 	return 0;
 }
 
-/* Binds DIR to STORE, or verifies that it is bound to it. */
-static int claim(struct backup_dir *dir, const struct uuid *store, struct reterr *err)
-{
-	CLEANUP(buf_done) struct buf text = {.max = UUID_TEXT_LENGTH + 2}; /* with CRLF */
-	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
-	char uuid[UUID_TEXT_LENGTH + 1];
-
-	uuid_format(store, uuid)[UUID_TEXT_LENGTH] = '\n';
-	int r = roots < 0 ? roots : io_read_file(roots, "store", &text);
-	dir->adopted = r == -ENOENT;
-	if (dir->adopted)
-		r = io_replace_file(roots, "store", uuid, sizeof(uuid), 0644);
-	else if (r == 0 &&
-		 (text.size < UUID_TEXT_LENGTH || memcmp(text.data, uuid, UUID_TEXT_LENGTH) != 0))
-		return reterr_set(
-			err, -EEXIST,
-			"it is the backup of another store: choose another directory, or, if this "
-			"store continues from that backup, remove roots/store there");
-	return r < 0 ? reterr_set(err, r, "roots/store: %s", strerror(-r)) : 0;
-}
-
 int backup_dir_make(const char *path, const struct uuid *store, struct backup_dir *ret,
 		    struct reterr *err)
 {
-	struct backup_dir dir = {.path = path, .top = -1, .segments = -1, .made = true};
+	struct backup_dir dir = {.path = path, .top = -1, .segments = -1};
 	int r = mkdir(path, DIR_MODE) == 0 || errno == EEXIST ? 0 : -errno;
 
 	if (r == 0)
@@ -259,10 +185,9 @@ int backup_dir_make(const char *path, const struct uuid *store, struct backup_di
 	if (r >= 0)
 		r = io_sync_parent(path);
 	if (r >= 0) {
-		r = claim(&dir, store, err);
+		r = backup_record_claim(&dir, store, err);
 		if (r < 0)
 			goto fail;
-		(void)read_list(&dir, NULL); /* a backup replaces a malformed list */
 		*ret = dir;
 		return 0;
 	}
@@ -289,181 +214,13 @@ int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err)
 		       : 0;
 }
 
-/* ---- The root ------------------------------------------------------------------------------- */
-
-/*
- * Recovers ROOT's payload: TEXT itself if PUBLISHED, else its member "payload". A payload with
- * another pointer is dropped, since the operator has edited the file to select an older root.
- */
-static int read_payload(struct slice text, bool published, struct engine_root *root)
+int backup_dir_is_encrypted(const char *path, bool *ret, struct reterr *err)
 {
-	struct engine_root shown;
+	CLEANUP(backup_dir_close) struct backup_dir dir = {.top = -1, .segments = -1};
 
-	if (published) {
-		if (text.size > sizeof(root->payload))
-			return 0; /* too large for a payload: restore only the pointer */
-		memcpy(root->payload, text.data, text.size);
-		root->payload_size = (uint32_t)text.size;
-		return 0;
-	}
-	int r = root_parse_payload(text, root);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	r = root_parse((struct slice){.data = root->payload, .size = root->payload_size}, &shown);
-	if (r == 0 && (shown.pointer.offset != root->pointer.offset ||
-		       !uuid_equal(&shown.pointer.segment, &root->pointer.segment)))
-		root->payload_size = 0;
-	return 0;
-}
-
-/*
- * In a copy of a mount, roots/current (with the contents CURRENT) yields to space/space_root in two
- * cases. If both name the same atom, only space_root has the publisher's text. And cp(1) copies
- * space/ before wal/ but roots/ after it, so a commit in between leaves roots/current without data.
- */
-static bool prefers_space_root(const struct backup_dir *dir, struct slice current)
-{
-	CLEANUP(buf_done) struct buf text = {.max = ROOT_PARSE_SIZE_MAX};
-	char name[UUID_TEXT_LENGTH + 1];
-	struct engine_root newest, shown;
-	struct stat st = {.st_size = 0};
-
-	if (root_parse(current, &newest) < 0 ||
-	    io_read_file(dir->top, "space/space_root", &text) < 0 ||
-	    root_parse(buf_slice(&text), &shown) < 0)
-		return false;
-	if (newest.pointer.offset == shown.pointer.offset &&
-	    uuid_equal(&newest.pointer.segment, &shown.pointer.segment))
-		return true;
-	if (fstatat(dir->segments, uuid_format(&newest.pointer.segment, name), &st, 0) < 0 &&
-	    errno != ENOENT)
-		return false;
-	if (newest.pointer.offset < (uint64_t)st.st_size)
-		return false;
-	log_warning(
-		"roots/current was published after its segment was copied: using the older root in space/space_root");
-	return true;
-}
-
-int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, struct reterr *err)
-{
-	static const struct {
-		const char *name;
-		bool published; /* the file holds the client's original text */
-	} files[] = {
-		{"roots/current", false},
-		{"current", false},
-		{"space/space_root", true},
-		{"space_root", true},
-	};
-	CLEANUP(buf_done) struct buf buf = {.max = ROOT_SIZE_MAX};
-	int r = -ENOENT;
-	size_t i = 0;
-
-	while (r == -ENOENT && i < ARRAY_SIZE(files)) {
-		const char *path = files[i++].name;
-		if (dir->of_mount && !strchr(path, '/'))
-			continue;
-		r = io_read_file(dir->top, path, &buf);
-		if (r == 0 && i == 1 && dir->of_mount && prefers_space_root(dir, buf_slice(&buf)))
-			buf.size = 0;
-		/* What `cat MNT/roots/current >` leaves of a store that has no root yet. */
-		if (r == 0 && buf.size == 0 && !dir->made)
-			r = -ENOENT;
-	}
-	if (r == -ENOENT)
-		return reterr_set(err, r, "it holds no root: roots/current is missing");
-	const char *name = files[i - 1].name;
-	if (r < 0)
-		return reterr_set(err, r, "%s: %s", name, strerror(-r));
-	const struct slice text = buf_slice(&buf);
-	r = root_parse(text, ret);
-	if (r == -ENOENT)
-		return reterr_set(err, r, "the store had no root");
-	if (r == 0)
-		r = read_payload(text, files[i - 1].published, ret);
-	return r < 0 ? reterr_set(err, -EBADMSG,
-				  "%s: invalid root: expected {\"transaction_id\": UUID, "
-				  "\"offset\": N}",
-				  name)
-		     : 0;
-}
-
-/* The root as the mount shows it, if there is one, followed by what only a backup needs. */
-static int print_root(const struct engine_root *root, uint64_t time_ns, bool of_follower,
-		      struct slice segments, struct buf *out)
-{
-	struct json_writer w = {.out = out, .style = JSON_LINE};
-	char time[UTC_TEXT_SIZE], uuid[UUID_TEXT_LENGTH + 1];
-	struct uuid segment;
-
-	json_open(&w, JSON_MAP);
-	root_json_members_with_payload(&w, root);
-	json_name_string(&w, "point_time", utc_format(time_ns, time));
-	if (of_follower)
-		json_name_bool(&w, "follower", true);
-	json_key(&w, "segments");
-	json_open(&w, JSON_ARRAY);
-	for (size_t at = 0; at < segments.size; at += sizeof(segment)) {
-		memcpy(&segment, segments.data + at, sizeof(segment));
-		json_string(&w, slice_of_text(uuid_format(&segment, uuid)), false);
-	}
-	json_close(&w, JSON_ARRAY);
-	json_line_end(&w);
-	return w.error;
-}
-
-int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root, uint64_t time_ns,
-			  struct slice segments, struct reterr *err)
-{
-	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
-	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
-
-	int r = roots < 0 ? roots : print_root(root, time_ns, dir->of_follower, segments, &text);
-	if (r == 0)
-		r = io_replace_file(roots, "current", text.data, text.size, 0644);
-	return r < 0 ? reterr_set(err, r, "roots/current: %s", strerror(-r)) : read_list(dir, err);
-}
-
-/* ---- Recovery points ------------------------------------------------------------------------ */
-
-int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns, uint64_t *ret_oldest_ns,
-		      uint64_t *ret_newest_ns, struct reterr *err)
-{
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-	uint64_t time_ns;
-
-	*ret_oldest_ns = dir->time_ns;
-	*ret_newest_ns = dir->time_ns <= at_ns ? dir->time_ns : 0;
-	if (dir->made || dir->has_list)
-		return 0;
-	int r = dir_iter_open(dir->segments, ".", &it);
-	while (dir_iter_next(&it, &r)) {
-		if (!point_file_parse_name(it.name, &time_ns))
-			continue;
-		if (*ret_oldest_ns == 0 || time_ns < *ret_oldest_ns)
-			*ret_oldest_ns = time_ns;
-		if (time_ns <= at_ns && time_ns > *ret_newest_ns)
-			*ret_newest_ns = time_ns;
-	}
-	return r < 0 ? reterr_set(err, r, "cannot list its segments: %s", strerror(-r)) : 0;
-}
-
-int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns, struct point_file *ret,
-			  struct reterr *err)
-{
-	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
-	char name[POINT_FILE_NAME_SIZE];
-
-	int r = io_read_file(dir->segments, point_file_name(time_ns, name), &text);
-	if (r == 0)
-		r = text.size > 0 ? point_file_parse(buf_slice(&text), ret) : -EINVAL;
-	ret->time_ns = time_ns;
-	if (r == -EINVAL)
-		return reterr_set(
-			err, -EBADMSG,
-			"%s is truncated or corrupt: copy wal/ again, or delete this file", name);
-	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : 0;
+	const int r = backup_dir_open(path, &dir, err);
+	*ret = dir.encrypted;
+	return r;
 }
 
 /* ---- Segments ------------------------------------------------------------------------------- */
@@ -501,16 +258,13 @@ int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *s
 int backup_dir_write_checksums(const struct backup_dir *dir, const struct uuid *segment,
 			       const struct checksum_file *sums, struct reterr *err)
 {
-	size_t size = sums->count * CHECKSUM_FILE_LINE_SIZE;
-	char *text = malloc(size ? size : 1);
+	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
 	char name[NAME_SIZE];
 
-	if (!text)
-		return reterr_set(err, -ENOMEM, "out of memory");
-	for (size_t i = 0; i < sums->count; i++)
-		checksum_file_line(&sums->sums[i], text + i * CHECKSUM_FILE_LINE_SIZE);
-	int r = io_replace_file(dir->segments, file_name(segment, ".sum", name), text, size, 0644);
-	free(text);
+	(void)file_name(segment, ".sum", name);
+	int r = checksum_file_print(sums, &text);
+	if (r == 0)
+		r = io_replace_file(dir->segments, name, text.data, text.size, 0644);
 	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : 0;
 }
 
@@ -541,6 +295,19 @@ int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *seg
 		fd = openat(dir->segments, name, flags | O_CREAT, 0644);
 	}
 	return fd < 0 ? reterr_set(err, -errno, "%s: %s", name, strerror(errno)) : fd;
+}
+
+int backup_dir_read_line(int fd, const struct checksum_file *sums, size_t line, void *data)
+{
+	const struct engine_sum *sum = &sums->sums[line];
+	size_t size = 0;
+
+	const int r = fd_read_at(fd, data, (size_t)sum->length, sum->offset, &size);
+	if (r < 0)
+		return r;
+	if (size < sum->length)
+		return -ENODATA;
+	return checksum_file_verify(sums, line, data) ? 0 : -EBADMSG;
 }
 
 /* Refuses a segment name in upper case, as some filesystems produce, instead of skipping it. */
@@ -635,6 +402,8 @@ static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
 	(void)size;
 	if (faccessat(missing->dir->segments, file_name(segment, "", name), F_OK, 0) == 0)
 		return 0;
+	if (errno != ENOENT)
+		return reterr_set(missing->err, -errno, "%s: %s", name, strerror(errno));
 	int r = backup_dir_read_checksums(missing->dir, segment, &sums, missing->err);
 	if (r == -ENOENT)
 		return missing->fn(missing->arg, segment, 0);
@@ -663,25 +432,23 @@ int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_fn *fn, voi
 
 /* ---- Auxiliary files ------------------------------------------------------------------------- */
 
-/* Recognizes a copy of space/ by its root or lock file. */
-static bool is_space(const struct backup_dir *dir)
+/* Recognizes a copy of space/ by its root or lock file. Positive if it is one, else 0 or -errno. */
+static int is_space(const struct backup_dir *dir)
 {
-	return faccessat(dir->segments, "space_root", F_OK, 0) == 0 ||
-	       faccessat(dir->segments, "space_root.lock", F_OK, 0) == 0;
+	const int type = type_of(dir->segments, "space_root");
+	return type != 0 ? type : type_of(dir->segments, "space_root.lock");
 }
 
-static bool is_small_file(int at, const char *name)
+static bool is_auxiliary_name(const char *name)
 {
 	static const char *const others[] = {"space_root", "space_root.lock", "current"};
 	struct uuid uuid;
-	struct stat st;
 
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++)
 		if (strcmp(name, others[i]) == 0)
 			return false;
 	return !point_file_parse_name(name, &(uint64_t){0}) && !parse_name(name, "", &uuid) &&
-	       !parse_name(name, ".sum", &uuid) &&
-	       fstatat(at, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode);
+	       !parse_name(name, ".sum", &uuid);
 }
 
 int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err)
@@ -689,11 +456,16 @@ int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct rete
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	*ret = 0;
-	if (!is_space(dir))
+	int r = is_space(dir);
+	if (r == 0)
 		return 0;
-	int r = dir_iter_open(dir->segments, ".", &it);
+	if (r > 0)
+		r = dir_iter_open(dir->segments, ".", &it);
 	while (dir_iter_next(&it, &r)) {
-		if (!is_small_file(it.fd, it.name))
+		const int type = is_auxiliary_name(it.name) ? type_of(it.fd, it.name) : 0;
+		if (type < 0)
+			r = type;
+		if (type != S_IFREG)
 			continue;
 		log_warning("'%s' is an auxiliary file, and is not restored", it.name);
 		++*ret;

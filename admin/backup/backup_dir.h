@@ -1,8 +1,11 @@
 /*
  * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
  *
- *   roots/current   the root as the mount shows it, plus "payload" (the published text, in hex),
- *                   "segments" (the UUIDs that belong to the backup) and "point_time"
+ *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store" and
+ *                   "encrypted". Older versions wrote only the root, "segments" and "point_time"
+ *   roots/spare     a copy of it
+ *   roots/encrypted empty. A backup is plaintext and holds no key, but notes that its store encrypts
+ *                   its bucket, so that a restored store does not upload plaintext by mistake
  *   roots/store     the UUID of the store; written first
  *   wal/<uuid>      a segment, byte for byte
  *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
@@ -21,6 +24,7 @@
 #ifndef PROTOFS_ADMIN_BACKUP_BACKUP_DIR_H
 #define PROTOFS_ADMIN_BACKUP_BACKUP_DIR_H
 
+#include <errno.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -31,9 +35,7 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
-
-struct engine_root;
-struct point_file;
+#include "codec/point_file.h"
 
 struct backup_dir {
 	const char *path;   /* borrowed */
@@ -45,10 +47,23 @@ struct backup_dir {
 	bool unfinished;    /* no backup has completed: roots/current is missing */
 	bool adopted;       /* when writing: roots/store was missing */
 	uint64_t time_ns;   /* of the backup; 0 if not recorded */
-	bool of_follower;   /* as in struct point_file; when writing, the caller sets it */
-	bool has_list;      /* LIST is known */
-	struct buf list;    /* of struct uuid, sorted */
+	bool of_follower;   /* as in struct point_file */
+	bool encrypted;     /* when writing, the caller may set it */
+	bool has_store;     /* STORE is known */
+	struct uuid store;
+	bool has_list;   /* LIST is known */
+	struct buf list; /* of struct uuid, sorted */
+	/* Sorted by UUID. Time 0: the copy records none, or backup_dir_choose_point() is due. */
+	struct point_file point;
+	const char *record;   /* the file that has the root and LIST: roots/current or its spare */
+	struct reterr damage; /* if set, what is wrong with roots/current */
 };
+
+/* Whether the error R of a read means a damaged file, rather than a problem of this process. */
+static inline bool backup_dir_is_damage(int r)
+{
+	return r == -EIO || r == -EBADMSG || r == -EUCLEAN || r == -ENODATA;
+}
 
 /* For reading. -ENOENT there is no such directory, -EINVAL it is a store itself. */
 MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
@@ -60,14 +75,16 @@ MUST_CHECK int backup_dir_make(const char *path, const struct uuid *store, struc
 			       struct reterr *err);
 /* Whether PATH is the directory of a bucket, with manifests in roots/. */
 MUST_CHECK int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err);
+/* The field ENCRYPTED of the backup at PATH. */
+MUST_CHECK int backup_dir_is_encrypted(const char *path, bool *ret, struct reterr *err);
 void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to open */
 
 /* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */
 MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
 				    struct reterr *err);
-/* Commits a backup durably: ROOT, whose seq may be 0, and SEGMENTS, each a struct uuid. */
-MUST_CHECK int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root,
-				     uint64_t time_ns, struct slice segments, struct reterr *err);
+/* Commits a backup durably. */
+MUST_CHECK int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
+				 struct reterr *err);
 /* Whether SEGMENT belongs to the backup. Without a list, every segment does. */
 bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment);
 /* Deletes the files of the segments that the committed backup does not list. */
@@ -80,9 +97,14 @@ MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err
 MUST_CHECK int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
 				 uint64_t *ret_oldest_ns, uint64_t *ret_newest_ns,
 				 struct reterr *err);
-/* Reads a point file of a manual copy into the zeroed RET. -EBADMSG it is malformed. */
-MUST_CHECK int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns,
-				     struct point_file *ret, struct reterr *err);
+/*
+ * Sets DIR's point to the newest that is not after AT_NS (0: the newest), if it has any. -ERANGE
+ * none is that old; -EBADMSG its file is damaged.
+ */
+MUST_CHECK int backup_dir_choose_point(struct backup_dir *dir, uint64_t at_ns, struct reterr *err);
+/* The entry of SEGMENT in that point, or NULL. */
+const struct point_segment *backup_dir_find(const struct backup_dir *dir,
+					    const struct uuid *segment);
 
 /* -ENOENT the .sum is missing; -EBADMSG it is malformed. Release RET with checksum_file_done(). */
 MUST_CHECK int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *segment,
@@ -93,6 +115,9 @@ MUST_CHECK int backup_dir_write_checksums(const struct backup_dir *dir, const st
 /* Returns a descriptor of the segment's file. WRITE opens it read-write, and creates it. */
 MUST_CHECK int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment,
 				       bool write, struct reterr *err);
+/* Reads and verifies the bytes of LINE from such a descriptor. -ENODATA it is short; -EBADMSG. */
+MUST_CHECK int backup_dir_read_line(int fd, const struct checksum_file *sums, size_t line,
+				    void *data);
 
 /* Called for each segment's file; a negative return ends the listing with that value. */
 typedef int backup_dir_fn(void *arg, const struct uuid *segment, uint64_t size);

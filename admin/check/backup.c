@@ -81,12 +81,31 @@ static struct fsck_backup *backup_of(struct remote_reader *reader)
 	return ((struct backup_reader *)reader)->backup;
 }
 
+/* Shortens a read of the current segment so that it ends before the next lost byte. */
+static int stop_at_lost(const struct fsck_backup *backup, uint64_t offset, size_t *size,
+			struct reterr *err)
+{
+	struct segment_range range = {.from = offset, .to = offset + *size}, lost;
+
+	if (segment_ranges_find(&backup->sums.lost, &range, &lost))
+		range.to = lost.from;
+	range.segment = backup->segment;
+	if (segment_ranges_find(&backup->dir.point.lost, &range, &lost))
+		range.to = lost.from;
+	if (*size > 0 && range.to == offset)
+		return reterr_set(err, -EBADMSG, "these bytes were lost before the backup");
+	*size = (size_t)(range.to - offset);
+	return 0;
+}
+
 static int read_raw(struct remote_reader *reader, const struct uuid *segment, void *data,
 		    size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
 	struct fsck_backup *backup = backup_of(reader);
 
 	int r = select_segment(backup, segment, err);
+	if (r == 0)
+		r = stop_at_lost(backup, offset, &size, err);
 	if (r == 0)
 		r = fd_read_at(backup->file, data, size, offset, ret);
 	return r < 0 ? reterr_set(err, r, "the backup: %s", strerror(-r)) : 0;
@@ -95,20 +114,13 @@ static int read_raw(struct remote_reader *reader, const struct uuid *segment, vo
 /* Reads into CHUNK and verifies the MiB that checksum LINE covers. */
 static int load_line(struct fsck_backup *backup, size_t line, struct reterr *err)
 {
-	const struct engine_sum *sum = &backup->sums.sums[line];
-	size_t got;
-
 	if (line == backup->line)
 		return 0;
-	backup->line = SIZE_MAX;
-	int r = fd_read_at(backup->file, backup->chunk, (size_t)sum->length, sum->offset, &got);
-	if (r < 0)
-		return reterr_set(err, r, "the backup: %s", strerror(-r));
-	struct hash hash = hash_of(backup->chunk, got);
-	if (got < sum->length || !hash_equal(&hash, &sum->hash))
+	const int r = backup_dir_read_line(backup->file, &backup->sums, line, backup->chunk);
+	backup->line = r == 0 ? line : SIZE_MAX;
+	if (r == -EBADMSG || r == -ENODATA)
 		return reterr_set(err, -EBADMSG, "the backup: bytes do not match their checksum");
-	backup->line = line;
-	return 0;
+	return r < 0 ? reterr_set(err, r, "the backup: %s", strerror(-r)) : 0;
 }
 
 static int read_verified(struct remote_reader *reader, const struct uuid *segment, void *data,
@@ -117,6 +129,8 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 	struct fsck_backup *backup = backup_of(reader);
 
 	int r = select_segment(backup, segment, err);
+	if (r == 0)
+		r = stop_at_lost(backup, offset, &size, err);
 	if (r < 0)
 		return r;
 	if (offset >= backup->sums.length)
@@ -159,6 +173,8 @@ int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *
 		free(backup);
 		return r;
 	}
+	/* The point only repeats the lost ranges of the .sum files. */
+	(void)!backup_dir_choose_point(&backup->dir, 0, NULL);
 	backup->verified = (struct backup_reader){{&verified_ops}, backup};
 	backup->raw = (struct backup_reader){{&raw_ops}, backup};
 	backup->chunk = chunk;

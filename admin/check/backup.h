@@ -2,7 +2,8 @@
  * A backup, made by `protofs backup` or by cp, as a source for `fsck --repair --from`.
  *
  * The verified reader returns only data that matches the backup's checksums, so it can replace data
- * whose local checksum is lost. The raw reader leaves verification to its caller.
+ * whose local checksum is lost. The raw reader leaves verification to its caller. Both stop short
+ * of a range that the backup records as lost, and return -EBADMSG within it.
  */
 #ifndef PROTOFS_ADMIN_CHECK_BACKUP_H
 #define PROTOFS_ADMIN_CHECK_BACKUP_H

@@ -16,7 +16,9 @@
 #include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
+#include "engine/damage.h"
 #include "engine/disk.h"
+#include "engine/meta/superblock.h"
 #include "fs/fs.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
@@ -301,7 +303,9 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	ret->of_follower = direct->is_member; /* its last role is unknown */
 	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
 	if (r == 0)
-		r = direct->point->root_unreadable ? -EIO : point_file_of(direct->point, ret);
+		r = direct->point->root_unreadable
+			    ? -EIO
+			    : point_file_of(direct->engine, direct->point, ret);
 	if (r == 0 && engine_point_is_broken(direct->point))
 		r = -EAGAIN;
 	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;
@@ -340,7 +344,7 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 	if (r < 0)
 		return r;
 	r = engine_read(direct->engine, segment, data, size, offset,
-			from_disk ? ENGINE_READ_DISK : 0, ret, err);
+			ENGINE_READ_FILL | (from_disk ? ENGINE_READ_DISK : 0U), ret, err);
 	return r < 0 ? read_failed(r, uuid, offset, err) : 0;
 }
 
@@ -370,26 +374,7 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 	if (r < 0)
 		return r;
 	engine_segment_info(direct->engine, segment, &info);
-	if (info.durable == 0) {
-		*ret = file;
-		return 0;
-	}
-	size_t lines = (size_t)((info.durable + ENGINE_SUM_SIZE - 1) / ENGINE_SUM_SIZE);
-	file.sums = calloc(lines, sizeof(*file.sums));
-	if (!file.sums)
-		return reterr_set(err, -ENOMEM, "out of memory");
-	while (r == 0 && file.count < lines) {
-		size_t n = 0;
-		r = engine_sums(direct->engine, segment, file.length, info.durable,
-				file.sums + file.count, lines - file.count, &n);
-		if (r == 0 && n == 0)
-			r = -EBADMSG;
-		if (r == 0) {
-			file.count += n;
-			file.length =
-				file.sums[file.count - 1].offset + file.sums[file.count - 1].length;
-		}
-	}
+	r = checksum_file_of(direct->engine, segment, info.durable, &file);
 	if (r < 0) {
 		uint64_t at = file.length;
 		checksum_file_done(&file);
@@ -572,6 +557,21 @@ static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *e
 	return 0;
 }
 
+static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
+{
+	struct superblock superblock;
+
+	const int r = superblock_read(direct_of(target)->store.disk, &superblock, err);
+	*ret = r == 0 && (superblock.incompat & SUPERBLOCK_INCOMPAT_ENCRYPTED);
+	return r;
+}
+
+static int direct_missing(struct target *target, struct buf *ret)
+{
+	int r = open_tree(direct_of(target));
+	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
+}
+
 static const struct target_ops direct_ops = {
 	.close = direct_close,
 	.put = direct_put,
@@ -592,6 +592,8 @@ static const struct target_ops direct_ops = {
 	.collect = direct_collect,
 	.status = direct_status,
 	.uuid = direct_uuid,
+	.encrypts = direct_encrypts,
+	.missing = direct_missing,
 };
 
 static int borrowed_close(struct target *target, struct reterr *err)

@@ -20,6 +20,7 @@
 #include "base/io.h"
 #include "codec/point_file.h"
 #include "codec/text.h"
+#include "store/config/bucket_format.h"
 #include "store/locate/views.h"
 #include "store/store.h"
 
@@ -263,6 +264,49 @@ static int mounted_uuid(struct target *target, struct uuid *ret, struct reterr *
 	return r < 0 ? reterr_set(err, r, "%s: invalid UUID", name) : 0;
 }
 
+/* For a daemon that is too old to say: reads its store, if that is visible. */
+static int store_encrypts(const struct mounted *mounted, bool *ret)
+{
+	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	struct store_geometry geometry;
+	char *store = NULL;
+
+	int r = target_store(mounted->mountpoint, &store, NULL);
+	if (r == 0)
+		r = store_geometry_at(store, &geometry);
+	if (r == 0)
+		bucket_format_load(store, NULL, &format);
+	free(store);
+	*ret = format.encrypted;
+	return format.encrypted || (r == 0 && format.unusable.code == 0) ? 0 : -ENODATA;
+}
+
+static int mounted_encrypts(struct target *target, bool *ret, struct reterr *err)
+{
+	static const char name[] = "user.protofs.encrypted";
+	struct mounted *mounted = target_mount_of(target);
+	char text[8];
+
+	const int r = target_mount_attribute(mounted->mountpoint, name, text, sizeof(text));
+	if (r < 0)
+		return target_mount_failed(mounted, r, name, err);
+	*ret = text[0] == '1';
+	return text[0] ? 0 : store_encrypts(mounted, ret);
+}
+
+static int mounted_missing(struct target *target, struct buf *ret)
+{
+	struct mounted *mounted = target_mount_of(target);
+	char text[RETERR_TEXT_SIZE + 1];
+
+	const ssize_t size =
+		lgetxattr(mounted->mountpoint, "user.protofs.missing", text, sizeof(text));
+	if (size >= 0)
+		return buf_append(ret, text, (size_t)size);
+	/* An older daemon records no damage, so this file has nothing else. */
+	return errno == ENODATA ? io_read_file(mounted->top, ".ctl/lost", ret) : -errno;
+}
+
 static const struct target_ops mounted_ops = {
 	.mounted = true,
 	.close = mounted_close,
@@ -286,6 +330,8 @@ static const struct target_ops mounted_ops = {
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,
+	.encrypts = mounted_encrypts,
+	.missing = mounted_missing,
 };
 
 int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret)

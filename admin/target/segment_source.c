@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "codec/point_file.h"
+
 static struct target_source *target_source_of(struct segment_source *source)
 {
 	return (struct target_source *)source;
@@ -63,6 +65,11 @@ static int source_first_frame(struct segment_source *base, const struct uuid *uu
 	return -ENOENT;
 }
 
+static int source_lost(struct segment_source *base, struct segment_ranges *ret)
+{
+	return segment_ranges_add_all(ret, &target_source_of(base)->lost);
+}
+
 /* Only the uploader needs the other operations. */
 static const struct segment_source_ops source_ops = {
 	.next = source_next,
@@ -70,15 +77,41 @@ static const struct segment_source_ops source_ops = {
 	.read = source_read,
 	.here = source_here,
 	.first_frame = source_first_frame,
+	.lost = source_lost,
 };
+
+/* Prefers the point, since the checksums of an evicted segment may need a download. */
+static int list_lost(struct target_source *source, struct reterr *err)
+{
+	CLEANUP(point_file_done) struct point_file point = {0};
+	struct target *target = source->target;
+	int r = 0;
+
+	if (target->ops->point(target, &point, NULL) == 0)
+		return segment_ranges_add_all(&source->lost, &point.lost);
+	for (size_t i = 0; r == 0 && i < source->segments.count; i++) {
+		CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+		const struct uuid *segment = &source->segments.items[i].uuid;
+		r = target->ops->sums(target, segment, &sums, err);
+		if (r == 0 || r == -ENOENT)
+			r = checksum_file_list_lost(&sums, segment, sums.length, &source->lost);
+	}
+	return r;
+}
 
 int target_source_init(struct target_source *ret, struct target *target, struct reterr *err)
 {
 	*ret = (struct target_source){.source.ops = &source_ops, .target = target};
-	return segments_list(target, &ret->segments, err);
+	int r = segments_list(target, &ret->segments, err);
+	if (r == 0)
+		r = list_lost(ret, err);
+	if (r < 0)
+		target_source_done(ret);
+	return r;
 }
 
 void target_source_done(struct target_source *source)
 {
 	segments_done(&source->segments);
+	segment_ranges_done(&source->lost);
 }

@@ -13,6 +13,7 @@ struct target_source {
 	struct segment_source source;
 	struct target *target; /* borrowed */
 	struct segments segments;
+	struct segment_ranges lost;
 };
 
 /* Takes a snapshot of the segment list. */

@@ -81,7 +81,8 @@ struct target_ops {
 
 	/*
 	 * Short only at the end of the segment. FROM_DISK bypasses the caches and verifies the
-	 * disk. -EBADMSG or -EIO corruption; -ENOENT the segment was removed.
+	 * disk. -EBADMSG or -EIO corruption; -ENOENT the segment was removed. Lost ranges, which
+	 * SUMS names, read as zeros.
 	 */
 	int (*read)(struct target *target, const struct uuid *segment, void *data, size_t size,
 		    uint64_t offset, bool from_disk, size_t *ret, struct reterr *err);
@@ -133,6 +134,10 @@ struct target_ops {
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
 	/* The store's UUID. Any user who can read the mount can get it. */
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
+	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */
+	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
+	/* At least the first line of tree_lost(), which omits recorded damage. May be NULL. */
+	int (*missing)(struct target *target, struct buf *ret);
 };
 
 /* Implementations put this first in their own struct. */

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "admin/backup/backup_note.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
@@ -95,8 +94,6 @@ static int backup_main(int argc, char **argv)
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
-	if (r == 0)
-		r = backup_note_encryption(backup.slots[0], backup.slots[1], &err);
 	if (r == -ENOENT && locate_is_url(backup.slots[1]))
 		(void)reterr_set(
 			&err, r,

@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/backup_note.h"
 #include "admin/backup/restore.h"
 #include "base/io.h"
 #include "base/json_writer.h"
@@ -247,7 +246,7 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 		return reterr_set(err, -EINVAL,
 				  "--no-encrypt cannot be combined with a new passphrase");
 	bool encrypted;
-	int r = backup_note_is_encrypted(dir, &encrypted, err);
+	int r = backup_dir_is_encrypted(dir, &encrypted, err);
 	if (r < 0)
 		return r;
 	if (encrypted && !restore->keys.encrypt && !restore->no_encrypt)

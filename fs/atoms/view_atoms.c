@@ -193,7 +193,7 @@ static int atom_read(struct fs_request *request, uint64_t handle, int flags, voi
 	uint64_t from = node_offset(request->id) + offset;
 	if (node_kind(request->id) == NODE_ATOM)
 		from += ENGINE_FRAME_HEADER_SIZE;
-	return segment_file_read(request, segment, flags, data, size, from, ret);
+	return segment_file_read(request, segment, flags, false, data, size, from, ret);
 }
 
 static int json_file_open(struct fs_request *request, int flags, struct opened *ret)

@@ -13,7 +13,7 @@
 #include "fs/wal/pins.h"
 #include "fs/wal/state.h"
 
-enum { SUM_BATCH = 64, SUMS_OPEN_MAX = 256 };
+enum { SUMS_OPEN_MAX = 256 };
 
 /* The shared text of an open .sum. */
 struct checksum_text {
@@ -96,7 +96,7 @@ void wal_checksums_attr(struct fs_request *request, const struct engine_segment_
 {
 	struct wal_checksums *sums = sums_of(request);
 	bool final = info->final;
-	uint64_t size = checksum_file_size(covered(request, info));
+	uint64_t size = checksum_file_size_of(request->engine, &info->uuid, covered(request, info));
 
 	if (!final) {
 		pthread_mutex_lock(&sums->lock);
@@ -127,28 +127,14 @@ static int sum_getattr(struct fs_request *request, const uint64_t *handle, struc
 static int sum_print(struct fs_request *request, struct engine_segment *segment, uint64_t length,
 		     struct buf *out)
 {
-	struct engine_sum batch[SUM_BATCH];
-	uint64_t from = 0;
+	CLEANUP(checksum_file_done) struct checksum_file file = {0};
 
-	while (from < length) {
-		size_t count = 0;
-		int r = engine_sums(request->engine, segment, from, length, batch, SUM_BATCH,
-				    &count);
-		if (r == 0 && count == 0)
-			r = -EIO;
-		for (size_t i = 0; i < count && r == 0; i++) {
-			char line[CHECKSUM_FILE_LINE_SIZE];
-			checksum_file_line(&batch[i], line);
-			r = buf_append(out, line, sizeof(line));
-			from = batch[i].offset + batch[i].length;
-		}
-		if (r < 0)
-			return reterr_set(
-				&request->err, r,
-				"cannot read the checksums of segment %u from byte %llu on",
-				node_number(request->id), (unsigned long long)from);
-	}
-	return 0;
+	const int r = checksum_file_of(request->engine, segment, length, &file);
+	if (r < 0)
+		return reterr_set(&request->err, r,
+				  "cannot read the checksums of segment %u from byte %llu on",
+				  node_number(request->id), (unsigned long long)file.length);
+	return checksum_file_print(&file, out);
 }
 
 static int checksum_text_new(struct fs_request *request, struct checksum_text **ret)

@@ -35,6 +35,7 @@
 
 #include "codec/checksum_file.h"
 #include "codec/point_file.h"
+#include "engine/damage.h"
 #include "fs/core/view.h"
 #include "fs/fuse/process.h"
 #include "fs/space/space.h"
@@ -106,18 +107,14 @@ static int allow(struct fs_request *request, const char *name)
 
 /* How much of a copy was verified. */
 struct verdict {
-	uint64_t checked;   /* bytes from 0 */
-	uint64_t unchecked; /* lines that reach beyond the copy */
+	uint64_t checked;           /* bytes from 0 */
+	uint64_t unchecked;         /* lines that reach beyond the copy */
+	struct segment_ranges lost; /* where the copy has only filler */
 };
 
-MUST_CHECK static int check_line(struct blob *copy, const struct engine_sum *sum, uint8_t *data)
+static void verdict_done(struct verdict *verdict)
 {
-	size_t size = (size_t)sum->length;
-	int r = blob_source(copy, data, size, sum->offset);
-	if (r < 0)
-		return r;
-	struct hash hash = hash_of(data, size);
-	return hash_equal(&hash, &sum->hash) ? 0 : -EBADMSG;
+	segment_ranges_done(&verdict->lost);
 }
 
 /* The caller holds the copy's content_lock. */
@@ -129,17 +126,16 @@ MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *
 	uint8_t *data = malloc(ENGINE_SUM_SIZE);
 	int r = data ? 0 : -ENOMEM;
 
-	*ret = (struct verdict){0};
 	for (size_t i = 0; r == 0 && i < sums->count; i++) {
 		const struct engine_sum *sum = &sums->sums[i];
 		if (sum->offset + sum->length > copy->size) {
 			ret->unchecked = sums->count - i;
 			break;
 		}
-		r = check_line(copy, sum, data);
-		if (r == -EBADMSG)
-			reterr_set(
-				&request->err, r,
+		r = blob_source(copy, data, (size_t)sum->length, sum->offset);
+		if (r == 0 && !checksum_file_verify(sums, i, data))
+			r = reterr_set(
+				&request->err, -EBADMSG,
 				"wal/in/%s: bytes %" PRIu64 " to %" PRIu64
 				" do not match line %zu of its .sum: not restored; copy it again",
 				uuid_format(uuid, text), sum->offset, sum->offset + sum->length - 1,
@@ -147,7 +143,7 @@ MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *
 		ret->checked = sum->offset + sum->length;
 	}
 	free(data);
-	return r;
+	return r < 0 ? r : checksum_file_list_lost(sums, uuid, copy->size, &ret->lost);
 }
 
 /* The caller holds the content_lock of the .sum. */
@@ -225,15 +221,28 @@ MUST_CHECK static int check_pair(struct fs_request *request, struct pair *pair, 
 {
 	struct checksum_file sums = {0};
 
-	*ret = (struct verdict){.checked = pair->segment->content.size};
-	if (!pair->sum)
+	if (!pair->sum) {
+		ret->checked = pair->segment->content.size;
 		return 0;
+	}
 	int r = read_sums(request, &pair->uuid, &pair->sum->content, &sums);
 	if (r < 0)
 		return r;
 	r = check_copy(request, &pair->uuid, &pair->segment->content, &sums, ret);
 	checksum_file_done(&sums);
 	return r;
+}
+
+/* Records LOST in place of what an interrupted import of UUID may have left. */
+MUST_CHECK static int record_lost(struct fs_request *request, const struct uuid *uuid,
+				  const struct segment_ranges *lost)
+{
+	if (lost->count == 0 &&
+	    !engine_damage_find(request->engine, ENGINE_DAMAGE_LOST,
+				&(struct segment_range){*uuid, 0, UINT64_MAX}, NULL))
+		return 0;
+	const int r = engine_damage_forget(request->engine, uuid, &request->err);
+	return r < 0 ? r : engine_damage_lose(request->engine, lost, &request->err);
 }
 
 /* Imports the copy as a segment. The caller holds both content locks. */
@@ -249,9 +258,19 @@ MUST_CHECK static int import_pair(struct fs_request *request, struct pair *pair,
 	if (r == 0)
 		r = blob_to_stage(copy, &stage);
 	if (r == 0)
-		r = space_restore(request, &pair->uuid, stage, header[sizeof(header) - 1]);
+		r = record_lost(request, &pair->uuid, &verdict->lost);
 	if (r < 0)
 		return r;
+	/* If the first header is lost, the segment may still hold files. */
+	const struct segment_range first = {.segment = pair->uuid, .to = sizeof(header)};
+	const uint8_t format = segment_ranges_find(&verdict->lost, &first, NULL)
+				       ? ENGINE_FORMAT_OURS_MIN
+				       : header[sizeof(header) - 1];
+	r = space_restore(request, &pair->uuid, stage, format);
+	if (r < 0) {
+		(void)!engine_damage_forget(request->engine, &pair->uuid, NULL);
+		return r;
+	}
 
 	report_unverified(request, &pair->uuid, copy->size, verdict);
 	space_touch(space_of(request));
@@ -269,7 +288,7 @@ MUST_CHECK static int import_if_complete(struct fs_request *request, struct pair
 {
 	bool sum_complete = pair->sum && is_complete(pair->sum);
 	bool sum_missing = pair->sum ? !sum_complete : !accept;
-	struct verdict verdict;
+	CLEANUP(verdict_done) struct verdict verdict = {0};
 
 	if (accept && staging_file_writers(pair->segment) > 0)
 		return -EBUSY;

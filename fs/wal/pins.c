@@ -146,7 +146,7 @@ static int describe(const struct wal_pins *pins, const struct engine_point *poin
 		    struct point_file *ret)
 {
 	ret->of_follower = fs_follows(pins->fs);
-	return point_file_of(point, ret);
+	return point_file_of(fs_engine(pins->fs), point, ret);
 }
 
 static void free_pin(struct node *node)

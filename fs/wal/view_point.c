@@ -5,6 +5,7 @@
  */
 #include "fs/wal/view_point.h"
 
+#include "engine/damage.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
 #include "fs/wal/pins.h"
@@ -40,8 +41,10 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 		engine_segment_find_readable(request->engine, &listed->uuid);
 	struct engine_segment_info info;
 	struct engine_sum sums[SUM_BATCH];
+	const struct segment_range all = {.segment = listed->uuid, .to = listed->length};
 
-	if (!segment)
+	/* With a checksum, older versions would skip the .sum, and restore lost bytes as zeros. */
+	if (!segment || engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &all, NULL))
 		return;
 	engine_segment_info(request->engine, segment, &info);
 	const bool needs_remote = info.inherited ||

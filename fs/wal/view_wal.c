@@ -1,6 +1,7 @@
 /*
  * wal/: the raw bytes of every segment as <uuid>, and its checksums as <uuid>.sum. A listing shows a
  * recovery point and pins it (pins.h). The files keep growing, but its point file has their lengths.
+ * Lost ranges read as zeros here, and the .sum names them.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -56,7 +57,7 @@ static int wal_file_read(struct fs_request *request, uint64_t handle, int flags,
 		return -ESTALE;
 	if (handle)
 		wal_pins_renew(request, handle);
-	return segment_file_read(request, segment, flags, data, size, offset, ret);
+	return segment_file_read(request, segment, flags, true, data, size, offset, ret);
 }
 
 static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)

@@ -18,21 +18,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	}
 
-	size_t again_size = (size_t)checksum_file_size(file.length);
-	invariant(again_size == file.count * CHECKSUM_FILE_LINE_SIZE);
-	char *again = malloc(again_size + 1);
-	invariant(again != NULL);
-	for (size_t i = 0; i < file.count; i++)
-		checksum_file_line(&file.sums[i], again + i * CHECKSUM_FILE_LINE_SIZE);
+	struct buf again = {.max = CHECKSUM_FILE_SIZE_MAX};
+	invariant(checksum_file_print(&file, &again) == 0);
+	invariant(again.size ==
+		  checksum_file_size(file.length) + file.lost.count * CHECKSUM_FILE_LOST_SIZE);
 
 	struct checksum_file second;
-	struct slice text = {.data = (const uint8_t *)again, .size = again_size};
-	invariant(checksum_file_parse(text, &second, NULL) == 0);
+	invariant(checksum_file_parse(buf_slice(&again), &second, NULL) == 0);
+	invariant(segment_ranges_bytes(&second.lost) == segment_ranges_bytes(&file.lost));
 	invariant(second.count == file.count && second.length == file.length);
 	invariant(file.count == 0 ||
 		  memcmp(second.sums, file.sums, file.count * sizeof(*file.sums)) == 0);
 	checksum_file_done(&second);
 	checksum_file_done(&file);
-	free(again);
+	buf_done(&again);
 	return 0;
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "engine/damage.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/xattr.h"
@@ -83,7 +84,7 @@ void segment_file_open(const struct engine_segment_info *info, struct opened *re
 }
 
 int segment_file_read(struct fs_request *request, struct engine_segment *segment, int flags,
-		      void *data, size_t size, uint64_t offset, struct slice *ret)
+		      bool fill, void *data, size_t size, uint64_t offset, struct slice *ret)
 {
 	bool from_disk = (flags & O_DIRECT) != 0;
 	struct engine_segment_info info;
@@ -95,7 +96,8 @@ int segment_file_read(struct fs_request *request, struct engine_segment *segment
 	if (from_disk || (size < left ? size : left) >= SEGMENT_FILE_LONG_READ)
 		request_block(request);
 	int r = engine_read(request->engine, segment, data, size, offset,
-			    from_disk ? ENGINE_READ_DISK : 0, &count, &request->err);
+			    (from_disk ? ENGINE_READ_DISK : 0U) | (fill ? ENGINE_READ_FILL : 0U),
+			    &count, &request->err);
 	*ret = (struct slice){.data = data, .size = r < 0 ? 0 : count};
 	return r;
 }
@@ -107,7 +109,7 @@ int segment_file_view_read(struct fs_request *request, uint64_t handle, int flag
 	struct engine_segment *segment = request_segment(request);
 	if (!segment)
 		return -ESTALE;
-	return segment_file_read(request, segment, flags, data, size, offset, ret);
+	return segment_file_read(request, segment, flags, false, data, size, offset, ret);
 }
 
 int segment_file_fsync(struct fs_request *request, uint64_t handle)

@@ -2,6 +2,7 @@
 import pytest
 
 from lib import *
+from backup_lib import forget_checksums
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
@@ -554,6 +555,7 @@ def test_restore_refuses_what_is_not_whole():
         pointer = put(store, random_bytes(3_000_000))
         protofs("root", store, "set", str(pointer))
         protofs("backup", store, f"{base}/good")
+        forget_checksums(f"{base}/good")
         segment, sums = f"wal/{pointer.segment}", f"wal/{pointer.segment}.sum"
 
         def cut(path, size):

@@ -1,4 +1,5 @@
 """What tests of backups share: taking the root, putting copies of segments into a fresh mount, comparing."""
+import json
 import os
 
 import protodb_client as pdb
@@ -37,3 +38,12 @@ def check_restored(target, mnt):
     check_eq(Pointer.of_json(read(mnt / "roots/current")), want, "roots/current")
     check_eq(Pointer.of_json(read(mnt / "space/space_root")), want, "space_root")
     return pdb.walk(mnt / "space")
+
+
+def forget_checksums(backup):
+    """Makes BACKUP like one of version 0.3.0, in which only the .sum files verify the segments."""
+    current = json.loads(read(f"{backup}/roots/current"))
+    for member in "lengths", "checksums", "store":
+        del current[member]
+    write(f"{backup}/roots/current", json.dumps(current).encode())
+    os.unlink(f"{backup}/roots/spare")

@@ -2,7 +2,7 @@
 import pytest
 
 from lib import *
-from backup_lib import backup_root, check_restored, copy_in, segments_in
+from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
 import protodb_client as pdb
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
@@ -376,6 +376,7 @@ def test_sums_that_were_edited_or_shortened():
             append(mnt / f"space/{name}", frame(payload))
             publish(mnt, put(mnt, b"root"))
             protofs("backup", mnt, f"{store.base}/backup")
+        forget_checksums(f"{store.base}/backup")
         path = f"{store.base}/backup/wal/{name}.sum"
         lines = read(path).splitlines()
         for text in (b"\r\n".join(lines) + b"\r\n", b"\xef\xbb\xbf" + b"\n".join(lines).upper()):

@@ -202,6 +202,32 @@ START_TEST(test_too_many_lines)
 }
 END_TEST
 
+/* A flipped bit must not move a lost range, or filler would pass for data. */
+START_TEST(test_lost_range)
+{
+	uint8_t data[] = {1, 0, 0, 4};
+	struct engine_sum sum = {.length = sizeof(data), .hash = hash_of(data, sizeof(data))};
+	struct segment_range lost = {.from = 1, .to = 3};
+	const struct checksum_file file = {.sums = &sum, .count = 1, .lost = {&lost, 1, 1}};
+	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
+	struct checksum_file parsed;
+
+	ck_assert_int_eq(checksum_file_print(&file, &text), 0);
+	ck_assert_uint_eq(text.size, CHECKSUM_FILE_LOST_SIZE + CHECKSUM_FILE_LINE_SIZE);
+	ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, NULL), 0);
+	data[1] = data[2] = 9;
+	ck_assert(checksum_file_verify(&parsed, 0, data));
+	data[3] = 9;
+	ck_assert(!checksum_file_verify(&parsed, 0, data));
+	checksum_file_done(&parsed);
+	for (size_t i = 0; i < CHECKSUM_FILE_LOST_SIZE; i++) {
+		text.data[i] ^= 1;
+		ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, NULL), -EBADMSG);
+		text.data[i] ^= 1;
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("sum_file");
@@ -214,6 +240,7 @@ int main(void)
 	tcase_add_test(tests, test_typed);
 	tcase_add_test(tests, test_refused);
 	tcase_add_test(tests, test_too_many_lines);
+	tcase_add_test(tests, test_lost_range);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

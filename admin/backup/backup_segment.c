@@ -1,0 +1,279 @@
+/*
+ * Extends the copy of a segment, and then replaces its .sum. Invariants:
+ *
+ * 1. A byte that the old .sum verifies is overwritten only with the same value.
+ * 2. Nothing is written to a range that the store has lost. If the copy has those bytes from an
+ *    earlier backup, its .sum keeps verifying them, and so differs from the store's.
+ * 3. Otherwise the range is a hole in the file, which the .sum records before the hole exists.
+ */
+#include "admin/backup/backup_segment.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "process/log.h"
+#include "process/progress.h"
+
+struct update {
+	struct backup_segment *job;
+	int fd;
+	uint64_t size;            /* of the file at the start */
+	struct checksum_file new; /* of the copy at the end */
+};
+
+static int mismatch(const struct backup_segment *job, uint64_t offset, const char *what,
+		    struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	return reterr_set(err, -EBADMSG, "segment %s, byte %" PRIu64 ": %s",
+			  uuid_format(job->uuid, uuid), offset, what);
+}
+
+static int diverged(const struct backup_segment *job, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	return reterr_set(err, -ESTALE,
+			  "segment %s in '%.150s' is not an earlier state of this one: back up "
+			  "to another directory",
+			  uuid_format(job->uuid, uuid), job->dir->path);
+}
+
+static int write_failed(const struct backup_segment *job, int r, struct reterr *err)
+{
+	return reterr_set(err, r, "cannot write to '%.200s': %s", job->dir->path, strerror(-r));
+}
+
+/* Reads and verifies LINE of the store, into the first chunk. */
+static int read_source(struct backup_segment *job, size_t line, struct reterr *err)
+{
+	const struct engine_sum *sum = &job->source->sums[line];
+	size_t n = 0;
+
+	int r = job->target->ops->read(job->target, job->uuid, job->chunks, (size_t)sum->length,
+				       sum->offset, false, &n, err);
+	if (r == 0 && (n < sum->length || !checksum_file_verify(job->source, line, job->chunks)))
+		r = mismatch(job, sum->offset,
+			     "these bytes do not match their checksum; see `protofs scrub`", err);
+	job->unreadable = r < 0;
+	return r;
+}
+
+/* ---- Planning ------------------------------------------------------------------------------- */
+
+/* Splits off the start of REST that is either all in SET or all outside. Returns whether it is in. */
+static bool take_piece(const struct segment_ranges *set, struct segment_range *rest,
+		       struct segment_range *ret)
+{
+	struct segment_range found;
+	const bool any = segment_ranges_find(set, rest, &found);
+	const bool inside = any && found.from == rest->from;
+
+	*ret = *rest;
+	if (any)
+		ret->to = inside ? found.to : found.from;
+	rest->from = ret->to;
+	return inside;
+}
+
+/* Whether A and B have lost the same bytes of RANGE. */
+static bool lose_alike(const struct checksum_file *a, const struct checksum_file *b,
+		       struct segment_range range)
+{
+	while (range.from < range.to) {
+		struct segment_range other = range, piece;
+		const bool in_a = take_piece(&a->lost, &range, &piece);
+		if (in_a != take_piece(&b->lost, &other, &piece) || range.from != other.from)
+			return false;
+	}
+	return true;
+}
+
+static bool is_unchanged(const struct checksum_file *old, const struct checksum_file *new,
+			 size_t line)
+{
+	const struct engine_sum *a = &old->sums[line], *b = &new->sums[line];
+
+	return a->length == b->length && hash_equal(&a->hash, &b->hash) &&
+	       lose_alike(old, new, checksum_file_range(old, line));
+}
+
+/* Makes the new LINE describe every byte that the store or the copy has. */
+static int merge_line(struct update *update, size_t line, struct reterr *err)
+{
+	struct backup_segment *job = update->job;
+	struct engine_sum *sum = &update->new.sums[line];
+	struct segment_range rest = checksum_file_range(job->old, line), piece;
+	uint8_t *merged = job->chunks, *kept = job->chunks + ENGINE_SUM_SIZE;
+
+	int r = backup_dir_read_line(update->fd, job->old, line, kept);
+	if (r == -EBADMSG || r == -ENODATA)
+		return 0;
+	/* The error may pass, and these bytes have no other copy. */
+	if (r < 0)
+		return reterr_set(
+			err, r,
+			"cannot read '%.200s': %s; try again, or back up to another directory",
+			job->dir->path, strerror(-r));
+	r = read_source(job, line, err);
+	while (r == 0 && rest.from < rest.to) {
+		if (take_piece(&job->old->lost, &rest, &piece))
+			continue;
+		const size_t at = (size_t)(piece.from - sum->offset);
+		memcpy(merged + at, kept + at, (size_t)(piece.to - piece.from));
+		r = segment_ranges_remove(&update->new.lost, &piece);
+	}
+	if (r < 0)
+		return r;
+	sum->hash = hash_of(merged, (size_t)sum->length);
+	return checksum_file_verify(job->source, line, merged) ? 0 : diverged(job, err);
+}
+
+/* Computes the new checksums, and checks that the copy is a prefix of the segment. */
+static int plan(struct update *update, struct reterr *err)
+{
+	const struct checksum_file *old = update->job->old, *source = update->job->source;
+	struct checksum_file *new = &update->new;
+
+	if (old->length > source->length)
+		return diverged(update->job, err);
+	new->sums = calloc(source->count + 1, sizeof(*new->sums));
+	if (!new->sums)
+		return -ENOMEM;
+	memcpy(new->sums, source->sums, source->count * sizeof(*new->sums));
+	new->count = source->count;
+	new->length = source->length;
+	int r = segment_ranges_add_all(&new->lost, &source->lost);
+	for (size_t i = 0; r == 0 && i < old->count; i++) {
+		if (!lose_alike(old, source, checksum_file_range(old, i)))
+			r = merge_line(update, i, err);
+		else if (old->sums[i].length == source->sums[i].length &&
+			 !is_unchanged(old, source, i))
+			r = diverged(update->job, err);
+	}
+	return r;
+}
+
+/* ---- Copying -------------------------------------------------------------------------------- */
+
+/* Reads the copy back from its disk. Advances AT to END, or to the first line that fails. */
+static int verify_lines(const struct update *update, size_t *at, size_t end, struct reterr *err)
+{
+	const struct backup_segment *job = update->job;
+
+	(void)posix_fadvise(update->fd, 0, 0, POSIX_FADV_DONTNEED);
+	for (; *at < end; ++*at) {
+		const int r = backup_dir_read_line(update->fd, &update->new, *at, job->chunks);
+		if (r == -EBADMSG || r == -ENODATA)
+			return mismatch(job, update->new.sums[*at].offset,
+					"the copy differs from the data that was written", err);
+		if (r < 0)
+			return reterr_set(err, r, "cannot read '%.200s' back: %s", job->dir->path,
+					  strerror(-r));
+	}
+	return 0;
+}
+
+/* The number of leading lines that need not be copied. */
+static size_t count_present(const struct update *update)
+{
+	const struct checksum_file *old = update->job->old;
+	struct reterr cause = {0};
+	size_t count = 0, intact = 0;
+
+	while (count < old->count && is_unchanged(old, &update->new, count) &&
+	       checksum_file_range(old, count).to <= update->size)
+		count++;
+	if (!update->job->verify)
+		return count;
+	if (verify_lines(update, &intact, count, &cause) < 0)
+		log_warning("%s; copying it again", cause.text);
+	return intact;
+}
+
+/* Invariant 3. Below the old length, a new hole fails its old checksum. */
+static int record_holes(const struct update *update, struct reterr *err)
+{
+	const struct backup_segment *job = update->job;
+	struct segment_range rest = {.from = job->old->length, .to = update->new.length}, piece;
+	struct checksum_file interim = {.sums = job->old->sums, .count = job->old->count};
+
+	if (!segment_ranges_find(&update->new.lost, &rest, NULL))
+		return 0;
+	int r = segment_ranges_add_all(&interim.lost, &job->old->lost);
+	while (r == 0 && rest.from < rest.to)
+		if (take_piece(&update->new.lost, &rest, &piece))
+			r = segment_ranges_add(&interim.lost, &piece);
+	if (r == 0)
+		r = backup_dir_write_checksums(job->dir, job->uuid, &interim, err);
+	segment_ranges_done(&interim.lost);
+	return r;
+}
+
+static int copy_line(const struct update *update, size_t line, struct reterr *err)
+{
+	struct backup_segment *job = update->job;
+	const struct engine_sum *sum = &job->source->sums[line];
+	struct segment_range rest = checksum_file_range(job->source, line), piece;
+
+	int r = read_source(job, line, err);
+	while (r == 0 && rest.from < rest.to) {
+		if (take_piece(&job->source->lost, &rest, &piece))
+			continue;
+		const size_t size = (size_t)(piece.to - piece.from);
+		r = lseek(update->fd, (off_t)piece.from, SEEK_SET) < 0
+			    ? -errno
+			    : fd_write(update->fd, job->chunks + (piece.from - sum->offset), size);
+		if (r < 0)
+			return write_failed(job, r, err);
+		job->copied += size;
+	}
+	progress_add(sum->length);
+	return r;
+}
+
+static int copy_lines(const struct update *update, struct reterr *err)
+{
+	const struct backup_segment *job = update->job;
+	const struct checksum_file *new = &update->new;
+	size_t first = count_present(update);
+
+	progress_add(first < new->count ? new->sums[first].offset : new->length);
+	if (first == new->count && update->size == new->length)
+		return 0;
+	int r = record_holes(update, err);
+	for (size_t i = first; r == 0 && i < new->count; i++)
+		r = copy_line(update, i, err);
+	if (r < 0)
+		return r;
+	if ((update->size > new->length || new->lost.count > 0) &&
+	    ftruncate(update->fd, (off_t)(new->length)) < 0)
+		return write_failed(job, -errno, err);
+	if (fsync(update->fd) < 0)
+		return reterr_set(err, -errno, "cannot make '%.200s' durable: %s", job->dir->path,
+				  strerror(errno));
+	r = verify_lines(update, &first, new->count, err);
+	return r < 0 ? r : backup_dir_write_checksums(job->dir, job->uuid, new, err);
+}
+
+int backup_segment_update(struct backup_segment *job, struct reterr *err)
+{
+	CLEANUP(fd_close) int fd = backup_dir_open_segment(job->dir, job->uuid, true, err);
+	struct stat st;
+
+	if (fd < 0)
+		return fd;
+	if (fstat(fd, &st) < 0)
+		return write_failed(job, -errno, err);
+	struct update update = {.job = job, .fd = fd, .size = (uint64_t)st.st_size};
+	int r = plan(&update, err);
+	if (r == 0)
+		r = copy_lines(&update, err);
+	checksum_file_done(&update.new);
+	return r;
+}

@@ -1,0 +1,24 @@
+/* Brings the copy of one segment in a backup up to date. */
+#ifndef PROTOFS_ADMIN_BACKUP_BACKUP_SEGMENT_H
+#define PROTOFS_ADMIN_BACKUP_BACKUP_SEGMENT_H
+
+#include "admin/backup/backup_dir.h"
+#include "admin/target/target.h"
+
+struct backup_segment {
+	struct target *target;
+	const struct backup_dir *dir;
+	const struct uuid *uuid;
+	const struct checksum_file *old;    /* of the existing copy */
+	const struct checksum_file *source; /* of the store */
+	bool verify;                        /* read back the existing copy too */
+	uint8_t *chunks;                    /* 2 * ENGINE_SUM_SIZE bytes of scratch space */
+
+	uint64_t copied; /* result: bytes */
+	bool unreadable; /* result: the failure was a read of the store */
+};
+
+/* OLD stays valid after a failure. -ESTALE the copy is not an earlier state of the segment. */
+MUST_CHECK int backup_segment_update(struct backup_segment *job, struct reterr *err);
+
+#endif
