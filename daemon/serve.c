@@ -16,6 +16,7 @@
 #include "daemon/mountpoint.h"
 #include "daemon/state/lifecycle.h"
 #include "daemon/state/notify.h"
+#include "daemon/stop/final_checkpoint.h"
 #include "daemon/state/retry.h"
 #include "daemon/watcher.h"
 #include "process/exit_code.h"
@@ -205,7 +206,14 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-static struct fs_options fs_options_of(const struct serve *serve, const struct store *store)
+static void on_ending(void *arg, struct fs *fs)
+{
+	const struct serve *serve = arg;
+
+	final_checkpoint(fs, &serve->upload, serve->cluster);
+}
+
+static struct fs_options fs_options_of(struct serve *serve, const struct store *store)
 {
 	const struct options *options = serve->options;
 
@@ -238,6 +246,8 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 		.cluster = serve->cluster,
 		.role = serve->role,
 		.log = log_event, /* receives each entry of .ctl/errors */
+		.ending = on_ending,
+		.ending_arg = serve,
 	};
 }
 

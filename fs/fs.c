@@ -52,6 +52,18 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 	fs->gid = options->gid_set ? options->gid : getgid();
 }
 
+static bool has_passed(void *deadline_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
+}
+
+void fs_prepare_stop(struct fs *fs, uint64_t wait_ms)
+{
+	uint64_t deadline_ms = clock_now_ms() + wait_ms;
+
+	tree_prepare_stop(fs_state(fs, FS_MODULE_TREE), &(struct remote_caller){.gone = has_passed, .arg = &deadline_ms});
+}
+
 static void stop_waiting(void *arg)
 {
 	struct fs *fs = arg;
@@ -59,6 +71,8 @@ static void stop_waiting(void *arg)
 	programs_trip(&fs->programs);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, true);
+	if (fs->options.ending)
+		fs->options.ending(fs->options.ending_arg, fs);
 	if (fs->options.cluster)
 		fs->options.cluster->stop(fs->options.cluster->arg);
 	if (fs->options.cloud)

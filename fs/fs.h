@@ -158,7 +158,13 @@ struct fs_options {
 	/* Called for each entry of .ctl/errors, on any thread, with no lock held. May be NULL. */
 	void (*log)(void *arg, const struct reterr *event);
 	void *log_arg;
+	/* Called as fs_run() ends, while commits still wait for the bucket or a majority. May be NULL. */
+	void (*ending)(void *arg, struct fs *fs);
+	void *ending_arg;
 };
+
+/* For fs_options.ending: starts the checkpoint of a stop, and waits for it at most WAIT_MS. */
+void fs_prepare_stop(struct fs *fs, uint64_t wait_ms);
 
 /* Whether the libfuse that is installed knows OPTION: "noexec", "context=x". */
 bool fs_takes_option(const char *option);

@@ -25,6 +25,7 @@ enum { STATS_SIZE_MAX = 1 << 20, POLL_MS = 100, REASON_SIZE = 512 };
 
 struct flush {
 	const char *mountpoint;
+	enum flush_mode mode;
 	int top;          /* the directory that holds .ctl/ */
 	int fd;           /* .ctl/flush */
 	atomic_bool done; /* the write has returned */
@@ -39,6 +40,8 @@ static void *run_flush(void *arg)
 {
 	struct flush *flush = arg;
 	ssize_t n = write(flush->fd, "1", 1);
+	if (n > 0 && flush->mode == FLUSH_FOR_UNMOUNT) /* an older daemon refuses this */
+		(void)!write(flush->fd, "checkpoint", strlen("checkpoint"));
 	if (n > 0) {
 		n = write(flush->fd, "last", strlen("last"));
 		if (n < 0 && errno == EINVAL) /* the daemon is an older one */
@@ -133,9 +136,9 @@ static int flush_opened(struct flush *flush)
 	return flush->result < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-int flush_mount(const char *mountpoint)
+int flush_mount(const char *mountpoint, enum flush_mode mode)
 {
-	struct flush flush = {.mountpoint = mountpoint};
+	struct flush flush = {.mountpoint = mountpoint, .mode = mode};
 	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
 	CLEANUP(fd_close) int fd = top < 0 ? -1 : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
 	int r = top < 0 ? top : fd < 0 ? -errno : 0;

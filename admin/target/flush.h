@@ -4,7 +4,9 @@
 
 #include "base/attr.h"
 
+enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of the unmount */ };
+
 /* Shows progress, logs any failure, and returns an exit code. A signal ends only the wait. */
-MUST_CHECK int flush_mount(const char *mountpoint);
+MUST_CHECK int flush_mount(const char *mountpoint, enum flush_mode mode);
 
 #endif

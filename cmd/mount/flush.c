@@ -25,7 +25,7 @@ static int flush_main(int argc, char **argv)
 		log_error("cannot flush '%s': %s", path, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	int code = flush_mount(mount.mountpoint);
+	int code = flush_mount(mount.mountpoint, FLUSH_ONLY);
 	mountinfo_done(&mount);
 	return code;
 }

@@ -250,7 +250,7 @@ static int umount_main(int argc, char **argv)
 		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	int code = umount.flush ? flush_mount(mount.mountpoint) : EXIT_CODE_DONE;
+	int code = umount.flush ? flush_mount(mount.mountpoint, FLUSH_FOR_UNMOUNT) : EXIT_CODE_DONE;
 	if (code == EXIT_CODE_DONE)
 		code = unmount(&umount, &mount);
 	mountinfo_done(&mount);

@@ -740,7 +740,7 @@ These files in _.ctl/_ take commands:
 |[ _sync_
 :< "1" makes everything durable; "disk" does not wait for the bucket
 |  _flush_
-:  "1" waits for the upload; "last" first waits for due garbage collection
+:  "1" waits for the upload; "last" first waits for due garbage collection; "checkpoint" only writes an unmount's checkpoint
 |  _attach-bucket_
 :  "1" confirms a new, empty bucket; refused if data was evicted
 |  _config_

@@ -9,6 +9,7 @@
  *    scrub   see scrub.h
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
+ *            "checkpoint": write the checkpoint of an unmount now
  *    prune   the number of the oldest root to keep, or "keep N"
  *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
  *    attach-bucket   "1": upload to a new bucket, although it is empty
@@ -239,6 +240,10 @@ static int do_flush(struct fs_request *request, const char *text)
 		return cloud->note_gaps(cloud->arg, &uuid, &request->err);
 	if (cloud && strcmp(text, "audit") == 0)
 		return cloud->note_gaps(cloud->arg, NULL, &request->err);
+	if (cloud && strcmp(text, "checkpoint") == 0) {
+		tree_prepare_stop(fs_state(request->fs, FS_MODULE_TREE), &caller);
+		return 0;
+	}
 	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
 	if (strcmp(text, "last") == 0)
