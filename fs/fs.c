@@ -61,7 +61,8 @@ void fs_prepare_stop(struct fs *fs, uint64_t wait_ms)
 {
 	uint64_t deadline_ms = clock_now_ms() + wait_ms;
 
-	tree_prepare_stop(fs_state(fs, FS_MODULE_TREE), &(struct remote_caller){.gone = has_passed, .arg = &deadline_ms});
+	tree_prepare_stop(fs_state(fs, FS_MODULE_TREE),
+			  &(struct remote_caller){.gone = has_passed, .arg = &deadline_ms});
 }
 
 static void stop_waiting(void *arg)

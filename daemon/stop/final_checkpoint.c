@@ -29,12 +29,14 @@ static bool will_upload(const struct final_upload *upload)
 	return upload->timeout_ms > 0 && (status.state == CLOUD_IDLE || status.state == CLOUD_BUSY);
 }
 
-void final_checkpoint(struct fs *fs, const struct final_upload *upload, const struct fs_cluster *cluster)
+void final_checkpoint(struct fs *fs, const struct final_upload *upload,
+		      const struct fs_cluster *cluster)
 {
 	struct store *store = upload->store;
 
 	/* A change of role must not wait. Without bucket and cluster, closing the tree does it. */
-	if (lifecycle_state() == LIFECYCLE_DRAINING || (cluster ? !leads_majority(cluster) : !store->cloud))
+	if (lifecycle_state() == LIFECYCLE_DRAINING ||
+	    (cluster ? !leads_majority(cluster) : !store->cloud))
 		return;
 	if (!store->cloud || will_upload(upload))
 		fs_prepare_stop(fs, WAIT_MS);

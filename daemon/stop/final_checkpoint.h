@@ -10,6 +10,7 @@ struct fs;
 struct fs_cluster;
 
 /* Call it from fs_options.ending. CLUSTER may be NULL. Waits for a few seconds at most. */
-void final_checkpoint(struct fs *fs, const struct final_upload *upload, const struct fs_cluster *cluster);
+void final_checkpoint(struct fs *fs, const struct final_upload *upload,
+		      const struct fs_cluster *cluster);
 
 #endif

@@ -88,7 +88,7 @@ int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 		return 0;
 	int r = checkpoint(gc, COMPACT_NEWEST, NULL);
 	if (r == 0 && has_many_small_logs(gc)) /* after a failure, the next checkpoint retries */
-		(void)!gc_collect(gc, &(struct goal){.percent = 0});
+		(void)!gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
 	return r;
 }
 

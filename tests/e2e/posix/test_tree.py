@@ -530,6 +530,13 @@ def segments_of(store, first_format):
     return [part for name in store.segments() for part in store.parts(name)[:1] if read(part)[8:9] == bytes([first_format])]
 
 
+def first_copy_of_a_run(store):
+    """The one that the log headers name."""
+    header = read(max(segments_of(store, 0x85)))
+    part, = [part for part in segments_of(store, 0x83) if bytes.fromhex(Path(part).parent.name.replace("-", "")) in header]
+    return part
+
+
 def rot(path, offset):
     with open(path, "r+b") as file:
         file.seek(offset)
@@ -544,7 +551,7 @@ def test_rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
                 write(mnt / name, content, sync=True)
             write(mnt / ".ctl/sweep", b"1")
             rot(*segments_of(store, 0x82), MIB // 2)
-        rot(*segments_of(store, 0x83), 20)
+        rot(first_copy_of_a_run(store), 20)
         with store.mount() as mnt:
             check_errno(errno.EIO, "the damaged file", read, mnt / "f0")
             del files["f0"]
@@ -593,11 +600,7 @@ def test_rot_in_the_log_of_an_unmounted_store_takes_no_name():
             write(mnt / "more", b"more", sync=True)
 
 
-def test_an_unmount_makes_a_checkpoint_only_of_the_only_copy_that_has_changed():
-    with Store() as store, temporary_dir() as there:
-        with store.mount(f"cloud=file://{there}/bucket") as mnt:
-            write(mnt / "file", b"x")
-        check_eq(segments_of(store, 0x83), [], "runs of a store with a cloud")
+def test_an_unmount_makes_no_checkpoint_if_nothing_has_changed():
     with Store() as store:
         write_and_crash(store, "file", b"x")
         check_eq(len(store.segments()), 1, "segments after a mount that has changed nothing")

@@ -108,6 +108,9 @@ START_TEST(a_nearly_dead_segment_is_not_deferred)
 	for (uint64_t i = 1; i < PIECES; i++)
 		put(i);
 	ck_assert_int_eq(tree_flush(tree), 0);
+	for (uint64_t i = 1; i <= 8; i++) /* enough garbage for a collection */
+		put(PIECES - i);
+	ck_assert_int_eq(tree_flush(tree), 0);
 	ck_assert_uint_eq(collect(), PIECE);
 }
 END_TEST
