@@ -114,7 +114,10 @@ int restore_loss_name(const struct restore_from *from, struct engine *e, struct 
 	const bool whole = r == 0 && naming.loss.code == 0;
 	if (!whole || from->options.accept)
 		restore_loss_name_absent(from, e);
-	if (!whole)
+	if (r < 0 && from->options.accept)
+		(void)reterr_set(why, -ENODATA,
+				 "the metadata is damaged, so files may be missing or outdated");
+	else if (!whole)
 		(void)reterr_set(why, -ENODATA, "%s",
 				 naming.loss.code ? naming.loss.text : store_why(&cause, r));
 	else if (naming.paths > 0)

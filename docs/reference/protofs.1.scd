@@ -413,7 +413,7 @@ A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable, ho
 
 *-a*, *--allow-data-loss*, *--accept*
 	List what is missing or unverifiable, and restore the rest: segments without a valid _.sum_, an unfinished first
-	backup, or a bucket that has lost objects.
+	backup, or a bucket with missing or corrupt objects or manifests, as for *clone*.
 
 ## clone
 
@@ -433,7 +433,10 @@ _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 	Make the clone writable, and fence the previous owner.
 
 *-a*, *--allow-data-loss*, *--accept*
-	List the objects that the bucket has lost, and clone the rest. Such a clone can neither follow nor take over.
+	Download and verify every object, list the lost files, and clone the rest. A missing or corrupt object costs only its
+	own bytes, which give EIO. A lost manifest is rebuilt from the others and the listing, except with *--at*. If the atom of
+	the root is lost, the newest whole root replaces it. With *--take-over*, the bucket records the losses for good. Without
+	it, the bucket is only read, and the clone can neither follow nor take over later.
 
 ## history
 

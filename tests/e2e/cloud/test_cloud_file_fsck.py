@@ -370,7 +370,7 @@ def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
         for lost in (files, pointer.segment):
             shutil.rmtree(f"{bucket}/wal/{lost}")
         said = protofs("restore", bucket, f"{store.base}/new", "--accept").err
-        for word in (files, "'space/notes'", f"its root points at {pointer}"):
+        for word in (files, "files may be missing", f"its root points at {pointer}"):
             check_in(word, said, "the warnings")
 
 

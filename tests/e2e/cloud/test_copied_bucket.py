@@ -41,4 +41,7 @@ def test_a_corrupt_copy_gives_errors_and_no_bytes():
 def test_clone_names_the_bytes_that_no_checksum_covers():
     with copied_bucket() as (copy, block), Store(init=False) as clone:
         os.unlink(f"{os.path.dirname(block)}/{5 * MIB:020}")
-        check_in(f"{5 * MIB} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--allow-data-loss").err, "warnings")
+        left = sum(map(os.path.getsize, glob.glob(f"{os.path.dirname(block)}/*")))
+        check_in(f"{left} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--allow-data-loss").err, "warnings")
+        with clone.mount() as mnt, open(mnt / "file", "rb") as file:
+            check_eq(os.pread(file.fileno(), MIB, 11 * MIB), DATA[11 * MIB:], "the bytes after the hole")

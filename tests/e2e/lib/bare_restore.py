@@ -10,7 +10,8 @@ cannot be done or differs, 2 wrong use.
 The rule is short. Below wal/<uuid>/ lie blocks, <position>, and deltas, <position>+<from>-<to>, which hold the bytes
 [position+from, position+to) of the segment. A segment is what they cover from 0 on without a gap; where two hold the same
 bytes they are equal. Below roots/ lie manifests, JSON, numbered from 1 without a gap. The deltas that the
-newest one carries stand in for missing objects.
+newest one carries stand in for missing objects. The ranges that it lists as lost have no valid bytes, whatever the
+objects hold; a restore names them and fails, after writing each segment up to its first gap.
 """
 import base64
 import json
@@ -78,7 +79,8 @@ class Place:
         self.segments, self.manifests, self.others = {}, [], []
         listing = dict(source.list())
         newest = max(filter(MANIFEST.fullmatch, listing), default=None)
-        carried = json.loads(source.get(newest)).get("carried", ()) if newest else ()
+        head = json.loads(source.get(newest)) if newest else {}
+        carried, self.lost = head.get("carried", ()), head.get("lost", ())
         self.stand_ins = {delta["key"]: base64.b64decode(delta["bytes"]) for delta in carried if delta["key"] not in listing}
         listing.update((key, len(data)) for key, data in self.stand_ins.items())
         for key, size in listing.items():
@@ -140,6 +142,8 @@ def restore(source, directory):
     if remote.manifests:
         with open(os.path.join(directory, "manifest.json"), "w") as file:
             json.dump(remote.manifest(remote.manifests[-1]), file)
+    if remote.lost:
+        raise RestoreError("; ".join("{uuid}: bytes {from} to {to} are lost".format_map(lost) for lost in remote.lost))
     return lengths
 
 

@@ -237,6 +237,26 @@ START_TEST(test_gone)
 }
 END_TEST
 
+START_TEST(test_lost)
+{
+	struct manifest m = trickle(), got;
+	struct segment_range ranges[] = {{segments[0].uuid, 0, 5}, {segments[0].uuid, 7, 9}};
+	m.lost = (struct segment_ranges){.items = ranges, .count = 2};
+	struct buf text = print(&m);
+	ck_assert_int_eq(strncmp((char *)text.data, "{\"version\":4,", 13), 0);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), 0);
+	ck_assert_uint_eq(got.lost.count, 2);
+	ck_assert_mem_eq(got.lost.items, ranges, sizeof(ranges));
+	manifest_done(&got);
+	buf_done(&text);
+
+	ranges[1].to = ranges[1].from;
+	text = print(&m);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), -EBADMSG);
+	buf_done(&text);
+}
+END_TEST
+
 START_TEST(test_refused)
 {
 	struct manifest got;
@@ -424,6 +444,7 @@ int main(void)
 	tcase_add_test(tcase, test_too_many);
 	tcase_add_test(tcase, test_newer);
 	tcase_add_test(tcase, test_gone);
+	tcase_add_test(tcase, test_lost);
 	tcase_add_loop_test(tcase, test_refused, 0, (int)ARRAY_SIZE(refused));
 	tcase_add_test(tcase, test_taken);
 	tcase_add_test(tcase, test_no_memory);
