@@ -26,8 +26,8 @@ int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
 		const uint64_t length = stored_length(tree, segment);
 
 		if (segment && length < segment->runs_end)
-			r = segment_ranges_add(
-				ret, &(struct segment_range){segment->uuid, length, UINT64_MAX});
+			r = segment_ranges_add(ret, &(struct segment_range){segment->uuid, length,
+									    segment->runs_end});
 	}
 	return r;
 }

@@ -5,6 +5,7 @@
 #include "tree/core.h"
 #include "tree/log/replay.h"
 #include "tree/loss.h"
+#include "tree/owners.h"
 
 /* Adds what segment UUID lacks of LENGTH bytes. */
 MUST_CHECK static int require(struct tree *tree, const struct uuid *uuid, uint64_t length,
@@ -68,8 +69,5 @@ int tree_missing(struct tree *tree, struct segment_ranges *ret)
 	r = require_runs(tree, &newest, ret);
 	if (r == 0)
 		r = require_log(tree, &newest, ret);
-	for (const struct tree_segment *segment = segment_after(tree->index, 0); r == 0 && segment;
-	     segment = segment_after(tree->index, segment->number))
-		r = require(tree, &segment->uuid, segment->runs_end, ret);
-	return r;
+	return r < 0 ? r : tree_missing_ranges(tree, ret);
 }

@@ -591,7 +591,14 @@ MUST_CHECK static int begin_with_runs(struct tree_log *log)
 		r = newest.run_count ? open_runs(log, &newest, false, &set, NULL) : 0;
 	if (r != 1)
 		return r;
-	return replay_begin(log, &newest, &(struct chain){.headers = &newest, .count = 1}, set);
+	r = replay_begin(log, &newest, &(struct chain){.headers = &newest, .count = 1}, set);
+	/* The transactions that ran during the checkpoint precede its headers. */
+	struct engine_segment *segment = engine_segment_find(log->engine, &newest.replay.segment);
+	struct log_header first;
+	uint64_t end;
+	if (r < 0 || !segment || header_read(log, segment, false, &first, NULL) != 1)
+		return r;
+	return replay_segment(log, &first, newest.replay.offset, UINT64_MAX, &end, NULL);
 }
 
 int log_replay(struct tree_log *log, struct reterr *err)

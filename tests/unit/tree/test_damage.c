@@ -198,6 +198,8 @@ START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
 		open_store();
 		check_checkpoint_is_there(piece, 0);
 		ck_assert(tree_is_damaged(tree) || is_there("meanwhile"));
+		/* It precedes the two headers of the checkpoint. */
+		ck_assert(piece < pieces + piece_count - 2 || is_there("meanwhile"));
 		ck_assert(piece > pieces || !tree_is_damaged(tree));
 		close_store();
 		sim_disk_flip(disk, piece->path, 0, 1);
