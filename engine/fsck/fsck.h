@@ -84,6 +84,8 @@ MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
  */
 MUST_CHECK int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 				 uint64_t *ret_end, struct reterr *finding);
+/* Checks the data of a sealed part whose index is corrupt: only intact data gets a new one. */
+MUST_CHECK int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start);
 /* Checks an open part that ends at or before LIMIT, and sets the length of SEGMENT. */
 MUST_CHECK int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 			       uint64_t limit);

@@ -155,6 +155,17 @@ static int short_part(struct fsck *f, const struct sealed *sealed, struct reterr
 			  size, h->length);
 }
 
+int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start)
+{
+	struct sealed *sealed;
+
+	if (sealed_open_unindexed(f->disk, &segment->record.uuid, start, &sealed) < 0)
+		return 0;
+	const int r = sealed->missing ? 0 : check_chunks(f, segment, sealed);
+	sealed_close(sealed);
+	return r;
+}
+
 int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 		      uint64_t *ret_end, struct reterr *finding)
 {

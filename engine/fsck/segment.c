@@ -186,7 +186,9 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	/* The file still has a commit table: sealing is unfinished, or a repair reopened it. */
 	if (size > f->geometry.data_size)
 		return fsck_check_open(f, segment, found->start, limit);
-	r = limit == UINT64_MAX ? bad_part_end(f, segment, found->start, &limit) : 0;
+	r = fsck_check_unindexed(f, segment, found->start);
+	if (r == 0 && limit == UINT64_MAX)
+		r = bad_part_end(f, segment, found->start, &limit);
 	if (r < 0)
 		return r;
 	segment->length = found->start + size;

@@ -199,7 +199,9 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	return 0;
 }
 
-int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, bool with_data,
+enum { WITH_INDEX = 1, WITH_DATA = 2 };
+
+static int open_files(struct disk *disk, const struct uuid *segment, uint64_t start, unsigned with,
 		struct reterr *err, struct sealed **ret)
 {
 	struct sealed *sealed = calloc(1, sizeof(*sealed));
@@ -207,9 +209,9 @@ int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, b
 		return -ENOMEM;
 
 	int r = open_table(sealed, disk, segment, start, err);
-	if (r == 0)
+	if (r == 0 && with & WITH_INDEX)
 		r = open_index(sealed, disk, err);
-	if (r == 0 && with_data)
+	if (r == 0 && with & WITH_DATA)
 		r = open_data(sealed, disk, err);
 	if (r < 0) {
 		sealed_close(sealed);
@@ -217,6 +219,17 @@ int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, b
 	}
 	*ret = sealed;
 	return 0;
+}
+
+int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, bool with_data,
+		struct reterr *err, struct sealed **ret)
+{
+	return open_files(disk, segment, start, with_data ? WITH_INDEX | WITH_DATA : WITH_INDEX, err, ret);
+}
+
+int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start, struct sealed **ret)
+{
+	return open_files(disk, segment, start, WITH_DATA, NULL, ret);
 }
 
 int sealed_reopen(struct disk *disk, const struct sealed_header *header, struct sealed **ret)

@@ -205,12 +205,13 @@ START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 	stop_hard();
 
 	ck_assert_uint_gt(fsck(true).fixed, 0);
-	ck_assert_msg(strstr(fsck_told, "the rest is in lost+found"), "%s", fsck_told);
+	ck_assert_msg(strstr(fsck_told, "kept in lost+found"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	open_engine();
 	ck_assert(!stats().read_only);
-	if (_i)
-		assert_holds(&uuid, (unsigned)_i);
+	for (int nth = 0; nth < 3; nth++)
+		ck_assert_int_eq(engine_read(e, engine_segment_find(e, &uuid), &byte, 1,
+				     (uint64_t)nth * PIECE, 0, &got, &err), nth == _i ? -EBADMSG : 0);
 	assert_holds(&whole, 1);
 	stop_hard();
 	(void)bad_sector_end(disk);
@@ -456,8 +457,8 @@ START_TEST(a_transient_error_causes_no_repair)
 		bad_sector_make(disk, CATALOGUE_PATH, DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
 	else
 		bad_part(PIECE, BAD_SECTOR_FOREVER);
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, &err), -EAGAIN);
-	ck_assert_msg(strstr(err.text, "run it again"), "%s", err.text);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, &err), _i ? -EAGAIN : 0);
+	ck_assert_msg(!_i || strstr(err.text, "run it again"), "%s", err.text);
 	ck_assert_uint_eq(fsck(true).problems, 0);
 	assert_goes_on();
 	(void)bad_sector_end(disk);

@@ -120,7 +120,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 	open_engine();
 	engine_stats(e, &stats);
 	ck_assert(!stats.read_only);
-	ck_assert_int_eq(segment != NULL, _i);
+	ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EBADMSG);
 }
 END_TEST
 
@@ -143,6 +143,7 @@ static void append_frame(bool publish)
 {
 	const struct engine_pointer pointer = {.segment = uuid};
 	uint8_t frame[ENGINE_FRAME_HEADER_SIZE] = {0};
+	frame[8] = ENGINE_FORMAT_JSON;
 	const struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	struct engine_root root;
 
@@ -170,16 +171,23 @@ START_TEST(a_sealed_part_that_is_gone_is_damage)
 	ck_assert(!reopened().read_only);
 	lose_part(0);
 
-	ck_assert_uint_eq(fsck(false).problems, 1 + (unsigned)_i);
+	ck_assert_uint_eq(fsck(false).problems, 1);
 	struct engine_stats stats = reopened();
 	ck_assert(stats.read_only && stats.damaged);
 	ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "once held data"));
 	engine_abandon(e);
-	ck_assert_uint_eq(fsck(true).fixed, 1 + (unsigned)_i);
+	/* Its checksums survive, so a copy can restore it until the loss is allowed. */
+	ck_assert_uint_gt(fsck(true).pages_damaged, 0);
+	ck_assert_uint_eq(fsck(false).problems, 1);
+	ck_assert(!reopened().read_only);
+	engine_abandon(e);
+	const struct engine_fsck_options lossy = {.repair = true, .allow_data_loss = true};
+	struct engine_fsck_result result;
+	ck_assert_int_eq(engine_fsck(disk, &lossy, &result, NULL), 0);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 
 	stats = reopened();
-	ck_assert(!stats.read_only && !segment);
+	ck_assert(!stats.read_only && segment);
 	ck_assert_uint_eq(stats.roots_last, 0);
 }
 END_TEST

@@ -174,6 +174,21 @@ static void a_byte_is_wrong(void)
 	sim_disk_flip(disk, file_of(PART_DATA, 1, path), 1000, 1);
 }
 
+/* No checksum is left for the second commit. A sealed part has no entries, so it loses index and end. */
+static void an_entry_is_gone(void)
+{
+	const struct part_geometry geometry = part_geometry_of(BLOCK);
+	char path[DISK_PATH_MAX];
+
+	if (disk_unlink(disk, file_of(PART_INDEX, 1, path)) == 0) {
+		last_is_short();
+		return;
+	}
+	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
+		sim_disk_flip(disk, file_of(PART_DATA, 1, path),
+			      part_table_offset(&geometry, copy) + PART_ENTRY_SIZE, 1);
+}
+
 static const struct harm {
 	const char *name;
 	void (*do_it)(void);
@@ -185,6 +200,7 @@ static const struct harm {
 	{"the first part and its table are gone", first_is_gone_with_its_table},
 	{"all parts are gone", all_is_gone},
 	{"a byte is wrong", a_byte_is_wrong},
+	{"an entry is gone", an_entry_is_gone},
 };
 
 /* ---- Checking ------------------------------------------------------------------------------- */
@@ -291,6 +307,9 @@ static void assert_unchanged(const struct store_image *before)
 {
 	struct store_image after;
 
+	/* The finding may have been recorded. */
+	(void)!disk_unlink(disk, "damage");
+	(void)!disk_unlink(disk, "damage.copy");
 	store_image_take(&after, disk);
 	ck_assert_uint_eq(after.count, before->count);
 	for (size_t i = 0; i < after.count; i++) {
@@ -328,22 +347,32 @@ START_TEST(nothing_is_discarded_while_the_copy_is_unreachable)
 }
 END_TEST
 
+/* The segment is lost from FROM up to the header of the root's atom, which proves those bytes. */
+static void assert_lost_from(uint64_t from)
+{
+	struct segment_ranges lost = {0};
+	struct engine *e = open_engine();
+
+	ck_assert_int_eq(engine_damage_list(e, ENGINE_DAMAGE_ANY, &lost), 0);
+	ck_assert_uint_eq(lost.count, 1);
+	ck_assert_uint_eq(lost.items[0].from, from);
+	ck_assert_uint_eq(lost.items[0].to, LENGTH - PIECE + ENGINE_FRAME_HEADER_SIZE);
+	ck_assert_uint_eq(lost_at, from);
+	segment_ranges_done(&lost);
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+
 /* The copy restores as much as it has; the rest is reported as lost. */
 START_TEST(data_without_a_copy_is_discarded)
 {
 	struct engine_fsck_result result;
-	struct engine_segment_info info;
 
 	fill(true);
 	model.copies[0].length = LENGTH - PIECE - 5;
 	last_is_gone();
 	ck_assert_int_eq(repair(disk, &result), 0);
-	ck_assert_uint_eq(lost_at, LENGTH - PIECE - 5);
 	ck_assert_uint_eq(result.fixed, result.problems);
-	struct engine *e = open_engine();
-	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
-	ck_assert_uint_eq(info.length, LENGTH - PIECE - 5);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	assert_lost_from(LENGTH - PIECE - 5);
 }
 END_TEST
 
@@ -351,91 +380,12 @@ END_TEST
 START_TEST(a_copy_that_diverges_from_the_segment_is_not_used)
 {
 	struct engine_fsck_result result;
-	struct engine_segment_info info;
 
 	fill(true);
 	last_is_gone();
 	memset(model.copies[0].data, 0xee, LENGTH);
 	ck_assert_int_eq(repair(disk, &result), 0);
-	struct engine *e = open_engine();
-	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
-	ck_assert_uint_eq(lost_at, info.length);
-	ck_assert_uint_eq(info.length, 20 * PIECE); /* as many as the first part has */
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-}
-END_TEST
-
-/* ---- What a truncation reports about files -------------------------------------------------- */
-
-static const struct warning {
-	enum engine_class class;
-	bool copy;
-	const char *end; /* of the message, behind the name of the file in lost+found/ */
-} warnings[] = {
-	{ENGINE_CLASS_TREE_LOG, false, " and files may lack changes that were synced"},
-	{ENGINE_CLASS_TREE_LOG, true,
-	 " and files may lack changes that were synced, unless a copy restores all those bytes"},
-	{ENGINE_CLASS_TREE_DATA, false,
-	 " and files may lack changes that were synced, or have bytes that cannot be read"},
-	{ENGINE_CLASS_TREE_RUN, false,
-	 " and, if the metadata still needs that segment, files may be older than they were, or missing"},
-};
-
-static void note_cut(void *arg, const struct reterr *finding, bool fixed)
-{
-	if (fixed && strstr(finding->text, "the rest is in"))
-		*(struct reterr *)arg = *finding;
-}
-
-START_TEST(a_cut_warns_of_no_more_than_it_may_do)
-{
-	const struct engine_format_options format = {.block_size = BLOCK};
-	const struct warning *warning = &warnings[_i];
-	static uint8_t bytes[PIECE];
-	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
-	struct engine_segment *segment;
-	uint64_t offset;
-	char path[DISK_PATH_MAX];
-
-	disk = sim_disk_new(7);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	struct engine *e = open_engine();
-	ck_assert_int_eq(engine_segment_begin(e, warning->class, &uuid, &segment), 0);
-	memset(bytes, 'x', sizeof(bytes));
-	for (unsigned i = 0; i < 3; i++) {
-		ck_assert_int_eq(
-			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
-			0);
-		known = offset + ENGINE_FRAME_HEADER_SIZE + PIECE;
-		ck_assert_int_eq(engine_commit(e,
-					       &(struct engine_position){.segment = segment,
-									 .length = known},
-					       1, NULL),
-				 0);
-	}
-	remote_model_copy(&model, e, segment);
-	engine_abandon(e);
-	/*
-	 * The second commit loses its entry, so no checksum is left to verify an in-place repair
-	 * from a copy.
-	 */
-	const struct part_geometry geometry = part_geometry_of(BLOCK);
-	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
-		sim_disk_flip(disk, file_of(PART_DATA, 0, path),
-			      part_table_offset(&geometry, copy) + PART_ENTRY_SIZE, 1);
-
-	struct reterr told = {0};
-	struct remote_reader *copies[] = {&model.reader};
-	const struct engine_fsck_options options = {.repair = true,
-						    .found = note_cut,
-						    .arg = &told,
-						    .known = known_length,
-						    .copies = copies,
-						    .copy_count = warning->copy,
-						    .copies_verified = warning->copy};
-	struct engine_fsck_result result;
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
-	ck_assert_pstr_eq(strstr(told.text, " and"), warning->end);
+	assert_lost_from(20 * PIECE); /* as many as the first part has */
 }
 END_TEST
 
@@ -451,8 +401,6 @@ int main(void)
 	tcase_add_loop_test(tcase, nothing_is_discarded_while_the_copy_is_unreachable, 0, cases);
 	tcase_add_test(tcase, data_without_a_copy_is_discarded);
 	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
-	tcase_add_loop_test(tcase, a_cut_warns_of_no_more_than_it_may_do, 0,
-			    (int)ARRAY_SIZE(warnings));
 	tcase_set_timeout(tcase, 60);
 	suite_add_tcase(suite, tcase);
 

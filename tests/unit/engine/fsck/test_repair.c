@@ -539,22 +539,30 @@ START_TEST(an_unreadable_page_does_not_prevent_opening)
 }
 END_TEST
 
-static void assert_kept(const char *suffix, uint8_t nth)
+static int read_piece(uint8_t nth)
+{
+	uint8_t bytes[PIECE];
+	size_t got;
+
+	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, PIECE, (uint64_t)nth * PIECE, 0, &got, NULL);
+	ck_assert(r < 0 || (got == PIECE && bytes[PIECE - 1] == nth));
+	return r;
+}
+
+static void assert_kept(uint8_t nth)
 {
 	char path[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
 	void *bytes;
 	size_t size;
 
-	(void)snprintf(path, sizeof(path), "lost+found/%s.%020d%s", uuid_format(&uuid, text), PIECE,
-		       suffix);
+	(void)snprintf(path, sizeof(path), "lost+found/%s.%020d", uuid_format(&uuid, text), nth * PIECE);
 	ck_assert_int_eq(disk_read_file(disk, path, SIZE_MAX, &bytes, &size), 0);
-	ck_assert_uint_eq(size, 2 * PIECE);
+	ck_assert_uint_eq(size, PIECE);
 	ck_assert_uint_eq(((uint8_t *)bytes)[size - 1], nth);
 	free(bytes);
 }
 
-/* After the first cut the next part begins there, and it is damaged, too. */
-START_TEST(a_second_cut_keeps_what_the_first_one_did)
+START_TEST(a_second_repair_keeps_what_the_first_one_did)
 {
 	append(&uuid, 0);
 	append(&uuid, 1);
@@ -562,20 +570,21 @@ START_TEST(a_second_cut_keeps_what_the_first_one_did)
 	engine_abandon(e);
 	rot_part(PART_DATA, 0, PIECE + 100);
 	(void)fsck(true);
-	assert_kept("", 2);
 
 	open_engine();
-	assert_holds(&uuid, 1);
 	append(&uuid, 3);
 	append(&uuid, 4);
+	publish(&uuid, 4);
 	engine_abandon(e);
-	rot_part(PART_DATA, PIECE, 100);
+	rot_part(PART_DATA, 3 * PIECE, 100);
 	(void)fsck(true);
-	assert_kept("", 2);
-	assert_kept(".1", 4);
+	assert_kept(1);
+	assert_kept(3);
 	open_engine();
 	ck_assert(is_writable());
-	assert_holds(&uuid, 1);
+	assert_root(&uuid, 4);
+	for (uint8_t nth = 0; nth < 5; nth++)
+		ck_assert_int_eq(read_piece(nth), nth % 2 ? -EBADMSG : 0);
 }
 END_TEST
 
@@ -600,7 +609,8 @@ START_TEST(a_cut_keeps_bytes_that_no_entry_covers)
 	free(bytes);
 	open_engine();
 	ck_assert(is_writable());
-	assert_holds(&uuid, 1);
+	ck_assert_int_eq(read_piece(0), 0);
+	ck_assert_int_eq(read_piece(1), -EBADMSG);
 }
 END_TEST
 
@@ -622,7 +632,7 @@ START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 		unlink_part(file, &uuid);
 
 	(void)fsck(true);
-	ck_assert_msg(strstr(fsck_told, "is published again"), "%s", fsck_told);
+	ck_assert_msg((strstr(fsck_told, "is published again") == NULL) == _i, "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
 		open_engine();
@@ -868,7 +878,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_sealed_part_without_a_table_is_repaired, 0, 3);
 	tcase_add_loop_test(tcase, a_part_that_has_lost_its_table_stays, 0, 2);
 	tcase_add_test(tcase, a_cut_keeps_bytes_that_no_entry_covers);
-	tcase_add_test(tcase, a_second_cut_keeps_what_the_first_one_did);
+	tcase_add_test(tcase, a_second_repair_keeps_what_the_first_one_did);
 	tcase_add_loop_test(tcase, an_acknowledged_root_whose_bytes_are_lost_is_repaired, 0, 2);
 	tcase_add_loop_test(tcase, a_damaged_root_is_not_treated_as_torn, 0, 2);
 	tcase_add_loop_test(tcase, a_torn_root_is_not_taken_for_a_whole_one, 0, 2);
