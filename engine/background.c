@@ -234,20 +234,32 @@ static void end_idle(struct engine_segment *segment, uint64_t now_ms)
 }
 
 /*
- * Records, best effort, that a long-lived open part holds bytes. The first record predates the
- * file, so without this one a lost file looks like one that was never created.
+ * Segment locked: whether the catalogue should record the open part again. The first record predates
+ * the file, so without a second one a lost file looks like one that was never created.
+ *
+ * File data is also recorded whenever it comes to rest. Otherwise damage to its last commit would pass
+ * for a torn write, and replay would drop all later transactions.
  */
-static void record_begun(struct engine_segment *segment, uint64_t now_ms)
+static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
+{
+	struct wal *wal = segment->wal;
+
+	if (!wal || wal->durable == wal->recorded || segment->open_part == OPEN_PART_FAILED)
+		return false;
+	if (wal->begun_ms == 0)
+		wal->begun_ms = now_ms;
+	if (wal->recorded == 0)
+		return now_ms - wal->begun_ms >= SEALER_TICK_MS;
+	return segment->class == ENGINE_CLASS_TREE_DATA && wal->durable == wal->seen_accepted &&
+	       now_ms - wal->seen_ms >= SEALER_TICK_MS;
+}
+
+/* Best effort. */
+static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
-	struct wal *wal = segment->wal;
-	bool begun = wal && wal->durable > 0 && !wal->begun_recorded &&
-		     segment->open_part != OPEN_PART_FAILED;
-	if (begun && wal->begun_ms == 0)
-		wal->begun_ms = now_ms;
-	if (begun && !segment_claimed(segment, SEGMENT_APPENDING) &&
-	    now_ms - wal->begun_ms >= SEALER_TICK_MS) {
-		wal->begun_recorded = true;
+	if (record_is_due(segment, now_ms) && !segment_claimed(segment, SEGMENT_APPENDING)) {
+		segment->wal->recorded = segment->wal->durable;
 		/* The next part's record comes after this one. */
 		segment_take(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
@@ -322,7 +334,7 @@ static void seal_round(struct engine *e)
 	end_surplus(list, count, OPEN_PARTS_MAX);
 	for (size_t i = 0; i < count; i++) {
 		end_idle(list[i], now_ms);
-		record_begun(list[i], now_ms);
+		record_durable(list[i], now_ms);
 		seal_ended(list[i]);
 	}
 	free(list);

@@ -199,6 +199,7 @@ static int apply_record(struct engine_segment *segment, const struct catalogue_r
 	switch ((enum catalogue_state)record->state) {
 	case CATALOGUE_OPEN:
 		segment->length = record->length;
+		segment->needed = record->durable;
 		segment_enter(segment, SEGMENT_FOUND);
 		break;
 	case CATALOGUE_SEALED:

@@ -163,8 +163,9 @@ static int recover_segment(struct engine_segment *segment)
 {
 	struct part_list list;
 	uint64_t recorded = segment->length; /* the length when the last part was started */
+	const uint64_t durable = segment->needed;
 
-	segment->length = segment->durable = segment->sealed = 0;
+	segment->length = segment->durable = segment->sealed = segment->needed = 0;
 	segment->loaded = LOADED_FRAMES;
 	frame_scan_init(&segment->frames, 0, 0, NULL);
 	int r = part_list_load(segment->engine->disk, &segment->uuid, &list);
@@ -181,6 +182,8 @@ static int recover_segment(struct engine_segment *segment)
 	 */
 	if (segment->flags & CATALOGUE_BEGUN && segment->length == recorded)
 		segment->needed = recorded + 1;
+	if (segment->length < durable)
+		segment->needed = durable;
 	segment_enter(segment, SEGMENT_OPEN);
 	segment_list_open(segment);
 	return 0;

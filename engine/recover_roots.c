@@ -176,6 +176,11 @@ static void audit_segment(struct audit *audit, struct engine_segment *segment)
 			       "bytes %" PRIu64 " to %" PRIu64 " are missing, but root %" PRIu64
 			       " was published after them",
 			       segment->durable, segment->needed, segment->needed_by);
+	else if (segment->durable > segment->sealed)
+		(void)snprintf(what, sizeof(what),
+			       "bytes %" PRIu64 " to %" PRIu64
+			       " were durable, but are corrupt; run `protofs fsck --repair`",
+			       segment->durable, segment->needed);
 	else
 		(void)snprintf(what, sizeof(what), PART_LOST_TEXT, segment->durable);
 	(void)reterr_set(&reason, damaged ? -EBADMSG : r, "segment %s: %s%s%.220s%s", text, what,

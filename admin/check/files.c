@@ -200,15 +200,16 @@ bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
 }
 
 void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,
-			   struct segment_ranges *ret)
+			   enum fsck_references kind, struct segment_ranges *ret)
 {
 	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
 	struct reterr err = {0};
 
-	int r = open_tree(&open, ACCESS_ASSUME_DATA, &err);
+	int r = open_tree(&open, kind == FSCK_LOGGED ? ACCESS_ASSUME_DATA : ACCESS_READ, &err);
 	if (r == 0)
-		r = tree_missing(open.tree, ret);
-	if (r < 0)
+		r = kind == FSCK_LOGGED ? tree_missing(open.tree, ret)
+					: tree_missing_ranges(open.tree, ret);
+	if (r < 0 && kind == FSCK_LOGGED) /* otherwise fsck_files_check() reports it */
 		log_warning("'%s': cannot tell which missing bytes the files need: %s", path,
 			    store_why(&err, r));
 	(void)close_tree(&open, NULL); /* read-only */

@@ -22,9 +22,15 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
 		     const struct segment_ranges *ranges, const char *label);
 
+enum fsck_references {
+	FSCK_CHECKPOINTED, /* these bytes were durable */
+	FSCK_LOGGED,       /* these may be a torn write */
+	FSCK_REFERENCE_KINDS,
+};
+
 /* Adds what the metadata references beyond the ends of segments, as far as it can be read. */
 void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,
-			   struct segment_ranges *ret);
+			   enum fsck_references kind, struct segment_ranges *ret);
 
 /* If the metadata log is damaged, logs what lies behind the damage, and returns 1. */
 MUST_CHECK int fsck_files_describe_loss(struct store *store, const char *path, bool use_cloud,

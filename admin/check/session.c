@@ -22,7 +22,8 @@ void fsck_session_end(struct fsck_session *session)
 	disk_free(session->store.disk);
 	segment_ranges_done(&session->lost_before);
 	segment_ranges_done(&session->damaged);
-	segment_ranges_done(&session->referenced);
+	for (size_t i = 0; i < FSCK_REFERENCE_KINDS; i++)
+		segment_ranges_done(&session->referenced[i]);
 }
 
 /* Rephrases why a store cannot be checked. */
@@ -106,14 +107,17 @@ static uint64_t on_required(void *arg, const struct uuid *segment, bool end_dama
 	struct fsck_session *session = arg;
 	struct segment_range rest = {
 		*segment, fsck_journal_length(&session->copies.journal, segment), UINT64_MAX};
+	const enum fsck_references kind = end_damaged ? FSCK_LOGGED : FSCK_CHECKPOINTED;
 
-	if (!end_damaged)
+	if (!end_damaged && session->options->mode == FSCK_CHECK)
 		return rest.from;
-	if (!session->referenced_known)
+	if (!session->referenced_known[kind])
 		fsck_files_referenced(&session->store, session->options->store,
-				      session->copies.cloud != NULL, &session->referenced);
-	session->referenced_known = true;
-	for (struct segment_range found; segment_ranges_find(&session->referenced, &rest, &found);)
+				      end_damaged && session->copies.cloud, kind,
+				      &session->referenced[kind]);
+	session->referenced_known[kind] = true;
+	for (struct segment_range found;
+	     segment_ranges_find(&session->referenced[kind], &rest, &found);)
 		rest.from = found.to;
 	return rest.from;
 }

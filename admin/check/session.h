@@ -50,8 +50,9 @@ struct fsck_session {
 	struct fsck_copies copies;
 	struct segment_ranges lost_before; /* when the session began */
 	struct segment_ranges damaged;     /* corrupt or missing, and neither restored nor lost */
-	struct segment_ranges referenced;  /* what the tree needs beyond the ends of segments */
-	bool referenced_known;
+	/* What the tree needs beyond the ends of segments; loaded on demand. */
+	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
+	bool referenced_known[FSCK_REFERENCE_KINDS];
 	bool lost_data; /* a file, an atom or a change was given up */
 	int error;      /* of a callback that cannot return one */
 };

@@ -281,8 +281,9 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 	const bool sealed_state = record->state == CATALOGUE_SEALED;
 	const uint64_t known = fsck_known_length(f, &record->uuid);
 	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
-	const uint64_t recorded =
-		record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
+	const uint64_t begun = record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
+	const uint64_t recorded = !sealed_state && record->durable > begun ? record->durable
+									   : begun;
 
 	segment->end_damaged |= segment->length < recorded || segment->length < known;
 	int r = fsck_fill(f, segment, known > recorded ? known : recorded);

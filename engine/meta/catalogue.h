@@ -45,6 +45,7 @@ struct catalogue_record {
 	uint8_t state;       /* enum catalogue_state */
 	uint8_t flags;       /* enum catalogue_flags */
 	uint64_t length;     /* sealed: of the stream; open: part_start */
+	uint64_t durable;    /* open: a length that was durable, or 0 */
 	uint64_t part_start; /* of the open part; sealed: of the last one */
 	uint64_t created_ns;
 	uint64_t modified_ns;

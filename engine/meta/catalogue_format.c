@@ -27,7 +27,8 @@
  *       72    8  offset of the frame header that follows the last whole frame below length
  *       80    4  i
  *       84    4  group: the slot at which the write began that brought this record
- *       88   24  zero: reserved for ensemble (8) and pack (16)
+ *       88    8  open, of file data: a length that was durable, or 0
+ *       96   16  zero, reserved
  *      112   16  XXH3-128 of the store UUID and bytes 0 to 111
  *
  * A record is valid if and only if its checksum matches, it is in slot i, group <= i, and its
@@ -111,6 +112,7 @@ void catalogue_encode(const struct catalogue_entry *entry, const struct uuid *st
 	bytes[30] = record->flags;
 	store_le64(bytes + 32, record->length);
 	store_le64(bytes + 40, record->part_start);
+	store_le64(bytes + 88, record->durable);
 	store_le64(bytes + 48, record->created_ns);
 	store_le64(bytes + 56, record->modified_ns);
 	store_le64(bytes + 64, record->born_root);
@@ -152,6 +154,7 @@ int catalogue_decode(struct slice in, const struct uuid *store, struct catalogue
 				.flags = p[30],
 				.length = load_le64(p + 32),
 				.part_start = load_le64(p + 40),
+				.durable = load_le64(p + 88),
 				.created_ns = load_le64(p + 48),
 				.modified_ns = load_le64(p + 56),
 				.born_root = load_le64(p + 64),

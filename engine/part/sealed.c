@@ -202,7 +202,7 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 enum { WITH_INDEX = 1, WITH_DATA = 2 };
 
 static int open_files(struct disk *disk, const struct uuid *segment, uint64_t start, unsigned with,
-		struct reterr *err, struct sealed **ret)
+		      struct reterr *err, struct sealed **ret)
 {
 	struct sealed *sealed = calloc(1, sizeof(*sealed));
 	if (!sealed)
@@ -224,10 +224,12 @@ static int open_files(struct disk *disk, const struct uuid *segment, uint64_t st
 int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, bool with_data,
 		struct reterr *err, struct sealed **ret)
 {
-	return open_files(disk, segment, start, with_data ? WITH_INDEX | WITH_DATA : WITH_INDEX, err, ret);
+	return open_files(disk, segment, start, with_data ? WITH_INDEX | WITH_DATA : WITH_INDEX,
+			  err, ret);
 }
 
-int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start, struct sealed **ret)
+int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start,
+			  struct sealed **ret)
 {
 	return open_files(disk, segment, start, WITH_DATA, NULL, ret);
 }

@@ -110,7 +110,8 @@ struct sealed {
 MUST_CHECK int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start,
 			   bool with_data, struct reterr *err, struct sealed **ret);
 /* Opens only table and data. The functions for frames cannot be used. */
-MUST_CHECK int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start, struct sealed **ret);
+MUST_CHECK int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start,
+				     struct sealed **ret);
 /* Opens the same files, with the data, after sealed_open() has returned HEADER. Reads nothing. */
 MUST_CHECK int sealed_reopen(struct disk *disk, const struct sealed_header *header,
 			     struct sealed **ret);

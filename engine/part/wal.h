@@ -81,7 +81,7 @@ struct wal {
 	uint8_t *tail;       /* replaces the chunks while idle: bytes [buffered, durable) */
 	uint64_t seen_accepted, seen_ms; /* the flusher's: when it last saw the part grow */
 	uint64_t begun_ms;               /* the sealer's: when it first saw durable bytes */
-	bool begun_recorded;             /* the catalogue has CATALOGUE_BEGUN */
+	uint64_t recorded;               /* DURABLE at its last record in the catalogue */
 	uint32_t *first; /* per page: offset of its first frame - start + INDEX_BIAS, or INDEX_NO_FRAME */
 	struct part_checksums
 		*sums; /* of the durable bytes; advanced by the committer, see checksums.h */

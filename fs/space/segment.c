@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "engine/damage.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
@@ -186,6 +187,9 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 		return r;
 	if (!open_changes(flags)) {
 		segment_file_open(&info, ret);
+		ret->direct_io |=
+			engine_damage_find(request->engine, ENGINE_DAMAGE_LOST,
+					   &(struct segment_range){info.uuid, 0, UINT64_MAX}, NULL);
 		return 0;
 	}
 	if (!segment_is_writable(&info))
@@ -201,6 +205,22 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 	engine_writer_add(request->engine, segment);
 	ret->direct_io = true;
 	return 0;
+}
+
+/* Clients read far ahead, so a read ends short before lost bytes. That needs direct_io. */
+static int segment_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			size_t size, uint64_t offset, struct slice *ret)
+{
+	struct engine_segment *segment = request_segment(request);
+
+	(void)handle;
+	if (!segment)
+		return -ESTALE;
+	struct segment_range lost = {*engine_segment_uuid(segment), offset, offset + size};
+	if (engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &lost, &lost) &&
+	    lost.from > offset)
+		size = (size_t)(lost.from - offset);
+	return segment_file_read(request, segment, flags, false, data, size, offset, ret);
 }
 
 /* The remote keeps the objects of a removed segment, so its UUID cannot be reused. */
@@ -458,7 +478,7 @@ const struct view view_space_segment = {
 	.getattr = segment_getattr,
 	.setattr = segment_setattr,
 	.open = segment_open,
-	.read = segment_file_view_read,
+	.read = segment_read,
 	.write = segment_write,
 	.flush = segment_flush,
 	.fsync = segment_file_fsync,

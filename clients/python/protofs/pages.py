@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import threading
 import uuid
@@ -31,7 +32,12 @@ class PageCache:
         while size > 0:
             number, skip = divmod(offset, PAGE_SIZE)
             wanted = min(size, PAGE_SIZE - skip)
-            piece = self._page(segment, number, skip + wanted)[skip:skip + wanted]
+            try:
+                piece = self._page(segment, number, skip + wanted)[skip:skip + wanted]
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                piece = self._read_file(segment, offset, wanted)  # the damage may be elsewhere in the page
             pieces.append(piece)
             if len(piece) < wanted:
                 break

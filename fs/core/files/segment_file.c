@@ -102,16 +102,6 @@ int segment_file_read(struct fs_request *request, struct engine_segment *segment
 	return r;
 }
 
-int segment_file_view_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			   size_t size, uint64_t offset, struct slice *ret)
-{
-	(void)handle;
-	struct engine_segment *segment = request_segment(request);
-	if (!segment)
-		return -ESTALE;
-	return segment_file_read(request, segment, flags, false, data, size, offset, ret);
-}
-
 int segment_file_fsync(struct fs_request *request, uint64_t handle)
 {
 	struct engine_segment *segment = request_segment(request);

@@ -48,8 +48,6 @@ MUST_CHECK int segment_file_read(struct fs_request *request, struct engine_segme
 				 struct slice *ret);
 
 /* view.read for the segment of the request's node. */
-int segment_file_view_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			   size_t size, uint64_t offset, struct slice *ret);
 
 /* view.fsync for any node that shows bytes of a segment. */
 int segment_file_fsync(struct fs_request *request, uint64_t handle);

@@ -17,8 +17,10 @@ def test_local_damage_is_read_and_repaired_from_the_cloud():
         check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
         # Pages are read concurrently, and only the first corrupt one is reported.
         wait_for(lambda: "they were read from the bucket" in read_text(mnt / ".ctl/errors"), ".ctl/errors")
-        check_in(pointer.segment, protofs("scrub", mnt, ok=1).err, "what scrub says of the disk")
         mnt.umount()
+        store.fsck("--deep")
+        for offset in (100, 3 * BLOCK, os.path.getsize(part) - 1):
+            flip(part, offset)
         store.fsck("--deep", ok=1)
         check_in("3 mended", store.fsck("--deep", "--repair").out, "fsck")
         os.rename(store.cloud.dir, store.cloud.dir + ".away")
@@ -177,11 +179,10 @@ def test_fsck_repair_fetches_what_a_root_needs_before_it_cuts():
         write(store / "cloud.conf", settings)
         os.rename(store.cloud.dir, f"{store.base}/away")
         write(store.cloud.dir, b"no directory")
-        refused("fsck", store.dir, "--repair", says=["nothing was repaired", "cloud.conf"])
+        refused("fsck", store.dir, "--repair", says=["nothing was discarded", "cloud.conf"])
         os.unlink(store.cloud.dir)
         os.rename(f"{store.base}/away", store.cloud.dir)
         check_in("restored from", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
-        check(not os.path.exists(store / "lost+found"), "something was cut")
         mnt.start()
         check_root_below(mnt, name, data, root)
 
@@ -260,12 +261,12 @@ def test_fsck_repair_goes_back_no_further_than_it_must():
         for name in gone, there:
             tear(store, name, 17000)
         shutil.rmtree(os.path.join(store.cloud.dir, "wal", gone))
-        said = protofs("fsck", store.dir, "--repair").err
+        said = protofs("fsck", store.dir, "--repair", ok=3).err
         check_in("root 2, the newest intact one, is published again as root 4", said, "what fsck --repair says")
         mnt.start()
         check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
         check_eq(read(mnt / f"space/{there}"), data, "the segment that the cloud has")
-        check_eq(read(mnt / f"space/{gone}"), frame(b"A" * 8000) + frame(b"B" * 8000), "the one that it has lost")
+        check_hole(mnt / f"space/{gone}", data, 16018)
 
 
 def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
@@ -290,30 +291,21 @@ def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
         os.rename(f"{store.base}/away", store.cloud.dir)
         for key in [k for k in store.cloud.keys() if k.startswith(f"wal/{name}/")]:
             os.unlink(os.path.join(store.cloud.dir, key))
-        keys = store.cloud.keys()
         mnt.start()
         check_eq(stats(mnt)["read_only"], True, "whether the store is read-only")
         mnt.umount(code=None)
-        check_in("it will no longer be uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+        check_in(f"data loss: 'wal/{name}'", store.fsck("--repair", ok=3).err, "what fsck --repair says")
         protofs("fsck", store.dir, "--deep")
 
-        # The store continues without those bytes, and reports what it does not upload.
-        for _ in range(2):
-            mnt.start()
-            check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
-            append(mnt / f"space/{name}", frame(b"y" * 2000), sync=True)
-            wait_for(lambda: cloud_of(mnt)["state"] == "failed", "what the uploader says")
-            check_in(name, cloud_of(mnt)["error"]["text"], "what the uploader says")
-            pointer = put(mnt, b"more")
-            path = mnt / f"atoms/{pointer}"
-            wait_for(lambda: durable(path)["cloud"] >= os.stat(path).st_size, "the upload of another segment")
-            mnt.umount(code=None)
-        new = [k for k in store.cloud.keys() if k not in keys]
-        check(not [k for k in new if name in k], "part of the discarded segment was uploaded")
+        # The segment and its upload continue after the lost bytes.
         mnt.start()
-        os.unlink(mnt / f"space/{name}")
+        more = frame(b"y" * 2000)
+        append(mnt / f"space/{name}", more, sync=True)
+        set_root(mnt, f"{name}/{len(data)}")
         flush(mnt)
-        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the trouble")
+        with cloned(store) as other, other.mount() as there:
+            check_hole(there / f"space/{name}", data + more, len(data) - 509, len(data))
+            check_eq(read(there / f"atoms/{name}/{len(data)}"), b"y" * 2000, "the atom after the hole")
 
 
 def test_fsck_gives_up_only_what_cannot_be_had():
@@ -332,12 +324,12 @@ def test_fsck_gives_up_only_what_cannot_be_had():
                 tear(store, name, 17000)
             gone = names[lost]
             shutil.rmtree(os.path.join(store.cloud.dir, "wal", gone))
-            said = protofs("fsck", store.dir, "--repair").err
+            said = protofs("fsck", store.dir, "--repair", ok=3).err
             check_in(f"segment {gone}: bytes 16018 to 24027", said, "what fsck --repair says")
             check_eq(said.count("no copy has them"), 1, "segments that were discarded")
             mnt.start()
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
-            check_eq(read(mnt / f"space/{gone}"), data[gone][:16018], "the segment that the cloud has lost, too")
+            check_hole(mnt / f"space/{gone}", data[gone], 16018)
             check_eq(read(mnt / f"space/{names[not lost]}"), data[names[not lost]], "the segment that the cloud has")
 
 
@@ -351,11 +343,11 @@ def test_fsck_continues_without_a_cloud_that_was_removed():
             refused("fsck", store.dir, "--repair", says=[says])
             check(not os.path.exists(store / "lost+found"), "something was cut")
             write(store / "cloud.conf", b"# no cloud\n")
-            check_in("it will no longer be uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+            check_in("bytes 32036 to 40045 are lost", store.fsck("--repair", ok=3).err, "what fsck --repair says")
             mnt.start()
             check_in("so nothing is uploaded", read_text(mnt.logs[-1]), "what the mount says")
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
-            check_eq(read(mnt / f"space/{name}"), data[:32036], "what is left of the segment")
+            check_hole(mnt / f"space/{name}", data, 32036)
 
 
 def test_of_a_lost_tail_all_comes_back_that_the_cloud_has():
@@ -372,11 +364,11 @@ def test_of_a_lost_tail_all_comes_back_that_the_cloud_has():
         os.unlink(os.path.join(store.cloud.dir, last))
         there = len(store.cloud.assemble(name))
         check(8009 < there < len(data), f"the cloud has {there} bytes")
-        said = protofs("fsck", store.dir, "--repair").err
+        said = protofs("fsck", store.dir, "--repair", ok=3).err
         check_in(f"bytes 8009 to {there}", said, "what came back")
         check_in(f"bytes {there} to {len(data)}", said, "what did not")
         mnt.start()
-        check_eq(read(mnt / f"space/{name}"), data[:there], "what is left of the segment")
+        check_hole(mnt / f"space/{name}", data, there)
 
 
 def test_a_segment_that_is_copied_in_again_is_no_loss():

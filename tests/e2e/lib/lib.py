@@ -205,6 +205,16 @@ def refused(*args, code=1, says=(), **kwargs):
     return done
 
 
+def check_hole(path, data, start, end=None):
+    """PATH has DATA, except that reading the bytes from START to END fails."""
+    end = end or len(data)
+    with open(path, "rb", buffering=0) as file:
+        check_eq(os.pread(file.fileno(), len(data), 0), data[:start], "the bytes before the hole")
+        for at in start, end - 1:
+            check_errno(errno.EIO, "reading the hole", os.pread, file.fileno(), 1, at)
+        check_eq(os.pread(file.fileno(), len(data), end), data[end:], "the bytes after it")
+
+
 def have(program):
     return shutil.which(program)
 

@@ -485,9 +485,9 @@ def test_fsck_tells_of_a_log_that_lacks_a_piece():
         middle = store.segments()[1]
         for where in ("segments", "sealed"):
             shutil.rmtree(store / f"{where}/{middle}")
-        check_in("the metadata log", store.fsck("--repair", ok=1).err, "what the repair says")
-        check_in("copy the files that it shows to a new one", store.fsck(ok=1).err, "what a later check says")
+        check_in("every change to files after", store.fsck("--allow-data-loss", ok=1).err, "what the dry run says")
         check_in("the metadata log", protofs("scrub", store, ok=1).err, "what scrub says")
+        check_in("'c'", store.fsck("--repair", "--allow-data-loss", ok=3).err, "what the repair says")
 
 
 def test_a_repair_says_when_files_go_back():
@@ -495,7 +495,7 @@ def test_a_repair_says_when_files_go_back():
         for content in (b"old", b"new"):
             write_and_crash(store, "file", content)
         os.truncate(store.parts(store.segments()[-1])[0], 0)
-        check_in("files may lack changes that were synced", store.fsck("--repair").err, "what the repair says")
+        check_in("even if it was synced", store.fsck("--repair", "--allow-data-loss", ok=3).err, "what the repair says")
         with store.mount() as mnt:
             check_eq(read(mnt / "file"), b"old", "the file")
 
@@ -619,7 +619,7 @@ def test_a_repair_that_accepts_the_loss_makes_the_files_writable_again():
             said = protofs("fsck", f"{there}/mended", "--repair", "--accept", "--from", f"{there}/backup").err
             check("DISCARDED" not in said, f"it gives up what the backup has: {said}")
 
-            check_in("DISCARDED", store.fsck("--repair", "--accept").err, "what the repair says")
+            check_in("DISCARDED", store.fsck("--repair", "--accept", ok=3).err, "what the repair says")
             store.fsck("--deep")
             write_and_crash(store, "d", b"d")
             protofs("backup", store, f"{there}/backup")
@@ -641,7 +641,7 @@ def test_an_accepted_loss_reaches_the_cloud():
             write_and_crash(store, name, name.encode())
         os.rename(f"{there}/cloud.conf", store / "cloud.conf")
         rot(store.parts(store.segments()[1])[0], 0)
-        check_in("DISCARDED", store.fsck("--repair", "--accept").err, "what the repair says")
+        check_in("DISCARDED", store.fsck("--repair", "--accept", ok=3).err, "what the repair says")
         with store.mount() as mnt:
             write(mnt / "d", b"d")
             write(mnt / ".ctl/flush", b"1")
@@ -650,78 +650,58 @@ def test_an_accepted_loss_reaches_the_cloud():
             check_eq(files_in(mnt), {"a": b"a", "d": b"d"}, "the files of a clone")
 
 
-def copies_of(store, lost=None):
-    """What a restored backup and a clone of STORE show, and what they report."""
+def copies_of(store):
+    """What a restored backup and a clone of STORE show."""
     with temporary_dir() as there:
         shutil.copytree(store.dir, f"{there}/uploader")
         protofs("backup", store, f"{there}/backup")
-        if lost:
-            refused("restore", f"{there}/backup", f"{there}/restored", says=[lost])
-        protofs("restore", f"{there}/backup", f"{there}/restored", *(["--allow-data-loss"] if lost else []))
+        protofs("restore", f"{there}/backup", f"{there}/restored")
         with Store(init=False, at=f"{there}/uploader") as uploader, uploader.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / ".ctl/flush", b"1")
         protofs("clone", f"file://{there}/bucket", f"{there}/clone")
         shown = []
         for name in "restored", "clone":
             with Store(init=False, at=f"{there}/{name}") as copy, copy.mount() as mnt:
-                shown.append((files_in(mnt), errors_text(mnt)))
+                shown.append(files_in(mnt))
         return shown
 
 
-def test_checks_name_the_files_whose_bytes_a_repair_has_cut_off():
-    named = "bytes of a file are lost: 'cut'"
-    for small in b"", b"its bytes keep the first segment of the log":
-        with Store() as store:
-            files = {"small": small, "whole": random_bytes(MIB), "cut": random_bytes(MIB)}
-            with store.mount() as mnt:
-                for name, content in files.items():
-                    write(mnt / name, content, sync=True)
-                write(mnt / ".ctl/sweep", b"1")
-                mnt.kill9()
-            flip(store, files["cut"][:64])
-            check_in(named, store.fsck("--repair", ok=1).err, "what the repair says")
-            with store.mount() as mnt:
-                write(mnt / "later", b"later")
-                files |= {"later": b"later", "cut": None}
-                check_eq(files_in(mnt), files, "the files")
-                check_in(named, errors_text(mnt), "what the mount says")
-                check_in(named, protofs("scrub", mnt, ok=1).err, "what scrub says of the mount")
-            for verb in ["fsck"], ["fsck", "--deep", "--repair"], ["scrub"]:
-                said = protofs(*verb, store, ok=1).err
-                check(named in said and "'whole'" not in said, f"{verb} names other files than the one that was cut: {said}")
-            for shown, errors in copies_of(store, lost="'cut'"):
-                check_eq(shown["whole"], files["whole"], "an older file in a copy")
-                check_in("its files may be much older", errors, "what a copy says")
-            with store.mount() as mnt:
-                os.unlink(mnt / "cut")
-                del files["cut"]
-                check_in("a removed file", protofs("scrub", mnt, ok=1).err, "what scrub says before garbage collection")
-                write(mnt / ".ctl/sweep", b"1")
-                protofs("scrub", mnt)
-            store.fsck("--deep")
-            check_eq(copies_of(store), [(files, "")] * 2, "the copies after garbage collection")
+def test_a_checkpoint_proves_that_the_last_commit_of_data_was_not_torn():
+    with Store("--block-size", "64K") as store:
+        files = {"small": b"in the log", "whole": random_bytes(MIB), "cut": random_bytes(MIB)}
+        with store.mount() as mnt:
+            for name, content in files.items():
+                write(mnt / name, content, sync=True)
+            write(mnt / ".ctl/sweep", b"1")
+            mnt.kill9()
+        flip(store, files["cut"][-64:])
+        for options, code in ([], 1), (["--repair"], 3):
+            said = store.fsck(*options, ok=code).err
+            check("'cut'" in said and "'whole'" not in said, f"fsck {options} names the wrong files: {said}")
+        with store.mount() as mnt:
+            write(mnt / "later", b"later")
+            files |= {"later": b"later", "cut": None}
+            check_eq(files_in(mnt), files, "the files")
+            check_in("'cut'", read_text(mnt / ".ctl/lost"), "the list of losses")
+        store.fsck("--deep")
+        check_eq(copies_of(store), [files] * 2, "the copies")
 
 
 def test_fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
     """The disk fails from each of the last reads on, in which fsck reopens the store and scans the files."""
     need("strace")
     with Store() as store:
-        cut, trace = random_bytes(MIB), f"{store.base}/trace"
+        trace = f"{store.base}/trace"
         with store.mount() as mnt:
             for n in range(3000):  # more names than are read at the start
                 write(mnt / f"empty{n}", b"")
-            write(mnt / "cut", cut, sync=True)
-            write(mnt / ".ctl/sweep", b"1")
-            mnt.kill9()
-        flip(store, cut[:64])
-        store.fsck("--repair", ok=1)
 
-        def fsck(*options):
-            return run([*STRACE, "-o", trace, "-e", "trace=/^pread", *options, PROTOFS, "fsck", store], ok=1).err
-        check_in("bytes of a file are lost", fsck(), "what it says if the disk works")
+        def fsck(*options, ok):
+            return run([*STRACE, "-o", trace, "-e", "trace=/^pread", *options, PROTOFS, "fsck", store], ok=ok).err
+        fsck(ok=0)
         said = ""
         for n in range(read_text(trace).count("pread"), 0, -4):
-            said += fsck("-e", f"inject=/^pread:error=EIO:when={n}+")
+            said += fsck("-e", f"inject=/^pread:error=EIO:when={n}+", ok=1)
             if "the check cannot continue" in said:
                 break
         check_in("cannot check whether files have lost bytes: Input/output error", said, "what it says")

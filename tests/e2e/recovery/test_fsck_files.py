@@ -72,8 +72,8 @@ def test_a_loss_in_the_cloud_is_listed_first():
         check_in("data loss: 'a/link'", clone.fsck("--cloud", "--allow-data-loss", ok=1).err, "the dry run")
         clone.fsck("--cloud", "--repair", "--accept", ok=1)
         check_eq(protofs("ls", clone).out, before, "segments after a dry run and the narrower --accept")
-        said = clone.fsck("--cloud", "--repair", "--allow-data-loss", ok=(0, 1)).err
-        check_order(said, "data loss: 'a/link'", "the bucket has lost the only copy")
+        said = clone.fsck("--cloud", "--repair", "--allow-data-loss", ok=3).err
+        check_order(said, "data loss: 'a/link'", "is repaired, and data was lost")
 
 
 def test_a_loss_in_the_log_is_listed_first():
@@ -85,8 +85,8 @@ def test_a_loss_in_the_log_is_listed_first():
                 mnt.start()
         with open(store.parts(store.segments()[2])[0], "r+b") as part:
             part.write(b"corrupt")
-        check_in("The 2 directory entries", store.fsck("--allow-data-loss", ok=1).err, "the dry run")
-        check_order(store.fsck("--repair", "--allow-data-loss").err, "data loss:", "DISCARDED")
+        check_in("every change to files after", store.fsck("--allow-data-loss", ok=1).err, "the dry run")
+        check_order(store.fsck("--repair", "--allow-data-loss", ok=3).err, "data loss:", "DISCARDED")
         store.fsck("--deep")
 
 

@@ -45,7 +45,7 @@ class Truth:
         """Raises Failure if any readable data is wrong. Returns the unreadable items."""
         lost = []
         for name, data in self.segments.items():
-            lost += self.file(mnt / f"wal/{name}", data, f"segment {name}")
+            lost += self.file(mnt / f"space/{name}", data, f"segment {name}")
         for name, data in self.small.items():
             if name == self.last_small and self.is_older(mnt / f"space/{name}"):
                 lost.append(f"space/{name}: older")
@@ -386,9 +386,9 @@ class Case:
     def repaired(self, outcome):
         """fsck --repair repairs the damage or still reports what is left. The next mount serves no wrong data."""
         store, truth = self.victim.store, self.victim.truth
-        repaired = store.fsck("--deep", "--repair", ok=(0, 1))
+        repaired = store.fsck("--deep", "--repair", ok=(0, 1, 3))
         after = store.fsck("--deep", ok=(0, 1))
-        check_eq(after.code, repaired.code, f"fsck behind the repair\n{repaired.err}\n{after.err}")
+        check_eq(after.code, int(repaired.code == 1), f"fsck behind the repair\n{repaired.err}\n{after.err}")
         mnt = store.mount()
         try:
             mnt.start()
@@ -401,7 +401,7 @@ class Case:
 
     @staticmethod
     def compare_repaired(mnt, truth):
-        """A repair truncates, so a prefix of each segment is left. Auxiliary files may be older, as fsck reported."""
+        """Lost bytes give an error. Auxiliary files may be older, as fsck reported."""
         small, truth.small = truth.small, {}
         try:
             truth.compare(mnt)

@@ -47,7 +47,8 @@ START_TEST(random_changes_match_the_model)
 		struct segment_range range = random_range(&seed);
 		const bool add = rand_r(&seed) % 2;
 
-		ck_assert_int_eq((add ? segment_ranges_add : segment_ranges_remove)(&set, &range), 0);
+		ck_assert_int_eq((add ? segment_ranges_add : segment_ranges_remove)(&set, &range),
+				 0);
 		memset(model[range.segment.bytes[0]] + range.from, add, range.to - range.from);
 		range = random_range(&seed);
 		assert_agrees(&range);
@@ -60,13 +61,15 @@ START_TEST(only_a_whole_list_decodes)
 	struct buf bytes = {.max = 4096};
 
 	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{1}}, 5, 9}), 0);
-	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{2}}, 0, UINT64_MAX}), 0);
+	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{2}}, 0, UINT64_MAX}),
+			 0);
 	ck_assert_int_eq(segment_ranges_encode(&set, &bytes), 0);
 	for (size_t size = 0; size <= bytes.size; size++) {
 		struct segment_ranges copy = {0};
 		struct slice in = {bytes.data, size};
 
-		ck_assert_int_eq(segment_ranges_decode(&in, &copy), size < bytes.size ? -EBADMSG : 0);
+		ck_assert_int_eq(segment_ranges_decode(&in, &copy),
+				 size < bytes.size ? -EBADMSG : 0);
 		if (size == bytes.size)
 			ck_assert_mem_eq(copy.items, set.items, 2 * sizeof(*set.items));
 		segment_ranges_done(&copy);
@@ -78,8 +81,9 @@ END_TEST
 START_TEST(a_full_set_only_merges)
 {
 	for (uint64_t i = 0; i <= SEGMENT_RANGES_MAX; i++)
-		ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{0}}, 4 * i, 4 * i + 3}),
-				 i < SEGMENT_RANGES_MAX ? 0 : -E2BIG);
+		ck_assert_int_eq(
+			segment_ranges_add(&set, &(struct segment_range){{{0}}, 4 * i, 4 * i + 3}),
+			i < SEGMENT_RANGES_MAX ? 0 : -E2BIG);
 	ck_assert_int_eq(segment_ranges_remove(&set, &(struct segment_range){{{0}}, 1, 2}), -E2BIG);
 	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{0}}, 3, 4}), 0);
 	ck_assert_uint_eq(segment_ranges_bytes(&set), 3 * SEGMENT_RANGES_MAX + 1);

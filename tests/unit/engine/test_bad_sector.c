@@ -211,7 +211,8 @@ START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 	ck_assert(!stats().read_only);
 	for (int nth = 0; nth < 3; nth++)
 		ck_assert_int_eq(engine_read(e, engine_segment_find(e, &uuid), &byte, 1,
-				     (uint64_t)nth * PIECE, 0, &got, &err), nth == _i ? -EBADMSG : 0);
+					     (uint64_t)nth * PIECE, 0, &got, &err),
+				 nth == _i ? -EBADMSG : 0);
 	assert_holds(&whole, 1);
 	stop_hard();
 	(void)bad_sector_end(disk);

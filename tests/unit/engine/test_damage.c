@@ -39,14 +39,16 @@ static void setup(void)
 {
 	disk = sim_disk_new(3);
 	remote_model_init(&bucket);
-	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){.block_size = CHUNK}, NULL), 0);
+	ck_assert_int_eq(
+		engine_format(disk, &(struct engine_format_options){.block_size = CHUNK}, NULL), 0);
 	open_engine(NULL);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (size_t i = 0; i < ATOMS; i++) {
 		const struct iovec iov = {.iov_base = original + i * ATOM, .iov_len = ATOM};
 
 		memset(iov.iov_base, 'a' + (int)i, ATOM);
-		frame_header_store(iov.iov_base, ATOM - ENGINE_FRAME_HEADER_SIZE, ENGINE_FORMAT_RAW);
+		frame_header_store(iov.iov_base, ATOM - ENGINE_FRAME_HEADER_SIZE,
+				   ENGINE_FORMAT_RAW);
 		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 		ck_assert_int_eq(engine_sync(e, NULL), 0);
 	}
@@ -77,7 +79,8 @@ static struct segment_range stop_and_damage(bool sealed)
 
 static int repair(struct disk *of)
 {
-	const struct engine_fsck_options options = {.deep = true, .repair = true, .allow_data_loss = true};
+	const struct engine_fsck_options options = {
+		.deep = true, .repair = true, .allow_data_loss = true};
 	struct engine_fsck_result result;
 
 	int r = engine_fsck(of, &options, &result, NULL);
@@ -228,7 +231,9 @@ START_TEST(the_ranges_belong_to_one_segment_of_a_uuid)
 	assert_only_lost(&lost);
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
-	ck_assert_int_eq(engine_damage_lose(e, &(struct segment_ranges){.items = &lost, .count = 1}, NULL), 0);
+	ck_assert_int_eq(
+		engine_damage_lose(e, &(struct segment_ranges){.items = &lost, .count = 1}, NULL),
+		0);
 	import(copy);
 	engine_point_release(point);
 	assert_only_lost(&lost);
@@ -244,7 +249,8 @@ END_TEST
 /* By _i: a backup has what the bucket has lost, or nothing has. */
 START_TEST(an_inherited_segment_loses_only_what_no_copy_has)
 {
-	const struct engine_inherited inherited = {.uuid = uuid, .class = ENGINE_CLASS_FOREIGN, .length = LENGTH, .epoch = 1};
+	const struct engine_inherited inherited = {
+		.uuid = uuid, .class = ENGINE_CLASS_FOREIGN, .length = LENGTH, .epoch = 1};
 	struct segment_range missing = {uuid, VICTIM * ATOM - 5, VICTIM * ATOM + 77};
 	struct remote_reader *const copies[] = {&bucket.reader};
 	const struct engine_fsck_options options = {

@@ -317,7 +317,7 @@ static void flip(struct engine_segment *segment, uint64_t start, uint64_t at)
 
 /*
  * A read that asks for the disk's own bytes gets the error; all other reads get the data that was
- * written.
+ * written, and repair the disk.
  */
 START_TEST(locally_corrupt_data_is_read_remotely)
 {
@@ -334,6 +334,9 @@ START_TEST(locally_corrupt_data_is_read_remotely)
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	ck_assert(!info.asks);
+	ck_assert_int_eq(
+		engine_read(e, segment, page, sizeof(page), PAGE, ENGINE_READ_DISK, &got, &err),
+		-EBADMSG);
 	ck_assert_int_eq(read_byte(segment, PAGE + 4001, &err), 0);
 	engine_segment_info(e, segment, &info);
 	ck_assert(info.asks);
@@ -342,8 +345,7 @@ START_TEST(locally_corrupt_data_is_read_remotely)
 	ck_assert_uint_eq(stats.errors, errors + 1);
 	ck_assert(!stats.read_only);
 	ck_assert_int_eq(
-		engine_read(e, segment, page, sizeof(page), PAGE, ENGINE_READ_DISK, &got, &err),
-		-EBADMSG);
+		engine_read(e, segment, page, sizeof(page), PAGE, ENGINE_READ_DISK, &got, &err), 0);
 
 	/* A copy that is corrupt at the same offset is no help, nor is an unreachable one. */
 	flip(segment, 0, 9 * PAGE);

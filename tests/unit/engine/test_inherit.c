@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"
@@ -646,11 +647,9 @@ START_TEST(fsck_discards_what_the_bucket_of_a_clone_has_lost)
 
 	open_clone(false);
 	struct engine_segment *foreign = engine_segment_find(e, &foreign_uuid);
-	ck_assert((foreign != NULL) == (from > 0));
-	if (foreign) {
-		engine_segment_info(e, foreign, &info);
-		ck_assert_uint_eq(info.length, from);
-	}
+	engine_segment_info(e, foreign, &info);
+	ck_assert_uint_eq(info.length, remote_model_find(&model, &foreign_uuid)->length);
+	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST), info.length - from);
 	engine_segment_info(e, engine_segment_find(e, &log_uuid), &info);
 	ck_assert_uint_eq(info.length, remote_model_find(&model, &log_uuid)->length);
 }

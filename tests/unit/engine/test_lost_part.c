@@ -9,6 +9,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/part/list.h"
 #include "tests/lib/fake_clock.h"
 
 enum { BLOCK = 64 << 10, SIZE = 4096 };
@@ -67,7 +68,8 @@ static void await_witness(void)
 		background_seal(e);
 		(void)nanosleep(&pause, NULL);
 		segment_lock(segment);
-		told = segment->wal->begun_recorded && !segment_claimed(segment, SEGMENT_APPENDING);
+		told = segment->wal->recorded == segment->wal->durable &&
+		       !segment_claimed(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
 	}
 }
@@ -121,6 +123,40 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 	engine_stats(e, &stats);
 	ck_assert(!stats.read_only);
 	ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EBADMSG);
+}
+END_TEST
+
+/* No later commit proves it, but the catalogue does. */
+START_TEST(the_last_commit_of_resting_file_data_is_no_torn_write)
+{
+	static char bytes[SIZE] = "bytes";
+	const struct iovec iov = {.iov_base = bytes, .iov_len = SIZE};
+	struct disk_file *file;
+	uint64_t offset = 0;
+	size_t got;
+
+	ck_assert_int_eq(uuid_random(&uuid), 0);
+	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_DATA, &uuid, &segment), 0);
+	for (unsigned i = 0; i < 2; i++) {
+		ck_assert_int_eq(
+			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
+			0);
+		ck_assert_int_eq(engine_sync(e, NULL), 0);
+		await_witness();
+	}
+	engine_abandon(e);
+	ck_assert_int_eq(part_file_open(disk, PART_DATA, &uuid, 0, DISK_WRITE, &file), 0);
+	ck_assert_int_eq(disk_write_flush(file, "rot", 3, offset), 0);
+	disk_close(file);
+
+	open_engine();
+	ck_assert_int_eq(engine_check_writable(e, NULL), -EROFS);
+	engine_abandon(e);
+	ck_assert_uint_eq(fsck(true).fixed, 1);
+	open_engine();
+	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, NULL), 0);
+	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST),
+			  ENGINE_FRAME_HEADER_SIZE + SIZE);
 }
 END_TEST
 
@@ -254,6 +290,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_lost_part_that_held_bytes_is_damage, 0, 2);
 	tcase_add_loop_test(tcase, a_sealed_part_that_is_gone_is_damage, 0, 2);
 	tcase_add_test(tcase, no_segment_is_younger_than_a_repaired_log_of_roots);
+	tcase_add_test(tcase, the_last_commit_of_resting_file_data_is_no_torn_write);
 	tcase_add_test(tcase, a_part_that_was_never_created_is_not_lost);
 	tcase_add_test(tcase, a_store_that_is_read_only_from_the_start_seals_nothing);
 	suite_add_tcase(suite, tcase);

@@ -25,7 +25,6 @@ static struct tree *tree;
 static struct piece pieces[PIECES_MAX];
 static size_t piece_count;
 static unsigned second_copies; /* reports of a fallback to a run's second copy */
-static unsigned lost_files;    /* reports that name the file "long" */
 static unsigned reports;
 static struct reterr last_report;
 static bool only_copy; /* of the next open_store() */
@@ -36,7 +35,6 @@ static void report(void *arg, const struct reterr *event)
 	reports++;
 	last_report = *event;
 	second_copies += strstr(event->text, "second copy") != NULL;
-	lost_files += strstr(event->text, "bytes of a file are lost: 'long'") != NULL;
 }
 
 static void open_store(void)
@@ -44,7 +42,7 @@ static void open_store(void)
 	const struct tree_options options = {
 		.no_flusher = true, .only_copy = only_copy, .report = report};
 
-	second_copies = lost_files = reports = 0;
+	second_copies = reports = 0;
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 }
@@ -469,7 +467,7 @@ START_TEST(corruption_before_the_seal_costs_one_page)
 END_TEST
 
 /*
- * A repair has truncated data that a run references, and a later transaction repeats the extents.
+ * A repair has given up data that a run references, and a later transaction repeats the extents.
  */
 START_TEST(changes_count_though_their_file_has_lost_bytes)
 {
@@ -489,7 +487,7 @@ START_TEST(changes_count_though_their_file_has_lost_bytes)
 		engine_fsck(disk, &(struct engine_fsck_options){.repair = true}, &result, NULL), 0);
 
 	open_store();
-	ck_assert_uint_eq(lost_files, 1);
+	ck_assert_uint_gt(count_unreadable(inode), 0);
 	ck_assert_int_eq(
 		tree_set(tree, inode, TREE_SET_MODE, &(struct tree_attr){.mode = 0644}, &attr), 0);
 	ck_assert_int_eq(tree_sync(tree, make("synced"), NULL, NULL), 0);

@@ -544,7 +544,8 @@ static int read_piece(uint8_t nth)
 	uint8_t bytes[PIECE];
 	size_t got;
 
-	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, PIECE, (uint64_t)nth * PIECE, 0, &got, NULL);
+	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, PIECE, (uint64_t)nth * PIECE,
+			    0, &got, NULL);
 	ck_assert(r < 0 || (got == PIECE && bytes[PIECE - 1] == nth));
 	return r;
 }
@@ -555,7 +556,8 @@ static void assert_kept(uint8_t nth)
 	void *bytes;
 	size_t size;
 
-	(void)snprintf(path, sizeof(path), "lost+found/%s.%020d", uuid_format(&uuid, text), nth * PIECE);
+	(void)snprintf(path, sizeof(path), "lost+found/%s.%020d", uuid_format(&uuid, text),
+		       nth * PIECE);
 	ck_assert_int_eq(disk_read_file(disk, path, SIZE_MAX, &bytes, &size), 0);
 	ck_assert_uint_eq(size, PIECE);
 	ck_assert_uint_eq(((uint8_t *)bytes)[size - 1], nth);
