@@ -188,7 +188,9 @@ bool store_is_in_cloud(const char *path)
 {
 	struct store_geometry geometry = {0};
 
-	return store_geometry_at(path, &geometry) == 0 && geometry.in_cloud;
+	const int r = store_geometry_at(path, &geometry);
+	/* After these errors the store may still open, so the answer must be the safe one. */
+	return geometry.in_cloud || r == -EIO || r == -ENOMEM || r == -EMFILE || r == -ENFILE;
 }
 
 int store_lock(struct store *store, bool exclusive, struct reterr *err)

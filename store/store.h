@@ -62,7 +62,7 @@ MUST_CHECK int store_geometry(const struct store *store, struct store_geometry *
 /* The same for the store at PATH, which need not be open. */
 MUST_CHECK int store_geometry_at(const char *path, struct store_geometry *ret);
 
-/* The in_cloud flag of the store at PATH; false if it cannot be read. */
+/* The in_cloud flag of the store at PATH; true after an I/O error, false if it is no store. */
 bool store_is_in_cloud(const char *path);
 /* Likewise, its clone flag. */
 bool store_is_clone(const char *path);

@@ -30,6 +30,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"
+#include "tree/owners.h"
 
 #define REMEDY                                                                                     \
 	"`protofs fsck --repair --allow-data-loss [--from BACKUP] STORE` restores or gives up corrupt data"
@@ -58,6 +59,7 @@ struct backup {
 	uint64_t missed;          /* unreadable segments whose copy is incomplete */
 	uint64_t kept;            /* unreadable segments whose copy is complete */
 	bool unreadable;          /* the last failure was a read of the store */
+	bool corrupt;             /* the store knows of corrupt bytes */
 	enum point_state point;
 	struct reterr missed_first, kept_first, loss;
 	unsigned pauses; /* so far, of PAUSES_MAX */
@@ -326,6 +328,11 @@ static bool drops_segments(const struct backup_dir *dir, const struct segments *
 	return dir->has_list && kept < dir->list.size / sizeof(struct uuid);
 }
 
+static bool starts_with(struct slice line, const char *prefix)
+{
+	return line.size >= strlen(prefix) && memcmp(line.data, prefix, strlen(prefix)) == 0;
+}
+
 /* Asks at once: a follower may be whole again when its incomplete point has been copied. */
 static enum point_state judge_point(struct backup *backup, const struct segments *segments)
 {
@@ -333,12 +340,16 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	struct target *target = backup->target;
 	struct slice line;
 
-	const int r = target->ops->missing ? target->ops->missing(target, &lost) : 0;
+	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
 	struct slice text = buf_slice(&lost);
 	backup->loss = (struct reterr){0};
 	/* Other users may not ask, and version 0.1.0 has no files. */
 	if (!slice_line(&text, &line))
 		return r < 0 && r != -EACCES && r != -ENOENT ? POINT_DOUBTFUL : POINT_WHOLE;
+	/* These lines come last. Lost ranges are copied as such, and corrupt ones fail the copy. */
+	backup->corrupt = starts_with(line, TREE_DAMAGE_CORRUPT);
+	if (backup->corrupt || starts_with(line, TREE_DAMAGE_LOST))
+		return POINT_WHOLE;
 	(void)reterr_set(&backup->loss, -ENODATA, "%.*s", (int)line.size, (const char *)line.data);
 	return drops_segments(&backup->dir, segments) ? POINT_WORSE : POINT_DOUBTFUL;
 }
@@ -452,6 +463,10 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 		r = reterr_set(err, -ENODATA,
 			       "the backup keeps its previous state, which may be better: %.420s",
 			       backup->loss.text);
+	if (r == 0 && backup->corrupt)
+		log_warning(
+			"the store has corrupt data, which this backup had copied before: `protofs fsck --deep --repair --from %s STORE` restores it",
+			backup->dir.path);
 	if (r == 0 && backup->loss.code)
 		log_warning("this backup is incomplete: %s", backup->loss.text);
 	return r;

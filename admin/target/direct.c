@@ -566,12 +566,6 @@ static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 	return r;
 }
 
-static int direct_missing(struct target *target, struct buf *ret)
-{
-	int r = open_tree(direct_of(target));
-	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
-}
-
 static const struct target_ops direct_ops = {
 	.close = direct_close,
 	.put = direct_put,
@@ -593,7 +587,6 @@ static const struct target_ops direct_ops = {
 	.status = direct_status,
 	.uuid = direct_uuid,
 	.encrypts = direct_encrypts,
-	.missing = direct_missing,
 };
 
 static int borrowed_close(struct target *target, struct reterr *err)

@@ -294,19 +294,6 @@ static int mounted_encrypts(struct target *target, bool *ret, struct reterr *err
 	return text[0] ? 0 : store_encrypts(mounted, ret);
 }
 
-static int mounted_missing(struct target *target, struct buf *ret)
-{
-	struct mounted *mounted = target_mount_of(target);
-	char text[RETERR_TEXT_SIZE + 1];
-
-	const ssize_t size =
-		lgetxattr(mounted->mountpoint, "user.protofs.missing", text, sizeof(text));
-	if (size >= 0)
-		return buf_append(ret, text, (size_t)size);
-	/* An older daemon records no damage, so this file has nothing else. */
-	return errno == ENODATA ? io_read_file(mounted->top, ".ctl/lost", ret) : -errno;
-}
-
 static const struct target_ops mounted_ops = {
 	.mounted = true,
 	.close = mounted_close,
@@ -331,7 +318,6 @@ static const struct target_ops mounted_ops = {
 	.status = mounted_status,
 	.uuid = mounted_uuid,
 	.encrypts = mounted_encrypts,
-	.missing = mounted_missing,
 };
 
 int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret)

@@ -136,8 +136,6 @@ struct target_ops {
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
 	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */
 	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
-	/* At least the first line of tree_lost(), which omits recorded damage. May be NULL. */
-	int (*missing)(struct target *target, struct buf *ret);
 };
 
 /* Implementations put this first in their own struct. */

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "codec/render.h"
 #include "engine/engine.h"
@@ -99,23 +98,6 @@ static uint64_t in_cloud(const struct fs_request *request, const struct uuid *se
 
 /* ---- The top directory ---------------------------------------------------------------------- */
 
-static int put_missing(struct fs_request *request, struct buf *ret)
-{
-	CLEANUP(buf_done) struct buf lost = {.max = TREE_REPORT_MAX};
-	struct slice line;
-
-	if (request->uid != 0 && request->uid != geteuid())
-		return -EACCES; /* it names a file */
-	request_block(request);
-	const int r = tree_lost(fs_state(request->fs, FS_MODULE_TREE), &lost);
-	struct slice text = buf_slice(&lost);
-	if (!slice_line(&text, &line))
-		return r;
-	return buf_printf(ret, "%.*s\n",
-			  line.size < RETERR_TEXT_SIZE ? (int)line.size : RETERR_TEXT_SIZE,
-			  (const char *)line.data);
-}
-
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -123,8 +105,6 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 
 	if (strcmp(name, PREFIX "encrypted") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
-	if (strcmp(name, PREFIX "missing") == 0)
-		return put_missing(request, ret);
 	if (strcmp(name, store_name) != 0)
 		return -ENODATA;
 	request_block(request);

@@ -14,7 +14,6 @@
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
- *   user.protofs.missing        the top directory: the first line of tree_lost(), for the mount's owner (not listed)
  *
  * Any other name is -ENODATA at once: the kernel asks for security.capability at every write.
  */

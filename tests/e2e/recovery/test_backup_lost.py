@@ -122,6 +122,8 @@ def test_a_backup_of_corrupt_data_names_the_remedy(scene, copy):
         run(["cp", "-aT", scene.intact, store.dir])
         flip(store.parts(scene.segment)[0], MIB + 5)
         refused("backup", store, copy, says=["fsck --repair --allow-data-loss"])
+        protofs("scrub", store, ok=1)
+        check_in("--repair --from", protofs("backup", store, shutil.copytree(scene.backup, f"{copy}.whole")).err, "the warning")
         store.fsck("--repair", "--allow-data-loss", ok=3)
         protofs("backup", store, copy)
         check_eq(lost_by_restore(copy), {"f1"}, "the lost files")
