@@ -479,7 +479,7 @@ struct remote_keeper *uploader_keeper(struct uploader *uploader);
 
 /*
  * Calls FN for each segment with the LENGTH that the journal proves was once durable in SOURCE.
- * Segments whose loss was allowed are skipped, as is everything if the store is fenced. Sends no
+ * Segments whose upload has stopped are skipped, as is everything if the store is fenced. Sends no
  * request and changes nothing. RET_ROOT (may be NULL) is the newest uploaded root; seq 0: none.
  * -EBADMSG the journal is corrupt, after FN saw its valid prefix; or FN's negative return.
  */
@@ -497,21 +497,6 @@ typedef int upload_remote_fn(void *arg, struct reterr *err, struct block_store *
 MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct uuid *store,
 				    uint64_t block_size, upload_remote_fn *remote_of, void *arg,
 				    struct reterr *err);
-
-/*
- * Records that the operator allowed the loss of these segments' tails. The journal no longer
- * vouches for them, and they are not uploaded again. No uploader may be running.
- */
-struct upload_lost {
-	struct uuid segment;
-	uint64_t length; /* remaining; 0 if the segment is gone */
-	uint64_t created_ns;
-	/* the remote lost the tail too: the next manifest is full, and lists only LENGTH */
-	bool there;
-};
-MUST_CHECK int upload_give_up(struct segment_source *source, const struct uuid *store,
-			      uint64_t block_size, const struct upload_lost *lost, size_t count,
-			      struct reterr *err);
 
 /* What a store has not uploaded, according to its journal. */
 struct upload_backlog {

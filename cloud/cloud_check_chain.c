@@ -131,23 +131,49 @@ static int step_back(struct upload_plan *plan, struct block_store *remote, uint6
 	return 0;
 }
 
+/* Fails unless the cache or an object still has RANGE. */
+static int read_all(struct segment_source *source, const struct segment_range *range)
+{
+	CLEANUP(buf_done) struct buf piece = {.max = SOURCE_SUM_SIZE};
+
+	int r = buf_reserve(&piece, piece.max);
+	for (uint64_t at = range->from; r == 0 && at < range->to; at += piece.max)
+		r = upload_read(source, &range->segment, at,
+				range->to - at < piece.max ? range->to : at + piece.max, piece.data,
+				NULL);
+	return r;
+}
+
 /*
  * The uploader refills an empty remote by itself. Refuse if the remote held the only copy of some
  * bytes: the operator may have a copy of it, which new uploads would conflict with.
  */
 static int check_only_copies(struct segment_source *source, struct reterr *err)
 {
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges absent = {0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct source_segment s;
-	for (uint32_t after = 0; source->ops->next(source, after, &s); after = s.number)
-		if (s.durable > 0 &&
-		    (s.inherited || !source->ops->here(source, &s.uuid, 0, s.durable)))
+
+	int r = upload_read_lost(source, &lost);
+	for (uint32_t after = 0; r == 0 && source->ops->next(source, after, &s); after = s.number) {
+		if (source->ops->here(source, &s.uuid, 0, s.durable))
+			continue;
+		r = upload_find_absent(source, &(struct segment_range){s.uuid, 0, s.durable},
+				       &absent);
+		if (r == 0)
+			r = segment_ranges_remove_all(&absent, &lost);
+		for (size_t i = 0; r == 0 && i < absent.count; i++)
+			r = read_all(source, &absent.items[i]);
+		segment_ranges_done(&absent);
+		if (r < 0 && r != -ENOMEM)
 			return reterr_set(err, -ENODATA,
 					  "no manifest is left in the bucket, and data of segment "
 					  "%s is not on this disk: restore the bucket from a copy, "
 					  "or mount the store to upload the rest",
 					  uuid_format(&s.uuid, uuid));
-	return 0;
+	}
+	return r < 0 ? upload_explain(err, r) : 0;
 }
 
 /* Adjusts PLAN to the newest manifest that the remote has. */

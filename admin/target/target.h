@@ -126,8 +126,8 @@ struct target_ops {
 		       struct collect_result *ret, struct reterr *err);
 
 	/*
-	 * Asks the daemon to upload missing objects of SEGMENT again. NULL, -ENOENT, -EROFS or
-	 * -EACCES if this target cannot upload.
+	 * Asks the daemon to repair the objects of SEGMENT or, without one, to audit its bucket.
+	 * NULL, -ENOENT, -EROFS or -EACCES if this target cannot upload.
 	 */
 	int (*note_gaps)(struct target *target, const struct uuid *segment, struct reterr *err);
 

@@ -8,7 +8,7 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/source.h"
 
-enum { LAST_SIZE = 4096, LOST_RECORD_MAX = 32768 };
+enum { LAST_SIZE = 4096 };
 
 static uint64_t larger(uint64_t a, uint64_t b)
 {
@@ -70,7 +70,7 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 	return reported < 0 ? reported : r;
 }
 
-/* ---- Recording remote lengths and allowed losses ---- */
+/* ---- Recording remote lengths ---- */
 
 static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
 {
@@ -123,7 +123,7 @@ static int has_diverged(struct last *last)
 	return r < 0 ? r : last->differs;
 }
 
-/* Journals a segment's remote length, unless its loss was allowed. */
+/* Journals a segment's remote length, unless its upload has stopped. */
 static int learn(struct segment_source *source, struct upload_plan *plan,
 		 struct block_store *remote, const struct manifest_segment *there,
 		 struct reterr *err)
@@ -178,52 +178,6 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 		if (r == 0)
 			r = learn_all(source, &plan, remote, err);
 	}
-	upload_plan_done(&plan);
-	return r;
-}
-
-/* Journals as many entries of LOST, from AT on, as one record holds. */
-static int note_lost(struct segment_source *source, struct upload_plan *plan,
-		     const struct upload_lost *lost, size_t count, size_t *at, struct reterr *err)
-{
-	const size_t end = count - *at < LOST_RECORD_MAX ? count : *at + LOST_RECORD_MAX;
-	bool needs_full = false;
-
-	CLEANUP(buf_done) struct buf record = {0};
-	int r = upload_record_begin(&record);
-	for (; *at < end && r == 0; ++*at) {
-		struct upload_segment *s;
-		r = upload_table_add(&plan->table, &lost[*at].segment, &s);
-		if (r < 0)
-			break;
-		s->lost = true;
-		s->lost_at = lost[*at].length;
-		if (s->created_ns == 0) /* the journal did not know it */
-			s->created_ns = lost[*at].created_ns;
-		if (lost[*at].there && s->listed > s->lost_at) {
-			s->listed = s->lost_at;
-			s->summed = false;
-			needs_full = true;
-		}
-		r = upload_record_note(&record, s);
-	}
-	if (needs_full)
-		upload_chain_want_full(&plan->chain);
-	if (r == 0 && needs_full && plan->chain.n > 0)
-		r = upload_record_chain(&record, &plan->chain);
-	if (r == 0)
-		r = upload_record_end(&record);
-	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
-}
-
-int upload_give_up(struct segment_source *source, const struct uuid *store, uint64_t block_size,
-		   const struct upload_lost *lost, size_t count, struct reterr *err)
-{
-	struct upload_plan plan = {0};
-
-	int r = upload_open_journal(source, store, block_size, &plan, true, err);
-	for (size_t at = 0; at < count && r == 0;)
-		r = note_lost(source, &plan, lost, count, &at, err);
 	upload_plan_done(&plan);
 	return r;
 }

@@ -169,6 +169,7 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 		/* Gaps reported meanwhile trigger another repair. */
 		if (s->gaps == GAPS_REPAIRING)
 			upload_set_gaps(&plan->backoff, s, GAPS_UNKNOWN);
+		upload_eviction_wanted(&plan->eviction);
 	} else {
 		s->trash_sent = UPLOAD_NONE;
 		s->unsaved = true;

@@ -33,21 +33,26 @@ int uploader_note_corrupt(struct uploader *u, const struct segment_range *range,
 	return r < 0 ? reterr_set(err, r, "this store has not uploaded that segment") : 0;
 }
 
-/* Fills in what the remote has of STEP's segment. False: that is not known yet. */
-static bool find_confirmed(struct uploader *u, struct upload_step *step)
+/* Fills in what the remote has of STEP's segment. */
+static int find_confirmed(struct uploader *u, struct upload_step *step, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
+	int r = 0;
 
 	pthread_mutex_lock(&u->lock);
 	const struct upload_segment *s = upload_table_find(&plan->table, &step->segment);
-	const bool fenced = plan->backoff.state == UPLOADER_FENCED;
-	const bool known = fenced || (plan->phase >= PHASE_CLAIM && plan->source.looked);
-	if (s && s->here && !s->lost && !fenced) {
+	if (plan->backoff.state == UPLOADER_FENCED) {
+		r = reterr_set(err, -EROFS, "%s", plan->backoff.error.text);
+	} else if (plan->phase < PHASE_CLAIM || !plan->source.looked) {
+		r = reterr_set(err, -EAGAIN, "the bucket has not been reached yet");
+	} else if (!s || !s->here || s->lost) {
+		r = reterr_set(err, -ENOENT, "this store has not uploaded that segment");
+	} else {
 		step->full = s->full;
 		step->to = upload_covered(s);
 	}
 	pthread_mutex_unlock(&u->lock);
-	return known;
+	return r;
 }
 
 int uploader_scrub(struct uploader *u, const struct uuid *segment, uint64_t *offset,
@@ -56,12 +61,13 @@ int uploader_scrub(struct uploader *u, const struct uuid *segment, uint64_t *off
 	CLEANUP(upload_io_done) struct upload_io io = u->io;
 	struct upload_step step = {.kind = UPLOAD_REPAIR, .segment = *segment};
 
-	if (!find_confirmed(u, &step))
-		return reterr_set(err, -EAGAIN, "the bucket has not been reached yet");
+	int r = find_confirmed(u, &step, err);
+	if (r < 0)
+		return r;
 	const uint64_t from = *offset - *offset % io.block_size;
 	step.suspect_from = from;
 	step.suspect_to = from < step.full ? from + io.block_size : step.to;
-	const int r = *offset < step.to ? upload_scrub(&io, &step, err) : 0;
+	r = *offset < step.to ? upload_scrub(&io, &step, err) : 0;
 	if (r < 0)
 		return r;
 	*offset = step.suspect_to < step.to ? step.suspect_to : UINT64_MAX;

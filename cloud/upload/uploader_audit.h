@@ -20,7 +20,7 @@ MUST_CHECK int uploader_note_corrupt(struct uploader *uploader, const struct seg
 /*
  * Downloads and verifies the block of SEGMENT at *OFFSET, or its deltas. Moves *OFFSET to the next
  * block, or to UINT64_MAX after the last. Returns 1 if that has scheduled a repair, else 0. -EAGAIN the
- * remote is not verified yet; or its errors.
+ * remote is not verified yet; -ENOENT SEGMENT is not uploaded; -EROFS fenced; or the remote's errors.
  */
 MUST_CHECK int uploader_scrub(struct uploader *uploader, const struct uuid *segment,
 			      uint64_t *offset, struct reterr *err);

@@ -325,8 +325,8 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 	}
 	if (left && fsck.requeued)
 		log_error("the bucket of '%s' has problems; the mount re-uploads the missing "
-			  "objects: see .ctl/upload. `protofs fsck --cloud --repair` of the "
-			  "unmounted store repairs more",
+			  "objects and replaces the corrupt ones. `protofs flush` waits for "
+			  "that, and says what is left",
 			  scrub->path);
 	else if (left)
 		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "

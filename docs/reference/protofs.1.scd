@@ -257,7 +257,8 @@ bucket lacks. Fails if data could not be made durable locally.
 
 ## flush
 
-Waits until everything written to the mount is in the bucket.
+Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
+each mount runs at its start and daily.
 
 ## warm
 
@@ -368,7 +369,7 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 	A backup or another mount to repair from. Implies reading every byte; only data that matches its checksums is taken.
 
 *-c*, *--cloud*
-	Also check each object's size and checksum. With *--repair*, upload missing ones again and, as the owner, corrupt ones.
+	Also check each object's size and checksum. With *--repair*, upload missing and corrupt ones again and, as the owner, corrupt ones.
 
 *--allow-data-loss*
 	List the data that no copy can restore. With *--repair*, then *discard it permanently*: all changes after a corruption

@@ -207,8 +207,7 @@ static int fs_scrub(void *arg, const struct uuid *segment, uint64_t *offset, str
 
 	if (cloud->uploader)
 		return uploader_scrub(cloud->uploader, segment, offset, err);
-	*offset = UINT64_MAX;
-	return 0;
+	return reterr_set(err, -EROFS, "this mount is read-only");
 }
 
 static int fs_accept_empty(void *arg, struct reterr *err)

@@ -40,8 +40,9 @@ def test_what_the_remote_has_lost_is_not_evicted():
         pointer = put(mnt, data)
         flush(mnt)
         mnt.umount()
-        shutil.rmtree(f"{store.cloud.dir}/wal/{pointer.segment}")
         with store.mount("disk_max=16M", "segment_size=2M", QUICK) as mnt:
+            flush(mnt)  # so that the audit does not find it first
+            shutil.rmtree(f"{store.cloud.dir}/wal/{pointer.segment}")
             for _ in range(6):
                 put(mnt, random_bytes(4_000_000))
             wait_for(lambda: not os.listdir(store / f"segments/{pointer.segment}"), "the part to leave")

@@ -262,6 +262,19 @@ START_TEST(a_start_repairs_any_missing_or_short_object)
 }
 END_TEST
 
+START_TEST(a_repaired_segment_is_evicted_again)
+{
+	upload_first(0);
+	stop();
+	damage(block(1), SHORT);
+	options.disk_max = 1;
+	start();
+	while (source.evictions < 3)
+		(void)usleep(1000);
+	check_bytes(remote, &source, &uuid, LENGTH);
+}
+END_TEST
+
 START_TEST(an_idle_uploader_audits_daily)
 {
 	struct block_head head;
@@ -413,6 +426,7 @@ int main(void)
 	tcase_add_loop_test(tcase, old_bytes_or_no_object_in_a_lost_range_stop_nothing, 0, 4);
 	tcase_add_test(tcase, a_range_is_listed_before_its_zeros_and_until_their_deletion);
 	tcase_add_loop_test(tcase, a_start_repairs_any_missing_or_short_object, 0, 4);
+	tcase_add_test(tcase, a_repaired_segment_is_evicted_again);
 	tcase_add_test(tcase, an_idle_uploader_audits_daily);
 	tcase_add_loop_test(tcase, audits_beside_uploads_find_nothing, 0, 2);
 	tcase_add_loop_test(tcase, a_corrupt_newest_manifest_is_replaced, 0, 2);

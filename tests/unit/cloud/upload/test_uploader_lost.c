@@ -68,14 +68,24 @@ static struct uploader_status wait_state(enum uploader_state state)
 	return status;
 }
 
-/* Discards the segment's lost tail for good. */
+/* Writes the record with which the fsck of earlier versions discarded the segment's lost tail. */
 static int give_up(const struct uuid *uuid)
 {
+	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+	CLEANUP(buf_done) struct buf record = {0};
 	struct source_segment seen = {0};
+	struct upload_segment *s;
+
 	(void)source.source.ops->find(&source.source, uuid, &seen);
-	const struct upload_lost lost = {
-		.segment = *uuid, .length = seen.durable, .created_ns = seen.created_ns};
-	return upload_give_up(&source.source, &store, BLOCK, &lost, 1, NULL);
+	ck_assert_int_eq(upload_open_journal(&source.source, &store, BLOCK, &plan, true, NULL), 0);
+	ck_assert_int_eq(upload_table_add(&plan.table, uuid, &s), 0);
+	s->lost = true;
+	s->lost_at = seen.durable;
+	s->created_ns = seen.created_ns;
+	ck_assert_int_eq(upload_record_begin(&record), 0);
+	ck_assert_int_eq(upload_record_segment(&record, s), 0);
+	ck_assert_int_eq(upload_record_end(&record), 0);
+	return source.source.ops->journal_append(&source.source, record.data, record.size, NULL);
 }
 
 /* ---- What the witness says ---- */

@@ -1,0 +1,63 @@
+"""A mounted owner notices what its bucket has lost, and repairs it."""
+import pathlib
+
+from cloud_lib import BLOCK, cloud_of, flush
+from file_bucket import cloned, clouded
+from lib import *
+
+DATA = random_bytes(4 * BLOCK)
+
+
+def objects(store, pattern):
+    return sorted(str(path) for path in pathlib.Path(store.cloud.dir).glob(pattern) if path.is_file())
+
+
+def reasons(mnt):
+    return [reason["reason"] for reason in stats(mnt)["health"]["reasons"]]
+
+
+def check_healed(store, mnt):
+    flush(mnt)
+    check_in("cloud: clean", protofs("scrub", mnt, "--cloud").out, "the scrub")
+    check_eq((reasons(mnt), cloud_of(mnt)["unrepaired"]), ([], 0), "the health")
+    with cloned(store) as other, other.mount() as there:
+        check_eq(read(there / "old"), DATA, "the clone's file")
+
+
+def test_a_mount_uploads_expired_objects_and_replaces_corrupt_ones():
+    with clouded() as store, store.mount() as mnt:
+        write(mnt / "old", DATA)
+        flush(mnt)
+        expired = objects(store, "wal/*/0*") + objects(store, "roots/0*")
+        write(mnt / "new", b"new")
+        flush(mnt)
+        mnt.umount()
+        for path in filter(os.path.exists, expired):
+            os.unlink(path)
+        mnt.start()
+        check_healed(store, mnt)
+        check_in("problems found, 0 unrepaired now", protofs("status", mnt).out, "the status")
+
+        flip(objects(store, f"wal/*/{BLOCK:020}")[0], 77)
+        flip(objects(store, "roots/0*")[-1], 77)
+        refused("scrub", mnt, "--cloud", says=["replaces the corrupt ones"])
+        check_healed(store, mnt)
+
+
+def test_an_object_without_a_copy_is_reported_until_it_is_back():
+    with clouded() as store, store.mount() as mnt:
+        write(mnt / "old", DATA)
+        flush(mnt)
+        mnt.umount()
+        with cloned(store, "--take-over") as owner:
+            block, away = objects(store, f"wal/*/{BLOCK:020}")[0], f"{store.base}/away"
+            with owner.mount() as there:
+                flush(there)
+                os.rename(block, away)
+                write(there / ".ctl/flush", b"audit")
+                check_errno(errno.EROFS, "a flush", flush, there)
+                check_in("cloud_corrupt", reasons(there), "the health")
+                check_in("'old'", read_text(there / ".ctl/lost"), ".ctl/lost")
+                os.rename(away, block)
+                write(there / ".ctl/flush", b"audit")
+                check_healed(store, there)
