@@ -21,6 +21,12 @@ void segment_note_lost(struct engine_segment *segment, uint64_t start)
 	engine_note_damage(segment->engine, &damage);
 }
 
+static void note_missing(struct engine_segment *segment, uint64_t from, uint64_t to)
+{
+	damage_set_corrupt(segment, from, to);
+	segment_note_lost(segment, from);
+}
+
 /* Other segments have no local parts, or are scanned by recovery. */
 static bool is_here(const struct engine_segment *segment)
 {
@@ -36,10 +42,10 @@ static void inspect(struct engine_segment *segment)
 	if (part_list_load(e->disk, &segment->uuid, &list) < 0)
 		return; /* a read will return the error */
 	if (list.count == 0 || list.items[0].start > 0)
-		segment_note_lost(segment, 0);
+		note_missing(segment, 0, list.count ? list.items[0].start : segment->length);
 	for (size_t i = 0; i < list.count; i++)
 		if (part_is_lost(e->disk, &segment->uuid, &list.items[i]))
-			segment_note_lost(segment, list.items[i].start);
+			note_missing(segment, list.items[i].start, i + 1 < list.count ? list.items[i + 1].start : segment->length);
 	part_list_done(&list);
 }
 
@@ -67,7 +73,7 @@ void engine_find_lost(struct engine *e)
 		if (!segment || !is_here(segment))
 			continue;
 		if (!segment->listed && !(segment->flags & CATALOGUE_REMOTE))
-			segment_note_lost(segment, 0);
+			note_missing(segment, 0, segment->length);
 		else if (segment->listed && looked++ < INSPECT_MAX)
 			inspect(segment);
 	}

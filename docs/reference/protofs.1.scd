@@ -361,9 +361,9 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 	Verify every local byte; with *--cloud*, every object too.
 
 *-r*, *--repair*
-	Recover corrupt and missing data from the bucket and *--from*. What cannot be recovered is truncated and kept in
-	_STORE/lost+found/_, and a root that lost its data gives way to an older one. If the bucket is needed but unreachable,
-	nothing is changed.
+	Restore corrupt and missing data from the bucket and *--from*. Data that has lost its checksums or was unsealed at a crash
+	is given up if no copy has it; other data stays marked as corrupt. Reading either fails with EIO. _STORE/lost+found/_ keeps
+	what is given up, and a root whose atom is lost gives way to an older one. Nothing is given up while the bucket is unreachable.
 
 *-f*, *--from* _DIR_
 	A backup or another mount to repair from. Implies reading every byte; only data that matches its checksums is taken.
@@ -372,9 +372,9 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 	Also check each object's size and checksum. With *--repair*, upload missing and corrupt ones again and, as the owner, corrupt ones.
 
 *--allow-data-loss*
-	List the data that no copy can restore. With *--repair*, then *discard it permanently*: all changes after a corruption
-	of the metadata log and, with *--cloud*, data that only the bucket had. *-a*, *--accept* allows only the first, and *-g*,
-	*--give-up* only the second.
+	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with
+	*--cloud*, data that the bucket has lost. Without *--repair*, name exactly what that would lose; this dry run keeps its
+	writes in *TMPDIR*. Reads every local byte. *-a*, *--accept* allows only local losses, and *-g*, *--give-up* only the bucket's.
 
 ## scrub [-c|--cloud [--quick]]
 
@@ -808,7 +808,8 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 # EXIT STATUS
 
-0 on success; 1 if the operation failed or found corruption; 2 for a usage error.
+0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
+and data was lost.
 
 # EXAMPLES
 

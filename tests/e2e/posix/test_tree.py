@@ -486,7 +486,7 @@ def test_fsck_tells_of_a_log_that_lacks_a_piece():
         for where in ("segments", "sealed"):
             shutil.rmtree(store / f"{where}/{middle}")
         check_in("every change to files after", store.fsck("--allow-data-loss", ok=1).err, "what the dry run says")
-        check_in("the metadata log", protofs("scrub", store, ok=1).err, "what scrub says")
+        check_in("may be older than they were", protofs("scrub", store, ok=1).err, "what scrub says")
         check_in("'c'", store.fsck("--repair", "--allow-data-loss", ok=3).err, "what the repair says")
 
 
