@@ -45,7 +45,9 @@ static void inspect(struct engine_segment *segment)
 		note_missing(segment, 0, list.count ? list.items[0].start : segment->length);
 	for (size_t i = 0; i < list.count; i++)
 		if (part_is_lost(e->disk, &segment->uuid, &list.items[i]))
-			note_missing(segment, list.items[i].start, i + 1 < list.count ? list.items[i + 1].start : segment->length);
+			note_missing(segment, list.items[i].start,
+				     i + 1 < list.count ? list.items[i + 1].start
+							: segment->length);
 	part_list_done(&list);
 }
 

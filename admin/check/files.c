@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "cluster/transport/identity.h"
-#include "engine/engine.h"
+#include "engine/damage.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "tree/check/check.h"
@@ -222,12 +222,19 @@ int fsck_files_describe_loss(struct store *store, const char *path, bool use_clo
 	struct naming naming = {.path = path, .label = "data loss"};
 
 	int r = open_tree(&open, ACCESS_READ, err);
+	/* A gap that this open has found is not given up yet, and a copy may fill it. */
+	if (r == 0 && tree_is_damaged(open.tree) &&
+	    engine_damage_bytes(store->engine, ENGINE_DAMAGE_CORRUPT) > 0)
+		r = reterr_set(
+			err, -EBADMSG,
+			"more of its metadata is corrupt or missing: repeat the repair with --deep%s",
+			use_cloud ? " --cloud" : "");
 	if (r == 0)
 		r = tree_describe_loss(open.tree, log_line, &naming);
 	if (r == -EREMOTE)
-		(void)reterr_set(err, r,
-				 "its metadata is in the bucket, which cannot be read: %.300s",
-				 open.notice.text);
+		(void)reterr_set(
+			err, r, "the repair discards nothing until the bucket is reachable: %.300s",
+			open.notice.text);
 	(void)close_tree(&open, NULL); /* read-only */
 	return r;
 }

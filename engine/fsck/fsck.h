@@ -34,6 +34,7 @@ struct fsck_segment {
 	unsigned bad_tables; /* sealed parts whose table or index is damaged */
 	uint64_t open_start; /* of the last open part */
 	uint64_t torn;       /* bytes of that part beyond LENGTH */
+	uint64_t torn_end;   /* of the commit that they belong to, if it has an entry */
 	uint64_t needed;     /* a length that is proved to have been durable */
 	bool filled;         /* has new parts that the catalogue does not know yet */
 	bool half_import;    /* the last surviving record shows an unfinished import */

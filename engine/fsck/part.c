@@ -279,6 +279,7 @@ static int check_commits(struct fsck *f, struct fsck_segment *segment, struct pa
 	f->result.parts++;
 	segment->length = scan->start + scan->length;
 	segment->open_start = scan->start;
+	segment->torn_end = scan->torn_end;
 	if (scan->copy_damaged)
 		fsck_damage(f,
 			    "segment %s: a copy of the commit table of the part at byte %" PRIu64

@@ -207,7 +207,7 @@ static int check_part(struct fsck *f, struct fsck_segment *segment, const struct
 	struct reterr finding = {0};
 
 	segment->length = found->start;
-	segment->torn = 0;
+	segment->torn = segment->torn_end = 0;
 	int r = check_table(f, segment, found, &segment->length, &finding);
 	if (r == -EBADMSG) {
 		fsck_found(f, &finding);
@@ -296,6 +296,9 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 	if (f->options.required)
 		fsck_need(segment,
 			  f->options.required(f->options.arg, &record->uuid, segment->end_damaged));
+	/* If one byte of a commit was durable, all were. */
+	if (segment->length < segment->needed)
+		fsck_need(segment, segment->torn_end);
 	if (segment->length >= known || f->pass == FSCK_PASS_REPAIR)
 		return reach(f, segment, segment->needed);
 	report_missing(f, segment, known);

@@ -327,6 +327,7 @@ static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t 
 		scan->damaged = scan->unreadable = true;
 		scan->later_end = scan->geometry.data_size; /* unknown */
 	}
+	scan->torn_end = has_entry ? entry.offset + entry.length : 0;
 	tables->later_slot = 0;
 	int r = find_later(scan, tables, *slot + 1);
 	if (r < 0 || !scan->gap || !scan->damaged || !(has_entry || tables->later_slot))

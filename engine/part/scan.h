@@ -37,6 +37,7 @@ struct part_scan {
 	bool damaged;       /* the first invalid entry was acknowledged: a later one exists */
 	bool unreadable;    /* if damaged: a read failed, possibly of the last entry */
 	uint64_t later_end; /* if damaged: the length that later entries cover */
+	uint64_t torn_end;  /* where in the segment the first invalid entry ends; 0 unknown */
 	bool copy_damaged;  /* an acknowledged entry was valid in only one copy */
 };
 
