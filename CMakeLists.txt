@@ -32,6 +32,7 @@ pkg_check_modules(MOUNT REQUIRED IMPORTED_TARGET mount)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(YAJL REQUIRED IMPORTED_TARGET yajl)
 pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd)
+pkg_check_modules(ARCHIVE REQUIRED libarchive>=3.4.1)
 
 # The order is that of the layers: a module only knows those above it.
 add_subdirectory(base)

@@ -1,6 +1,8 @@
 /* Incremental UTF-8 validation. */
 #include "base/utf8.h"
 
+#include "base/buf.h"
+
 /* What may follow a lead byte: how many bytes, and the range of the first of them. */
 static struct utf8 after_lead(uint8_t lead)
 {
@@ -45,4 +47,20 @@ bool utf8_valid(struct slice text, size_t *ret_at)
 	if (ret_at)
 		*ret_at = good;
 	return good == text.size;
+}
+
+int utf8_append_escaped(struct buf *out, const char *text)
+{
+	const struct slice bytes = {.data = (const uint8_t *)text, .size = strlen(text)};
+	const bool is_utf8 = utf8_valid(bytes, NULL);
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < bytes.size; i++) {
+		const uint8_t byte = bytes.data[i];
+		const bool plain = byte < 0x80 ? byte >= ' ' && byte != 0x7f && byte != '\\'
+					       : is_utf8;
+
+		r = plain ? buf_append(out, &byte, 1) : buf_printf(out, "\\x%02x", byte);
+	}
+	return r;
 }

@@ -12,6 +12,10 @@
 /* RET_AT (may be NULL) receives the offset of the first invalid sequence, or TEXT's size. */
 bool utf8_valid(struct slice text, size_t *ret_at);
 
+struct buf;
+/* Appends TEXT as one line of UTF-8: control characters, '\' and invalid text appear as \xNN. */
+MUST_CHECK int utf8_append_escaped(struct buf *out, const char *text);
+
 /* State of an incremental validator; all zero between characters. */
 struct utf8 {
 	uint8_t missing;

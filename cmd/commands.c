@@ -17,7 +17,7 @@ const struct command_group command_groups[] = {
 	  &command_config}},
 	{"Snapshots and backups",
 	 {&command_snapshot, &command_branch, &command_backup, &command_restore, &command_clone,
-	  &command_history}},
+	  &command_export, &command_history}},
 	{"Clusters", {&command_cluster, &command_run, &command_nfs}},
 	{"Atoms and roots",
 	 {&command_put, &command_cat, &command_ls, &command_root, &command_prune}},

@@ -29,6 +29,7 @@ extern const struct command command_mount;
 extern const struct command command_prune;
 extern const struct command command_put;
 extern const struct command command_restore;
+extern const struct command command_export;
 extern const struct command command_root;
 extern const struct command command_run;
 extern const struct command command_nfs;

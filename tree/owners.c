@@ -189,22 +189,6 @@ MUST_CHECK static int scan(struct search *search, version_fn *fn)
 
 /* ---- Paths and their text ------------------------------------------------------------------- */
 
-MUST_CHECK static int append_escaped(struct buf *out, const char *path)
-{
-	const struct slice bytes = {.data = (const uint8_t *)path, .size = strlen(path)};
-	const bool is_utf8 = utf8_valid(bytes, NULL);
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < bytes.size; i++) {
-		const uint8_t byte = bytes.data[i];
-		const bool plain = byte < 0x80 ? byte >= ' ' && byte != 0x7f && byte != '\\'
-					       : is_utf8;
-
-		r = plain ? buf_append(out, &byte, 1) : buf_printf(out, "\\x%02x", byte);
-	}
-	return r;
-}
-
 /* Completes OWNER from search.path, and passes it on. END is that of a segment's range. */
 MUST_CHECK static int announce(struct search *search, struct tree_owner *owner, uint64_t end)
 {
@@ -217,7 +201,7 @@ MUST_CHECK static int announce(struct search *search, struct tree_owner *owner, 
 	if (r == 0)
 		r = buf_append_text(text, xattr ? "an extended attribute of '" : "'");
 	if (r == 0)
-		r = append_escaped(text, owner->path);
+		r = utf8_append_escaped(text, owner->path);
 	if (r < 0)
 		return r;
 	if (xattr)

@@ -35,6 +35,11 @@ struct restore_from_ops {
 	 */
 	int (*import)(struct restore_from *from, struct engine *e, const struct uuid *segment,
 		      uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err);
+	/*
+	 * Instead of importing: opens an engine in memory that has all segments, and reads and
+	 * verifies their bytes on demand. Call it once. The engine lives until CLOSE.
+	 */
+	int (*view)(struct restore_from *from, struct engine **ret, struct reterr *err);
 	void (*close)(struct restore_from *from);
 };
 

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/backup_view.h"
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_segment.h"
 #include "base/io.h"
@@ -18,6 +19,7 @@
 struct backup {
 	struct restore_from from;
 	struct backup_dir dir;
+	struct backup_view *view;
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
 	bool suggested; /* an earlier point */
 };
@@ -90,11 +92,39 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 	return r;
 }
 
+struct viewing {
+	struct backup_view *view;
+	struct reterr *err;
+};
+
+static int add_to_view(void *arg, const struct uuid *segment, uint64_t size)
+{
+	const struct viewing *viewing = arg;
+	return backup_view_add(viewing->view, segment, size, viewing->err);
+}
+
+static int backup_view(struct restore_from *from, struct engine **ret, struct reterr *err)
+{
+	struct backup *backup = backup_of(from);
+
+	int r = backup_view_open(&backup->dir, &backup->view, err);
+	if (r == 0)
+		r = backup_list(from, add_to_view, &(struct viewing){backup->view, err}, err);
+	if (r < 0)
+		return r;
+	*ret = backup_view_engine(backup->view);
+	if (from->time_ns == 0 && !engine_segment_next(*ret, 0))
+		return reterr_set(err, -ENOENT,
+				  "it holds no segment: specify a store, a bucket or a backup");
+	return 0;
+}
+
 /* ---- Checking the directory ------------------------------------------------------------------ */
 
 static void backup_close(struct restore_from *from)
 {
 	struct backup *backup = backup_of(from);
+	backup_view_close(backup->view);
 	backup_dir_close(&backup->dir);
 	segment_ranges_done(&from->accepted);
 	free(backup->chunk);
@@ -217,6 +247,7 @@ static const struct restore_from_ops backup_ops = {
 	.root = backup_root,
 	.list = backup_list,
 	.import = backup_import,
+	.view = backup_view,
 	.close = backup_close,
 };
 

@@ -34,6 +34,7 @@ struct bucket {
 	struct restore_from from;
 	struct restore_point point;
 	struct store_cloud *cloud;
+	struct store view;
 	struct source_root root; /* the last one that was handed out */
 	uint64_t root_manifest;  /* ... and the manifest that has it */
 };
@@ -175,9 +176,23 @@ static int bucket_import(struct restore_from *from, struct engine *e, const stru
 
 /* ---- Opening and closing --------------------------------------------------------------------- */
 
+static int bucket_view(struct restore_from *from, struct engine **ret, struct reterr *err)
+{
+	struct bucket *bucket = bucket_of(from);
+
+	int r = salvage_open(bucket->cloud, &bucket->point, err, &bucket->view);
+	if (r < 0)
+		return r;
+	/* The reader then verifies objects that have lost their metadata, as it does for a clone. */
+	store_cloud_set_engine(bucket->cloud, bucket->view.engine);
+	*ret = bucket->view.engine;
+	return 0;
+}
+
 static void disconnect(struct bucket *bucket)
 {
 	store_cloud_stop(bucket->cloud);
+	store_abandon(&bucket->view);
 	store_cloud_free(bucket->cloud);
 	segment_ranges_done(&bucket->from.accepted);
 }
@@ -195,6 +210,7 @@ static const struct restore_from_ops bucket_ops = {
 	.older_root = bucket_older_root,
 	.list = bucket_list,
 	.import = bucket_import,
+	.view = bucket_view,
 	.close = bucket_close,
 };
 

@@ -22,6 +22,7 @@ protofs branch SOURCE DEST
 protofs backup WHERE DIR
 protofs restore DIR|URL STORE
 protofs clone URL STORE
+protofs export STORE|URL|BACKUP [PATH...]
 protofs history URL|DIR
 protofs cluster start STORE MNT
 protofs cluster create STORE
@@ -438,6 +439,33 @@ _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 	own bytes, which give EIO. A lost manifest is rebuilt from the others and the listing, except with *--at*. If the atom of
 	the root is lost, the newest whole root replaces it. With *--take-over*, the bucket records the losses for good. Without
 	it, the bucket is only read, and the clone can neither follow nor take over later.
+
+## export
+
+Copies all files, or each _PATH_, out of an unmounted store, a bucket or a backup. It needs neither FUSE nor root, and only reads
+the source. A _PATH_ starts at the top of the filesystem. Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
+
+Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
+segments, _space_root_ and the auxiliary files. A file that cannot be read and verified is named and left out. The exit code is
+then 1, as it is if an attribute is lost or the source's metadata is damaged.
+
+*--to* _DIR_
+	Write each _PATH_ to _DIR/PATH_. Existing directories keep their attributes, and symbolic links in _DIR_ are not followed. A file's
+	name starts with _.protofs-partial-_ until it is whole. Only root preserves devices, other users' ownership and set-id bits, and
+	_trusted_ and _security_ attributes. Directories may be 1023 levels deep.
+
+*--tar* _FILE_
+	Write a pax archive with numeric owners, without sockets or an entry for the top directory. For -, write to standard output,
+	which must not be a terminal. Each file is then read twice, since a stream cannot take a damaged one back.
+
+*--at* _TIME_
+	As for *restore*. A store or a mountpoint then stands for its bucket, may be mounted, and supplies the key.
+
+*--snapshot* _NAME_
+	Export the files of this snapshot.
+
+*--skip-existing*, *--overwrite*
+	Keep, or replace, a file that the destination already has. By default it is kept, and counts as an error.
 
 ## history
 

@@ -28,7 +28,7 @@ LAYERS = """
     fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs
     store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
-    admin/target admin/nfs admin/branch admin/backup admin/check
+    admin/target admin/nfs admin/branch admin/backup admin/export admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}

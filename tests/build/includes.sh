@@ -14,6 +14,7 @@ declare -A owners=(
 	['curl/.*|openssl/.*']="cloud cluster bench"
 	['zstd(_errors)?\.h']="cloud"
 	['expat\.h']="cloud"
+	['archive(_entry)?\.h']="admin"
 	['ini\.h']="store"
 	['(libmount/)?libmount\.h']="process"
 	['microhttpd\.h']="daemon cmd"

@@ -10,7 +10,7 @@ from pathlib import Path
 from lib import check, die_with_parent, fail, run
 
 PACKAGES = ("linux-image-cloud-amd64,systemd-sysv,udev,dbus,ifupdown,mount,procps,e2fsprogs,ca-certificates,"
-            "fuse3,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs")
+            "fuse3,libarchive13,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs")
 HOST = "10.0.2.2"  # the host's loopback, as the guest sees it
 PATIENCE_S = 900
 # Set QEMU_ACCEL=tcg where nested virtualization is present but does not work.

@@ -6,7 +6,7 @@ from backup_lib import forget_checksums
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
-         "config", "version")
+         "config", "export", "version")
 
 
 @contextlib.contextmanager

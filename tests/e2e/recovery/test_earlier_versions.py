@@ -158,3 +158,24 @@ def test_a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
                     os.rename(f"{top}/away", bucket)
                     wait_for(lambda: "the bucket is reachable again" in mnt.daemon.output(), "the line in the log")
                     check_contents(mnt, expected["stopped"], roots=False)
+
+
+def test_a_store_a_bucket_and_a_backup_are_exported():
+    sources = {"killed": "killed", "stopped.cloud": "stopped", "backup": "stopped"}
+    with unpacked(*sources, "killed.cloud") as places:
+        for (top, expected), (source, name) in itertools.product(places, sources.items()):
+            want, out = expected[name], f"{top}/{source}.out"
+            done = protofs("export", f"{top}/{source}", "--to", out, ok=(0, 1))
+            for path, file in want.get("ordinary", {}).items():
+                if not path.startswith("snap/"):
+                    check_sum(f"{out}/{path}", file)
+            for pointer, atom in want["atoms"].items():
+                segment, offset = Pointer.parse(pointer)
+                payload = read(f"{out}/space/{segment}")[offset + len(frame(b"")):][:atom["size"]]
+                check_eq(xxh3(payload), atom["xxh3"], f"the atom {pointer}")
+            check_eq(str(Pointer.of_json(read(f"{out}/space/space_root"))), list(want["roots"].values())[-1], "the root")
+            if done.code:
+                check_in("auxiliary files date from version 0.1.0", done.err, "the only possible failure")
+                continue
+            for path, text in want["files"].items():
+                check_eq(read(f"{out}/space/{path}"), base64.b64decode(text), f"the auxiliary file {path}")

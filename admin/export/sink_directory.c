@@ -1,0 +1,241 @@
+/*
+ * Exports into a directory. Each system call names one component below an open directory and follows
+ * no symbolic link, so nothing lands outside, and paths may have any length. A new directory is
+ * private until it is complete. One that existed keeps its attributes.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "admin/export/attributes.h"
+#include "admin/export/partial.h"
+#include "admin/export/sink.h"
+#include "base/array.h"
+#include "base/fd.h"
+
+struct level {
+	int fd;
+	bool is_new;
+};
+
+struct directory {
+	struct sink sink;
+	struct partial partial;
+	struct level top;
+	struct level *levels; /* the open directories below TOP */
+	size_t depth, capacity;
+	int file;     /* the regular file being written, or -1 */
+	uint64_t end; /* of the last write to it */
+};
+
+static struct directory *directory_of(struct sink *sink)
+{
+	return (struct directory *)sink;
+}
+
+static struct level *current(struct directory *out)
+{
+	return out->depth > 0 ? &out->levels[out->depth - 1] : &out->top;
+}
+
+/* Explains R, if it is an error, and returns it. */
+static int outcome(struct sink *sink, int r, struct reterr *err)
+{
+	if (r >= 0)
+		return r;
+	if (r == -ENOSPC || r == -EDQUOT || r == -ENOTCONN)
+		sink->broken = true;
+	if (r == -ENOTDIR)
+		return reterr_set(err, r,
+				  "a file or symbolic link is in its place; move that away");
+	if (r == -EISDIR)
+		return reterr_set(err, r, "a directory is in its place; move that away");
+	return reterr_set(err, r, "cannot write it: %s", strerror(-r));
+}
+
+/* ---- Directories ----------------------------------------------------------------------------- */
+
+static int level_open(int at, const char *name, int flags, struct level *ret)
+{
+	const bool is_new = mkdirat(at, name, S_IRWXU) == 0;
+	if (!is_new && errno != EEXIST)
+		return -errno;
+	const int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+	if (fd < 0)
+		return -errno;
+	if (is_new)
+		attributes_disinherit(&(struct new_file){.fd = fd});
+	*ret = (struct level){.fd = fd, .is_new = is_new};
+	return 0;
+}
+
+static int directory_enter(struct sink *sink, const struct export_entry *entry, struct reterr *err)
+{
+	struct directory *out = directory_of(sink);
+
+	if (!*entry->path)
+		return 0;
+	int r = array_reserve(&out->levels, &out->capacity, out->depth + 1, sizeof(*out->levels));
+	if (r == 0)
+		r = level_open(current(out)->fd, entry->name, O_NOFOLLOW, &out->levels[out->depth]);
+	if (r == 0)
+		out->depth++;
+	return outcome(sink, r, err);
+}
+
+static int directory_leave(struct sink *sink, const struct export_entry *entry, struct reterr *err)
+{
+	struct directory *out = directory_of(sink);
+	const struct new_file file = {.fd = current(out)->fd};
+
+	const bool exact = !current(out)->is_new || attributes_apply(&file, entry, err);
+	if (out->depth > 0)
+		fd_close(&out->levels[--out->depth].fd);
+	return exact ? 0 : SINK_INEXACT;
+}
+
+/* ---- Other files ----------------------------------------------------------------------------- */
+
+static int create_hard_link(struct directory *out, const char *path)
+{
+	CLEANUP(fd_close) int opened = -1;
+	char name[TREE_NAME_MAX + 1];
+	int at = out->top.fd;
+
+	for (const char *slash; (slash = strchr(path, '/')); path = slash + 1) {
+		(void)snprintf(name, sizeof(name), "%.*s", (int)(slash - path), path);
+		at = openat(at, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+		if (at < 0)
+			return -errno;
+		fd_close(&opened);
+		opened = at;
+	}
+	return linkat(at, path, current(out)->fd, out->partial.name, 0) < 0 ? -errno : 0;
+}
+
+static int create(struct directory *out, const struct export_entry *entry)
+{
+	const mode_t type = entry->attr.mode & S_IFMT, mode = S_IRUSR | S_IWUSR;
+	const char *name = out->partial.name;
+	const int at = current(out)->fd;
+
+	if (entry->same_as)
+		return create_hard_link(out, entry->same_as);
+	if (type == S_IFLNK)
+		return symlinkat((const char *)entry->target.data, at, name) < 0 ? -errno : 0;
+	if (type != S_IFREG)
+		return mknodat(at, name, type | mode, entry->attr.device) < 0 ? -errno : 0;
+	out->end = 0;
+	out->file = openat(at, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+	return out->file < 0 ? -errno : 0;
+}
+
+static int directory_begin(struct sink *sink, const struct export_entry *entry, struct reterr *err)
+{
+	struct directory *out = directory_of(sink);
+
+	int r = partial_check(&out->partial, current(out)->fd, entry->name);
+	return outcome(sink, r < 0 ? r : create(out, entry), err);
+}
+
+static int directory_write(struct sink *sink, struct slice data, uint64_t offset,
+			   struct reterr *err)
+{
+	struct directory *out = directory_of(sink);
+
+	if (offset != out->end && lseek(out->file, (off_t)offset, SEEK_SET) < 0)
+		return outcome(sink, -errno, err);
+	out->end = offset + data.size;
+	return outcome(sink, fd_write(out->file, data.data, data.size), err);
+}
+
+static void directory_abort(struct sink *sink)
+{
+	struct directory *out = directory_of(sink);
+
+	fd_close(&out->file);
+	partial_discard(&out->partial, current(out)->fd);
+}
+
+/* Sets size and attributes, and closes the file. Returns as commit does. */
+static int complete(struct directory *out, const struct export_entry *entry, struct reterr *err)
+{
+	const bool is_open = out->file >= 0;
+	const struct new_file file = {.fd = is_open ? out->file : current(out)->fd,
+				      .name = is_open ? NULL : out->partial.name};
+
+	if (is_open && out->end < entry->attr.size &&
+	    ftruncate(out->file, (off_t)entry->attr.size) < 0)
+		return -errno;
+	if (!current(out)->is_new)
+		attributes_disinherit(&file);
+	const bool exact = attributes_apply(&file, entry, err);
+	if (is_open && close(fd_take(&out->file)) < 0)
+		return -errno;
+	return exact ? 0 : SINK_INEXACT;
+}
+
+static int directory_commit(struct sink *sink, const struct export_entry *entry, struct reterr *err)
+{
+	struct directory *out = directory_of(sink);
+
+	const int completed = entry->same_as ? 0 : complete(out, entry, err);
+	int r = completed < 0 ? completed
+			      : partial_publish(&out->partial, current(out)->fd, entry->name);
+	if (r == 0)
+		return completed;
+	directory_abort(sink);
+	return outcome(sink, r, err);
+}
+
+/* ---- Opening and closing --------------------------------------------------------------------- */
+
+static int directory_finish(struct sink *sink, struct reterr *err)
+{
+	if (syncfs(directory_of(sink)->top.fd) < 0)
+		return reterr_set(err, -errno, "cannot flush the destination: %s", strerror(errno));
+	return 0;
+}
+
+static void directory_close(struct sink *sink)
+{
+	struct directory *out = directory_of(sink);
+
+	while (out->depth > 0)
+		fd_close(&out->levels[--out->depth].fd);
+	fd_close(&out->top.fd);
+	free(out->levels);
+	free(out);
+}
+
+static const struct sink_ops directory_ops = {
+	.enter = directory_enter,
+	.leave = directory_leave,
+	.begin = directory_begin,
+	.write = directory_write,
+	.commit = directory_commit,
+	.abort = directory_abort,
+	.finish = directory_finish,
+	.close = directory_close,
+};
+
+int sink_directory_open(const char *path, bool overwrite, struct sink **ret, struct reterr *err)
+{
+	struct directory *out = malloc(sizeof(*out));
+	if (!out)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	*out = (struct directory){.sink.ops = &directory_ops, .top.fd = -1, .file = -1};
+	int r = partial_init(&out->partial, overwrite);
+	if (r == 0)
+		r = level_open(AT_FDCWD, path, 0, &out->top);
+	if (r < 0) {
+		free(out);
+		return reterr_set(err, r, "cannot write to '%s': %s", path, strerror(-r));
+	}
+	*ret = &out->sink;
+	return 0;
+}

@@ -1,0 +1,177 @@
+/* Opens the source of an export, as much of it as is left. Nothing in it is written. */
+#include "admin/export/source.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "cluster/transport/identity.h"
+#include "process/log.h"
+#include "tree/loss.h"
+
+static bool has_damaged_segment(struct engine *e)
+{
+	struct engine_segment_info info = {.number = 0};
+
+	for (struct engine_segment *segment; (segment = engine_segment_next(e, info.number));) {
+		engine_segment_info(e, segment, &info);
+		if (info.state == ENGINE_SEGMENT_DAMAGED)
+			return true;
+	}
+	return false;
+}
+
+static int open_store(const struct export_origin *origin, struct export_source *source,
+		      struct reterr *err)
+{
+	const struct engine_options options = {.read_only = true};
+	struct engine_stats stats;
+
+	int r = store_disk(origin->path, 0, err, &source->store);
+	if (r == 0)
+		r = store_open_with_cloud(&source->store, origin->path, origin->settings,
+					  STORE_CLOUD_READ, &options, err);
+	if (r < 0)
+		return r;
+	source->engine = source->store.engine;
+	engine_stats(source->engine, &stats);
+	source->layout = layout_of(&stats.store);
+	source->may_follow = identity_exists(origin->path);
+	source->damaged = stats.damaged || stats.catalogue_damaged ||
+			  has_damaged_segment(source->engine);
+	return 0;
+}
+
+static int find_point(const struct export_origin *origin, bool accept, struct reterr *err,
+		      struct restore_from **ret)
+{
+	const struct restore_options options = {.accept = accept, .at_ns = origin->at_ns};
+
+	return origin->kind == EXPORT_BUCKET
+		       ? restore_from_bucket(origin->settings, &options, err, ret)
+		       : restore_from_backup(origin->path, &options, err, ret);
+}
+
+static int open_copy(const struct export_origin *origin, struct export_source *source,
+		     struct reterr *err)
+{
+	struct reterr reason;
+
+	int r = find_point(origin, false, err, &source->from);
+	if (r == -EBADMSG || r == -ENODATA) {
+		*err = (struct reterr){0};
+		source->damaged = true;
+		r = find_point(origin, true, err, &source->from);
+	}
+	if (r == 0)
+		r = source->from->ops->view(source->from, &source->engine, err);
+	if (r < 0)
+		return r;
+	source->layout = source->from->layout;
+	source->may_follow = source->from->of_follower;
+	source->time_ns = source->from->time_ns;
+	/* A writable tree would scan its metadata as it opens. */
+	(void)reterr_set(&reason, -EROFS, "it is being exported");
+	engine_fence(source->engine, &reason);
+	return 0;
+}
+
+static void note_event(void *arg, const struct reterr *event)
+{
+	struct export_source *source = arg;
+
+	source->event = *event;
+	source->lacks_changes |= event->code == -ENODATA && !source->may_follow;
+}
+
+static void log_loss(void *arg, const char *line)
+{
+	(void)arg;
+	log_error("%s", line);
+}
+
+static int replay(struct export_source *source, bool assume_data, struct reterr *err)
+{
+	const struct tree_options options = {.uid = geteuid(),
+					     .gid = getegid(),
+					     .no_flusher = true,
+					     .member = source->may_follow && !source->from,
+					     .assume_data = assume_data,
+					     .report = note_event,
+					     .arg = source};
+
+	(void)!tree_close(source->present, NULL); /* it was only read */
+	source->present = NULL;
+	source->event = (struct reterr){0};
+	int r = tree_open(source->engine, &options, err, &source->present);
+	if (r == 0 && tree_log_is_unreachable(source->present))
+		return reterr_set(err, -EIO, "%s", store_why(&source->event, -EIO));
+	return r;
+}
+
+/*
+ * Replay stops before a change whose data is missing. That is right after a crash, and on a follower,
+ * which receives segments in any order. After damage it would hide all later files, so replay goes
+ * on, and the reads of that data fail.
+ */
+static int open_present(struct export_source *source, struct reterr *err)
+{
+	int r = replay(source, source->damaged, err);
+	if (r < 0)
+		return r;
+	if (source->event.code)
+		log_warning("%s", source->event.text);
+	if (!tree_is_damaged(source->present) && !source->lacks_changes)
+		return 0;
+	r = source->damaged ? 0 : replay(source, true, err);
+	source->damaged = true;
+	if (r == 0 && tree_describe_loss(source->present, log_loss, NULL) < 0)
+		log_error("cannot list all affected files");
+	return r;
+}
+
+static int open_snapshot(struct export_source *source, const char *name, struct reterr *err)
+{
+	struct tree_snapshot snapshot;
+
+	int r = tree_snapshot_find(source->present, name, &snapshot);
+	if (r == -ENOENT && tree_snapshots_newest(source->present, &snapshot, 1) == 1)
+		return reterr_set(err, r, "it has no snapshot '%s'; the newest is '%s'", name,
+				  snapshot.name);
+	if (r == -ENOENT)
+		return reterr_set(err, r, "it has no snapshots");
+	if (r == 0)
+		r = tree_snapshot_open(source->present, &snapshot, &source->tree);
+	return r < 0 ? reterr_set(err, r, "cannot open the snapshot: %s", strerror(-r)) : 0;
+}
+
+int export_source_open(const struct export_origin *origin, struct export_source *source,
+		       struct reterr *err)
+{
+	int r = origin->kind == EXPORT_STORE ? open_store(origin, source, err)
+					     : open_copy(origin, source, err);
+	if (r == 0)
+		r = open_present(source, err);
+	if (r < 0)
+		return r;
+	source->tree = source->present;
+	return origin->snapshot ? open_snapshot(source, origin->snapshot, err) : 0;
+}
+
+void export_source_close(struct export_source *source)
+{
+	if (source->tree != source->present)
+		(void)!tree_close(source->tree, NULL);
+	(void)!tree_close(source->present, NULL);
+	if (source->from)
+		source->from->ops->close(source->from);
+	store_abandon(&source->store);
+}
+
+int export_source_root(struct export_source *source, struct engine_root *ret)
+{
+	struct reterr why = {0};
+
+	*ret = (struct engine_root){0};
+	return source->from ? source->from->ops->root(source->from, ret, &why)
+			    : engine_root_current(source->engine, ret);
+}

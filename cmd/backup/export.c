@@ -1,0 +1,330 @@
+/* protofs export: finds out what kind of source the operator has named, and copies files out of it. */
+#include "admin/export/export.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "admin/backup/backup_dir.h"
+#include "admin/export/selection.h"
+#include "admin/target/target.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/inherited.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/locate/locate.h"
+#include "store/remote/cloud.h"
+
+#define FILE_SCHEME "file://"
+
+enum { OPTION_TO = 256, OPTION_TAR, OPTION_SNAPSHOT, OPTION_OVERWRITE, OPTION_SKIP_EXISTING };
+
+struct request {
+	const char *name; /* of the source */
+	char *path;       /* its canonical directory, unless NAME is a URL */
+	struct settings settings;
+	struct key_args keys;
+	struct export_origin origin;
+	struct export_options options;
+	bool json;
+};
+
+/* ---- Arguments ------------------------------------------------------------------------------- */
+
+/* NULL: standard output. */
+static const char *output_of(const struct request *request)
+{
+	return request->options.directory ? request->options.directory : request->options.archive;
+}
+
+static void take_arguments(struct argp_state *state, struct request *request)
+{
+	struct export_options *options = &request->options;
+
+	request->name = state->argv[state->next];
+	options->paths = state->argv + state->next + 1;
+	options->path_count = (size_t)(state->argc - state->next - 1);
+	for (size_t i = 0; i < options->path_count; i++)
+		if (!*options->paths[i] || selection_normalize(options->paths[i]) < 0)
+			argp_error(
+				state,
+				"a PATH cannot be empty, or contain '..' or a name of over %d bytes",
+				TREE_NAME_MAX);
+}
+
+static void check_output(struct argp_state *state, struct request *request)
+{
+	struct export_options *options = &request->options;
+
+	if (!options->directory == !options->archive)
+		argp_error(state, "specify either --to DIR or --tar FILE");
+	if (options->archive && options->existing == EXPORT_SKIP)
+		argp_error(state, "--skip-existing needs --to");
+	if (!options->archive || strcmp(options->archive, "-") != 0)
+		return;
+	options->archive = NULL;
+	if (request->json)
+		argp_error(state, "--json and --tar - cannot share standard output");
+	if (isatty(STDOUT_FILENO))
+		argp_error(state, "standard output is a terminal: redirect it, or use --tar FILE");
+}
+
+static void choose_existing(struct argp_state *state, struct export_options *options,
+			    enum export_existing existing)
+{
+	if (options->existing != EXPORT_REFUSE && options->existing != existing)
+		argp_error(state, "--overwrite cannot be combined with --skip-existing");
+	options->existing = existing;
+}
+
+static error_t parse_export(int key, char *arg, struct argp_state *state)
+{
+	struct request *request = state->input;
+
+	switch (key) {
+	case OPTION_TO:
+		request->options.directory = arg;
+		return 0;
+	case OPTION_TAR:
+		request->options.archive = arg;
+		return 0;
+	case OPTION_OVERWRITE:
+		choose_existing(state, &request->options, EXPORT_OVERWRITE);
+		return 0;
+	case OPTION_SKIP_EXISTING:
+		choose_existing(state, &request->options, EXPORT_SKIP);
+		return 0;
+	case OPTION_SNAPSHOT:
+		request->origin.snapshot = arg;
+		return 0;
+	case AT_KEY:
+		request->origin.at_ns = at_argument(state, arg);
+		return 0;
+	case 'j':
+		request->json = true;
+		return 0;
+	case ARGP_KEY_ARGS:
+		take_arguments(state, request);
+		check_output(state, request);
+		return 0;
+	case ARGP_KEY_NO_ARGS:
+		argp_error(state, "a store, a bucket's URL or a backup is missing");
+		return 0;
+	default:
+		return key_args_parse(key, arg, state, &request->keys)
+			       ? 0
+			       : settings_flag(state, key, arg, &request->settings);
+	}
+}
+
+/* ---- The source ------------------------------------------------------------------------------ */
+
+static int choose_bucket(struct request *request, const char *url, struct reterr *err)
+{
+	request->origin.kind = EXPORT_BUCKET;
+	int r = settings_set(&request->settings, "cloud", url, err);
+	return r < 0 ? r : key_args_unlock(&request->keys, &request->settings, err);
+}
+
+/* The daemon holds the store's lock, and collects the segments that an export would read. */
+static int refuse_mounted(const struct request *request, struct reterr *err)
+{
+	struct mountinfo mount;
+	int r = 0;
+
+	if (mountinfo_of(request->path, &mount) < 0)
+		return 0;
+	if (!mountinfo_is_dead(&mount))
+		r = reterr_set(err, -EBUSY,
+			       "it is mounted: use `cp -a` or tar on '%s%s%s', or unmount it%s",
+			       mount.mountpoint,
+			       request->origin.snapshot ? "/" LAYOUT_DIRECTORY "/snap/" : "",
+			       request->origin.snapshot ? request->origin.snapshot : "",
+			       request->settings.cloud ? ". With --at, its bucket is read instead"
+						       : "");
+	mountinfo_done(&mount);
+	return r;
+}
+
+/* The past of a store lies in its bucket, for which the store has the settings and the key. */
+static int choose_store(struct request *request, struct reterr *err)
+{
+	int r = settings_resolve(request->path, store_is_in_cloud, &request->settings, err);
+	if (r < 0)
+		return r;
+	request->origin.kind = request->origin.at_ns ? EXPORT_BUCKET : EXPORT_STORE;
+	if (request->origin.at_ns && !request->settings.cloud)
+		return reterr_set(
+			err, -EINVAL,
+			"--at needs a bucket, and this store has none: use a snapshot or a backup");
+	if (request->keys.encrypt)
+		return reterr_set(
+			err, -EINVAL,
+			"a store needs no passphrase; if it has lost its key, name its bucket's URL");
+	return request->origin.at_ns ? 0 : refuse_mounted(request, err);
+}
+
+static int choose_source(struct request *request, struct reterr *err)
+{
+	char url[sizeof(FILE_SCHEME) + PATH_MAX];
+	bool is_bucket;
+
+	request->origin.settings = &request->settings;
+	if (locate_is_url(request->name))
+		return choose_bucket(request, request->name, err);
+	int r = target_store(request->name, &request->path, err);
+	if (r < 0)
+		return r;
+	request->origin.path = request->path;
+	if (store_exists(request->path))
+		return choose_store(request, err);
+	r = backup_dir_is_bucket(request->path, &is_bucket, err);
+	request->origin.kind = EXPORT_BACKUP;
+	if (r < 0 || !is_bucket)
+		return r;
+	if (store_cloud_is_backup(request->path))
+		return reterr_set(err, -EEXIST,
+				  "it contains both a backup and a bucket; " FILE_SCHEME
+				  "DIR names the bucket");
+	(void)snprintf(url, sizeof(url), FILE_SCHEME "%s", request->path);
+	return choose_bucket(request, url, err);
+}
+
+/* Whether OUTPUT, which need not exist, lies in DIRECTORY. */
+static bool is_inside(const char *output, const char *directory)
+{
+	char copy[PATH_MAX], real[PATH_MAX], top[PATH_MAX];
+
+	(void)snprintf(copy, sizeof(copy), "%s", output);
+	return realpath(directory, top) &&
+	       (realpath(output, real) || realpath(dirname(copy), real)) &&
+	       mountinfo_is_below(real, top);
+}
+
+static int check_apart(const struct request *request, struct reterr *err)
+{
+	const char *output = output_of(request), *url = request->settings.cloud;
+	const bool is_local = url && strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0;
+
+	if (output && ((request->path && is_inside(output, request->path)) ||
+		       (is_local && is_inside(output, url + strlen(FILE_SCHEME)))))
+		return reterr_set(err, -EINVAL, "'%s' lies inside the source: choose another place",
+				  output);
+	return 0;
+}
+
+/* ---- The subcommand -------------------------------------------------------------------------- */
+
+static void print_summary(const struct request *request, const struct export_source *source,
+			  const struct export_result *result)
+{
+	char bytes[TEXT_SIZE_LENGTH];
+
+	if (request->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "files", result->files);
+		json_name_uint(&w, "bytes", result->bytes);
+		json_name_uint(&w, "skipped", result->skipped);
+		json_name_uint(&w, "failed", result->failed);
+		json_name_bool(&w, "complete", result->failed == 0 && !source->damaged);
+		at_json(&w, "time", source->time_ns);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("%" PRIu64 " %s, %s", result->files, result->files == 1 ? "file" : "files",
+		     text_size(result->bytes, bytes));
+	if (result->skipped)
+		(void)printf(", %" PRIu64 " skipped", result->skipped);
+	(void)putchar('\n');
+	if (request->origin.at_ns)
+		at_print(source->time_ns);
+}
+
+/* Returns the exit code, or -errno. */
+static int run(struct request *request, struct reterr *err)
+{
+	CLEANUP(export_source_close) struct export_source source = {0};
+	struct export_result result;
+
+	int r = choose_source(request, err);
+	if (r == 0)
+		r = check_apart(request, err);
+	if (r == 0)
+		r = export_source_open(&request->origin, &source, err);
+	if (r == 0)
+		r = export_run(&source, &request->options, &result, err);
+	if (r != 0)
+		return r;
+	if (output_of(request))
+		print_summary(request, &source, &result);
+	if (result.failed)
+		log_error("the export is incomplete: %" PRIu64 " %s failed", result.failed,
+			  result.failed == 1 ? "path" : "paths");
+	if (source.damaged)
+		log_error(
+			"the source is damaged, so the export may lack files or their last changes");
+	if (result.unreadable || source.damaged)
+		log_error("%s may recover more",
+			  request->origin.kind == EXPORT_STORE
+				  ? "`protofs fsck --deep --repair`"
+				  : "another copy, or `protofs restore --allow-data-loss`,");
+	return result.failed || source.damaged ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+static int export_main(int argc, char **argv)
+{
+	struct request request = {0};
+	struct reterr err = {0};
+
+	args_parse(&command_export, argc, argv, &request);
+	inherited_limits();
+	const int r = run(&request, &err);
+	if (r < 0)
+		log_error("cannot export from '%s': %s", request.name, store_why(&err, r));
+	settings_done(&request.settings);
+	free(request.path);
+	return r < 0 ? EXIT_CODE_FAILED : r;
+}
+
+static const struct argp_option export_options[] = {
+	{"to", OPTION_TO, "DIR", 0, "Write each PATH to DIR/PATH; creates DIR if it is missing", 0},
+	{"tar", OPTION_TAR, "FILE", 0, "Write a tar archive to FILE (-: standard output)", 0},
+	AT_OPTION,
+	{"snapshot", OPTION_SNAPSHOT, "NAME", 0, "Export the files of this snapshot", 0},
+	{"skip-existing", OPTION_SKIP_EXISTING, NULL, 0,
+	 "Keep files that DIR already has, without an error", 0},
+	{"overwrite", OPTION_OVERWRITE, NULL, 0, "Replace files that DIR already has, or FILE", 0},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	KEY_SECRET_OPTIONS,
+	{0},
+};
+
+const struct command command_export = {
+	.name = "export",
+	.summary = "copy files out of a store, a bucket or a backup, without mounting",
+	.usage = "STORE|URL|BACKUP [PATH...]",
+	.doc = "Copy all files, or each PATH, to a directory or a tar archive. A PATH starts at "
+	       "the top of the filesystem.\v"
+	       "The source is only read. With --at, a store or a mountpoint stands for its "
+	       "bucket; otherwise a store must be unmounted. A file that cannot be read is "
+	       "named and left out, and the exit code is then 1.",
+	.examples = {"export /srv/data docs --at '10 minutes ago' --to /srv/data",
+		     "export s3://bucket/data --to /srv/plain",
+		     "export /backup/data photos --snapshot monday --tar photos.tar"},
+	.options = export_options,
+	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.common = "to tar at snapshot skip-existing overwrite key-file json",
+	.hidden = SETTINGS_FLAGS_OF_A_STORE,
+	.parser = parse_export,
+	.run = export_main,
+};
