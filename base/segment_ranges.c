@@ -89,7 +89,8 @@ int segment_ranges_remove(struct segment_ranges *set, const struct segment_range
 	if (end == first)
 		return 0;
 	if (set->items[first].from < range->from)
-		kept[count++] = (struct segment_range){segment, set->items[first].from, range->from};
+		kept[count++] =
+			(struct segment_range){segment, set->items[first].from, range->from};
 	if (set->items[end - 1].to > range->to)
 		kept[count++] = (struct segment_range){segment, range->to, set->items[end - 1].to};
 	return replace(set, first, end, kept, count);

@@ -320,7 +320,8 @@ static int overlay_read(struct disk_file *base, void *data, size_t size, uint64_
 
 	*ret = left < size ? (size_t)left : size;
 	for (size_t done = 0, piece; r == 0 && done < *ret; done += piece) {
-		piece = file->contents->blocks ? within_block(offset + done, *ret - done) : *ret;
+		piece = file->contents->block_count ? within_block(offset + done, *ret - done)
+						    : *ret;
 		r = read_piece(overlay, file, (uint8_t *)data + done, piece, offset + done);
 	}
 	return unlock_disk(overlay, r);

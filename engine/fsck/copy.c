@@ -147,7 +147,6 @@ struct refill {
 	void *table;
 	const struct sealed *evicted; /* if set, its marker supplies the last chunks */
 	struct disk_file *file;
-	uint8_t *page;
 	uint64_t received, lacking; /* chunks */
 };
 
@@ -155,10 +154,9 @@ static void refill_done(struct refill *refill)
 {
 	disk_close(refill->file);
 	free(refill->table);
-	free(refill->page);
 }
 
-static int refill_chunk(struct refill *refill, uint64_t page)
+static int refill_chunk(struct refill *refill, uint64_t page, uint8_t *data)
 {
 	const struct segment_range chunk = fsck_chunk(&refill->header, page);
 	const size_t size = (size_t)(chunk.to - chunk.from);
@@ -173,8 +171,8 @@ static int refill_chunk(struct refill *refill, uint64_t page)
 	memcpy(wanted.bytes, (uint8_t *)refill->table + SEALED_HEADER_SIZE + page * HASH_SIZE,
 	       HASH_SIZE);
 	if (!evicted || at < evicted->local_from ||
-	    disk_read_full(evicted->marker, refill->page, size, at - evicted->local_from) < 0)
-		r = fsck_read_copies(f, &chunk, refill->page, &wanted);
+	    disk_read_full(evicted->marker, data, size, at - evicted->local_from) < 0)
+		r = fsck_read_copies(f, &chunk, data, &wanted);
 	if (r < 0)
 		return r;
 	if (r == 0) {
@@ -184,17 +182,18 @@ static int refill_chunk(struct refill *refill, uint64_t page)
 	}
 	refill->received++;
 	fsck_set_intact(f, &chunk);
-	return disk_write(refill->file, refill->page, size, at);
+	return disk_write(refill->file, data, size, at);
 }
 
 /* Fetches the chunks beyond the first HAVE bytes, and gives the file its full size. */
 static int refill_file(struct refill *refill, uint64_t have)
 {
-	refill->page = malloc(PART_PAGE_SIZE);
-	int r = refill->page ? 0 : -ENOMEM;
+	uint8_t *data = malloc(PART_PAGE_SIZE);
+	int r = data ? 0 : -ENOMEM;
 
 	for (uint64_t i = have / PART_PAGE_SIZE; i < refill->header.page_count && r == 0; i++)
-		r = refill_chunk(refill, i);
+		r = refill_chunk(refill, i, data);
+	free(data);
 	/* Once the file has its size, only the record shows its holes to a shallow check. */
 	if (r == 0)
 		r = fsck_save_damage(refill->f, NULL);

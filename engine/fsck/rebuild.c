@@ -149,8 +149,11 @@ int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 
 int fsck_fill_as_lost(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
-	int r = 0;
+	struct disk_space space = {0};
 
+	int r = f->disk->ops->space(f->disk, &space);
+	if (r == 0 && to - segment->length > space.total + f->geometry.data_size)
+		return -EFBIG; /* this disk cannot have held them */
 	while (r >= 0 && segment->length < to)
 		r = add_part(f, segment, to, FILL_AS_LOST);
 	return r < 0 ? r : 0;

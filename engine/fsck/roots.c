@@ -110,8 +110,12 @@ static bool check_bytes(struct fsck *f, const struct root_record *record,
 		    ", which ends at %" PRIu64,
 		    record->root.seq, uuid_format(&segment->record.uuid, text), needed,
 		    segment->length);
-	fsck_need(segment, needed);
-	segment->damaged = true;
+	/* Only an open part can have held more. Otherwise the atom's header is corrupt. */
+	if (segment->record.state == CATALOGUE_OPEN &&
+	    needed - segment->length <= f->geometry.data_size) {
+		fsck_need(segment, needed);
+		segment->damaged = true;
+	}
 	return false;
 }
 
