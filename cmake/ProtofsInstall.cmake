@@ -87,6 +87,8 @@ if(TARGET protofs)
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/run" TYPE DIRECTORY FILES "")
 			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/etc/protofs/nfs" TYPE DIRECTORY FILES "")
 		endif()]] COMPONENT protofs)
+	install(FILES packaging/prometheus/protofs.rules.yml docker/grafana.json
+		DESTINATION ${CMAKE_INSTALL_DATADIR}/protofs COMPONENT protofs)
 	install(FILES packaging/completions/protofs.bash RENAME protofs
 		DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions COMPONENT protofs)
 	install(FILES packaging/completions/protofs.fish

@@ -26,7 +26,7 @@ enum {
 	STEP_SIZE = 1 << 20,
 	BYTES_PER_SECOND = 32 << 20,
 	REST_FACTOR = 3,       /* a slow or busy disk serves the scrub a quarter of the time */
-	BUCKET_TRIES_MAX = 60, /* a minute apart */
+	BUCKET_TRIES_MAX = 60, /* each waits a second longer: half an hour in all */
 };
 
 struct scrubber {
@@ -38,7 +38,7 @@ struct scrubber {
 
 	/* Only the thread uses these. */
 	uint64_t saved_ms;
-	unsigned failures; /* of consecutive steps */
+	unsigned failures; /* of consecutive steps in the bucket */
 
 	pthread_mutex_t saving; /* serializes writes of the file; before LOCK */
 	pthread_mutex_t lock;   /* guards the rest */
@@ -107,14 +107,12 @@ static struct engine_segment *seek(struct engine *e, struct scrub_pass *pass,
 	}
 }
 
-static void note_failure(struct scrubber *scrubber, const struct engine_segment_info *info, int r,
-			 const struct reterr *why)
+static void report_skip(struct scrubber *scrubber, const struct engine_segment_info *info, int r,
+			const struct reterr *why)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	if (scrubber->failures++ > 0)
-		return;
 	(void)reterr_set(
 		&event, r,
 		"the scrub cannot check segment %s: %.300s. `protofs status` shows what it has skipped",
@@ -139,10 +137,9 @@ static bool step_disk(struct scrubber *scrubber, struct engine_segment *segment,
 	pass->result.repaired += found.repaired;
 	pass->result.corrupt += found.corrupt;
 	if (r < 0 && r != -ENOENT) {
-		note_failure(scrubber, info, r, &why);
+		if (pass->result.skipped == 0)
+			report_skip(scrubber, info, r, &why);
 		pass->result.skipped += end - pass->offset;
-	} else {
-		scrubber->failures = 0;
 	}
 	/* The tail of a growing segment is not chased. */
 	pass->offset = end == info->durable ? UINT64_MAX : found.end > end ? found.end : end;
@@ -166,10 +163,11 @@ static bool step_bucket(struct scrubber *scrubber, const struct engine_segment_i
 		pass->result.verified += r == 0 && end > pass->offset ? end - pass->offset : 0;
 		pass->result.bad_blocks += r > 0;
 		scrubber->failures = 0;
-	} else if (r != -ENOENT && r != -EROFS) { /* removed; or another store uploads */
-		note_failure(scrubber, info, r, &why);
-		if (scrubber->failures < BUCKET_TRIES_MAX)
-			return false;
+	} else if (++scrubber->failures < BUCKET_TRIES_MAX) {
+		return false;
+	} else {
+		if (scrubber->failures == BUCKET_TRIES_MAX)
+			report_skip(scrubber, info, r, &why);
 		pass->result.skipped += info->durable - pass->offset;
 	}
 	pass->offset = r < 0 ? UINT64_MAX : next;
@@ -232,8 +230,9 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 		(void)!save(scrubber, NULL); /* the end of the pass reports a lasting failure */
 		scrubber->saved_ms = began_ms;
 	}
-	return done ? rest_ms(pass.result.verified - verified, clock_now_ms() - began_ms)
-		    : MINUTE_MS;
+	if (!done)
+		return (scrubber->failures + UINT64_C(1)) * 1000;
+	return rest_ms(pass.result.verified - verified, clock_now_ms() - began_ms);
 }
 
 /* ---- The thread ----------------------------------------------------------------------------- */

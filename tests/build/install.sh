@@ -14,6 +14,7 @@ cd "$top"
 ls -d protofs/var/lib/protofs protofs/usr/share/doc/protofs/{README.md,docs/guide/{s3,cluster,backups}.md} \
 	protofs/usr/sbin/{{mount,umount}.fuse.protofs,umount.fuse} protofs/etc/protofs/{run,nfs} protofs/usr/lib/systemd/system-generators/protofs-generator \
 	protofs/usr/share/{bash-completion/completions/protofs,zsh/vendor-completions/_protofs,fish/vendor_completions.d/protofs.fish} \
+	protofs/usr/share/protofs/{protofs.rules.yml,grafana.json} \
 	engine-dev/usr/include/protofs-engine/engine/{engine,disk}.h \
 	engine-dev/usr/include/protofs-engine/base/{array,attr,buf,clock,cond,digits,fd,hash,hex,invariant}.h \
 	engine-dev/usr/include/protofs-engine/base/{io,le,mutation,reterr,sleeper,slice,uuid}.h \

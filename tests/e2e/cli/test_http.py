@@ -152,6 +152,8 @@ def test_a_browser_shows_a_cluster_and_names_as_text():
             write(mnt / ".ctl/supervisors", f"export:standby *:2049 /{HOSTILE[0]}".encode())
             tab.open(ask.url)
             wait_for(lambda: HOSTILE[0] in tab.text("#nfs") and "Quota" in tab.text("#space"), "the export and the quota")
+            protofs("scrub", mnt)
+            wait_for(lambda: "MiB verified" in tab.text("#store"), "the last scrub")
             write(mnt / ".ctl/supervisors", b"export:none *:2049 /")
             for selector, text in (("#verdict", "Healthy"), ("#tiles", "Up to date"), ("#tiles", "Leader"), ("#members", "(this one)"),
                                    ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB")):
@@ -251,7 +253,7 @@ def test_the_board_for_grafana_shows_metrics_that_exist():
             check_eq(shown - set(re.findall(r"^\w+", ask("/metrics")[2], re.MULTILINE)), set(), "metrics that there are not")
 
 
-def test_the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
+def test_the_manual_and_the_alerts_name_the_metrics_and_reasons_that_exist():
     documented = set()
     for section in read_text(f"{CHECKOUT}/docs/reference/metrics.md").split("Prefix: `")[1:]:
         cells = " ".join(re.findall(r"^\|(.*?)\|", section, re.MULTILINE))
@@ -267,6 +269,11 @@ def test_the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
     check_eq(documented ^ exported, set(), "metrics that only one side has")
     reasons = re.findall(r"`(\w+)` \| (?:failed|degraded)", read_text(f"{CHECKOUT}/docs/operations/running.md"))
     check_eq(set(reasons) ^ set(re.findall(r'reason="(\w+)"', text)), set(), "reasons that only one side has")
+    rules = read_text(f"{CHECKOUT}/packaging/prometheus/protofs.rules.yml")
+    check_eq(set(re.findall(r"protofs_\w+", rules)) - exported, set(), "unknown metrics in the alert rules")
+    for metric, states in re.findall(r'(\w+)\{state=~?"(.*?)"', rules):
+        for state in states.split("|"):
+            check_in(f'{metric}{{state="{state}"}}', text, "a state in the alert rules")
 
 
 def test_a_full_disk_is_503_until_space_is_freed():
