@@ -294,12 +294,13 @@ static void advise(const struct scrub *scrub, const struct target *target)
 		return;
 	char *store = NULL;
 	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
-	if (member)
+	if (member && target->ops->mounted)
 		fsck_advise_member(store);
+	else if (member)
+		log_error("'%s' is damaged: mount it and scrub again, to repair it from the other members", target->path);
 	else
-		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
-			  "`protofs fsck`",
-			  target->path);
+		log_error("'%s' is damaged: restore or delete the named files and run `protofs gc`, or "
+			  "repair the unmounted store with `protofs fsck --deep --repair`", target->path);
 	if (!member && target->ops->mounted)
 		log_warning(
 			"before you unmount it, copy out your important files, and run `protofs "

@@ -22,6 +22,7 @@ int ctl_scrub_start(struct fs *fs, struct scrubber **ret)
 		.store = mount->store && mount->store[0] == '/' ? mount->store : NULL, /* or mem: */
 		.properties = writes ? mount->properties : NULL,
 		.cloud = follower ? NULL : mount->cloud,
+		.has_copies = mount->cloud || mount->cluster,
 		.report = report,
 		.arg = fs,
 	};

@@ -7,6 +7,8 @@
  * Each phase visits the segments by number. The disk comes first, so that an outage of the bucket
  * does not delay it. The position is saved once a minute and at a stop, and the next mount or role
  * continues there. scrub_interval=off suspends a pass.
+ *
+ * Between steps and passes, the thread also restores known corrupt ranges from the copies.
  */
 #include "fs/scrub/scrubber.h"
 
@@ -23,6 +25,7 @@
 enum {
 	MS_NS = 1000000,
 	MINUTE_MS = 60000,
+	HEAL_PAUSE_MAX_MS = 24 * 60 * MINUTE_MS,
 	STEP_SIZE = 1 << 20,
 	BYTES_PER_SECOND = 32 << 20,
 	REST_FACTOR = 3,       /* a slow or busy disk serves the scrub a quarter of the time */
@@ -38,6 +41,7 @@ struct scrubber {
 
 	/* Only the thread uses these. */
 	uint64_t saved_ms;
+	uint64_t heal_ms, heal_pause_ms; /* the next attempt, and its backoff */
 	unsigned failures; /* of consecutive steps in the bucket */
 
 	pthread_mutex_t saving; /* serializes writes of the file; before LOCK */
@@ -163,9 +167,9 @@ static bool step_bucket(struct scrubber *scrubber, const struct engine_segment_i
 		pass->result.verified += r == 0 && end > pass->offset ? end - pass->offset : 0;
 		pass->result.bad_blocks += r > 0;
 		scrubber->failures = 0;
-	} else if (++scrubber->failures < BUCKET_TRIES_MAX) {
-		return false;
-	} else {
+	} else if (r != -ENOENT && r != -EROFS) { /* not uploaded; or another store owns the bucket */
+		if (++scrubber->failures < BUCKET_TRIES_MAX)
+			return false;
 		if (scrubber->failures == BUCKET_TRIES_MAX)
 			report_skip(scrubber, info, r, &why);
 		pass->result.skipped += info->durable - pass->offset;
@@ -277,11 +281,47 @@ static bool sleep_for(struct scrubber *scrubber, uint64_t wait_ms)
 	return !stopping;
 }
 
+/* Returns false at a stop. */
+static bool heal_range(struct scrubber *scrubber, const struct segment_range *range)
+{
+	struct engine *e = scrubber->options.engine;
+	struct engine_segment *segment = engine_segment_find(e, &range->segment);
+
+	for (uint64_t at = range->from; segment && at < range->to; at += ENGINE_PAGE_SIZE) {
+		const uint64_t began_ms = clock_now_ms();
+		struct engine_scrubbed found = {0};
+
+		/* After one failure, the rest of the range waits for the next attempt. */
+		if (engine_scrub(e, segment, at, at + 1, false, &found, NULL) < 0 || found.repaired + found.verified == 0)
+			segment = NULL;
+		if (!sleep_for(scrubber, rest_ms(ENGINE_PAGE_SIZE, clock_now_ms() - began_ms)))
+			return false;
+	}
+	return true;
+}
+
+/* A range stays corrupt if a backup or an offline scrub found it, or if the copies were unreachable. */
+static bool heal(struct scrubber *scrubber)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0};
+
+	if (!scrubber->options.has_copies || clock_now_ms() < scrubber->heal_ms ||
+	    engine_damage_list_live(scrubber->options.engine, ENGINE_DAMAGE_CORRUPT, &corrupt) < 0)
+		return true;
+	for (size_t i = 0; i < corrupt.count; i++)
+		if (!heal_range(scrubber, &corrupt.items[i]))
+			return false;
+	const uint64_t pause_ms = corrupt.count ? 2 * scrubber->heal_pause_ms + MINUTE_MS : 0;
+	scrubber->heal_pause_ms = pause_ms < HEAL_PAUSE_MAX_MS ? pause_ms : HEAL_PAUSE_MAX_MS;
+	scrubber->heal_ms = clock_now_ms() + scrubber->heal_pause_ms;
+	return true;
+}
+
 static void *run(void *arg)
 {
 	struct scrubber *scrubber = arg;
 
-	for (uint64_t wait_ms = 0; sleep_for(scrubber, wait_ms);)
+	for (uint64_t wait_ms = work(scrubber); sleep_for(scrubber, wait_ms) && heal(scrubber);)
 		wait_ms = work(scrubber);
 	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
 		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */

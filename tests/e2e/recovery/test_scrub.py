@@ -164,6 +164,33 @@ def test_the_disk_and_the_bucket_repair_each_other():
         store.fsck("--deep", "--cloud")
 
 
+def test_a_mount_repairs_known_damage_without_a_read_or_a_scrub():
+    with clouded() as store, store.mount() as mnt:
+        put(mnt, content := random_bytes(MIB))
+        flush(mnt)
+        mnt.umount()
+        corrupt(store / "segments", content)
+        refused("scrub", store)
+        check_eq(reasons(store), ["corrupt"], "the unmounted store")
+        mnt.start()
+        protofs("config", "set", mnt, "scrub_interval=off")  # a change of settings saves the wait of a minute
+        wait_for(lambda: reasons(mnt) == [], "the repair")
+        mnt.umount()
+        store.fsck("--deep")
+
+
+def test_the_scrub_of_the_bucket_names_data_that_is_only_there():
+    with clouded() as store, Store(init=False) as owner:
+        with store.mount() as mnt:
+            write(mnt / "file", content := random_bytes(MIB))
+            flush(mnt)
+        protofs("clone", f"file://{store.cloud.dir}", owner, "--take-over")
+        shutil.rmtree(owner / "cloud_page_cache", ignore_errors=True)  # a cached block would repair the object
+        corrupt(store.cloud.dir, content)
+        with owner.mount("scrub_interval=1s", "scrub_bucket=yes") as mnt:
+            wait_for(lambda: damaged(mnt) == ["corrupt: 'file'"], "the file's name", interval=0.1)
+
+
 def test_a_follower_repairs_itself_from_its_peers():
     with Cluster(3, "scrub_interval=1s") as cluster:
         put(cluster.leader(), content := random_bytes(MIB))
