@@ -297,10 +297,14 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	if (member && target->ops->mounted)
 		fsck_advise_member(store);
 	else if (member)
-		log_error("'%s' is damaged: mount it and scrub again, to repair it from the other members", target->path);
+		log_error(
+			"'%s' is damaged: mount it and scrub again, to repair it from the other members",
+			target->path);
 	else
-		log_error("'%s' is damaged: restore or delete the named files and run `protofs gc`, or "
-			  "repair the unmounted store with `protofs fsck --deep --repair`", target->path);
+		log_error(
+			"'%s' is damaged: restore or delete the named files and run `protofs gc`, or "
+			"repair the unmounted store with `protofs fsck --deep --repair`",
+			target->path);
 	if (!member && target->ops->mounted)
 		log_warning(
 			"before you unmount it, copy out your important files, and run `protofs "

@@ -42,7 +42,7 @@ struct scrubber {
 	/* Only the thread uses these. */
 	uint64_t saved_ms;
 	uint64_t heal_ms, heal_pause_ms; /* the next attempt, and its backoff */
-	unsigned failures; /* of consecutive steps in the bucket */
+	unsigned failures;               /* of consecutive steps in the bucket */
 
 	pthread_mutex_t saving; /* serializes writes of the file; before LOCK */
 	pthread_mutex_t lock;   /* guards the rest */
@@ -167,7 +167,8 @@ static bool step_bucket(struct scrubber *scrubber, const struct engine_segment_i
 		pass->result.verified += r == 0 && end > pass->offset ? end - pass->offset : 0;
 		pass->result.bad_blocks += r > 0;
 		scrubber->failures = 0;
-	} else if (r != -ENOENT && r != -EROFS) { /* not uploaded; or another store owns the bucket */
+	} else if (r != -ENOENT &&
+		   r != -EROFS) { /* not uploaded; or another store owns the bucket */
 		if (++scrubber->failures < BUCKET_TRIES_MAX)
 			return false;
 		if (scrubber->failures == BUCKET_TRIES_MAX)
@@ -292,7 +293,8 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 		struct engine_scrubbed found = {0};
 
 		/* After one failure, the rest of the range waits for the next attempt. */
-		if (engine_scrub(e, segment, at, at + 1, false, &found, NULL) < 0 || found.repaired + found.verified == 0)
+		if (engine_scrub(e, segment, at, at + 1, false, &found, NULL) < 0 ||
+		    found.repaired + found.verified == 0)
 			segment = NULL;
 		if (!sleep_for(scrubber, rest_ms(ENGINE_PAGE_SIZE, clock_now_ms() - began_ms)))
 			return false;

@@ -13,7 +13,7 @@ struct scrubber_options {
 	const char *store;                      /* as for scrub_record_load() */
 	const struct fs_properties *properties; /* NULL: only show the record, and write nothing */
 	const struct fs_cloud *cloud;           /* may be NULL */
-	bool has_copies; /* a bucket, or other members */
+	bool has_copies;                        /* a bucket, or other members */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
 };

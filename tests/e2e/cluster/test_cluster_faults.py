@@ -49,18 +49,17 @@ def test_damaged_bytes_are_read_from_another_member():
             cluster.leader()
             whole.start()
             cluster.wait_in_sync()
+        new = cluster.add()
+        cluster.wait_in_sync()
         term = cluster.leader().state()["term"]
         for member in damaged:
             for name in names:
                 check_eq(read(member / name), content, f"{name} on {member.name}")
             check_in("read from another member", errors_text(member), "what it says")
-            check_in("protofs_damaged 1", read_text(member / ".ctl/metrics"), "its metrics")
-            check_in("DAMAGED", read_text(member / ".ctl/status"), "its status")
-            check_in("do not match their checksum", protofs("scrub", member, ok=1).err, "what scrub says")
+            check_eq(protofs("scrub", member).err, "", "what is left for a scrub to repair")
+            check_eq(stats(member)["corrupt_bytes"], 0, "known damage")
         check_eq(cluster.leader().state()["term"], term, "the term, as damage is no reason for an election")
         protofs("scrub", whole)
-        new = cluster.add()
-        cluster.wait_in_sync()
         protofs("scrub", new)
         for member in cluster.members[:]:
             member.mount.umount()
@@ -96,7 +95,12 @@ def test_a_member_whose_files_are_broken_shows_the_right_bytes():
             member.start()
             check_in("read from another member", errors_text(member), f"what the mount has found after {what}")
             check_eq([read(member / name) == content for name in names], [True, True], f"the bytes after {what}")
-            check_in("cluster remove", protofs("scrub", member, ok=1).err, f"what scrub advises after {what}")
+            if pattern.startswith("segments"):  # data is repaired in place, but checksum tables and indexes are not
+                protofs("scrub", member)
+            else:
+                check_in("cluster remove", protofs("scrub", member, ok=1).err, f"what scrub advises after {what}")
+                check_in("\nprotofs_damaged 1\n", read_text(member / ".ctl/metrics"), "its metrics")
+                check_in("DAMAGED", read_text(member / ".ctl/status"), "its status")
             member.mount.umount()
             for path, data in whole.items():
                 write(path, data)

@@ -123,7 +123,9 @@ def test_the_schedule_is_a_property():
 
 def test_a_scrub_continues_after_an_unmount():
     with Store() as store, store.mount("scrub_interval=1s") as mnt:
-        pointer = put(mnt, random_bytes(MIB) * 24)
+        mnt.umount()
+        pointer = put(store, random_bytes(MIB) * 24)
+        mnt.start()
 
         def interrupt():
             await_status(mnt, "a scrub under way", lambda now: now["scrub_progress_bytes"] > 2 * MIB)
