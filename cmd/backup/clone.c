@@ -25,7 +25,7 @@
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
-#include "engine/engine.h"
+#include "engine/damage.h"
 #include "engine/follow.h"
 #include "fs/fs.h"
 #include "process/log.h"
@@ -215,6 +215,8 @@ static int take_over(const char *path, const struct settings *settings, uint64_t
 		r = restore_loss_accept(store.engine, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
+	if (r < 0 && store.engine && engine_damage_bytes(store.engine, ENGINE_DAMAGE_CORRUPT) > 0)
+		r = -EBADMSG;
 	return finish(&store, r, err);
 }
 
@@ -327,7 +329,11 @@ static int run(struct clone *clone, struct reterr *err)
 	if (clone->take_over) {
 		r = take_over(clone->slots[1], &clone->settings, clone->point.manifest,
 			      clone->options.accept || clone->salvaged, err);
-		if (r < 0)
+		if (r == -EBADMSG && !store_is_clone(clone->slots[1]))
+			log_warning(
+				"'%s' was created, but the bucket has a corrupt object. To list the lost files and go on, remove that store and repeat this command with --allow-data-loss",
+				clone->slots[1]);
+		else if (r < 0)
 			log_warning(
 				"'%s' was created, but has not taken over; finish with `protofs mount -o take_over`",
 				clone->slots[1]);

@@ -153,6 +153,15 @@ def test_deltas_and_atoms_after_a_hole_are_served():
                         check_eq(read(there / f"atoms/{pointer}"), data, "its atom")
 
 
+def test_a_take_over_that_meets_a_corrupt_delta_says_what_to_do():
+    with owned() as (site, mnt):
+        site.add(mnt, "a", "b")
+        mnt.kill9()
+        corrupt(site.objects(*site.segments(DATA))[-1])
+        refused(*TAKE_OVER, site.url, f"{site.base}/new", says=["corrupt", LOSS])
+        site.check_recovery(TAKE_OVER, LOSS, lost=["b"])
+
+
 def test_no_manifest_is_indispensable():
     with owned() as (site, mnt):
         site.add(mnt, "a")
