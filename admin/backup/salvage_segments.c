@@ -7,6 +7,7 @@
 #include "base/le.h"
 #include "cloud/backend/block_list.h"
 #include "engine/engine.h"
+#include "engine/part/class.h"
 #include "store/adapters/segments.h"
 #include "store/follow/catch_up.h"
 #include "store/remote/cloud.h"
@@ -47,27 +48,14 @@ static int read_object(void *arg, const struct block_object *object)
 	return salvage_is_damage(r) ? 0 : r;
 }
 
-/* Any other segment counts as imported, which suits atoms and the tree alike. */
+/* Atoms count as imported, as after a restore. */
 static uint8_t class_of(const struct start *start, const struct uuid *uuid)
 {
-	const uint8_t format = start->size >= ENGINE_FRAME_HEADER_SIZE
-				       ? start->bytes[ENGINE_FRAME_HEADER_SIZE - 1]
-				       : ENGINE_FORMAT_RAW;
+	const enum engine_class class = start->size >= ENGINE_FRAME_HEADER_SIZE
+						? class_by_first_frame(uuid, start->bytes)
+						: ENGINE_CLASS_RESTORED;
 
-	if (format == ENGINE_FORMAT_SMALL_FILE)
-		return ENGINE_CLASS_META;
-	if (!uuid_is_ordered(uuid))
-		return CLOUD_CLASS_FILELESS;
-	switch (format) {
-	case FORMAT_LOG_HEADER:
-		return ENGINE_CLASS_TREE_LOG;
-	case FORMAT_DATA:
-		return ENGINE_CLASS_TREE_DATA;
-	case FORMAT_BLOCK:
-		return ENGINE_CLASS_TREE_RUN;
-	default:
-		return CLOUD_CLASS_FILELESS;
-	}
+	return engine_class_is_tree(class) || class == ENGINE_CLASS_META ? (uint8_t) class : CLOUD_CLASS_FILELESS;
 }
 
 static bool has_bytes(const struct restore_point *point, const struct uuid *uuid, uint64_t length)

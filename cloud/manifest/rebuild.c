@@ -104,7 +104,7 @@ static int add_wholly_lost(struct manifest_chain *chain, struct manifest *found,
 static int apply(const struct census *census)
 {
 	struct manifest_chain *chain = census->chain;
-	CLEANUP(manifest_done) struct manifest found = {0};
+	struct manifest found = {0};
 
 	found.segments = calloc(census->count - chain->count + chain->newest.lost.count + 1,
 				sizeof(*found.segments));
@@ -120,7 +120,10 @@ static int apply(const struct census *census)
 				.uuid = extent->uuid, .length = length_of_unlisted(chain, extent)};
 	}
 	int r = manifest_chain_add(chain, found.segments, found.segment_count, census->err);
-	return r < 0 ? r : add_wholly_lost(chain, &found, census->err);
+	if (r == 0)
+		r = add_wholly_lost(chain, &found, census->err);
+	manifest_done(&found);
+	return r;
 }
 
 int rebuild_chain(struct block_store *store, struct reterr *err, struct manifest_chain *ret)

@@ -519,7 +519,7 @@ static int find(struct block_store *store, const struct manifest_chain *chain, u
 		bool check_tails, enum tolerance tolerance, struct reterr *err,
 		struct restore_point *ret)
 {
-	CLEANUP(walk_done) struct walk w = {0};
+	struct walk w;
 	struct restore_point point = {.manifest = 0};
 
 	int r = cover_all(store, chain, check_tails, tolerance > TOLERATE_NOTHING, err, &w);
@@ -527,6 +527,7 @@ static int find(struct block_store *store, const struct manifest_chain *chain, u
 		w.coverage[i].length = chain->segments[i].segment.length;
 	if (r == 0)
 		r = fill(&w, err, &point);
+	walk_done(&w);
 	if (r == 0 && point.gap > point.manifest)
 		r = move_to_gap(store, &point, err);
 	if (r == 0 && tolerance < TOLERATE_MANIFESTS)

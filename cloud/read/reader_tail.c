@@ -343,10 +343,28 @@ static int fail_with(const struct reterr *why, struct reterr *err)
 	return why->code;
 }
 
+/* Fills DATA from COVERED up to TO out of DELTA, and compares what was there. Results as compare(). */
+static int take_delta(struct cloud_reader *reader, const struct tail *tail,
+		      const struct delta *delta, const struct location *location, uint8_t *data,
+		      uint64_t covered, uint64_t to, struct reterr *err)
+{
+	const uint64_t begin = location->offset;
+	const uint64_t from = delta->from > begin ? delta->from : begin;
+	const uint64_t known = to < covered ? to : covered;
+	int r = 0;
+
+	if (from < known)
+		r = compare(reader, tail, delta, location->access, data + (from - begin), from,
+			    known, err);
+	if (r == 0 && to > covered)
+		r = read_delta(reader, tail, delta, location->access, data + (covered - begin),
+			       covered, to, err);
+	return r;
+}
+
 int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct location *location,
 	      void *data, size_t size, size_t *ret, struct reterr *err)
 {
-	uint8_t *bytes = data;
 	uint64_t begin = location->offset, end = begin + size, covered = begin;
 	struct reterr corrupt = tail->invalid; /* matters unless other deltas have its bytes */
 	struct reterr why = {0};
@@ -357,18 +375,10 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 		if (delta->to <= begin)
 			continue;
 		wanted = want(reader, tail, i, wanted, location->access, begin, end);
-		uint64_t from = delta->from > begin ? delta->from : begin;
-		uint64_t to = delta->to < end ? delta->to : end;
-		uint64_t known = to < covered ? to : covered;
-		int r = 0;
-		if (from < known)
-			r = compare(reader, tail, delta, location->access, bytes + (from - begin),
-				    from, known, &why);
-		if (r == 0 && to > covered) {
-			r = read_delta(reader, tail, delta, location->access,
-				       bytes + (covered - begin), covered, to, &why);
-			covered = r == 0 ? to : covered;
-		}
+		const uint64_t to = delta->to < end ? delta->to : end;
+		int r = take_delta(reader, tail, delta, location, data, covered, to, &why);
+		if (r == 0 && to > covered)
+			covered = to;
 		if (r == -EBADMSG)
 			corrupt = why;
 		else if (r != 0)

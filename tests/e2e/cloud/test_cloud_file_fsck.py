@@ -240,7 +240,7 @@ def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
         # A store that lacks the bytes too must not report the remote as complete. Other uploads continue.
         os.unlink(key)
         with cloned(store, "--accept") as other, other.mount() as there:
-            check_second_block_lost(there / f"wal/{name}", segments[name])
+            check_second_block_lost(there, name, segments[name])
         store.fsck("--cloud", "--repair")
         with cloned(store, "--take-over") as other, other.mount(QUICK) as there:
             os.unlink(key)
@@ -339,11 +339,10 @@ def test_a_bucket_directory_is_restored():
         refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
 
 
-def check_second_block_lost(path, data):
-    with open(path, "rb", buffering=0) as file:
-        check_eq(os.pread(file.fileno(), BLOCK, 0), data[:BLOCK], "the bytes before the hole")
-        check_errno(errno.EIO, "reading the hole", os.pread, file.fileno(), 1, BLOCK)
-        check_eq(os.pread(file.fileno(), len(data), 2 * BLOCK), data[2 * BLOCK:], "the bytes after it")
+def check_second_block_lost(mnt, name, data):
+    """wal/ serves copies, so it has zeros for lost bytes."""
+    check_eq(read(mnt / f"wal/{name}"), data[:BLOCK] + bytes(BLOCK) + data[2 * BLOCK:], "the bytes around the hole")
+    check_in(f"'wal/{name}', from byte {BLOCK} to byte {2 * BLOCK - 1}", read_text(mnt / ".ctl/lost"), ".ctl/lost")
 
 
 def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
@@ -361,7 +360,7 @@ def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
             check_in(f"{key}: bytes {BLOCK} to {2 * BLOCK}", done.err, "the warning")
             check_eq(done.err.count("not restored"), 1, "warnings")
             with other.mount() as there:
-                check_second_block_lost(there / f"wal/{name}", segments.pop(name))
+                check_second_block_lost(there, name, segments.pop(name))
                 for segment, data in segments.items():
                     check_eq(read(there / f"wal/{segment}"), data, "a restored segment")
                 check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")

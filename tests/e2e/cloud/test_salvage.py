@@ -28,7 +28,8 @@ class Site:
         return sorted(glob.glob(f"{self.bucket}/roots/*"))
 
     def segments(self, kind):
-        return sorted({entry["uuid"] for path in self.manifests() for entry in json.loads(read(path))["segments"] if entry["class"] == kind})
+        entries = (entry for path in self.manifests() for entry in json.loads(read(path))["segments"])
+        return sorted({entry["uuid"] for entry in entries if entry["class"] == kind})
 
     def objects(self, segment):
         return sorted(glob.glob(f"{self.bucket}/wal/{segment}/*"))
@@ -76,7 +77,7 @@ class Site:
 def owned(*init_args):
     with temporary_dir() as base:
         site = Site(base, *init_args)
-        with Store(*site.init_args) as site.store, site.store.mount() as mnt:
+        with Store(*site.init_args) as store, store.mount("upload_interval=1h") as mnt:
             yield site, mnt
 
 

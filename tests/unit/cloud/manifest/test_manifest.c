@@ -358,8 +358,8 @@ START_TEST(test_older_record_of_a_segment)
 {
 	enum { SIZE_AT = 8, CREATED_SIZE = 8 };
 	struct seen seen = {.items = 0};
-	const struct upload_record_visitor visitor = {see_chain, see_segment, see_manifest,
-						      see_fenced, &seen};
+	const struct upload_record_visitor visitor = {see_chain,  see_segment, see_manifest,
+						      see_fenced, NULL,        &seen};
 	const struct upload_segment segment = {.full = 65536, .tail_count = 3, .created_ns = 77};
 	CLEANUP(buf_done) struct buf record = {.max = 0};
 	ck_assert_int_eq(upload_record_begin(&record), 0);
@@ -378,8 +378,8 @@ END_TEST
 START_TEST(test_record)
 {
 	struct seen seen = {.items = 0};
-	const struct upload_record_visitor visitor = {see_chain, see_segment, see_manifest,
-						      see_fenced, &seen};
+	const struct upload_record_visitor visitor = {see_chain,  see_segment, see_manifest,
+						      see_fenced, NULL,        &seen};
 	struct upload_chain chain = {.block_size = 65536, .n = 5, .epoch = 2, .run_count = 2};
 	chain.root = (struct source_root){.seq = 8, .payload_size = 3};
 	chain.runs[1] = (struct manifest_run){.n = 4, .entries = 9};
