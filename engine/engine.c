@@ -366,6 +366,23 @@ static int load(struct engine *e, struct reterr *err)
 	return r;
 }
 
+static void report_healed(struct engine *e, const char *path)
+{
+	struct reterr event;
+
+	(void)reterr_set(&event, -EBADMSG, "%s was corrupt or missing, and is restored from its copy: check the disk", path);
+	engine_report(e, &event);
+}
+
+/* Gives the superblock and the catalogue all their copies. After a failure, the next open retries. */
+static void heal_metadata(struct engine *e)
+{
+	if (superblock_heal(e) == 0 && e->superblock.bad_copies)
+		report_healed(e, SUPERBLOCK_PATH);
+	if (catalogue_heal(e->catalogue, NULL) == 0 && catalogue_was_restored(e->catalogue))
+		report_healed(e, CATALOGUE_PATH);
+}
+
 int engine_open(struct disk *disk, const struct engine_options *options, struct reterr *err,
 		struct engine **ret)
 {
@@ -382,6 +399,7 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 	r = load(e, err);
 	if (r == 0 && !engine_is_read_only(e)) {
 		e->opened.writable = true;
+		heal_metadata(e);
 		r = background_start(e);
 	}
 	if (r == 0)
@@ -422,6 +440,7 @@ int engine_close(struct engine *e, struct reterr *err)
 		int sealed = engine_seal(e, NULL, r == 0 ? err : NULL);
 		if (r == 0)
 			r = sealed;
+		(void)!catalogue_heal(e->catalogue, NULL); /* a full disk may have broken the mirror */
 		/* Clean-shutdown marks: an unreadable last record is now corrupt, not torn. */
 		if (r == 0)
 			r = root_log_mark(e->root_log, err);
@@ -429,6 +448,7 @@ int engine_close(struct engine *e, struct reterr *err)
 			r = catalogue_mark(e->catalogue, err);
 		if (r == 0)
 			r = journal_mark(e->journal, err);
+		root_log_copy_newest(e->root_log);
 	}
 	destroy(e);
 	return r;

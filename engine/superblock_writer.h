@@ -30,5 +30,7 @@ MUST_CHECK int superblock_change_end(struct engine *e, const struct superblock *
  */
 MUST_CHECK int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
 				  uint64_t ro_compat, struct reterr *err);
+/* During the open: rewrites the copies that are corrupt, missing or out of date. */
+MUST_CHECK int superblock_heal(struct engine *e);
 
 #endif

@@ -2,6 +2,7 @@
 #include "store/store.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -9,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/fd.h"
 #include "base/io.h"
 #include "codec/text.h"
 #include "engine/disk.h"
@@ -20,6 +22,8 @@
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/config/settings.h"
+#include "store/config/settings_copy.h"
+#include "store/config/superblock_file.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/local_loss.h"
@@ -170,12 +174,15 @@ int store_geometry_at(const char *path, struct store_geometry *ret)
 
 bool store_exists(const char *path)
 {
-	char superblock[PATH_MAX];
+	CLEANUP(fd_close) int directory = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	struct superblock spare;
 	struct stat st;
 
-	return snprintf(superblock, sizeof(superblock), "%s/" SUPERBLOCK_PATH, path) <
-		       (int)sizeof(superblock) &&
-	       stat(superblock, &st) == 0 && S_ISREG(st.st_mode);
+	if (directory < 0)
+		return false;
+	if (fstatat(directory, SUPERBLOCK_PATH, &st, 0) == 0)
+		return S_ISREG(st.st_mode);
+	return superblock_file_read(directory, &spare) == 0;
 }
 
 bool store_is_clone(const char *path)
@@ -279,6 +286,8 @@ static int open_without_cloud(struct store *store, const char *path,
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
+	if (!stats.read_only && !stats.segments_remote && !store_is_memory(path) && settings_copy_follow(path))
+		log_warning("'%s': nothing is uploaded, because its " SETTINGS_FILE " is missing: rename " SETTINGS_REMOVED_FILE " to restore it, or delete that file", path);
 	if (stats.segments_remote) {
 		store_cloud_unknown(stats.segments_remote, stats.bytes_remote, &unknown);
 		log_warning("'%s': %s", path, unknown.text);
@@ -304,6 +313,8 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 		r = store_cloud_connect(store->cloud, err);
 	if (r < 0)
 		return r;
+	if (!options->read_only && !store_is_memory(path))
+		(void)settings_copy_follow(path);
 	store_cloud_engine_options(store->cloud, &with);
 	r = store_open(store, &with, err);
 	if (r == 0)

@@ -190,7 +190,10 @@ int fsck_check_catalogue(struct fsck *f)
 	int r = catalogue_open(f->disk, &f->superblock.store, true, collect_record, f, &finding,
 			       &catalogue);
 	f->catalogue_torn = catalogue && catalogue_was_torn(catalogue);
+	f->catalogue_mirrored = catalogue && catalogue_was_restored(catalogue);
 	catalogue_close(catalogue);
+	if (r == 0 && f->catalogue_mirrored)
+		r = reterr_set(&finding, -EBADMSG, "catalogue: it is corrupt or missing; its mirror is used");
 	if (r == -EBADMSG || r == -ENOENT) {
 		f->catalogue_damaged = f->catalogue_unsound = true;
 		drop_superseded(f);
@@ -248,9 +251,9 @@ int fsck_confirm_catalogue(struct fsck *f)
 		return 0;
 	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, NULL, NULL,
 			       &catalogue);
+	if (r == 0 && !catalogue_was_restored(catalogue))
+		r = -EAGAIN;
 	catalogue_close(catalogue);
-	if (r == 0)
-		return -EAGAIN;
 	return r == -EBADMSG || r == -ENOENT ? 0 : r;
 }
 
@@ -363,7 +366,7 @@ static bool inherits(const struct fsck *f)
 /* An inherited segment has no local files, so the loss of its record cannot be detected. */
 static void report_inherited(struct fsck *f)
 {
-	if (!inherits(f))
+	if (f->catalogue_mirrored || !inherits(f))
 		return;
 	f->result.unmended++;
 	fsck_damage(f, "catalogue: segments that this clone has inherited may be missing now, and "

@@ -7,6 +7,7 @@
  * catalogue_format.c has the format, and log_file.h the write protocol. Further invariants:
  *  6. The table reflects acknowledged records only. A BROKEN file is rebuilt from it.
  *  7. On a full disk, RESERVE_RECORDS slots are kept for records other than OPEN.
+ *  8. A READY mirror has the same records in the same slots.
  *
  * `lock` guards the queue and the table. The flag `leading` guards the group leader's state during
  * I/O, which runs without the lock.
@@ -21,7 +22,10 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
+#include "base/le.h"
+#include "engine/engine.h"
 #include "engine/meta/catalogue_format.h"
+#include "engine/meta/catalogue_mirror.h"
 #include "engine/meta/catalogue_table.h"
 #include "engine/meta/log_file.h"
 
@@ -43,7 +47,7 @@ struct put {
 
 struct catalogue {
 	struct uuid store;
-	bool was_torn;
+	bool was_torn, was_restored;
 
 	pthread_mutex_t lock;
 	pthread_cond_t finished; /* a leader has finished */
@@ -53,6 +57,7 @@ struct catalogue {
 
 	/* The leader's. */
 	struct log_file log; /* read-only also if it is damaged */
+	struct log_file mirror; /* FOUND: none is kept */
 	bool last_is_mark;
 	uint8_t buffer[GROUP_MAX * CATALOGUE_RECORD_SIZE];
 };
@@ -60,16 +65,20 @@ struct catalogue {
 /* ---- A whole new file ---- */
 
 static int encode_table(const struct uuid *store, const struct catalogue_table *table,
-			struct buf *buf)
+			bool mirrored, struct buf *buf)
 {
+	struct uuid random = {0};
+
 	if (table->count > CATALOGUE_SLOT_MAX)
 		return -EFBIG;
 	buf->max = catalogue_slot_offset(table->count);
 	int r = buf_append_zeros(buf, buf->max);
+	if (r == 0 && mirrored)
+		r = uuid_random(&random);
 	if (r < 0)
 		return r;
 
-	struct catalogue_header header = {.store = *store, .base_count = (uint32_t)table->count};
+	struct catalogue_header header = {.store = *store, .base_count = (uint32_t)table->count, .generation = load_le64(random.bytes)};
 	catalogue_encode_header(&header, buf->data);
 	for (size_t i = 0; i < table->count; i++) {
 		struct catalogue_entry entry = {.record = table->records[i], .slot = (uint32_t)i};
@@ -78,31 +87,35 @@ static int encode_table(const struct uuid *store, const struct catalogue_table *
 	return 0;
 }
 
-/* Writes TABLE to a new file for LOG. */
-static int draft_table(const struct log_file *log, const struct uuid *store,
-		       const struct catalogue_table *table, struct log_file *ret)
+/* Writes CONTENTS to a new file for LOG. */
+static int draft_table(const struct log_file *log, const struct buf *contents, struct log_file *ret)
 {
-	CLEANUP(buf_done) struct buf buf = {0};
-	int r = encode_table(store, table, &buf);
-	if (r == 0)
-		r = log_file_draft(log, ret);
+	int r = log_file_draft(log, ret);
 	if (r < 0)
 		return r;
-	r = log_file_reserve(ret, catalogue_slot_offset(table->count + WINDOW_RECORDS));
+	r = log_file_reserve(ret, contents->size + (size_t)WINDOW_RECORDS * CATALOGUE_RECORD_SIZE);
 	/* Failing to preallocate is not an error. */
-	return r < 0 && r != -ENOSPC ? r : log_file_append(ret, buf.data, buf.size);
+	return r < 0 && r != -ENOSPC ? r : log_file_append(ret, contents->data, contents->size);
 }
 
 /* Writes TABLE as the catalogue, which must not be open. */
 static int write_table(struct disk *disk, const struct uuid *store,
-		       const struct catalogue_table *table)
+		       const struct catalogue_table *table, bool mirrored)
 {
 	struct log_file log = {.disk = disk, .path = CATALOGUE_PATH};
+	struct log_file mirror = catalogue_mirror_of(disk, false);
 	CLEANUP(log_file_discard) struct log_file draft = {0};
-	int r = draft_table(&log, store, table, &draft);
+	CLEANUP(buf_done) struct buf contents = {0};
+
+	int r = encode_table(store, table, mirrored, &contents);
+	if (r == 0)
+		r = draft_table(&log, &contents, &draft);
 	if (r == 0)
 		r = log_file_replace(&log, &draft);
+	if (r == 0 && mirrored)
+		catalogue_mirror_replace(&mirror, buf_slice(&contents));
 	disk_close(log.file);
+	disk_close(mirror.file);
 	return r;
 }
 
@@ -111,7 +124,7 @@ int catalogue_create(struct disk *disk, const struct uuid *store)
 	int r = log_file_exists(disk, CATALOGUE_PATH);
 	if (r != 0)
 		return r < 0 ? r : -EEXIST;
-	return write_table(disk, store, &(struct catalogue_table){0});
+	return write_table(disk, store, &(struct catalogue_table){0}, false);
 }
 
 int catalogue_rebuild(struct disk *disk, const struct uuid *store,
@@ -137,7 +150,7 @@ int catalogue_rebuild(struct disk *disk, const struct uuid *store,
 		return reterr_set(err, -EINVAL, "segment number %" PRIu32 " has a duplicate UUID",
 				  twice->number);
 	if (r == 0)
-		r = write_table(disk, store, &table);
+		r = write_table(disk, store, &table, true);
 	if (r < 0)
 		return reterr_set(err, r, "cannot rewrite %s: %s", CATALOGUE_PATH, strerror(-r));
 	return 0;
@@ -178,7 +191,12 @@ static int append_group(struct catalogue *c, const struct put *group, size_t cou
 		catalogue_encode(&entry, &c->store, c->buffer + i * CATALOGUE_RECORD_SIZE);
 	}
 	r = log_file_append(&c->log, c->buffer, count * CATALOGUE_RECORD_SIZE);
-	return r;
+	if (r < 0)
+		return r;
+	catalogue_mirror_append(&c->mirror, (struct slice){.data = c->buffer, .size = count * CATALOGUE_RECORD_SIZE});
+	if (entry.record.state == CATALOGUE_MARK)
+		catalogue_mirror_flush(&c->mirror);
+	return 0;
 }
 
 /* Writes the table plus GROUP to a new file, without changing the table. */
@@ -195,10 +213,16 @@ static int rewrite_with(struct catalogue *c, const struct put *group, size_t cou
 		catalogue_table_apply(&next, &group->record);
 
 	CLEANUP(log_file_discard) struct log_file draft = {0};
-	r = draft_table(&c->log, &c->store, &next, &draft);
+	CLEANUP(buf_done) struct buf contents = {0};
+	const bool mirrored = c->mirror.state != LOG_FILE_FOUND;
+	r = encode_table(&c->store, &next, mirrored, &contents);
+	if (r == 0)
+		r = draft_table(&c->log, &contents, &draft);
 	if (r < 0)
 		return r;
 	r = log_file_replace(&c->log, &draft);
+	if (r == 0 && mirrored)
+		catalogue_mirror_replace(&c->mirror, buf_slice(&contents));
 	return r < 0 && r != -ENOSPC ? -EIO : r;
 }
 
@@ -348,6 +372,24 @@ bool catalogue_was_torn(const struct catalogue *c)
 	return c->was_torn;
 }
 
+bool catalogue_was_restored(const struct catalogue *c)
+{
+	return c->was_restored;
+}
+
+int catalogue_heal(struct catalogue *c, struct reterr *err)
+{
+	int r = log_file_check_writable(&c->log, err);
+	if (r < 0 || (c->log.state == LOG_FILE_READY && c->mirror.state == LOG_FILE_READY))
+		return r;
+	c->mirror.state = LOG_FILE_BROKEN;
+	r = rewrite_with(c, NULL, 0);
+	if (r < 0)
+		return log_file_error(&c->log, err, r, "rewrite");
+	c->last_is_mark = false;
+	return 0;
+}
+
 /* ---- Open and close ---- */
 
 struct loading {
@@ -374,6 +416,10 @@ static int settle(struct catalogue *c, const struct catalogue_scan *scan)
 	bool torn = scan->torn;
 	uint64_t unsure = scan->settled;
 
+	if (scan->restored) {
+		c->log.state = LOG_FILE_BROKEN;
+		return 0;
+	}
 	/* A mark was written after the flush of the file's name, and of all groups before its own. */
 	if (scan->last_is_mark && !torn && unsure >= scan->end) {
 		c->log.state = LOG_FILE_READY;
@@ -382,12 +428,43 @@ static int settle(struct catalogue *c, const struct catalogue_scan *scan)
 	return log_file_settle(&c->log, torn, catalogue_slot_offset(unsure));
 }
 
+static int scan_files(struct loading *loading, struct reterr *err, struct catalogue_scan *ret)
+{
+	struct catalogue *c = loading->c;
+	struct catalogue_mirror mirror;
+
+	int r = catalogue_mirror_open(&c->mirror, &c->store, &mirror);
+	if (r < 0)
+		return r;
+	if (mirror.file) {
+		r = catalogue_scan(c->log.file, &mirror, &c->store, visit, loading, err, ret);
+		if (r != -ESTALE)
+			return r;
+		c->mirror.state = LOG_FILE_BROKEN;
+		catalogue_table_done(&c->table);
+		loading->number_twice = false;
+	}
+	return c->log.file ? catalogue_scan(c->log.file, NULL, &c->store, visit, loading, err, ret) : -ENOENT;
+}
+
+/* Whether recovery would delete files because of a record, which a later one may have superseded. */
+static bool orders_deletion(const struct catalogue_table *table)
+{
+	for (size_t i = 0; i < table->count; i++) {
+		const struct catalogue_record *record = &table->records[i];
+		if (record->state == CATALOGUE_REMOVED ||
+		    (record->class == ENGINE_CLASS_RESTORED && record->state == CATALOGUE_OPEN && record->epoch <= 1))
+			return true;
+	}
+	return false;
+}
+
 /* On -EBADMSG the table holds all records that verify. Other errors fail the open. */
 static int load(struct catalogue *c, struct reterr *err)
 {
 	struct loading loading = {.c = c};
-	struct catalogue_scan scan;
-	int r = catalogue_scan(c->log.file, &c->store, visit, &loading, err, &scan);
+	struct catalogue_scan scan = {0};
+	int r = scan_files(&loading, err, &scan);
 	if (r == -ENOTSUP)
 		return r;
 	if (r < 0)
@@ -401,7 +478,10 @@ static int load(struct catalogue *c, struct reterr *err)
 	c->log.end = catalogue_slot_offset(scan.end);
 	c->log.allocated = catalogue_slot_offset(scan.slots);
 	c->last_is_mark = scan.last_is_mark && !scan.torn; /* truncated with a torn tail */
-	c->was_torn = scan.torn;
+	c->was_torn = scan.torn || scan.restored;
+	c->was_restored = scan.restored && !scan.damaged;
+	if (c->mirror.state == LOG_FILE_READY && c->mirror.end != c->log.end)
+		c->mirror.state = LOG_FILE_BROKEN;
 
 	const struct catalogue_record *twice;
 	r = catalogue_table_check_uuids(&c->table, &twice);
@@ -416,6 +496,8 @@ static int load(struct catalogue *c, struct reterr *err)
 	if (loading.number_twice)
 		return reterr_set(err, -EBADMSG, "%s assigns the same number to two segments",
 				  CATALOGUE_PATH);
+	if (scan.restored && orders_deletion(&c->table))
+		return reterr_set(err, -EBADMSG, "%s is corrupt or missing; `protofs fsck --repair` restores it from its mirror", CATALOGUE_PATH);
 	r = c->log.read_only ? 0 : settle(c, &scan);
 	return r < 0 ? log_file_error(&c->log, err, r, "write") : 0;
 }
@@ -437,12 +519,13 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 		return reterr_set(err, -ENOMEM, "out of memory for the catalogue");
 	c->store = *store;
 	c->log = (struct log_file){.disk = disk, .path = CATALOGUE_PATH, .read_only = read_only};
+	c->mirror = catalogue_mirror_of(disk, read_only);
 	c->last = &c->first;
 	(void)pthread_mutex_init(&c->lock, NULL);
 	(void)pthread_cond_init(&c->finished, NULL);
 
 	int r = log_file_open(&c->log);
-	if (r < 0) {
+	if (r < 0 && r != -ENOENT) {
 		catalogue_close(c);
 		return reterr_set(err, r, "cannot open %s: %s", CATALOGUE_PATH, strerror(-r));
 	}
@@ -464,6 +547,7 @@ void catalogue_close(struct catalogue *c)
 		return;
 	invariant(!c->leading && !c->first);
 	disk_close(c->log.file);
+	disk_close(c->mirror.file);
 	catalogue_table_done(&c->table);
 	(void)pthread_mutex_destroy(&c->lock);
 	(void)pthread_cond_destroy(&c->finished);

@@ -2,7 +2,7 @@
  * The segment catalogue, which lets a store open without reading its parts: an append-only file of
  * checksummed records, in which a segment's last record wins. catalogue_format.c has the format.
  *
- * Threads: put, mark and counts are thread-safe; open, close, create and rebuild are not.
+ * Threads: put, mark and counts are thread-safe; open, heal, close, create and rebuild are not.
  */
 #ifndef PROTOFS_ENGINE_META_CATALOGUE_H
 #define PROTOFS_ENGINE_META_CATALOGUE_H
@@ -17,6 +17,7 @@
 #include "engine/disk.h"
 
 #define CATALOGUE_PATH "catalogue"
+#define CATALOGUE_MIRROR_PATH "catalogue.mirror"
 
 /* Segment numbers are 1..2^25-1: they are a field of the mount's node ids. */
 #define CATALOGUE_NUMBER_MAX (((uint32_t)1 << 25) - 1)
@@ -61,6 +62,7 @@ MUST_CHECK int catalogue_create(struct disk *disk, const struct uuid *store);
 /*
  * Opens the catalogue, and calls EACH with every segment's last record, REMOVED included, by
  * number. An error of EACH fails the open. A torn tail is truncated, or ignored if READ_ONLY.
+ * The mirror stands in for what the file has lost.
  *  -ENOENT   no catalogue
  *  -EBADMSG  corrupt; ERR has the offset. RET is set but read-only, and EACH saw what verifies
  * RET is NULL after any other failure.
@@ -96,6 +98,12 @@ void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_
  * record may then be stale.
  */
 MUST_CHECK bool catalogue_was_torn(const struct catalogue *c);
+
+/* Whether the open needed the mirror. That may lag, so the tail then also counts as torn. */
+MUST_CHECK bool catalogue_was_restored(const struct catalogue *c);
+
+/* Rewrites the catalogue and its mirror unless they agree, and keeps the mirror from then on. */
+MUST_CHECK int catalogue_heal(struct catalogue *c, struct reterr *err);
 
 /* Frees C and writes nothing. Accepts NULL. No other call may be running. */
 void catalogue_close(struct catalogue *c);

@@ -7,7 +7,9 @@
  *       12    4  size of a record, 128
  *       16   16  store UUID
  *       32    4  base count: the records that were in the file when it was made
- *       36 4044  zeros
+ *       36    4  zeros
+ *       40    8  generation: random, and the same in its mirror; 0 without one
+ *       48 4032  zeros
  *     4080   16  XXH3-128 of bytes 0 to 4079
  *
  *   record in slot i, at 4096 + 128 i
@@ -37,7 +39,8 @@
  *
  * Reader: the first invalid slot starts a torn tail, unless it is known to have been acknowledged:
  * a later valid record has a higher group (invariant 1), or the base count includes it (invariant
- * 2). Then it is corrupt, as is any unreadable block.
+ * 2). Then it is corrupt, as is any unreadable block. An invalid slot is first looked up in the
+ * mirror, which has the same format.
  *
  * Invariants 1 to 4 are in log_file.h; one append is one group. Records below a record's group were
  * durable before it was written, while those within a group may be lost individually. A final mark
@@ -56,7 +59,8 @@
 
 enum {
 	RECORD_SUM_OFFSET = CATALOGUE_RECORD_SIZE - HASH_SIZE,
-	CHUNK_SIZE = 512 * CATALOGUE_RECORD_SIZE,
+	CHUNK_SLOTS = 512,
+	CHUNK_SIZE = CHUNK_SLOTS * CATALOGUE_RECORD_SIZE,
 };
 
 static const char magic[] = "protocat";
@@ -71,6 +75,7 @@ void catalogue_encode_header(const struct catalogue_header *header,
 	store_le32(bytes + 12, CATALOGUE_RECORD_SIZE);
 	memcpy(bytes + 16, header->store.bytes, sizeof(header->store.bytes));
 	store_le32(bytes + 32, header->base_count);
+	store_le64(bytes + 40, header->generation);
 	checksummed_finish(bytes, CATALOGUE_HEADER_SIZE, magic);
 }
 
@@ -85,6 +90,7 @@ int catalogue_decode_header(struct slice in, struct catalogue_header *ret)
 
 	memcpy(ret->store.bytes, in.data + 16, sizeof(ret->store.bytes));
 	ret->base_count = load_le32(in.data + 32);
+	ret->generation = load_le64(in.data + 40);
 	return 0;
 }
 
@@ -188,6 +194,8 @@ int catalogue_check(const struct catalogue_record *record, struct reterr *err)
 
 struct scanner {
 	struct disk_file *file;
+	uint64_t file_slots;
+	const struct catalogue_mirror *mirror;
 	const struct uuid *store;
 	catalogue_visit_fn *visit;
 	void *arg;
@@ -204,7 +212,8 @@ static void note_unreadable(struct scanner *s, uint64_t offset, struct slice byt
 {
 	if (s->unreadable || !disk_is_refused(bytes.data, bytes.size))
 		return;
-	s->unreadable = true;
+	s->scan.restored = s->mirror != NULL;
+	s->unreadable = !s->mirror;
 	s->unreadable_at = offset;
 }
 
@@ -247,34 +256,52 @@ static int second_pass(struct scanner *s, uint64_t slot, struct slice bytes)
 	return s->visit(s->arg, &entry.record);
 }
 
+/* Reads COUNT slots from FIRST on. Those from LIMIT on are zero. */
+static int read_slots(struct disk_file *file, uint64_t limit, uint64_t first, size_t count,
+		      uint8_t *bytes)
+{
+	size_t got;
+
+	memset(bytes, 0, count * CATALOGUE_RECORD_SIZE);
+	if (first >= limit)
+		return 0;
+	const size_t size = (limit - first < count ? (size_t)(limit - first) : count) * CATALOGUE_RECORD_SIZE;
+	int r = disk_read_around(file, bytes, size, catalogue_slot_offset(first), &got, NULL);
+	return r == 0 && got < size ? -EIO : r; /* the file shrank under us */
+}
+
+/* Replaces BYTES by MIRRORED if they are invalid. -ESTALE they are another record. */
+static int consult_mirror(struct scanner *s, uint64_t slot, const uint8_t *mirrored, struct slice *bytes)
+{
+	struct catalogue_entry entry;
+
+	if (!s->mirror || slot >= s->mirror->end || memcmp(bytes->data, mirrored, bytes->size) == 0)
+		return 0;
+	if (catalogue_decode(*bytes, s->store, &entry) == 0 && entry.slot == slot && !is_mark(&entry.record))
+		return -ESTALE;
+	bytes->data = mirrored;
+	s->scan.restored = true;
+	return 0;
+}
+
 static int for_each_slot(struct scanner *s, uint64_t from,
 			 int (*inspect)(struct scanner *s, uint64_t slot, struct slice bytes))
 {
-	CLEANUP(buf_done) struct buf chunk = {.max = CHUNK_SIZE};
-	int r = buf_append_zeros(&chunk, CHUNK_SIZE);
-	if (r < 0)
-		return r;
+	CLEANUP(buf_done) struct buf chunks = {.max = 2 * (size_t)CHUNK_SIZE};
+	int r = buf_append_zeros(&chunks, chunks.max);
 
-	for (uint64_t slot = from; slot < s->scan.slots;) {
-		size_t size;
-		r = disk_read_around(s->file, chunk.data, CHUNK_SIZE, catalogue_slot_offset(slot),
-				     &size, NULL);
-		if (r < 0)
-			return r;
-		struct slice rest = {.data = chunk.data, .size = size};
-		struct slice bytes;
-		uint64_t before = slot;
-		for (; slot < s->scan.slots; slot++) {
-			if (slice_take(&rest, CATALOGUE_RECORD_SIZE, &bytes) < 0)
-				break;
-			r = inspect(s, slot, bytes);
-			if (r < 0)
-				return r;
+	for (uint64_t first = from; r >= 0 && first < s->scan.slots; first += CHUNK_SLOTS) {
+		r = read_slots(s->file, s->file_slots, first, CHUNK_SLOTS, chunks.data);
+		if (r == 0 && s->mirror)
+			r = read_slots(s->mirror->file, s->mirror->end, first, CHUNK_SLOTS, chunks.data + CHUNK_SIZE);
+		for (size_t i = 0; r >= 0 && i < CHUNK_SLOTS && first + i < s->scan.slots; i++) {
+			struct slice bytes = {.data = chunks.data + i * CATALOGUE_RECORD_SIZE, .size = CATALOGUE_RECORD_SIZE};
+			r = consult_mirror(s, first + i, bytes.data + CHUNK_SIZE, &bytes);
+			if (r == 0)
+				r = inspect(s, first + i, bytes);
 		}
-		if (slot == before)
-			return -EIO; /* the file shrank under us */
 	}
-	return 0;
+	return r < 0 ? r : 0;
 }
 
 static int scan_header(struct scanner *s, struct reterr *err)
@@ -283,8 +310,9 @@ static int scan_header(struct scanner *s, struct reterr *err)
 	int r = buf_append_zeros(&block, CATALOGUE_HEADER_SIZE);
 	if (r < 0)
 		return r;
-	size_t size;
-	r = disk_read_around(s->file, block.data, CATALOGUE_HEADER_SIZE, 0, &size, NULL);
+	size_t size = 0;
+	if (s->file)
+		r = disk_read_around(s->file, block.data, CATALOGUE_HEADER_SIZE, 0, &size, NULL);
 	if (r < 0)
 		return r;
 	note_unreadable(s, 0, (struct slice){.data = block.data, .size = size});
@@ -295,15 +323,22 @@ static int scan_header(struct scanner *s, struct reterr *err)
 		return reterr_set(err, r, "%s has an unsupported format version", CATALOGUE_PATH);
 	s->base_count = header.base_count;
 	s->header_damaged = r < 0 || !uuid_equal(&header.store, s->store);
+	s->scan.generation = header.generation;
+	if (!s->mirror)
+		return 0;
+	if (!s->header_damaged && header.generation != s->mirror->generation)
+		return -ESTALE;
+	s->scan.restored = s->header_damaged;
+	s->header_damaged = false;
 	return 0;
 }
 
-int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_visit_fn *visit,
+int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror, const struct uuid *store, catalogue_visit_fn *visit,
 		   void *arg, struct reterr *err, struct catalogue_scan *ret)
 {
-	struct scanner s = {.file = file, .store = store, .visit = visit, .arg = arg};
-	uint64_t size;
-	int r = disk_size(file, &size);
+	struct scanner s = {.file = file, .mirror = mirror, .store = store, .visit = visit, .arg = arg};
+	uint64_t size = 0;
+	int r = file ? disk_size(file, &size) : 0;
 	if (r < 0)
 		return r;
 	r = scan_header(&s, err);
@@ -316,7 +351,11 @@ int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_v
 		s.scan.slots = CATALOGUE_SLOT_MAX;
 	/* A partial last slot counts as torn, so that nothing is appended after it. */
 	s.scan.torn = size > catalogue_slot_offset(s.scan.slots);
-	s.acknowledged = s.base_count;
+	s.file_slots = s.scan.slots;
+	const uint64_t mirrored = mirror ? mirror->end : 0;
+	if (s.scan.slots < mirrored)
+		s.scan.slots = mirrored;
+	s.acknowledged = s.base_count > mirrored ? s.base_count : mirrored;
 	s.scan.settled = s.base_count;
 
 	r = for_each_slot(&s, 0, first_pass);

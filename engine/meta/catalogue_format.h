@@ -29,6 +29,7 @@ enum {
 struct catalogue_header {
 	struct uuid store;
 	uint32_t base_count; /* records written when the file was created */
+	uint64_t generation; /* shared with its mirror; 0: it has none */
 };
 
 /* A record with its intended slot. */
@@ -65,14 +66,25 @@ struct catalogue_scan {
 	bool torn;         /* unacknowledged nonzero bytes follow END */
 	bool damaged;      /* acknowledged records are lost; ERR says which byte */
 	bool last_is_mark; /* the record before END */
+	bool restored;     /* the mirror stood in for a part of the file */
+	uint64_t generation;
+};
+
+/* A file whose slots below END are valid, and were acknowledged in the catalogue of GENERATION. */
+struct catalogue_mirror {
+	struct disk_file *file;
+	uint64_t generation, end;
 };
 
 /*
  * Calls VISIT in slot order for the records below END and, in a corrupt file, for later ones that
  * verify. Returns 0, VISIT's error, -ENOMEM, -ENOTSUP or the disk's error.
+ *
+ * MIRROR (may be NULL) stands in for what FILE has lost, and FILE may then be NULL. -ESTALE it
+ * belongs to another file, and the visits are void.
  */
 typedef int catalogue_visit_fn(void *arg, const struct catalogue_record *record);
-MUST_CHECK int catalogue_scan(struct disk_file *file, const struct uuid *store,
+MUST_CHECK int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror, const struct uuid *store,
 			      catalogue_visit_fn *visit, void *arg, struct reterr *err,
 			      struct catalogue_scan *ret);
 

@@ -41,7 +41,7 @@ struct log_file {
 	struct disk *disk;
 	const char *path; /* in the store's own directory */
 	bool read_only;
-	bool unflushed; /* appends are not flushed, since this is a draft */
+	bool unflushed; /* appends are not flushed, as in a draft */
 
 	struct disk_file *file; /* NULL: not open */
 	enum log_file_state state;

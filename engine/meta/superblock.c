@@ -32,7 +32,9 @@
  *  2. Nothing else in the store is trusted before the superblock is verified.
  *  3. If both copies are valid but differ, copy 0 wins and copy 1 counts as bad.
  *
- * protofs.conf is a text rendering without the seed, written afterwards and never read.
+ * protofs.conf is a text rendering without the seed, written afterwards. Only its line `copy` is
+ * read, if the file has no valid copy: bytes 0 to 159 and the checksum in hexadecimal, with a seed
+ * of zeros. An earlier version that changes the superblock drops that line, so it is never stale.
  */
 #include "engine/meta/superblock.h"
 
@@ -55,10 +57,12 @@ enum {
 	MAGIC_SIZE = 8,
 	SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE,
 	FILE_SIZE = SUPERBLOCK_COPY_SIZE * SUPERBLOCK_COPY_COUNT,
-	CONF_SIZE_MAX = 4096,
+	FIELDS_SIZE = 160,
+	SPARE_SIZE = FIELDS_SIZE + HASH_SIZE,
 };
 
 static const char magic[MAGIC_SIZE] = "protofs";
+static const char spare_key[] = "\ncopy = ";
 
 void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBLOCK_COPY_SIZE])
 {
@@ -156,6 +160,30 @@ int superblock_decode(struct slice in, struct superblock *ret, struct reterr *er
 	return r;
 }
 
+static int draw_seed(struct superblock *sb)
+{
+	/* Up to 256 bytes come whole or not at all (getrandom(2)). */
+	if (getrandom(sb->seed, sizeof(sb->seed), 0) != (ssize_t)sizeof(sb->seed))
+		return errno ? -errno : -EIO;
+	return 0;
+}
+
+int superblock_decode_conf(struct slice text, struct superblock *ret, struct reterr *err)
+{
+	const size_t key_size = strlen(spare_key);
+	const uint8_t *key = text.size ? memmem(text.data, text.size, spare_key, key_size) : NULL;
+	uint8_t bytes[SUPERBLOCK_COPY_SIZE] = {0}, spare[SPARE_SIZE];
+
+	if (!key || text.size - (size_t)(key - text.data) < key_size + 2 * sizeof(spare))
+		return -ENODATA;
+	if (hex_parse((const char *)key + key_size, 2 * sizeof(spare), spare, sizeof(spare)) < 0)
+		return -EBADMSG;
+	memcpy(bytes, spare, FIELDS_SIZE);
+	memcpy(bytes + SUM_OFFSET, spare + FIELDS_SIZE, HASH_SIZE);
+	const int r = superblock_decode((struct slice){.data = bytes, .size = sizeof(bytes)}, ret, err);
+	return r < 0 ? r : draw_seed(ret);
+}
+
 int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node, uint64_t created_ns,
 		    struct superblock *ret)
 {
@@ -167,10 +195,9 @@ int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node, uint6
 		.created_ns = created_ns,
 	};
 
-	/* Up to 256 bytes come whole or not at all (getrandom(2)). */
-	if (getrandom(sb.seed, sizeof(sb.seed), 0) != (ssize_t)sizeof(sb.seed))
-		return errno ? -errno : -EIO;
-	int r = uuid_random(&sb.store);
+	int r = draw_seed(&sb);
+	if (r == 0)
+		r = uuid_random(&sb.store);
 	if (r < 0)
 		return r;
 	r = disk->ops->identity(disk, &sb.identity);
@@ -193,9 +220,20 @@ static int format_time(uint64_t time_ns, struct buf *conf)
 
 enum { ID_TEXT_SIZE = 33 };
 
-static int write_conf(struct disk *disk, const struct superblock *sb)
+static int format_spare(struct superblock sb, struct buf *conf)
 {
-	CLEANUP(buf_done) struct buf conf = {.max = CONF_SIZE_MAX};
+	uint8_t bytes[SUPERBLOCK_COPY_SIZE];
+	char digits[2 * SPARE_SIZE + 1];
+
+	memset(sb.seed, 0, sizeof(sb.seed));
+	superblock_encode(&sb, bytes);
+	memcpy(bytes + FIELDS_SIZE, bytes + SUM_OFFSET, HASH_SIZE);
+	hex_format(bytes, SPARE_SIZE, digits);
+	return buf_printf(conf, "# Restores `superblock` if that is lost.%s%s\n", spare_key, digits);
+}
+
+static int format_conf(const struct superblock *sb, struct buf *conf)
+{
 	char store[UUID_TEXT_LENGTH + 1];
 	char machine[ID_TEXT_SIZE], volume[ID_TEXT_SIZE], hardware[ID_TEXT_SIZE];
 
@@ -204,9 +242,9 @@ static int write_conf(struct disk *disk, const struct superblock *sb)
 	hex_format(sb->identity.hardware, sizeof(sb->identity.hardware), hardware);
 
 	int r = buf_printf(
-		&conf,
-		"# What the binary file `superblock` beside this one says. For readers only:\n"
-		"# protofs writes this file and never reads it; the binary counts.\n"
+		conf,
+		"# What the binary file `superblock` beside this one says. Do not edit:\n"
+		"# protofs writes this file and reads only its last line; the binary counts.\n"
 		"# docs/internals/formats.md describes every file of a store.\n"
 		"version = %" PRIu32 "\n"
 		"store = %s\n"
@@ -215,11 +253,11 @@ static int write_conf(struct disk *disk, const struct superblock *sb)
 		sb->version, uuid_format(&sb->store, store), sb->block_size, sb->node);
 	if (r < 0)
 		return r;
-	r = format_time(sb->created_ns, &conf);
+	r = format_time(sb->created_ns, conf);
 	if (r < 0)
 		return r;
 	r = buf_printf(
-		&conf,
+		conf,
 		"compat = 0x%" PRIx64 "\n"
 		"ro_compat = 0x%" PRIx64 "\n"
 		"incompat = 0x%" PRIx64 "\n"
@@ -231,9 +269,22 @@ static int write_conf(struct disk *disk, const struct superblock *sb)
 		"hardware = %s\n",
 		sb->compat, sb->ro_compat, sb->incompat, sb->identity.inode, machine, volume,
 		hardware);
+	return r < 0 ? r : format_spare(*sb, conf);
+}
+
+int superblock_update_conf(struct disk *disk, const struct superblock *sb)
+{
+	CLEANUP(buf_done) struct buf conf = {.max = SUPERBLOCK_CONF_SIZE_MAX};
+	void *old = NULL;
+	size_t size;
+
+	int r = format_conf(sb, &conf);
 	if (r < 0)
 		return r;
-	return disk_replace_file(disk, "", SUPERBLOCK_CONF_PATH, conf.data, conf.size);
+	const bool same = disk_read_file(disk, SUPERBLOCK_CONF_PATH, conf.max, &old, &size) == 0 &&
+			  size == conf.size && memcmp(old, conf.data, size) == 0;
+	free(old);
+	return same ? 0 : disk_replace_file(disk, "", SUPERBLOCK_CONF_PATH, conf.data, conf.size);
 }
 
 int superblock_write(struct disk *disk, const struct superblock *sb, struct reterr *err)
@@ -245,7 +296,7 @@ int superblock_write(struct disk *disk, const struct superblock *sb, struct rete
 	int r = disk_replace_file(disk, "", SUPERBLOCK_PATH, bytes, sizeof(bytes));
 	if (r < 0)
 		return reterr_set(err, r, "cannot write %s: %s", SUPERBLOCK_PATH, strerror(-r));
-	r = write_conf(disk, sb);
+	r = superblock_update_conf(disk, sb);
 	if (r < 0)
 		return reterr_set(err, r, "cannot write %s: %s", SUPERBLOCK_CONF_PATH,
 				  strerror(-r));
@@ -281,7 +332,7 @@ int superblock_exists(struct disk *disk, struct reterr *err)
 	return r == -ENOENT ? reterr_set(err, r, "%s", why.text) : 0;
 }
 
-int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err)
+static int read_copies(struct disk *disk, struct superblock *ret, struct reterr *err)
 {
 	uint8_t bytes[FILE_SIZE];
 	size_t size = 0;
@@ -315,4 +366,24 @@ int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *er
 			memcmp(copies[0].data, copies[1].data, SUPERBLOCK_COPY_SIZE) != 0;
 	*ret = sb;
 	return r;
+}
+
+int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err)
+{
+	struct reterr why = {0}, spare_why = {0};
+	void *text = NULL;
+	size_t size;
+
+	int r = read_copies(disk, ret, &why);
+	if ((r == -ENOENT || r == -EBADMSG || r == -EIO) &&
+	    disk_read_file(disk, SUPERBLOCK_CONF_PATH, SUPERBLOCK_CONF_SIZE_MAX, &text, &size) == 0) {
+		const int spare = superblock_decode_conf((struct slice){.data = text, .size = size}, ret, &spare_why);
+		if (spare == 0 || spare == -ENOTSUP) {
+			ret->bad_copies = SUPERBLOCK_COPY_COUNT;
+			r = spare;
+			why = spare_why;
+		}
+	}
+	free(text);
+	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }

@@ -1,6 +1,6 @@
 /*
  * The superblock: a store's identity, format version and feature bits. superblock.c has the format.
- * `protofs.conf` is a text rendering that is never read back.
+ * `protofs.conf` is a text rendering that ends with a spare copy.
  */
 #ifndef PROTOFS_ENGINE_META_SUPERBLOCK_H
 #define PROTOFS_ENGINE_META_SUPERBLOCK_H
@@ -19,6 +19,7 @@
 
 enum {
 	SUPERBLOCK_COPY_COUNT = 2,
+	SUPERBLOCK_CONF_SIZE_MAX = 4096,
 	SUPERBLOCK_SEED_SIZE = 16,
 	SUPERBLOCK_KEY_ID_SIZE = 16,
 	SUPERBLOCK_VERSION = 1, /* the one that this program writes, and the newest that it reads */
@@ -66,7 +67,7 @@ struct superblock {
 
 	/* Not stored; set by superblock_read, ignored by superblock_write. */
 	bool read_only;      /* an unknown ro_compat bit is set */
-	unsigned bad_copies; /* 0 or 1; superblock_write repairs it */
+	unsigned bad_copies; /* 2: protofs.conf stood in. superblock_write repairs them */
 };
 
 /*
@@ -82,8 +83,11 @@ MUST_CHECK int superblock_init(struct disk *disk, uint64_t block_size, uint32_t 
  */
 MUST_CHECK int superblock_write(struct disk *disk, const struct superblock *sb, struct reterr *err);
 
+/* Rewrites protofs.conf unless it renders SB. */
+MUST_CHECK int superblock_update_conf(struct disk *disk, const struct superblock *sb);
+
 /*
- * Reads the first copy that verifies.
+ * Reads the first copy that verifies, or else that in protofs.conf.
  * -ENOENT  not a store
  * -EBADMSG neither copy verifies; -EIO if one of them is unreadable
  * -ENOTSUP a newer version or unknown incompat bits; RET is set
@@ -101,5 +105,7 @@ MUST_CHECK int superblock_exists(struct disk *disk, struct reterr *err);
  */
 void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBLOCK_COPY_SIZE]);
 MUST_CHECK int superblock_decode(struct slice in, struct superblock *ret, struct reterr *err);
+/* The same for the copy in the TEXT of protofs.conf. It has no seed, so RET gets a new one. */
+MUST_CHECK int superblock_decode_conf(struct slice text, struct superblock *ret, struct reterr *err);
 
 #endif

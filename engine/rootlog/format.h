@@ -12,6 +12,7 @@
 #include "base/slice.h"
 #include "engine/rootlog/root_log.h"
 
+#define ROOT_LOG_NEWEST_PATH ROOT_LOG_DIR "/newest"
 #define ROOT_LOG_KEPT_PATH ROOT_LOG_DIR "/kept"
 #define ROOT_LOG_SPARE_PATH ROOT_LOG_DIR "/spare"
 

@@ -1,7 +1,8 @@
 /*
  * Repairs a corrupt root log. format.c has the format and the invariants.
  *
- * A read-only open finds L, the last valid record that is not a placeholder. Then:
+ * A read-only open finds L, the last valid record that is not a placeholder. If `newest` has a
+ * later one, that starts a new file and becomes L. Then:
  *  1. Records before a missing file are discarded by raising `first`.
  *  2. Records from `first` to L that are invalid or break the hash chain become placeholders.
  *  3. `kept` is set to {first, L}, which voids everything after L.
@@ -81,7 +82,7 @@ static bool is_given_up(const struct repairer *p, uint64_t seq)
  * Rewrites an unreadable block whole, with BYTES in SLOT and poison in the other slots, which are
  * repaired later. -EIO if one of those was readable before.
  */
-static int overwrite_unreadable(const struct repairer *p, struct disk_file *file, uint64_t first,
+static int overwrite_unreadable(const struct repairer *p, struct disk_file *file, uint64_t first, uint64_t end,
 				uint64_t slot, const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
 	uint64_t from = slot - slot % ROOT_LOG_BLOCK_RECORDS;
@@ -89,7 +90,7 @@ static int overwrite_unreadable(const struct repairer *p, struct disk_file *file
 	size_t size;
 
 	for (uint64_t i = 0; i < ROOT_LOG_BLOCK_RECORDS; i++)
-		if (!is_given_up(p, first + from + i))
+		if (first + from + i < end && !is_given_up(p, first + from + i))
 			return -EIO;
 	int r = disk_read_around(file, block, sizeof(block), from * ROOT_LOG_RECORD_SIZE, &size,
 				 NULL);
@@ -129,7 +130,7 @@ static int overwrite(const struct repairer *p, uint64_t seq,
 		return r == -ENOENT ? 0 : r; /* in lost+found/ */
 	r = disk_read_around(file, old, sizeof(old), offset, &size, NULL);
 	if (r == 0 && disk_is_refused(old, sizeof(old))) {
-		r = overwrite_unreadable(p, file, first, seq - first, bytes);
+		r = overwrite_unreadable(p, file, first, end, seq - first, bytes);
 		disk_close(file);
 		return r;
 	}
@@ -355,6 +356,10 @@ static int reset_log(struct repairer *p, struct reterr *err)
 		p->last = p->log->kept.first - 1;
 		r = confirm_last(p);
 	}
+	if (r == 0) {
+		r = disk_unlink(p->disk, ROOT_LOG_NEWEST_PATH);
+		r = r == -ENOENT ? 0 : r;
+	}
 	for (size_t i = 0; p->log && i < p->log->file_count && r == 0; i++)
 		r = move_to_lost_found(p, p->log->firsts[i]);
 	if (r == 0)
@@ -371,15 +376,51 @@ int root_log_reset(struct disk *disk, root_log_found_fn *fixed, void *arg, struc
 	return p.log ? reset_log(&p, err) : r;
 }
 
+/* Whether COPY follows all readable records. Its time shows if the log was reset since. */
+static bool is_missing(const struct repairer *p, const struct engine_root *copy)
+{
+	return copy->seq > p->last && copy->seq >= p->log->kept.first &&
+	       copy->time_ns >= p->log->last.record.root.time_ns;
+}
+
+static int restore_newest(struct repairer *p)
+{
+	uint8_t block[DISK_BLOCK_SIZE] = {0};
+	char path[ROOT_LOG_PATH_SIZE];
+	struct root_log_entry copy;
+	uint64_t first, end;
+
+	int r = root_log_read_newest(p->disk, &copy);
+	if (r < 0 || !is_missing(p, &copy.record.root))
+		return r == -ENOMEM ? r : 0;
+	const uint64_t seq = copy.record.root.seq;
+	(void)root_log_encode(&copy.record, &copy.previous, block);
+	r = confirm_last(p);
+	if (r == 0 && root_log_find_file(p->log, seq, &first, &end) && first == seq)
+		r = move_to_lost_found(p, first);
+	if (r == 0)
+		r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(seq, path), block, sizeof(block));
+	if (r < 0)
+		return r;
+	notify(p, "root %" PRIu64 " is restored from its copy; if the store had crashed, later roots may be lost", seq);
+	root_log_close(p->log);
+	r = root_log_open(p->disk, true, NULL, &p->log);
+	p->last = seq;
+	return p->log ? 0 : r;
+}
+
 static int repair(struct repairer *p, struct reterr *err)
 {
 	uint64_t acknowledged = p->log->kept.acknowledged;
 	p->last = find_last(p->log);
+	int r = restore_newest(p);
+	if (r < 0)
+		return reterr_set(err, r, "cannot repair %s: %s", ROOT_LOG_DIR, strerror(-r));
 	if (p->last < p->log->kept.first)
 		return reset_log(p, err);
 
 	find_first(p);
-	int r = find_bad(p);
+	r = find_bad(p);
 	if (r == 0)
 		r = confirm_last(p);
 	if (r == 0)

@@ -142,6 +142,9 @@ MUST_CHECK int root_log_prune(struct root_log *log, uint64_t keep_from, struct r
  */
 MUST_CHECK int root_log_mark(struct root_log *log, struct reterr *err);
 
+/* Saves a copy of the last record for root_log_repair. Best effort; one thread at a time. */
+void root_log_copy_newest(struct root_log *log);
+
 /* What root_log_check found. */
 struct root_log_checked {
 	uint64_t records; /* that verify */

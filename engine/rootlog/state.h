@@ -30,6 +30,8 @@ struct root_log {
 	atomic_bool read_only; /* set by open, cut_last and put_after_gap */
 	bool unreadable;       /* set by open: a bad block may hide a record after `last` */
 
+	struct hash copied; /* of the record that root_log_copy_newest has last saved */
+
 	pthread_mutex_t lock;
 	pthread_cond_t changed; /* signals zeroing, spare and keeping */
 
@@ -96,6 +98,9 @@ MUST_CHECK int root_log_write_zeros(struct disk_file *file, uint64_t from, uint6
 
 /* Durably creates the files of an empty log in its empty directory. */
 MUST_CHECK int root_log_put_empty(struct disk *disk);
+
+/* Reads what root_log_copy_newest has saved. */
+MUST_CHECK int root_log_read_newest(struct disk *disk, struct root_log_entry *ret);
 
 /* Replaces the file "kept". */
 MUST_CHECK int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept);

@@ -11,8 +11,8 @@
 #include "base/core_dump.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "engine/meta/superblock.h"
 #include "store/config/key_files.h"
+#include "store/config/superblock_file.h"
 
 /* The shared form: a NUL, the flags, the master key, and optionally a key object. */
 enum { SHARED_COMPRESSED = 1, SHARED_ENCRYPTED = 2, SHARED_FIXED = 2 + MASTER_KEY_SIZE };
@@ -30,24 +30,6 @@ static int open_directory(const char *path)
 }
 
 /* ---- Reading ---------------------------------------------------------------------------------- */
-
-/* Reads one copy at a time, since the other may lie in a bad sector. */
-static int read_superblock(int directory, struct superblock *ret)
-{
-	uint8_t bytes[SUPERBLOCK_COPY_SIZE];
-	CLEANUP(fd_close) int fd = openat(directory, SUPERBLOCK_PATH, O_RDONLY | O_CLOEXEC);
-	int r = -EBADMSG;
-
-	if (fd < 0)
-		return -errno;
-	for (off_t i = 0; r < 0 && i < SUPERBLOCK_COPY_COUNT; i++) {
-		const ssize_t n = pread(fd, bytes, sizeof(bytes), i * SUPERBLOCK_COPY_SIZE);
-		r = n < 0 ? -errno
-			  : superblock_decode((struct slice){.data = bytes, .size = (size_t)n}, ret,
-					      NULL);
-	}
-	return r;
-}
 
 /* -EKEYREJECTED the file does not hold the key with this ID. */
 static int read_key(int directory, const char *name, const struct key_id *id,
@@ -89,7 +71,7 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
 	struct superblock sb = {0};
 
 	*ret = (struct bucket_format){0};
-	int r = directory < 0 ? directory : read_superblock(directory, &sb);
+	int r = directory < 0 ? directory : superblock_file_read(directory, &sb);
 	if (r < 0) {
 		if (r != -ENOENT)
 			(void)reterr_set(&ret->unusable, r,

@@ -14,9 +14,9 @@
 #include "base/slice.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
+#include "store/config/settings_copy.h"
 
 enum {
-	FILE_SIZE_MAX = 16 << 10,
 	LINE_MAX_SIZE = 199, /* inih silently truncates longer lines */
 };
 
@@ -150,7 +150,7 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 	struct reading reading = {.settings = &settings, .rest = text};
 
 	if (text.size && memchr(text.data, '\0', text.size))
-		return reterr_set(err, -EINVAL, "%s is binary or UTF-16: save it as UTF-8",
+		return reterr_set(err, -EINVAL, "%s is binary or UTF-16: save it as UTF-8, or run `protofs fsck --repair`",
 				  SETTINGS_FILE);
 	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
 	if (line == 0 && !reading.too_long) {
@@ -195,7 +195,7 @@ static void load_properties(const char *store, int fd, struct settings *settings
 
 int settings_load(const char *store, struct settings *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
 
 	CLEANUP(fd_close) int fd = open_store(store, err);
 	if (fd < 0)
@@ -203,6 +203,8 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	int r = io_read_file(fd, SETTINGS_FILE, &text);
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
+	if (settings_copy_continues(fd, buf_slice(&text)))
+		return reterr_set(err, -EINVAL, "%s is cut short: `protofs fsck --repair` restores it. If you have edited it, end its last line", SETTINGS_FILE);
 	r = settings_parse(buf_slice(&text), ret, err);
 	if (r == 0)
 		load_properties(store, fd, ret);
@@ -213,7 +215,7 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 
 bool settings_exist(const char *store)
 {
-	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
 	CLEANUP(fd_close) int fd = open_store(store, NULL);
 	size_t at = 0;
 
@@ -245,7 +247,7 @@ int settings_print(const struct settings *settings, struct buf *text)
 
 int settings_save(const char *store, const struct settings *settings, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
 
 	CLEANUP(fd_close) int fd = open_store(store, err);
 	if (fd < 0)
@@ -253,6 +255,8 @@ int settings_save(const char *store, const struct settings *settings, struct ret
 	int r = settings_print(settings, &text);
 	if (r == 0)
 		r = io_replace_file(fd, SETTINGS_FILE, text.data, text.size, 0600);
+	if (r == 0)
+		(void)settings_copy_follow(store);
 	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", SETTINGS_FILE, strerror(-r)) : 0;
 }
 

@@ -1,0 +1,35 @@
+/*
+ * A checksummed copy of cloud.conf as it was last saved or used. Operators edit and remove that file,
+ * so the copy never takes effect by itself: only a repair restores it.
+ */
+#ifndef PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
+#define PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+#include "base/slice.h"
+#include "store/config/settings.h"
+
+#define SETTINGS_COPY_FILE SETTINGS_FILE ".copy"
+#define SETTINGS_REMOVED_FILE SETTINGS_FILE ".removed"
+
+enum { SETTINGS_SIZE_MAX = 16 << 10 };
+
+/*
+ * Updates the copy, unless cloud.conf is damaged. Best effort. If cloud.conf was removed, the copy
+ * becomes SETTINGS_REMOVED_FILE, so that no repair attaches the bucket again; the result is true
+ * while that lasts.
+ */
+bool settings_copy_follow(const char *store);
+
+/* Whether TEXT is the copy in DIRECTORY, cut short within a line. */
+bool settings_copy_continues(int directory, struct slice text);
+
+/* What is wrong with cloud.conf, such as "missing", if the copy can replace it; otherwise NULL. */
+const char *settings_copy_diagnose(const char *store);
+/* Replaces cloud.conf, which moves to cloud.conf.damaged. */
+MUST_CHECK int settings_copy_restore(const char *store, struct reterr *err);
+
+#endif

@@ -1,0 +1,10 @@
+/* Reads a store's superblock without opening its disk. */
+#ifndef PROTOFS_STORE_CONFIG_SUPERBLOCK_FILE_H
+#define PROTOFS_STORE_CONFIG_SUPERBLOCK_FILE_H
+
+#include "engine/meta/superblock.h"
+
+/* As superblock_read(), for the open DIRECTORY of a store. */
+MUST_CHECK int superblock_file_read(int directory, struct superblock *ret);
+
+#endif
