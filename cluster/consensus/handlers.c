@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "cluster/consensus/lost.h"
 #include "cluster/consensus/parts.h"
 
 #define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
@@ -57,6 +58,15 @@ static int send_commit(struct handler *handler, const struct message *step, stru
 	return r < 0 ? r : send_with_tail(handler, &message, &tail, err);
 }
 
+/* Reads the TAIL of the BYTES in MESSAGE, and sends what must precede it. */
+static int prepare_bytes(struct handler *handler, struct segment_source *source,
+			 const struct message *message, size_t size, struct buf *tail, struct reterr *err)
+{
+	const int r = lost_announce(handler, source, &message->segment, message->segment.length + size, err);
+
+	return r < 0 ? r : replica_read(source, message, size, tail, err);
+}
+
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 static int send_in_sync(struct handler *handler, const struct message *message, struct reterr *err)
@@ -87,7 +97,7 @@ int handler_step(struct handler *handler, struct segment_source *source,
 	if (!source)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	if (step->action == CORE_BYTES)
-		r = replica_read(source, message, step->size, tail, err);
+		r = prepare_bytes(handler, source, message, step->size, tail, err);
 	else
 		r = replica_read_roots(source, message->from, message->to, tail, err);
 	if (r == 0 && step->action == CORE_BYTES && tail->size < step->size) {
@@ -116,6 +126,8 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 	unlock(handler);
 	int r = catching_up ? note_full(handler, replica_apply(source, sink, message, err))
 			    : -ESTALE;
+	if (r == 0 && message->type == MESSAGE_LOST)
+		return 0; /* the reply follows */
 	source->ops->root(source, &root);
 	lock(handler);
 	core_set_time(handler->core, now_ms);
@@ -134,7 +146,7 @@ int handler_reply(struct handler *handler, struct segment_source *source, struct
 		  const struct message *message, uint64_t now_ms, struct reterr *err)
 {
 	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS ||
-	    message->type == MESSAGE_PART)
+	    message->type == MESSAGE_PART || message->type == MESSAGE_LOST)
 		return store_fetched(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);
@@ -196,7 +208,7 @@ static int handle_get(struct handler *handler, struct segment_source *source,
 		r = replica_read_roots(source, message->from, message->to, &tail, err);
 	} else if (source->ops->find(source, &message->uuid, &answer.segment)) {
 		answer.segment.length = message->from;
-		r = replica_read(source, &answer, (size_t)(message->to - message->from), &tail,
+		r = prepare_bytes(handler, source, &answer, (size_t)(message->to - message->from), &tail,
 				 err);
 	} else {
 		answer.segment =

@@ -56,6 +56,7 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_READ] = NUMBER | SEGMENT,
 	[MESSAGE_READ_BYTES] = TAIL,
 	[MESSAGE_MACHINES] = TAIL,
+	[MESSAGE_LOST] = SEGMENT | TAIL,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -17,14 +17,14 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 4, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 5, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
 enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ */
 enum {
 	MESSAGE_VERSION_CARRIED = 3
 }; /* the first whose leaders upload a manifest's carried deltas */
-enum { MESSAGE_VERSION_MACHINES = 4 };
+enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -53,6 +53,7 @@ enum message_type {
 	MESSAGE_READ,
 	MESSAGE_READ_BYTES,
 	MESSAGE_MACHINES,
+	MESSAGE_LOST,
 	MESSAGE_TYPES
 };
 

@@ -6,17 +6,22 @@
 
 #include <errno.h>
 
+#include "cluster/consensus/lost.h"
+
 /* Sends SUMMARY in pieces. The last one carries the flush barrier of HEAD. Returns 1. */
-static int send_summary(struct handler *handler, const struct message *head, struct slice summary,
+static int send_summary(struct handler *handler, struct segment_source *source, const struct message *head, struct slice summary,
 			struct reterr *err)
 {
 	struct message message = {
 		.type = MESSAGE_PART, .segment = head->segment, .to = summary.size};
 
+	int r = lost_announce(handler, source, &head->segment, UINT64_MAX, err);
+	if (r < 0)
+		return r;
 	while (summary.size > 0) {
 		const size_t size = summary.size < CORE_CHUNK_MAX ? summary.size : CORE_CHUNK_MAX;
 		struct slice piece;
-		int r = slice_take(&summary, size, &piece);
+		r = slice_take(&summary, size, &piece);
 		message.number = summary.size == 0 ? head->number : 0;
 		if (r == 0)
 			r = handler->send(handler->send_arg, &message, piece, err);
@@ -89,7 +94,7 @@ int parts_step(struct handler *handler, struct segment_source *source, struct co
 	const bool resized = resize_chunk(handler->core, handler->peer, step, end);
 	(void)pthread_mutex_unlock(handler->lock);
 	if (resized && summary.size > 0)
-		return send_summary(handler, &step->message, buf_slice(&summary), err);
+		return send_summary(handler, source, &step->message, buf_slice(&summary), err);
 	if (resized)
 		step->size = (size_t)(end - offset);
 	return 0;
@@ -107,7 +112,7 @@ int parts_answer(struct handler *handler, struct segment_source *source, struct 
 	head.segment.length = get->from;
 	const uint64_t end = look_up(source, &head.segment, &summary);
 	if (summary.size > 0)
-		return send_summary(handler, &head, buf_slice(&summary), err);
+		return send_summary(handler, source, &head, buf_slice(&summary), err);
 	if (end != 0 && end < get->to)
 		get->to = end;
 	return 0;

@@ -143,6 +143,26 @@ static int apply_part(struct segment_source *source, struct segment_sink *sink,
 					message->tail.size, message->from, message->to, err);
 }
 
+/* Bytes that are here already came with their own ranges, or are intact. */
+static int apply_lost(struct segment_source *source, struct segment_sink *sink,
+		      const struct message *message, struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {0};
+	const struct message head = {.segment = message->segment};
+	struct slice tail = message->tail;
+	struct source_segment local;
+
+	int r = sink->ops->lose ? segment_ranges_decode(&tail, &ranges) : -EBADMSG;
+	for (size_t i = 0; r == 0 && i < ranges.count; i++)
+		if (!uuid_equal(&ranges.items[i].segment, &head.segment.uuid))
+			r = -EBADMSG;
+	if (r == 0)
+		r = tail.size > 0 ? -EBADMSG : apply_bytes(source, sink, &head, err);
+	if (r == 0 && source->ops->find(source, &head.segment.uuid, &local) && local.length > 0)
+		r = segment_ranges_remove(&ranges, &(struct segment_range){local.uuid, 0, local.length});
+	return r < 0 ? r : sink->ops->lose(sink, &ranges, err);
+}
+
 static int differs(const struct source_root *a, const struct source_root *b)
 {
 	struct message_root_digest digests[2];
@@ -208,6 +228,8 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 		return apply_bytes(source, sink, message, err);
 	case MESSAGE_PART:
 		return apply_part(source, sink, message, err);
+	case MESSAGE_LOST:
+		return apply_lost(source, sink, message, err);
 	case MESSAGE_ROOTS:
 		return apply_roots(source, sink, message->tail, err);
 	case MESSAGE_TRUNCATE:

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cluster/consensus/lost.h"
 #include "cluster/format/request_message.h"
 #include "cluster/peers/frames.h"
 #include "cluster/peers/machines.h"
@@ -202,9 +203,11 @@ static size_t read_here(struct segment_source *source, const struct message *rea
 	const struct segment_source_ops *ops = source->ops;
 	const struct uuid *uuid = &read->segment.uuid;
 	const uint64_t offset = read->segment.length;
-	const size_t size = (size_t)read->number;
+	const size_t size = lost_clip(source, &read->segment, (size_t)read->number);
 	size_t got = 0;
 
+	if (size == 0)
+		return 0;
 	if (read->type == FRAME_FETCH)
 		return ops->read_own(source, uuid, data, size, offset, &got, NULL) < 0 ? 0 : got;
 	if (!ops->read_cached || !has_segment(source, &read->segment))

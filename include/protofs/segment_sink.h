@@ -45,6 +45,10 @@ struct segment_sink_ops {
 	int (*adopt)(struct segment_sink *sink, const struct source_segment *segment,
 		     const void *piece, size_t piece_size, uint64_t at, uint64_t size,
 		     struct reterr *err);
+
+	/* Durably records RANGES as lost, before APPEND or ADOPT brings what stands in for them. */
+	int (*lose)(struct segment_sink *sink, const struct segment_ranges *ranges,
+		    struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */

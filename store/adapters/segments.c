@@ -535,12 +535,18 @@ static int sink_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr 
 	return engine_copy_cut_roots(engine_behind(sink), seq, err);
 }
 
+static int sink_lose(struct segment_sink *sink, const struct segment_ranges *ranges, struct reterr *err)
+{
+	return engine_damage_lose(engine_behind(sink), ranges, err);
+}
+
 static const struct segment_sink_ops sink_ops = {
 	.append = sink_append,
 	.commit = sink_commit,
 	.remove = sink_remove,
 	.root_put = sink_root_put,
 	.root_cut = sink_root_cut,
+	.lose = sink_lose,
 };
 
 void store_segments_init(struct store_segments *ret, struct engine *engine)
