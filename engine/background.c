@@ -5,16 +5,18 @@
  *            dangling root once its atom is complete; saves corrupt ranges; frees buffers when idle
  *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
  *            commits, so that writes overlap flushes
- *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes
+ *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes; copies
+ *            the newest root
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
 #include "engine/core.h"
 
-enum { SEALER_TICK_MS = 1000 };
+enum { SEALER_TICK_MS = 1000, ROOT_COPY_MS = 10000 };
 
 /* ---- Waking --------------------------------------------------------------------------------- */
 
@@ -343,6 +345,7 @@ static void seal_round(struct engine *e)
 static void *sealer_main(void *arg)
 {
 	struct engine *e = arg;
+	uint64_t copied_ms = clock_now_ms();
 
 	(void)pthread_mutex_lock(&e->background.lock);
 	while (!e->background.stop) {
@@ -350,6 +353,10 @@ static void *sealer_main(void *arg)
 		const bool any_open = segment_open_count(e) > 0;
 		if (any_open && !engine_is_read_only(e))
 			seal_round(e);
+		if (clock_now_ms() >= copied_ms + ROOT_COPY_MS && !engine_is_read_only(e)) {
+			root_log_copy_newest(e->root_log);
+			copied_ms = clock_now_ms();
+		}
 		(void)pthread_mutex_lock(&e->background.lock);
 		if (!e->background.stop && !e->background.seal_now)
 			sleep_locked(e, &e->background.sealer_wake, any_open ? SEALER_TICK_MS : 0);

@@ -14,6 +14,7 @@
 #include "engine/meta/damage_file.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/config/settings_copy.h"
 #include "store/remote/cloud.h"
 
 void fsck_session_end(struct fsck_session *session)
@@ -63,6 +64,29 @@ static int read_damage(const struct fsck_session *session, struct damage_file *r
 	return r < 0 ? r : 0;
 }
 
+/* Without its bucket, a dry run would name the wrong losses. */
+static int check_settings(struct fsck_session *session, struct reterr *err)
+{
+	const char *store = session->options->store;
+	const char *fault = settings_copy_diagnose(store);
+	struct reterr finding;
+
+	session->settings_damaged = fault != NULL;
+	if (!fault)
+		return 0;
+	if (session->options->mode == FSCK_REPAIR) {
+		const int r = settings_copy_restore(store, err);
+		if (r == 0)
+			log_error("'%s': " SETTINGS_FILE " was %s, and is restored as it was last used (repaired)", store, fault);
+		return r;
+	}
+	(void)reterr_set(&finding, -EBADMSG, SETTINGS_FILE " is %s: run `protofs fsck --repair`, or copy " SETTINGS_COPY_FILE " over it. To go on without a bucket, write `# none` into it", fault);
+	if (session->options->mode == FSCK_DRY_RUN)
+		return reterr_set(err, finding.code, "%s", finding.text);
+	log_error("'%s': %s", store, finding.text);
+	return 0;
+}
+
 int fsck_session_begin(const struct fsck_session_options *options, struct fsck_session *session,
 		       struct reterr *err)
 {
@@ -73,6 +97,8 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	if (r < 0)
 		return r;
 	r = lock(session->store.disk, options->mode == FSCK_REPAIR, err);
+	if (r == 0)
+		r = check_settings(session, err);
 	if (r == 0 && options->mode == FSCK_DRY_RUN)
 		r = disk_overlay_new(session->store.disk, &session->store.disk);
 	if (r == 0)

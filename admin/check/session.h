@@ -53,6 +53,7 @@ struct fsck_session {
 	/* What the tree needs beyond the ends of segments; loaded on demand. */
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];
+	bool settings_damaged; /* cloud.conf, when the session began */
 	bool lost_data; /* a file, an atom or a change was given up */
 	int error;      /* of a callback that cannot return one */
 };

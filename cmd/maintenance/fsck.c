@@ -355,6 +355,8 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	if (!no_bucket && !segments_bad)
 		files = fsck_files_check(&session->store, path, false);
 	result.problems += files == FSCK_FILES_BAD;
+	result.problems += session->settings_damaged;
+	result.fixed += session->settings_damaged && fsck->repair;
 	print_result(fsck, session->lost_data, &result);
 	if (segments_bad)
 		advise(fsck, session, &result);
