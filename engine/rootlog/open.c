@@ -140,6 +140,7 @@ struct tail {
 	bool traces;                /* remains of a record follow it */
 	uint64_t unreadable;        /* the first unreadable seq, or 0 */
 	bool next_unreadable;       /* the slot after `last` is unreadable */
+	bool next_used; /* that slot is not blank */
 };
 
 static bool audit(const struct tail *tail, uint64_t slot, struct slice bytes,
@@ -235,8 +236,10 @@ static void examine_slot(struct tail *tail, uint64_t from, uint64_t slot, struct
 
 	if (valid)
 		tail->last = entry;
-	if (valid || slot == next_slot(tail))
+	if (valid || slot == next_slot(tail)) {
 		tail->next_unreadable = unreadable;
+		tail->next_used = !valid && is_trace(bytes);
+	}
 	if (unreadable && tail->unreadable == 0)
 		tail->unreadable = tail->first + slot;
 	tail->traces |= trace || unreadable;
@@ -403,6 +406,8 @@ static int load_last(struct root_log *log, struct reterr *err)
 	if (tail.damaged == 0 && log->last.lost)
 		tail.damaged = log->last.record.root.seq;
 	log->unreadable = tail.next_unreadable;
+	log->end_damaged = tail.next_used || log->last.record.root.seq < log->kept.acknowledged;
+	log->end_damaged &= tail.damaged != 0;
 	if (tail.damaged != 0)
 		return damage(log, tail.damaged, tail.damaged == tail.unreadable ? -EIO : -EBADMSG,
 			      err);

@@ -144,6 +144,11 @@ MUST_CHECK int root_log_mark(struct root_log *log, struct reterr *err);
 
 /* Saves a copy of the last record for root_log_repair. Best effort; one thread at a time. */
 void root_log_copy_newest(struct root_log *log);
+/*
+ * For a read-only log: the seq that a repair must reach to lose no newer root. UINT64_MAX if the
+ * store has CRASHED and the log's end is damaged, so that this is unknown.
+ */
+uint64_t root_log_expected(const struct root_log *log, bool crashed);
 
 /* What root_log_check found. */
 struct root_log_checked {

@@ -1,0 +1,40 @@
+/* Reads the end of a closed store's root log. */
+#include "admin/check/newest_root.h"
+
+#include <errno.h>
+
+#include "engine/meta/catalogue.h"
+#include "engine/meta/superblock.h"
+#include "engine/rootlog/root_log.h"
+
+static int note_open_atoms(void *arg, const struct catalogue_record *record)
+{
+	bool *crashed = arg;
+
+	*crashed |= record->state == CATALOGUE_OPEN && !engine_class_is_tree((enum engine_class)record->class);
+	return 0;
+}
+
+int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
+{
+	struct catalogue *catalogue = NULL;
+	struct superblock superblock;
+	struct root_log *log;
+	bool crashed = false;
+	uint64_t first;
+
+	*ret = (struct fsck_newest_root){0};
+	int r = superblock_read(disk, &superblock, NULL);
+	if (r == 0)
+		r = catalogue_open(disk, &superblock.store, true, note_open_atoms, &crashed, NULL, &catalogue);
+	catalogue_close(catalogue);
+	if (r < 0 && r != -EBADMSG && r != -ENOENT)
+		return r;
+	r = root_log_open(disk, true, NULL, &log);
+	if (!log)
+		return r == -ENOENT ? 0 : r;
+	root_log_range(log, &first, &ret->readable);
+	ret->expected = root_log_expected(log, crashed);
+	root_log_close(log);
+	return 0;
+}
