@@ -8,6 +8,7 @@
 
 #include "admin/check/backup.h"
 #include "admin/check/cloud.h"
+#include "admin/check/newest_root.h"
 #include "engine/disk/overlay.h"
 #include "engine/engine.h"
 #include "engine/fetch.h"
@@ -171,6 +172,25 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 	progress_at(done);
 }
 
+static int repair_store(struct fsck_session *session, const struct engine_fsck_options *options,
+		  struct engine_fsck_result *result, struct reterr *err)
+{
+	struct fsck_newest_root before, after;
+
+	int r = fsck_newest_root(session->store.disk, &before);
+	if (r == 0)
+		r = engine_fsck(session->store.disk, options, result, err);
+	if (r == 0)
+		r = fsck_newest_root(session->store.disk, &after);
+	if (r != 0 || after.readable >= before.expected)
+		return r;
+	session->lost_data = true;
+	log_error("'%s': data loss: %sthe newest root%s", session->options->store,
+		  before.expected == UINT64_MAX ? "possibly " : "",
+		  session->copies.cloud ? ", unless it was uploaded; the next mount then restores it" : "");
+	return 0;
+}
+
 /* Completes OPTIONS, and runs engine_fsck(). */
 static int run(struct fsck_session *session, struct engine_fsck_options *options,
 	       struct engine_fsck_result *result, struct reterr *err)
@@ -188,7 +208,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->required = on_required;
 	options->arg = session;
 	progress_begin("checking", 0);
-	int r = engine_fsck(session->store.disk, options, result, &cause);
+	int r = options->repair ? repair_store(session, options, result, &cause) : engine_fsck(session->store.disk, options, result, &cause);
 	progress_end();
 	if (r == 0 && session->copies.backup)
 		r = fsck_backup_error(session->copies.backup, &cause);

@@ -332,7 +332,8 @@ int superblock_exists(struct disk *disk, struct reterr *err)
 	return r == -ENOENT ? reterr_set(err, r, "%s", why.text) : 0;
 }
 
-static int read_copies(struct disk *disk, struct superblock *ret, struct reterr *err)
+/* Sets RET_VALID if a copy is valid, even if it is not usable. */
+static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_valid, struct reterr *err)
 {
 	uint8_t bytes[FILE_SIZE];
 	size_t size = 0;
@@ -359,6 +360,7 @@ static int read_copies(struct disk *disk, struct superblock *ret, struct reterr 
 			SUPERBLOCK_PATH, why[0].text, SUPERBLOCK_COPY_SIZE, why[1].text);
 
 	struct superblock sb;
+	*ret_valid = true;
 	r = superblock_decode(copies[result[0] < 0 ? 1 : 0], &sb, err);
 	if (r < 0 && r != -ENOTSUP)
 		return r;
@@ -372,10 +374,11 @@ int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *er
 {
 	struct reterr why = {0}, spare_why = {0};
 	void *text = NULL;
+	bool valid = false;
 	size_t size;
 
-	int r = read_copies(disk, ret, &why);
-	if ((r == -ENOENT || r == -EBADMSG || r == -EIO) &&
+	int r = read_copies(disk, ret, &valid, &why);
+	if (!valid && (r == -ENOENT || r == -EBADMSG || r == -EIO) &&
 	    disk_read_file(disk, SUPERBLOCK_CONF_PATH, SUPERBLOCK_CONF_SIZE_MAX, &text, &size) == 0) {
 		const int spare = superblock_decode_conf((struct slice){.data = text, .size = size}, ret, &spare_why);
 		if (spare == 0 || spare == -ENOTSUP) {

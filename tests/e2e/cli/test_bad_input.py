@@ -105,6 +105,7 @@ def test_a_superblock_that_is_damaged():
             with store.mount() as mnt:
                 check_eq(read(mnt / f"atoms/{pointer}"), b"x", f"the atom with a bad copy at {copy}")
             write(superblock, good)
+        os.unlink(store / "protofs.conf")  # the third copy
         for bad in (b"", good[:100], bytes(len(good)), random_bytes(len(good)), bytes([good[0] ^ 1]) + good[1:4096] +
                     bytes([good[0] ^ 1]) + good[4097:]):
             write(superblock, bad)

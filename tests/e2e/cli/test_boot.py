@@ -129,6 +129,7 @@ def test_a_killed_daemon_is_restarted():
 def test_a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
     with machine() as one:
         one.mount("restart")
+        os.unlink(one.store / "protofs.conf")
         os.rename(one.store / "superblock", f"{one.base}/superblock")
         one.kill()
         one.await_log("cannot mount", 2)
@@ -136,6 +137,7 @@ def test_a_restart_that_fails_keeps_the_dead_mount_and_is_repeated():
         os.rename(f"{one.base}/superblock", one.store / "superblock")
         one.await_log("is mounted again", 1)
         check_eq(read_text(one.log).count("has died"), 1, "watchers that restarted it")
+        os.unlink(one.store / "protofs.conf")
         os.unlink(one.store / "superblock")
         one.kill()
         one.await_log("has died", 2)  # the unmount at the end stops these attempts

@@ -61,6 +61,7 @@ def test_what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
         flush(mnt)
         wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
         mnt.umount()
+        os.unlink(store / "cloud.conf.copy")
         os.rename(store / "cloud.conf", f"{store.base}/conf")
         advice = ["cloud.conf", "--cloud URL"]
 

@@ -238,6 +238,7 @@ def test_fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
             other.cloud = store.cloud
             name, data, root = root_below_the_tail(other, there)
             tear(other, name, 35000)
+            os.unlink(other / "catalogue.mirror")
             with open(other / "catalogue", "r+b") as file:  # the record of an inherited segment
                 file.seek(4096 + 40)
                 file.write(b"\xff\xff\xff\xff")
@@ -339,6 +340,7 @@ def test_fsck_continues_without_a_cloud_that_was_removed():
             name, data, *_ = begin(store, mnt)
             tear(store, name, 35000)
             # Settings that are gone are no decision.
+            os.unlink(store / "cloud.conf.copy")
             os.unlink(store / "cloud.conf")
             refused("fsck", store.dir, "--repair", says=[says])
             check(not os.path.exists(store / "lost+found"), "something was cut")

@@ -1,5 +1,7 @@
-"""Filesystems of the third release keep their files, history, settings and keys, however they are opened."""
+"""Filesystems of earlier releases keep their files, history, settings and keys, however they are opened."""
 import glob
+
+import pytest
 
 from cluster_lib import *
 from stored_cluster import FILES, StoredCluster, make_original, unpack
@@ -9,11 +11,13 @@ STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
 UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}
 NEW = b"written by a later version\n"
 
+pytestmark = pytest.mark.parametrize("release", [3, 4])
+
 
 @contextlib.contextmanager
-def filesystems():
+def filesystems(release):
     with temporary_dir() as base:
-        unpack(f"{STORES}/settings/3.tar.xz", base)
+        unpack(f"{STORES}/settings/{release}.tar.xz", base)
         for kind, name in itertools.product(KINDS, ("store", "clone")):
             make_original(f"{base}/{kind}/{name}")
         yield [f"{base}/{kind}" for kind in KINDS]
@@ -43,8 +47,8 @@ def write_and_upload(top, mnt):
         check_eq((manifest["keep_ms"], manifest["interval_ms"]), (3000 * 86_400_000, 420_000), "the settings")
 
 
-def test_the_owner_goes_on_and_its_clone_follows():
-    with filesystems() as tops:
+def test_the_owner_goes_on_and_its_clone_follows(release):
+    with filesystems(release) as tops:
         for top in tops:
             with mounted(f"{top}/store") as mnt:
                 check_files(mnt, UPLOADED | {"unsent": UNSENT})
@@ -55,8 +59,8 @@ def test_the_owner_goes_on_and_its_clone_follows():
                 check_files(mnt, UPLOADED | {"unsent": UNSENT})
 
 
-def test_the_clone_takes_over_and_the_history_stays():
-    with filesystems() as tops:
+def test_the_clone_takes_over_and_the_history_stays(release):
+    with filesystems(release) as tops:
         for top in tops:
             with mounted(f"{top}/clone", "take_over") as mnt:
                 check_files(mnt, UPLOADED)
@@ -70,8 +74,8 @@ def test_the_clone_takes_over_and_the_history_stays():
                     check_files(mnt, {"file": data})
 
 
-def test_a_new_machine_has_only_the_bucket_or_the_backup():
-    with filesystems() as tops:
+def test_a_new_machine_has_only_the_bucket_or_the_backup(release):
+    with filesystems(release) as tops:
         for top in tops:
             key = ("--key-file", f"{top}/recovery-key") if key_flags(top) else ()
             protofs("clone", f"file://{top}/bucket", f"{top}/successor", "--take-over", *key)
@@ -85,8 +89,8 @@ def test_a_new_machine_has_only_the_bucket_or_the_backup():
                 check_files(mnt, UPLOADED | {"new": NEW})
 
 
-def test_a_cluster_keeps_its_bucket():
-    with StoredCluster(f"{STORES}/clusters/3-bucket.tar.xz") as cluster:
+def test_a_cluster_keeps_its_bucket(release):
+    with StoredCluster(f"{STORES}/clusters/{release}-bucket.tar.xz") as cluster:
         for member in reversed(cluster.members):
             member.start()
         cluster.wait_in_sync()

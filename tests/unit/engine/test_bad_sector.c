@@ -139,8 +139,9 @@ START_TEST(one_copy_of_the_superblock_is_enough)
 	bad_sector_make(disk, SUPERBLOCK_PATH, (uint64_t)_i * SUPERBLOCK_COPY_SIZE,
 			BAD_SECTOR_FOREVER);
 	ck_assert_uint_eq(fsck(false).problems, 1);
+	if (_i)
+		ck_assert_uint_eq(fsck(true).fixed, 1); /* otherwise the open repairs it */
 	assert_goes_on();
-	ck_assert_uint_eq(fsck(true).fixed, 1);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	ck_assert_uint_gt(bad_sector_end(disk), 0);
 }
@@ -151,6 +152,7 @@ START_TEST(without_a_copy_the_error_says_why)
 	struct disk_file *file;
 	struct reterr err = {0};
 
+	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	ck_assert_int_eq(disk_open(disk, SUPERBLOCK_PATH, DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_write_flush(file, "x", 1, 100), 0);
 	disk_close(file);
@@ -251,8 +253,19 @@ END_TEST
 /* ---- Catalogue and roots -------------------------------------------------------------------- */
 
 /* The header, the records, and the space behind them. */
+START_TEST(an_open_restores_an_unreadable_catalogue_from_its_mirror)
+{
+	bad_sector_make(disk, CATALOGUE_PATH, (uint64_t)_i * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
+	ck_assert_uint_eq(fsck(false).problems, 1);
+	assert_goes_on();
+	ck_assert_uint_eq(fsck(false).problems, 0);
+	(void)bad_sector_end(disk);
+}
+END_TEST
+
 START_TEST(an_unreadable_catalogue_is_rebuilt)
 {
+	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
 	bad_sector_make(disk, CATALOGUE_PATH, (uint64_t)_i * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
 	open_engine();
 	ck_assert(stats().damaged && stats().read_only);
@@ -559,6 +572,7 @@ int main(void)
 	tcase_add_test(tcase, a_sealed_part_lacks_one_page);
 	tcase_add_test(tcase, a_bad_area_is_not_read_through);
 	tcase_add_loop_test(tcase, a_journal_that_cannot_be_read_is_cut, 0, 3);
+	tcase_add_loop_test(tcase, an_open_restores_an_unreadable_catalogue_from_its_mirror, 0, 3);
 	tcase_add_loop_test(tcase, an_unreadable_catalogue_is_rebuilt, 0, 3);
 	tcase_add_loop_test(tcase, roots_that_cannot_be_read_are_damage, 0, 5);
 	tcase_add_test(tcase, roots_that_can_be_read_at_last_are_kept);

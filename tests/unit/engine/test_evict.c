@@ -843,6 +843,7 @@ START_TEST(repair_of_the_catalogue_finds_evicted_parts)
 	/* A first append that failed leaves this. */
 	ck_assert_int_eq(disk_mkdir(disk, "segments/00000000-0000-4000-8000-000000000001"), 0);
 	close_engine();
+	ck_assert_int_eq(disk_unlink(disk, "catalogue.mirror"), 0);
 	overwrite("catalogue", 8);
 	overwrite("catalogue", 4096);
 	overwrite("catalogue", 4096 + 128);

@@ -172,6 +172,7 @@ START_TEST(a_damaged_copy_names_the_likely_cause)
 						     NULL, NULL),
 				 0);
 	close_engine();
+	ck_assert_int_eq(disk_unlink(disk, "catalogue.mirror"), 0);
 	ck_assert_int_eq(disk_open(disk, "catalogue", DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_write_flush(file, "damage", 6, 4096 + 40), 0);
 	disk_close(file);

@@ -61,6 +61,7 @@ END_TEST
 /* ext4 and XFS return EBADMSG for a directory whose checksum is wrong. */
 START_TEST(failed_listing_of_uncatalogued_segments)
 {
+	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_PATH), 0);
 	sim_disk_fail(disk, SIM_LIST, 1, -EBADMSG, false);
 	ck_assert_int_eq(engine_open(disk, &read_only, NULL, &e), -EBADMSG);

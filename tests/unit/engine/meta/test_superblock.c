@@ -85,9 +85,22 @@ START_TEST(a_missing_store_suggests_init)
 {
 	struct reterr err = {0};
 	struct superblock sb;
+	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_PATH), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, &err), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "protofs init"));
+}
+END_TEST
+
+START_TEST(the_text_stands_in_for_the_file)
+{
+	struct superblock sb;
+	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_PATH), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_uint_eq(sb.bad_copies, SUPERBLOCK_COPY_COUNT);
+	ck_assert_mem_ne(sb.seed, made.seed, sizeof(sb.seed));
+	memcpy(sb.seed, made.seed, sizeof(sb.seed));
+	check_same(&sb);
 }
 END_TEST
 
@@ -120,6 +133,7 @@ START_TEST(two_bad_copies_are_damage)
 	superblock_encode(&made, bytes);
 	bytes[0] ^= 1;
 	bytes[SUM_OFFSET] ^= 1;
+	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	poke(0, bytes, 1);
 	poke(SUPERBLOCK_COPY_SIZE + SUM_OFFSET, bytes + SUM_OFFSET, 1);
 	ck_assert_int_eq(superblock_read(disk, &sb, &err), -EBADMSG);
@@ -137,6 +151,7 @@ START_TEST(every_shorter_file_is_damage_or_whole)
 		struct superblock sb;
 		ck_assert_int_eq(superblock_write(disk, &made, NULL), 0);
 		ck_assert_int_eq(disk_open(disk, SUPERBLOCK_PATH, DISK_WRITE, &file), 0);
+	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 		ck_assert_int_eq(disk_truncate(file, sizes[i]), 0);
 		disk_close(file);
 		int r = superblock_read(disk, &sb, NULL);
@@ -297,6 +312,7 @@ int main(void)
 	tcase_add_test(tcase, reads_what_was_written);
 	tcase_add_test(tcase, two_stores_differ);
 	tcase_add_test(tcase, a_missing_store_suggests_init);
+	tcase_add_test(tcase, the_text_stands_in_for_the_file);
 	tcase_add_test(tcase, every_byte_of_one_copy_is_checked);
 	tcase_add_test(tcase, two_bad_copies_are_damage);
 	tcase_add_test(tcase, every_shorter_file_is_damage_or_whole);

@@ -314,6 +314,7 @@ START_TEST(a_lost_catalogue_is_damage)
 	append("set", 2, "a", "new");
 	store_close();
 	/* The records behind the first session's, up to the mark at the end. */
+	ck_assert_int_eq(disk_unlink(disk, "catalogue.mirror"), 0);
 	ck_assert_int_eq(disk_open(disk, "catalogue", DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_size(file, &size), 0);
 	for (uint64_t at = 4096 + 2 * sizeof(zeros); at + sizeof(zeros) <= size;
