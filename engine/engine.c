@@ -370,7 +370,9 @@ static void report_healed(struct engine *e, const char *path)
 {
 	struct reterr event;
 
-	(void)reterr_set(&event, -EBADMSG, "%s was corrupt or missing, and is restored from its copy: check the disk", path);
+	(void)reterr_set(&event, -EBADMSG,
+			 "%s was corrupt or missing, and is restored from its copy: check the disk",
+			 path);
 	engine_report(e, &event);
 }
 
@@ -440,7 +442,8 @@ int engine_close(struct engine *e, struct reterr *err)
 		int sealed = engine_seal(e, NULL, r == 0 ? err : NULL);
 		if (r == 0)
 			r = sealed;
-		(void)!catalogue_heal(e->catalogue, NULL); /* a full disk may have broken the mirror */
+		(void)!catalogue_heal(e->catalogue,
+				      NULL); /* a full disk may have broken the mirror */
 		/* Clean-shutdown marks: an unreadable last record is now corrupt, not torn. */
 		if (r == 0)
 			r = root_log_mark(e->root_log, err);

@@ -451,7 +451,8 @@ static uint64_t segment_used(struct engine *e, struct engine_segment *segment)
 uint64_t engine_disk_used(struct engine *e)
 {
 	struct engine_segment *segment;
-	uint64_t used = root_log_disk_size(e->root_log) + 2 * file_size(e, CATALOGUE_PATH) /* with its mirror */ +
+	uint64_t used = root_log_disk_size(e->root_log) +
+			2 * file_size(e, CATALOGUE_PATH) /* with its mirror */ +
 			journal_size(e->journal);
 
 	for (uint32_t number = 0; (segment = segment_next_readable(e, number));

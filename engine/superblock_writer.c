@@ -28,7 +28,8 @@ int superblock_heal(struct engine *e)
 {
 	const struct superblock *current = &e->superblock_writer.current;
 
-	return e->superblock.bad_copies ? superblock_write(e->disk, current, NULL) : superblock_update_conf(e->disk, current);
+	return e->superblock.bad_copies ? superblock_write(e->disk, current, NULL)
+					: superblock_update_conf(e->disk, current);
 }
 
 uint64_t superblock_compat(struct superblock_writer *writer)

@@ -286,8 +286,12 @@ static int open_without_cloud(struct store *store, const char *path,
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
-	if (!stats.read_only && !stats.segments_remote && !store_is_memory(path) && settings_copy_follow(path))
-		log_warning("'%s': nothing is uploaded, because its " SETTINGS_FILE " is missing: rename " SETTINGS_REMOVED_FILE " to restore it, or delete that file", path);
+	if (!stats.read_only && !stats.segments_remote && !store_is_memory(path) &&
+	    settings_copy_follow(path))
+		log_warning("'%s': nothing is uploaded, because its " SETTINGS_FILE
+			    " is missing: rename " SETTINGS_REMOVED_FILE
+			    " to restore it, or delete that file",
+			    path);
 	if (stats.segments_remote) {
 		store_cloud_unknown(stats.segments_remote, stats.bytes_remote, &unknown);
 		log_warning("'%s': %s", path, unknown.text);

@@ -11,7 +11,8 @@ static int note_open_atoms(void *arg, const struct catalogue_record *record)
 {
 	bool *crashed = arg;
 
-	*crashed |= record->state == CATALOGUE_OPEN && !engine_class_is_tree((enum engine_class)record->class);
+	*crashed |= record->state == CATALOGUE_OPEN &&
+		    !engine_class_is_tree((enum engine_class)record->class);
 	return 0;
 }
 
@@ -26,7 +27,8 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	*ret = (struct fsck_newest_root){0};
 	int r = superblock_read(disk, &superblock, NULL);
 	if (r == 0)
-		r = catalogue_open(disk, &superblock.store, true, note_open_atoms, &crashed, NULL, &catalogue);
+		r = catalogue_open(disk, &superblock.store, true, note_open_atoms, &crashed, NULL,
+				   &catalogue);
 	catalogue_close(catalogue);
 	if (r < 0 && r != -EBADMSG && r != -ENOENT)
 		return r;

@@ -78,10 +78,16 @@ static int check_settings(struct fsck_session *session, struct reterr *err)
 	if (session->options->mode == FSCK_REPAIR) {
 		const int r = settings_copy_restore(store, err);
 		if (r == 0)
-			log_error("'%s': " SETTINGS_FILE " was %s, and is restored as it was last used (repaired)", store, fault);
+			log_error("'%s': " SETTINGS_FILE
+				  " was %s, and is restored as it was last used (repaired)",
+				  store, fault);
 		return r;
 	}
-	(void)reterr_set(&finding, -EBADMSG, SETTINGS_FILE " is %s: run `protofs fsck --repair`, or copy " SETTINGS_COPY_FILE " over it. To go on without a bucket, write `# none` into it", fault);
+	(void)reterr_set(&finding, -EBADMSG,
+			 SETTINGS_FILE
+			 " is %s: run `protofs fsck --repair`, or copy " SETTINGS_COPY_FILE
+			 " over it. To go on without a bucket, write `# none` into it",
+			 fault);
 	if (session->options->mode == FSCK_DRY_RUN)
 		return reterr_set(err, finding.code, "%s", finding.text);
 	log_error("'%s': %s", store, finding.text);
@@ -173,7 +179,7 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 }
 
 static int repair_store(struct fsck_session *session, const struct engine_fsck_options *options,
-		  struct engine_fsck_result *result, struct reterr *err)
+			struct engine_fsck_result *result, struct reterr *err)
 {
 	struct fsck_newest_root before, after;
 
@@ -187,7 +193,9 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 	session->lost_data = true;
 	log_error("'%s': data loss: %sthe newest root%s", session->options->store,
 		  before.expected == UINT64_MAX ? "possibly " : "",
-		  session->copies.cloud ? ", unless it was uploaded; the next mount then restores it" : "");
+		  session->copies.cloud
+			  ? ", unless it was uploaded; the next mount then restores it"
+			  : "");
 	return 0;
 }
 
@@ -208,7 +216,8 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->required = on_required;
 	options->arg = session;
 	progress_begin("checking", 0);
-	int r = options->repair ? repair_store(session, options, result, &cause) : engine_fsck(session->store.disk, options, result, &cause);
+	int r = options->repair ? repair_store(session, options, result, &cause)
+				: engine_fsck(session->store.disk, options, result, &cause);
 	progress_end();
 	if (r == 0 && session->copies.backup)
 		r = fsck_backup_error(session->copies.backup, &cause);

@@ -54,8 +54,8 @@ struct fsck_session {
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];
 	bool settings_damaged; /* cloud.conf, when the session began */
-	bool lost_data; /* a file, an atom or a change was given up */
-	int error;      /* of a callback that cannot return one */
+	bool lost_data;        /* a file, an atom or a change was given up */
+	int error;             /* of a callback that cannot return one */
 };
 
 /* -ENOENT not a store; -EBUSY it is in use; -EINVAL invalid backup or cloud settings. */

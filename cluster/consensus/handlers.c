@@ -60,9 +60,11 @@ static int send_commit(struct handler *handler, const struct message *step, stru
 
 /* Reads the TAIL of the BYTES in MESSAGE, and sends what must precede it. */
 static int prepare_bytes(struct handler *handler, struct segment_source *source,
-			 const struct message *message, size_t size, struct buf *tail, struct reterr *err)
+			 const struct message *message, size_t size, struct buf *tail,
+			 struct reterr *err)
 {
-	const int r = lost_announce(handler, source, &message->segment, message->segment.length + size, err);
+	const int r = lost_announce(handler, source, &message->segment,
+				    message->segment.length + size, err);
 
 	return r < 0 ? r : replica_read(source, message, size, tail, err);
 }
@@ -208,8 +210,8 @@ static int handle_get(struct handler *handler, struct segment_source *source,
 		r = replica_read_roots(source, message->from, message->to, &tail, err);
 	} else if (source->ops->find(source, &message->uuid, &answer.segment)) {
 		answer.segment.length = message->from;
-		r = prepare_bytes(handler, source, &answer, (size_t)(message->to - message->from), &tail,
-				 err);
+		r = prepare_bytes(handler, source, &answer, (size_t)(message->to - message->from),
+				  &tail, err);
 	} else {
 		answer.segment =
 			(struct source_segment){.uuid = message->uuid, .length = message->from};

@@ -9,8 +9,8 @@
 #include "cluster/consensus/lost.h"
 
 /* Sends SUMMARY in pieces. The last one carries the flush barrier of HEAD. Returns 1. */
-static int send_summary(struct handler *handler, struct segment_source *source, const struct message *head, struct slice summary,
-			struct reterr *err)
+static int send_summary(struct handler *handler, struct segment_source *source,
+			const struct message *head, struct slice summary, struct reterr *err)
 {
 	struct message message = {
 		.type = MESSAGE_PART, .segment = head->segment, .to = summary.size};

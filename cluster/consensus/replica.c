@@ -159,7 +159,8 @@ static int apply_lost(struct segment_source *source, struct segment_sink *sink,
 	if (r == 0)
 		r = tail.size > 0 ? -EBADMSG : apply_bytes(source, sink, &head, err);
 	if (r == 0 && source->ops->find(source, &head.segment.uuid, &local) && local.length > 0)
-		r = segment_ranges_remove(&ranges, &(struct segment_range){local.uuid, 0, local.length});
+		r = segment_ranges_remove(&ranges,
+					  &(struct segment_range){local.uuid, 0, local.length});
 	return r < 0 ? r : sink->ops->lose(sink, &ranges, err);
 }
 

@@ -193,7 +193,8 @@ int fsck_check_catalogue(struct fsck *f)
 	f->catalogue_mirrored = catalogue && catalogue_was_restored(catalogue);
 	catalogue_close(catalogue);
 	if (r == 0 && f->catalogue_mirrored)
-		r = reterr_set(&finding, -EBADMSG, "catalogue: it is corrupt or missing; its mirror is used");
+		r = reterr_set(&finding, -EBADMSG,
+			       "catalogue: it is corrupt or missing; its mirror is used");
 	if (r == -EBADMSG || r == -ENOENT) {
 		f->catalogue_damaged = f->catalogue_unsound = true;
 		drop_superseded(f);

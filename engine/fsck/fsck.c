@@ -66,7 +66,9 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 		return r;
 	f->geometry = part_geometry_of(f->superblock.block_size);
 	if (f->superblock.bad_copies == SUPERBLOCK_COPY_COUNT)
-		fsck_damage(f, "superblock: it is corrupt or missing; the copy in " SUPERBLOCK_CONF_PATH " is used");
+		fsck_damage(
+			f, "superblock: it is corrupt or missing; the copy in " SUPERBLOCK_CONF_PATH
+			   " is used");
 	else if (f->superblock.bad_copies)
 		fsck_damage(f,
 			    "superblock: one of its two copies is damaged; the other one is used");

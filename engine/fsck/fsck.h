@@ -60,10 +60,10 @@ struct fsck {
 	struct catalogue_record *removed; /* segments whose files may be left, by UUID */
 	size_t removed_count, removed_capacity;
 	bool catalogue_damaged;
-	bool catalogue_unsound; /* the catalogue file itself is corrupt */
+	bool catalogue_unsound;  /* the catalogue file itself is corrupt */
 	bool catalogue_mirrored; /* its mirror has what it has lost */
-	bool catalogue_torn;    /* its tail is torn, or corrupt */
-	bool catalogue_changed; /* the repair must rewrite it */
+	bool catalogue_torn;     /* its tail is torn, or corrupt */
+	bool catalogue_changed;  /* the repair must rewrite it */
 	bool journal_damaged;
 	bool roots_damaged;
 	bool root_broken;          /* a recent root refers to missing data */

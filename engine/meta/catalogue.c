@@ -56,7 +56,7 @@ struct catalogue {
 	bool leading;
 
 	/* The leader's. */
-	struct log_file log; /* read-only also if it is damaged */
+	struct log_file log;    /* read-only also if it is damaged */
 	struct log_file mirror; /* FOUND: none is kept */
 	bool last_is_mark;
 	uint8_t buffer[GROUP_MAX * CATALOGUE_RECORD_SIZE];
@@ -78,7 +78,9 @@ static int encode_table(const struct uuid *store, const struct catalogue_table *
 	if (r < 0)
 		return r;
 
-	struct catalogue_header header = {.store = *store, .base_count = (uint32_t)table->count, .generation = load_le64(random.bytes)};
+	struct catalogue_header header = {.store = *store,
+					  .base_count = (uint32_t)table->count,
+					  .generation = load_le64(random.bytes)};
 	catalogue_encode_header(&header, buf->data);
 	for (size_t i = 0; i < table->count; i++) {
 		struct catalogue_entry entry = {.record = table->records[i], .slot = (uint32_t)i};
@@ -193,7 +195,8 @@ static int append_group(struct catalogue *c, const struct put *group, size_t cou
 	r = log_file_append(&c->log, c->buffer, count * CATALOGUE_RECORD_SIZE);
 	if (r < 0)
 		return r;
-	catalogue_mirror_append(&c->mirror, (struct slice){.data = c->buffer, .size = count * CATALOGUE_RECORD_SIZE});
+	catalogue_mirror_append(&c->mirror, (struct slice){.data = c->buffer,
+							   .size = count * CATALOGUE_RECORD_SIZE});
 	if (entry.record.state == CATALOGUE_MARK)
 		catalogue_mirror_flush(&c->mirror);
 	return 0;
@@ -444,7 +447,8 @@ static int scan_files(struct loading *loading, struct reterr *err, struct catalo
 		catalogue_table_done(&c->table);
 		loading->number_twice = false;
 	}
-	return c->log.file ? catalogue_scan(c->log.file, NULL, &c->store, visit, loading, err, ret) : -ENOENT;
+	return c->log.file ? catalogue_scan(c->log.file, NULL, &c->store, visit, loading, err, ret)
+			   : -ENOENT;
 }
 
 /* Whether recovery would delete files because of a record, which a later one may have superseded. */
@@ -453,7 +457,8 @@ static bool orders_deletion(const struct catalogue_table *table)
 	for (size_t i = 0; i < table->count; i++) {
 		const struct catalogue_record *record = &table->records[i];
 		if (record->state == CATALOGUE_REMOVED ||
-		    (record->class == ENGINE_CLASS_RESTORED && record->state == CATALOGUE_OPEN && record->epoch <= 1))
+		    (record->class == ENGINE_CLASS_RESTORED && record->state == CATALOGUE_OPEN &&
+		     record->epoch <= 1))
 			return true;
 	}
 	return false;
@@ -497,7 +502,10 @@ static int load(struct catalogue *c, struct reterr *err)
 		return reterr_set(err, -EBADMSG, "%s assigns the same number to two segments",
 				  CATALOGUE_PATH);
 	if (scan.restored && orders_deletion(&c->table))
-		return reterr_set(err, -EBADMSG, "%s is corrupt or missing; `protofs fsck --repair` restores it from its mirror", CATALOGUE_PATH);
+		return reterr_set(
+			err, -EBADMSG,
+			"%s is corrupt or missing; `protofs fsck --repair` restores it from its mirror",
+			CATALOGUE_PATH);
 	r = c->log.read_only ? 0 : settle(c, &scan);
 	return r < 0 ? log_file_error(&c->log, err, r, "write") : 0;
 }

@@ -265,19 +265,22 @@ static int read_slots(struct disk_file *file, uint64_t limit, uint64_t first, si
 	memset(bytes, 0, count * CATALOGUE_RECORD_SIZE);
 	if (first >= limit)
 		return 0;
-	const size_t size = (limit - first < count ? (size_t)(limit - first) : count) * CATALOGUE_RECORD_SIZE;
+	const size_t size =
+		(limit - first < count ? (size_t)(limit - first) : count) * CATALOGUE_RECORD_SIZE;
 	int r = disk_read_around(file, bytes, size, catalogue_slot_offset(first), &got, NULL);
 	return r == 0 && got < size ? -EIO : r; /* the file shrank under us */
 }
 
 /* Replaces BYTES by MIRRORED if they are invalid. -ESTALE they are another record. */
-static int consult_mirror(struct scanner *s, uint64_t slot, const uint8_t *mirrored, struct slice *bytes)
+static int consult_mirror(struct scanner *s, uint64_t slot, const uint8_t *mirrored,
+			  struct slice *bytes)
 {
 	struct catalogue_entry entry;
 
 	if (!s->mirror || slot >= s->mirror->end || memcmp(bytes->data, mirrored, bytes->size) == 0)
 		return 0;
-	if (catalogue_decode(*bytes, s->store, &entry) == 0 && entry.slot == slot && !is_mark(&entry.record))
+	if (catalogue_decode(*bytes, s->store, &entry) == 0 && entry.slot == slot &&
+	    !is_mark(&entry.record))
 		return -ESTALE;
 	bytes->data = mirrored;
 	s->scan.restored = true;
@@ -293,9 +296,11 @@ static int for_each_slot(struct scanner *s, uint64_t from,
 	for (uint64_t first = from; r >= 0 && first < s->scan.slots; first += CHUNK_SLOTS) {
 		r = read_slots(s->file, s->file_slots, first, CHUNK_SLOTS, chunks.data);
 		if (r == 0 && s->mirror)
-			r = read_slots(s->mirror->file, s->mirror->end, first, CHUNK_SLOTS, chunks.data + CHUNK_SIZE);
+			r = read_slots(s->mirror->file, s->mirror->end, first, CHUNK_SLOTS,
+				       chunks.data + CHUNK_SIZE);
 		for (size_t i = 0; r >= 0 && i < CHUNK_SLOTS && first + i < s->scan.slots; i++) {
-			struct slice bytes = {.data = chunks.data + i * CATALOGUE_RECORD_SIZE, .size = CATALOGUE_RECORD_SIZE};
+			struct slice bytes = {.data = chunks.data + i * CATALOGUE_RECORD_SIZE,
+					      .size = CATALOGUE_RECORD_SIZE};
 			r = consult_mirror(s, first + i, bytes.data + CHUNK_SIZE, &bytes);
 			if (r == 0)
 				r = inspect(s, first + i, bytes);
@@ -333,10 +338,12 @@ static int scan_header(struct scanner *s, struct reterr *err)
 	return 0;
 }
 
-int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror, const struct uuid *store, catalogue_visit_fn *visit,
-		   void *arg, struct reterr *err, struct catalogue_scan *ret)
+int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror,
+		   const struct uuid *store, catalogue_visit_fn *visit, void *arg,
+		   struct reterr *err, struct catalogue_scan *ret)
 {
-	struct scanner s = {.file = file, .mirror = mirror, .store = store, .visit = visit, .arg = arg};
+	struct scanner s = {
+		.file = file, .mirror = mirror, .store = store, .visit = visit, .arg = arg};
 	uint64_t size = 0;
 	int r = file ? disk_size(file, &size) : 0;
 	if (r < 0)

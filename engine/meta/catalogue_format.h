@@ -84,8 +84,8 @@ struct catalogue_mirror {
  * belongs to another file, and the visits are void.
  */
 typedef int catalogue_visit_fn(void *arg, const struct catalogue_record *record);
-MUST_CHECK int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror, const struct uuid *store,
-			      catalogue_visit_fn *visit, void *arg, struct reterr *err,
-			      struct catalogue_scan *ret);
+MUST_CHECK int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror,
+			      const struct uuid *store, catalogue_visit_fn *visit, void *arg,
+			      struct reterr *err, struct catalogue_scan *ret);
 
 #endif

@@ -5,7 +5,10 @@
 
 struct log_file catalogue_mirror_of(struct disk *disk, bool read_only)
 {
-	return (struct log_file){.disk = disk, .path = CATALOGUE_MIRROR_PATH, .read_only = read_only, .unflushed = true};
+	return (struct log_file){.disk = disk,
+				 .path = CATALOGUE_MIRROR_PATH,
+				 .read_only = read_only,
+				 .unflushed = true};
 }
 
 static int ignore_record(void *arg, const struct catalogue_record *record)
@@ -27,7 +30,9 @@ int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
 	if (r < 0 || scan.damaged || scan.generation == 0)
 		return r == -ENOMEM ? r : 0;
 	/* The next record overwrites a final mark. */
-	*ret = (struct catalogue_mirror){.file = mirror->file, .generation = scan.generation, .end = scan.end - scan.last_is_mark};
+	*ret = (struct catalogue_mirror){.file = mirror->file,
+					 .generation = scan.generation,
+					 .end = scan.end - scan.last_is_mark};
 	mirror->end = catalogue_slot_offset(ret->end);
 	if (!scan.torn)
 		mirror->state = LOG_FILE_READY;

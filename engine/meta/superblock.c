@@ -180,7 +180,8 @@ int superblock_decode_conf(struct slice text, struct superblock *ret, struct ret
 		return -EBADMSG;
 	memcpy(bytes, spare, FIELDS_SIZE);
 	memcpy(bytes + SUM_OFFSET, spare + FIELDS_SIZE, HASH_SIZE);
-	const int r = superblock_decode((struct slice){.data = bytes, .size = sizeof(bytes)}, ret, err);
+	const int r =
+		superblock_decode((struct slice){.data = bytes, .size = sizeof(bytes)}, ret, err);
 	return r < 0 ? r : draw_seed(ret);
 }
 
@@ -229,7 +230,8 @@ static int format_spare(struct superblock sb, struct buf *conf)
 	superblock_encode(&sb, bytes);
 	memcpy(bytes + FIELDS_SIZE, bytes + SUM_OFFSET, HASH_SIZE);
 	hex_format(bytes, SPARE_SIZE, digits);
-	return buf_printf(conf, "# Restores `superblock` if that is lost.%s%s\n", spare_key, digits);
+	return buf_printf(conf, "# Restores `superblock` if that is lost.%s%s\n", spare_key,
+			  digits);
 }
 
 static int format_conf(const struct superblock *sb, struct buf *conf)
@@ -333,7 +335,8 @@ int superblock_exists(struct disk *disk, struct reterr *err)
 }
 
 /* Sets RET_VALID if a copy is valid, even if it is not usable. */
-static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_valid, struct reterr *err)
+static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_valid,
+		       struct reterr *err)
 {
 	uint8_t bytes[FILE_SIZE];
 	size_t size = 0;
@@ -379,8 +382,10 @@ int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *er
 
 	int r = read_copies(disk, ret, &valid, &why);
 	if (!valid && (r == -ENOENT || r == -EBADMSG || r == -EIO) &&
-	    disk_read_file(disk, SUPERBLOCK_CONF_PATH, SUPERBLOCK_CONF_SIZE_MAX, &text, &size) == 0) {
-		const int spare = superblock_decode_conf((struct slice){.data = text, .size = size}, ret, &spare_why);
+	    disk_read_file(disk, SUPERBLOCK_CONF_PATH, SUPERBLOCK_CONF_SIZE_MAX, &text, &size) ==
+		    0) {
+		const int spare = superblock_decode_conf((struct slice){.data = text, .size = size},
+							 ret, &spare_why);
 		if (spare == 0 || spare == -ENOTSUP) {
 			ret->bad_copies = SUPERBLOCK_COPY_COUNT;
 			r = spare;

@@ -106,6 +106,7 @@ MUST_CHECK int superblock_exists(struct disk *disk, struct reterr *err);
 void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBLOCK_COPY_SIZE]);
 MUST_CHECK int superblock_decode(struct slice in, struct superblock *ret, struct reterr *err);
 /* The same for the copy in the TEXT of protofs.conf. It has no seed, so RET gets a new one. */
-MUST_CHECK int superblock_decode_conf(struct slice text, struct superblock *ret, struct reterr *err);
+MUST_CHECK int superblock_decode_conf(struct slice text, struct superblock *ret,
+				      struct reterr *err);
 
 #endif

@@ -32,11 +32,13 @@ void root_log_copy_newest(struct root_log *log)
 		return;
 	(void)root_log_encode(&last.record, &last.previous, bytes);
 	if ((root_log_read_newest(log->disk, &copy) == 0 && hash_equal(&copy.self, &last.self)) ||
-	    disk_replace_file(log->disk, ROOT_LOG_DIR, ROOT_LOG_NEWEST_PATH, bytes, sizeof(bytes)) == 0)
+	    disk_replace_file(log->disk, ROOT_LOG_DIR, ROOT_LOG_NEWEST_PATH, bytes,
+			      sizeof(bytes)) == 0)
 		log->copied = last.self;
 }
 
 uint64_t root_log_expected(const struct root_log *log, bool crashed)
 {
-	return crashed && (log->end_damaged || log->file_count == 0) ? UINT64_MAX : log->kept.acknowledged;
+	return crashed && (log->end_damaged || log->file_count == 0) ? UINT64_MAX
+								     : log->kept.acknowledged;
 }

@@ -140,7 +140,7 @@ struct tail {
 	bool traces;                /* remains of a record follow it */
 	uint64_t unreadable;        /* the first unreadable seq, or 0 */
 	bool next_unreadable;       /* the slot after `last` is unreadable */
-	bool next_used; /* that slot is not blank */
+	bool next_used;             /* that slot is not blank */
 };
 
 static bool audit(const struct tail *tail, uint64_t slot, struct slice bytes,

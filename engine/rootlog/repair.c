@@ -82,8 +82,9 @@ static bool is_given_up(const struct repairer *p, uint64_t seq)
  * Rewrites an unreadable block whole, with BYTES in SLOT and poison in the other slots, which are
  * repaired later. -EIO if one of those was readable before.
  */
-static int overwrite_unreadable(const struct repairer *p, struct disk_file *file, uint64_t first, uint64_t end,
-				uint64_t slot, const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
+static int overwrite_unreadable(const struct repairer *p, struct disk_file *file, uint64_t first,
+				uint64_t end, uint64_t slot,
+				const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
 	uint64_t from = slot - slot % ROOT_LOG_BLOCK_RECORDS;
 	uint8_t block[DISK_BLOCK_SIZE];
@@ -399,10 +400,14 @@ static int restore_newest(struct repairer *p)
 	if (r == 0 && root_log_find_file(p->log, seq, &first, &end) && first == seq)
 		r = move_to_lost_found(p, first);
 	if (r == 0)
-		r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(seq, path), block, sizeof(block));
+		r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(seq, path), block,
+				      sizeof(block));
 	if (r < 0)
 		return r;
-	notify(p, "root %" PRIu64 " is restored from its copy; if the store had crashed, later roots may be lost", seq);
+	notify(p,
+	       "root %" PRIu64
+	       " is restored from its copy; if the store had crashed, later roots may be lost",
+	       seq);
 	root_log_close(p->log);
 	r = root_log_open(p->disk, true, NULL, &p->log);
 	p->last = seq;

@@ -29,7 +29,7 @@ struct root_log {
 	struct disk *disk;
 	atomic_bool read_only; /* set by open, cut_last and put_after_gap */
 	bool unreadable;       /* set by open: a bad block may hide a record after `last` */
-	bool end_damaged; /* set by open: so may corruption */
+	bool end_damaged;      /* set by open: so may corruption */
 
 	struct hash copied; /* of the record that root_log_copy_newest has last saved */
 

@@ -535,7 +535,8 @@ static int sink_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr 
 	return engine_copy_cut_roots(engine_behind(sink), seq, err);
 }
 
-static int sink_lose(struct segment_sink *sink, const struct segment_ranges *ranges, struct reterr *err)
+static int sink_lose(struct segment_sink *sink, const struct segment_ranges *ranges,
+		     struct reterr *err)
 {
 	return engine_damage_lose(engine_behind(sink), ranges, err);
 }

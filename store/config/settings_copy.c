@@ -46,8 +46,9 @@ static int read_copy(int directory, struct buf *file, struct slice *ret)
 
 static bool is_cut(struct slice text, struct slice copy)
 {
-	return text.size > 0 && text.size < copy.size && memcmp(text.data, copy.data, text.size) == 0 &&
-	       copy.data[text.size - 1] != '\n' && copy.data[text.size] != '\n';
+	return text.size > 0 && text.size < copy.size &&
+	       memcmp(text.data, copy.data, text.size) == 0 && copy.data[text.size - 1] != '\n' &&
+	       copy.data[text.size] != '\n';
 }
 
 /* Names damage that no edit explains; NULL if there is none. */
@@ -82,10 +83,12 @@ static void update(int directory, struct slice text)
 
 	if (read_copy(directory, &file, &copy) < 0)
 		copy.size = 0;
-	if (damage_of(text, copy) || (copy.size > 0 && copy.size == text.size && memcmp(copy.data, text.data, text.size) == 0))
+	if (damage_of(text, copy) || (copy.size > 0 && copy.size == text.size &&
+				      memcmp(copy.data, text.data, text.size) == 0))
 		return;
 	buf_clear(&file);
-	if (buf_append_text(&file, format_head(text, head)) < 0 || buf_append(&file, text.data, text.size) < 0 ||
+	if (buf_append_text(&file, format_head(text, head)) < 0 ||
+	    buf_append(&file, text.data, text.size) < 0 ||
 	    io_replace_file(directory, SETTINGS_COPY_FILE, file.data, file.size, 0600) < 0)
 		(void)unlinkat(directory, SETTINGS_COPY_FILE, 0); /* it is stale */
 }

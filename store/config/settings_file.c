@@ -150,8 +150,10 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 	struct reading reading = {.settings = &settings, .rest = text};
 
 	if (text.size && memchr(text.data, '\0', text.size))
-		return reterr_set(err, -EINVAL, "%s is binary or UTF-16: save it as UTF-8, or run `protofs fsck --repair`",
-				  SETTINGS_FILE);
+		return reterr_set(
+			err, -EINVAL,
+			"%s is binary or UTF-16: save it as UTF-8, or run `protofs fsck --repair`",
+			SETTINGS_FILE);
 	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
 	if (line == 0 && !reading.too_long) {
 		mark_as_lines(&settings);
@@ -204,7 +206,10 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
 	if (settings_copy_continues(fd, buf_slice(&text)))
-		return reterr_set(err, -EINVAL, "%s is cut short: `protofs fsck --repair` restores it. If you have edited it, end its last line", SETTINGS_FILE);
+		return reterr_set(
+			err, -EINVAL,
+			"%s is cut short: `protofs fsck --repair` restores it. If you have edited it, end its last line",
+			SETTINGS_FILE);
 	r = settings_parse(buf_slice(&text), ret, err);
 	if (r == 0)
 		load_properties(store, fd, ret);

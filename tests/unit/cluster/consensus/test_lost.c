@@ -42,7 +42,8 @@ static int lose(struct segment_sink *to, const struct segment_ranges *ranges, st
 	return segment_ranges_add_all(&recorded, ranges);
 }
 
-static const struct segment_source_ops source_ops = {.find = find, .read = read_zeros, .lost = list_lost};
+static const struct segment_source_ops source_ops = {
+	.find = find, .read = read_zeros, .lost = list_lost};
 static const struct segment_sink_ops sink_ops = {.lose = lose};
 static struct segment_source source = {&source_ops};
 static struct segment_sink sink = {&sink_ops};
@@ -75,7 +76,8 @@ START_TEST(ranges_precede_their_filler)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = CHUNK};
 	struct handler handler = {.version = sends[_i].version, .send = deliver};
-	struct core_step step = {.action = CORE_BYTES, .message.type = MESSAGE_BYTES, .size = CHUNK};
+	struct core_step step = {
+		.action = CORE_BYTES, .message.type = MESSAGE_BYTES, .size = CHUNK};
 
 	step.message.segment.uuid.bytes[0] = sends[_i].segment;
 	step.message.segment.length = sends[_i].offset;
@@ -90,7 +92,8 @@ END_TEST
 
 static size_t clipped(uint64_t offset)
 {
-	return lost_clip(&source, &(struct source_segment){.uuid = hole.segment, .length = offset}, CHUNK);
+	return lost_clip(&source, &(struct source_segment){.uuid = hole.segment, .length = offset},
+			 CHUNK);
 }
 
 START_TEST(a_read_for_a_peer_stops_before_filler)

@@ -151,7 +151,7 @@ START_TEST(every_shorter_file_is_damage_or_whole)
 		struct superblock sb;
 		ck_assert_int_eq(superblock_write(disk, &made, NULL), 0);
 		ck_assert_int_eq(disk_open(disk, SUPERBLOCK_PATH, DISK_WRITE, &file), 0);
-	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
+		ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 		ck_assert_int_eq(disk_truncate(file, sizes[i]), 0);
 		disk_close(file);
 		int r = superblock_read(disk, &sb, NULL);
