@@ -14,12 +14,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <linux/magic.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -76,6 +78,32 @@ static int fail(struct dir_store *store, struct reterr *err, int r, const char *
 	if (code == -EIO)
 		atomic_store(&store->failed, true);
 	return reterr_set(err, code, "cannot %s %s: %s", what, key, strerror(-r));
+}
+
+static bool is_on_local_disk(int fd)
+{
+	enum { ZFS_MAGIC = 0x2fc12fc1 };
+	static const uint32_t types[] = {EXT4_SUPER_MAGIC,     XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
+					 F2FS_SUPER_MAGIC,     ZFS_MAGIC,       TMPFS_MAGIC,
+					 OVERLAYFS_SUPER_MAGIC};
+	struct statfs fs;
+
+	if (fstatfs(fd, &fs) < 0)
+		return false;
+	for (size_t i = 0; i < ARRAY_SIZE(types); i++) {
+		if ((uint32_t)fs.f_type == types[i])
+			return true;
+	}
+	return false;
+}
+
+/* On a local disk, EIO is a bad sector, and the object is corrupt. Elsewhere it may be an outage. */
+static int fail_read(struct dir_store *store, struct reterr *err, int r, int fd, const char *key)
+{
+	if (r != -EIO || !is_on_local_disk(fd))
+		return fail(store, err, r, "read", key);
+	atomic_store(&store->failed, true);
+	return reterr_set(err, -EBADMSG, "cannot read %s: %s", key, strerror(-r));
 }
 
 /* ---- The parent directories of an object ---- */
@@ -314,7 +342,7 @@ static int dir_get_chunks(struct block_store *base, const char *key, void *data,
 		ret_sums->text[n > 0 ? n : 0] = '\0';
 	}
 	r = fd_read_at(fd, data, size, offset, ret);
-	return r < 0 ? fail(block_dir_of(base), err, r, "read", key) : 0;
+	return r < 0 ? fail_read(block_dir_of(base), err, r, fd, key) : 0;
 }
 
 static int dir_get_range(struct block_store *base, const char *key, void *data, size_t size,
@@ -378,7 +406,7 @@ static int dir_get(struct block_store *base, const char *key, void *data, size_t
 	size_t size;
 	r = fd_read_at(fd, data, (size_t)head.size, 0, &size);
 	if (r < 0)
-		return fail(block_dir_of(base), err, r, "read", key);
+		return fail_read(block_dir_of(base), err, r, fd, key);
 	if (size < head.size)
 		return reterr_set(err, -EBADMSG, "%s: read only %zu of %" PRIu64 " bytes", key,
 				  size, head.size);
@@ -399,7 +427,7 @@ static int dir_head(struct block_store *base, const char *key, struct block_head
 	struct block_head head = head_of(fd, &st);
 	r = head.recorded ? 0 : hash_file(fd, &head.hash);
 	if (r < 0)
-		return fail(block_dir_of(base), err, r, "read", key);
+		return fail_read(block_dir_of(base), err, r, fd, key);
 	*ret = head;
 	return 0;
 }
