@@ -199,13 +199,13 @@ static int upload(struct opened *in, struct reterr *err)
 	return r;
 }
 
-/* Uploads a manifest with the store's new lost ranges. The check reports other failures. */
-static int record_lost(struct opened *in, struct reterr *err)
+/* Uploads a manifest with the store's new lost ranges or metadata. The check reports other failures. */
+static int record_lost(const struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
 	struct reterr why = {0};
 
 	int r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
-	if (r <= 0)
+	if (r < 0 || (r == 0 && !fsck->rewritten))
 		return r;
 	const int uploaded = upload(in, &why);
 	if (uploaded == 0)
@@ -226,7 +226,7 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	int r = cloud_chain_check(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, &finding, err);
 	if (r <= 0)
-		return r < 0 ? r : record_lost(in, err);
+		return r < 0 ? r : record_lost(fsck, in, err);
 	r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
 			      in->stats.block_size, &why);
 	if (r == 0)

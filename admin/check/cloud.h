@@ -20,6 +20,7 @@ struct cloud_fsck {
 	bool deep;         /* download and compare every object */
 	bool repair;       /* upload what is missing */
 	bool json;
+	bool rewritten; /* a repair has replaced metadata that the manifests still list */
 	/* If set, receives each range that is neither remote, local nor lost, and nothing is printed. */
 	void (*gone)(void *arg, const struct segment_range *range);
 	void *gone_arg;

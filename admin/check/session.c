@@ -370,6 +370,7 @@ int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_r
 	result->fixed += drops > 0;
 	if (options->mode == FSCK_REPAIR && (drops || damage.lost.count + damage.corrupt.count > 0))
 		r = fsck_files_repair(&session->store, options->store, use_cloud, drops > 0, err);
+	session->rewrote |= r > 0;
 	if (r > 0)
 		r = recount(session, result, err);
 	damage_file_done(&damage);

@@ -55,6 +55,7 @@ struct fsck_session {
 	bool referenced_known[FSCK_REFERENCE_KINDS];
 	bool settings_damaged; /* cloud.conf, when the session began */
 	bool lost_data;        /* a file, an atom or a change was given up */
+	bool rewrote;          /* the metadata, which may have removed damaged segments */
 	int error;             /* of a callback that cannot return one */
 };
 

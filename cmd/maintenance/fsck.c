@@ -222,6 +222,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.deep = fsck->options.deep_cloud,
 		.repair = fsck->repair,
 		.json = fsck->json,
+		.rewritten = session->rewrote,
 	};
 	struct reterr err = {0};
 	uint64_t left = 0;
