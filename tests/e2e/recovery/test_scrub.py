@@ -204,4 +204,5 @@ def test_a_follower_repairs_itself_from_its_peers():
         wait_for(lambda: read(path)[offset] == content[MIB // 2], "the repair")
         for each in cluster.members:
             await_status(each, "a clean scrub", lambda now: now["scrub_verified_bytes"] >= MIB and not now["corrupt_bytes"])
+        cluster.wait_in_sync()
         check_eq(protofs("scrub", member).err, "", "the command on a follower")
