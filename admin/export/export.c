@@ -86,17 +86,18 @@ static int explain_read(struct walk *walk, int r)
 
 /* ---- Hard links ------------------------------------------------------------------------------ */
 
-static int remember_name(struct walk *walk, const struct export_entry *entry)
+static void remember_name(struct walk *walk, const struct export_entry *entry)
 {
 	const size_t size = strlen(entry->path) + 1;
 	struct first_name *first = malloc(sizeof(*first) + size);
 
-	if (!first)
-		return reterr_set(&walk->stop, -ENOMEM, "out of memory for hard links");
+	if (!first) {
+		(void)reterr_set(&walk->stop, -ENOMEM, "out of memory for hard links");
+		return;
+	}
 	first->inode = entry->attr.inode;
 	memcpy(first->path, entry->path, size);
 	hash_table_insert(&walk->first_names, &first->link, &first->inode, sizeof(first->inode));
-	return 0;
 }
 
 static const char *first_name_of(const struct walk *walk, uint64_t inode)
@@ -214,7 +215,7 @@ static void visit_file(struct walk *walk, struct export_node node, struct export
 	for (size_t i = 0; i < entry->extent_count; i++)
 		walk->result.bytes += entry->extents[i].to - entry->extents[i].from;
 	if (has_links && !entry->same_as)
-		(void)remember_name(walk, entry);
+		remember_name(walk, entry);
 }
 
 /* ---- Directories ----------------------------------------------------------------------------- */

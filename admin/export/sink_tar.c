@@ -6,6 +6,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <locale.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -247,17 +248,15 @@ static int writer_open(struct tar *tar, const char *options, struct archive **re
 static int create_file(struct tar *tar, const char *path, bool overwrite)
 {
 	const char *slash = strrchr(path, '/');
-	CLEANUP(buf_done) struct buf parent = {.max = strlen(path) + sizeof(".")};
+	char parent[PATH_MAX];
 
 	tar->name = slash ? slash + 1 : path;
+	if (snprintf(parent, sizeof(parent), "%.*s.", (int)(tar->name - path), path) >= PATH_MAX)
+		return -ENAMETOOLONG;
 	int r = *tar->name ? partial_init(&tar->partial, overwrite) : -EISDIR;
-	if (r == 0)
-		r = buf_append(&parent, path, (size_t)(tar->name - path));
-	if (r == 0)
-		r = buf_append(&parent, ".", sizeof("."));
 	if (r < 0)
 		return r;
-	tar->directory = open((const char *)parent.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	tar->directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	r = tar->directory < 0 ? -errno : partial_check(&tar->partial, tar->directory, tar->name);
 	if (r < 0)
 		return r;
@@ -275,16 +274,17 @@ static int output_open(struct tar *tar, const char *path, bool overwrite, struct
 				  "'%s' is not a regular file; use --to for a directory, and "
 				  "standard output for a device or a pipe",
 				  path);
-	CLEANUP(fd_close)
-	int fd =
-		path ? create_file(tar, path, overwrite) : fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+	int fd = path ? create_file(tar, path, overwrite)
+		      : fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
 	if (fd < 0 && path)
 		return reterr_set(err, fd, "cannot create '%s': %s%s", path, strerror(-fd),
 				  fd == -EEXIST ? "; --overwrite replaces it" : "");
 	tar->output = fd < 0 ? NULL : fdopen(fd, "w");
-	if (!tar->output)
-		return fail(tar, strerror(errno), err);
-	(void)!fd_take(&fd);
+	if (!tar->output) {
+		const int r = fail(tar, strerror(errno), err);
+		fd_close(&fd);
+		return r;
+	}
 	(void)setvbuf(tar->output, tar->buffer, _IOFBF, sizeof(tar->buffer));
 	return 0;
 }
