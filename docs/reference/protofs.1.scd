@@ -807,6 +807,8 @@ Segments, atoms and roots have read-only extended attributes:
 :  raw, json, msgpack, small-file, unknown
 |  _user.protofs.store_
 :  on the top directory: the store's UUID
+|  _user.protofs.encrypted_
+:  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 
 In a clone, _atoms/_ lists only local segments; any segment can be opened by name. Add *fuse.protofs* to PRUNEFS in
 _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* and its own *fsid=*.
