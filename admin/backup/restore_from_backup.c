@@ -170,16 +170,29 @@ static int choose_point(struct backup *backup, struct reterr *err)
 	return 0;
 }
 
-/* The spare needs consent: an older version that has updated the backup has left it stale. */
-static int check_record(const struct backup *backup, struct reterr *err)
+static int check_covered(void *arg, const struct uuid *segment, uint64_t size)
 {
-	const struct backup_dir *dir = &backup->dir;
+	const struct point_segment *listed = backup_dir_find(arg, segment);
+
+	return listed && size <= listed->length ? 0 : -ESTALE;
+}
+
+/* An older version that updates the backup leaves the spare stale. */
+static bool spare_covers_all(struct backup_dir *dir)
+{
+	return dir->has_list && backup_dir_list(dir, check_covered, dir, NULL) == 0 &&
+	       backup_dir_list_others(dir, check_covered, dir, NULL) == 0;
+}
+
+static int check_record(struct backup *backup, struct reterr *err)
+{
+	struct backup_dir *dir = &backup->dir;
 	const char *instead = dir->has_list ? "the point in roots/spare"
 					    : "all segments that exist, without a root";
 
 	if (dir->damage.code == 0 || (!dir->has_list && dir->point.time_ns))
 		return 0;
-	if (!backup->from.options.accept)
+	if (!backup->from.options.accept && !spare_covers_all(dir))
 		return reterr_set(err, -EBADMSG, "%s; --allow-data-loss restores %s",
 				  dir->damage.text, instead);
 	log_warning("%s; restoring %s", dir->damage.text, instead);

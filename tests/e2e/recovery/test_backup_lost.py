@@ -142,7 +142,7 @@ def test_lost_atoms_are_zeros_only_in_wal(copy):
                 check_errno(errno.EIO, path, read, there / path)
 
 
-@pytest.mark.parametrize("name", ["roots/current", "roots/spare", "roots/store", "wal/{}.sum", "wal/{}"])
+@pytest.mark.parametrize("name", ["roots/current", "roots/store", "wal/{}.sum", "wal/{}"])
 @pytest.mark.parametrize("fault", ["missing", "short", "unreadable"])
 def test_one_fault_and_its_repair(scene, copy, name, fault):
     shutil.copytree(scene.backup, copy)
@@ -155,9 +155,16 @@ def test_one_fault_and_its_repair(scene, copy, name, fault):
         need("strace")
         wrapper = (*STRACE, "-o", "/dev/null", "-P", path, "-e", "inject=read,pread64:error=EIO")
     lost = set() if name != "wal/{}" else {"f2", "f3", "f4"} if fault == "short" else set(FILES)
-    check_eq(lost_by_restore(copy, "--allow-data-loss", wrapper=wrapper), lost, "the lost files")
+    check_eq(lost_by_restore(copy, *(["--allow-data-loss"] if lost else []), wrapper=wrapper), lost, "the lost files")
     protofs("backup", scene.intact, copy)
     run(["diff", "-r", "--ignore-matching-lines=point_time", scene.backup, copy])
+
+
+def test_a_spare_that_may_be_stale_needs_consent(scene, copy):
+    shutil.copytree(scene.backup, copy)
+    os.unlink(f"{copy}/roots/current")
+    append(f"{copy}/wal/{scene.segment}", frame(b"newer"))
+    refused("restore", copy, f"{copy}.new", says=["roots/spare", "--allow-data-loss"])
 
 
 def test_a_corrupt_point_file_costs_nothing(scene, copy):
