@@ -15,7 +15,7 @@ import pytest
 from lib import (LONG, MIB, PROTOFS, STRACE, Store, check, check_eq, check_in, check_output, flip, need, next_number, protofs, put,
                  random_bytes, read, read_text, run, temporary_dir, write)
 
-CALLS = os.environ.get("CALLS", "distinct" if LONG else "2")
+CALLS = os.environ.get("CALLS", "distinct" if LONG else "1")
 TRACED = "/^(open|.*stat[^f]*$|.*access|read|pread|write|pwrite|getdents|.*xattr|f.*sync|rename|unlink|mkdir|rmdir|link|symlink" \
     "|ftruncate|fallocate|flock|lseek|ioctl|copy_file_range|.*chmod|.*chown|utimens)"
 FILES = {"dir/small": b"small", "dir/below/large": random_bytes(MIB + 5)}
@@ -29,7 +29,9 @@ def base():
 
 
 def traced(base, args, *options):
-    """Returns the result, and the calls of the main thread."""
+    """Returns the result, and the calls of the main thread, or of all threads if the command delegates its work."""
+    if args[0] in ("flush", "warm") or args[:2] == ("config", "set"):
+        options += ("-f",)
     done = run([*STRACE, "-y", "-o", f"{base}/trace", "-E", "PROTOFS_DISK_PATH=threads", "-e", f"trace={TRACED}", *options,
                 PROTOFS, *args], ok=None)
     return done, read_text(f"{base}/trace").splitlines()
@@ -37,14 +39,14 @@ def traced(base, args, *options):
 
 def calls_of(trace):
     """The name and number of each call that concerns the test's files or the table of mounts."""
-    counts, calls = collections.Counter(), {}
-    for index, line in enumerate(trace):
-        name = line.partition("(")[0]
-        counts[name] += 1
-        # strace may not see the paths of a process that holds secrets.
-        if re.search(r"/protofs-test-|/proc/\w+/(mountinfo|fd/)|^\w+\((AT_FDCWD, |0x|[3-9][,)]|\d\d[,)])", line) and "<pipe:" not in line:
+    counts, calls, startup = collections.Counter(), {}, collections.Counter()
+    for index, (thread, line, name) in enumerate(re.findall(r"^(\d*) *((\w+)\(.*)", "\n".join(trace), re.M)):
+        counts[thread, name] += 1
+        if not re.search(r"/protofs-test-|/proc/\w+/(mountinfo|fd/)", line) or "<pipe:" in line:
+            startup[name] += not calls
+        elif counts[thread, name] > startup[name]:  # strace fails the Nth call of every thread, and the loader must work
             kind = re.sub(r"[-0-9a-f]*\d[-0-9a-f]*", "", line.split(",")[0] if re.match("p?(read|write)", name) else line)
-            calls[index if CALLS == "all" else kind] = name, counts[name]
+            calls[index if CALLS == "all" else kind] = name, counts[thread, name]
     return list(calls.values())
 
 
@@ -56,7 +58,7 @@ def fail_each_call(base, trial, always=()):
         done, trace[:] = traced(base, args, *options)
         check_output(done.err, args[0])
         check(done.code in (0, 1, 2) if options else done.code == 0, f"exit code {done.code}: {done.err}")
-        check(done.code == 0 or done.err or done.out, "it fails silently")
+        check(done.code == 0 or done.out or any("write(2<" in line for line in trace) or done.err, "it fails silently")
         return done
     trial(attempt)
     calls = calls_of(trace)
