@@ -226,8 +226,8 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		upload_set_fenced(&plan->backoff, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
-	else if (step->kind == UPLOAD_REPAIR && s && s->here && result->local &&
-		 result->r != -ENOMEM && result->r != -ENOENT)
+	else if (step->kind == UPLOAD_REPAIR && s->here && result->local && result->r != -ENOMEM &&
+		 result->r != -ENOENT)
 		upload_note_gaps_left(&plan->backoff, s, &result->err);
 	else if (s && result->r != -ENOMEM &&
 		 (result->local || (result->remote_read && gives_up(plan, now_ms, s))))
@@ -275,7 +275,7 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		plan->transfers_out--;
 	else
 		plan->serial_out = false;
-	if (s && step->kind == UPLOAD_REPAIR) {
+	if (step->kind == UPLOAD_REPAIR) {
 		s->repair_sent = false;
 		plan->repairs_out--;
 	}
