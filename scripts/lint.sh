@@ -103,6 +103,8 @@ lint_python() {
 	local mypy=(mypy --cache-dir "$root/build/mypy")
 	flake8 &&
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --check-untyped-defs --follow-imports silent bench &&
+		MYPYPATH=tests/e2e/lib "${mypy[@]}" --strict --allow-untyped-calls --follow-imports silent \
+			--ignore-missing-imports tests/e2e/lib/damage_sweep &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
 		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py &&
 		(cd clients/python && "${mypy[@]}" --strict protofs)

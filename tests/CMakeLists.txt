@@ -163,7 +163,7 @@ list(JOIN sanitized "|" sanitized)
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster_faults cluster_pause containers damage
-	earlier_versions encryption kill9_rounds model mutation nfs power sim system tools tree)
+	damage_sweep earlier_versions encryption kill9_rounds model mutation nfs power sim system tools tree)
 
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
 set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)
@@ -189,7 +189,7 @@ if(TARGET protofs)
 	protofs_program(s3_probe e2e/lib/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	foreach(library other_fuse pause_commit pause_killed)	# preloaded into a daemon
+	foreach(library other_fuse pause_commit pause_killed unreadable)	# preloaded into a daemon
 		add_library(${library} MODULE e2e/lib/${library}.c)
 		target_link_libraries(${library} PRIVATE protofs_warnings)
 		target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
@@ -239,7 +239,7 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
-	add_dependencies(e2e_programs protofs failfs s3_probe other_fuse pause_commit pause_killed failcalls)
+	add_dependencies(e2e_programs protofs failfs s3_probe other_fuse pause_commit pause_killed unreadable failcalls)
 	add_dependencies(sanitized_programs e2e_programs)
 	file(GLOB scripts CONFIGURE_DEPENDS torture/part_*.py)
 	list(FILTER scripts EXCLUDE REGEX "/part_repeat\\.py$")	# it has no short form

@@ -373,62 +373,6 @@ def test_a_torn_tail_below_a_root_is_damage():
         mnt.umount(code=None)
 
 
-def repair_one(store, truth, path, offset):
-    """Flips a byte and runs fsck --repair: the store is writable, or the lost bytes are reported. Returns a label."""
-    what = f"{os.path.relpath(path, store.dir)} byte {offset}"
-    with temporary_dir() as base:
-        copy = f"{base}/store"
-        run(["cp", "-a", "--sparse=always", store.dir, copy])
-        flip(os.path.join(copy, os.path.relpath(path, store.dir)), offset)
-        found = protofs("fsck", copy, "--deep", ok=(0, 1))
-        if "superblock" in found.err and "cannot check" in found.err:
-            return "refused"
-        repaired = protofs("fsck", copy, "--deep", "--repair", ok=(0, 1))
-        after = protofs("fsck", copy, "--deep", ok=(0, 1))
-        check_eq(after.code, repaired.code, f"{what}: fsck after the repair\n{repaired.err}\n{after.err}")
-        with Store(init=False, at=copy) as other:
-            mnt = other.mount()
-            try:
-                mnt.start()
-                lost = truth.compare(mnt)
-                if after.code == 0:
-                    check(not is_read_only(mnt), f"{what}: repaired, and still read-only: {mnt.output()}")
-                    pointer = put(mnt, b"after the repair")
-                    publish(mnt, pointer)
-                    check_eq(Pointer.of_json(read(mnt / "roots/current")), pointer, f"{what}: a new root")
-                elif not lost:  # in a run, or in a Head that has a twin
-                    write(mnt / ".ctl/sweep", b"1")
-                if after.code == 0 or not lost:
-                    mnt.umount()
-                    other.fsck("--deep")
-            except Failure as failure:
-                fail(f"{what}: {failure}\n{found.err}\n{repaired.err}")
-            finally:
-                mnt.abandon()
-    if after.code == 1:
-        return "named, cannot be repaired" if lost else "named, garbage-collected"
-    if not lost:
-        return "repaired" if found.code == 1 else "harmless"
-    return "cut"
-
-
-def test_repair_after_a_flip_anywhere():
-    for crashed in (False, True):
-        with Store(*GEOMETRY) as store, store.mount() as mnt:
-            truth = Truth(mnt)
-            mnt.kill9() if crashed else mnt.umount()
-            # At least one offset in each kind of file: there are many segments, but only one root log.
-            places, kinds = [(path, spot) for path in files_of(store) for spot in interesting(path)], {}
-            rng.shuffle(places)
-            for path, spot in places:
-                kind = os.path.relpath(path, store.dir).split("/")[0] + os.path.splitext(path)[1]
-                kinds.setdefault(kind, []).append((path, spot))
-            print(f"      after {'a crash' if crashed else 'a clean stop'}:")
-            for kind, chosen in sorted(kinds.items()):
-                words = [repair_one(store, truth, path, spot) for path, spot in chosen[:max(3, FLIPS // 8)]]
-                print(f"        {kind}: {', '.join(f'{words.count(w)} {w}' for w in sorted(set(words)))}")
-
-
 def test_repair_goes_back_to_the_newest_whole_root():
     """Data that a root needs is lost: the newest intact root is published again, and the store is writable."""
     for torn in (False, True):

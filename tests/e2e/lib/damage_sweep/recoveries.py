@@ -1,0 +1,161 @@
+"""The scenarios on one machine, by the command that recovers them."""
+import os
+import shutil
+
+from lib import MIB, append, check, check_in, frame, wait_for
+
+from .faults import Fault, Harm, Kind, harm_to_backup, harm_to_bucket, harm_to_store
+from .oracle import Report
+from .scenario import LOSSY, Scenario, empty, unchanged
+
+REPAIRED_WITH_LOSS = 3
+
+
+# ---- The store exists: fsck ----
+
+class Repair(Scenario):
+    def recover(self, fault: Fault) -> Report:
+        if fault.path == "cloud.key":
+            self.protofs("key", "import", self.store, *self.key)
+        copies = [*(["--cloud"] if self.has_bucket else []), *(["--from", self.backup] if self.has_backup else [])]
+        with unchanged("the dry run", self.store, self.bucket, self.backup):
+            dry = self.protofs("fsck", "--deep", LOSSY, *copies, self.store, ok=(0, 1))
+        done = self.protofs("fsck", "--deep", "--repair", LOSSY, *copies, self.store, ok=(0, REPAIRED_WITH_LOSS))
+        check(dry.code != 0 or done.code == 0, "the dry run succeeds, but the repair loses data")
+        return Report(done.code == REPAIRED_WITH_LOSS, dry.out + dry.err, done.out + done.err)
+
+
+class StoppedStore(Repair):
+    def harm(self, fault: Fault) -> Harm:
+        return harm_to_store(fault, self.layout)
+
+
+class CrashedStore(StoppedStore):
+    crashed = True
+
+
+class StoreWithBucket(Repair):
+    has_bucket = crashed = True
+
+
+class StoreWithBackup(Repair):
+    has_backup = True
+
+
+class EncryptingStore(Repair):
+    has_bucket = encrypted = True
+
+
+class BucketWithOwner(Repair):
+    target = "bucket"
+    has_bucket = True
+
+
+class EvictedStore(Repair):
+    has_bucket = True
+
+    def prepare(self) -> None:
+        """A segment that exceeds disk_max pushes the data out, and is then deleted."""
+        filler = "ffffffff-0000-4000-8000-000000000000"
+        with self.mounted(self.store, "disk_max=16M", "noprotect") as top:
+            for _ in range(20):
+                append(top / "space" / filler, frame(bytes(MIB)))
+            wait_for(lambda: not any(any(self.store.glob(f"segments/{one}/*")) for one in self.layout.segments("data")), "the eviction")
+        with self.mounted(self.store, "noprotect") as top:
+            os.unlink(top / "space" / filler)
+            self.protofs("flush", top)
+        shutil.rmtree(self.bucket / "wal" / filler)  # as after bucket_keep
+        self.evicted = [unit for path, part in self.layout.parts.items() if not (self.store / path).exists() for unit in part.units]
+
+
+class EvictedBucket(EvictedStore):
+    target = "bucket"
+
+    def harm(self, fault: Fault) -> Harm:
+        return Harm(tuple(lost for lost in harm_to_bucket(fault, self.layout).ranges if any(map(lost.overlaps, self.evicted))))
+
+
+# ---- The store is intact, and heals its copy ----
+
+class AuditedBucket(Scenario):
+    """Without any command, a mount heals the faults that a listing shows."""
+    target = "bucket"
+    has_bucket = True
+
+    def faults(self) -> list[Fault]:
+        return [fault for fault in super().faults()
+                if fault.kind is Kind.MISSING or (fault.kind is Kind.CUT and fault.path.startswith("wal/"))]
+
+    def recover(self, fault: Fault) -> Report:
+        return Report(loss=False)
+
+
+class BackupWithStore(Scenario):
+    target = "backup"
+    has_backup = True
+
+    def recover(self, fault: Fault) -> Report:
+        self.protofs("backup", "--verify", self.store, self.backup)
+        return Report(loss=False)
+
+
+# ---- The store is gone: clone or restore ----
+
+class Salvage(Scenario):
+    crashed = True
+
+    def prepare(self) -> None:
+        empty(self.store)
+
+    def salvage(self, *command: object) -> Report:
+        first = self.protofs(*command, ok=(0, 1))
+        if first.code == 0:
+            return Report(loss=False, text=first.out + first.err)
+        check_in(LOSSY, first.err, "the refusal")
+        interrupted = "--take-over" in command and any(self.store.iterdir())  # by a corrupt object, so without a list
+        if interrupted:
+            empty(self.store)
+        done = self.protofs(*command, LOSSY)
+        return Report(True, done.err if interrupted else first.err, done.out + done.err)
+
+
+class ClonedBucket(Salvage, Repair):
+    target = "bucket"
+    has_bucket = True
+
+    def harm(self, fault: Fault) -> Harm:
+        return harm_to_bucket(fault, self.layout)
+
+    def recover(self, fault: Fault) -> Report:
+        report = self.salvage("clone", self.url, self.store, "--take-over", *self.key)
+        if fault.path.startswith(("keys/", "keylog/")):  # the recovery key has opened the bucket
+            self.protofs("key", "passwd", self.store, "--key-file", self.base / "passphrase")
+        # A clone downloads on demand, so it finds a corrupt object only later, when the store exists.
+        return report if report.loss or fault.kind is Kind.MISSING else Repair.recover(self, fault)
+
+
+class EncryptedBucket(ClonedBucket):
+    encrypted = True
+
+
+class RestoredBucket(ClonedBucket):
+    def keeps_bucket(self) -> bool:
+        return False
+
+    def recover(self, fault: Fault) -> Report:
+        with unchanged("the restore", self.bucket):
+            return self.salvage("restore", self.url, self.store)
+
+
+class RestoredBackup(Salvage):
+    target = "backup"
+    has_backup = True
+
+    def harm(self, fault: Fault) -> Harm:
+        return harm_to_backup(fault, self.layout)
+
+    def recover(self, fault: Fault) -> Report:
+        with unchanged("the restore", self.backup):
+            report = self.salvage("restore", self.backup, self.store)
+        empty(self.backup)  # it belongs to the lost store
+        return report

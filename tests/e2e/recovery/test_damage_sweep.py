@@ -1,0 +1,59 @@
+"""
+A fault costs only the files that it hits. See lib/damage_sweep/ for the rules.
+
+By default, a fixed sample of the faults is tried. SWEEP=REGEX tries all whose names match, and so SWEEP=. all of them.
+"""
+import contextlib
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from damage_sweep import recoveries
+from damage_sweep.member import ClusterMember
+from lib import Failure, check, temporary_dir
+
+SWEEP = os.environ.get("SWEEP")
+pytestmark = [pytest.mark.time_limit(24 * 3600)] if SWEEP else []
+
+SAMPLES = {
+    recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
+    recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
+    recoveries.StoreWithBucket: ["segments/data0/0:missing"],
+    recoveries.StoreWithBackup: ["segments/data0/0:cut"],
+    recoveries.EncryptingStore: [],
+    recoveries.BucketWithOwner: ["wal/data0/65536:eio"],
+    recoveries.EvictedStore: [],
+    recoveries.EvictedBucket: ["wal/data0/65536:missing"],
+    recoveries.AuditedBucket: [],
+    recoveries.BackupWithStore: [],
+    recoveries.ClonedBucket: ["roots/2:missing", "wal/run0/0:sector"],
+    recoveries.EncryptedBucket: ["wal/data2/65536:missing"],
+    recoveries.RestoredBucket: ["wal/data2/65536:sector"],
+    recoveries.RestoredBackup: ["wal/data0:sector-last"],
+    ClusterMember: ["segments/data0/0:sector"],
+}
+
+
+@pytest.mark.parametrize("kind", [kind for kind, sample in SAMPLES.items() if sample or SWEEP])
+def test_a_fault_costs_only_what_it_hits(kind):
+    with temporary_dir() as base, contextlib.ExitStack() as cleanup:
+        scenario = kind(Path(base), cleanup)
+        check(scenario.layout.run_count > 1, "the filesystem lacks several runs")
+        faults = {fault.name: fault for fault in scenario.faults()}
+        names = [name for name in faults if re.search(SWEEP, name)] if SWEEP else SAMPLES[kind]
+        if not names:
+            pytest.skip("no fault matches SWEEP")
+        failed = 0
+        print()
+        for name in names:
+            try:
+                scenario.trial(faults[name])
+            except (Failure, OSError) as failure:
+                failed += 1
+                print(f"FAILED {kind.__name__} {name}: {' '.join(str(failure).split())}")
+                if not SWEEP or len(names) == 1:
+                    print(*scenario.transcript, sep="")
+        print(f"{kind.__name__}: {len(names) - failed} of {len(names)} trials passed; it has {len(faults)} faults")
+        check(not failed, f"{failed} of {len(names)} trials failed")
