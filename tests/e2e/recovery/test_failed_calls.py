@@ -46,7 +46,7 @@ def calls_of(trace):
             startup[name] += not calls
         elif counts[thread, name] > startup[name]:  # strace fails the Nth call of every thread, and the loader must work
             kind = re.sub(r"[-0-9a-f]*\d[-0-9a-f]*", "", line.split(",")[0] if re.match("p?(read|write)", name) else line)
-            calls[index if CALLS == "all" else kind] = name, counts[thread, name]
+            calls[index if CALLS == "all" else (kind, line.endswith("= 0"))] = name, counts[thread, name]
     return list(calls.values())
 
 
