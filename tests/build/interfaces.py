@@ -92,6 +92,7 @@ def store_names():
             write(mnt / "space/file", b"contents", sync=True)
             names = printed("root-set", "root", mnt, "set", pointer)
             write(mnt / ".ctl/flush", b"1", os.O_WRONLY)
+            wait_for(lambda: stats(mnt)["cloud"].get("live_bytes", 0) is not None, "the size of the bucket")
             names |= mount_names(mnt) | json_names("roots/current", read(mnt / "roots/current"))
             for command, what, *more in (("ls", "segments"), ("ls", "atoms", pointer.segment), ("ls", "roots"),
                                          ("ls", "cloud"), ("root", "show"), ("root", "log")):
