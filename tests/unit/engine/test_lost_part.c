@@ -239,6 +239,7 @@ START_TEST(no_segment_is_younger_than_a_repaired_log_of_roots)
 	append();
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_DIR "/00000000000000000001"), 0);
+	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_DIR "/newest"), 0);
 
 	ck_assert_uint_eq(fsck(true).fixed, 1);
 	ck_assert(!reopened().read_only);

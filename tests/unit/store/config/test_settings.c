@@ -34,6 +34,10 @@ static void teardown(void)
 	settings_done(&settings);
 	settings_done(&given);
 	(void)snprintf(path, sizeof(path), "%s/cloud.conf", store);
+	char copy[sizeof(path) + sizeof(".copy")];
+
+	(void)snprintf(copy, sizeof(copy), "%s.copy", path);
+	(void)unlink(copy);
 	(void)unlink(path);
 	ck_assert_int_eq(rmdir(store), 0); /* nothing else was left there */
 }
