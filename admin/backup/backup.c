@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/backup_preserve.h"
 #include "admin/backup/backup_segment.h"
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
@@ -315,7 +316,8 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	backup->listed.of_follower = point.of_follower;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
-	return restrict_to(&point, segments);
+	r = backup_preserve(&backup->dir, &point.lost, err);
+	return r < 0 ? r : restrict_to(&point, segments);
 }
 
 /* Whether the previous point has a segment that is not among SEGMENTS. */

@@ -113,7 +113,7 @@ static bool is_expected(const char *name)
 	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
 		if (strcmp(name, names[i]) == 0)
 			return true;
-	return false;
+	return strncmp(name, BACKUP_DIR_PRESERVED, strlen(BACKUP_DIR_PRESERVED)) == 0;
 }
 
 /* Refuses a directory with other contents, in case DIR was mistyped. */

@@ -9,6 +9,7 @@
  *   roots/store     the UUID of the store; written first
  *   wal/<uuid>      a segment, byte for byte
  *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
+ *   before-loss-*   earlier states (backup_preserve.h)
  *
  * `protofs backup` creates an empty .sum before a segment's first byte, and updates it once the
  * data is durable. So if roots/store exists, bytes beyond the checksums stem from an interrupted
@@ -36,6 +37,8 @@
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
 #include "codec/point_file.h"
+
+#define BACKUP_DIR_PRESERVED "before-loss-"
 
 struct backup_dir {
 	const char *path;   /* borrowed */

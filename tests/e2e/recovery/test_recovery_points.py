@@ -1,4 +1,5 @@
 """Plain copies and backups hold a whole recovery point, whatever garbage collection does meanwhile."""
+import glob
 import re
 import shutil
 import threading
@@ -159,6 +160,23 @@ def test_an_interrupted_copy_names_the_point_before():
 
 
 def test_a_store_that_has_lost_data_does_not_replace_its_backup():
+    """It lacks the segments of its checkpoint, and no repair has accepted that."""
+    with Store() as store, Store() as lacking:
+        backup, data = f"{store.base}/backup", random_bytes(MIB)
+        with store.mount() as mnt:
+            write(mnt / "thesis", data)
+            collect(mnt)
+        protofs("backup", store, backup)
+        with lacking.mount() as mnt:
+            shell(f"cp {backup}/wal/{max(segments_in(f'{backup}/wal'))}* {mnt}/wal/in/")
+        os.unlink(f"{backup}/roots/store")
+        refused("backup", lacking, backup, says=["keeps its previous state"])
+        with restored(backup) as new:
+            check_eq(read(new / "thesis"), data, "the file")
+
+
+def test_a_backup_preserves_its_state_before_a_loss():
+    """Garbage collection has moved the file, so its only good copy is in a segment that the backup drops."""
     data = random_bytes(MIB)
     with Store() as store:
         backup = f"{store.base}/backup"
@@ -173,9 +191,12 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
             with open(part := store.parts(name)[0], "rb") as file:
                 if (at := file.read(MIB).find(data[:64])) >= 0:
                     flip(part, at)
-        store.fsck("--repair", ok=1)
-        refused("backup", store, backup, says=["keeps its previous state", "'thesis'"])
-        with restored(backup) as new:
+        refused("backup", store, backup, says=["keeps its previous"])
+        store.fsck("--repair", "--allow-data-loss", ok=3)
+        check_in("before-loss-", protofs("backup", store, backup).err, "the warning")
+        check_eq(protofs("backup", store, backup).err, "", "the diagnostics of the next backup")
+        (preserved,) = glob.glob(f"{backup}/before-loss-*")
+        with restored(preserved) as new:
             check_eq(read(new / "thesis"), data, "the file")
 
 
