@@ -5,7 +5,6 @@
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/upload/usage.h"
-#include "tests/lib/fake_clock.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 enum { LENGTH = 6 * BLOCK + 150 }; /* six blocks and two deltas */
@@ -15,7 +14,6 @@ static struct source_model_segment *const segment = &source.segments[0];
 static struct block_store *remote;
 static struct uploader *uploader;
 static struct uploader_options options;
-static struct fake_clock fake;
 static struct uuid uuid;
 
 static void start(void)
@@ -275,19 +273,34 @@ START_TEST(a_repaired_segment_is_evicted_again)
 }
 END_TEST
 
+static _Atomic uint64_t skipped_ms;
+
+/* It must also run by itself, or the pause between two scans would never end. */
+static uint64_t skipping_now_ms(const struct clock *clock)
+{
+	(void)clock;
+	return clock_system()->now_ms(clock_system()) + skipped_ms;
+}
+
+static uint64_t skipped_ns(const struct clock *clock)
+{
+	(void)clock;
+	return skipped_ms * 1000000;
+}
+
 START_TEST(an_idle_uploader_audits_daily)
 {
+	static const struct clock clock = {.now_ms = skipping_now_ms, .wall_ns = skipped_ns};
 	struct block_head head;
 
-	fake_clock_init(&fake);
-	options.clock = &fake.clock;
+	options.clock = &clock;
 	upload_first(0);
 	for (unsigned day = 0; day < 2; day++) {
 		damage(block(day), MISSING);
-		fake_clock_advance_ms(&fake, UPLOAD_AUDIT_MS);
+		skipped_ms += UPLOAD_AUDIT_MS;
 		while (block_store_head(remote, block(day), &head, NULL) < 0)
 			(void)usleep(1000);
-		ck_assert_uint_eq(uploader_audit_status(uploader).ended_ns, fake.wall_ns);
+		ck_assert_uint_eq(uploader_audit_status(uploader).ended_ns, skipped_ns(&clock));
 	}
 }
 END_TEST
