@@ -864,6 +864,7 @@ static void check_evicted(void)
 		struct superblock superblock;
 
 		ck_assert_int_eq(superblock_read(after, &superblock, NULL), 0);
+		ck_assert_uint_eq(superblock.bad_copies, 0);
 		if (!is_there(after, PART_DATA)) {
 			ck_assert(is_there(after, PART_MARKER));
 			ck_assert(superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE);
@@ -938,11 +939,15 @@ static void find_a_record(int before)
 	engine_abandon(e);
 	e = NULL;
 	sim_disk_fail(disk, SIM_FLUSH, 0, 0, false);
+	/* Keeps the open from replacing the whole file, which it tries because the mirror lags. */
+	ck_assert_int_eq(disk_mkdir(disk, CATALOGUE_PATH ".new"), 0);
 	e = open_at(disk);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	segment = create();
 	append(segment, 'a');
 	ck_assert_int_eq(commit(segment), 0);
+	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
+	ck_assert_int_eq(disk_sync_dir(disk, ""), 0);
 	check_crashes(1, 0);
 }
 
