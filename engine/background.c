@@ -239,8 +239,8 @@ static void end_idle(struct engine_segment *segment, uint64_t now_ms)
  * Segment locked: whether the catalogue should record the open part again. The first record predates
  * the file, so without a second one a lost file looks like one that was never created.
  *
- * File data is also recorded whenever it comes to rest. Otherwise damage to its last commit would pass
- * for a torn write, and replay would drop all later transactions.
+ * A segment of the tree is also recorded whenever it comes to rest. Otherwise damage to its last
+ * commit would pass for a torn write, and replay would silently drop the transactions from there on.
  */
 static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
 {
@@ -252,7 +252,7 @@ static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
 		wal->begun_ms = now_ms;
 	if (wal->recorded == 0)
 		return now_ms - wal->begun_ms >= SEALER_TICK_MS;
-	return segment->class == ENGINE_CLASS_TREE_DATA && wal->durable == wal->seen_accepted &&
+	return engine_class_is_tree(segment->class) && wal->durable == wal->seen_accepted &&
 	       now_ms - wal->seen_ms >= SEALER_TICK_MS;
 }
 

@@ -28,7 +28,7 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 		.part_start = announced ? segment->length
 			      : last    ? last->start
 					: 0,
-		.durable = begun && segment->class == ENGINE_CLASS_TREE_DATA ? segment->durable : 0,
+		.durable = begun && engine_class_is_tree(segment->class) ? segment->durable : 0,
 		.created_ns = segment->created_ns,
 		.modified_ns = segment->modified_ns,
 		.born_root = segment->born_root,

@@ -59,7 +59,8 @@ MUST_CHECK static int name_truncated(struct tree *tree, struct buf *ret)
 
 int tree_lost(struct tree *tree, struct buf *ret)
 {
-	if (tree->damage.code == -EBADMSG)
+	if (tree->damage.code == -EBADMSG ||
+	    (tree->damage.code == -EIO && tree->log->state != TREE_UNREACHABLE))
 		return buf_printf(ret, "%s\n", tree->damage.text);
 	if (log_is_damaged(tree->log))
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;

@@ -375,9 +375,11 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 		return EXIT_CODE_FAILED;
 	if (code != EXIT_CODE_DONE || !session->lost_data)
 		return code;
-	log_error("'%s' is repaired, and data was lost. Reading the lost bytes fails; replace or "
-		  "delete their files, which .ctl/lost of the mount lists",
-		  path);
+	log_error(
+		"'%s' is repaired, and data was lost. Keep the list above: .ctl/lost of the mount "
+		"names only the files that remain and give EIO. Delete those, or replace them, "
+		"for example by `protofs export` from a backup",
+		path);
 	return EXIT_CODE_DATA_LOST;
 }
 

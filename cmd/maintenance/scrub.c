@@ -74,9 +74,9 @@ static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t of
 	scrub->problems++;
 	(void)snprintf(prefix, sizeof(prefix), "segment %s, byte %" PRIu64 ": ",
 		       uuid_format(segment, uuid), offset);
-	/* A mount's message has this prefix already. */
+	/* A mount's message names the place itself. */
 	log_error("'%s': %s%s", scrub->path,
-		  strncmp(why, prefix, strlen(prefix)) == 0 ? "" : prefix, why);
+		  strstr(why, uuid) && strstr(why, " byte") ? "" : prefix, why);
 }
 
 static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_t offset, int r,
@@ -303,7 +303,8 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	else
 		log_error(
 			"'%s' is damaged: restore or delete the named files and run `protofs gc`, or "
-			"repair the unmounted store with `protofs fsck --deep --repair`",
+			"repair the unmounted store with `protofs fsck --deep --repair`, and "
+			"`--from DIR` if you have a backup",
 			target->path);
 	if (!member && target->ops->mounted)
 		log_warning(

@@ -29,7 +29,7 @@
  *       72    8  offset of the frame header that follows the last whole frame below length
  *       80    4  i
  *       84    4  group: the slot at which the write began that brought this record
- *       88    8  open, of file data: a length that was durable, or 0
+ *       88    8  open, of the tree: a length that was durable, or 0
  *       96   16  zero, reserved
  *      112   16  XXH3-128 of the store UUID and bytes 0 to 111
  *

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "engine/part/class.h"
 #include "tree/log/replay.h"
 
 /* Reads the first frame, or SIZE bytes. A lost range may begin right after that frame. */
@@ -123,16 +124,8 @@ enum engine_class class_by_format(struct engine *e, struct engine_segment *segme
 
 	if (segment_read(e, segment, header, sizeof(header), 0) < 0)
 		return ENGINE_CLASS_RESTORED;
-	switch (header[ENGINE_FRAME_HEADER_SIZE - 1]) {
-	case FORMAT_LOG_HEADER:
-		return ENGINE_CLASS_TREE_LOG;
-	case FORMAT_DATA:
-		return ENGINE_CLASS_TREE_DATA;
-	case FORMAT_BLOCK:
-		return ENGINE_CLASS_TREE_RUN;
-	default:
-		return ENGINE_CLASS_RESTORED;
-	}
+	const enum engine_class class = class_by_first_frame(engine_segment_uuid(segment), header);
+	return engine_class_is_tree(class) ? class : ENGINE_CLASS_RESTORED;
 }
 
 /* Whether the replayed state or the segment's first frame identify it as data or as a run. */

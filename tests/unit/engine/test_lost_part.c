@@ -127,7 +127,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 END_TEST
 
 /* No later commit proves it, but the catalogue does. */
-START_TEST(the_last_commit_of_resting_file_data_is_no_torn_write)
+START_TEST(the_last_commit_before_a_rest_is_no_torn_write)
 {
 	static char bytes[SIZE] = "bytes";
 	const struct iovec iov = {.iov_base = bytes, .iov_len = SIZE};
@@ -136,7 +136,10 @@ START_TEST(the_last_commit_of_resting_file_data_is_no_torn_write)
 	size_t got;
 
 	ck_assert_int_eq(uuid_random(&uuid), 0);
-	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_DATA, &uuid, &segment), 0);
+	ck_assert_int_eq(engine_segment_begin(e,
+					      _i ? ENGINE_CLASS_TREE_LOG : ENGINE_CLASS_TREE_DATA,
+					      &uuid, &segment),
+			 0);
 	for (unsigned i = 0; i < 2; i++) {
 		ck_assert_int_eq(
 			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
@@ -291,7 +294,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_lost_part_that_held_bytes_is_damage, 0, 2);
 	tcase_add_loop_test(tcase, a_sealed_part_that_is_gone_is_damage, 0, 2);
 	tcase_add_test(tcase, no_segment_is_younger_than_a_repaired_log_of_roots);
-	tcase_add_test(tcase, the_last_commit_of_resting_file_data_is_no_torn_write);
+	tcase_add_loop_test(tcase, the_last_commit_before_a_rest_is_no_torn_write, 0, 2);
 	tcase_add_test(tcase, a_part_that_was_never_created_is_not_lost);
 	tcase_add_test(tcase, a_store_that_is_read_only_from_the_start_seals_nothing);
 	suite_add_tcase(suite, tcase);
