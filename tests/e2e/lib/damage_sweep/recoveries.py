@@ -1,6 +1,8 @@
 """The scenarios on one machine, by the command that recovers them."""
 import os
 import shutil
+from dataclasses import replace
+from pathlib import Path
 
 from lib import MIB, append, check, check_in, frame, wait_for
 
@@ -36,6 +38,26 @@ class CrashedStore(StoppedStore):
 
 class StoreWithBucket(Repair):
     has_bucket = crashed = True
+
+    def harm(self, fault: Fault) -> Harm:
+        """After a crash, nothing proves that the bucket has the end of the root log."""
+        return Harm(evidence=harm_to_store(fault, self.layout).root)
+
+
+class StoreAheadOfBucket(StoreWithBucket):
+    """The crash comes before most of the tail is uploaded."""
+    last_options = ("upload_interval=1h",)
+    uploaded: dict[str, int] = {}
+
+    def upload(self, top: Path) -> None:
+        if not self.uploaded:
+            super().upload(top)
+            self.uploaded = {path.name: path.stat().st_size for path in (top / "wal").iterdir()}
+
+    def harm(self, fault: Fault) -> Harm:
+        local = harm_to_store(fault, self.layout)
+        ranges = tuple(lost for lost in local.ranges if lost.end > self.uploaded[lost.segment])
+        return replace(super().harm(fault), ranges=ranges, torn=local.torn if ranges else None)
 
 
 class StoreWithBackup(Repair):

@@ -25,6 +25,7 @@ class Scenario(abc.ABC):
     has_bucket = False
     has_backup = False
     encrypted = False
+    last_options: tuple[str, ...] = ()  # of the mount that writes the tail
 
     def __init__(self, base: Path, cleanup: contextlib.ExitStack) -> None:
         self.base, self.cleanup = base, cleanup
@@ -41,6 +42,10 @@ class Scenario(abc.ABC):
         self.prepare()
         for directory in self.directories:
             _refill(directory.with_suffix(".intact"), directory)
+
+    def upload(self, top: Path) -> None:
+        if self.has_bucket:
+            self.protofs("flush", top)
 
     def prepare(self) -> None:
         """Completes the intact state."""
@@ -120,8 +125,8 @@ class Scenario(abc.ABC):
         for session in self.content.first_session, self.content.second_session:
             with self.mounted(self.store) as top:
                 session(top)
-        with self.mounted(self.store, crash=self.crashed) as top:
-            self.content.last_session(top, lambda: self.has_bucket and self.protofs("flush", top))
+        with self.mounted(self.store, *self.last_options, crash=self.crashed) as top:
+            self.content.last_session(top, lambda: self.upload(top))
             if self.crashed and self.target == "store":
                 wait_for(lambda: open_parts_are_recorded(self.store), "the catalogue to record the open parts")
             if self.has_backup and self.crashed:
