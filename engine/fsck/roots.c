@@ -13,6 +13,7 @@
 
 #include "base/le.h"
 #include "engine/fsck/fsck.h"
+#include "engine/meta/journal.h"
 #include "engine/part/list.h"
 #include "engine/rootlog/root_log.h"
 
@@ -94,6 +95,30 @@ static uint64_t needed_of(struct fsck *f, const struct root_record *record,
 	return frame_end(f, &record->root.pointer);
 }
 
+/*
+ * Finds the newest root whose atom exists; -ENOENT if none. The barrier is ignored, because it
+ * lists every segment that was being written, including unrelated ones.
+ */
+static int find_whole(struct fsck *f, struct root_log *log, struct root_record *ret)
+{
+	uint64_t first, last;
+
+	root_log_range(log, &first, &last);
+	for (uint64_t seq = last; seq >= first && seq > 0; seq--) {
+		struct fsck_segment *segment;
+		int r = root_log_get(log, seq, ret);
+		if (seq == f->torn_root || r == -ENOENT || r == -EBADMSG)
+			continue;
+		if (r < 0)
+			return r;
+		uint64_t needed = needed_of(f, ret, &segment);
+		if (segment && has_bytes(segment, needed) &&
+		    !is_lost(f, &ret->root.pointer, needed))
+			return 0;
+	}
+	return -ENOENT;
+}
+
 /* ---- The check ------------------------------------------------------------------------------ */
 
 /* Checks that SEGMENT has the NEEDED bytes on which RECORD depends. */
@@ -137,12 +162,16 @@ static void check_needed_bytes(struct fsck *f, const struct root_record *record)
 	f->result.roots_short += !whole;
 }
 
-static void check_atom(struct fsck *f, const struct root_record *record)
+static void check_atom(struct fsck *f, struct root_log *log, const struct root_record *record)
 {
 	struct fsck_segment *segment;
 	const uint64_t end = needed_of(f, record, &segment);
 
 	if (!segment || !is_lost(f, &record->root.pointer, end))
+		return;
+	/* A bucket takes only higher numbers, so a root without a replacement stays until the next. */
+	struct root_record whole;
+	if (journal_exists(f->disk) > 0 && find_whole(f, log, &whole) == -ENOENT)
 		return;
 	f->root_broken = true;
 	fsck_damage(f, "root %" PRIu64 ": its atom is lost", record->root.seq);
@@ -159,7 +188,7 @@ static void check_recent_roots(struct fsck *f, struct root_log *log)
 		f->torn_root = newest.root.seq;
 	} else {
 		check_needed_bytes(f, &newest);
-		check_atom(f, &newest);
+		check_atom(f, log, &newest);
 	}
 	for (uint64_t i = 1; i < ROOTS_CHECKED_MAX && newest.root.seq > i; i++) {
 		int r = root_log_get(log, newest.root.seq - i, &record);
@@ -212,30 +241,6 @@ int fsck_check_roots(struct fsck *f)
 }
 
 /* ---- The repair ----------------------------------------------------------------------------- */
-
-/*
- * Finds the newest root whose atom exists; -ENOENT if none. The barrier is ignored, because it
- * lists every segment that was being written, including unrelated ones.
- */
-static int find_whole(struct fsck *f, struct root_log *log, struct root_record *ret)
-{
-	uint64_t first, last;
-
-	root_log_range(log, &first, &last);
-	for (uint64_t seq = last; seq >= first && seq > 0; seq--) {
-		struct fsck_segment *segment;
-		int r = root_log_get(log, seq, ret);
-		if (seq == f->torn_root || r == -ENOENT || r == -EBADMSG)
-			continue;
-		if (r < 0)
-			return r;
-		uint64_t needed = needed_of(f, ret, &segment);
-		if (segment && has_bytes(segment, needed) &&
-		    !is_lost(f, &ret->root.pointer, needed))
-			return 0;
-	}
-	return -ENOENT;
-}
 
 static int publish_again(struct fsck *f, struct root_log *log, const struct root_record *whole,
 			 const struct root_record *newest)

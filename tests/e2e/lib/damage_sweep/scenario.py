@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
-from lib import PATIENCE, Result, Store, check, check_eq, protofs, publish, put, read, read_text, run, wait_for, write
+from lib import PATIENCE, Pointer, Result, Store, check, check_eq, protofs, publish, put, read, read_text, run, wait_for, write
 
 from .content import ROOT, Content, State
 from .faults import Fault, Harm, faults_of
@@ -77,14 +77,14 @@ class Scenario(abc.ABC):
         with self.mounted(self.store, *([] if self.keeps_bucket() else [f"cloud={url}"])) as top:
             seen = self.content.observe(top)
             oracle.judge(seen, report, read_text(top / ".ctl/lost"))
+            if self.keeps_bucket() and _root_dangles(seen):
+                seen[ROOT] = _new_root(top)
             write(top / "afterwards", b"new", sync=True)
             self.protofs("flush", top)
             self.protofs("backup", top, self.backup)
             self._check_copy(seen, "clone", url, *self.key)
             self._check_copy(seen, "restore", self.backup, *(["--no-encrypt"] if self.encrypted else []))
-            root = put(top, b"new")
-            publish(top, root)
-            seen[ROOT] = root.json()
+            seen[ROOT] = _new_root(top)
             self.protofs("gc", top)
             self.protofs("flush", top)
             check_eq(self.health(top), "ok", "health")
@@ -144,6 +144,17 @@ class Scenario(abc.ABC):
         differing = (path for path in seen if now[path] != seen[path] and bytes in (type(now[path]), type(seen[path])))
         check_none((describe(path, now[path]) for path in differing), f"changed by {after}")
         check_eq(read(top / "afterwards"), b"new", f"the new file after {after}")
+
+
+def _new_root(top: Path) -> bytes:
+    root = put(top, b"new")
+    publish(top, root)
+    return bytes(root.json())
+
+
+def _root_dangles(seen: State) -> bool:
+    """A store with a bucket keeps a root whose atom is lost if it has no other. The operator then sets one."""
+    return isinstance(seen[ROOT], bytes) and not isinstance(seen[f"atoms/{Pointer.of_json(seen[ROOT])}"], bytes)
 
 
 def empty(directory: Path) -> None:
