@@ -887,7 +887,13 @@ struct engine_fsck_result {
 	uint64_t unmended;      /* unrepaired problems that a later check cannot detect */
 	uint64_t roots_short;   /* roots that need the missing tail of a segment */
 	uint64_t torn_bytes;    /* unacknowledged bytes left by a crash; not a problem */
-	uint64_t reserved[16];
+	union {
+		uint64_t reserved[16];
+		struct {
+			/* Open segments of the tree's log whose end came from a copy, which may be behind. */
+			uint64_t logs_refilled;
+		};
+	};
 };
 
 /*

@@ -30,6 +30,7 @@ struct fsck_segment {
 	uint64_t length;     /* as far as it has been checked, including gaps */
 	bool unreadable;     /* reading beyond LENGTH failed; the data may still exist */
 	bool damaged;        /* needs FSCK_PASS_REPAIR */
+	bool end_unknown;    /* its open part is gone, or has lost its commit tables */
 	bool end_damaged;    /* acknowledged bytes may have followed LENGTH */
 	unsigned bad_tables; /* sealed parts whose table or index is damaged */
 	uint64_t open_start; /* of the last open part */

@@ -136,7 +136,7 @@ static int bad_part_end(struct fsck *f, struct fsck_segment *segment, uint64_t s
 	r = fsck_classify_error(f->disk, &segment->record.uuid, start, r);
 	if (r != -ENOENT && r != -EBADMSG)
 		return r;
-	segment->end_damaged = true;
+	segment->end_damaged = segment->end_unknown = true;
 	r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start, DISK_READ, &scan.file);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
@@ -286,9 +286,12 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 									   : begun;
 
 	segment->end_damaged |= segment->length < recorded || segment->length < known;
+	segment->end_unknown |= segment->length <= record->length;
 	int r = fsck_fill(f, segment, known > recorded ? known : recorded);
 	if (r < 0)
 		return r;
+	f->result.logs_refilled += !sealed_state && segment->end_unknown && segment->filled &&
+				   record->class == ENGINE_CLASS_TREE_LOG;
 	/* Sealed parts never grow, so the record is of an older segment with this UUID. */
 	if (sealed_state && segment->length > recorded)
 		fsck_reopen(record);

@@ -20,8 +20,8 @@ pytestmark = [pytest.mark.time_limit(24 * 3600)] if SWEEP else []
 SAMPLES = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
-    recoveries.StoreWithBucket: ["segments/data0/0:missing"],
-    recoveries.StoreAheadOfBucket: [],
+    recoveries.StoreWithBucket: [],
+    recoveries.StoreAheadOfBucket: ["segments/log4/0:missing"],
     recoveries.StoreWithBackup: ["segments/data0/0:cut"],
     recoveries.EncryptingStore: [],
     recoveries.BucketWithOwner: ["wal/data0/65536:eio"],

@@ -40,8 +40,11 @@ class StoreWithBucket(Repair):
     has_bucket = crashed = True
 
     def harm(self, fault: Fault) -> Harm:
-        """After a crash, nothing proves that the bucket has the end of the root log."""
-        return Harm(evidence=harm_to_store(fault, self.layout).root)
+        """After a crash, nothing proves that the bucket has the end of the root log, or of a log without its commit tables."""
+        local, part = harm_to_store(fault, self.layout), self.layout.parts.get(fault.path)
+        if part and not part.sealed and fault.kind in (Kind.CUT, Kind.MISSING):
+            return Harm(evidence=any(self.layout.kinds[lost.segment] == "log" for lost in local.ranges))
+        return Harm(evidence=local.root)
 
 
 class StoreAheadOfBucket(StoreWithBucket):
