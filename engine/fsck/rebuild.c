@@ -53,6 +53,20 @@ static int new_part_skip(struct new_part *part, uint64_t to)
 	return fsck_set_lost(part->f, &lost);
 }
 
+/* The marker of an evicted part whose table is lost would make the new part look sealed. */
+static int remove_marker(const struct new_part *part)
+{
+	const struct uuid *uuid = &part->segment->record.uuid;
+	char path[DISK_PATH_MAX];
+
+	part_path(PART_MARKER, uuid, part->start, path);
+	const int r = disk_unlink(part->f->disk, path);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	part_dir(PART_MARKER, uuid, path);
+	return disk_sync_dir(part->f->disk, path);
+}
+
 static int new_part_install(struct new_part *part)
 {
 	const struct uuid *uuid = &part->segment->record.uuid;
@@ -71,7 +85,9 @@ static int new_part_install(struct new_part *part)
 	if (r == 0)
 		r = disk_rename(f->disk, FSCK_NEW_PART_PATH, path);
 	part->segment->filled |= r == 0;
-	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
+	if (r == 0)
+		r = disk_sync_dir(f->disk, dir);
+	return r == 0 ? remove_marker(part) : r;
 }
 
 static void report_restored(struct fsck *f, const struct segment_range *range, const char *cause)
