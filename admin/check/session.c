@@ -190,8 +190,9 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		r = fsck_newest_root(session->store.disk, &after);
 	if (r == 0 && result->logs_refilled > 0) {
 		session->lost_data = true;
-		log_error("'%s': data loss: possibly the last changes to files before the crash, unless the copy had them",
-			  session->options->store);
+		log_error(
+			"'%s': data loss: possibly the last changes to files before the crash, unless the copy had them",
+			session->options->store);
 	}
 	if (r != 0 || after.readable >= before.expected)
 		return r;

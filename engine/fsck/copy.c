@@ -259,3 +259,38 @@ int fsck_unevict(struct fsck *f, const struct sealed *sealed)
 {
 	return refill_part(f, &sealed->header.segment, sealed->header.start, sealed);
 }
+
+static int refetch_without_tail(struct fsck *f, const struct uuid *segment, uint64_t start)
+{
+	struct disk_file *marker;
+	uint64_t size = 0;
+
+	int r = part_file_open(f->disk, PART_MARKER, segment, start, DISK_READ, &marker);
+	if (r < 0)
+		return r;
+	r = disk_size(marker, &size);
+	disk_close(marker);
+	return r < 0 || size > 0 ? r : fsck_fill_sealed(f, segment, start);
+}
+
+int fsck_fetch_tails(struct fsck *f, const struct uuid *segment)
+{
+	enum { SUMMED_SIZE = 1 << 20 };
+	uint64_t open_start = UINT64_MAX;
+	struct part_list list;
+
+	if (f->options.copies_verified == 0)
+		return 0;
+	int r = part_list_load(f->disk, segment, &list);
+	if (r < 0)
+		return r;
+	for (size_t i = list.count; i-- > 1 && r >= 0;) {
+		const struct part_found *part = &list.items[i], *before = part - 1;
+		if (part->data && !part->table)
+			open_start = part->start;
+		if (open_start - part->start < SUMMED_SIZE && part_is_remote(before))
+			r = refetch_without_tail(f, segment, before->start);
+	}
+	part_list_done(&list);
+	return r < 0 ? r : 0;
+}

@@ -114,6 +114,8 @@ static int repair_segment(struct fsck *f, struct fsck_segment *segment)
 
 	if (r == 0 && segment->bad_tables)
 		r = fsck_unseal_parts(f, segment, &changed);
+	if (r == 0 && changed)
+		r = fsck_fetch_tails(f, &segment->record.uuid);
 	if (changed) {
 		/* Recovery will scan the parts and determine the length. */
 		segment->record.flags &= (uint8_t)~CATALOGUE_BEGUN;

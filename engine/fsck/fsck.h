@@ -158,6 +158,8 @@ MUST_CHECK int fsck_make_dir(struct fsck *f, const struct uuid *segment,
 MUST_CHECK int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start);
 /* The same for an evicted part. */
 MUST_CHECK int fsck_unevict(struct fsck *f, const struct sealed *sealed);
+/* Recovery reads the MiB before an open part from this disk. Fetches evicted parts that lack it. */
+MUST_CHECK int fsck_fetch_tails(struct fsck *f, const struct uuid *segment);
 
 /* ---- reseal.c -------------------------------------------------------------------------------- */
 

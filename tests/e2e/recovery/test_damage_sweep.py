@@ -25,11 +25,11 @@ SAMPLES = {
     recoveries.StoreWithBackup: ["segments/data0/0:cut"],
     recoveries.EncryptingStore: [],
     recoveries.BucketWithOwner: ["wal/data0/65536:eio"],
-    recoveries.EvictedStore: [],
+    recoveries.EvictedStore: [r"sealed/data1/[1-9]\d*.table:missing"],
     recoveries.EvictedBucket: ["wal/data0/65536:missing"],
     recoveries.AuditedBucket: [],
     recoveries.BackupWithStore: [],
-    recoveries.ClonedBucket: ["roots/2:missing", "wal/run0/0:sector"],
+    recoveries.ClonedBucket: ["roots/2:missing", "wal/run0/0:sector", "wal/atoms1/131072.*:sector"],
     recoveries.EncryptedBucket: ["wal/data2/65536:missing"],
     recoveries.RestoredBucket: ["wal/data2/65536:sector"],
     recoveries.RestoredBackup: ["wal/data0:sector-last"],
@@ -43,7 +43,8 @@ def test_a_fault_costs_only_what_it_hits(kind):
         scenario = kind(Path(base), cleanup)
         check(scenario.layout.run_count > 1, "the filesystem lacks several runs")
         faults = {fault.name: fault for fault in scenario.faults()}
-        names = [name for name in faults if re.search(SWEEP, name)] if SWEEP else SAMPLES[kind]
+        names = [name for name in faults if re.search(SWEEP or f"^({'|'.join(SAMPLES[kind])})$", name)]
+        check(SWEEP or len(names) >= len(SAMPLES[kind]), f"of the sample, only {names} exist")
         if not names:
             pytest.skip("no fault matches SWEEP")
         failed = 0
