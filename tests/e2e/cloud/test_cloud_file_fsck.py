@@ -111,7 +111,8 @@ def test_fsck_cloud_looks_for_what_the_store_has():
         append(mnt / f"space/{name}", frame(random_bytes(2000)))
         mnt.umount()
         done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
-        check_in("of 2 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
+        # Two segments of atoms, and the two runs and two log headers of the last checkpoint.
+        check_in("of 6 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
         check_in("cloud: clean", done.out, "fsck --cloud before the upload")
         empty_bucket(store)
         for how in ("--deep", "--json"):
@@ -271,7 +272,9 @@ def test_a_backup_of_a_clone_fetches_each_segment_once():
                 if mounted:
                     there.start()
                 new = put(there if mounted else other.dir, b"new since the last one")
-                check_eq(protofs("backup", there if mounted else other.dir, backup).err, "", "what the backup says")
+                said = protofs("backup", there if mounted else other.dir, backup).err.splitlines()
+                # The audit may have noticed the missing objects by now.
+                check_eq([line for line in said if "had copied before" not in line], [], "what the backup says")
                 os.rename(f"{store.base}/away", f"{store.cloud.dir}/wal/{pointer.segment}")
             protofs("restore", backup, f"{other.base}/restored")
             for atom, want in (pointer, data), (new, b"new since the last one"):
