@@ -259,7 +259,14 @@ static int ensure_space(struct log_file *log, uint64_t size)
 	if (log->end + size > JOURNAL_SIZE_MAX)
 		return -EFBIG;
 	int r = log_file_reserve(log, size + WINDOW_SIZE);
-	return r == -ENOSPC ? log_file_reserve(log, size) : r;
+	if (r == -ENOSPC)
+		r = log_file_reserve(log, size);
+	if (r < 0)
+		return r;
+	r = disk_flush(log->file); /* so that no crash ends the file within a record */
+	if (r < 0)
+		log->state = LOG_FILE_BROKEN;
+	return r;
 }
 
 static int append_behind(struct journal *j, enum journal_kind kind, const void *record, size_t size)

@@ -25,7 +25,8 @@
  * Reader: the first invalid record starts a torn tail, unless it is known to have been
  * acknowledged: it starts within the file's initial size (invariant 2), or a later record's header
  * follows (invariant 1). Then it is corrupt, as is any unreadable block. The seed keeps payloads,
- * stale disk contents and older journals from passing as headers.
+ * stale disk contents and older journals from passing as headers. Space is durable before a record
+ * is written to it, so a file that ends within a record has been cut, and is corrupt too.
  *
  * The invariants are in log_file.h; one append is one record.
  */
@@ -146,7 +147,7 @@ static int read_header(struct reader *reader, const struct uuid *store, bool *re
 /* 1: the record at END is valid, and its payload in memory; 0: it is not; or the disk's error. */
 static int read_record(struct reader *reader, struct journal_record *ret)
 {
-	const struct journal_scan *scan = &reader->scan;
+	struct journal_scan *scan = &reader->scan;
 	uint8_t bytes[JOURNAL_RECORD_HEADER_SIZE];
 	size_t got;
 
@@ -155,8 +156,12 @@ static int read_record(struct reader *reader, struct journal_record *ret)
 		return r;
 	r = journal_decode_record((struct slice){.data = bytes, .size = got}, scan->header.seed,
 				  ret);
-	if (r < 0 || ret->sequence != scan->sequence ||
-	    ret->size > scan->size - scan->end - JOURNAL_RECORD_HEADER_SIZE)
+	if (r == -ENODATA)
+		scan->damaged = !slice_is_zero((struct slice){.data = bytes, .size = got});
+	if (r < 0 || ret->sequence != scan->sequence)
+		return 0;
+	scan->damaged = journal_record_span(ret->size) > scan->size - scan->end;
+	if (scan->damaged)
 		return 0;
 	r = array_reserve(&reader->payload, &reader->capacity, ret->size, 1);
 	if (r == 0 && ret->size)

@@ -102,7 +102,7 @@ class EvictedBucket(EvictedStore):
 
 # ---- The store is intact, and heals its copy ----
 
-class AuditedBucket(Scenario):
+class AuditedBucket(Repair):
     """Without any command, a mount heals the faults that a listing shows."""
     target = "bucket"
     has_bucket = True
@@ -112,7 +112,12 @@ class AuditedBucket(Scenario):
                 if fault.kind is Kind.MISSING or (fault.kind is Kind.CUT and fault.path.startswith("wal/"))]
 
     def recover(self, fault: Fault) -> Report:
-        return Report(loss=False)
+        if fault.path != f"roots/{max(os.listdir(self.base / 'bucket.intact/roots'))}":
+            return Report(loss=False)
+        # Without its newest manifest, the bucket looks rolled back. The operator decides which side is right.
+        with self.mounted(self.store, "stop_timeout=0") as top:
+            wait_for(lambda: self.health(top) != "ok", "the mount to notice")
+        return super().recover(fault)
 
 
 class BackupWithStore(Scenario):

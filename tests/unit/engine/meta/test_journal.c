@@ -179,7 +179,7 @@ static void cut_at(uint64_t size)
 	disk_close(file);
 }
 
-START_TEST(a_truncated_last_record_is_ignored)
+START_TEST(a_torn_last_record_is_ignored_unless_the_file_is_cut)
 {
 	uint64_t two = JOURNAL_HEADER_SIZE + 2 * journal_record_span(3);
 	for (uint64_t size = two - journal_record_span(3); size < two - 5; size++) {
@@ -187,6 +187,10 @@ START_TEST(a_truncated_last_record_is_ignored)
 		ck_assert_int_eq(append("one"), 0);
 		ck_assert_int_eq(append("two"), 0);
 		cut_at(size);
+		reopen();
+		if (size > two - journal_record_span(3))
+			ck_assert_int_eq(journal_load(journal, NULL, NULL, NULL), -EBADMSG);
+		cut_at(two); /* as after a crash: the space is there, but not the bytes */
 		reopen();
 		check_loaded("one ");
 		ck_assert_int_eq(append("new"), 0);
@@ -521,7 +525,7 @@ int main(void)
 	tcase_add_test(tcase, replace_supersedes_all_records);
 	tcase_add_test(tcase, a_negative_return_ends_the_load);
 	tcase_add_test(tcase, record_size_is_limited);
-	tcase_add_test(tcase, a_truncated_last_record_is_ignored);
+	tcase_add_test(tcase, a_torn_last_record_is_ignored_unless_the_file_is_cut);
 	tcase_add_test(tcase, a_flipped_bit_anywhere_before_the_last_record_is_damage);
 	tcase_add_test(tcase, after_a_clean_stop_the_last_record_is_not_torn_but_damaged);
 	tcase_add_test(tcase, marks_between_records_are_not_reported);
