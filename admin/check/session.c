@@ -13,6 +13,7 @@
 #include "engine/engine.h"
 #include "engine/fetch.h"
 #include "engine/meta/damage_file.h"
+#include "engine/meta/journal.h"
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/config/settings_copy.h"
@@ -304,9 +305,16 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 	struct engine_fsck_result remote = {0};
 	uint64_t left;
 
-	if (!session->copies.cloud || result->segments_remote == 0)
+	if (!session->copies.cloud)
 		return 0;
-	int r = cloud_fsck(&look, &session->store, &left, err);
+	/*
+	 * A bad last sector looks torn, but may have held several manifests. The store would then
+	 * take itself for an older copy, whereas a gap makes it reread the bucket.
+	 */
+	int r = journal_repair(session->store.disk, &session->copies.geometry.uuid, err);
+	if (r < 0 || result->segments_remote == 0)
+		return r;
+	r = cloud_fsck(&look, &session->store, &left, err);
 	if (r == 0)
 		r = read_damage(session, &damage, err);
 	for (size_t i = 0; r == 0 && i < damage.corrupt.count; i++)

@@ -335,7 +335,7 @@ int journal_repair(struct disk *disk, const struct uuid *store, struct reterr *e
 	if (r < 0)
 		return r;
 	r = journal_load(j, NULL, NULL, err);
-	if (r == -EBADMSG) {
+	if (r == -EBADMSG || (r == 0 && j->at.torn)) {
 		r = keep_before_damage(j);
 		if (r < 0)
 			(void)log_file_error(&j->log, err, r, "repair");

@@ -45,8 +45,8 @@ MUST_CHECK int journal_mark(struct journal *journal, struct reterr *err);
 uint64_t journal_size(struct journal *journal);
 
 /*
- * For `fsck --repair`, with the journal closed: truncates it at the corruption, and keeps a copy in
- * lost+found/.
+ * For `fsck --repair`, with the journal closed: truncates it at a corruption or a torn tail, marks
+ * the gap, and keeps a copy in lost+found/.
  */
 MUST_CHECK int journal_repair(struct disk *disk, const struct uuid *store, struct reterr *err);
 

@@ -21,7 +21,7 @@ SAMPLES = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
     recoveries.StoreWithBucket: [],
-    recoveries.StoreAheadOfBucket: ["segments/log4/0:missing"],
+    recoveries.StoreAheadOfBucket: ["segments/log4/0:missing", "journal:sector-last"],
     recoveries.StoreWithBackup: ["segments/data0/0:cut"],
     recoveries.EncryptingStore: [],
     recoveries.BucketWithOwner: ["wal/data0/65536:eio"],
