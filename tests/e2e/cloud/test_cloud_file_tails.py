@@ -1,6 +1,6 @@
 """A store whose bucket is a directory: uploaded data that the local disk has lost."""
 from cloud_lib import BLOCK, cloud_of, flush, set_root, upload_text
-from file_bucket import check_bucket, cloned, clouded, durable, fill, put_json, tear, uploaded_tail
+from file_bucket import check_bucket, cloned, clouded, fill, put_json, tear, uploaded_tail
 from lib import *
 
 
