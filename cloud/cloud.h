@@ -522,6 +522,7 @@ bool cloud_is_removed(struct block_store *remote, const struct uuid *segment);
 struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */
 	bool repair; /* put what is missing, from SOURCE */
+	bool flushed; /* the bucket has the store's present state, which needs no removed segment */
 	/*
 	 * SOURCE's UUID; NULL if it has no journal. REPAIR replaces corrupt objects only if the
 	 * journal shows that this store wrote the newest manifest and is not fenced.

@@ -497,7 +497,11 @@ static void enter(struct check *c, const struct uuid *uuid)
 	if (c->lost && known->lost && c->listed > known->lost_at && known->lost_at > 0)
 		c->listed = known->lost_at;
 	c->ended = said && said->segment.ended;
-	c->removed = manifest_chain_is_gone(&c->chain, uuid);
+	/* A flush does not wait until the manifests list a removal. */
+	const bool superseded = c->options->flushed && known && !c->here;
+	if (superseded)
+		c->listed = 0;
+	c->removed = superseded || manifest_chain_is_gone(&c->chain, uuid);
 	c->outdated = c->removed && c->here && c->options->clone;
 	c->result.outdated += c->outdated;
 	c->covered = c->block_end = 0;

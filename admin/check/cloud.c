@@ -134,6 +134,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 	const struct cloud_check_options options = {
 		.deep = fsck->deep,
 		.repair = fsck->repair,
+		.flushed = fsck->flushed,
 		.owner = stats ? &stats->store : NULL,
 		.copied = stats && (stats->clone || stats->copied),
 		.in_cloud = fsck->in_cloud,
@@ -200,7 +201,7 @@ static int upload(struct opened *in, struct reterr *err)
 }
 
 /* Uploads a manifest with the store's new lost ranges or metadata. The check reports other failures. */
-static int record_lost(const struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
+static int record_lost(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
 	struct reterr why = {0};
 
@@ -208,7 +209,8 @@ static int record_lost(const struct cloud_fsck *fsck, struct opened *in, struct 
 	if (r < 0 || (r == 0 && !fsck->rewritten))
 		return r;
 	const int uploaded = upload(in, &why);
-	if (uploaded == 0)
+	fsck->flushed = uploaded == 0;
+	if (fsck->flushed)
 		return 0;
 	r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
 	return r <= 0 ? r
