@@ -26,20 +26,19 @@
 enum { FILE_SIZE = 512, BORN_AT = 24, SIZE_AT = 32, RECORD_AT = 36, HASH_AT = 496, MODE = 0600 };
 _Static_assert(RECORD_AT + COMMIT_RECORD_SIZE_MAX <= HASH_AT, "the record fits");
 
-#define FILE_NAME "committed"
-
 static const char magic[8] = {'p', 'f', 'c', 'o', 'm', 'm', 'i', 't'};
 
 static int fail(const struct identity *identity, int r, struct reterr *err)
 {
-	return reterr_set(err, r, "%s/" FILE_NAME ": %s", identity->directory, strerror(-r));
+	return reterr_set(err, r, "%s/" CLUSTER_COMMIT_FILE ": %s", identity->directory,
+			  strerror(-r));
 }
 
 static int open_file(const struct identity *identity, int flags, int *ret)
 {
 	CLEANUP(fd_close) int at = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-	*ret = at < 0 ? -1 : openat(at, FILE_NAME, flags | O_CLOEXEC, MODE);
+	*ret = at < 0 ? -1 : openat(at, CLUSTER_COMMIT_FILE, flags | O_CLOEXEC, MODE);
 	return *ret < 0 ? -errno : 0;
 }
 

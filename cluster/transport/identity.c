@@ -31,16 +31,22 @@ static int set_directory(const char *store, struct identity *identity, struct re
 	return 0;
 }
 
-bool identity_exists(const char *store)
+static bool may_have(const char *store, const char *name)
 {
 	char path[PATH_MAX];
 	struct stat st;
 
-	(void)snprintf(path, sizeof(path), "%s/" CLUSTER_DIRECTORY "/" MEMBER_CONF, store);
+	(void)snprintf(path, sizeof(path), "%s/" CLUSTER_DIRECTORY "/%s", store, name);
 	if (lstat(path, &st) == 0)
 		return true;
 	/* A store that cannot be entered at all fails with a better message when it is opened. */
 	return errno != ENOENT && errno != ENOTDIR && access(store, X_OK) == 0;
+}
+
+/* A member that has lost member.conf must not become a writable store beside its cluster. */
+bool identity_exists(const char *store)
+{
+	return may_have(store, MEMBER_CONF) || may_have(store, CLUSTER_COMMIT_FILE);
 }
 
 /* ---- Reading ---------------------------------------------------------------------------------- */
@@ -170,6 +176,12 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 	CLEANUP(fd_close)
 	int fd = open(identity.directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	r = fd < 0 ? -errno : io_read_file(fd, MEMBER_CONF, &text);
+	if (r == -ENOENT && identity_exists(store))
+		return reterr_set(
+			err, -EBADMSG,
+			"'%.250s/" MEMBER_CONF
+			"' is missing: remove this member with `protofs cluster remove`, and let an empty store join",
+			identity.directory);
 	if (r == -ENOENT)
 		return reterr_set(err, r, "'%.300s' is not a member of a cluster", store);
 	if (r == -EACCES)

@@ -25,6 +25,7 @@
 #include "cluster/link.h"
 
 #define CLUSTER_DIRECTORY "cluster"
+#define CLUSTER_COMMIT_FILE "committed" /* in that directory, once the member has run */
 #define TRUSTED_FILE "trusted.pem"
 #define NEXT_KEY_FILE "next.key"
 

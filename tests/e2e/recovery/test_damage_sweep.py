@@ -33,7 +33,7 @@ SAMPLES = {
     recoveries.EncryptedBucket: ["wal/data2/65536:missing"],
     recoveries.RestoredBucket: ["wal/data2/65536:sector"],
     recoveries.RestoredBackup: ["wal/data0:sector-last"],
-    ClusterMember: ["segments/data0/0:sector"],
+    ClusterMember: ["segments/data0/0:sector", "cluster/member.conf:missing"],
 }
 
 
