@@ -30,6 +30,7 @@
 #include <strings.h>
 
 #include "codec/format_check.h"
+#include "fs/atoms/in_state.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/view.h"
 #include "fs/space/space.h"
@@ -46,7 +47,7 @@ static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 
 static struct staging *staging_of(const struct fs *fs)
 {
-	return fs_state(fs, FS_MODULE_ATOMS_IN);
+	return atoms_in_of(fs)->staging;
 }
 
 /* ---- Links ---------------------------------------------------------------------------------- */
@@ -434,11 +435,14 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.size_max = fs_options(fs)->blob_size_max,
 		.mode = 01733,
 	};
-	struct staging *dir;
-	int r = staging_new(fs, &options, &dir);
-	if (r < 0)
+	struct atoms_in *in = calloc(1, sizeof(*in));
+	int r = in ? staging_new(fs, &options, &in->staging) : -ENOMEM;
+	if (r < 0) {
+		free(in);
 		return reterr_set(err, r, "cannot create atoms/in");
-	*ret_state = dir;
+	}
+	pthread_mutex_init(&in->lock, NULL);
+	*ret_state = in;
 	return 0;
 }
 
@@ -453,11 +457,12 @@ static bool is_left(const struct staging_file *file)
  */
 static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
+	const struct atoms_in *in = state;
 	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
 	struct staging_file *file;
 	int result = 0;
 
-	while ((file = staging_any_file(state, is_left)) != NULL) {
+	while ((file = staging_any_file(in->staging, is_left)) != NULL) {
 		pthread_mutex_lock(&file->content_lock);
 		int r = settle(&request, file);
 		pthread_mutex_unlock(&file->content_lock);
@@ -470,8 +475,12 @@ static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err
 
 static void module_atoms_in_stop(struct fs *fs, void *state)
 {
+	struct atoms_in *in = state;
+
 	(void)fs;
-	staging_free(state);
+	staging_free(in->staging);
+	pthread_mutex_destroy(&in->lock);
+	free(in);
 }
 
 const struct module module_atoms_in = {.start = module_atoms_in_start,
