@@ -182,6 +182,12 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 	return cluster_commit_point(self->cluster, caller, err);
 }
 
+/* Peers also connect while the store is closed. */
+static bool is_portable(void *arg)
+{
+	return store_is_portable(((const struct self *)arg)->serve->store);
+}
+
 static uint32_t yield(void *arg)
 {
 	return cluster_yield(((struct self *)arg)->cluster);
@@ -606,6 +612,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.replicated = notify_replicated,
 		.report = notify_report,
 		.log = log_event,
+		.is_portable = is_portable,
 		.approve_force = approve_force,
 		.departure = answer_departure,
 		.arg = self,

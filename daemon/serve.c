@@ -224,6 +224,7 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
 		.encrypted = options->settings.format.encrypted,
+		.make_portable = options->portable == OPTION_YES,
 		.noprotect = options->noprotect,
 		.properties = properties_fs(store->properties),
 		.fence_root = options->fence_root,

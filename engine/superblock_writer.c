@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "engine/core.h"
+#include "engine/portable.h"
 
 void superblock_writer_init(struct superblock_writer *writer)
 {
@@ -104,4 +105,16 @@ int engine_require_tree(struct engine *e, struct reterr *err)
 int engine_require_runs(struct engine *e, struct reterr *err)
 {
 	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
+}
+
+bool engine_opened_portable(const struct engine *e)
+{
+	return e->superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE;
+}
+
+int engine_require_portable(struct engine *e, struct reterr *err)
+{
+	if (e->options.read_only || e->superblock.read_only)
+		return 0;
+	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_PORTABLE, 0, err);
 }

@@ -250,6 +250,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
+	naming_init(&fs->naming);
 	mappings_init(&fs->mappings);
 	programs_init(&fs->programs, options->mountpoint);
 	fs->modules = fs_modules;
@@ -293,6 +294,7 @@ void fs_free(struct fs *fs)
 	revoked_done(&fs->revoked);
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
+	naming_done(&fs->naming);
 	mappings_done(&fs->mappings);
 	programs_done(&fs->programs);
 	free(fs);

@@ -89,6 +89,7 @@ struct fs_cluster {
 };
 
 enum { FS_PROPERTIES_TEXT_MAX = 1024 };
+#define FS_MAKE_PORTABLE "portable=yes" /* for fs_properties.change */
 
 struct fs_schedule {
 	int64_t interval_ms; /* 0: no snapshots are made or deleted automatically */
@@ -97,7 +98,7 @@ struct fs_schedule {
 	bool scrub_bucket;
 };
 
-/* The settings that are stored in the tree. Thread-safe; all but SCHEDULE may block. */
+/* The settings that are stored in the tree. Thread-safe; all but the last two may block. */
 struct fs_properties {
 	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
@@ -106,6 +107,7 @@ struct fs_properties {
 	/* Stores and applies the lines "NAME=VALUE". The caller syncs TREE. -EINVAL. */
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
+	bool (*is_portable)(void *arg);
 	void *arg;
 };
 
@@ -131,6 +133,7 @@ struct fs_options {
 
 	bool read_only;      /* every path answers EROFS to changes */
 	bool encrypted;      /* the store encrypts its bucket, or would if it had one */
+	bool make_portable;  /* the first role that can write sets that property */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
 	bool fence_programs; /* fences processes after a step-down; see fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */

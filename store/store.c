@@ -155,6 +155,7 @@ int store_geometry(const struct store *store, struct store_geometry *ret, struct
 		.node = superblock.node,
 		.in_cloud = journal > 0 || (superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE) != 0,
 		.clone = superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE,
+		.portable = superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};
 	return 0;
@@ -168,6 +169,32 @@ int store_geometry_at(const char *path, struct store_geometry *ret)
 	if (r < 0)
 		return r;
 	r = store_geometry(&store, ret, NULL);
+	store_abandon(&store);
+	return r;
+}
+
+bool store_is_portable(const char *path)
+{
+	struct store_geometry geometry;
+
+	return store_geometry_at(path, &geometry) == 0 && geometry.portable;
+}
+
+int store_mark_portable(const char *path, struct reterr *err)
+{
+	struct superblock superblock;
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_lock(&store, true, err);
+	if (r == 0)
+		r = superblock_read(store.disk, &superblock, err);
+	if (r == 0) {
+		superblock.incompat |= SUPERBLOCK_INCOMPAT_PORTABLE;
+		r = superblock_write(store.disk, &superblock, err);
+	}
 	store_abandon(&store);
 	return r;
 }
@@ -274,13 +301,22 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret)
 			 text_size(bytes, size), segments);
 }
 
+static int open_with_properties(struct store *store, const struct engine_options *options,
+				struct reterr *err)
+{
+	int r = store_open(store, options, err);
+	if (r == 0)
+		properties_attach_superblock(store->properties, store->engine);
+	return r;
+}
+
 static int open_without_cloud(struct store *store, const char *path,
 			      const struct engine_options *options, struct reterr *err)
 {
 	struct engine_stats stats;
 	struct reterr unknown;
 
-	int r = store_open(store, options, err);
+	int r = open_with_properties(store, options, err);
 	if (r == 0)
 		r = cloud_witness_restore(store->engine, err);
 	if (r < 0)
@@ -320,7 +356,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (!options->read_only && !store_is_memory(path))
 		(void)settings_copy_follow(path);
 	store_cloud_engine_options(store->cloud, &with);
-	r = store_open(store, &with, err);
+	r = open_with_properties(store, &with, err);
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
 	if (r == 0 && with.witnesses)

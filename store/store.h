@@ -52,8 +52,9 @@ struct store_geometry {
 	uint64_t block_size;
 	uint32_t node;
 	bool in_cloud; /* it has data in a cloud, or may have */
-	bool clone;    /* it is a clone that has not taken over */
-	bool fixed;    /* ... and shows a chosen state, which it must keep */
+	bool portable;
+	bool clone; /* it is a clone that has not taken over */
+	bool fixed; /* ... and shows a chosen state, which it must keep */
 };
 
 /* Reads the superblock, after store_disk(). Errors as store_open(). */
@@ -66,6 +67,9 @@ MUST_CHECK int store_geometry_at(const char *path, struct store_geometry *ret);
 bool store_is_in_cloud(const char *path);
 /* Likewise, its clone flag. */
 bool store_is_clone(const char *path);
+bool store_is_portable(const char *path);
+/* Gives the new, closed store in PATH the property `portable`. */
+MUST_CHECK int store_mark_portable(const char *path, struct reterr *err);
 /* Locks the store before its engine is opened. -EBUSY another process holds the lock. */
 MUST_CHECK int store_lock(struct store *store, bool exclusive, struct reterr *err);
 

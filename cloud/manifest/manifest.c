@@ -60,6 +60,8 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 {
 	if (policy->synchronous)
 		json_name_bool(w, "synchronous", true);
+	if (policy->portable)
+		json_name_bool(w, "portable", true);
 	if (policy->interval_ms > 0)
 		json_name_uint(w, "interval_ms", policy->interval_ms);
 	if (policy->keep_ms > 0)
@@ -141,6 +143,8 @@ static enum manifest_version version_of(const struct manifest *m)
 {
 	if (m->lost.count > 0)
 		return MANIFEST_VERSION_LOST;
+	if (m->policy.portable)
+		return MANIFEST_VERSION_PORTABLE;
 	return has_gone(m) ? MANIFEST_VERSION_GONE : MANIFEST_VERSION_FIRST;
 }
 

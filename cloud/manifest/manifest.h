@@ -46,6 +46,7 @@ enum manifest_version {
 	MANIFEST_VERSION_FIRST = 1,
 	MANIFEST_VERSION_GONE = 2,
 	MANIFEST_VERSION_LOST = 4,
+	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added both */
 };
 
 /* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */

@@ -45,6 +45,7 @@ enum member {
 	MEMBER_PRUNED,
 	MEMBER_BLOCK_SIZE,
 	MEMBER_SYNCHRONOUS,
+	MEMBER_PORTABLE,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
 	MEMBER_SSE,
@@ -106,6 +107,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_PRUNED] = {"pruned", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
+	[MEMBER_PORTABLE] = {"portable", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_SSE] = {"sse", AT_TOP, KIND_STRING, 0, false},
@@ -225,6 +227,8 @@ static int on_boolean(void *arg, int value)
 		p->m->is_claim = true;
 	else if (p->member == MEMBER_SYNCHRONOUS)
 		p->m->policy.synchronous = true;
+	else if (p->member == MEMBER_PORTABLE)
+		p->m->policy.portable = true;
 	return 1;
 }
 

@@ -24,7 +24,7 @@ enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ
 enum {
 	MESSAGE_VERSION_CARRIED = 3
 }; /* the first whose leaders upload a manifest's carried deltas */
-enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
+enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5, MESSAGE_VERSION_PORTABLE = 5 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {

@@ -110,6 +110,23 @@ static int check_key(struct cluster *cluster, const struct link *link, struct sl
 	return reterr_set(err, why.code, "%s", why.text);
 }
 
+/* As the leader, an older version would collect named atoms. */
+static int check_portable(struct cluster *cluster, const struct link *link, struct reterr *err)
+{
+	const struct cluster_options *options = &cluster->options;
+	struct reterr why;
+
+	if (link->version >= MESSAGE_VERSION_PORTABLE || !options->is_portable ||
+	    !options->is_portable(options->arg))
+		return 0;
+	(void)reterr_set(&why, -EPROTO,
+			 "member %u is refused, because a portable filesystem needs version 0.5.0: "
+			 "upgrade or remove that member",
+			 link->peer);
+	cluster_report(cluster, &why);
+	return reterr_set(err, why.code, "%s", why.text);
+}
+
 static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,
 		       struct reterr *err)
 {
@@ -122,7 +139,9 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 				  link->peer);
 	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
 	struct slice tail = hello->tail;
-	int r = check_key(cluster, link, &tail, err);
+	int r = check_portable(cluster, link, err);
+	if (r == 0)
+		r = check_key(cluster, link, &tail, err);
 	if (r == 0)
 		compare_clouds(cluster, link, tail);
 	return r;

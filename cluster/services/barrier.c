@@ -241,6 +241,20 @@ bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
 	return found;
 }
 
+int cluster_barrier_check_portable(struct remote_keeper *barrier, struct reterr *err)
+{
+	struct cluster *cluster = cluster_of(barrier);
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const uint64_t oldest = core_oldest_version(&cluster->core);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (oldest >= MESSAGE_VERSION_PORTABLE)
+		return 0;
+	return reterr_set(err, -EPERM,
+			  "portable needs version 0.5.0 on every member: upgrade those that "
+			  "`protofs cluster status` shows as older");
+}
+
 void barrier_init(struct cluster *cluster)
 {
 	static const struct remote_keeper_ops ops = {

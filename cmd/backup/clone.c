@@ -163,6 +163,8 @@ static int build(struct clone *clone, struct reterr *err)
 		r = settings_save(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
 		r = settings_save_properties(clone->destination.partial, &clone->settings, err);
+	if (r == 0 && clone->point.policy.portable)
+		r = store_mark_portable(clone->destination.partial, err);
 	/* Until the bucket has this state, the store must not be mountable as an ordinary clone. */
 	if (r == 0 && clone->salvaged && clone->take_over)
 		r = replica_repair_bucket(&clone->settings, &clone->point, &clone->format.store,

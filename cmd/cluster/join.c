@@ -40,7 +40,7 @@ struct joining {
 	bool made_mountpoint;
 	bool leave; /* --leave: abandon the previous cluster */
 	bool moved; /* STORE was a member already, and has a new address */
-	bool has_layout;
+	bool portable, has_layout;
 	enum layout layout;
 	struct own_ca own_ca;
 	struct etcd_settings etcd; /* of a new cluster */
@@ -81,6 +81,10 @@ static error_t parse_create(int key, char *arg, struct argp_state *state)
 	if (key == LAYOUT_KEY) {
 		joining->layout = layout_argument(state, arg);
 		joining->has_layout = true;
+		return 0;
+	}
+	if (key == PORTABLE_KEY) {
+		joining->portable = true;
 		return 0;
 	}
 	if (key == OPTION_LEAVE) {
@@ -169,7 +173,9 @@ static int create_new(struct joining *joining, struct reterr *err)
 		return r;
 	joining->membership.state.config.etcd = joining->etcd;
 	r = store_make(joining->directory, &format, err);
-	return r == -EEXIST ? store_format(joining->directory, &format, err) : r;
+	if (r == -EEXIST)
+		r = store_format(joining->directory, &format, err);
+	return r == 0 && joining->portable ? store_mark_portable(joining->directory, err) : r;
 }
 
 static int check_settings(const struct joining *joining, struct reterr *err)
@@ -218,8 +224,8 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	return r < 0 ? r : write_membership(joining, err);
 }
 
-static int check_layout(const struct joining *joining, const struct store *store,
-			struct reterr *err)
+static int check_choices(const struct joining *joining, const struct store *store,
+			 struct reterr *err)
 {
 	struct store_geometry geometry;
 
@@ -228,6 +234,11 @@ static int check_layout(const struct joining *joining, const struct store *store
 		r = reterr_set(
 			err, -EINVAL,
 			"it has a different layout, which only `protofs restore --layout` can change");
+	if (r == 0 && joining->portable && !geometry.portable)
+		r = reterr_set(
+			err, -EINVAL,
+			"it exists, and is not portable: first run `protofs config set %.300s portable=yes`",
+			joining->slots[0]);
 	return r;
 }
 
@@ -247,7 +258,7 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
 	if (r == 0)
-		r = check_layout(joining, &store, err);
+		r = check_choices(joining, &store, err);
 	if (r == 0)
 		r = found(joining, &store, err);
 	if (r < 0) {
@@ -298,6 +309,7 @@ static int create_main(int argc, char **argv)
 static const struct argp_option create_options[] = {
 	ADDRESS_OPTIONS,
 	LAYOUT_OPTION,
+	PORTABLE_OPTION,
 	ETCD_OPTIONS,
 	{"leave", OPTION_LEAVE, NULL, 0,
 	 "Leave a cluster whose other members are permanently lost, and keep the "
@@ -316,7 +328,7 @@ const struct command command_cluster_create = {
 	       "cluster move`.",
 	.examples = {"cluster create /srv/store --listen a.example.com:7420"},
 	.options = create_options,
-	.common = "listen address layout",
+	.common = "listen address layout portable",
 	.parser = parse_create,
 	.run = create_main,
 };

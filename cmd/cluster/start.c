@@ -44,7 +44,6 @@ struct start {
 	unsigned members; /* how many peers etcd must list; 0: --peers lists them */
 	struct etcd_settings etcd;
 	const char *listen, *address, *secret_file;
-	enum layout layout;
 	struct secret secret;
 
 	/* While the store is missing, or is to be recovered. */
@@ -123,8 +122,8 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	case 'a':
 		start->address = arg;
 		return 0;
-	case LAYOUT_KEY:
-		start->layout = layout_argument(state, arg);
+	case LAYOUT_KEY: /* it concerns only a founder, so it is not compared with the store */
+		start->mount.layout = layout_argument(state, arg);
 		return 0;
 	case ARGP_KEY_SUCCESS:
 		check_arguments(start, state);
@@ -229,7 +228,7 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	struct uuid store;
 
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
-	int r = layout_new_uuid(start->layout, &store);
+	int r = layout_new_uuid(start->mount.layout, &store);
 	if (r == 0)
 		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
 	ret->state.config.etcd = start->etcd;

@@ -1,12 +1,18 @@
-/* The option --layout of the subcommands that create a store. */
+/* The options --layout and --portable of the subcommands that create a store. */
 #ifndef PROTOFS_CMD_COMMON_LAYOUT_ARGS_H
 #define PROTOFS_CMD_COMMON_LAYOUT_ARGS_H
 
 #include <argp.h>
 
 #include "base/layout.h"
+#include "store/config/option_table.h"
 
-enum { LAYOUT_KEY = 'L' };
+enum { LAYOUT_KEY = 'L', PORTABLE_KEY = 'P' << 8 };
+
+#define PORTABLE_OPTION                                                                            \
+	{                                                                                          \
+		"portable", PORTABLE_KEY, NULL, 0, OPTION_PORTABLE_HELP, 0                         \
+	}
 
 #define LAYOUT_OPTION                                                                                       \
 	{                                                                                                   \

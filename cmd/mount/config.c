@@ -225,9 +225,9 @@ const struct command command_config = {
 		 "set WHERE SETTING=VALUE...",
 	.doc = "Show or change the settings of a filesystem.\v"
 	       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
-	       "snapshot_keep, run_handover, quota, scrub_interval, scrub_bucket, "
+	       "snapshot_keep, run_handover, quota, scrub_interval, scrub_bucket, portable, "
 	       "sse, sse_kms_key and storage_class. They apply at once, and are "
-	       "stored with the filesystem. An empty VALUE restores the default.",
+	       "stored with the filesystem. An empty VALUE restores the default; portable=yes is permanent.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,

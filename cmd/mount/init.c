@@ -23,6 +23,7 @@ struct init {
 	struct settings settings;
 	struct key_args keys;
 	enum layout layout;
+	bool portable;
 };
 
 static error_t parse_init(int key, char *arg, struct argp_state *state)
@@ -41,6 +42,9 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 		return 0;
 	case LAYOUT_KEY:
 		init->layout = layout_argument(state, arg);
+		return 0;
+	case PORTABLE_KEY:
+		init->portable = true;
 		return 0;
 	case 'n':
 		number = args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
@@ -94,6 +98,8 @@ static int make(struct init *init, struct reterr *err)
 		r = store_format(init->store, &init->format, err);
 	if (r == 0)
 		r = settings_save_properties(init->store, &init->settings, err);
+	if (r == 0 && init->portable)
+		r = store_mark_portable(init->store, err);
 	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
 }
 
@@ -106,9 +112,13 @@ static int create(struct init *init, struct reterr *err)
 }
 
 int init_store(const char *path, struct settings *settings, const struct key_args *keys,
-	       struct reterr *err)
+	       enum layout layout, bool portable, struct reterr *err)
 {
-	struct init init = {.store = path, .settings = *settings, .keys = *keys};
+	struct init init = {.store = path,
+			    .settings = *settings,
+			    .keys = *keys,
+			    .layout = layout,
+			    .portable = portable};
 
 	int r = create(&init, err);
 	*settings = init.settings;
@@ -149,6 +159,7 @@ static const struct argp_option init_options[] = {
 	{"block-size", 'b', "SIZE", 0,
 	 "Size of uploaded blocks (default 5M; a multiple of 64K, up to 64M)", 0},
 	LAYOUT_OPTION,
+	PORTABLE_OPTION,
 	KEY_OPTIONS,
 	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
 	{0},
@@ -164,7 +175,7 @@ const struct command command_init = {
 	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
 	.options = init_options,
 	.rows = ROWS_BUCKET,
-	.common = "cloud endpoint encrypt disk-max layout",
+	.common = "cloud endpoint encrypt disk-max layout portable",
 	.parser = parse_init,
 	.run = init_main,
 };

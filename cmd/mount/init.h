@@ -2,10 +2,11 @@
 #ifndef PROTOFS_CMD_MOUNT_INIT_H
 #define PROTOFS_CMD_MOUNT_INIT_H
 
+#include "base/layout.h"
 #include "cmd/common/key_args.h"
 
 /* Creates a store with the default geometry in PATH. May prompt. Completes SETTINGS. */
 MUST_CHECK int init_store(const char *path, struct settings *settings, const struct key_args *keys,
-			  struct reterr *err);
+			  enum layout layout, bool portable, struct reterr *err);
 
 #endif

@@ -9,6 +9,7 @@
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
+#include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/mount/mount_boot.h"
 #include "cmd/mount/mount_unused.h"
@@ -55,9 +56,21 @@ static void take_environment(struct mount *mount, struct argp_state *state)
 		argp_error(state, "PROTOFS_STOP_TIMEOUT: %s", err.text);
 }
 
-error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
+/* The name that the flag KEY has after -o, or NULL. */
+static const char *option_of(int key)
 {
 	const struct option_row *option = flags_row(key);
+
+	if (key == OPTION_STORE)
+		return "store";
+	if (key == LAYOUT_KEY)
+		return "layout";
+	return option ? option->name : NULL;
+}
+
+error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
+{
+	const char *name = option_of(key);
 	struct reterr err = {0};
 
 	if (key == ARGP_KEY_INIT)
@@ -74,11 +87,13 @@ error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *
 	}
 	if (key_args_parse(key, arg, state, &mount->keys))
 		return 0;
-	if (option || key == OPTION_STORE) {
-		if (options_set(&mount->options, option ? option->name : "store", arg, &err) < 0)
+	if (name) {
+		if (options_set(&mount->options, name, arg, &err) < 0)
 			argp_error(state, "%s", err.text);
 		return 0;
 	}
+	if (key == ARGP_KEY_END && mount->options.layout)
+		mount->layout = layout_argument(state, mount->options.layout);
 	if (key == ARGP_KEY_ARG && *arg == '\0')
 		argp_error(state, "an argument is empty");
 	return args_positional(state, key, arg, mount->slots, 2);
@@ -120,6 +135,27 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 	return r < 0 ? r
 		     : settings_check_member(&mount->options.settings,
 					     store && identity_exists(store), err);
+}
+
+/* Refuses options that contradict a permanent choice of the filesystem. */
+static int check_permanent(const struct mount *mount, struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	if (store_is_memory(mount->store) && mount->layout != LAYOUT_STANDARD)
+		return reterr_set(err, -EINVAL, "a mem: store always has the layout standard");
+	if (store_is_memory(mount->store) || store_geometry_at(mount->store, &geometry) < 0)
+		return 0;
+	if (mount->options.layout && layout_of(&geometry.uuid) != mount->layout)
+		return reterr_set(
+			err, -EINVAL,
+			"the filesystem exists, and its layout is not %s. Mount it without that option, or "
+			"convert it with `protofs restore --layout %s`",
+			mount->options.layout, mount->options.layout);
+	if (mount->options.portable == OPTION_NO && geometry.portable)
+		return reterr_set(err, -EINVAL,
+				  "portable cannot be turned off: mount it without that option");
+	return 0;
 }
 
 /* Warns of settings that are valid but probably unintended. */
@@ -244,6 +280,8 @@ static int check(struct mount *mount, struct reterr *err)
 	if (r == 0)
 		r = resolve_settings(mount, err);
 	if (r == 0)
+		r = check_permanent(mount, err);
+	if (r == 0)
 		r = mount_boot_resume(mount);
 	if (r == 0)
 		r = key_args_check_store(&mount->keys, mount->store, err);
@@ -364,6 +402,7 @@ static const struct argp_option mount_options[] = {
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
 	{"store", OPTION_STORE, "DIR", 0,
 	 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
+	LAYOUT_OPTION,
 	KEY_OPTIONS,
 	{0},
 };
@@ -385,7 +424,7 @@ const struct command command_mount = {
 		     "mount /srv/store /srv/data -o allow_other,snapshot_interval=1h"},
 	.options = mount_options,
 	.rows = ROWS_ALL,
-	.common = "foreground ro allow-other store endpoint encrypt disk-max",
+	.common = "foreground ro allow-other store endpoint encrypt disk-max portable",
 	.parser = parse_mount,
 	.run = mount_main,
 };

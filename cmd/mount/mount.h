@@ -5,6 +5,7 @@
 #include <argp.h>
 #include <stdbool.h>
 
+#include "base/layout.h"
 #include "cluster/admin/expected.h"
 #include "cmd/common/key_args.h"
 #include "store/config/options.h"
@@ -20,12 +21,13 @@ struct mount {
 	bool is_helper; /* called by mount(8) */
 	struct options options;
 	struct key_args keys;
+	enum layout layout;          /* options.layout, or the default */
 	const struct secret *secret; /* with which blank peers can join; borrowed, or NULL */
 	const struct etcd_settings *registry; /* where they find this member; likewise */
 	struct expected expected;             /* of its cluster, or zero */
 };
 
-/* For a parser's default case: -f, -o, the flags of option_table, KEY_OPTIONS, STORE and MNT. */
+/* For a parser's default case: -f, -o, the flags of option_table, KEY_OPTIONS, LAYOUT_OPTION, STORE and MNT. */
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state);
 /* Sets `mountpoint`. -EBUSY: a live mount is there. */
 MUST_CHECK int mount_find_mountpoint(struct mount *mount, struct reterr *err);

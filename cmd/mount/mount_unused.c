@@ -84,6 +84,8 @@ static void warn_of_mount(const struct mount *mount)
 		warn(options,
 		     NAMES("snapshot_interval", "scrub_interval", "scrub_bucket", "strictatime"),
 		     "on a read-only mount");
+	if ((options->read_only || options->follow) && !store_is_portable(mount->store))
+		warn(options, NAMES("portable"), "on a read-only mount");
 	if (!options->allow_other)
 		warn(options, NAMES("private_views"), "without allow_other");
 	if (!options->http)

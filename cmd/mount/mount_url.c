@@ -104,7 +104,8 @@ static int create_owner(struct mount *mount, const struct destination *to, struc
 {
 	struct options *options = &mount->options;
 
-	int r = init_store(to->partial, &options->settings, &mount->keys, err);
+	int r = init_store(to->partial, &options->settings, &mount->keys, mount->layout,
+			   options->portable == OPTION_YES, err);
 	if (r == 0)
 		r = claim(to->partial, err);
 	if (r == 0)

@@ -46,10 +46,12 @@ enum {
 #define SUPERBLOCK_INCOMPAT_ENCRYPTED ((uint64_t)32)
 /* Segments may have lost ranges; an older version would read their filler as data. */
 #define SUPERBLOCK_INCOMPAT_LOST ((uint64_t)64)
+/* Atoms have stored names; an older version would collect them as garbage. */
+#define SUPERBLOCK_INCOMPAT_PORTABLE ((uint64_t)128)
 #define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
 	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
 	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_COMPRESSED |                               \
-	 SUPERBLOCK_INCOMPAT_ENCRYPTED | SUPERBLOCK_INCOMPAT_LOST)
+	 SUPERBLOCK_INCOMPAT_ENCRYPTED | SUPERBLOCK_INCOMPAT_LOST | SUPERBLOCK_INCOMPAT_PORTABLE)
 
 struct superblock {
 	uint32_t version;

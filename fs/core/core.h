@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <sys/types.h>
 
+#include "fs/collect/naming.h"
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
 #include "fs/core/node/revoked.h"
@@ -70,6 +71,7 @@ struct fs {
 	struct meter meter;
 	struct revoked revoked;
 	struct programs programs;
+	struct naming naming;
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 #include "status/members.h"
 
@@ -96,15 +97,34 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 	return tree_open(fs->engine, &options, err, ret);
 }
 
+static bool may_write(const struct fs *fs)
+{
+	return !fs->options.read_only && engine_check_writable(fs->engine, NULL) == 0;
+}
+
 void view_tree_reconcile(struct fs *fs, struct tree *tree)
 {
 	const struct fs_properties *properties = fs->options.properties;
-	const bool writes = !fs->options.read_only && engine_check_writable(fs->engine, NULL) == 0;
 
-	/* A read-only mount outside a cluster has nothing to apply. */
-	if (properties && (writes || fs->options.cluster))
+	if (properties)
 		atomic_store(&fs->lacks_properties,
-			     properties->reconcile(properties->arg, tree, writes, NULL) < 0);
+			     properties->reconcile(properties->arg, tree, may_write(fs), NULL) < 0);
+}
+
+/* A refusal fails a standalone mount. A member only reports it, since its cluster needs a leader. */
+static int apply_option_portable(struct fs *fs, struct tree *tree, struct reterr *err)
+{
+	const struct fs_properties *properties = fs->options.properties;
+	struct reterr why = {0};
+
+	if (!fs->options.make_portable || fs_is_portable(fs) || !may_write(fs))
+		return 0;
+	int r = properties->change(properties->arg, tree, FS_MAKE_PORTABLE, &why);
+	if (r < 0 && !fs->options.cluster)
+		return reterr_set(err, r, "%s", why.text);
+	if (r < 0)
+		fs_report(fs, &why);
+	return 0;
 }
 
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
@@ -118,7 +138,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;
-	return 0;
+	return apply_option_portable(fs, tree, err);
 }
 
 int view_tree_flush(struct fs *fs)

@@ -59,6 +59,7 @@ const struct option_row option_table[] = {
 	 "That scrub also downloads and verifies the bucket (default no)"},
 	{"quota", OPTION_NUMBER, VALUE_SIZE, MOUNT(quota), MIB, UINT64_MAX, "SIZE",
 	 "Limit on the data of files and atoms (default: empty, for no limit)"},
+	{"portable", OPTION_ANSWER, 0, MOUNT(portable), 0, 0, NULL, OPTION_PORTABLE_HELP},
 	{"stop_timeout", OPTION_NUMBER, VALUE_TIMEOUT, MOUNT(stop_timeout_ms), 0, DAY_MS, "TIME",
 	 "How long a clean stop may upload its backlog (default 4min; 0: not at all)"},
 	FLAG("auto_unmount", auto_unmount, "Unmount automatically if the daemon dies"),
@@ -153,6 +154,7 @@ const struct option_row option_table_extra[] = {
 	FLAG("encrypt", encrypt, NULL),
 	{"key_file", OPTION_PATH, 0, MOUNT(key_file), 0, 0, "FILE", NULL},
 	{"compression", OPTION_TEXT, 0, MOUNT(compression), 0, 0, "zstd|none", NULL},
+	{"layout", OPTION_TEXT, 0, MOUNT(layout), 0, 0, "standard|files", NULL},
 	{0},
 };
 

@@ -57,6 +57,9 @@ struct option_row {
 extern const struct option_row option_table[];
 /* The -o spellings of the flags that have no row there, for fstab. */
 extern const struct option_row option_table_extra[];
+
+#define OPTION_PORTABLE_HELP                                                                       \
+	"Keep the names in atoms/in, and let any tool copy the mount out and back; permanent"
 /* The first cloud option. */
 const struct option_row *option_table_cloud(void);
 

@@ -87,6 +87,7 @@ void options_done(struct options *options)
 	free(options->store);
 	free(options->key_file);
 	free(options->compression);
+	free(options->layout);
 	settings_done(&options->settings);
 	buf_done(&options->given);
 	buf_done(&options->fuse);

@@ -49,13 +49,14 @@ struct options {
 	uint64_t scrub_interval_ms;
 	enum option_answer scrub_bucket;
 	uint64_t quota;
+	enum option_answer portable;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */
 	bool http_public;
 	/* For a store that the mount creates; the strings are owned. */
 	char *store; /* NULL: in the state directory */
 	bool encrypt;
-	char *key_file, *compression;
+	char *key_file, *compression, *layout;
 	struct settings settings; /* the cloud options that were given */
 	const char *unit_missing; /* as in struct settings */
 	struct buf given;         /* the names of all options, each with its NUL */

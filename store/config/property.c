@@ -22,6 +22,7 @@ static const struct {
 	[PROPERTY_QUOTA] = {"quota", ""},
 	[PROPERTY_SCRUB_INTERVAL] = {"scrub_interval", "30d"},
 	[PROPERTY_SCRUB_BUCKET] = {"scrub_bucket", "no"},
+	[PROPERTY_PORTABLE] = {"portable", "no"},
 	[PROPERTY_SSE] = {"sse", ""},
 	[PROPERTY_SSE_KMS_KEY] = {"sse_kms_key", ""},
 	[PROPERTY_STORAGE_CLASS] = {"storage_class", ""},
@@ -73,7 +74,7 @@ int property_set_put(struct property_set *set, enum property_id id, const char *
 static int refuse_name(const char *name, struct reterr *err)
 {
 	if (strcmp(name, "encryption") == 0 || strcmp(name, "encrypt") == 0 ||
-	    strcmp(name, "compression") == 0)
+	    strcmp(name, "compression") == 0 || strcmp(name, "layout") == 0)
 		return reterr_set(err, -EINVAL, "%s is fixed when a filesystem is created", name);
 	if (option_find(option_table, name))
 		return reterr_set(err, -EINVAL, "%s is a per-machine setting: %s", name,
@@ -141,6 +142,11 @@ void property_set_fill(struct property_set *set, const struct property_set *from
 			set->of[i] = from->of[i];
 }
 
+bool property_set_is_portable(const struct property_set *set)
+{
+	return strcmp(set->of[PROPERTY_PORTABLE].value, "yes") == 0;
+}
+
 bool property_set_equal(const struct property_set *a, const struct property_set *b)
 {
 	for (size_t i = 0; i < PROPERTY_COUNT; i++)
@@ -161,6 +167,7 @@ int property_set_of_policy(const struct cloud_policy *policy, struct property_se
 {
 	const char *const texts[PROPERTY_COUNT] = {
 		[PROPERTY_DURABILITY] = policy->synchronous ? "cloud" : "",
+		[PROPERTY_PORTABLE] = policy->portable ? "yes" : "",
 		[PROPERTY_SSE] = policy->storage.sse,
 		[PROPERTY_SSE_KMS_KEY] = policy->storage.kms_key,
 		[PROPERTY_STORAGE_CLASS] = policy->storage.class,

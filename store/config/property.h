@@ -22,7 +22,8 @@ enum property_id {
 	PROPERTY_QUOTA,
 	PROPERTY_SCRUB_INTERVAL,
 	PROPERTY_SCRUB_BUCKET,
-	PROPERTY_SSE, /* from here on: how S3 stores objects */
+	PROPERTY_PORTABLE, /* "yes" or absent: it cannot be turned off, and no option overrides it */
+	PROPERTY_SSE,      /* from here on: how S3 stores objects */
 	PROPERTY_SSE_KMS_KEY,
 	PROPERTY_STORAGE_CLASS,
 	PROPERTY_COUNT,
@@ -67,6 +68,7 @@ void property_change(struct property *property, const char *value, uint64_t time
 void property_set_merge(struct property_set *set, const struct property_set *from);
 /* Takes each value of FROM that SET lacks. */
 void property_set_fill(struct property_set *set, const struct property_set *from);
+bool property_set_is_portable(const struct property_set *set);
 bool property_set_equal(const struct property_set *a, const struct property_set *b);
 /* The undated values that a manifest's POLICY records. -EINVAL. */
 MUST_CHECK int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,

@@ -32,7 +32,7 @@ int settings_note_option(struct settings *settings, const char *name, const char
 {
 	const enum property_id id = property_find(name);
 
-	if (id == PROPERTY_COUNT)
+	if (id == PROPERTY_COUNT || id == PROPERTY_PORTABLE)
 		return 0;
 	int r = property_set_put(&settings->options, id, value, err);
 	if (r < 0)
@@ -78,8 +78,9 @@ int settings_inherit(struct settings *settings, const struct cloud_policy *polic
 
 	int r = property_set_of_policy(policy, &inherited, err);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_SSE; id++) {
-		const struct option_row *option = option_find(option_table, property_name(id));
-		if (inherited.of[id].stamp && !option_is_set(option, settings))
+		const struct option_row *option =
+			option_find(option_table_cloud(), property_name(id));
+		if (option && inherited.of[id].stamp && !option_is_set(option, settings))
 			r = option_set(option, settings, inherited.of[id].value, err);
 	}
 	return r;

@@ -10,9 +10,12 @@
 
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/layout.h"
 #include "cloud/cloud.h"
+#include "cluster/cluster.h"
 #include "cluster/transport/identity.h"
 #include "engine/engine.h"
+#include "engine/portable.h"
 #include "fs/fs.h"
 #include "process/log.h"
 #include "store/adapters/barrier_chain.h"
@@ -28,6 +31,8 @@ struct properties {
 	bool is_member, follows;
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
+	atomic_bool portable;
+	struct engine *opened; /* for its superblock */
 
 	pthread_mutex_t changing;  /* serializes changes, and guards the next five */
 	struct property_file file; /* as last saved */
@@ -53,6 +58,11 @@ static struct property_set values_now(struct properties *p)
 enum option_durability properties_durability(struct properties *p)
 {
 	return atomic_load(&p->durability);
+}
+
+bool properties_portable(struct properties *p)
+{
+	return atomic_load(&p->portable);
 }
 
 bool properties_run_handover(struct properties *p)
@@ -87,6 +97,7 @@ static void apply(struct properties *p)
 	if (p->engine)
 		engine_set_keeper(p->engine, barrier_for(p, level));
 	atomic_store(&p->durability, level);
+	atomic_store(&p->portable, policy.portable);
 }
 
 static void apply_quota(const struct properties *p, struct tree *tree)
@@ -124,6 +135,21 @@ void properties_attach_uploader(struct properties *p, struct engine *engine,
 }
 
 /* ---- The copies ------------------------------------------------------------------------------ */
+
+void properties_attach_superblock(struct properties *p, struct engine *engine)
+{
+	p->opened = engine;
+	if (!engine_opened_portable(engine) || property_set_is_portable(&p->values))
+		return;
+	p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
+	apply(p);
+}
+
+static int save_superblock(struct properties *p, const struct property_set *values,
+			   struct reterr *err)
+{
+	return property_set_is_portable(values) ? engine_require_portable(p->opened, err) : 0;
+}
 
 static int save_file(struct properties *p, struct reterr *err)
 {
@@ -210,6 +236,18 @@ static bool has_change(const struct property_set *values, const struct property_
 	return false;
 }
 
+/*
+ * The first transaction would end a restore through wal/in/. But followers and replicas must learn
+ * of `portable` at once.
+ */
+static bool may_defer(struct tree *tree, const struct property_set *values,
+		      const struct property_set *stored)
+{
+	if (property_set_is_portable(values) && !property_set_is_portable(stored))
+		return false;
+	return !tree_has_own_log(tree) || !has_change(values, stored);
+}
+
 /* A copy that cannot be written, as on a full disk, is written by a later call. */
 static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *err)
 {
@@ -226,15 +264,15 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	if (writes)
 		keep_options(p->settings, &values);
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
+	if ((is_news || writes) && save_superblock(p, &values, &why) < 0)
+		log_warning("%s", why.text);
 	take_values(p, &values);
 	if (writes || p->is_member)
 		apply_quota(p, tree);
 	if ((is_news || writes) && save_file(p, &why) < 0)
 		log_info("%s", why.text);
-	/* The first transaction would end a restore through wal/in/. */
 	if (writes && !property_set_equal(&values, &stored))
-		r = write_tree(tree, &values,
-			       !tree_has_own_log(tree) || !has_change(&values, &stored));
+		r = write_tree(tree, &values, may_defer(tree, &values, &stored));
 	pthread_mutex_unlock(&p->changing);
 	if (r < 0 && r != -EROFS)
 		log_warning("changed settings apply only on this machine until its next mount: %s",
@@ -300,6 +338,32 @@ static int parse_changes(const char *text, struct property_set *ret, struct rete
 	return r;
 }
 
+/* Validates a change of `portable`, and removes it from CHANGES if it changes nothing. */
+static int check_portable(struct properties *p, struct tree *tree, struct property_set *changes,
+			  struct reterr *err)
+{
+	struct property *change = &changes->of[PROPERTY_PORTABLE];
+	struct tree_attr attr;
+
+	if (property_set_is_portable(changes) == properties_portable(p))
+		*change = (struct property){0};
+	if (change->stamp == PROPERTY_ABSENT)
+		return 0;
+	if (properties_portable(p))
+		return reterr_set(err, -EINVAL,
+				  "portable cannot be turned off: the names in atoms/in would be "
+				  "lost. Copy your files into a new filesystem instead");
+	int r = tree_lookup(tree, TREE_TOP, LAYOUT_DIRECTORY, &attr);
+	if (r == 0)
+		return reterr_set(
+			err, -EEXIST,
+			"portable needs the name " LAYOUT_DIRECTORY
+			" in the top directory, but one of your files has it: rename that file first");
+	if (r != -ENOENT)
+		return reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r));
+	return p->majority ? cluster_barrier_check_portable(p->majority, err) : 0;
+}
+
 static int change_locked(struct properties *p, struct tree *tree,
 			 const struct property_set *changes, struct reterr *err)
 {
@@ -313,6 +377,8 @@ static int change_locked(struct properties *p, struct tree *tree,
 					now_ms > given_ms ? now_ms : given_ms);
 	}
 	int r = effective_check(p->settings, &values, changes, p->is_member, err);
+	if (r == 0)
+		r = save_superblock(p, &values, err);
 	if (r < 0)
 		return r;
 	r = write_tree(tree, &values, false);
@@ -334,7 +400,9 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&p->changing);
-	r = change_locked(p, tree, &changes, err);
+	r = check_portable(p, tree, &changes, err);
+	if (r == 0)
+		r = change_locked(p, tree, &changes, err);
 	pthread_mutex_unlock(&p->changing);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
 		if (changes.of[id].stamp)
@@ -376,6 +444,11 @@ static struct fs_schedule schedule(void *arg)
 	};
 }
 
+static bool is_portable(void *arg)
+{
+	return properties_portable(arg);
+}
+
 const struct fs_properties *properties_fs(struct properties *p)
 {
 	return &p->fs;
@@ -399,6 +472,7 @@ int properties_new(const char *store, const struct settings *settings,
 				       .describe = describe,
 				       .change = change,
 				       .schedule = schedule,
+				       .is_portable = is_portable,
 				       .arg = p};
 	p->settings = settings;
 	p->store = path;

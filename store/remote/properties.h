@@ -5,6 +5,8 @@
  *    STORE/properties           is read before the tree opens (config/property_file.h)
  *    each manifest              has those of the upload, for a filesystem that has no tree yet
  *
+ * The property `portable` is also a feature bit of the superblock, which is set before the others.
+ *
  * This object merges the copies, and applies the result to the uploader and to fsync. Only a
  * standalone owner can trust its file. Every other store reads the tree before it uploads.
  *
@@ -29,6 +31,9 @@ MUST_CHECK int properties_new(const char *store, const struct settings *settings
 			      const struct engine_options *options, struct properties **ret);
 void properties_free(struct properties *properties); /* accepts NULL */
 
+/* Call once ENGINE is open. */
+void properties_attach_superblock(struct properties *properties, struct engine *engine);
+
 /* Unless the values are known, reads them from the tree in ENGINE. -EIO it is unreachable. */
 MUST_CHECK int properties_learn(struct properties *properties, struct engine *engine,
 				struct reterr *err);
@@ -46,6 +51,7 @@ void properties_attach_uploader(struct properties *properties, struct engine *en
 				struct uploader *uploader);
 
 enum option_durability properties_durability(struct properties *properties);
+bool properties_portable(struct properties *properties);
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
 

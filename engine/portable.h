@@ -1,0 +1,12 @@
+/* The feature bit that keeps older versions, which would collect named atoms, out of a store. */
+#ifndef PROTOFS_ENGINE_PORTABLE_H
+#define PROTOFS_ENGINE_PORTABLE_H
+
+#include "engine/engine.h"
+
+/* Whether the bit was set when E was opened. */
+bool engine_opened_portable(const struct engine *e);
+/* Sets the bit durably, also on a follower or a clone. With the option read_only, does nothing. */
+MUST_CHECK int engine_require_portable(struct engine *e, struct reterr *err);
+
+#endif
