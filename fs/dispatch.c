@@ -75,6 +75,19 @@ bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_
 		       info ? open_table_change(request->fs, &info->fh, &request->err) : 0);
 }
 
+static int refuse_read_only(struct fs_request *request, const struct view *view)
+{
+	const bool in_copies = view->within == NODE_WAL || view->within == NODE_ATOMS ||
+			       view->within == NODE_ROOTS;
+
+	return reterr_set(&request->err, -EROFS,
+			  "%s: this view is read-only. Put files in the mount's top "
+			  "directory or in your own subdirectories%s",
+			  view->name,
+			  in_copies ? ". To bring back a copy of a mount, use `protofs restore`"
+				    : "");
+}
+
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
 	if (view->stores_nothing && view->stores_nothing(request))
@@ -85,10 +98,7 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 		return reterr_set(&request->err, -EROFS,
 				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
-		return reterr_set(&request->err, -EROFS,
-				  "%s: this view is read-only. Put files in the mount's top "
-				  "directory or in your own subdirectories",
-				  view->name);
+		return refuse_read_only(request, view);
 	return programs_check_fence(request->fs, &request->err);
 }
 
@@ -237,11 +247,14 @@ static int apply_setting(struct fs_request *request, const struct view *view,
 		int r = space_import_check(request);
 		return r < 0 ? r : view_access_chmod(request, setting->attr.st_mode, ret);
 	}
-	int r = dispatch_may_change(request, view);
-	if (r < 0)
-		return r;
-	return view->setattr ? view->setattr(request, handle, setting, ret)
-			     : dispatch_refusal(request, view, "attribute changes");
+	if (view->setattr) {
+		int r = dispatch_may_change(request, view);
+		return r < 0 ? r : view->setattr(request, handle, setting, ret);
+	}
+	if (setting->valid & SET_SIZE)
+		return dispatch_refusal(request, view, "truncation");
+	int r = view->getattr(request, handle, ret);
+	return r < 0 ? r : view_access_ignore(request, view->within, setting, ret->attr.st_mode);
 }
 
 static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int flags,
@@ -399,6 +412,12 @@ static int refuse_xattr(struct fs_request *request, const char *name)
 	return -ENOTSUP;
 }
 
+/* cp sets a mode as an ACL, and falls back to chmod(2) after ENOTSUP, but not after EROFS. */
+static int may_change_xattr(struct fs_request *request, const struct view *view)
+{
+	return view->setattr || view->setxattr ? dispatch_may_change(request, view) : 0;
+}
+
 static void dispatch_setxattr(fuse_req_t req, fuse_ino_t id, const char *name, const char *value,
 			      size_t size, int flags)
 {
@@ -406,7 +425,7 @@ static void dispatch_setxattr(fuse_req_t req, fuse_ino_t id, const char *name, c
 	const struct view *view;
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
-	int r = dispatch_may_change(&request, view);
+	int r = may_change_xattr(&request, view);
 	if (r == 0)
 		r = view->setxattr ? view->setxattr(&request, name, value, size, flags)
 				   : refuse_xattr(&request, name);
@@ -419,7 +438,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	const struct view *view;
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
-	int r = dispatch_may_change(&request, view);
+	int r = may_change_xattr(&request, view);
 	if (r == 0)
 		r = view->removexattr ? view->removexattr(&request, name)
 				      : refuse_xattr(&request, name);

@@ -20,7 +20,6 @@
 #include "codec/render.h"
 #include "engine/engine.h"
 #include "fs/atoms/atom_json.h"
-#include "fs/atoms/in.h"
 #include "fs/atoms/view_values.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/segment_file.h"
@@ -51,7 +50,7 @@ static void atom_complete(struct fs_request *request, struct atom *ret)
 	struct engine_segment_info info;
 	engine_segment_info(request->engine, ret->segment, &info);
 	ret->created_ns = info.created_ns;
-	ret->mode = segment_file_mode(request, &info, 0444);
+	ret->mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
 	ret->sealed = ret->frame.offset + ENGINE_FRAME_HEADER_SIZE + ret->frame.size <= info.sealed;
 }
 
@@ -144,21 +143,26 @@ static int atom_getattr(struct fs_request *request, const uint64_t *handle, stru
 	return r;
 }
 
-/*
- * Ignores mode, owner and times if a symlink in atoms/in refers to the atom, since rsync sets them
- * after the close. Anything else is refused.
- */
+static int refuse_write(struct fs_request *request)
+{
+	return reterr_set(&request->err, -EROFS,
+			  "atoms are immutable: to write to a name in atoms/in again, remove the "
+			  "name first. To bring back a copy of a mount, use `protofs restore`");
+}
+
+/* A tool that copies a private file into atoms/in sets its mode after the close, and must not fail. */
 static int atom_setattr(struct fs_request *request, const uint64_t *handle,
 			const struct setting *setting, struct entry *ret)
 {
-	struct engine_segment *segment = request_segment(request);
-	if ((setting->valid & SET_SIZE) || !segment)
-		return -EROFS;
-	struct engine_pointer pointer = {.segment = *engine_segment_uuid(segment),
-					 .offset = node_offset(request->id)};
-	if (!atoms_in_has(request->fs, &pointer))
-		return -EROFS;
-	return atom_getattr(request, handle, ret);
+	struct engine_segment_info info;
+
+	int r = setting->valid & SET_SIZE ? refuse_write(request)
+					  : request_segment_info(request, &info);
+	if (r == 0)
+		r = atom_getattr(request, handle, ret);
+	if (r < 0 || info.class == ENGINE_CLASS_LOG)
+		return r;
+	return view_access_ignore(request, NODE_ATOMS, setting, ret->attr.st_mode);
 }
 
 /* The handle is the number of bytes, so that a read need not parse the header again. */
@@ -166,9 +170,7 @@ static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct atom atom;
 	if (open_changes(flags))
-		return reterr_set(&request->err, -EROFS,
-				  "atoms are immutable: to write to a name in atoms/in again, "
-				  "remove the name first");
+		return refuse_write(request);
 	int r = atom_of(request, &atom);
 	if (r < 0)
 		return r;
@@ -219,6 +221,7 @@ static int atom_getxattr(struct fs_request *request, const char *name, struct bu
 
 static const struct view view_atom = {
 	.name = "atom",
+	.within = NODE_ATOMS,
 	.getattr = atom_getattr,
 	.setattr = atom_setattr,
 	.open = atom_open,
@@ -230,6 +233,7 @@ static const struct view view_atom = {
 
 static const struct view view_atom_frame = {
 	.name = "atom as frame",
+	.within = NODE_ATOMS,
 	.getattr = atom_getattr,
 	.open = atom_open,
 	.read = atom_read,
@@ -241,6 +245,7 @@ static const struct view view_atom_frame = {
 
 static const struct view view_atom_json = {
 	.name = "atom as JSON",
+	.within = NODE_ATOMS,
 	.getattr = atom_getattr,
 	.open = json_file_open,
 	.read = text_read,
@@ -378,7 +383,7 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 		return -ENOENT;
 	request_block(request);
 	engine_segment_info(request->engine, segment, &info);
-	mode_t mode = segment_file_mode(request, &info, 0444);
+	mode_t mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
 	for (;;) {
 		size_t count;
 		int r = engine_frames(request->engine, segment, offset, frames, BATCH, &count);
@@ -410,6 +415,7 @@ static int segment_getxattr(struct fs_request *request, const char *name, struct
 
 static const struct view view_atoms_segment = {
 	.name = "atoms of a segment",
+	.within = NODE_ATOMS,
 	.getattr = segment_getattr,
 	.lookup = segment_lookup,
 	.opendir = segment_opendir,
@@ -523,6 +529,7 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 
 static const struct view view_atoms = {
 	.name = "atoms",
+	.within = NODE_ATOMS,
 	.getattr = atoms_getattr,
 	.lookup = atoms_lookup,
 	.readdir = atoms_readdir,

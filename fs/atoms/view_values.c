@@ -159,12 +159,13 @@ static void value_entry(struct fs_request *request, const struct found *found, s
 	switch (value->kind) {
 	case VALUE_DIRECTORY:
 		attr_directory(request->fs, &ret->attr, ret->id,
-			       segment_file_mode(request, &info, 0555), 0);
+			       segment_file_mode(request, &info, 0755), 0);
 		ret->attr.st_nlink = 1; /* subdirectories are not counted */
 		break;
 	case VALUE_FILE:
-		attr_file(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0444),
-			  value->size, info.created_ns);
+		attr_file(request->fs, &ret->attr, ret->id,
+			  segment_file_mode(request, &info, ATTR_FILE_MODE), value->size,
+			  info.created_ns);
 		break;
 	case VALUE_LINK:
 		attr_symlink(request->fs, &ret->attr, ret->id, link_size(value), info.created_ns);
@@ -291,6 +292,7 @@ static int values_readlink(struct fs_request *request, struct buf *ret)
 
 static const struct view view_values = {
 	.name = "values of an atom",
+	.within = NODE_ATOMS,
 	.getattr = values_getattr,
 	.lookup = values_lookup,
 	.opendir = values_opendir,

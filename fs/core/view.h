@@ -172,10 +172,15 @@ bool listing_wants_attr(const struct listing *listing);
 
 struct view {
 	const char *name; /* for messages */
+	/* The directory, such as NODE_WAL, whose mode can keep other users from these nodes. 0: none */
+	enum node_fixed within;
 
 	/* Every view must have it. HANDLE is that of the open file, or NULL. */
 	int (*getattr)(struct fs_request *request, const uint64_t *handle, struct entry *ret);
-	/* NULL: EROFS if `read_only`, else EPERM. */
+	/*
+	 * NULL: owners, modes and times are ignored, as by view_access_ignore(). A change of the size
+	 * fails with EROFS if `read_only`, else EPERM.
+	 */
 	int (*setattr)(struct fs_request *request, const uint64_t *handle,
 		       const struct setting *setting, struct entry *ret);
 
@@ -298,6 +303,12 @@ bool fs_follows(const struct fs *fs);
 struct engine *fs_engine(const struct fs *fs);
 struct node_table *fs_nodes(const struct fs *fs);
 struct handle_list *fs_texts(const struct fs *fs);
+
+/*
+ * The mode of a computed file, also of one that refuses writes. A copy inherits it, and the next
+ * copy must be able to overwrite that one.
+ */
+enum { ATTR_FILE_MODE = 0644 };
 
 /*
  * These set all of ATTR: id, type, mode, owner, times, sizes and link count. A directory's link count is 2 + SUBDIRECTORIES.

@@ -354,11 +354,11 @@ static int file_getattr(struct fs_request *request, const uint64_t *handle, stru
 	return 0;
 }
 
-/* Ignores changes of size and times, since a shell's `>` truncates. */
+/* A command file also ignores its size, since a shell's `>` truncates. */
 static int file_setattr(struct fs_request *request, const uint64_t *handle,
 			const struct setting *setting, struct entry *ret)
 {
-	if (!file_of(request)->command || setting->valid & (SET_MODE | SET_UID | SET_GID))
+	if (!file_of(request)->command && setting->valid & SET_SIZE)
 		return -EPERM;
 	return file_getattr(request, handle, ret);
 }

@@ -41,7 +41,8 @@ mode_t view_access_mode(struct fs_request *request, enum node_fixed id, mode_t m
 
 	if (!options->allow_other)
 		return mode;
-	const int denied = options->private_views ? DENIABLE : read_denied(request, id);
+	const int denied = options->private_views && id != NODE_VIEWS ? DENIABLE
+								      : read_denied(request, id);
 	return mode & ~(mode_t)(denied < 0 ? DENIABLE : denied);
 }
 
@@ -51,7 +52,7 @@ bool view_access_is_chmod(const struct fs_request *request, const struct setting
 
 	return (setting->valid & SET_MODE) && fs_options(request->fs)->allow_other &&
 	       (id == NODE_SPACE || id == NODE_WAL || id == NODE_ATOMS || id == NODE_ROOTS ||
-		id == NODE_SNAPS);
+		id == NODE_SNAPS || id == NODE_VIEWS);
 }
 
 int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret)
@@ -73,4 +74,20 @@ int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret
 			r = tree_sync(tree, TREE_SPACE, &caller, &request->err);
 	}
 	return r < 0 ? r : fs_entry_of(request, request->id, ret);
+}
+
+int view_access_ignore(struct fs_request *request, enum node_fixed within,
+		       const struct setting *setting, mode_t shown)
+{
+	if (!(setting->valid & SET_MODE) || !fs_options(request->fs)->allow_other)
+		return 0;
+	const mode_t removed = shown & ~setting->attr.st_mode;
+	const mode_t search = (removed & S_IRWXG ? S_IXGRP : 0) | (removed & S_IRWXO ? S_IXOTH : 0);
+	if (search == 0 || (within && view_access_mode(request, within, search) == 0))
+		return 0;
+	return reterr_set(
+		&request->err, -EPERM,
+		"segments, atoms and roots keep the mode %o, and allow_other lets other users "
+		"read them: close the views with chmod or the option private_views",
+		(unsigned)shown & 0777);
 }

@@ -1,9 +1,9 @@
 /*
- * Other users' access to space/, wal/, atoms/, roots/ and snap/ on a mount with allow_other.
+ * Other users' access to space/, wal/, atoms/, roots/, snap/ and .protofs/ on a mount with allow_other.
  *
  * The kernel enforces the modes of these directories. chmod(2) can remove permissions of the group
  * and of others, and restore them, but grants nothing beyond the default. The option private_views
- * removes them all.
+ * removes them all, except from .protofs/.
  */
 #ifndef PROTOFS_FS_POSIX_VIEW_ACCESS_H
 #define PROTOFS_FS_POSIX_VIEW_ACCESS_H
@@ -17,5 +17,13 @@ mode_t view_access_mode(struct fs_request *request, enum node_fixed id, mode_t m
 bool view_access_is_chmod(const struct fs_request *request, const struct setting *setting);
 /* Stores MODE durably for the directory of REQUEST. -EROFS on a follower or a read-only mount. */
 MUST_CHECK int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret);
+
+/*
+ * Computed nodes ignore the owners, modes and times that chown -R and copying tools set. -EPERM if
+ * that would leave a node with the mode SHOWN, below the directory WITHIN (or 0), readable by users
+ * whom SETTING excludes.
+ */
+MUST_CHECK int view_access_ignore(struct fs_request *request, enum node_fixed within,
+				  const struct setting *setting, mode_t shown);
 
 #endif

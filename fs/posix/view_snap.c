@@ -295,9 +295,21 @@ static int snap_listxattr(struct fs_request *request, struct buf *ret)
 	return handle_put(request, snap, r);
 }
 
+/* The attributes in a snapshot are stored ones, so a change must fail instead of being ignored. */
+static int snap_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
+{
+	(void)request;
+	(void)handle;
+	(void)setting;
+	(void)ret;
+	return -EROFS;
+}
+
 static const struct view view_snapshot = {
 	.name = "a snapshot",
 	.getattr = snap_getattr,
+	.setattr = snap_setattr,
 	.lookup = snap_lookup,
 	.readdir = snap_readdir,
 	.open = snap_open,

@@ -8,6 +8,7 @@
 
 #include "engine/engine.h"
 #include "fs/core/files/segment_file.h"
+#include "fs/posix/view_access.h"
 #include "tree/tree.h"
 
 static const struct {
@@ -18,7 +19,8 @@ static const struct {
 	{"roots", NODE_ROOTS}, {".ctl", NODE_CTL}, {"snap", NODE_SNAPS},
 };
 
-enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 1 /* all but snap */ };
+/* .ctl and snap are unlisted: copying them back would run commands and make snapshots. */
+enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 2 };
 static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_FIXED_MAX, "each symlink needs a fixed node id");
 
 struct top {
@@ -190,9 +192,10 @@ int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
 static int views_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(request->fs, &ret->attr, request->id, 0755,
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_VIEWS, 0755),
 		       holds_links(request) ? 0 : VIEWS_LISTED);
-	ret->attr_timeout = FS_FOREVER;
+	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
 

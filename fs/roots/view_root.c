@@ -72,7 +72,7 @@ int root_entry(struct fs_request *request, uint64_t id, const struct engine_root
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	int r = root_text_print(root, &text);
 	if (r == 0)
-		attr_file(request->fs, &ret->attr, id, 0444, text.size, root->time_ns);
+		attr_file(request->fs, &ret->attr, id, ATTR_FILE_MODE, text.size, root->time_ns);
 	return r;
 }
 
@@ -141,6 +141,7 @@ static int root_listxattr(struct fs_request *request, struct buf *ret)
 
 const struct view view_root = {
 	.name = "root",
+	.within = NODE_ROOTS,
 	.getattr = root_getattr,
 	.open = root_open,
 	.read = root_read,
@@ -230,6 +231,7 @@ static int by_time_readdir(struct fs_request *request, uint64_t handle, uint64_t
 
 const struct view view_roots_by_time = {
 	.name = "roots by time",
+	.within = NODE_ROOTS,
 	.getattr = by_time_getattr,
 	.lookup = by_time_lookup,
 	.readdir = by_time_readdir,

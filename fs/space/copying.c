@@ -7,7 +7,6 @@
 #include <errno.h>
 #include <string.h>
 
-#include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 
 /* `.<uuid>.XXXXXX`, the UUID in any spelling: six characters that rsync chooses. */
@@ -81,18 +80,4 @@ void space_copying_end(struct space *space, const char *name)
 	if (found)
 		*found = (struct space_copying){.suffix = {0}};
 	pthread_mutex_unlock(&space->lock);
-}
-
-int space_check_mode(struct fs_request *request, const struct setting *setting, mode_t shown)
-{
-	const mode_t others = S_IRWXG | S_IRWXO;
-
-	if (!(setting->valid & SET_MODE) || !fs_options(request->fs)->allow_other ||
-	    !(shown & others & ~setting->attr.st_mode) ||
-	    view_access_mode(request, NODE_SPACE, S_IXGRP | S_IXOTH) == 0)
-		return 0;
-	return reterr_set(&request->err, -EPERM,
-			  "segments keep the mode %o, and allow_other lets other users read them: "
-			  "close the views with chmod or the option private_views",
-			  (unsigned)shown);
 }

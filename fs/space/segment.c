@@ -15,6 +15,7 @@
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
+#include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 #include "status/members.h"
 
@@ -43,7 +44,7 @@ void space_segment_entry(struct fs_request *request, const struct engine_segment
 			 struct entry *ret)
 {
 	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, NODE_SUBTYPE_SPACE)};
-	segment_file_attr(request, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
+	segment_file_attr(request, info, SEGMENT_MODE, ret);
 	ret->attr.st_blksize = SEGMENT_BLOCK_SIZE;
 	/*
 	 * Outside a cluster, a client segment grows only through this node, so the kernel may cache
@@ -109,17 +110,18 @@ static int segment_setattr(struct fs_request *request, const uint64_t *handle,
 	int r = segment_info(request, &segment, &info);
 	if (r < 0)
 		return r;
-	if (!segment_is_writable(&info))
+	if ((setting->valid & SET_SIZE) && !segment_is_writable(&info))
 		return -EROFS;
 	if ((setting->valid & SET_SIZE) && (uint64_t)setting->attr.st_size < info.length)
 		return reterr_set(&request->err, -EPERM, "segments are append-only");
-	r = space_check_mode(request, setting, SEGMENT_MODE);
+	r = view_access_ignore(request, NODE_SPACE, setting,
+			       segment_file_mode(request, &info, SEGMENT_MODE));
 	if (r == 0 && (setting->valid & SET_SIZE))
 		r = segment_grow(request, segment, (uint64_t)setting->attr.st_size);
 	if (r < 0)
 		return r;
 	const struct timespec *time = &setting->attr.st_mtim;
-	if (setting->valid & SET_MTIME)
+	if ((setting->valid & SET_MTIME) && segment_is_writable(&info))
 		engine_segment_set_time(request->engine, segment,
 					time->tv_sec < 0 ? 0
 							 : (uint64_t)time->tv_sec * 1000000000 +

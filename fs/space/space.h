@@ -186,12 +186,6 @@ bool space_copying_begin(struct space *space, const char *name, struct uuid *ret
 /* Whether NAME is registered. */
 bool space_copying_get(struct space *space, const char *name, struct uuid *ret);
 void space_copying_end(struct space *space, const char *name);
-/*
- * Segments always have the mode SHOWN, and ignore the chmod of copying tools. -EPERM if that would
- * leave one readable by users whom SETTING excludes.
- */
-MUST_CHECK int space_check_mode(struct fs_request *request, const struct setting *setting,
-				mode_t shown);
 
 /* ---- text.c ---------------------------------------------------------------------------------- */
 extern const struct view view_space_text;

@@ -106,8 +106,8 @@ void wal_checksums_attr(struct fs_request *request, const struct engine_segment_
 		pthread_mutex_unlock(&sums->lock);
 	}
 	/* As private as the segment: a checksum can confirm a guess at its contents. */
-	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, 0444),
-		  size, info->modified_ns);
+	attr_file(request->fs, &entry->attr, entry->id,
+		  segment_file_mode(request, info, ATTR_FILE_MODE), size, info->modified_ns);
 	entry->entry_timeout = segment_file_entry_timeout(info);
 	entry->attr_timeout = final ? FS_FOREVER : FS_NEVER;
 }
@@ -244,6 +244,7 @@ static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 
 const struct view view_wal_sum = {
 	.name = "wal/<uuid>.sum",
+	.within = NODE_WAL,
 	.getattr = sum_getattr,
 	.open = sum_open,
 	.read = sum_read,

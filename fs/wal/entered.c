@@ -77,13 +77,6 @@ static int copied_getattr(struct fs_request *request, const uint64_t *handle, st
 	return 0;
 }
 
-static int copied_setattr(struct fs_request *request, const uint64_t *handle,
-			  const struct setting *setting, struct entry *ret)
-{
-	(void)setting;
-	return copied_getattr(request, handle, ret);
-}
-
 static int copied_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	(void)request;
@@ -105,7 +98,6 @@ static int copied_readdir(struct fs_request *request, uint64_t handle, uint64_t 
 static const struct view view_copied = {
 	.name = "wal/in/in",
 	.getattr = copied_getattr,
-	.setattr = copied_setattr,
 	.lookup = copied_lookup,
 	.readdir = copied_readdir,
 };

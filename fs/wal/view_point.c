@@ -18,7 +18,8 @@ static int point_getattr(struct fs_request *request, const uint64_t *handle, str
 	const struct wal_point *point = (const struct wal_point *)request->node;
 
 	(void)handle;
-	attr_file(request->fs, &ret->attr, request->id, 0444, point->size, point->time_ns);
+	attr_file(request->fs, &ret->attr, request->id, ATTR_FILE_MODE, point->size,
+		  point->time_ns);
 	ret->entry_timeout = ret->attr_timeout = FS_NEVER;
 	return 0;
 }
@@ -28,7 +29,7 @@ static bool may_read(struct fs_request *request, const struct engine_segment_inf
 {
 	struct entry entry = {.id = request->id};
 
-	segment_file_attr(request, info, 0444, &entry);
+	segment_file_attr(request, info, ATTR_FILE_MODE, &entry);
 	return request->uid == 0 || request->uid == entry.attr.st_uid ||
 	       (entry.attr.st_mode & S_IROTH);
 }
@@ -88,6 +89,7 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 
 const struct view view_wal_point = {
 	.name = "wal/.point",
+	.within = NODE_WAL,
 	.getattr = point_getattr,
 	.open = point_open,
 	.read = text_read,

@@ -31,7 +31,7 @@ static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, 
 
 	if (!wal_segment(request, node_number(request->id), &info))
 		return -ESTALE;
-	segment_file_attr(request, &info, 0444, ret);
+	segment_file_attr(request, &info, ATTR_FILE_MODE, ret);
 	return 0;
 }
 
@@ -70,6 +70,7 @@ static int wal_file_getxattr(struct fs_request *request, const char *name, struc
 
 const struct view view_wal_file = {
 	.name = "wal/<uuid>",
+	.within = NODE_WAL,
 	.getattr = wal_file_getattr,
 	.open = wal_file_open,
 	.read = wal_file_read,
@@ -88,7 +89,7 @@ static void wal_entry(struct fs_request *request, const struct engine_segment_in
 	if (subtype == NODE_SUBTYPE_SUM)
 		wal_checksums_attr(request, info, ret);
 	else
-		segment_file_attr(request, info, 0444, ret);
+		segment_file_attr(request, info, ATTR_FILE_MODE, ret);
 	/* A retired segment keeps its generation, or the kernel would fail its open files. */
 	ret->generation = load_le32(info->uuid.bytes);
 	if (!engine_segment_at(request->engine, info->number))
@@ -266,6 +267,7 @@ static int wal_opendir(struct fs_request *request, struct opened *ret)
 
 static const struct view view_wal = {
 	.name = "wal/",
+	.within = NODE_WAL,
 	.getattr = wal_getattr,
 	.lookup = wal_lookup,
 	.opendir = wal_opendir,
