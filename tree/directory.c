@@ -111,7 +111,7 @@ MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted
 	if (r < 0)
 		return r;
 	uint64_t number = tree->log->inode_last + 1;
-	r = number < TREE_SPACE ? make(&txn, wanted, number, &inode) : -ENOSPC;
+	r = number < TREE_HIDDEN_MIN ? make(&txn, wanted, number, &inode) : -ENOSPC;
 	if (r == 0)
 		tree->log->inode_last = number; /* never reused, even if the append fails */
 	r = txn_end(&txn, r);
@@ -310,7 +310,7 @@ MUST_CHECK static int check_loop(struct transaction *txn, uint64_t directory,
 
 	if (!S_ISDIR(entry->mode))
 		return 0;
-	while (directory != TREE_TOP && directory != TREE_SPACE && directory != entry->inode) {
+	while (!tree_is_root(directory) && directory != entry->inode) {
 		int r = txn_inode(txn, directory, &inode);
 		if (r < 0)
 			return r == -ESTALE ? -ENOENT : r; /* an ancestor was removed */

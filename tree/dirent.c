@@ -152,3 +152,11 @@ int directory_is_empty(struct tree_index *index, uint64_t directory)
 	int r = index_each(index, key_of(ITEM_NAME, directory, 0), note_name, &any);
 	return r < 0 ? r : !any;
 }
+
+int tree_has_entries(struct tree *tree, uint64_t directory)
+{
+	int r = tree_check_names(tree, directory);
+	if (r == 0)
+		r = directory_is_empty(tree->index, directory);
+	return r < 0 ? r : !r;
+}

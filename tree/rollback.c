@@ -6,8 +6,8 @@
  *     next sequence number. These versions form a new run.
  *  3. A second checkpoint publishes that run. Its log header is the atomic commit.
  *
- * History only grows, so later snapshots and the inode counter are unaffected. The files of
- * TREE_SPACE belong with the atoms and roots, and keep their present state.
+ * History only grows, so later snapshots and the inode counter are unaffected. The hidden
+ * directories belong with the atoms and roots, and keep their present state.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -20,7 +20,7 @@ struct rollback {
 	struct tree *tree;
 	uint64_t at, seq; /* of the snapshot, and of the rollback */
 	struct run_writer writer;
-	uint64_t *exempt; /* the inodes of TREE_SPACE, then and now; sorted */
+	uint64_t *exempt; /* the inodes in the hidden directories, then and now; sorted */
 	size_t exempt_count, exempt_capacity;
 	int result;
 
@@ -46,12 +46,13 @@ static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mod
 	return rollback->result == 0;
 }
 
-/* Adds TREE_SPACE and everything below it, as STATE has them. */
-MUST_CHECK static int exempt_space(struct rollback *rollback, struct tree *state)
+/* Adds the hidden directories and everything below them, as STATE has them. */
+MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *state)
 {
 	size_t next = rollback->exempt_count;
 
-	(void)add_exempt(rollback, NULL, TREE_SPACE, S_IFDIR, 0);
+	for (uint64_t root = TREE_HIDDEN_MIN; rollback->result == 0 && tree_is_hidden(root); root++)
+		(void)add_exempt(rollback, NULL, root, S_IFDIR, 0);
 	while (rollback->result == 0 && next < rollback->exempt_count) {
 		int r = tree_list(state, rollback->exempt[next++], 0, add_exempt, rollback);
 		if (r < 0 && r != -ENOTDIR)
@@ -213,9 +214,9 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	if (r == 0)
 		r = tree_snapshot_open(tree, snapshot, &past);
 	if (r == 0)
-		r = exempt_space(&rollback, past);
+		r = exempt_hidden(&rollback, past);
 	if (r == 0)
-		r = exempt_space(&rollback, tree);
+		r = exempt_hidden(&rollback, tree);
 	tree_free(past);
 	(void)pthread_mutex_lock(&tree->gc->lock);
 	if (r == 0)

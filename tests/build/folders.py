@@ -22,7 +22,7 @@ LAYERS = """
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/read cloud/usage cloud/upload cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
-    tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
+    tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
     codec status process
     fs/collect fs/fs.h fs/scrub fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
     fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs

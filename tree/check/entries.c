@@ -35,7 +35,7 @@ MUST_CHECK static int add_subdirectory(const struct entry_scan *scan, struct che
 	struct inode inode;
 
 	scan->directory->subdirectories++;
-	if (child->parent != 0 || check_is_root(child->number)) {
+	if (child->parent != 0 || tree_is_root(child->number)) {
 		check_report(scan->check, child->number,
 			     "is a directory with a hard link in inode %" PRIu64,
 			     scan->directory->number);

@@ -24,7 +24,7 @@ static bool is_valid(uint64_t number, const struct inode *inode)
 {
 	const uint32_t mode = inode->mode;
 
-	if (check_is_root(number))
+	if (tree_is_root(number))
 		return S_ISDIR(mode);
 	return inode->size <= FILE_SIZE_MAX &&
 	       (S_ISREG(mode) || S_ISDIR(mode) || S_ISLNK(mode) || S_ISCHR(mode) || S_ISBLK(mode) ||
@@ -80,7 +80,7 @@ static bool visit_inode(void *arg, const struct item *item)
 		return true;
 	if (number == 0 || number > TREE_SPACE || key_rest(item->key) != 0)
 		check_report(check, number, "has an invalid key");
-	else if (!check_is_root(number))
+	else if (!tree_is_root(number))
 		check->error = add_inode(check, number,
 					 inode_parse(item->value, &inode) == 0 ? &inode : NULL);
 	return check->error == 0;
@@ -88,10 +88,12 @@ static bool visit_inode(void *arg, const struct item *item)
 
 int check_inodes(struct check *check)
 {
-	/* The roots have the lowest and the highest number, so the table comes out sorted. */
+	/* The roots have the lowest and the highest numbers, so the table comes out sorted. */
 	check->inode_count = 0;
 	int r = add_root(check, TREE_TOP);
 	if (r == 0)
 		r = index_all(check->tree->index, visit_inode, check);
-	return r < 0 ? r : add_root(check, TREE_SPACE);
+	for (uint64_t root = TREE_HIDDEN_MIN; r == 0 && tree_is_hidden(root); root++)
+		r = add_root(check, root);
+	return r;
 }

@@ -34,7 +34,7 @@ int check_loops(struct check *check)
 
 static bool is_linked(const struct check_inode *row)
 {
-	return row->entries > 0 || check_is_root(row->number);
+	return row->entries > 0 || tree_is_root(row->number);
 }
 
 static bool visit_orphan(void *arg, const struct item *item)

@@ -32,12 +32,6 @@ struct check {
 	void *arg;
 };
 
-/* The two root directories have no directory entry, and exist even without an inode item. */
-static inline bool check_is_root(uint64_t inode)
-{
-	return inode == TREE_TOP || inode == TREE_SPACE;
-}
-
 /* Counts and reports an inconsistency. The text is prefixed with the number and path of INODE. */
 void check_report(struct check *check, uint64_t inode, const char *format, ...) PRINTF_LIKE(3, 4);
 

@@ -8,9 +8,9 @@
 #include <pthread.h>
 
 #include "base/hash_table.h"
+#include "tree/hidden.h"
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
-#include "tree/tree.h"
 
 /* An engine segment to which extents point. Pointers identify it by NUMBER. */
 struct tree_segment {
@@ -27,10 +27,10 @@ struct tree_segment {
 	struct tree_segment *next_retired;
 };
 
-/* Whether KEY is that of an inode, other than the two built-in directories. */
+/* Whether KEY is that of an inode, other than a root directory. */
 static inline bool key_is_file(struct key key)
 {
-	return key_type(key) == ITEM_INODE && key.object > TREE_TOP && key.object != TREE_SPACE;
+	return key_type(key) == ITEM_INODE && key.object != 0 && !tree_is_root(key.object);
 }
 
 enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */

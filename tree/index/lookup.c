@@ -272,7 +272,7 @@ static bool visit_if_live(void *arg, const struct item *item)
 
 	if (object != 0 && key_type(item->key) == ITEM_INODE)
 		all->inode = object;
-	if (object != 0 && object != TREE_TOP && object != TREE_SPACE && object != all->inode)
+	if (object != 0 && !tree_is_root(object) && object != all->inode)
 		return true;
 	return all->fn(all->arg, item);
 }
@@ -325,7 +325,7 @@ int index_retained(struct tree_index *index, item_fn *fn, void *arg)
 
 /* ---- Inodes --------------------------------------------------------------------------------- */
 
-/* The default inode of TREE_TOP and TREE_SPACE, which exist before they have an item. */
+/* The default inode of a root directory, which exists before it has an item. */
 static struct inode first_directory(const struct tree_index *index)
 {
 	return (struct inode){
@@ -347,7 +347,7 @@ int index_decode_inode(const struct tree_index *index, uint64_t number, int r,
 		return inode_parse(item->value, ret);
 	if (r != -ENOENT)
 		return r;
-	if (number != TREE_TOP && number != TREE_SPACE)
+	if (!tree_is_root(number))
 		return -ESTALE;
 	*ret = first_directory(index);
 	return 0;

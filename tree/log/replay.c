@@ -247,7 +247,7 @@ MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
 			struct slice prefix;
 			if (slice_take(&map, INODE_HEADER_SIZE, &prefix) < 0)
 				return -EBADMSG;
-			if (item.key.object > log->inode_last && item.key.object != TREE_SPACE)
+			if (item.key.object > log->inode_last && !tree_is_hidden(item.key.object))
 				log->inode_last = item.key.object;
 		}
 		if (!map_is_backed(log, map))

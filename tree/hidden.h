@@ -1,0 +1,44 @@
+/*
+ * Two directories that, like TREE_SPACE, have no name and no parent, and always exist. No path from
+ * TREE_TOP reaches them, so snapshots do not show them, and a rollback spares them.
+ *
+ * Versions before 0.5.0 do not know them: change them only in a portable filesystem.
+ */
+#ifndef PROTOFS_TREE_HIDDEN_H
+#define PROTOFS_TREE_HIDDEN_H
+
+#include "tree/tree.h"
+
+/* The names of atoms, as symbolic links. */
+#define TREE_NAMES (TREE_SPACE - 1)
+/* What has been copied into .protofs/data, and is not imported yet. */
+#define TREE_INCOMING (TREE_SPACE - 2)
+/* The lowest of the hidden directories. Every allocated inode number is lower. */
+#define TREE_HIDDEN_MIN TREE_INCOMING
+
+static inline bool tree_is_hidden(uint64_t inode)
+{
+	return inode >= TREE_HIDDEN_MIN && inode <= TREE_SPACE;
+}
+
+/* A root directory has no entry, and exists even without an inode item. */
+static inline bool tree_is_root(uint64_t inode)
+{
+	return inode == TREE_TOP || tree_is_hidden(inode);
+}
+
+/* Whether DIRECTORY has an entry: 1, 0 or an error. */
+MUST_CHECK int tree_has_entries(struct tree *tree, uint64_t directory);
+
+enum tree_hidden { TREE_HIDDEN_NAMES, TREE_HIDDEN_INCOMING };
+
+MUST_CHECK static inline int tree_hidden_directory(struct tree *tree, enum tree_hidden which,
+						   bool create, uint64_t *ret_inode)
+{
+	(void)tree;
+	(void)create;
+	*ret_inode = which == TREE_HIDDEN_NAMES ? TREE_NAMES : TREE_INCOMING;
+	return 0;
+}
+
+#endif
