@@ -36,8 +36,10 @@ int point_file_add(struct point_file *file, const struct point_segment *segment)
 	return r;
 }
 
-int point_file_of(struct engine *e, const struct engine_point *point, struct point_file *file)
+int point_file_of(struct engine *e, const struct engine_point *point,
+		  bool (*includes)(const struct engine_segment_info *info), struct point_file *file)
 {
+	struct engine_segment_info info;
 	struct engine_position at;
 	int r = 0;
 
@@ -49,6 +51,9 @@ int point_file_of(struct engine *e, const struct engine_point *point, struct poi
 			.length = at.length,
 		};
 		after = engine_segment_number(at.segment);
+		engine_segment_info(e, at.segment, &info);
+		if (includes && !includes(&info))
+			continue;
 		r = point_file_add(file, &segment);
 		struct segment_range rest = {.segment = segment.uuid, .to = at.length}, lost;
 		for (; r == 0 && engine_damage_find(e, ENGINE_DAMAGE_LOST, &rest, &lost);
@@ -142,4 +147,28 @@ int point_file_parse(struct slice text, struct point_file *file)
 	if (r == 0 || r == -ENOENT)
 		r = root_parse_lost(text, &file->lost);
 	return r < 0 ? r : root_parse_rows(text, add_row, file);
+}
+
+int point_file_print_checked(const struct point_file *file, struct buf *out)
+{
+	const size_t start = out->size;
+	char hex[HASH_TEXT_LENGTH + 1];
+
+	int r = point_file_print(file, out);
+	if (r < 0)
+		return r;
+	const struct hash hash = hash_of(out->data + start, out->size - start);
+	return buf_printf(out, "%s\n", hash_format(&hash, hex));
+}
+
+int point_file_parse_checked(struct slice text, struct point_file *file)
+{
+	struct slice line, stated;
+	char hex[HASH_TEXT_LENGTH + 1];
+
+	if (!slice_line(&text, &line) || !slice_line(&text, &stated) || text.size > 0)
+		return -EINVAL;
+	const struct hash hash = hash_of(line.data, line.size + 1);
+	return slice_is_text(stated, hash_format(&hash, hex)) ? point_file_parse(line, file)
+							      : -EINVAL;
 }

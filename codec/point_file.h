@@ -39,8 +39,10 @@ bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
 
 /* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
 MUST_CHECK int point_file_add(struct point_file *file, const struct point_segment *segment);
-MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
-			     struct point_file *file);
+MUST_CHECK int point_file_of(
+	struct engine *e, const struct engine_point *point,
+	bool (*includes)(const struct engine_segment_info *info), /* NULL: all */
+	struct point_file *file);
 MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 
@@ -48,5 +50,9 @@ void point_file_done(struct point_file *file);
 MUST_CHECK int point_file_print(const struct point_file *file, struct buf *out);
 /* Writes its members into an open map. */
 void point_file_members(struct json_writer *w, const struct point_file *file);
+
+/* The same text followed by a line with its XXH3-128, as in .protofs/data. -EINVAL a mismatch. */
+MUST_CHECK int point_file_print_checked(const struct point_file *file, struct buf *out);
+MUST_CHECK int point_file_parse_checked(struct slice text, struct point_file *file);
 
 #endif

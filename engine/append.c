@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/part/class.h"
 #include "engine/resident.h"
 
 /* ---- Starting and ending parts --------------------------------------------------------------- */
@@ -591,6 +592,8 @@ static int new_own_segment(struct engine *e, enum engine_class class, struct eng
 {
 	struct uuid uuid;
 	int r = uuid_random(&uuid);
+	if (r == 0 && class == ENGINE_CLASS_LOG)
+		class_mark_log(&uuid);
 	return r < 0 ? r : segment_add(e, &uuid, 0, class, ret);
 }
 

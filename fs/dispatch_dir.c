@@ -17,9 +17,23 @@
 /* The parent of a directory that a view synthesizes, or 0 if no listing shows that directory. */
 static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 {
+	static const uint64_t by_subtype[NODE_SUBTYPES] = {
+		[NODE_SUBTYPE_ATOMS] = NODE_ATOMS,
+		[NODE_SUBTYPE_COPY_LOG] = NODE_COPY_LOG,
+		[NODE_SUBTYPE_COPY_ATOMS] = NODE_COPY_ATOMS,
+	};
+
 	if (node_kind(id) == NODE_SEGMENT)
-		return node_offset(id) == NODE_SUBTYPE_ATOMS ? NODE_ATOMS : 0;
+		return node_offset(id) < NODE_SUBTYPES ? by_subtype[node_offset(id)] : 0;
 	switch (id) {
+	case NODE_COPY:
+		return NODE_VIEWS;
+	case NODE_COPY_LOG:
+	case NODE_COPY_ATOMS:
+	case NODE_COPY_SPACE:
+		return NODE_COPY;
+	case NODE_COPY_NAMES:
+		return NODE_COPY_ATOMS;
 	case NODE_WAL_IN:
 		return NODE_WAL;
 	case NODE_ATOMS_IN:

@@ -7,6 +7,7 @@
  */
 #include <pthread.h>
 
+#include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
@@ -26,6 +27,7 @@ static bool reload_tree(struct fs *fs)
 		return false;
 	}
 	view_tree_reconcile(fs, tree);
+	copy_resume(fs, tree);
 	atomic_store(&fs->states[FS_MODULE_TREE], tree);
 	/* Makes the next root wait until this tree's auxiliary files are durable. */
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);

@@ -79,6 +79,9 @@ static const struct {
 				   "the metadata needs more disk space: raise disk_max"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
 				 "the disk will be full within two days"},
+	[HEALTH_COPY_INCOMPLETE] =
+		{"copy_incomplete", HEALTH_DEGRADED,
+		 "a backup is only partly restored: copy it in again, or read .ctl/allow-data-loss"},
 };
 
 /* ---- Evaluation ----------------------------------------------------------------------------- */
@@ -104,6 +107,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_METADATA_UNAVAILABLE, report->metadata_error.text);
 	if (stats->segments_remote > 0 && !report->has_cloud)
 		add(health, HEALTH_CLOUD_UNSET, "");
+	if (report->copy_incomplete.code)
+		add(health, HEALTH_COPY_INCOMPLETE, report->copy_incomplete.text);
 	if (report->read_from_peers)
 		add(health, HEALTH_REPLICA_DAMAGED, "");
 	if (report->role == STATUS_READER || stats->clone)

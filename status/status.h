@@ -40,14 +40,15 @@ struct status_report {
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
-	bool disk_full;               /* writes or commits fail with ENOSPC */
-	bool fenced;                  /* a program of an earlier role or daemon still exists */
-	bool read_from_peers;         /* other members had to supply data that is corrupt here */
-	bool metadata_remote;         /* a writer has some metadata only in the cloud */
-	bool metadata_large;          /* it takes more than its share of disk_max */
-	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
-	struct reterr run_failing;    /* a command of `protofs run`; code 0: none */
-	struct reterr run_missing;    /* likewise, one whose supervisor only other members have */
+	bool disk_full;                /* writes or commits fail with ENOSPC */
+	bool fenced;                   /* a program of an earlier role or daemon still exists */
+	bool read_from_peers;          /* other members had to supply data that is corrupt here */
+	bool metadata_remote;          /* a writer has some metadata only in the cloud */
+	bool metadata_large;           /* it takes more than its share of disk_max */
+	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
+	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
+	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
+	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
 	struct export_status export;
 	struct scrub_status scrub;
 	bool has_cloud, has_members; /* whether the next two fields are valid */

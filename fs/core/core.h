@@ -35,6 +35,7 @@ struct fs {
 	/* Dispatch tables. Immutable once the modules have started, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
 	const struct view *subtypes[NODE_SUBTYPES];
+	const struct view *incoming; /* NODE_INCOMING */
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 

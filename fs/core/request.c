@@ -221,7 +221,7 @@ const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *nod
 									  : NODE_SUBTYPE_VALUES];
 	if (kind == NODE_TREE && revoked_has(&fs->revoked, id))
 		return NULL;
-	return fs->kinds[kind];
+	return kind == NODE_TREE && (id & NODE_INCOMING) ? fs->incoming : fs->kinds[kind];
 }
 
 int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)

@@ -362,6 +362,7 @@ enum fs_module {
 	FS_MODULE_ATOMS_IN,
 	FS_MODULE_VALUES,
 	FS_MODULE_ROOTS,
+	FS_MODULE_COPY,
 	FS_MODULE_CTL,
 	FS_MODULES,
 };
@@ -395,7 +396,8 @@ struct module {
 
 /* fs/modules.c lists them. */
 extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
-	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_ctl;
+	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_copy,
+	module_ctl;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "fs/copy/copy.h"
 #include "fs/space/space.h"
 #include "fs/wal/in.h"
 #include "status/cloud.h"
@@ -13,6 +14,7 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	const size_t staged = wal_in_count(request->fs);
 	struct cloud_status status = {0};
+	struct reterr copy;
 	int r = 0;
 
 	if (atomic_load(&space_of(request)->import) == SPACE_DAMAGED)
@@ -24,6 +26,12 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 	if (r == 0 && status.error.code == -ENOMEDIUM)
 		r = buf_append_text(out, "cloud: upload to the empty bucket; data that only the "
 					 "previous bucket had stays missing\n");
+	copy_problem(request->fs, &copy);
+	if (r == 0 && copy.code)
+		r = buf_append_text(
+			out,
+			"copy: finish restoring the backup; the atoms that it lacks will read as EIO\n"
+			"discard-copy: keep what is restored so far, and drop the rest of the backup\n");
 	if (r == 0 && staged > 0)
 		r = buf_printf(out,
 			       "UUID: import that segment without checksums, although it may be "
@@ -39,6 +47,10 @@ int data_loss_allow(struct fs_request *request, const char *text)
 
 	if (strcmp(text, "space") == 0)
 		return space_accept_loss(request);
+	if (strcmp(text, "copy") == 0)
+		return copy_accept_loss(request);
+	if (strcmp(text, "discard-copy") == 0)
+		return copy_discard(request);
 	if (strcmp(text, "cloud") == 0 && cloud)
 		return cloud->accept_empty(cloud->arg, &request->err);
 	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;

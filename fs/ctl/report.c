@@ -5,6 +5,7 @@
 #include "fs/ctl/report.h"
 
 #include "base/clock.h"
+#include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
@@ -52,6 +53,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	run_table_problems(fs_supervisors(fs), clock_now_ms(), &ret->run_failing,
 			   &ret->run_missing);
 	programs_export(&fs->programs, &ret->export);
+	copy_problem(fs, &ret->copy_incomplete);
 	tree_dirty(tree, &dirty);
 	engine_stats(engine, &ret->stats);
 	ret->stats.bytes_pending += dirty.bytes;

@@ -52,7 +52,7 @@ bool view_access_is_chmod(const struct fs_request *request, const struct setting
 
 	return (setting->valid & SET_MODE) && fs_options(request->fs)->allow_other &&
 	       (id == NODE_SPACE || id == NODE_WAL || id == NODE_ATOMS || id == NODE_ROOTS ||
-		id == NODE_SNAPS || id == NODE_VIEWS);
+		id == NODE_SNAPS || id == NODE_VIEWS || id == NODE_COPY);
 }
 
 int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret)

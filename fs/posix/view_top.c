@@ -8,6 +8,7 @@
 
 #include "engine/engine.h"
 #include "fs/core/files/segment_file.h"
+#include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
 #include "tree/tree.h"
 
@@ -21,7 +22,7 @@ static const struct {
 
 /* .ctl and snap are unlisted: copying them back would run commands and make snapshots. */
 enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 2 };
-static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_FIXED_MAX, "each symlink needs a fixed node id");
+static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_COPY, "each symlink needs a fixed node id");
 
 struct top {
 	enum layout layout;
@@ -136,6 +137,11 @@ static bool has_roots_or_atoms(struct engine *e)
 	return false;
 }
 
+static bool top_lists_views(const struct fs *fs)
+{
+	return top_layout(fs) == LAYOUT_STANDARD && !fs_is_portable(fs);
+}
+
 int top_list(struct fs_request *request, uint64_t offset, struct listing *listing, bool *ret_full)
 {
 	struct top *top = top_of(request->fs);
@@ -153,7 +159,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 		fs_invalidate_attr(request->fs, NODE_TOP);
 	if (!listed)
 		return 0;
-	if (top->layout == LAYOUT_STANDARD)
+	if (top_lists_views(request->fs))
 		return list_views(request, offset, listing, ret_full);
 	r = fs_entry_of(request, NODE_VIEWS, &entry);
 	if (r == 0 && offset == 0)
@@ -165,7 +171,7 @@ unsigned top_count(const struct fs *fs)
 {
 	if (!atomic_load(&top_of(fs)->listed))
 		return 0;
-	return top_layout(fs) == LAYOUT_FILES ? 1 : VIEWS_LISTED;
+	return top_lists_views(fs) ? VIEWS_LISTED : 1;
 }
 
 int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
@@ -189,12 +195,16 @@ int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
 
 /* ---- .protofs/ ------------------------------------------------------------------------------ */
 
+static const char copy_name[] = "data";
+
 static int views_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_VIEWS, 0755),
-		       holds_links(request) ? 0 : VIEWS_LISTED);
+		       fs_is_portable(request->fs) ? 1
+		       : holds_links(request)      ? 0
+						   : VIEWS_LISTED);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
@@ -202,16 +212,25 @@ static int views_getattr(struct fs_request *request, const uint64_t *handle, str
 static int views_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	const size_t i = view_index(name);
+
+	if (strcmp(name, copy_name) == 0)
+		return fs_entry_of(request, NODE_COPY, ret);
 	return i < VIEWS ? view_entry(request, i, ret) : -ENOENT;
 }
 
 static int views_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
+	struct entry entry;
 	bool full = false;
 
 	(void)handle;
-	return list_views(request, offset, listing, &full);
+	if (!fs_is_portable(request->fs))
+		return list_views(request, offset, listing, &full);
+	int r = fs_entry_of(request, NODE_COPY, &entry);
+	if (r == 0 && offset <= VIEWS)
+		(void)!listing_add(listing, copy_name, &entry, VIEWS + 1);
+	return r;
 }
 
 static const struct view view_views = {

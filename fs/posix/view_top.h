@@ -6,6 +6,8 @@
  *   .protofs/          a symlink to each view              the views
  *   listed at the top  the views                           .protofs
  *
+ * On a portable filesystem, the top lists .protofs in either layout, and that lists only data/.
+ *
  * Reserved names can always be looked up. They are listed while the store has an atom, a root or a
  * file in space/, so that a recursive copy of the mount includes that data. snap/ is never listed
  * as a directory: a copy would repeat every file once per snapshot.

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "codec/checksum_file.h"
-#include "fs/wal/pins.h"
 #include "fs/wal/state.h"
 
 enum { SUMS_OPEN_MAX = 256 };
@@ -117,7 +116,7 @@ static int sum_getattr(struct fs_request *request, const uint64_t *handle, struc
 	(void)handle;
 	struct engine_segment_info info;
 
-	if (!wal_segment(request, node_number(request->id), &info))
+	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
 		return -ESTALE;
 	wal_checksums_attr(request, &info, ret);
 	return 0;
@@ -140,7 +139,8 @@ static int sum_print(struct fs_request *request, struct engine_segment *segment,
 static int checksum_text_new(struct fs_request *request, struct checksum_text **ret)
 {
 	struct engine_segment_info info;
-	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
+	struct engine_segment *segment =
+		leases_segment(wal_leases(request), node_number(request->id), &info);
 	if (!segment)
 		return -ESTALE;
 
@@ -176,7 +176,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 	struct wal_checksums *sums = sums_of(request);
 	struct checksum_text *text = sums_share(sums, node_number(request->id));
 
-	(void)wal_pins_opened(request);
+	(void)leases_opened(wal_leases(request), request);
 	if (!text) {
 		request_block(request);
 		int r = checksum_text_new(request, &text);

@@ -8,14 +8,14 @@
 #include "engine/damage.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
-#include "fs/wal/pins.h"
+#include "fs/wal/state.h"
 
 #define RECENT_NS UINT64_C(3600000000000)
 enum { SUM_BATCH = 64 };
 
 static int point_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	const struct wal_point *point = (const struct wal_point *)request->node;
+	const struct leased_point *point = (const struct leased_point *)request->node;
 
 	(void)handle;
 	attr_file(request->fs, &ret->attr, request->id, ATTR_FILE_MODE, point->size,
@@ -75,8 +75,8 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 
 	(void)flags;
 	request_block(request);
-	(void)wal_pins_opened(request);
-	int r = wal_pins_describe(request, &file);
+	(void)leases_opened(wal_leases(request), request);
+	int r = leases_describe(wal_leases(request), request->node, &file);
 	if (r == 0)
 		r = hash_stream_new(&stream);
 	for (size_t i = 0; r == 0 && i < file.count; i++)

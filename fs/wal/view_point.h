@@ -4,7 +4,7 @@
 
 #include "fs/core/view.h"
 
-/* Serves a struct wal_point. */
+/* Serves a struct leased_point. */
 extern const struct view view_wal_point;
 
 #endif

@@ -1,6 +1,6 @@
 /*
  * wal/: the raw bytes of every segment as <uuid>, and its checksums as <uuid>.sum. A listing shows a
- * recovery point and pins it (pins.h). The files keep growing, but its point file has their lengths.
+ * recovery point and pins it (leases.h). The files keep growing, but its point file has their lengths.
  * Lost ranges read as zeros here, and the .sum names them.
  */
 #include <errno.h>
@@ -13,7 +13,6 @@
 #include "fs/core/files/xattr.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
-#include "fs/wal/pins.h"
 #include "fs/wal/state.h"
 #include "fs/wal/view_point.h"
 #include "fs/wal/view_wal.h"
@@ -29,7 +28,7 @@ static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, 
 	(void)handle;
 	struct engine_segment_info info;
 
-	if (!wal_segment(request, node_number(request->id), &info))
+	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
 		return -ESTALE;
 	segment_file_attr(request, &info, ATTR_FILE_MODE, ret);
 	return 0;
@@ -40,10 +39,10 @@ static int wal_file_open(struct fs_request *request, int flags, struct opened *r
 	(void)flags;
 	struct engine_segment_info info;
 
-	if (!wal_segment(request, node_number(request->id), &info))
+	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
 		return -ESTALE;
 	segment_file_open(&info, ret);
-	ret->handle = wal_pins_opened(request);
+	ret->handle = leases_opened(wal_leases(request), request);
 	return 0;
 }
 
@@ -51,19 +50,21 @@ static int wal_file_read(struct fs_request *request, uint64_t handle, int flags,
 			 size_t size, uint64_t offset, struct slice *ret)
 {
 	struct engine_segment_info info;
-	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
+	struct engine_segment *segment =
+		leases_segment(wal_leases(request), node_number(request->id), &info);
 
 	if (!segment)
 		return -ESTALE;
 	if (handle)
-		wal_pins_renew(request, handle);
+		leases_renew(wal_leases(request), handle);
 	return segment_file_read(request, segment, flags, true, data, size, offset, ret);
 }
 
 static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
 	struct engine_segment_info info;
-	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
+	struct engine_segment *segment =
+		leases_segment(wal_leases(request), node_number(request->id), &info);
 
 	return segment ? xattr_segment(request, segment, name, ret) : -ESTALE;
 }
@@ -114,13 +115,13 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 	if (strcmp(name, "in") == 0)
 		return fs_entry_of(request, NODE_WAL_IN, ret);
 	if (point_file_parse_name(name, &time_ns)) {
-		const uint64_t id = wal_pins_lookup(request, time_ns);
+		const uint64_t id = leases_lookup(wal_leases(request), request, time_ns);
 		return id ? fs_entry_of(request, id, ret) : -ENOENT;
 	}
 	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return -ENOENT;
 	const struct engine_segment *segment = engine_segment_find_readable(request->engine, &uuid);
-	if (!segment || !wal_segment(request, engine_segment_number(segment), &info))
+	if (!segment || !leases_segment(wal_leases(request), engine_segment_number(segment), &info))
 		return -ENOENT;
 	if (info.state == ENGINE_SEGMENT_VOLATILE)
 		return -ENOENT; /* still empty, and not on disk */
@@ -189,25 +190,6 @@ static void commit_writes(struct fs_request *request)
 	}
 }
 
-/* Takes the listing's point, and lists its file. Returns 1 if the reply is full. */
-static int wal_list_point(struct fs_request *request, uint64_t lease, struct listing *listing)
-{
-	char name[POINT_FILE_NAME_SIZE];
-	struct wal_point *point;
-	struct entry entry;
-
-	request_block(request);
-	commit_writes(request);
-	int r = wal_pins_take(request, lease, &point);
-	if (r < 0 || !point)
-		return r;
-	r = fs_entry_of(request, point->node.id, &entry);
-	if (r == 0)
-		r = !listing_add(listing, point_file_name(point->time_ns, name), &entry, 1);
-	node_unref(fs_nodes(request->fs), &point->node, 1);
-	return r;
-}
-
 /*
  * Describes the next segment of a listing. Besides those of its point, it has the live segments
  * that garbage collection cannot remove during a copy, and those that need rescuing.
@@ -216,7 +198,7 @@ static bool wal_next(struct fs_request *request, uint64_t lease, uint32_t after,
 		     struct engine_segment_info *ret)
 {
 	struct engine_segment *pinned, *live;
-	const bool all = !wal_pins_next(request, lease, after, &pinned) ||
+	const bool all = !leases_next(wal_leases(request), lease, after, &pinned) ||
 			 atomic_load(&wal_state_of(request)->unsynced);
 	const uint32_t end = pinned ? engine_segment_number(pinned) : UINT32_MAX;
 
@@ -241,7 +223,12 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	struct engine_segment_info info;
 	struct entry entry;
 
-	int r = offset == 0 ? wal_list_point(request, handle, listing) : 0;
+	int r = 0;
+	if (offset == 0) {
+		request_block(request);
+		commit_writes(request);
+		r = leases_list_point(wal_leases(request), request, handle, listing);
+	}
 	if (r == 0 && offset < 2) {
 		r = fs_entry_of(request, NODE_WAL_IN, &entry);
 		if (r == 0)
@@ -255,22 +242,12 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	return r < 0 ? r : 0;
 }
 
-/* The handle numbers the listing's lease. Handles outlive a role, and so the module's state. */
-static int wal_opendir(struct fs_request *request, struct opened *ret)
-{
-	static atomic_uint_least64_t opened;
-
-	(void)request;
-	ret->handle = atomic_fetch_add(&opened, 1) + 1;
-	return 0;
-}
-
 static const struct view view_wal = {
 	.name = "wal/",
 	.within = NODE_WAL,
 	.getattr = wal_getattr,
 	.lookup = wal_lookup,
-	.opendir = wal_opendir,
+	.opendir = leases_opendir,
 	.readdir = wal_readdir,
 	.read_only = true,
 };
@@ -282,20 +259,22 @@ static void wal_stop(struct fs *fs, void *state)
 	struct wal_state *wal = state;
 
 	(void)fs;
-	wal_pins_free(wal->pins);
+	leases_free(wal->leases);
 	wal_checksums_free(wal->checksums);
 	free(wal);
 }
 
 static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
+	const struct leases_options options = {.view = &view_wal_point, .print = point_file_print};
+
 	(void)err;
 	struct wal_state *wal = calloc(1, sizeof(*wal));
 	if (!wal)
 		return -ENOMEM;
 	int r = wal_checksums_new(&wal->checksums);
 	if (r == 0)
-		r = wal_pins_new(fs, &view_wal_point, &wal->pins);
+		r = leases_new(fs, &options, &wal->leases);
 	if (r < 0) {
 		wal_stop(fs, wal);
 		return r;
@@ -313,7 +292,7 @@ static int wal_finish(struct fs *fs, void *state, struct reterr *err)
 
 	(void)fs;
 	(void)err;
-	wal_pins_finish(wal->pins);
+	leases_finish(wal->leases);
 	return 0;
 }
 

@@ -6,7 +6,7 @@
 #include "base/hash.h"
 #include "fs/core/node/node.h"
 
-enum { ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51, SNAPSHOT_BITS = 52 };
+enum { PIECE_BITS = 48, ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51, SNAPSHOT_BITS = 52 };
 
 static uint64_t bit(unsigned number)
 {
@@ -32,6 +32,9 @@ uint64_t inode_number_of(uint64_t id)
 		/* High bits distinguish the links to one root. */
 		return bit(TREE_BITS) + bit(ROOT_BITS) +
 		       spread(id % bit(NODE_KIND_SHIFT) >> ROOT_BITS, id, ROOT_BITS);
+	case NODE_PIECE:
+		return bit(TREE_BITS) + bit(PIECE_BITS) +
+		       spread(node_number(id), node_offset(id), PIECE_BITS);
 	case NODE_SEGMENT:
 	case NODE_ATOM:
 	case NODE_ATOM_JSON:

@@ -8,6 +8,7 @@
  *   1             fixed nodes                    the node id
  *   64            files of the tree              inode + spread(incarnation)
  *   2^50 + 64     allocated nodes                by node id
+ *   2^50 + 2^48   files in .protofs/data         offset + spread(segment number)
  *   2^50 + 2^49   roots                          by sequence number
  *   2^51          segments, atoms and values     4 * offset + kind + spread(segment number)
  *   2^52          files in snapshots             inode + hash(name of the snapshot)

@@ -9,11 +9,12 @@
  *    |  kind   | segment number     | offset                    |
  *
  *    0  allocated, with segment number 0. Id 1 is the top directory.
+ *       With another number, NODE_PIECE: a file in .protofs/data, whose offset is a piece_key()
  *    1  files of a segment, and values in its atoms: offset is an enum node_subtype
  *    2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
  *    5  root: (seq << 1 | by-time) in the lower 61 bits
  *    6  file in a snapshot: slot << 45 | inode
- *    7  file of the tree: NODE_AUXILIARY | incarnation << 45 | inode
+ *    7  file of the tree: NODE_AUXILIARY | NODE_INCOMING | incarnation << 45 | inode
  *
  * The engine reuses no segment number within a mount, even across roles, so an id keeps its
  * meaning.
@@ -40,7 +41,8 @@ enum node_kind {
 	NODE_ROOT = 5,
 	NODE_SNAP = 6,
 	NODE_TREE = 7,
-	NODE_KINDS = 8,
+	NODE_PIECE = 8, /* shares its three bits with NODE_ALLOCATED */
+	NODE_KINDS = 9,
 };
 
 /* The files that one segment appears as. */
@@ -51,13 +53,15 @@ enum node_subtype {
 	NODE_SUBTYPE_ATOMS = 3,       /* the directory atoms/<uuid>/ */
 	NODE_SUBTYPE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
 	NODE_SUBTYPE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
+	NODE_SUBTYPE_COPY_LOG = 6,    /* .protofs/data/.log/<uuid>/ */
+	NODE_SUBTYPE_COPY_ATOMS = 7,  /* .protofs/data/atoms/<uuid>/ */
 	/*
 	 * From here up: the values in atoms/<uuid>/<offset>.d/. An atom has fewer values than its
 	 * frame has bytes, so the frame's offset plus the value's index (atom_tree.h) is unique in
 	 * the segment.
 	 */
-	NODE_SUBTYPE_VALUES = 6,
-	NODE_SUBTYPES = 7,
+	NODE_SUBTYPE_VALUES = 8,
+	NODE_SUBTYPES = 9,
 };
 
 enum {
@@ -84,11 +88,18 @@ enum node_fixed {
 	NODE_ROOTS_BY_TIME,
 	NODE_CTL,
 	NODE_SNAPS,
-	NODE_ROOT_LOCK,      /* space/space_root.lock */
-	NODE_ROOT_DRAFT,     /* space/space_root, while the first one is written */
-	NODE_FIXED_FREE,     /* and up: for the files of .ctl/ */
-	NODE_VIEWS = 48,     /* .protofs/ */
-	NODE_VIEW_LINKS,     /* and up: the symlinks in it */
+	NODE_ROOT_LOCK,  /* space/space_root.lock */
+	NODE_ROOT_DRAFT, /* space/space_root, while the first one is written */
+	NODE_FIXED_FREE, /* and up: for the files of .ctl/ */
+	NODE_VIEWS = 48, /* .protofs/ */
+	NODE_VIEW_LINKS, /* and up: the symlinks in it */
+	/* cp and borg copy by inode number, so these are in the order of their listing. */
+	NODE_COPY = 56,  /* .protofs/data/ */
+	NODE_COPY_POINT, /* only the inode number of its point file */
+	NODE_COPY_LOG,
+	NODE_COPY_ATOMS,
+	NODE_COPY_NAMES, /* its atoms/in/ */
+	NODE_COPY_SPACE,
 	NODE_FIXED_MAX = 64, /* ids below are fixed */
 };
 
@@ -97,7 +108,8 @@ uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset);
 
 static inline enum node_kind node_kind(uint64_t id)
 {
-	return (enum node_kind)(id >> NODE_KIND_SHIFT);
+	const enum node_kind kind = (enum node_kind)(id >> NODE_KIND_SHIFT);
+	return kind == NODE_ALLOCATED && id > NODE_OFFSET_MAX ? NODE_PIECE : kind;
 }
 
 static inline uint32_t node_number(uint64_t id)
@@ -116,9 +128,12 @@ static inline uint64_t node_offset(uint64_t id)
  */
 #define NODE_AUXILIARY ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
 
+/* Marks an auxiliary file that is being copied into .protofs/data. It has a view of its own. */
+#define NODE_INCOMING (NODE_AUXILIARY >> 1)
+
 /* The incarnation distinguishes the ids of one file (revoked.h). */
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
-#define NODE_INCARNATION_MASK (NODE_AUXILIARY - NODE_INCARNATION_ONE)
+#define NODE_INCARNATION_MASK (NODE_INCOMING - NODE_INCARNATION_ONE)
 
 /* The first node id of INODE, which has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)

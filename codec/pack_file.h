@@ -1,0 +1,59 @@
+/*
+ * The files in which .protofs/data shows the bytes [FROM, TO) of a segment. Integers are
+ * little-endian, and names have them as 12 decimal digits, so that they sort by offset.
+ *
+ * FROM-TO.pack   the bytes, with zeros for lost ones
+ *                all lost ranges of the segment (segment_ranges_encode)
+ *                16  the segment's UUID
+ *                 8  FROM
+ *                16  XXH3-128 of all before it
+ *
+ * FROM-TO.index  8 bytes for each atom, whose payload is a file of its own:
+ *                 3  the offset of its frame, minus FROM. The frame ends at the next one, or at TO
+ *                 1  its format
+ *                 4  the first bytes of the XXH3-128 of the UUID, the u64 offset and the frame
+ */
+#ifndef PROTOFS_CODEC_PACK_FILE_H
+#define PROTOFS_CODEC_PACK_FILE_H
+
+#include "base/segment_ranges.h"
+#include "engine/engine.h"
+
+enum {
+	/* The bytes of a pack, and the starts of an index's frames, lie in one aligned window. */
+	PACK_WINDOW = 4 << 20,
+	PACK_FILE_SIZE_MAX = PACK_WINDOW + (1 << 20),
+	PACK_ENTRY_SIZE = 8,
+	PACK_NAME_SIZE = 48,
+};
+
+struct pack_name {
+	uint64_t from, to;
+	bool is_index;
+};
+
+char *pack_name_format(const struct pack_name *name, char text[static PACK_NAME_SIZE]);
+bool pack_name_parse(const char *text, struct pack_name *ret);
+
+size_t pack_trailer_size(size_t lost_count);
+/* Completes FILE, which holds the bytes of RANGE. */
+MUST_CHECK int pack_seal(const struct segment_range *range, const struct segment_ranges *lost,
+			 struct buf *file);
+/* -EBADMSG unless FILE is the pack of RANGE. Adds its lost ranges to LOST. */
+MUST_CHECK int pack_verify(struct slice file, const struct segment_range *range,
+			   struct segment_ranges *lost);
+
+struct pack_entry {
+	struct engine_frame frame;
+	uint32_t checksum;
+};
+
+MUST_CHECK int pack_entry_append(const struct pack_entry *entry, uint64_t from, struct buf *index);
+/* Decodes the entry at the start of IN, which includes the next one if there is any. -EBADMSG. */
+MUST_CHECK int pack_entry_parse(struct slice in, const struct pack_name *index,
+				struct pack_entry *ret);
+/* Computes the checksum of FRAME, whose payload READ supplies. */
+MUST_CHECK int pack_entry_checksum(const struct uuid *segment, const struct engine_frame *frame,
+				   engine_source_fn *read, void *arg, uint32_t *ret);
+
+#endif

@@ -1,0 +1,305 @@
+/*
+ * The directories of .protofs/data. A listing shows the caller's leased point, or else the present.
+ * Their times never change, since tar fails on a directory that changes while it is read.
+ *
+ * Names sort and are listed in the order that makes an interrupted copy harmless: first the point,
+ * which tells that it is incomplete, then the atoms, and then the names that refer to them.
+ */
+#include <errno.h>
+
+#include "fs/copy/state.h"
+#include "fs/posix/view_access.h"
+
+enum { DIRECTORY_MODE = 0755 };
+
+static void directory_entry(const struct fs_request *request, uint64_t id, mode_t mode,
+			    struct entry *ret)
+{
+	ret->id = id;
+	ret->attr_timeout = FS_BRIEFLY;
+	attr_directory(request->fs, &ret->attr, id, mode, 0);
+	ret->attr.st_nlink = 1; /* subdirectories are not counted */
+}
+
+/* Returns 1 if the reply is full. */
+static int list_fixed(struct fs_request *request, const char *name, enum node_fixed id,
+		      uint64_t next, struct listing *listing)
+{
+	struct entry entry;
+
+	int r = fs_entry_of(request, id, &entry);
+	return r < 0 ? r : !listing_add(listing, name, &entry, next);
+}
+
+/* ---- .log/<uuid>/ and atoms/<uuid>/ --------------------------------------------------------- */
+
+static void segment_entry(const struct fs_request *request, const struct engine_segment_info *info,
+			  uint64_t subtype, struct entry *ret)
+{
+	*ret = (struct entry){.generation = load_le32(info->uuid.bytes)};
+	directory_entry(request, node_make(NODE_SEGMENT, info->number, subtype), DIRECTORY_MODE,
+			ret);
+	attr_set_time(&ret->attr, info->created_ns);
+}
+
+static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	struct engine_segment_info info;
+
+	(void)handle;
+	if (!leases_segment(copy_state_of(request)->leases, node_number(request->id), &info))
+		return -ESTALE;
+	segment_entry(request, &info, node_offset(request->id), ret);
+	return 0;
+}
+
+/* The readdir offset after a piece is its end. */
+static bool list_piece(struct fs_request *request, const struct piece_source *source,
+		       const struct piece *piece, struct listing *listing)
+{
+	char name[PACK_NAME_SIZE];
+	struct entry entry;
+
+	copy_piece_entry(request, source, piece, &entry);
+	return listing_add(listing, piece_name(piece, name), &entry, piece->to);
+}
+
+static int list_atoms(struct fs_request *request, const struct piece_source *source,
+		      uint64_t offset, struct listing *listing)
+{
+	struct engine_frame frames[128];
+	size_t count = 1;
+	int r = 0;
+
+	while (r == 0 && count > 0 && source->loose) {
+		r = engine_frames(source->engine, source->segment, offset, frames,
+				  ARRAY_SIZE(frames), &count);
+		for (size_t i = 0; r == 0 && i < count; i++) {
+			const struct piece atom = piece_of_frame(&frames[i]);
+			if (atom.to > source->length ||
+			    !list_piece(request, source, &atom, listing))
+				return 0;
+			offset = atom.from + 1;
+		}
+	}
+	return r;
+}
+
+static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			   struct listing *listing)
+{
+	struct piece_source source;
+	struct piece piece = {.to = offset};
+
+	int r = copy_source(request, &source);
+	if (r < 0)
+		return r;
+	const uint64_t leased =
+		leases_length(copy_state_of(request)->leases, handle, source.segment);
+	source.length = leased < source.length ? leased : source.length;
+	if (node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS)
+		return list_atoms(request, &source, offset, listing);
+	while (piece.to < source.length) {
+		r = piece_next(&source, piece.to, &piece);
+		if (r < 0 || !list_piece(request, &source, &piece, listing))
+			break;
+	}
+	return r;
+}
+
+/* The handle is the caller's lease, or 0. */
+static int open_with_lease(struct fs_request *request, struct opened *ret)
+{
+	ret->handle =
+		leases_own(copy_state_of(request)->leases, request,
+			   request->id == NODE_COPY_LOG ? LEASE_WALK_RUNNING : LEASE_WALK_NONE);
+	return 0;
+}
+
+const struct view view_copy_segment = {
+	.name = "a segment in .protofs/data",
+	.within = NODE_COPY,
+	.getattr = segment_getattr,
+	.lookup = copy_file_lookup,
+	.opendir = open_with_lease,
+	.readdir = segment_readdir,
+	.create = copy_file_create,
+	.mknod = copy_file_mknod,
+	.unlink = copy_file_unlink,
+	.rename = copy_file_rename,
+};
+
+/* ---- .log/ and atoms/ ----------------------------------------------------------------------- */
+
+static enum node_subtype subtype_in(const struct fs_request *request)
+{
+	return request->id == NODE_COPY_LOG ? NODE_SUBTYPE_COPY_LOG : NODE_SUBTYPE_COPY_ATOMS;
+}
+
+static int segments_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	directory_entry(request, request->id, DIRECTORY_MODE, ret);
+	return 0;
+}
+
+static int segments_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	struct engine_segment_info info;
+	struct uuid uuid;
+
+	if (request->id == NODE_COPY_ATOMS && strcmp(name, "in") == 0)
+		return fs_entry_of(request, NODE_COPY_NAMES, ret);
+	const struct engine_segment *segment =
+		uuid_parse(name, &uuid) < 0 ? NULL
+					    : engine_segment_find_readable(request->engine, &uuid);
+	if (!segment ||
+	    !leases_segment(copy_state_of(request)->leases, engine_segment_number(segment),
+			    &info) ||
+	    !copy_includes(&info))
+		return -ENOENT;
+	segment_entry(request, &info, subtype_in(request), ret);
+	return 0;
+}
+
+/* The directory is an empty segment, which lasts until the unmount. */
+static int segments_mkdir(struct fs_request *request, const char *name, mode_t mode,
+			  struct entry *ret)
+{
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	struct engine_segment *segment;
+	struct uuid uuid;
+
+	(void)mode;
+	if (uuid_parse(name, &uuid) < 0)
+		return reterr_set(&request->err, -EPERM,
+				  ".protofs/data takes only what was copied from there, not '%s'",
+				  name);
+	if (cloud && !engine_segment_find(request->engine, &uuid) &&
+	    cloud->knows(cloud->arg, &uuid))
+		return reterr_set(&request->err, -EPERM,
+				  "the segment %s was removed here, and the bucket cannot take it "
+				  "again: copy the backup into a new filesystem",
+				  name);
+	int r = copy_begin_change(request);
+	if (r == 0)
+		r = engine_segment_create(request->engine, &uuid, &segment);
+	return r < 0 && r != -EEXIST ? r : segments_lookup(request, name, ret);
+}
+
+/* Readdir offsets are the segments' numbers. "in" follows them. */
+static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			    struct listing *listing)
+{
+	const bool of_atoms = request->id == NODE_COPY_ATOMS;
+	struct piece_source source;
+
+	if (offset > NODE_NUMBER_MAX)
+		return 0;
+	for (uint32_t after = (uint32_t)offset;; after = source.info.number) {
+		char name[UUID_TEXT_LENGTH + 1];
+		struct engine_segment *segment;
+		struct entry entry;
+
+		if (!leases_next(copy_state_of(request)->leases, handle, after, &segment))
+			segment = engine_segment_next(request->engine, after);
+		if (!segment)
+			break;
+		piece_source_init(&source, request->engine, segment, NULL);
+		if (!copy_includes(&source.info) || source.length == 0 ||
+		    (of_atoms && !source.loose))
+			continue;
+		segment_entry(request, &source.info, subtype_in(request), &entry);
+		if (!listing_add(listing, uuid_format(&source.info.uuid, name), &entry,
+				 source.info.number))
+			return 0;
+	}
+	int r = of_atoms ? list_fixed(request, "in", NODE_COPY_NAMES, NODE_NUMBER_MAX + 1, listing)
+			 : 0;
+	return r < 0 ? r : 0;
+}
+
+const struct view view_copy_segments = {
+	.name = "the segments in .protofs/data",
+	.within = NODE_COPY,
+	.getattr = segments_getattr,
+	.lookup = segments_lookup,
+	.opendir = open_with_lease,
+	.readdir = segments_readdir,
+	.mkdir = segments_mkdir,
+};
+
+/* ---- data/ ---------------------------------------------------------------------------------- */
+
+static const struct {
+	const char *name;
+	enum node_fixed id;
+} children[] = {{".log", NODE_COPY_LOG}, {"atoms", NODE_COPY_ATOMS}, {"space", NODE_COPY_SPACE}};
+
+/* It is as private as each view whose data it shows. */
+static int data_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	static const enum node_fixed shown[] = {NODE_COPY, NODE_SPACE, NODE_WAL, NODE_ATOMS,
+						NODE_ROOTS};
+	mode_t mode = DIRECTORY_MODE;
+
+	(void)handle;
+	for (size_t i = 0; i < ARRAY_SIZE(shown); i++)
+		mode = view_access_mode(request, shown[i], mode);
+	directory_entry(request, request->id, mode, ret);
+	return 0;
+}
+
+static int data_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(children); i++)
+		if (strcmp(name, children[i].name) == 0)
+			return fs_entry_of(request, children[i].id, ret);
+	return copy_file_lookup(request, name, ret);
+}
+
+/* Returns 1 if the reply is full. A store that cannot commit must still be copied, to rescue it. */
+static int list_point(struct fs_request *request, uint64_t lease, struct listing *listing)
+{
+	struct engine_stats stats;
+	struct engine_root root;
+	struct reterr event;
+
+	request_block(request);
+	engine_stats(request->engine, &stats);
+	if (stats.damaged || engine_root_current(request->engine, &root) == -EIO)
+		return reterr_set(
+			&request->err, -EIO,
+			"the store is damaged, so a copy of .protofs/data could lack atoms "
+			"or the root: run `protofs fsck`");
+	const int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, NULL) : 0;
+	if (r < 0 && r != -EROFS) {
+		(void)reterr_set(&event, r, ".protofs/data lacks the latest atoms: %s",
+				 strerror(-r));
+		fs_report(request->fs, &event);
+	}
+	return leases_list_point(copy_state_of(request)->leases, request, lease, listing);
+}
+
+static int data_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			struct listing *listing)
+{
+	int r = offset == 0 ? list_point(request, handle, listing) : 0;
+
+	for (uint64_t i = offset > 0 ? offset - 1 : 0; r == 0 && i < ARRAY_SIZE(children); i++)
+		r = list_fixed(request, children[i].name, children[i].id, i + 2, listing);
+	return r < 0 ? r : 0;
+}
+
+const struct view view_copy = {
+	.name = ".protofs/data",
+	.within = NODE_COPY,
+	.getattr = data_getattr,
+	.lookup = data_lookup,
+	.opendir = leases_opendir,
+	.readdir = data_readdir,
+	.create = copy_file_create,
+	.mknod = copy_file_mknod,
+	.unlink = copy_file_unlink,
+	.rename = copy_file_rename,
+};

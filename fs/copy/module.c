@@ -1,0 +1,163 @@
+/* Starts the views of .protofs/data, and connects them to the import. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "fs/copy/copy.h"
+#include "fs/copy/state.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/portable.h"
+#include "fs/posix/tree_node.h"
+#include "fs/space/space.h"
+
+bool copy_includes(const struct engine_segment_info *info)
+{
+	return info->class != ENGINE_CLASS_META && !segment_file_holds_tree(info);
+}
+
+int copy_begin_change(struct fs_request *request)
+{
+	request_block_unrepeatable(request);
+	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
+	return fs_make_portable(request);
+}
+
+static struct import_target target_of(struct fs_request *request, struct remote_caller *ret_caller)
+{
+	request_block_unrepeatable(request);
+	*ret_caller = request_caller(request);
+	return (struct import_target){
+		.engine = request->engine,
+		.tree = tree_of(request),
+		.caller = ret_caller,
+		.replicated = fs_commits_elsewhere(request->fs),
+	};
+}
+
+/* Ends a call of the import, whose result is R. It may have published a root before it failed. */
+static int imported(const struct fs_request *request, int r)
+{
+	if (r != 0)
+		space_root_changed(request);
+	return r < 0 ? r : 0;
+}
+
+int copy_import(struct fs_request *request, const struct incoming_dir *dir, const char *name)
+{
+	struct remote_caller caller;
+	const struct import_target target = target_of(request, &caller);
+
+	return imported(request, import_changed(copy_state_of(request)->import, &target, dir, name,
+						&request->err));
+}
+
+static int give_up(struct fs_request *request,
+		   int (*how)(struct import *, const struct import_target *, struct reterr *))
+{
+	struct remote_caller caller;
+	const struct import_target target = target_of(request, &caller);
+
+	int r = request_check_leader(request);
+	return r < 0 ? r
+		     : imported(request,
+				how(copy_state_of(request)->import, &target, &request->err));
+}
+
+int copy_accept_loss(struct fs_request *request)
+{
+	return give_up(request, import_accept_loss);
+}
+
+int copy_discard(struct fs_request *request)
+{
+	return give_up(request, import_discard);
+}
+
+void copy_problem(struct fs *fs, struct reterr *ret)
+{
+	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
+
+	import_problem(copy->import, ret);
+}
+
+/* A follower leaves the state to its leader, and a damaged tree has been reported. */
+static void resume(struct fs *fs, struct tree *tree, struct import *import)
+{
+	struct reterr event;
+
+	if (!fs_is_portable(fs) || fs_follows(fs) || tree_is_damaged(tree))
+		return;
+	int r = import_resume(import, tree, engine_check_writable(fs->engine, NULL) == 0);
+	if (r == 0)
+		return;
+	(void)reterr_set(&event, r,
+			 "cannot check the files that were copied into .protofs/data: %s",
+			 strerror(-r));
+	fs_report(fs, &event);
+}
+
+void copy_resume(struct fs *fs, struct tree *tree)
+{
+	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
+
+	resume(fs, tree, copy->import);
+}
+
+static void report(void *fs, const struct reterr *event)
+{
+	fs_report(fs, event);
+}
+
+static void copy_stop(struct fs *fs, void *state)
+{
+	struct copy_state *copy = state;
+
+	(void)fs;
+	leases_free(copy->leases);
+	import_free(copy->import);
+	pthread_mutex_destroy(&copy->lock);
+	free(copy);
+}
+
+static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	const struct leases_options options = {
+		.view = &view_copy_point,
+		.includes = copy_includes,
+		.print = point_file_print_checked,
+	};
+
+	(void)err;
+	struct copy_state *copy = calloc(1, sizeof(*copy));
+	if (!copy)
+		return -ENOMEM;
+	pthread_mutex_init(&copy->lock, NULL);
+	int r = leases_new(fs, &options, &copy->leases);
+	if (r == 0)
+		r = import_new(report, fs, &copy->import);
+	if (r < 0) {
+		copy_stop(fs, copy);
+		return r;
+	}
+	resume(fs, fs_state(fs, FS_MODULE_TREE), copy->import);
+	fs_add_fixed(fs, NODE_COPY, &view_copy);
+	fs_add_fixed(fs, NODE_COPY_LOG, &view_copy_segments);
+	fs_add_fixed(fs, NODE_COPY_ATOMS, &view_copy_segments);
+	fs_set_subtype(fs, NODE_SUBTYPE_COPY_LOG, &view_copy_segment);
+	fs_set_subtype(fs, NODE_SUBTYPE_COPY_ATOMS, &view_copy_segment);
+	fs_set_view(fs, NODE_PIECE, &view_copy_piece);
+	fs->incoming = &view_copy_incoming;
+	*ret_state = copy;
+	return 0;
+}
+
+static int copy_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	const struct copy_state *copy = state;
+
+	(void)fs;
+	(void)err;
+	leases_finish(copy->leases);
+	return 0;
+}
+
+const struct module module_copy = {.start = copy_start, .finish = copy_finish, .stop = copy_stop};

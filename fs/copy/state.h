@@ -1,0 +1,64 @@
+/* Shared by the views of .protofs/data. */
+#ifndef PROTOFS_FS_COPY_STATE_H
+#define PROTOFS_FS_COPY_STATE_H
+
+#include <pthread.h>
+
+#include "fs/pack/import.h"
+#include "fs/pack/piece.h"
+#include "fs/wal/leases.h"
+
+enum { COPY_WHITEOUTS_MAX = 16 };
+
+struct copy_state {
+	struct leases *leases;
+	struct import *import;
+
+	pthread_mutex_t lock; /* a leaf; protects the ring of files.c */
+	struct whiteout {
+		uint64_t id, until_ms;
+		pid_t thread;
+	} whiteouts[COPY_WHITEOUTS_MAX];
+	size_t next_whiteout;
+};
+
+static inline struct copy_state *copy_state_of(const struct fs_request *request)
+{
+	return fs_state(request->fs, FS_MODULE_COPY);
+}
+
+/* ---- module.c ------------------------------------------------------------------------------- */
+
+bool copy_includes(const struct engine_segment_info *info);
+/* Call before any change. Blocks REQUEST, sets the property, and shows the caller the present. */
+MUST_CHECK int copy_begin_change(struct fs_request *request);
+/* As import_changed(). */
+MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
+			   const char *name);
+
+/* ---- directories.c -------------------------------------------------------------------------- */
+
+extern const struct view view_copy, view_copy_segments, view_copy_segment;
+
+/* ---- computed.c: pieces and point files ----------------------------------------------------- */
+
+extern const struct view view_copy_piece, view_copy_point;
+/* Describes the segment of the request's node, and blocks REQUEST. -ESTALE. */
+MUST_CHECK int copy_source(struct fs_request *request, struct piece_source *ret);
+void copy_piece_entry(struct fs_request *request, const struct piece_source *source,
+		      const struct piece *piece, struct entry *ret);
+/* Returns -EPERM, and says that the files cannot change. */
+int copy_refuse_change(struct fs_request *request);
+
+/* ---- files.c: names in data/, .log/<uuid>/ and atoms/<uuid>/ -------------------------------- */
+
+extern const struct view view_copy_incoming;
+int copy_file_lookup(struct fs_request *request, const char *name, struct entry *ret);
+int copy_file_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+		     struct entry *ret, struct opened *ret_opened);
+int copy_file_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+		    struct entry *ret);
+int copy_file_unlink(struct fs_request *request, const char *name);
+int copy_file_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
+
+#endif

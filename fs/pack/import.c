@@ -1,0 +1,430 @@
+/*
+ * A copy can hold several point files: cp keeps the old ones, and so does an interrupted rsync. The
+ * newest complete one gives the root, whatever the order of their arrival.
+ */
+#include "fs/pack/import.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/decimal.h"
+#include "codec/pack_file.h"
+#include "codec/point_file.h"
+#include "fs/pack/record.h"
+#include "tree/hidden.h"
+
+enum { POINTS_MAX = 16, POINT_SIZE_MAX = 64 << 20 /* over 524,288 segments */ };
+
+static const struct incoming_dir points_dir = {.area = INCOMING_POINTS};
+
+/* The newest incoming points, newest first, down to the last that is newer than the imported one. */
+struct points {
+	struct pending {
+		uint64_t time_ns;
+		bool corrupt;
+		struct point_segment awaited; /* one that is too short; zero until the file is read */
+	} items[POINTS_MAX + 1];
+	size_t count;
+	bool has_imported; /* one of the incoming points */
+};
+
+struct import {
+	void (*report)(void *arg, const struct reterr *event);
+	void *arg;
+
+	pthread_mutex_t lock; /* serializes imports, and so is held across I/O */
+	struct points points; /* lock */
+	bool published;       /* lock: by the current call */
+
+	pthread_mutex_t problem_lock; /* a leaf */
+	struct reterr problem;
+};
+
+static void set_problem(struct import *import, const struct reterr *problem)
+{
+	pthread_mutex_lock(&import->problem_lock);
+	import->problem = *problem;
+	pthread_mutex_unlock(&import->problem_lock);
+}
+
+void import_problem(struct import *import, struct reterr *ret)
+{
+	pthread_mutex_lock(&import->problem_lock);
+	*ret = import->problem;
+	pthread_mutex_unlock(&import->problem_lock);
+}
+
+/* ---- Point files ---------------------------------------------------------------------------- */
+
+static int note_point(void *arg, const char *name)
+{
+	struct points *points = arg;
+	size_t at = points->count;
+	uint64_t time_ns;
+
+	if (!point_file_parse_name(name, &time_ns) || time_ns == IMPORT_CLEARING)
+		return 0;
+	for (; at > 0 && points->items[at - 1].time_ns < time_ns; at--)
+		points->items[at] = points->items[at - 1];
+	points->items[at] = (struct pending){.time_ns = time_ns};
+	points->count += points->count < POINTS_MAX;
+	return 0;
+}
+
+static int list_points(struct tree *tree, struct points *ret)
+{
+	struct import_record record;
+	struct points points = {0};
+
+	int r = import_record_load(tree, &record);
+	if (r == 0)
+		r = incoming_list(tree, &points_dir, note_point, &points);
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < points.count; i++) {
+		points.has_imported = points.items[i].time_ns == record.point_ns;
+		if (points.has_imported)
+			points.count = i;
+	}
+	*ret = points;
+	return 0;
+}
+
+/* -EINVAL it is incomplete or corrupt. */
+static int read_point(struct tree *tree, uint64_t time_ns, struct point_file *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = POINT_SIZE_MAX};
+	char name[POINT_FILE_NAME_SIZE];
+
+	ret->time_ns = time_ns;
+	int r = incoming_read(tree, &points_dir, point_file_name(time_ns, name), &text);
+	if (r < 0)
+		return r == -EFBIG || r == -ENOENT ? -EINVAL : r;
+	return point_file_parse_checked(buf_slice(&text), ret);
+}
+
+static bool has_arrived(struct engine *e, const struct point_segment *segment)
+{
+	return assemble_length(e, &segment->uuid) >= segment->length;
+}
+
+/*
+ * A segment of FILE that is too short, or NULL. Choosing by hash makes it independent of the order
+ * of the walk, so that the file is read only log(N) times.
+ */
+static const struct point_segment *find_missing(struct engine *e, const struct point_file *file)
+{
+	const struct point_segment *found = NULL;
+	uint64_t highest = 0;
+
+	for (size_t i = 0; i < file->count; i++) {
+		const uint64_t hash = hash64_of(&file->segments[i].uuid, sizeof(struct uuid));
+		if (hash >= highest && !has_arrived(e, &file->segments[i])) {
+			found = &file->segments[i];
+			highest = hash;
+		}
+	}
+	return found;
+}
+
+/* ---- Completing a point --------------------------------------------------------------------- */
+
+static bool is_same(const struct engine_pointer *a, const struct engine_pointer *b)
+{
+	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
+}
+
+static int skip_root(const struct import *import, const struct engine_pointer *root,
+		     const char *reason)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	(void)reterr_set(&event, -EEXIST,
+			 "the root of the restored copy, %s/%" PRIu64
+			 ", was not published, since %s. `protofs root set` publishes a root",
+			 uuid_format(&root->segment, uuid), root->offset, reason);
+	import->report(import->arg, &event);
+	return 0;
+}
+
+static int publish(struct import *import, const struct import_target *target,
+		   const struct engine_root *root, struct import_record *record, struct reterr *err)
+{
+	struct engine_segment *segment =
+		engine_segment_find(target->engine, &root->pointer.segment);
+	struct engine_root current = {0};
+	struct engine_frame frame;
+
+	int r = engine_root_current(target->engine, &current);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (r == 0 && is_same(&current.pointer, &root->pointer))
+		return 0;
+	const bool was_imported =
+		current.seq + 1 == record->root_seq ||
+		(current.seq == record->root_seq && is_same(&current.pointer, &record->root));
+	if (r == 0 && !was_imported)
+		return skip_root(import, &root->pointer, "this filesystem has its own");
+	r = segment ? engine_frame_at(target->engine, segment, root->pointer.offset, &frame)
+		    : -ENOENT;
+	if (r == -ENOENT || r == -EBADMSG)
+		return skip_root(import, &root->pointer, "its atom is lost");
+
+	record->root_seq = current.seq + 1;
+	record->root = root->pointer;
+	if (r == 0)
+		r = import_record_save(target->tree, record);
+	if (r == 0)
+		r = tree_sync_files(target->tree, TREE_SPACE, target->caller, err);
+	if (r == 0)
+		r = engine_root_publish_for(target->engine, current.seq, &root->pointer,
+					    root->payload, root->payload_size, NULL, target->caller,
+					    err);
+	import->published |= r == 0;
+	return r < 0 ? r : 0;
+}
+
+static int complete(struct import *import, const struct import_target *target,
+		    const struct point_file *file, struct reterr *err)
+{
+	struct import_record record;
+
+	int r = import_record_load(target->tree, &record);
+	if (r == 0)
+		r = engine_sync_for(target->engine, target->caller, err);
+	if (r == 0 && file->root.seq > 0)
+		r = publish(import, target, &file->root, &record, err);
+	record.point_ns = file->time_ns;
+	return r < 0 ? r : import_record_save(target->tree, &record);
+}
+
+/* Finds what the point lacks. Returns 1 if that is nothing, and the point has been completed. */
+static int examine(struct import *import, const struct import_target *target, struct pending *point,
+		   struct reterr *err)
+{
+	CLEANUP(point_file_done) struct point_file file = {0};
+	const struct point_segment *missing;
+
+	int r = read_point(target->tree, point->time_ns, &file);
+	point->corrupt = r == -EINVAL;
+	if (r < 0)
+		return point->corrupt ? 0 : r;
+	while ((missing = find_missing(target->engine, &file))) {
+		/* This names the missing file, and resumes after a crash or a full disk. */
+		struct reterr why;
+		(void)!assemble(target, &missing->uuid, &why);
+		if (has_arrived(target->engine, missing))
+			continue;
+		point->awaited = *missing;
+		if (point == import->points.items)
+			set_problem(import, &why);
+		return 0;
+	}
+	r = complete(import, target, &file, err);
+	return r < 0 ? r : 1;
+}
+
+static int review(struct import *import, const struct import_target *target, struct reterr *err)
+{
+	struct points *points = &import->points;
+	char name[POINT_FILE_NAME_SIZE];
+	struct reterr problem = {0};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < points->count; i++) {
+		struct pending *point = &points->items[i];
+		if (!point->corrupt && has_arrived(target->engine, &point->awaited))
+			r = examine(import, target, point, err);
+		if (r > 0) {
+			points->count = i;
+			points->has_imported = true;
+		}
+	}
+	if (r < 0)
+		(void)reterr_set(&problem, r, "cannot publish its root: %s", strerror(-r));
+	else if (points->count == 0 && !points->has_imported)
+		(void)reterr_set(&problem, -ENODATA, ".protofs/data/.point-* is missing");
+	else if (points->count > 0 && points->items[0].corrupt)
+		(void)reterr_set(&problem, -ENODATA, ".protofs/data/%s is incomplete or corrupt",
+				 point_file_name(points->items[0].time_ns, name));
+	else if (points->count > 0)
+		return 0; /* the awaited segment has set the problem */
+	set_problem(import, &problem);
+	return r < 0 ? r : 0;
+}
+
+/* ---- Events --------------------------------------------------------------------------------- */
+
+static void begin(struct import *import)
+{
+	pthread_mutex_lock(&import->lock);
+	import->published = false;
+}
+
+static int end(struct import *import, int r)
+{
+	const bool published = import->published;
+
+	pthread_mutex_unlock(&import->lock);
+	return r < 0 ? r : published;
+}
+
+/* Whether the piece NAME may continue its segment. */
+static bool is_next(struct engine *e, const struct incoming_dir *dir, const char *name)
+{
+	struct pack_name piece = {0};
+	const bool valid = dir->area == INCOMING_LOG ? pack_name_parse(name, &piece)
+						     : decimal_parse(name, &piece.from) == 0;
+
+	return valid && piece.from <= assemble_length(e, &dir->segment);
+}
+
+int import_changed(struct import *import, const struct import_target *target,
+		   const struct incoming_dir *dir, const char *name, struct reterr *err)
+{
+	const struct points *points = &import->points;
+	struct reterr why;
+	int r = 0;
+
+	begin(import);
+	if (dir->area == INCOMING_POINTS) {
+		r = list_points(target->tree, &import->points);
+	} else if (is_next(target->engine, dir, name)) {
+		r = assemble(target, &dir->segment, &why);
+		if (points->count > 0 && uuid_equal(&points->items[0].awaited.uuid, &dir->segment))
+			set_problem(import, &why);
+		if (r < 0)
+			*err = why;
+	}
+	const int reviewed = review(import, target, r < 0 ? NULL : err);
+	return end(import, r < 0 ? r : reviewed);
+}
+
+int import_is_incomplete(struct tree *tree)
+{
+	struct import_record record;
+	struct points points = {0};
+
+	int r = tree_has_entries(tree, TREE_INCOMING);
+	if (r <= 0)
+		return r;
+	r = import_record_load(tree, &record);
+	if (r < 0 || record.point_ns == IMPORT_CLEARING)
+		return r;
+	r = list_points(tree, &points);
+	return r < 0 ? r : points.count > 0 || !points.has_imported;
+}
+
+/* Enters IDLE. The mark keeps a crash meanwhile from looking like an incomplete copy. */
+static int clear(struct import *import, struct tree *tree)
+{
+	struct import_record record;
+
+	int r = import_record_load(tree, &record);
+	if (r == 0)
+		r = record.point_ns != 0 ? 1 : tree_has_entries(tree, TREE_INCOMING);
+	if (r <= 0)
+		return r;
+	record.point_ns = IMPORT_CLEARING;
+	r = import_record_save(tree, &record);
+	if (r < 0)
+		return r;
+	const int cleared = incoming_clear(tree);
+	record.point_ns = 0;
+	r = import_record_save(tree, &record);
+	import->points = (struct points){0};
+	if (cleared == 0)
+		set_problem(import, &(struct reterr){0});
+	return cleared < 0 ? cleared : r;
+}
+
+int import_resume(struct import *import, struct tree *tree, bool writable)
+{
+	struct reterr problem;
+
+	int r = import_is_incomplete(tree);
+	if (r <= 0)
+		return r == 0 && writable ? clear(import, tree) : r;
+	(void)reterr_set(&problem, -ENODATA, "it began before this mount");
+	set_problem(import, &problem);
+	return list_points(tree, &import->points);
+}
+
+/* ---- Giving up ------------------------------------------------------------------------------ */
+
+static int check_incomplete(struct tree *tree, struct reterr *err)
+{
+	int r = import_is_incomplete(tree);
+	if (r == 0)
+		return reterr_set(err, -EINVAL, "no copy is incomplete");
+	return r < 0 ? r : 0;
+}
+
+static int fill_newest(struct import *import, const struct import_target *target,
+		       struct reterr *err)
+{
+	CLEANUP(point_file_done) struct point_file file = {0};
+	int r = -EINVAL;
+
+	for (size_t i = 0; r == -EINVAL && i < import->points.count; i++) {
+		point_file_done(&file);
+		r = read_point(target->tree, import->points.items[i].time_ns, &file);
+	}
+	if (r == -EINVAL)
+		return 0; /* nothing tells what is missing */
+	for (size_t i = 0; r == 0 && i < file.count; i++) {
+		struct reterr why;
+		r = assemble_with_loss(target, &file.segments[i].uuid, file.segments[i].length,
+				       &why);
+		if (r < 0)
+			*err = why;
+	}
+	return r < 0 ? r : complete(import, target, &file, err);
+}
+
+int import_accept_loss(struct import *import, const struct import_target *target,
+		       struct reterr *err)
+{
+	begin(import);
+	int r = check_incomplete(target->tree, err);
+	if (r == 0)
+		r = fill_newest(import, target, err);
+	return end(import, r < 0 ? r : clear(import, target->tree));
+}
+
+int import_discard(struct import *import, const struct import_target *target, struct reterr *err)
+{
+	begin(import);
+	int r = check_incomplete(target->tree, err);
+	if (r == 0)
+		r = engine_sync_for(target->engine, target->caller, err);
+	return end(import, r < 0 ? r : clear(import, target->tree));
+}
+
+/* ---- Life cycle ----------------------------------------------------------------------------- */
+
+int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
+	       struct import **ret)
+{
+	struct import *import = calloc(1, sizeof(*import));
+	if (!import)
+		return -ENOMEM;
+	import->report = report;
+	import->arg = arg;
+	pthread_mutex_init(&import->lock, NULL);
+	pthread_mutex_init(&import->problem_lock, NULL);
+	*ret = import;
+	return 0;
+}
+
+void import_free(struct import *import)
+{
+	if (!import)
+		return;
+	pthread_mutex_destroy(&import->lock);
+	pthread_mutex_destroy(&import->problem_lock);
+	free(import);
+}

@@ -1,0 +1,42 @@
+/*
+ * Turns the files that are copied into .protofs/data back into segments and a root.
+ *
+ *	IDLE --a file arrives--> INCOMPLETE --the newest point has its bytes--> COMPLETE
+ *	COMPLETE --a newer point arrives--> INCOMPLETE
+ *	COMPLETE --the next mount--> IDLE
+ *	INCOMPLETE --import_accept_loss, import_discard--> IDLE
+ *
+ * The tree holds this state; a struct import only caches what is missing. The functions are
+ * thread-safe. Those with a target may wait for commits, and return 1 if they published a root.
+ */
+#ifndef PROTOFS_FS_PACK_IMPORT_H
+#define PROTOFS_FS_PACK_IMPORT_H
+
+#include "fs/pack/assemble.h"
+#include "fs/pack/incoming.h"
+
+/* Whether the state is INCOMPLETE: 1, 0 or -errno. */
+MUST_CHECK int import_is_incomplete(struct tree *tree);
+
+struct import;
+/* REPORT receives the reason why the root of a complete copy was not published. */
+MUST_CHECK int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
+			  struct import **ret);
+void import_free(struct import *import); /* accepts NULL */
+
+/* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
+MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);
+/* Call after the file NAME was written, renamed or removed. */
+MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
+			      const struct incoming_dir *dir, const char *name, struct reterr *err);
+/* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */
+void import_problem(struct import *import, struct reterr *ret);
+
+/* Completes the newest readable point with lost ranges. -EINVAL no copy is incomplete. */
+MUST_CHECK int import_accept_loss(struct import *import, const struct import_target *target,
+				  struct reterr *err);
+/* Deletes the incoming files, and keeps what was imported. -EINVAL likewise. */
+MUST_CHECK int import_discard(struct import *import, const struct import_target *target,
+			      struct reterr *err);
+
+#endif

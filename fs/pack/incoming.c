@@ -1,0 +1,213 @@
+/*
+ * The hidden directory has the subdirectories "points", "<uuid>.log" and "<uuid>.atoms". An extended
+ * attribute of each file has its area (1 byte), segment and name, since FLUSH names only the inode.
+ */
+#include "fs/pack/incoming.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "tree/hidden.h"
+
+static const char location_attribute[] = "protofs.location";
+
+enum { LOCATION_HEAD = 1 + sizeof(struct uuid), DIR_NAME_SIZE = UUID_TEXT_LENGTH + 8 };
+
+static int find_dir(struct tree *tree, const struct incoming_dir *dir, bool create, uint64_t *ret)
+{
+	char name[DIR_NAME_SIZE] = "points", uuid[UUID_TEXT_LENGTH + 1];
+	const struct tree_new wanted = {
+		.parent = TREE_INCOMING, .name = name, .mode = S_IFDIR | 0700};
+	struct tree_attr attr;
+
+	if (dir->area != INCOMING_POINTS)
+		(void)snprintf(name, sizeof(name), "%s.%s", uuid_format(&dir->segment, uuid),
+			       dir->area == INCOMING_LOG ? "log" : "atoms");
+	int r = tree_lookup(tree, wanted.parent, name, &attr);
+	if (r == -ENOENT && create)
+		r = tree_make(tree, &wanted, &attr);
+	if (r == -EEXIST)
+		r = tree_lookup(tree, wanted.parent, name, &attr);
+	if (r == 0)
+		*ret = attr.inode;
+	return r;
+}
+
+static int set_location(struct tree *tree, uint64_t inode, const struct incoming_dir *dir,
+			const char *name)
+{
+	uint8_t value[LOCATION_HEAD + TREE_NAME_MAX + 1] = {(uint8_t)dir->area};
+	const size_t length = strlen(name);
+
+	if (length > TREE_NAME_MAX)
+		return -ENAMETOOLONG;
+	memcpy(value + 1, dir->segment.bytes, sizeof(dir->segment.bytes));
+	memcpy(value + LOCATION_HEAD, name, length + 1);
+	return tree_setxattr(tree, inode, location_attribute, value, LOCATION_HEAD + length, 0);
+}
+
+int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
+		    char ret_name[static TREE_NAME_MAX + 1])
+{
+	CLEANUP(buf_done) struct buf value = {.max = LOCATION_HEAD + TREE_NAME_MAX};
+
+	int r = tree_getxattr(tree, inode, location_attribute, &value);
+	if (r < 0)
+		return r;
+	if (value.size <= LOCATION_HEAD || value.data[0] > INCOMING_ATOMS)
+		return -EBADMSG;
+	ret->area = (enum incoming_area)value.data[0];
+	memcpy(ret->segment.bytes, value.data + 1, sizeof(ret->segment.bytes));
+	ret_name[buf_read(&value, ret_name, TREE_NAME_MAX, LOCATION_HEAD)] = '\0';
+	return 0;
+}
+
+int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
+		    struct tree_attr *ret)
+{
+	uint64_t parent = 0;
+	int r = find_dir(tree, dir, false, &parent);
+	return r < 0 ? r : tree_lookup(tree, parent, name, ret);
+}
+
+int incoming_unlink(struct tree *tree, const struct incoming_dir *dir, const char *name)
+{
+	uint64_t parent = 0;
+	int r = find_dir(tree, dir, false, &parent);
+	return r < 0 ? r : tree_unlink(tree, parent, name);
+}
+
+int incoming_rename(struct tree *tree, const struct incoming_dir *dir, const char *from,
+		    const char *to, unsigned flags)
+{
+	struct tree_attr attr;
+	uint64_t parent = 0;
+
+	int r = find_dir(tree, dir, false, &parent);
+	if (r == 0)
+		r = tree_lookup(tree, parent, from, &attr);
+	if (r == 0)
+		r = set_location(tree, attr.inode, dir, to);
+	return r < 0 ? r : tree_rename(tree, parent, from, parent, to, flags);
+}
+
+int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
+		    struct tree_attr *ret)
+{
+	struct tree_new wanted = {.mode = S_IFREG | 0600};
+	struct tree_attr attr = {0};
+
+	int r = find_dir(tree, dir, true, &wanted.parent);
+	if (r == 0)
+		r = tree_make(tree, &wanted, &attr);
+	if (r == 0)
+		r = tree_hold(tree, attr.inode);
+	if (r < 0)
+		return r;
+	r = set_location(tree, attr.inode, dir, name);
+	if (r == 0)
+		r = tree_link_over(tree, attr.inode, wanted.parent, name);
+	if (r == 0)
+		r = tree_attr(tree, attr.inode, ret);
+	tree_release(tree, attr.inode);
+	return r;
+}
+
+int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,
+		  struct buf *ret)
+{
+	struct tree_attr attr;
+
+	int r = incoming_lookup(tree, dir, name, &attr);
+	if (r < 0 || attr.size == 0)
+		return r;
+	r = attr.size > ret->max ? -EFBIG : buf_reserve(ret, (size_t)attr.size);
+	if (r == 0)
+		r = tree_read(tree, attr.inode, ret->data, (size_t)attr.size, 0, &ret->size);
+	return r == -ESTALE ? -ENOENT : r;
+}
+
+/* ---- Listing -------------------------------------------------------------------------------- */
+
+struct visit {
+	int (*fn)(void *arg, const char *name);
+	void *arg;
+	int result;
+};
+
+static bool visit_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			uint64_t position)
+{
+	struct visit *visit = arg;
+
+	(void)inode;
+	(void)mode;
+	(void)position;
+	visit->result = visit->fn(visit->arg, name);
+	return visit->result == 0;
+}
+
+int incoming_list(struct tree *tree, const struct incoming_dir *dir,
+		  int (*fn)(void *arg, const char *name), void *arg)
+{
+	struct visit visit = {.fn = fn, .arg = arg};
+	uint64_t inode = 0;
+
+	int r = find_dir(tree, dir, false, &inode);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	r = tree_list(tree, inode, 0, visit_entry, &visit);
+	return r < 0 ? r : visit.result;
+}
+
+struct cursor {
+	char name[TREE_NAME_MAX + 1];
+	uint64_t inode, position;
+};
+
+static bool stop_at_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			  uint64_t position)
+{
+	struct cursor *cursor = arg;
+
+	(void)mode;
+	(void)snprintf(cursor->name, sizeof(cursor->name), "%s", name);
+	cursor->inode = inode;
+	cursor->position = position;
+	return false;
+}
+
+/* Returns 1, or 0 at the end of DIRECTORY. */
+static int advance(struct tree *tree, uint64_t directory, struct cursor *cursor)
+{
+	cursor->inode = 0;
+	int r = tree_list(tree, directory, cursor->position, stop_at_entry, cursor);
+	return r < 0 ? r : cursor->inode != 0;
+}
+
+static int remove_dir(struct tree *tree, const struct cursor *dir)
+{
+	struct cursor file = {0};
+	int r;
+
+	while ((r = advance(tree, dir->inode, &file)) > 0) {
+		r = tree_unlink(tree, dir->inode, file.name);
+		if (r < 0)
+			return r;
+	}
+	return r < 0 ? r : tree_rmdir(tree, TREE_INCOMING, dir->name);
+}
+
+int incoming_clear(struct tree *tree)
+{
+	struct cursor dir = {0};
+	int r;
+
+	while ((r = advance(tree, TREE_INCOMING, &dir)) > 0) {
+		r = remove_dir(tree, &dir);
+		if (r < 0)
+			break;
+	}
+	return r;
+}

@@ -1,0 +1,45 @@
+/*
+ * Stores the files that are copied into .protofs/data, until they are imported. They are ordinary
+ * files in the tree's hidden directory TREE_INCOMING, and so survive a crash or a failover.
+ */
+#ifndef PROTOFS_FS_PACK_INCOMING_H
+#define PROTOFS_FS_PACK_INCOMING_H
+
+#include "base/uuid.h"
+#include "tree/tree.h"
+
+enum incoming_area {
+	INCOMING_POINTS, /* .protofs/data/ itself */
+	INCOMING_LOG,    /* its .log/<uuid>/ */
+	INCOMING_ATOMS,  /* its atoms/<uuid>/ */
+};
+
+struct incoming_dir {
+	enum incoming_area area;
+	struct uuid segment; /* zero for INCOMING_POINTS */
+};
+
+/* These behave like the tree's functions. A directory that does not exist is empty. */
+MUST_CHECK int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
+			       struct tree_attr *ret);
+MUST_CHECK int incoming_unlink(struct tree *tree, const struct incoming_dir *dir, const char *name);
+MUST_CHECK int incoming_rename(struct tree *tree, const struct incoming_dir *dir, const char *from,
+			       const char *to, unsigned flags);
+/* Creates or replaces the empty file NAME. */
+MUST_CHECK int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
+			       struct tree_attr *ret);
+/* Calls FN for each name, until it fails. FN must not use the tree. */
+MUST_CHECK int incoming_list(struct tree *tree, const struct incoming_dir *dir,
+			     int (*fn)(void *arg, const char *name), void *arg);
+
+/* The last name of INODE. */
+MUST_CHECK int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
+			       char ret_name[static TREE_NAME_MAX + 1]);
+/* Fills the empty RET with the whole file. -EFBIG it exceeds RET's limit. */
+MUST_CHECK int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,
+			     struct buf *ret);
+
+/* Empties TREE_INCOMING. */
+MUST_CHECK int incoming_clear(struct tree *tree);
+
+#endif

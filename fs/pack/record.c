@@ -1,0 +1,42 @@
+/*
+ * The record is an extended attribute of TREE_INCOMING: the point's time, the root's number
+ * and its offset as u64, and the UUID of its segment.
+ */
+#include "fs/pack/record.h"
+
+#include <errno.h>
+
+#include "tree/hidden.h"
+#include "tree/tree.h"
+
+static const char attribute[] = "protofs.imported";
+
+enum { RECORD_SIZE = 40 };
+
+int import_record_load(struct tree *tree, struct import_record *ret)
+{
+	CLEANUP(buf_done) struct buf value = {.max = RECORD_SIZE};
+
+	*ret = (struct import_record){0};
+	int r = tree_getxattr(tree, TREE_INCOMING, attribute, &value);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	if (value.size != RECORD_SIZE)
+		return -EBADMSG;
+	ret->point_ns = load_le64(value.data);
+	ret->root_seq = load_le64(value.data + 8);
+	ret->root.offset = load_le64(value.data + 16);
+	memcpy(ret->root.segment.bytes, value.data + 24, sizeof(struct uuid));
+	return 0;
+}
+
+int import_record_save(struct tree *tree, const struct import_record *record)
+{
+	uint8_t value[RECORD_SIZE];
+
+	store_le64(value, record->point_ns);
+	store_le64(value + 8, record->root_seq);
+	store_le64(value + 16, record->root.offset);
+	memcpy(value + 24, record->root.segment.bytes, sizeof(struct uuid));
+	return tree_setxattr(tree, TREE_INCOMING, attribute, value, sizeof(value), 0);
+}

@@ -1,0 +1,451 @@
+/*
+ * A lease ends when it has been idle for the timeout of its state:
+ *
+ *	LISTED --stat of the point file--> QUEUED --open of any file--> COPYING
+ *	any state --its process exits, or lists again--> ORPHANED
+ *
+ * rsync may copy other directories for hours while it is QUEUED. A process without a lease renews
+ * the newest one, as in `find | cpio`. Leases of an unchanged store share one point.
+ *
+ * leases.lock is taken before the engine's locks and the node table's. No I/O happens under it.
+ */
+#include "fs/wal/leases.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/cond.h"
+
+enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
+
+enum lease_state { LEASE_LISTED, LEASE_QUEUED, LEASE_COPYING, LEASE_ORPHANED };
+
+static const unsigned timeouts_s[] = {
+	[LEASE_LISTED] = 60,
+	[LEASE_QUEUED] = 24 * 3600,
+	[LEASE_COPYING] = 3600,
+	[LEASE_ORPHANED] = 5,
+};
+
+struct pin {
+	struct leased_point file;   /* first; the leases share one reference */
+	struct engine_point *point; /* valid while LEASES > 0 */
+	unsigned leases;            /* lock */
+};
+
+struct lease {
+	uint64_t number;
+	struct pin *pin;
+	pid_t process; /* 0: in an invisible PID namespace */
+	enum lease_state state;
+	enum lease_walk walk;
+	uint64_t used_ms;
+};
+
+struct leases {
+	struct fs *fs;
+	struct leases_options options;
+	pthread_mutex_t lock; /* protects all below */
+	pthread_cond_t changed;
+	struct lease all[LEASES_MAX]; /* oldest first */
+	atomic_size_t count;          /* also read without the lock */
+	struct hash last_text;        /* of the newest point file, whose name an equal one reuses */
+	uint64_t last_time_ns;
+	pthread_t reaper; /* started by the first lease */
+	bool has_reaper, finished;
+};
+
+static pid_t process_of(const struct fs_request *request)
+{
+	pid_t process;
+	return request_process(request, &process) == 0 ? process : 0;
+}
+
+/* ---- Ending leases. The caller holds the lock ----------------------------------------------- */
+
+static uint64_t deadline_ms(const struct lease *lease)
+{
+	return lease->used_ms + (uint64_t)timeouts_s[lease->state] * 1000;
+}
+
+/* Drops the lock while it releases the point, which may delete segments. */
+static void end_lease(struct leases *leases, size_t index)
+{
+	struct lease *lease = &leases->all[index];
+	struct pin *pin = lease->pin;
+
+	memmove(lease, lease + 1, (--leases->count - index) * sizeof(*lease));
+	if (--pin->leases > 0)
+		return;
+	pthread_mutex_unlock(&leases->lock);
+	engine_point_release(pin->point);
+	node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
+	pthread_mutex_lock(&leases->lock);
+}
+
+/* Also marks the leases of processes that have exited. */
+static size_t first_to_expire(struct leases *leases)
+{
+	size_t first = 0;
+
+	for (size_t i = 0; i < leases->count; i++) {
+		struct lease *lease = &leases->all[i];
+		if (lease->process && kill(lease->process, 0) < 0 && errno == ESRCH)
+			lease->state = LEASE_ORPHANED;
+		if (deadline_ms(lease) < deadline_ms(&leases->all[first]))
+			first = i;
+	}
+	return first;
+}
+
+static void *reap(void *arg)
+{
+	struct leases *leases = arg;
+
+	pthread_mutex_lock(&leases->lock);
+	while (leases->count > 0 || !leases->finished) {
+		const struct timespec tick = cond_deadline(TICK_MS);
+		const size_t first = first_to_expire(leases);
+		if (leases->count == 0)
+			pthread_cond_wait(&leases->changed, &leases->lock);
+		else if (leases->finished || deadline_ms(&leases->all[first]) <= clock_now_ms())
+			end_lease(leases, first);
+		else
+			(void)pthread_cond_timedwait(&leases->changed, &leases->lock, &tick);
+	}
+	pthread_mutex_unlock(&leases->lock);
+	return NULL;
+}
+
+/* ---- Taking leases -------------------------------------------------------------------------- */
+
+/* The caller holds the lock. */
+static struct pin *pin_named(const struct leases *leases, uint64_t time_ns)
+{
+	for (size_t i = 0; i < leases->count; i++) {
+		struct pin *pin = leases->all[i].pin;
+		if (pin->file.time_ns == time_ns && !engine_point_is_broken(pin->point))
+			return pin;
+	}
+	return NULL;
+}
+
+static int describe(const struct leases *leases, const struct engine_point *point,
+		    struct point_file *ret)
+{
+	ret->of_follower = fs_follows(leases->fs);
+	return point_file_of(fs_engine(leases->fs), point, leases->options.includes, ret);
+}
+
+static void free_pin(struct node *node)
+{
+	free(node);
+}
+
+/* Under the lock: finds a pin of the same state as POINT, or moves POINT into a new pin. */
+static int pin_for(struct leases *leases, struct engine_point **point, struct pin **ret)
+{
+	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
+
+	int r = describe(leases, *point, &file);
+	if (r == 0)
+		r = leases->options.print(&file, &text);
+	if (r < 0 || file.count == 0 || (*point)->root_unreadable)
+		return r;
+	const struct hash hash = hash_of(text.data, text.size);
+	/* A restore chooses by name, so names grow even if the clock is set back. */
+	if (!hash_equal(&hash, &leases->last_text))
+		leases->last_time_ns = file.time_ns > leases->last_time_ns
+					       ? file.time_ns
+					       : leases->last_time_ns + 1;
+	leases->last_text = hash;
+	*ret = pin_named(leases, leases->last_time_ns);
+	if (*ret)
+		return 0;
+
+	struct pin *pin = calloc(1, sizeof(*pin));
+	if (!pin)
+		return -ENOMEM;
+	pin->file.time_ns = leases->last_time_ns;
+	pin->file.size = text.size;
+	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
+	if (r < 0) {
+		free(pin);
+		return r;
+	}
+	pin->point = *point;
+	*point = NULL;
+	*ret = pin;
+	return 0;
+}
+
+/* The caller holds the lock. */
+static void add_lease(struct leases *leases, uint64_t number, pid_t process, struct pin *pin)
+{
+	for (size_t i = 0; process && i < leases->count; i++)
+		if (leases->all[i].process == process)
+			leases->all[i].state = LEASE_ORPHANED;
+	leases->all[leases->count++] = (struct lease){
+		.number = number,
+		.pin = pin,
+		.process = process,
+		.state = process ? LEASE_LISTED : LEASE_COPYING,
+		.used_ms = clock_now_ms(),
+	};
+	pin->leases++;
+	pthread_cond_signal(&leases->changed);
+}
+
+/* Under the lock: the newest lease of PROCESS, or NULL. */
+static struct lease *lease_of(struct leases *leases, pid_t process)
+{
+	for (size_t i = leases->count; i-- > 0;)
+		if (leases->all[i].process == process)
+			return &leases->all[i];
+	return NULL;
+}
+
+/* Returns the point of the caller's running walk with a reference, or NULL. */
+static struct leased_point *join_walk(struct leases *leases, pid_t process)
+{
+	struct leased_point *point = NULL;
+
+	pthread_mutex_lock(&leases->lock);
+	struct lease *lease = lease_of(leases, process);
+	if (lease && lease->walk == LEASE_WALK_RUNNING &&
+	    lease->used_ms + WALK_IDLE_MS > clock_now_ms() &&
+	    !engine_point_is_broken(lease->pin->point)) {
+		lease->walk = LEASE_WALK_DONE;
+		point = &lease->pin->file;
+		node_ref(&point->node, 1);
+	}
+	pthread_mutex_unlock(&leases->lock);
+	return point;
+}
+
+/* Returns the point file with a reference, or NULL. */
+static int take(struct leases *leases, pid_t process, uint64_t lease, struct leased_point **ret)
+{
+	struct engine_point *point = NULL;
+	struct pin *pin = NULL;
+
+	pthread_mutex_lock(&leases->lock);
+	int r = leases->has_reaper ? 0 : -pthread_create(&leases->reaper, NULL, reap, leases);
+	leases->has_reaper = r == 0;
+	while (leases->count == LEASES_MAX)
+		end_lease(leases, first_to_expire(leases));
+	if (r == 0)
+		r = engine_point_take(fs_engine(leases->fs), ENGINE_PIN_BREAKABLE, &point);
+	if (r == 0)
+		r = pin_for(leases, &point, &pin);
+	if (pin) {
+		add_lease(leases, lease, process, pin);
+		node_ref(&pin->file.node, 1);
+	}
+	pthread_mutex_unlock(&leases->lock);
+	engine_point_release(point);
+	*ret = pin ? &pin->file : NULL;
+	return r;
+}
+
+/* Handles outlive a role, and so the module's state. */
+int leases_opendir(struct fs_request *request, struct opened *ret)
+{
+	static atomic_uint_least64_t opened;
+
+	(void)request;
+	ret->handle = atomic_fetch_add(&opened, 1) + 1;
+	return 0;
+}
+
+int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
+		      struct listing *listing)
+{
+	const pid_t process = process_of(request);
+	struct leased_point *point = join_walk(leases, process);
+	char name[POINT_FILE_NAME_SIZE];
+	struct entry entry;
+
+	int r = point ? 0 : take(leases, process, lease, &point);
+	if (r < 0 || !point)
+		return r;
+	r = fs_entry_of(request, point->node.id, &entry);
+	if (r == 0)
+		r = !listing_add(listing, point_file_name(point->time_ns, name), &entry, 1);
+	node_unref(fs_nodes(request->fs), &point->node, 1);
+	return r;
+}
+
+/* ---- Using leases --------------------------------------------------------------------------- */
+
+/* Under the lock. A rewound directory reuses its number, so the newest lease counts. */
+static struct lease *lease_numbered(struct leases *leases, uint64_t number)
+{
+	for (size_t i = leases->count; i-- > 0;)
+		if (leases->all[i].number == number)
+			return &leases->all[i];
+	return NULL;
+}
+
+/* Under the lock: renews the lease of PROCESS and advances it to STATE. Returns its number, or 0. */
+static uint64_t advance(struct leases *leases, pid_t process, enum lease_state state)
+{
+	struct lease *lease = lease_of(leases, process);
+
+	if (leases->count == 0)
+		return 0;
+	if (!lease)
+		lease = &leases->all[leases->count - 1];
+	if (lease->process == process && lease->state < state)
+		lease->state = state;
+	lease->used_ms = clock_now_ms();
+	return lease->number;
+}
+
+uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns)
+{
+	const pid_t process = process_of(request);
+	pthread_mutex_lock(&leases->lock);
+	const struct pin *pin = pin_named(leases, time_ns);
+	const uint64_t id = pin ? pin->file.node.id : 0;
+
+	if (pin)
+		(void)advance(leases, process, LEASE_QUEUED);
+	pthread_mutex_unlock(&leases->lock);
+	return id;
+}
+
+uint64_t leases_opened(struct leases *leases, struct fs_request *request)
+{
+	const pid_t process = process_of(request);
+	pthread_mutex_lock(&leases->lock);
+	const uint64_t lease = advance(leases, process, LEASE_COPYING);
+
+	pthread_mutex_unlock(&leases->lock);
+	return lease;
+}
+
+void leases_renew(struct leases *leases, uint64_t lease)
+{
+	pthread_mutex_lock(&leases->lock);
+	struct lease *found = lease_numbered(leases, lease);
+
+	if (found)
+		found->used_ms = clock_now_ms();
+	pthread_mutex_unlock(&leases->lock);
+}
+
+uint64_t leases_own(struct leases *leases, struct fs_request *request, enum lease_walk walk)
+{
+	uint64_t number = 0;
+
+	if (leases->count == 0)
+		return 0;
+	const pid_t process = process_of(request);
+	pthread_mutex_lock(&leases->lock);
+	struct lease *lease = lease_of(leases, process);
+	if (lease) {
+		lease->used_ms = clock_now_ms();
+		lease->walk = walk > lease->walk ? walk : lease->walk;
+		number = lease->walk == LEASE_WALK_WRITING ? 0 : lease->number;
+	}
+	pthread_mutex_unlock(&leases->lock);
+	return number;
+}
+
+uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engine_segment *segment)
+{
+	struct engine_position at;
+
+	pthread_mutex_lock(&leases->lock);
+	const struct lease *found = lease_numbered(leases, lease);
+	if (!found || !segment ||
+	    !engine_point_at(found->pin->point, engine_segment_number(segment), &at))
+		at.length = found ? 0 : UINT64_MAX;
+	pthread_mutex_unlock(&leases->lock);
+	return at.length;
+}
+
+int leases_describe(struct leases *leases, const struct node *node, struct point_file *ret)
+{
+	const struct pin *pin = (const struct pin *)node;
+	pthread_mutex_lock(&leases->lock);
+
+	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
+	if (r == 0 && engine_point_is_broken(pin->point))
+		r = -ESTALE;
+	pthread_mutex_unlock(&leases->lock);
+	return r;
+}
+
+bool leases_next(struct leases *leases, uint64_t lease, uint32_t after, struct engine_segment **ret)
+{
+	pthread_mutex_lock(&leases->lock);
+	const struct lease *found = lease_numbered(leases, lease);
+	struct engine_position at;
+
+	*ret = found && engine_point_next(found->pin->point, after, &at) ? at.segment : NULL;
+	pthread_mutex_unlock(&leases->lock);
+	return found != NULL;
+}
+
+struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
+				      struct engine_segment_info *ret)
+{
+	struct engine_segment *segment = engine_segment_at(fs_engine(leases->fs), number);
+
+	if (!segment) {
+		pthread_mutex_lock(&leases->lock);
+		struct engine_position at;
+		for (size_t i = 0; !segment && i < leases->count; i++)
+			if (engine_point_at(leases->all[i].pin->point, number, &at))
+				segment = at.segment;
+		pthread_mutex_unlock(&leases->lock);
+	}
+	if (!segment)
+		return NULL;
+	engine_segment_info(fs_engine(leases->fs), segment, ret);
+	return ret->state == ENGINE_SEGMENT_REMOVED ? NULL : segment;
+}
+
+/* ---- Life cycle ----------------------------------------------------------------------------- */
+
+int leases_new(struct fs *fs, const struct leases_options *options, struct leases **ret)
+{
+	struct leases *leases = calloc(1, sizeof(*leases));
+	if (!leases)
+		return -ENOMEM;
+	leases->fs = fs;
+	leases->options = *options;
+	pthread_mutex_init(&leases->lock, NULL);
+	cond_init_monotonic(&leases->changed);
+	*ret = leases;
+	return 0;
+}
+
+void leases_finish(struct leases *leases)
+{
+	pthread_mutex_lock(&leases->lock);
+	const bool running = leases->has_reaper;
+	leases->has_reaper = false;
+	leases->finished = true;
+	pthread_cond_signal(&leases->changed);
+	pthread_mutex_unlock(&leases->lock);
+	if (running)
+		pthread_join(leases->reaper, NULL);
+}
+
+void leases_free(struct leases *leases)
+{
+	if (!leases)
+		return;
+	leases_finish(leases);
+	pthread_cond_destroy(&leases->changed);
+	pthread_mutex_destroy(&leases->lock);
+	free(leases);
+}

@@ -1,0 +1,70 @@
+/*
+ * Pins recovery points on behalf of cp, rsync and tar. Each listing of wal/ or .protofs/data takes
+ * a *lease* on a point, which lasts while the listing process copies. All functions are thread-safe.
+ */
+#ifndef PROTOFS_FS_WAL_LEASES_H
+#define PROTOFS_FS_WAL_LEASES_H
+
+#include "codec/point_file.h"
+#include "fs/core/view.h"
+
+/* The node of a point file. Immutable. */
+struct leased_point {
+	struct node node;
+	uint64_t time_ns; /* in its name */
+	uint64_t size;
+};
+
+struct leases_options {
+	const struct view *view; /* serves the point files */
+	/* Whether point files name the segment. NULL: always. */
+	bool (*includes)(const struct engine_segment_info *info);
+	int (*print)(const struct point_file *file, struct buf *out);
+};
+
+struct leases;
+MUST_CHECK int leases_new(struct fs *fs, const struct leases_options *options, struct leases **ret);
+/* Ends all leases, after the last request. Idempotent. */
+void leases_finish(struct leases *leases);
+void leases_free(struct leases *leases); /* accepts NULL */
+
+/* view.opendir: the handle is a new lease number. */
+int leases_opendir(struct fs_request *request, struct opened *ret);
+/*
+ * Leases the current point to the caller under the number LEASE, and lists its file with the offset
+ * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
+ */
+MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
+				 struct listing *listing);
+/* Returns the node id of the leased point with this time, or 0. */
+uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
+/* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */
+MUST_CHECK int leases_describe(struct leases *leases, const struct node *node,
+			       struct point_file *ret);
+/* Finds the first segment above AFTER in the point of LEASE. False if LEASE does not exist. */
+bool leases_next(struct leases *leases, uint64_t lease, uint32_t after,
+		 struct engine_segment **ret);
+/* The length of SEGMENT (may be NULL) in that point, or UINT64_MAX if LEASE does not exist. */
+uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engine_segment *segment);
+
+/* Call when a file is opened. Returns the lease that its reads renew, or 0. */
+uint64_t leases_opened(struct leases *leases, struct fs_request *request);
+void leases_renew(struct leases *leases, uint64_t lease);
+
+/* How far a process is in a walk over several directories. */
+enum lease_walk {
+	LEASE_WALK_NONE,
+	/* One more listing shares the point, since restic walks the files twice at once. */
+	LEASE_WALK_RUNNING,
+	LEASE_WALK_DONE,
+	LEASE_WALK_WRITING, /* it copies into the directory, and so must see the present */
+};
+
+/* Renews the caller's own lease, and advances it to WALK. Returns it, or 0 if none applies. */
+uint64_t leases_own(struct leases *leases, struct fs_request *request, enum lease_walk walk);
+
+/* Returns segment NUMBER and fills RET, if the segment is live or leased. Otherwise NULL. */
+struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
+				      struct engine_segment_info *ret);
+
+#endif
