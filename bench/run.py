@@ -28,6 +28,7 @@ import rows
 import rows_bucket
 import rows_cloud
 import rows_cluster
+import rows_names
 import rows_nfs
 import rows_postgres
 import rows_tree
@@ -38,7 +39,7 @@ from host import TOP
 from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
-    name: group for module in (rows, rows_tree, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs)
+    name: group for module in (rows, rows_tree, rows_names, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],

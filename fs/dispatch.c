@@ -14,6 +14,7 @@
 #include "engine/resident.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/xattr.h"
+#include "fs/core/portable.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/fence.h"
@@ -128,10 +129,12 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 {
 	struct fs *fs = request->fs;
 	const bool in_tree = node_kind(id) == NODE_TREE;
+	const bool has_names = id == NODE_TOP || id == NODE_SPACE ||
+			       (id == NODE_ATOMS_IN && fs_is_portable(fs));
 
 	/* The other views commit their changes themselves, or keep nothing. */
-	if (r < 0 || !(in_tree || id == NODE_TOP || id == NODE_SPACE) || fs_only_reads(fs) ||
-	    fs->options.read_only || !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
+	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||
+	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
 		return r;
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);

@@ -46,7 +46,7 @@ static struct inode inode_new(const struct transaction *txn, const struct tree_n
 		.device = wanted->device,
 		.size = wanted->target ? strlen(wanted->target) : 0,
 		.atime_ns = now,
-		.mtime_ns = now,
+		.mtime_ns = wanted->mtime_ns ? *wanted->mtime_ns : now,
 		.ctime_ns = now,
 		.birth_ns = now - txn->log->index->jitter_ns, /* file handles depend on it */
 		.parent = S_ISDIR(wanted->mode) ? wanted->parent : 0,

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "tree/core.h"
+#include "tree/dependency.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
 
@@ -300,6 +301,12 @@ MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *call
 			     struct reterr *err)
 {
 	return log_commit(tree->log, false, caller, err);
+}
+
+int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
+		   const struct remote_caller *caller, struct reterr *err)
+{
+	return dependency_add(tree->log, atoms, caller, err);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,

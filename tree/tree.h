@@ -187,8 +187,9 @@ struct tree_new {
 	uint64_t parent;
 	const char *name; /* NULL for O_TMPFILE */
 	uint32_t mode, uid, gid, device;
-	uint32_t umask;     /* ignored if the parent has a default ACL */
-	const char *target; /* of a symbolic link, else NULL */
+	uint32_t umask;          /* ignored if the parent has a default ACL */
+	const char *target;      /* of a symbolic link, else NULL */
+	const int64_t *mtime_ns; /* NULL: now */
 };
 
 /* Creates a file of any type. It may inherit its group and set-gid bit. -EEXIST. */

@@ -15,6 +15,7 @@
 #include "base/fd.h"
 #include "codec/render.h"
 #include "codec/text.h"
+#include "fs/atoms/in.h"
 #include "process/log.h"
 #include "process/progress.h"
 
@@ -86,10 +87,10 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 		     struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	char name[TARGET_MOUNT_NAME_SIZE], path[96];
+	char name[TARGET_MOUNT_NAME_SIZE], path[128];
 
-	(void)snprintf(path, sizeof(path), "atoms/in/%s%s", target_mount_name(mounted, name),
-		       name_suffix(source->format));
+	(void)snprintf(path, sizeof(path), "atoms/in/" ATOMS_IN_TRANSIENT "%s%s",
+		       target_mount_name(mounted, name), name_suffix(source->format));
 	CLEANUP(fd_close)
 	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)

@@ -1,439 +1,226 @@
 /*
  * atoms/in/: a file that is written here becomes an atom, and its name a symlink to that atom.
  *
- * Writes are staged. If the content has changed, it is appended as one atom when the opening
- * process closes any of its descriptors (FLUSH), and at each fsync, which also commits it. These
- * calls return any error. The name then refers to a new node, a symlink to ../<uuid>/<offset>.
+ *   staged file (in_file.c) --close--> link in memory (in_link.c)
+ *         |                                  | the filesystem becomes portable
+ *         +--close, if portable--> stored name (names.c)
  *
- * A close by another process appends nothing, so `for ...; do cat ...; done > name` makes one atom.
- * What remains is appended at the last RELEASE of a writable descriptor, or at the unmount. If
- * /proc does not identify the closing process, every close counts as the opener's.
- *
- * A descriptor that stays open can modify the staged content, which makes another atom and moves
- * the symlink. Empty or unlinked files make no atom, nor do those that a failed write left incomplete.
- *
- * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
- * stays a regular file until the rename, although its atom exists.
- *
- * The final name selects the format: *.json or *.msgpack. Invalid content never fails a write: it
- * becomes a raw atom, and .ctl/errors reports that.
+ * The first two are in a staging directory, and shadow a stored name. A name is stored before its
+ * staged entry is hidden, and readers look in the opposite order, so they need no lock. The hidden
+ * entry follows renames while the file is open, since another write replaces the link. The kernel
+ * caches a stored name only once that entry is gone.
  */
-#include "fs/atoms/in.h"
-
 #include <assert.h>
-#include <ctype.h>
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
-#include "codec/format_check.h"
-#include "fs/atoms/in_state.h"
+#include "base/clock.h"
+#include "codec/text.h"
+#include "fs/atoms/in_internal.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/view.h"
-#include "fs/space/space.h"
-#include "fs/staging/staging.h"
-#include "tree/tree.h"
+#include "fs/core/portable.h"
+#include "fs/posix/tree_node.h"
 
 /*
- * Beyond LINKS_MAX symlinks, the oldest are evicted. The rest of NAMES_MAX is for staged files. A
- * name takes up to two nodes, and the node table is shared with the other views.
+ * Beyond LINKS_MAX links in memory, the oldest are evicted. The rest of NAMES_MAX is for staged
+ * files. A name takes up to two nodes, and the node table is shared with the other views.
  */
 enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 	      "a full atoms/in must not keep others from making nodes");
 
-static struct staging *staging_of(const struct fs *fs)
+/* The readdir offsets of stored names follow those of staged ones. */
+#define STORED_BEGIN ((uint64_t)1 << 56)
+
+/* ---- Reading -------------------------------------------------------------------------------- */
+
+static int in_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	return atoms_in_of(fs)->staging;
-}
+	const uint64_t stored_ns = names_modified_ns(request);
 
-/* ---- Links ---------------------------------------------------------------------------------- */
-
-/*
- * The symlink that replaces a staged file. It keeps the file's mode, which the kernel ignores, so
- * that tools which compare modes do not call chmod(2).
- */
-struct link {
-	struct node node;
-	struct engine_pointer pointer; /* immutable once the link is visible, as is MODE */
-	mode_t mode;
-	atomic_uint uid, gid;
-	atomic_uint_least64_t mtime_ns;
-};
-
-static struct link *link_of(struct node *node)
-{
-	return (struct link *)node;
-}
-
-static void link_free(struct node *node)
-{
-	free(link_of(node));
-}
-
-enum { TARGET_SIZE = 3 + UUID_TEXT_LENGTH + 1 + 20 + 1 };
-
-static int link_target(const struct link *link, char target[static TARGET_SIZE])
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	return snprintf(target, TARGET_SIZE, "../%s/%" PRIu64,
-			uuid_format(&link->pointer.segment, uuid), link->pointer.offset);
-}
-
-static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
-{
-	struct link *link = link_of(request->node);
-	char target[TARGET_SIZE];
-	(void)handle;
-	attr_symlink(request->fs, &ret->attr, request->id, (size_t)link_target(link, target),
-		     atomic_load(&link->mtime_ns));
-	ret->attr.st_mode = S_IFLNK | link->mode;
-	ret->attr.st_uid = atomic_load(&link->uid);
-	ret->attr.st_gid = atomic_load(&link->gid);
-	ret->attr_timeout = FS_NEVER;
-	return 0;
-}
-
-/* rsync and cp -P set owner and times of links. */
-static int link_setattr(struct fs_request *request, const uint64_t *handle,
-			const struct setting *setting, struct entry *ret)
-{
-	struct link *link = link_of(request->node);
-	if (setting->valid & SET_SIZE)
-		return -EINVAL;
-	if (setting->valid & SET_UID)
-		atomic_store(&link->uid, setting->attr.st_uid);
-	if (setting->valid & SET_GID)
-		atomic_store(&link->gid, setting->attr.st_gid);
-	if (setting->valid & SET_MTIME)
-		atomic_store(&link->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
-	return link_getattr(request, handle, ret);
-}
-
-static int link_readlink(struct fs_request *request, struct buf *ret)
-{
-	char target[TARGET_SIZE];
-	(void)link_target(link_of(request->node), target);
-	return buf_append_text(ret, target);
-}
-
-static const struct view view_link = {
-	.name = "link to a new atom",
-	.getattr = link_getattr,
-	.setattr = link_setattr,
-	.readlink = link_readlink,
-	.any_member = true,
-};
-
-/* ---- From content to atom ------------------------------------------------------------------- */
-
-/* Whether NAME is a temporary name of rsync. RET is the final name in either case. */
-static bool is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
-{
-	enum { SUFFIX = 7 }; /* a dot and six characters */
-	size_t length = strlen(name);
-
-	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", name);
-	if (name[0] != '.' || length < 2 + SUFFIX || name[length - SUFFIX] != '.')
-		return false;
-	for (size_t i = length - SUFFIX + 1; i < length; i++) {
-		if (!isalnum((unsigned char)name[i]))
-			return false;
-	}
-	(void)snprintf(ret, STAGING_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
-	return true;
-}
-
-/* Case-insensitive, for names that come from Windows. */
-static bool ends_with(const char *text, const char *end)
-{
-	size_t length = strlen(text), end_length = strlen(end);
-	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
-}
-
-/*
- * The format that NAME implies if CONTENT is valid in it. Otherwise raw, with the reason in WHY.
- * The caller holds content_lock.
- */
-static uint8_t format_for(const char *name, struct blob *content, struct reterr *why)
-{
-	struct reterr cause = {0};
-	uint8_t format = ends_with(name, ".json")      ? ENGINE_FORMAT_JSON
-			 : ends_with(name, ".msgpack") ? ENGINE_FORMAT_MSGPACK
-						       : ENGINE_FORMAT_RAW;
-
-	if (format == ENGINE_FORMAT_RAW)
-		return format;
-	int r = format_check(format, content->size, blob_source, content, &cause);
-	if (r == 0)
-		return format;
-	(void)reterr_set(why, r, "atoms/in/%s is a raw atom: %s", name,
-			 cause.text[0] ? cause.text : strerror(-r));
-	return ENGINE_FORMAT_RAW;
-}
-
-/* Allocates the symlink in advance, so that nothing can fail after the append. */
-MUST_CHECK static int link_new(struct fs *fs, struct staging_file *file, struct link **ret)
-{
-	struct stat attr;
-	struct link *link = calloc(1, sizeof(*link));
-	if (!link)
-		return -ENOMEM;
-	staging_file_attr(file, &attr);
-	link->mode = attr.st_mode & 0777;
-	link->uid = attr.st_uid;
-	link->gid = attr.st_gid;
-	link->mtime_ns = attr_ns_of(&attr.st_mtim);
-	int r = node_add(fs_nodes(fs), &link->node, &view_link, link_free);
-	if (r < 0) {
-		free(link);
-		return r;
-	}
-	*ret = link;
-	return 0;
-}
-
-/* Replaces FILE by LINK, and consumes LINK's reference. The caller holds content_lock. */
-static void show_link(struct fs_request *request, struct staging_file *file, struct link *link)
-{
-	link->pointer = file->pointer;
-	if (!staging_replace(file, &link->node))
-		node_unref(fs_nodes(request->fs), &link->node, 1); /* unlinked meanwhile */
-}
-
-/* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
-MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
-				const char *name)
-{
-	char final[STAGING_NAME_SIZE];
-	struct reterr why = {0};
-	struct link *link = NULL;
-	bool temporary = is_temporary(name, final);
-	uint64_t size = file->content.size;
-
-	if (file->gap.error < 0)
-		return reterr_set(&request->err, file->gap.error,
-				  "atoms/in/%s is incomplete, since a write at byte %" PRIu64
-				  " has failed: overwrite or remove it",
-				  name, file->gap.start);
-	int r = space_holds_root(request) ? space_commit_files(request) : 0;
-	if (r == 0 && !temporary)
-		r = link_new(request->fs, file, &link);
-	if (r < 0)
-		return r;
-	uint8_t format = format_for(final, &file->content, &why);
-	r = change_append_atom(request, format, size, blob_source, &file->content, &file->pointer);
-	if (r < 0) {
-		why = request->err;
-		if (link)
-			node_unref(fs_nodes(request->fs), &link->node, 1);
-		return reterr_set(&request->err, r,
-				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
-				  size, why.code == r ? why.text : strerror(-r));
-	}
-	if (why.code)
-		fs_report(request->fs, &why);
-	file->frame_size = ENGINE_FRAME_HEADER_SIZE + size;
-	file->has_pointer = true;
-	file->settled = file->changes;
-	if (link)
-		show_link(request, file, link);
-	return 0;
-}
-
-/* Appends modified content. RELEASE does not retry a failure. The caller holds content_lock. */
-MUST_CHECK static int settle(struct fs_request *request, struct staging_file *file)
-{
-	char name[STAGING_NAME_SIZE];
-	if (file->settled == file->changes)
-		return 0;
-	/* The atom of an unlinked file would be unreachable. */
-	if (file->content.size == 0 || staging_file_name(file, name) < 0) {
-		file->has_pointer = false;
-		file->settled = file->changes;
-		return 0;
-	}
-	int r = make_atom(request, file, name);
-	if (r < 0)
-		file->rejected = file->changes;
+	int r = staging_getattr(request, handle, ret);
+	if (r == 0 && stored_ns > attr_ns_of(&ret->attr.st_mtim))
+		attr_set_time(&ret->attr, stored_ns);
 	return r;
 }
 
-/*
- * Shells ignore errors of close(2), so the write reports the quota too. Its bytes stay staged:
- * otherwise the close would append the part that fits as an atom.
- */
-static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
-		      size_t size, uint64_t offset)
+static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	int r = staging_file_write(request, handle, flags, data, size, offset);
-	if (r < 0)
+	int r = staging_lookup(request, name, ret);
+	if (r != -ENOENT || strlen(name) >= STAGING_NAME_SIZE)
 		return r;
-	return tree_check_quota(fs_state(request->fs, FS_MODULE_TREE),
-				ENGINE_FRAME_HEADER_SIZE + offset + size);
-}
-
-static int file_fsync(struct fs_request *request, uint64_t handle)
-{
-	struct staging_file *file = staging_file_of(request->node);
-	(void)handle;
-	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
-	int r = settle(request, file);
-	bool has_pointer = file->has_pointer;
-	struct engine_pointer pointer = file->pointer;
-	uint64_t end = pointer.offset + file->frame_size;
-	pthread_mutex_unlock(&file->content_lock);
-	if (r < 0 || !has_pointer)
-		return r;
-
-	struct engine_segment *segment = engine_segment_find(request->engine, &pointer.segment);
-	if (!segment)
-		return -EIO;
-	return change_commit(request, segment, end);
-}
-
-/* The atom is appended here, so O_SYNC takes effect here too. */
-static int file_flush(struct fs_request *request, uint64_t handle)
-{
-	struct staging_file *file = staging_file_of(request->node);
-	bool inherited = staging_file_is_inherited(request, handle);
-	int r = 0;
-
-	if (!inherited && staging_file_is_synchronous(file))
-		return file_fsync(request, handle);
-	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
-	if (inherited)
-		file->inherited = file->changes;
-	else
-		r = settle(request, file);
-	pthread_mutex_unlock(&file->content_lock);
+	const bool is_open = staging_presence(in_of(request->fs)->staging, name) != STAGING_ABSENT;
+	r = names_lookup(request, name, ret);
+	if (is_open)
+		ret->entry_timeout = FS_NEVER;
 	return r;
 }
 
-/* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
-static void drop_oldest(struct fs *fs)
+static bool filter_stored(struct fs *fs, const char *name, struct entry *entry)
 {
-	char name[STAGING_NAME_SIZE];
-	while (staging_drop_oldest(staging_of(fs), name))
-		fs_invalidate_entry(fs, NODE_ATOMS_IN, name);
+	const enum staging_presence presence = staging_presence(in_of(fs)->staging, name);
+
+	if (presence == STAGING_HIDDEN)
+		entry->entry_timeout = FS_NEVER;
+	return presence != STAGING_SHOWN;
 }
 
-/*
- * Appends what was written since the opener's close, unless it was already refused. Frees the
- * staged bytes once they are unreachable, since the kernel may keep the node much longer.
- */
-static void file_release(struct fs_request *request, uint64_t handle, int flags)
+static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		      struct listing *listing)
 {
-	struct staging_file *file = staging_file_of(request->node);
-	int r = 0;
-
-	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
-	/* Append before the release, after which the name can be evicted. */
-	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
-	    file->rejected != file->changes)
-		r = settle(request, file);
-	if (staging_file_release(file, flags) == 0 && !staging_file_shown(file))
-		blob_done(&file->content);
-	pthread_mutex_unlock(&file->content_lock);
-	/* RELEASE cannot return an error. */
-	if (r < 0 && request->err.code < 0)
-		fs_report(request->fs, &request->err);
-	drop_oldest(request->fs);
+	(void)handle;
+	if (offset < STORED_BEGIN && !staging_list(request, offset, listing))
+		return 0;
+	return names_list(request, STORED_BEGIN, offset, filter_stored, listing);
 }
 
-static const struct view view_file = {
-	.name = "new atom",
-	.getattr = staging_file_getattr,
-	.setattr = staging_file_setattr,
-	.open = staging_file_open,
-	.read = staging_file_read,
-	.write = file_write,
-	.flush = file_flush,
-	.fsync = file_fsync,
-	.release = file_release,
-	.any_member = true,
-};
+/* ---- Changing ------------------------------------------------------------------------------- */
 
-/* ---- The directory -------------------------------------------------------------------------- */
-
-static bool has_pointer(const struct node *node, const void *arg)
+/* Shells ignore errors of close(2), so a name that cannot be stored is refused at the open. */
+static int allow(struct fs_request *request, const char *name)
 {
-	const struct engine_pointer *pointer = arg;
-	if (node->view != &view_link)
-		return false;
-	const struct link *link = (const struct link *)node;
-	return link->pointer.offset == pointer->offset &&
-	       uuid_equal(&link->pointer.segment, &pointer->segment);
+	if (!in_name_is_durable(request->fs, name))
+		return 0;
+	if (tree_is_damaged(tree_of(request)))
+		return reterr_set(&request->err, -EROFS,
+				  "atoms/in/%s: the name cannot be stored: the metadata is "
+				  "unreadable; see `protofs status`",
+				  name);
+	return request_check_leader(request);
 }
 
-bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer)
+/* For the same reason, the write reports the quota. */
+static int admit(struct fs_request *request, uint64_t end)
 {
-	return staging_any(staging_of(fs), has_pointer, pointer);
+	return tree_check_quota(tree_of(request), ENGINE_FRAME_HEADER_SIZE + end);
 }
 
-/* Creates the symlink that was deferred while FILE had a temporary name. */
-MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *file)
+static int in_unlink(struct fs_request *request, const char *name)
 {
-	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
-	struct link *link;
-	int r = 0;
+	struct entry entry = {0};
 
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->content_lock);
-	if (file->has_pointer && file->settled == file->changes && staging_file_shown(file) &&
-	    staging_file_name(file, name) == 0 && !is_temporary(name, final)) {
-		r = link_new(request->fs, file, &link);
-		if (r == 0)
-			show_link(request, file, link);
-		if (r == 0 && staging_file_opens(file) == 0)
-			blob_done(&file->content);
-	}
-	pthread_mutex_unlock(&file->content_lock);
+	in_lock(request->fs);
+	int r = names_lookup(request, name, &entry);
+	if (r == 0)
+		r = names_unlink(request, name);
+	/* A follower may have a link from before the filesystem became portable. */
+	if ((r == 0 || r == -ENOENT || fs_follows(request->fs)) &&
+	    staging_unlink(request, name) == 0)
+		r = 0;
+	in_unlock(request->fs);
 	return r;
 }
 
-static int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
+/* Sets the pointer and the size in ATOM. */
+MUST_CHECK static int find_atom(struct fs_request *request, const char *target,
+				struct named_atom *atom)
 {
-	struct staging *dir = staging_of(request->fs);
-	int r = staging_rename(request, from, to, flags);
-	struct node *node = r == 0 ? staging_find(dir, to) : NULL;
-	if (!node)
-		return r;
-	if (node->view == &view_file)
-		r = renamed(request, staging_file_of(node));
-	node_unref(fs_nodes(request->fs), node, 1);
+	char canonical[NAMES_TARGET_SIZE] = "";
+	struct engine_frame frame = {0};
+
+	if (text_parse_pointer(target, &atom->pointer) == 0)
+		(void)names_target(&atom->pointer, canonical);
+	if (strcmp(target, canonical) != 0)
+		return reterr_set(&request->err, -EINVAL,
+				  "atoms/in: the target of a symlink must be ../UUID/OFFSET");
+	struct engine_segment *segment =
+		engine_segment_find(request->engine, &atom->pointer.segment);
+	int r = segment ? engine_frame_at(request->engine, segment, atom->pointer.offset, &frame)
+			: -ENOENT;
+	if (r == -ENOENT || (r == 0 && frame.format >= ENGINE_FORMAT_OURS_MIN))
+		return reterr_set(&request->err, -ENOENT, "atoms/in: there is no atom at %s",
+				  target);
+	atom->size = frame.size;
 	return r;
+}
+
+static int in_symlink(struct fs_request *request, const char *name, const char *target,
+		      struct entry *ret)
+{
+	struct named_atom atom = {
+		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
+
+	if (!fs_is_portable(request->fs))
+		return reterr_set(&request->err, -EPERM,
+				  "atoms/in: only a portable filesystem accepts symbolic links");
+	request_block_unrepeatable(request);
+	int r = find_atom(request, target, &atom);
+	if (r == 0)
+		r = names_put(request, name, &atom);
+	return r < 0 ? r : in_lookup(request, name, ret);
+}
+
+static int store_link(void *arg, const char *name, struct node *node)
+{
+	struct fs_request *request = arg;
+	struct named_atom atom;
+
+	if (!in_link_describe(node, &atom) || !in_name_is_durable(request->fs, name))
+		return 0;
+	int r = names_put(request, name, &atom);
+	if (r < 0 && r != -ENOENT) /* the name of a collected atom is dropped */
+		return r;
+	staging_hide(in_of(request->fs)->staging, name);
+	return 0;
+}
+
+/* Durably stores the links that are in memory, once the filesystem has become portable. */
+static int store_links(struct fs_request *request)
+{
+	if (!fs_is_portable(request->fs) || fs_only_reads(request->fs))
+		return 0;
+	in_lock(request->fs);
+	int r = staging_each(in_of(request->fs)->staging, store_link, request);
+	in_unlock(request->fs);
+	return r < 0 ? r : names_commit(request);
+}
+
+static int in_fsyncdir(struct fs_request *request)
+{
+	const struct fs *fs = request->fs;
+	const bool follows = fs->options.role == FS_ROLE_FOLLOWER;
+
+	/* The names that this member accepted as the leader may be lost. */
+	if (follows && fs->had_role[FS_ROLE_LEADER] && fs_is_portable(fs))
+		return request_check_leader(request);
+	if (fs->options.read_only && !follows)
+		return 0;
+	request_block(request);
+	int r = store_links(request);
+	return r < 0 ? r : change_commit(request, NULL, 0);
 }
 
 static const struct view view_in = {
 	.name = "atoms/in",
-	.getattr = staging_getattr,
+	.getattr = in_getattr,
 	.setattr = staging_setattr,
-	.lookup = staging_lookup,
-	.readdir = staging_readdir,
+	.lookup = in_lookup,
+	.readdir = in_readdir,
+	.fsyncdir = in_fsyncdir,
 	.create = staging_create,
 	.mknod = staging_mknod,
-	.unlink = staging_unlink,
+	.unlink = in_unlink,
+	.symlink = in_symlink,
 	.rename = in_rename,
 	.any_member = true,
 };
+
+/* ---- The module ----------------------------------------------------------------------------- */
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct staging_options options = {
 		.id = NODE_ATOMS_IN,
 		.directory = &view_in,
-		.file = &view_file,
+		.file = &view_in_file,
 		.names_max = NAMES_MAX,
 		.done_max = LINKS_MAX,
 		.size_max = fs_options(fs)->blob_size_max,
 		.mode = 01733,
+		.allow = allow,
+		.admit = admit,
 	};
 	struct atoms_in *in = calloc(1, sizeof(*in));
 	int r = in ? staging_new(fs, &options, &in->staging) : -ENOMEM;
@@ -446,31 +233,10 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	return 0;
 }
 
-static bool is_left(const struct staging_file *file)
-{
-	return file->inherited == file->changes && file->settled != file->changes &&
-	       file->rejected != file->changes;
-}
-
-/*
- * Appends files whose inherited descriptor was closed successfully, but whose RELEASE never came.
- */
 static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
-	const struct atoms_in *in = state;
-	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
-	struct staging_file *file;
-	int result = 0;
-
-	while ((file = staging_any_file(in->staging, is_left)) != NULL) {
-		pthread_mutex_lock(&file->content_lock);
-		int r = settle(&request, file);
-		pthread_mutex_unlock(&file->content_lock);
-		if (r < 0 && result == 0)
-			result = reterr_set(err, r, "%s",
-					    request.err.code ? request.err.text : strerror(-r));
-	}
-	return result;
+	(void)state;
+	return in_file_finish_all(fs, err);
 }
 
 static void module_atoms_in_stop(struct fs *fs, void *state)
@@ -485,4 +251,5 @@ static void module_atoms_in_stop(struct fs *fs, void *state)
 
 const struct module module_atoms_in = {.start = module_atoms_in_start,
 				       .finish = module_atoms_in_finish,
-				       .stop = module_atoms_in_stop};
+				       .stop = module_atoms_in_stop,
+				       .sync = store_links};

@@ -2,12 +2,7 @@
 #ifndef PROTOFS_FS_ATOMS_IN_H
 #define PROTOFS_FS_ATOMS_IN_H
 
-#include <stdbool.h>
-
-struct engine_pointer;
-struct fs;
-
-/* Whether a symlink in atoms/in refers to the atom at POINTER. */
-bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer);
+/* A name with this prefix is never stored, so followers accept it. `protofs put` uses one. */
+#define ATOMS_IN_TRANSIENT ".protofs-"
 
 #endif

@@ -1,33 +1,190 @@
-/* The stored names of atoms; see names.h. */
+/* The stored names of atoms; see names.h. Most requests are forwarded to the tree's view. */
 #include "fs/atoms/names.h"
 
-#include "base/waiting.h"
-#include "fs/atoms/in_state.h"
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
 
-void names_lock(struct fs *fs)
+#include "codec/text.h"
+#include "fs/collect/naming.h"
+#include "fs/core/portable.h"
+#include "fs/posix/tree_node.h"
+#include "tree/dependency.h"
+#include "tree/hidden.h"
+
+size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_TARGET_SIZE])
 {
-	waiting_lock(&atoms_in_of(fs)->lock);
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	return (size_t)snprintf(ret, NAMES_TARGET_SIZE, "../%s/%" PRIu64,
+				uuid_format(&pointer->segment, uuid), pointer->offset);
 }
 
-void names_unlock(struct fs *fs)
+/* Redirects a request for atoms/in to TREE_NAMES until leave(). */
+MUST_CHECK static int enter(struct fs_request *request)
 {
-	pthread_mutex_unlock(&atoms_in_of(fs)->lock);
+	if (!fs_is_portable(request->fs))
+		return -ENOENT;
+	request->id = node_of_tree(TREE_NAMES) | NODE_AUXILIARY;
+	return 0;
 }
 
-void names_watch(struct fs *fs, names_watch_fn *fn, void *arg)
+MUST_CHECK static int enter_to_change(struct fs_request *request)
 {
-	struct atoms_in *in = atoms_in_of(fs);
-
-	names_lock(fs);
-	in->watch = fn;
-	in->watch_arg = arg;
-	names_unlock(fs);
+	int r = request_check_leader(request);
+	return r < 0 ? r : enter(request);
 }
 
-void names_announce(struct fs *fs, const struct engine_pointer *pointer)
+/* Returns R. */
+static int leave(struct fs_request *request, int r)
 {
-	const struct atoms_in *in = atoms_in_of(fs);
+	request->id = NODE_ATOMS_IN;
+	return r;
+}
 
-	if (in->watch)
-		in->watch(in->watch_arg, pointer);
+/* ---- Reading -------------------------------------------------------------------------------- */
+
+int names_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	int r = enter(request);
+	if (r < 0)
+		return r;
+	r = leave(request, view_tree.lookup(request, name, ret));
+	return r == 0 && ret->id == 0 ? -ENOENT : r;
+}
+
+int names_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+{
+	CLEANUP(buf_done) struct buf target = {.max = PATH_MAX + 1};
+	struct entry entry = {0};
+
+	int r = names_lookup(request, name, &entry);
+	if (r == 0)
+		r = tree_readlink(tree_of(request), inode_of(entry.id), &target);
+	if (r == 0)
+		r = buf_append(&target, "", 1);
+	if (r < 0)
+		return r;
+	return text_parse_pointer((const char *)target.data, ret) < 0 ? -EINVAL : 0;
+}
+
+int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
+	       view_tree_filter_fn *filter, struct listing *listing)
+{
+	int r = enter(request);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	return leave(request, view_tree_list_filtered(request, base, offset, filter, listing));
+}
+
+uint64_t names_modified_ns(struct fs_request *request)
+{
+	struct tree_attr attr;
+
+	if (!fs_is_portable(request->fs) ||
+	    tree_attr(tree_for_metadata(request), TREE_NAMES, &attr) < 0)
+		return 0;
+	return (uint64_t)attr.ctime_ns;
+}
+
+/* ---- Changing ------------------------------------------------------------------------------- */
+
+MUST_CHECK static int make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+{
+	char target[NAMES_TARGET_SIZE];
+	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
+	struct tree_new wanted = {.parent = TREE_NAMES,
+				  .name = name,
+				  .mode = S_IFLNK | 0777,
+				  .uid = atom->uid,
+				  .gid = atom->gid,
+				  .target = target,
+				  .mtime_ns = &mtime_ns};
+	struct tree_attr made;
+
+	(void)names_target(&atom->pointer, target);
+	int r = tree_make(tree, &wanted, &made);
+	if (r != -EEXIST)
+		return r;
+	wanted.name = NULL;
+	r = tree_make(tree, &wanted, &made);
+	if (r == 0)
+		r = tree_hold(tree, made.inode);
+	if (r < 0)
+		return r;
+	r = tree_link_over(tree, made.inode, TREE_NAMES, name);
+	tree_release(tree, made.inode);
+	return r;
+}
+
+int names_put(struct fs_request *request, const char *name, const struct named_atom *atom)
+{
+	const struct remote_caller caller = request_caller(request);
+	struct tree *tree = tree_of(request);
+
+	int r = request_check_leader(request);
+	if (r < 0)
+		return r;
+	naming_begin(fs_naming(request->fs));
+	const struct engine_position end = {
+		.segment = engine_segment_find(request->engine, &atom->pointer.segment),
+		.length = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + atom->size};
+	r = end.segment ? tree_depend_on(tree, &end, &caller, &request->err) : -ENOENT;
+	if (r == 0)
+		r = make_link(tree, name, atom);
+	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
+	return r;
+}
+
+int names_unlink(struct fs_request *request, const char *name)
+{
+	int r = enter_to_change(request);
+	return r < 0 ? r : leave(request, view_tree.unlink(request, name));
+}
+
+/* A collection's scan may miss a name that moves, so the collection is told of its atom. */
+struct moving {
+	struct engine_pointer pointer;
+	bool is_atom;
+};
+
+/* Call moving_end() also after an error. */
+MUST_CHECK static int moving_begin(struct fs_request *request, const char *name, struct moving *ret)
+{
+	naming_begin(fs_naming(request->fs));
+	int r = names_resolve(request, name, &ret->pointer);
+	ret->is_atom = r == 0;
+	return r == -EINVAL ? 0 : r;
+}
+
+static void moving_end(struct fs_request *request, const struct moving *moving)
+{
+	naming_end(fs_naming(request->fs), moving->is_atom ? &moving->pointer : NULL);
+}
+
+int names_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
+{
+	const bool exchange = flags & RENAME_EXCHANGE;
+	struct moving source, target = {0};
+
+	int r = moving_begin(request, from, &source);
+	const int second = exchange ? moving_begin(request, to, &target) : 0;
+	if (r == 0)
+		r = second < 0 ? second : enter_to_change(request);
+	if (r == 0)
+		r = leave(request, view_tree.move(request, from, request->id, to, flags));
+	if (exchange)
+		moving_end(request, &target);
+	moving_end(request, &source);
+	return r;
+}
+
+int names_commit(struct fs_request *request)
+{
+	const struct remote_caller caller = request_caller(request);
+
+	if (!fs_is_portable(request->fs) || fs_only_reads(request->fs))
+		return 0;
+	return tree_sync(tree_of(request), TREE_TOP, &caller, &request->err);
 }

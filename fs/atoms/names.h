@@ -1,26 +1,49 @@
 /*
  * The stored names of a portable filesystem: symlinks to ../<uuid>/<offset> in a hidden directory of
- * the tree, which atoms/in and .protofs/data/atoms/in both show.
+ * the tree. Each depends on its atom (tree/dependency.h), and keeps it from `gc --atoms`.
  *
- * One lock serializes their changes with each other, and with the removal of segments by `gc --atoms`.
- * It nests inside a staged file's content_lock, and is held across calls of the tree and the engine.
+ * A filesystem that is not portable has none. The functions that change names may block, and return
+ * -EROFS on a follower.
  */
 #ifndef PROTOFS_FS_ATOMS_NAMES_H
 #define PROTOFS_FS_ATOMS_NAMES_H
 
 #include "engine/engine.h"
-#include "fs/core/view.h"
+#include "fs/posix/view_tree.h"
 
-void names_lock(struct fs *fs);
-void names_unlock(struct fs *fs);
+/* What a name holds. */
+struct named_atom {
+	struct engine_pointer pointer;
+	uint64_t size; /* of the payload */
+	mode_t mode;   /* only names in memory keep it */
+	uid_t uid;
+	gid_t gid;
+	uint64_t mtime_ns;
+};
 
-/*
- * From now on, FN is called under the lock with the atom of each name that is created or renamed. So a
- * later scan of the directory, together with FN, misses no name. One watcher at a time; NULL ends it.
- */
-typedef void names_watch_fn(void *arg, const struct engine_pointer *pointer);
-void names_watch(struct fs *fs, names_watch_fn *fn, void *arg);
-/* Tells the watcher of a name for POINTER. Call it under the same hold of the lock as the change. */
-void names_announce(struct fs *fs, const struct engine_pointer *pointer);
+enum { NAMES_TARGET_SIZE = 3 + UUID_TEXT_LENGTH + 1 + 20 + 1 };
+
+/* Formats the target of a symlink to POINTER, and returns its length. */
+size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_TARGET_SIZE]);
+
+/* -ENOENT. */
+MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
+/* -ENOENT; -EINVAL if NAME is not a symlink to an atom. */
+MUST_CHECK int names_resolve(struct fs_request *request, const char *name,
+			     struct engine_pointer *ret);
+/* As view_tree_list_filtered(). */
+MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
+			  view_tree_filter_fn *filter, struct listing *listing);
+/* When a name last changed, or 0 if that is unknown. */
+uint64_t names_modified_ns(struct fs_request *request);
+
+/* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
+MUST_CHECK int names_put(struct fs_request *request, const char *name,
+			 const struct named_atom *atom);
+MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
+MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,
+			    unsigned flags);
+/* Makes all names and their atoms durable. */
+MUST_CHECK int names_commit(struct fs_request *request);
 
 #endif

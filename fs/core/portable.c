@@ -28,7 +28,14 @@ int fs_make_portable(struct fs_request *request)
 		r = engine_check_writable(request->engine, &request->err);
 	if (r == 0)
 		r = properties->change(properties->arg, tree, FS_MAKE_PORTABLE, &request->err);
-	return r < 0 ? r : tree_sync(tree, TREE_SPACE, &caller, &request->err);
+	if (r == 0)
+		r = tree_sync(tree, TREE_SPACE, &caller, &request->err);
+	return r < 0 ? r : fs_store_names(request);
+}
+
+int fs_store_names(struct fs_request *request)
+{
+	return request->fs->modules[FS_MODULE_ATOMS_IN]->sync(request);
 }
 
 struct naming *fs_naming(struct fs *fs)

@@ -15,6 +15,8 @@ bool fs_is_portable(const struct fs *fs);
  * -EROFS; -EEXIST a file hides .protofs; -EPERM a member of the cluster needs an upgrade.
  */
 MUST_CHECK int fs_make_portable(struct fs_request *request);
+/* Call after the property may have been set another way: stores the names that are in memory. */
+MUST_CHECK int fs_store_names(struct fs_request *request);
 
 /* Lives as long as FS. */
 struct naming *fs_naming(struct fs *fs);

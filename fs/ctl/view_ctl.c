@@ -28,6 +28,7 @@
 #include "base/clock.h"
 #include "engine/engine.h"
 #include "fs/core/files/text.h"
+#include "fs/core/portable.h"
 #include "fs/core/programs.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
@@ -269,6 +270,8 @@ static int do_config(struct fs_request *request, const char *text)
 	if (r == 0)
 		r = properties->change(properties->arg, tree, text, &request->err);
 	scrubber_wake(ctl_of(request->fs)->scrubber);
+	if (r == 0)
+		r = fs_store_names(request);
 	if (r == 0) /* a higher durability also covers the earlier writes */
 		r = sync_all(request);
 	return r < 0 || !cloud ? r : cloud->flush(cloud->arg, &caller, &request->err);

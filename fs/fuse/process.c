@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -47,6 +48,12 @@ static uint64_t status_number(const char *text, const char *key, int base)
 int process_of_thread(pid_t tid, pid_t *ret)
 {
 	char text[STATUS_SIZE];
+
+	/* Signal 0 only tests whether TID is the main thread, which is much faster than /proc. */
+	if (tid > 0 && (syscall(SYS_tgkill, tid, tid, 0) == 0 || errno == EPERM)) {
+		*ret = tid;
+		return 0;
+	}
 	int r = proc_read(tid, "status", text);
 	if (r < 0)
 		return r;

@@ -107,7 +107,7 @@ static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mod
 }
 
 static bool list_batch(struct fs_request *request, const struct batch *batch, uint64_t base,
-		       struct listing *listing)
+		       view_tree_filter_fn *filter, struct listing *listing)
 {
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
@@ -119,6 +119,8 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 		if (listing_wants_attr(listing) &&
 		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
 			tree_node_entry(request, &attr, &entry);
+		if (filter && !filter(request->fs, listed->name, &entry))
+			continue;
 		if (!listing_add(listing, listed->name, &entry, base + listed->position))
 			return false;
 	}
@@ -127,6 +129,12 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 
 int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 		   struct listing *listing)
+{
+	return view_tree_list_filtered(request, base, offset, NULL, listing);
+}
+
+int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t offset,
+			    view_tree_filter_fn *filter, struct listing *listing)
 {
 	uint64_t after = offset > base ? offset - base : 0;
 	struct batch batch;
@@ -140,7 +148,7 @@ int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 		if (batch.count == 0)
 			break;
 		after = batch.entries[batch.count - 1].position;
-		full = !list_batch(request, &batch, base, listing);
+		full = !list_batch(request, &batch, base, filter, listing);
 	}
 	return r;
 }

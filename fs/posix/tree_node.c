@@ -90,7 +90,8 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 		ret->entry_timeout = FS_NEVER;
 		ret->attr_timeout = FS_BRIEFLY;
 	}
-	if (!node_is_auxiliary(ret->id))
+	/* An auxiliary symlink is the name of an atom, and has an owner. */
+	if (!node_is_auxiliary(ret->id) || S_ISLNK(attr->mode))
 		return;
 	/*
 	 * Another module owns the name of an auxiliary file, and can rebind it unknown to the

@@ -4,12 +4,14 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "fs/core/cluster/change.h"
+#include "fs/fuse/process.h"
 #include "fs/staging/internal.h"
 
 static bool writes(int flags)
@@ -100,7 +102,12 @@ unsigned staging_file_release(struct staging_file *file, int flags)
 	unsigned left = --file->opens;
 	if (writes(flags))
 		file->writers--;
+	struct node *dropped = left == 0 && file->name && file->name->hidden
+				       ? staging_take_out(file->dir, file->name)
+				       : NULL;
 	pthread_mutex_unlock(&file->dir->lock);
+	if (dropped)
+		node_unref(fs_nodes(file->dir->fs), dropped, 1);
 	return left;
 }
 
@@ -128,7 +135,7 @@ int staging_file_name(struct staging_file *file, char text[static STAGING_NAME_S
 bool staging_file_shown(struct staging_file *file)
 {
 	pthread_mutex_lock(&file->dir->lock);
-	bool shown = file->name && file->name->node == &file->node;
+	bool shown = file->name && !file->name->hidden && file->name->node == &file->node;
 	pthread_mutex_unlock(&file->dir->lock);
 	return shown;
 }
@@ -164,6 +171,29 @@ bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle
 	       request_process(request, &process) == 0 && handle != (uint64_t)process;
 }
 
+static void move_copy(struct staging_file *file, enum staging_copy from, enum staging_copy to)
+{
+	(void)atomic_compare_exchange_strong(&file->copy, &from, to);
+}
+
+bool staging_file_abort_if_killed(const struct fs_request *request)
+{
+	if (!process_was_killed(request->pid))
+		return false;
+	atomic_store(&staging_file_of(request->node)->copy, STAGING_COPY_ABORTED);
+	return true;
+}
+
+int staging_file_check_whole(const struct staging_file *file, struct reterr *why)
+{
+	if (file->gap.error < 0)
+		return reterr_set(why, file->gap.error, "a write at byte %" PRIu64 " has failed",
+				  file->gap.start);
+	if (atomic_load(&file->copy) != STAGING_COPY_INTACT)
+		return reterr_set(why, -EIO, "its writer was killed");
+	return 0;
+}
+
 int staging_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
@@ -172,8 +202,10 @@ int staging_file_getattr(struct fs_request *request, const uint64_t *handle, str
 	return 0;
 }
 
-int staging_file_truncate(struct fs_request *request, struct staging_file *file, uint64_t size)
+MUST_CHECK static int resize(struct fs_request *request, struct staging_file *file, uint64_t size)
 {
+	if (size == 0)
+		move_copy(file, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED);
 	request_block(request);
 	pthread_mutex_lock(&file->content_lock);
 	int r = blob_truncate(&file->content, size);
@@ -195,7 +227,7 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 	if (setting->valid & SET_SIZE) {
 		if (setting->attr.st_size < 0)
 			return -EINVAL;
-		int r = staging_file_truncate(request, file, (uint64_t)setting->attr.st_size);
+		int r = resize(request, file, (uint64_t)setting->attr.st_size);
 		if (r < 0)
 			return r;
 	}
@@ -215,12 +247,19 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 	return staging_file_getattr(request, handle, ret);
 }
 
+int staging_file_reopen(struct fs_request *request, struct staging_file *file, int flags)
+{
+	if (writes(flags))
+		move_copy(file, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED);
+	return flags & O_TRUNC ? resize(request, file, 0) : 0;
+}
+
 int staging_file_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct staging_file *file = staging_file_of(request->node);
 	int r = writes(flags) ? change_check(request) : 0;
-	if (r == 0 && (flags & O_TRUNC))
-		r = staging_file_truncate(request, file, 0);
+	if (r == 0)
+		r = staging_file_reopen(request, file, flags);
 	if (r < 0)
 		return r;
 	staging_file_opened(request, file, flags, ret);
@@ -266,9 +305,12 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 
 	(void)handle;
 	(void)flags;
+	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
 	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->content_lock);
-	int r = blob_write(&file->content, data, size, offset);
+	int r = file->dir->options.admit(request, offset + size);
+	if (r == 0)
+		r = blob_write(&file->content, data, size, offset);
 	file->changes++;
 	update_gap(&file->gap, offset, offset + size, r);
 	atomic_store(&file->size, file->content.size);

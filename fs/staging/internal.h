@@ -12,6 +12,7 @@ struct staging_name {
 	struct node *node; /* holds one reference */
 	/* The staged file: NODE, or the one that NODE replaced. Cleared when the file is freed. */
 	struct staging_file *file;
+	bool hidden; /* see staging_hide() */
 	struct hash_link link;
 	struct staging_name *prev, *next; /* in the order of positions */
 };
@@ -36,15 +37,19 @@ struct staging {
 /* Associates NAME with FILE, which may be NULL. The caller holds the lock. */
 void staging_name_set_file(struct staging_name *name, struct staging_file *file);
 
+/* Removes NAME, and returns its node with the name's reference. The caller holds the lock. */
+struct node *staging_take_out(struct staging *dir, struct staging_name *name);
+
 /* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
 MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
 				struct staging_file **ret);
 void staging_unref(struct staging *dir);
 
+/* Prepares an existing file for an open with FLAGS. */
+MUST_CHECK int staging_file_reopen(struct fs_request *request, struct staging_file *file,
+				   int flags);
 /* Counts a new descriptor, and fills in RET. */
 void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
 			 struct opened *ret);
-MUST_CHECK int staging_file_truncate(struct fs_request *request, struct staging_file *file,
-				     uint64_t size);
 
 #endif

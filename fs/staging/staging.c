@@ -30,7 +30,8 @@ static void box_changed(struct staging *dir)
 /* Takes NAME off the table and the list. With the lock held. */
 static void unlist(struct staging *dir, struct staging_name *name)
 {
-	box_changed(dir);
+	if (!name->hidden)
+		box_changed(dir);
 	hash_table_remove(&dir->by_text, &name->link);
 	*(name->prev ? &name->prev->next : &dir->first) = name->next;
 	*(name->next ? &name->next->prev : &dir->last) = name->prev;
@@ -52,11 +53,7 @@ static void enlist(struct staging *dir, struct staging_name *name)
 	dir->count++;
 }
 
-/*
- * Takes NAME out; its node is returned, with the reference that the name held. With the lock
- * held.
- */
-static struct node *take_out(struct staging *dir, struct staging_name *name)
+struct node *staging_take_out(struct staging *dir, struct staging_name *name)
 {
 	struct node *node = name->node;
 	dir->done -= is_done(name) ? 1 : 0;
@@ -89,7 +86,7 @@ void staging_free(struct staging *dir)
 		return;
 	pthread_mutex_lock(&dir->lock);
 	while ((name = dir->first)) {
-		struct node *node = take_out(dir, name);
+		struct node *node = staging_take_out(dir, name);
 		pthread_mutex_unlock(&dir->lock);
 		node_unref(fs_nodes(dir->fs), node, 1);
 		pthread_mutex_lock(&dir->lock);
@@ -105,7 +102,7 @@ struct node *staging_find(struct staging *dir, const char *text)
 {
 	pthread_mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
-	struct node *node = name ? name->node : NULL;
+	struct node *node = name && !name->hidden ? name->node : NULL;
 	if (node)
 		node_ref(node, 1);
 	pthread_mutex_unlock(&dir->lock);
@@ -122,6 +119,7 @@ bool staging_replace(struct staging_file *file, struct node *node)
 		dir->done += is_done(file->name) ? 0 : 1;
 		old = file->name->node;
 		file->name->node = node;
+		file->name->hidden = false;
 	}
 	pthread_mutex_unlock(&dir->lock);
 	if (old)
@@ -136,7 +134,7 @@ void staging_drop(struct staging *dir, const char *text, const struct node *node
 	pthread_mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	if (name && name->node == node) {
-		dropped = take_out(dir, name);
+		dropped = staging_take_out(dir, name);
 	}
 	pthread_mutex_unlock(&dir->lock);
 	if (dropped)
@@ -153,7 +151,7 @@ bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]
 		name = name->next;
 	if (name) {
 		memcpy(ret, name->text, STAGING_NAME_SIZE);
-		dropped = take_out(dir, name);
+		dropped = staging_take_out(dir, name);
 	}
 	pthread_mutex_unlock(&dir->lock);
 	if (dropped)
@@ -171,16 +169,30 @@ size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 	return count;
 }
 
-bool staging_any(struct staging *dir, bool (*match)(const struct node *node, const void *arg),
-		 const void *arg)
+enum staging_presence staging_presence(struct staging *dir, const char *text)
 {
-	bool any = false;
+	pthread_mutex_lock(&dir->lock);
+	const struct staging_name *name = find(dir, text);
+	const enum staging_presence presence = !name          ? STAGING_ABSENT
+					       : name->hidden ? STAGING_HIDDEN
+							      : STAGING_SHOWN;
+	pthread_mutex_unlock(&dir->lock);
+	return presence;
+}
+
+void staging_hide(struct staging *dir, const char *text)
+{
+	struct node *dropped = NULL;
 
 	pthread_mutex_lock(&dir->lock);
-	for (struct staging_name *name = dir->first; name && !any; name = name->next)
-		any = match(name->node, arg);
+	struct staging_name *name = find(dir, text);
+	if (name && name->file && name->file->opens > 0)
+		name->hidden = true;
+	else if (name)
+		dropped = staging_take_out(dir, name);
 	pthread_mutex_unlock(&dir->lock);
-	return any;
+	if (dropped)
+		node_unref(fs_nodes(dir->fs), dropped, 1);
 }
 
 struct staging_file *staging_any_file(struct staging *dir,
@@ -263,7 +275,7 @@ static size_t names_after(struct staging *dir, uint64_t after, struct listed *li
 		name = name->prev;
 	for (; name && n < count; name = name->next) {
 		dir->listed = name;
-		if (name->position <= after)
+		if (name->position <= after || name->hidden)
 			continue;
 		memcpy(listed[n].text, name->text, STAGING_NAME_SIZE);
 		listed[n].position = name->position;
@@ -275,8 +287,19 @@ static size_t names_after(struct staging *dir, uint64_t after, struct listed *li
 	return n;
 }
 
-int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
-		    struct listing *listing)
+int staging_each(struct staging *dir, staging_name_fn *fn, void *arg)
+{
+	struct listed listed = {.position = 0};
+	int r = 0;
+
+	while (r == 0 && names_after(dir, listed.position, &listed, 1) == 1) {
+		r = fn(arg, listed.text, listed.node);
+		node_unref(fs_nodes(dir->fs), listed.node, 1);
+	}
+	return r;
+}
+
+bool staging_list(struct fs_request *request, uint64_t offset, struct listing *listing)
 {
 	struct staging *dir = dir_of(request);
 	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
@@ -284,7 +307,6 @@ int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset
 	bool fits = true;
 	size_t n = BATCH;
 
-	(void)handle;
 	while (fits && n == BATCH) {
 		n = names_after(dir, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
@@ -296,6 +318,14 @@ int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset
 			node_unref(fs_nodes(request->fs), listed[i].node, 1);
 		}
 	}
+	return fits;
+}
+
+int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		    struct listing *listing)
+{
+	(void)handle;
+	(void)staging_list(request, offset, listing);
 	return 0;
 }
 
@@ -311,6 +341,11 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 
 	pthread_mutex_lock(&dir->lock);
 	struct staging_name *there = find(dir, text);
+	struct node *dropped = NULL;
+	if (there && there->hidden) { /* the lookup has found its result gone */
+		dropped = staging_take_out(dir, there);
+		there = NULL;
+	}
 	int r = there ? -EEXIST : 0;
 	if (there) {
 		*ret = there->node;
@@ -324,6 +359,8 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 		name = NULL;
 	}
 	pthread_mutex_unlock(&dir->lock);
+	if (dropped)
+		node_unref(fs_nodes(dir->fs), dropped, 1);
 	free(name);
 	return r;
 }
@@ -332,10 +369,10 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 MUST_CHECK static int open_existing(struct fs_request *request, struct node *node, int flags,
 				    struct entry *ret, struct opened *ret_opened)
 {
-	if (!ret_opened || flags & O_EXCL || node->view->open != staging_file_open)
+	if (!ret_opened || flags & O_EXCL || node->view != dir_of(request)->options.file)
 		return -EEXIST;
 	struct staging_file *file = staging_file_of(node);
-	int r = flags & O_TRUNC ? staging_file_truncate(request, file, 0) : 0;
+	int r = staging_file_reopen(request, file, flags);
 	if (r < 0)
 		return r;
 	staging_file_opened(request, file, flags, ret_opened);
@@ -391,7 +428,7 @@ int staging_unlink(struct fs_request *request, const char *text)
 	pthread_mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	if (name)
-		node = take_out(dir, name);
+		node = staging_take_out(dir, name);
 	pthread_mutex_unlock(&dir->lock);
 	if (!node)
 		return -ENOENT;
@@ -420,6 +457,36 @@ static void rename_to(struct staging *dir, struct staging_name *name, const char
 	enlist(dir, name); /* at the end: a concurrent listing may repeat it, but not miss it */
 }
 
+/* Either name may be absent. Returns the node that TO had, if it was replaced. With the lock held. */
+static struct node *move(struct staging *dir, const char *from, const char *to, bool exchange)
+{
+	struct staging_name *source = find(dir, from), *target = find(dir, to);
+	struct node *dropped = NULL;
+
+	if (source == target)
+		return NULL;
+	if (exchange && source && target) {
+		swap(source, target);
+		return NULL;
+	}
+	if (target && exchange)
+		rename_to(dir, target, from);
+	else if (target)
+		dropped = staging_take_out(dir, target);
+	if (source)
+		rename_to(dir, source, to);
+	return dropped;
+}
+
+void staging_follow_rename(struct staging *dir, const char *from, const char *to, bool exchange)
+{
+	pthread_mutex_lock(&dir->lock);
+	struct node *dropped = move(dir, from, to, exchange);
+	pthread_mutex_unlock(&dir->lock);
+	if (dropped)
+		node_unref(fs_nodes(dir->fs), dropped, 1);
+}
+
 int staging_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	struct staging *dir = dir_of(request);
@@ -439,13 +506,8 @@ int staging_rename(struct fs_request *request, const char *from, const char *to,
 		r = -ENOENT;
 	} else if (target && flags & RENAME_NOREPLACE) {
 		r = -EEXIST;
-	} else if (flags & RENAME_EXCHANGE) {
-		if (source != target)
-			swap(source, target);
-	} else if (source != target) {
-		if (target)
-			dropped = take_out(dir, target);
-		rename_to(dir, source, to);
+	} else {
+		dropped = move(dir, from, to, flags & RENAME_EXCHANGE);
 	}
 	pthread_mutex_unlock(&dir->lock);
 	if (dropped)

@@ -5,6 +5,7 @@
  *
  * A name refers first to a struct staging_file, and later to the node of the result. The file keeps
  * its name until an unlink or rename, so a later write through a descriptor can replace the result.
+ * If the result is kept elsewhere, the name is hidden instead, and disappears at the last close.
  *
  * Lock order: a file's content_lock, then the directory's lock. content_lock is held across engine
  * calls, so call request_block() first. Only wal/in takes two: the segment's, then its .sum's.
@@ -22,7 +23,16 @@
 struct staging;
 struct staging_name;
 
-/* The copy that fills a file of wal/in; fs/wal/in.c has the transitions. */
+/*
+ * The copy that fills a file. The content is converted only if the copy is INTACT and has no gap.
+ *
+ *   INTACT --a writer is killed--> ABORTED --open for writing, or emptying--> REOPENED
+ *      ^                                                                          |
+ *      +---------------- a write: the copy is resumed or repeated ----------------+
+ *
+ * Once the request of a killed process blocks, it may be answered early and overtaken by the next
+ * one. So a request changes the state before it blocks.
+ */
 enum staging_copy { STAGING_COPY_INTACT, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED };
 
 /* The range that holds all failed writes which were not repeated. Zeroed: there are none. */
@@ -36,6 +46,7 @@ struct staging_file {
 	struct staging *dir;
 	atomic_uint_least64_t size; /* of the content; readable without content_lock */
 	_Atomic enum staging_copy copy;
+	_Atomic pid_t last_writer; /* atoms/in: a process, or 0 if unknown */
 
 	/* Protects the fields up to ENTERED. */
 	pthread_mutex_t content_lock;
@@ -47,7 +58,6 @@ struct staging_file {
 	/* atoms/in: the atom that the content became, if HAS_POINTER */
 	bool has_pointer;
 	struct engine_pointer pointer;
-	uint64_t frame_size;
 	uint64_t rejected; /* the value of CHANGES when the content was refused */
 	bool entered;      /* wal/in: the content became a segment */
 
@@ -76,6 +86,8 @@ struct staging_options {
 	mode_t mode;       /* initial mode of the directory */
 	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
 	int (*allow)(struct fs_request *request, const char *name);
+	/* Returns 0 if a write may end at offset END, else -errno. Called with content_lock. */
+	int (*admit)(struct fs_request *request, uint64_t end);
 };
 
 /* Creates the directory and adds it to the mount. -ENOMEM. */
@@ -93,6 +105,8 @@ int staging_setattr(struct fs_request *request, const uint64_t *handle,
 int staging_lookup(struct fs_request *request, const char *name, struct entry *ret);
 int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		    struct listing *listing);
+/* Lists the names after OFFSET, and returns whether all of them fit. */
+bool staging_list(struct fs_request *request, uint64_t offset, struct listing *listing);
 int staging_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		   struct entry *ret, struct opened *ret_opened);
 /* tar uses mknod(2) for files with extended attributes. */
@@ -119,6 +133,10 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 #define STAGING_READER UINT64_MAX
 /* Whether REQUEST comes from another process than the one that opened HANDLE. False if that is unknown. */
 bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle);
+/* Call in FLUSH, before it blocks. If the caller was killed, aborts the copy and returns true. */
+bool staging_file_abort_if_killed(const struct fs_request *request);
+/* Returns 0, or why the content is incomplete. WHY can be NULL. The caller holds content_lock. */
+MUST_CHECK int staging_file_check_whole(const struct staging_file *file, struct reterr *why);
 /* What stat(2) shows of it. */
 void staging_file_attr(struct staging_file *file, struct stat *ret);
 /* Whether the file's name still leads to the file: it was not unlinked, and did not become something else. */
@@ -143,7 +161,7 @@ MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STA
  */
 MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
 
-/* Returns the node of NAME with a new reference, or NULL. */
+/* Returns the node of NAME with a new reference, or NULL if it is absent or hidden. */
 struct node *staging_find(struct staging *dir, const char *name);
 
 /* Returns how many names there are, and the first one in RET. */
@@ -162,8 +180,15 @@ struct staging_file *staging_any_file(struct staging *dir,
 /* Removes NAME if it still leads to NODE. */
 void staging_drop(struct staging *dir, const char *name, const struct node *node);
 
-/* Whether MATCH accepts any node. MATCH runs under the directory's lock. */
-bool staging_any(struct staging *dir, bool (*match)(const struct node *node, const void *arg),
-		 const void *arg);
+enum staging_presence { STAGING_ABSENT, STAGING_SHOWN, STAGING_HIDDEN };
+enum staging_presence staging_presence(struct staging *dir, const char *name);
+/* Hides NAME while its file is open, and then removes it. */
+void staging_hide(struct staging *dir, const char *name);
+/* Repeats a rename or EXCHANGE of results that are kept elsewhere. Either name may be absent. */
+void staging_follow_rename(struct staging *dir, const char *from, const char *to, bool exchange);
+
+/* Calls FN without locks for each name that is shown, oldest first, and returns its first error. */
+typedef int staging_name_fn(void *arg, const char *name, struct node *node);
+MUST_CHECK int staging_each(struct staging *dir, staging_name_fn *fn, void *arg);
 
 #endif

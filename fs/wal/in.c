@@ -12,14 +12,6 @@
  * that completes a pair imports it and returns any error. Descriptors that outlive the opener
  * complete the file at the last release, whose errors reach only .ctl/errors.
  *
- *   INTACT --a writer is killed, or a write fails--> ABORTED --open for writing--> REOPENED
- *      ^                                                                              |
- *      +--------- a write: the .sum decides whether the copy was resumed well --------+
- *
- * Emptying the file counts as reopening it. Only an INTACT copy can become complete. Once the
- * request of a killed process blocks, it may be answered early and overtaken by the next one. So
- * a request changes the state before it blocks.
- *
  * Lock order: import_lock, the segment file's content_lock, that of its .sum, the directory's lock.
  */
 #include "fs/wal/in.h"
@@ -37,7 +29,6 @@
 #include "codec/point_file.h"
 #include "engine/damage.h"
 #include "fs/core/view.h"
-#include "fs/fuse/process.h"
 #include "fs/space/space.h"
 #include "fs/staging/staging.h"
 #include "fs/wal/entered.h"
@@ -450,16 +441,11 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 	return r < 0 ? r : 0;
 }
 
-static void move_copy(struct staging_file *file, enum staging_copy from, enum staging_copy to)
-{
-	(void)atomic_compare_exchange_strong(&file->copy, &from, to);
-}
-
 /* Makes a changed, intact copy complete, and returns whether it did. Needs content_lock. */
 static bool settle(struct staging_file *file)
 {
 	if (file->settled == file->changes || file->content.size == 0 || file->entered ||
-	    atomic_load(&file->copy) != STAGING_COPY_INTACT)
+	    staging_file_check_whole(file, NULL) < 0)
 		return false;
 	file->settled = file->changes;
 	return true;
@@ -469,13 +455,8 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
 
-	if (handle == STAGING_READER)
-		return 0;
-	if (process_was_killed(request->pid)) {
-		atomic_store(&file->copy, STAGING_COPY_ABORTED);
-		return 0;
-	}
-	if (staging_file_is_inherited(request, handle))
+	if (handle == STAGING_READER || staging_file_abort_if_killed(request) ||
+	    staging_file_is_inherited(request, handle))
 		return 0;
 	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->content_lock);
@@ -484,37 +465,10 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	return complete ? named(request, file) : 0;
 }
 
-static int file_open(struct fs_request *request, int flags, struct opened *ret)
+static int admit(struct fs_request *request, uint64_t end)
 {
-	if ((flags & O_ACCMODE) != O_RDONLY)
-		move_copy(staging_file_of(request->node), STAGING_COPY_ABORTED,
-			  STAGING_COPY_REOPENED);
-	return staging_file_open(request, flags, ret);
-}
-
-static int file_setattr(struct fs_request *request, const uint64_t *handle,
-			const struct setting *setting, struct entry *ret)
-{
-	if ((setting->valid & SET_SIZE) && setting->attr.st_size == 0)
-		move_copy(staging_file_of(request->node), STAGING_COPY_ABORTED,
-			  STAGING_COPY_REOPENED);
-	return staging_file_setattr(request, handle, setting, ret);
-}
-
-static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
-		      size_t size, uint64_t offset)
-{
-	struct staging_file *file = staging_file_of(request->node);
-
-	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
-	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->content_lock);
-	bool entered = file->entered;
-	pthread_mutex_unlock(&file->content_lock);
-	int r = entered ? -EROFS : staging_file_write(request, handle, flags, data, size, offset);
-	if (r < 0)
-		atomic_store(&file->copy, STAGING_COPY_ABORTED);
-	return r;
+	(void)end;
+	return staging_file_of(request->node)->entered ? -EROFS : 0;
 }
 
 /*
@@ -561,10 +515,10 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 static const struct view view_file = {
 	.name = "segment to be restored",
 	.getattr = staging_file_getattr,
-	.setattr = file_setattr,
-	.open = file_open,
+	.setattr = staging_file_setattr,
+	.open = staging_file_open,
 	.read = staging_file_read,
-	.write = file_write,
+	.write = staging_file_write,
 	.flush = file_flush,
 	.fsync = file_fsync,
 	.release = file_release,
@@ -621,6 +575,7 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 		.size_max = ENGINE_FOREIGN_LENGTH_MAX + ENGINE_FRAME_HEADER_SIZE,
 		.mode = 0700,
 		.allow = allow,
+		.admit = admit,
 	};
 	struct wal_in *in = calloc(1, sizeof(*in));
 	int r = in ? staging_new(fs, &options, &in->dir) : -ENOMEM;

@@ -207,11 +207,24 @@ int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *re
 	return r < 0 ? r : append(log, txn, ret);
 }
 
+int log_append_frame(struct tree_log *log, uint8_t format, const struct iovec *payload)
+{
+	uint64_t offset;
+
+	int r = log->segment ? 0 : log_begin(log);
+	if (r < 0)
+		return r;
+	r = engine_segment_atom(log->engine, log->segment->engine, format, payload, 1, &offset);
+	if (r == 0)
+		log->end = offset + ENGINE_FRAME_HEADER_SIZE + payload->iov_len;
+	return r;
+}
+
 /* ---- Committing ------------------------------------------------------------------------------ */
 
-enum { OPEN_SEGMENTS_MAX = 2 };
+enum { OPEN_SEGMENTS_MAX = 3 };
 
-/* Under log.lock: lists the log's end and DATA_LENGTH in the data segment. Returns the count. */
+/* Under log.lock: lists the log's end, DATA_LENGTH of the data, and the atoms. Returns the count. */
 static size_t open_positions(const struct tree_log *log, uint64_t data_length,
 			     struct engine_position ret[static OPEN_SEGMENTS_MAX])
 {
@@ -223,6 +236,8 @@ static size_t open_positions(const struct tree_log *log, uint64_t data_length,
 	if (log->data && data_length)
 		ret[count++] = (struct engine_position){.segment = log->data->engine,
 							.length = data_length};
+	if (log->atoms.segment)
+		ret[count++] = log->atoms;
 	return count;
 }
 

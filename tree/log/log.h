@@ -57,7 +57,8 @@ struct tree_log {
 	struct replay_point replay; /* zero until the first log segment exists */
 	struct buf adopted; /* unlogged transactions of tree_adopt(): {u32 size, items} each */
 	uint64_t adopted_count;
-	uint64_t data_referenced; /* transactions point into DATA up to this offset */
+	uint64_t data_referenced;     /* transactions point into DATA up to this offset */
+	struct engine_position atoms; /* the newest dependency, or zero */
 
 	pthread_mutex_t data_lock; /* serializes appends to DATA */
 	struct tree_segment *data; /* the open data segment; changed under both locks */
@@ -140,6 +141,8 @@ MUST_CHECK int log_commit(struct tree_log *log, bool all_data, const struct remo
 
 /* The rest of this section requires log.lock. RET is the offset of the appended frame. */
 MUST_CHECK int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
+/* Appends a frame that is not a transaction. */
+MUST_CHECK int log_append_frame(struct tree_log *log, uint8_t format, const struct iovec *payload);
 MUST_CHECK int log_append_adopted(struct tree_log *log);
 /* Makes the log and all data durable on the local disk. */
 MUST_CHECK int log_commit_local(struct tree_log *log);
@@ -177,6 +180,14 @@ void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
 void data_commit_local(struct tree_log *log);
 /* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
 MUST_CHECK int data_segment_end(struct tree_log *log);
+
+/* ---- Dependencies on atoms (dependency.c) ---------------------------------------------------- */
+
+/* Implements tree_depend_on(). */
+MUST_CHECK int dependency_add(struct tree_log *log, const struct engine_position *atoms,
+			      const struct remote_caller *caller, struct reterr *err);
+/* Returns 1 if replay may pass this frame, or 0. RESTORED: its log segment came from a backup. */
+MUST_CHECK int dependency_is_met(struct tree_log *log, struct slice payload, bool restored);
 
 /* ---- Replay (headers.c, replay.c, dropped.c, follow.c) --------------------------------------- */
 

@@ -310,9 +310,14 @@ MUST_CHECK static int replay_segment(struct tree_log *log, const struct log_head
 	int r = segment_register(log->index, header->number, &header->uuid, ENGINE_CLASS_TREE_LOG);
 	if (r < 0)
 		return reterr_set(err, r, "its number belongs to another segment");
+	/* A successor proves that the atoms were durable, but they may not have reached a replica. */
+	const bool restored = info.class == ENGINE_CLASS_RESTORED;
+	const bool may_lack_atoms = end == UINT64_MAX || (!restored && is_copied(log, header));
 	while (reader.at < reader.end && (r = reader_next(&reader, &format, &payload, err)) == 1) {
 		if (format == FORMAT_TRANSACTION)
 			r = replay_transaction(&reader, header, payload, err);
+		else if (format == FORMAT_DEPENDENCY && may_lack_atoms)
+			r = dependency_is_met(log, payload, restored);
 		if (r != 1)
 			break;
 		reader.at += ENGINE_FRAME_HEADER_SIZE + payload.size;

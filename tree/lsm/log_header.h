@@ -15,7 +15,8 @@ enum {
 	FORMAT_INDEX = 0x84,
 	FORMAT_LOG_HEADER = 0x85,
 	FORMAT_REFERENCES = 0x86,
-	FORMAT_GAP = 0x88, /* only earlier versions write it */
+	FORMAT_GAP = 0x88,        /* only earlier versions write it */
+	FORMAT_DEPENDENCY = 0x89, /* in the log of a portable filesystem */
 };
 
 enum {

@@ -134,7 +134,8 @@ static double timeout_of(const struct fs *fs, double timeout)
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
 	/* An auxiliary file can be renamed to a name that other members replace. */
-	const bool revalidate = fs->options.cluster && node_is_auxiliary(entry->id);
+	const bool revalidate = fs->options.cluster && node_is_auxiliary(entry->id) &&
+				!S_ISLNK(entry->attr.st_mode);
 
 	return (struct fuse_entry_param){
 		.ino = entry->id,

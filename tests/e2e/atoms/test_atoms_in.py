@@ -441,6 +441,44 @@ def test_a_copy_that_fails_midway_makes_no_atom():
         check_eq(content(path), b"short", "after overwriting it")
 
 
+def test_a_killed_writer_makes_no_atom():
+    """A killed child aborts the copy only if it was writing."""
+    dies = "sh -c 'printf half; kill -9 $$'"
+    with Store() as store, store.mount() as mnt:
+        top = mnt / "atoms/in"
+        run(["bash", "-c", f"{dies} > opener; {{ {dies}; true; }} > child; {{ printf all; sh -c 'kill -9 $$'; true; }} > idle"], cwd=top)
+        check(is_link(f"{top}/idle"), "a link")
+        for name in "opener", "child":
+            wait_for(lambda: f"atoms/in/{name} is incomplete, since its writer was killed" in errors_text(mnt), "the report")
+            run(["touch", f"{top}/{name}"], ok=None)
+        check_eq(atom_count(mnt), 1, "atoms")
+        write(f"{top}/opener", b"again")
+        append(f"{top}/child", b", resumed")
+        check_eq([read(mnt / f"atoms/{link(f'{top}/{name}')}") for name in ("opener", "child")], [b"again", b"half, resumed"], "atoms")
+
+
+def test_a_writer_beyond_the_quota_makes_no_atom():
+    """Not even if there is room again at the close."""
+    with Store() as store, store.mount() as mnt:
+        protofs("config", "set", mnt, "quota=3M")
+        write(mnt / "file", bytes(2 * MIB))
+        fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
+        os.write(fd, b"begin")
+        check_errno(errno.EDQUOT, "the rest", write_all, fd, bytes(2 * MIB))
+        os.truncate(mnt / "file", 0)
+        check_errno(errno.EDQUOT, "the close", os.close, fd)
+        check(not is_link(mnt / "atoms/in/f"), "half a file became an atom")
+
+
+@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
+def test_a_rename_that_implies_another_format_is_reported(flags):
+    with Store(*flags) as store, store.mount() as mnt:
+        for old, new, reported in ("a.tmp", "a.json", True), (".b.ABC123", "b.json", True), ("new.json", "c.json", False):
+            write(mnt / f"atoms/in/{old}", b"{}")
+            os.rename(mnt / f"atoms/in/{old}", mnt / f"atoms/in/{new}")
+            check_eq(f"atoms/in/{new} is a raw atom" in errors_text(mnt), reported, f"whether {new} is reported")
+
+
 def test_a_failed_write_can_be_repeated():
     data = os.urandom(4 * MIB)
     with Store() as store, store.mount() as mnt:
@@ -531,9 +569,10 @@ def test_the_directory():
             check_eq(os.lstat(mnt / "atoms/in/o").st_uid, nobody, "owner of the link")
 
 
-def test_many_writers():
+@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
+def test_many_writers(flags):
     """Threads that write, rename, unlink and read names at the same time; every atom is whole."""
-    with Store() as store, store.mount() as mnt:
+    with Store(*flags) as store, store.mount() as mnt:
         top = mnt / "atoms/in"
         failures = []
 

@@ -56,6 +56,14 @@ def need_ceph():
         pytest.skip(str(error))
 
 
+def test_named_atoms_are_compared_with_files():
+    with temporary_dir() as base:
+        rows = {row["row"]: row for row in bench(base, "names")[1]["rows"]}
+        for name in "write", "list-cold", "list-warm", "grep-cold", "grep-warm":
+            check_eq(set(rows[f"names-{name}"]["rates"]), {"atoms", "files"}, f"the sides of {name}")
+        check(rows["names-growth"]["value"] and rows["names-memory"]["value"], f"no result: {rows}")
+
+
 def test_the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
     need("git")
     with temporary_dir() as base, Store() as store, store.mount() as mnt:

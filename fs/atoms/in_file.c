@@ -1,0 +1,304 @@
+/*
+ * The staged files of atoms/in, and how they become atoms.
+ *
+ * Writes are staged. If the content has changed, it is appended as one atom when the opening
+ * process closes any of its descriptors (FLUSH), and at each fsync, which also commits it. These
+ * calls return any error. The name then refers to a new node, a symlink to ../<uuid>/<offset>.
+ *
+ * A close by another process appends nothing, so `for ...; do cat ...; done > name` makes one atom.
+ * What remains is appended at the last RELEASE of a writable descriptor, or at the unmount. If
+ * /proc does not identify the closing process, every close counts as the opener's.
+ *
+ * A descriptor that stays open can modify the staged content, which makes another atom and moves
+ * the symlink. Empty or unlinked files make no atom, nor do those that a failed write or a killed
+ * writer left incomplete.
+ *
+ * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
+ * stays a regular file until the rename, although its atom exists.
+ *
+ * The final name selects the format: *.json or *.msgpack. Invalid content never fails a write: it
+ * becomes a raw atom, and .ctl/errors reports that.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "codec/format_check.h"
+#include "fs/atoms/in_internal.h"
+#include "fs/collect/naming.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/portable.h"
+#include "fs/space/space.h"
+
+/*
+ * The format that NAME implies if CONTENT is valid in it. Otherwise raw, with the reason in WHY.
+ * The caller holds content_lock.
+ */
+static uint8_t format_for(const char *name, struct blob *content, struct reterr *why)
+{
+	struct reterr cause = {0};
+	char final[STAGING_NAME_SIZE];
+	const uint8_t format = in_name_format(name);
+
+	if (format == ENGINE_FORMAT_RAW)
+		return format;
+	int r = format_check(format, content->size, blob_source, content, &cause);
+	if (r == 0)
+		return format;
+	(void)in_name_is_temporary(name, final);
+	(void)reterr_set(why, r, "atoms/in/%s is a raw atom: %s", final,
+			 cause.text[0] ? cause.text : strerror(-r));
+	return ENGINE_FORMAT_RAW;
+}
+
+static struct named_atom atom_of(struct staging_file *file)
+{
+	struct stat attr;
+
+	staging_file_attr(file, &attr);
+	return (struct named_atom){.pointer = file->pointer,
+				   .size = file->content.size,
+				   .mode = attr.st_mode & 0777,
+				   .uid = attr.st_uid,
+				   .gid = attr.st_gid,
+				   .mtime_ns = attr_ns_of(&attr.st_mtim)};
+}
+
+bool in_file_describe(struct staging_file *file, struct named_atom *ret)
+{
+	if (!file->has_pointer || file->settled != file->changes)
+		return false;
+	*ret = atom_of(file);
+	return true;
+}
+
+/* The caller holds content_lock. */
+MUST_CHECK static int append_content(struct fs_request *request, struct staging_file *file,
+				     const char *name)
+{
+	const uint64_t size = file->content.size;
+	struct reterr why = {0};
+	const uint8_t format = format_for(name, &file->content, &why);
+
+	int r = change_append_atom(request, format, size, blob_source, &file->content,
+				   &file->pointer);
+	if (r < 0) {
+		why = request->err;
+		return reterr_set(&request->err, r,
+				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
+				  size, why.code == r ? why.text : strerror(-r));
+	}
+	if (why.code)
+		fs_report(request->fs, &why);
+	return 0;
+}
+
+/* Links the present name of FILE to its new atom. The caller holds both locks. */
+MUST_CHECK static int link_name(struct fs_request *request, struct staging_file *file)
+{
+	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
+	const struct named_atom atom = atom_of(file);
+
+	if (staging_file_name(file, name) < 0 ||
+	    (in_name_is_temporary(name, final) && staging_file_shown(file)))
+		return 0;
+	if (!in_name_is_durable(request->fs, name))
+		return in_link_show(request->fs, file, &atom);
+	int r = names_put(request, name, &atom);
+	if (r < 0) {
+		const struct reterr why = request->err;
+		return reterr_set(&request->err, r, "atoms/in/%s: the name cannot be stored: %s",
+				  name, why.code == r ? why.text : strerror(-r));
+	}
+	staging_hide(file->dir, name);
+	return 0;
+}
+
+/* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
+MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
+				const char *name)
+{
+	struct reterr why = {0};
+
+	int r = staging_file_check_whole(file, &why);
+	if (r < 0)
+		return reterr_set(&request->err, r,
+				  "atoms/in/%s is incomplete, since %s: overwrite or remove it",
+				  name, why.text);
+	r = space_holds_root(request) ? space_commit_files(request) : 0;
+	if (r < 0)
+		return r;
+	naming_begin(fs_naming(request->fs));
+	r = append_content(request, file, name);
+	if (r == 0) {
+		in_lock(request->fs);
+		r = link_name(request, file);
+		in_unlock(request->fs);
+	}
+	naming_end(fs_naming(request->fs), NULL);
+	if (r < 0)
+		return r;
+	file->has_pointer = true;
+	file->settled = file->changes;
+	return 0;
+}
+
+/* Appends modified content. RELEASE does not retry a failure. The caller holds content_lock. */
+MUST_CHECK static int settle(struct fs_request *request, struct staging_file *file)
+{
+	char name[STAGING_NAME_SIZE];
+	if (file->settled == file->changes)
+		return 0;
+	/* The atom of an unlinked file would be unreachable. */
+	if (file->content.size == 0 || staging_file_name(file, name) < 0) {
+		file->has_pointer = false;
+		file->settled = file->changes;
+		return 0;
+	}
+	int r = make_atom(request, file, name);
+	if (r < 0)
+		file->rejected = file->changes;
+	return r;
+}
+
+static int file_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	struct staging_file *file = staging_file_of(request->node);
+
+	/* The file was closed after the lookup, and its content is gone. The kernel looks again. */
+	if (!staging_file_shown(file) && staging_file_opens(file) == 0)
+		return -ESTALE;
+	return staging_file_open(request, flags, ret);
+}
+
+static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		      size_t size, uint64_t offset)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	pid_t process = request->pid;
+
+	if (process != atomic_load(&file->last_writer))
+		atomic_store(&file->last_writer,
+			     request_process(request, &process) == 0 ? process : 0);
+	return staging_file_write(request, handle, flags, data, size, offset);
+}
+
+static int file_fsync(struct fs_request *request, uint64_t handle)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	(void)handle;
+	request_block(request);
+	pthread_mutex_lock(&file->content_lock);
+	int r = settle(request, file);
+	bool has_pointer = file->has_pointer;
+	struct engine_pointer pointer = file->pointer;
+	uint64_t end = pointer.offset + ENGINE_FRAME_HEADER_SIZE + atomic_load(&file->size);
+	pthread_mutex_unlock(&file->content_lock);
+	if (r < 0 || !has_pointer)
+		return r;
+
+	struct engine_segment *segment = engine_segment_find(request->engine, &pointer.segment);
+	if (!segment)
+		return -EIO;
+	/* With a stored name, this commits the atom too, in the same flush. */
+	r = names_commit(request);
+	if (r < 0)
+		return r;
+	return change_commit(request, segment, end);
+}
+
+/* The atom is appended here, so O_SYNC takes effect here too. */
+static int file_flush(struct fs_request *request, uint64_t handle)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	bool inherited = staging_file_is_inherited(request, handle);
+	int r = 0;
+
+	/* A child that merely holds the descriptor may be killed, as by SIGPIPE in a pipeline. */
+	const pid_t writer = atomic_load(&file->last_writer);
+	const bool is_writer =
+		!inherited ||
+		(writer != 0 && !staging_file_is_inherited(request, (uint64_t)writer));
+	if (handle != STAGING_READER && is_writer && staging_file_abort_if_killed(request))
+		return 0;
+	if (!inherited && staging_file_is_synchronous(file))
+		return file_fsync(request, handle);
+	request_block(request);
+	pthread_mutex_lock(&file->content_lock);
+	if (inherited)
+		file->inherited = file->changes;
+	else
+		r = settle(request, file);
+	pthread_mutex_unlock(&file->content_lock);
+	return r;
+}
+
+/* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
+static void drop_oldest(struct fs *fs)
+{
+	char name[STAGING_NAME_SIZE];
+	while (staging_drop_oldest(in_of(fs)->staging, name))
+		fs_invalidate_entry(fs, NODE_ATOMS_IN, name);
+}
+
+/*
+ * Appends what was written since the opener's close, unless it was already refused. Frees the
+ * staged bytes once they are unreachable, since the kernel may keep the node much longer.
+ */
+static void file_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	int r = 0;
+
+	request_block(request);
+	pthread_mutex_lock(&file->content_lock);
+	/* Append before the release, after which the name can be evicted. */
+	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
+	    file->rejected != file->changes)
+		r = settle(request, file);
+	if (staging_file_release(file, flags) == 0 && !staging_file_shown(file))
+		blob_done(&file->content);
+	pthread_mutex_unlock(&file->content_lock);
+	/* RELEASE cannot return an error. */
+	if (r < 0 && request->err.code < 0)
+		fs_report(request->fs, &request->err);
+	drop_oldest(request->fs);
+}
+
+const struct view view_in_file = {
+	.name = "new atom",
+	.getattr = staging_file_getattr,
+	.setattr = staging_file_setattr,
+	.open = file_open,
+	.read = staging_file_read,
+	.write = file_write,
+	.flush = file_flush,
+	.fsync = file_fsync,
+	.release = file_release,
+	.any_member = true,
+};
+
+static bool is_left(const struct staging_file *file)
+{
+	return file->inherited == file->changes && file->settled != file->changes &&
+	       file->rejected != file->changes && atomic_load(&file->copy) == STAGING_COPY_INTACT;
+}
+
+int in_file_finish_all(struct fs *fs, struct reterr *err)
+{
+	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
+	struct staging_file *file;
+	int result = 0;
+
+	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != NULL) {
+		node_ref(&file->node, 1);
+		pthread_mutex_lock(&file->content_lock);
+		int r = settle(&request, file);
+		pthread_mutex_unlock(&file->content_lock);
+		node_unref(fs_nodes(fs), &file->node, 1);
+		if (r < 0 && result == 0)
+			result = reterr_set(err, r, "%s",
+					    request.err.code ? request.err.text : strerror(-r));
+	}
+	return result;
+}

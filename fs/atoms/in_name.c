@@ -1,0 +1,48 @@
+/* What a name in atoms/in implies: the format of its atom, and when and where it becomes a link. */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "fs/atoms/in.h"
+#include "fs/atoms/in_internal.h"
+#include "fs/core/portable.h"
+
+bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
+{
+	enum { SUFFIX = 7 }; /* a dot and six characters */
+	size_t length = strlen(name);
+
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", name);
+	if (name[0] != '.' || length < 2 + SUFFIX || name[length - SUFFIX] != '.')
+		return false;
+	for (size_t i = length - SUFFIX + 1; i < length; i++) {
+		if (!isalnum((unsigned char)name[i]))
+			return false;
+	}
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
+	return true;
+}
+
+/* Case-insensitive, for names that come from Windows. */
+static bool ends_with(const char *text, const char *end)
+{
+	size_t length = strlen(text), end_length = strlen(end);
+	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
+}
+
+uint8_t in_name_format(const char *name)
+{
+	char final[STAGING_NAME_SIZE];
+
+	(void)in_name_is_temporary(name, final);
+	if (ends_with(final, ".json"))
+		return ENGINE_FORMAT_JSON;
+	return ends_with(final, ".msgpack") ? ENGINE_FORMAT_MSGPACK : ENGINE_FORMAT_RAW;
+}
+
+bool in_name_is_durable(const struct fs *fs, const char *name)
+{
+	return fs_is_portable(fs) &&
+	       strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) != 0;
+}

@@ -1,0 +1,231 @@
+"""On a portable filesystem, the names in atoms/in are stored, replicated and uploaded."""
+import ctypes
+
+import pytest
+
+from cloud_lib import *
+from cluster_lib import *
+
+
+def records(mnt):
+    """Fails if a name dangles, or is listed twice."""
+    names = os.listdir(mnt / "atoms/in")
+    check_eq(len(names), len(set(names)), "distinct names")
+    return {name: read(mnt / f"atoms/in/{name}") for name in names}
+
+
+def add(mnt, name, data, **options):
+    write(mnt / f"atoms/in/{name}", data, **options)
+
+
+def move(mnt, old, new):
+    os.rename(mnt / f"atoms/in/{old}", mnt / f"atoms/in/{new}")
+
+
+def check_lasting(mnt, want):
+    check_eq(records(mnt), want, "the names")
+    mnt.remount()
+    check_eq(records(mnt), want, "the names after a remount")
+
+
+@pytest.fixture
+def mnt():
+    with Store("--portable") as store, store.mount("flush_interval=600000") as mounted:
+        yield mounted
+
+
+def test_tools_leave_names_with_their_times(mnt):
+    need("rsync")
+    with temporary_dir() as tmp:
+        for name, command in ("a.json", ["cp", "-p"]), ("b.json", ["rsync", "-a"]), ("c.json", ["mv"]):
+            write(f"{tmp}/{name}", b"[]")
+            os.utime(f"{tmp}/{name}", (10**9, 10**9))
+            run([*command, f"{tmp}/{name}", mnt / "atoms/in/"])
+    put(mnt, b"no name")
+    check_lasting(mnt, dict.fromkeys(["a.json", "b.json", "c.json"], b"[]"))
+    check_eq({entry.stat(follow_symlinks=False).st_mtime for entry in os.scandir(mnt / "atoms/in")}, {10**9}, "times")
+
+
+def test_a_long_listing_has_each_name_once(mnt):
+    for i in range(600):
+        add(mnt, f"{i:0100}", b"x" * (i % 2))  # an empty file stays staged
+    check_eq(len(records(mnt)), 600, "names")
+
+
+def test_rename_unlink_and_symlink(mnt):
+    top = mnt / "atoms/in"
+    for name in "abcd":
+        add(mnt, name, name.encode())
+    move(mnt, "a", "b")
+    os.unlink(f"{top}/c")
+    target = os.readlink(f"{top}/d")
+    run(["ln", "-s", target, f"{top}/e"])
+    check_eq(ctypes.CDLL(None).renameat2(-1, f"{top}/b".encode(), -1, f"{top}/d".encode(), 2), 0, "RENAME_EXCHANGE")
+    for bad, error in ("x", errno.EINVAL), (target + ".json", errno.EINVAL), (target + "1", errno.ENOENT):
+        check_errno(error, f"a link to {bad}", os.symlink, bad, f"{top}/bad")
+    check_errno(errno.EXDEV, "a hard link elsewhere", os.link, f"{top}/e", mnt / "e", follow_symlinks=False)
+    check_lasting(mnt, {"b": b"d", "d": b"a", "e": b"d"})
+
+
+def test_an_open_file_follows_its_name(mnt):
+    with open(mnt / "atoms/in/a", "wb", buffering=0) as file:
+        file.write(b"1")
+        os.fsync(file)
+        move(mnt, "a", "b")
+        check_eq(records(mnt), {"b": b"1"}, "after the rename")
+        file.write(b"2")
+        os.fsync(file)
+        check_eq(read(mnt / "atoms/in/b"), b"12", "after another write")
+        add(mnt, "other", b"other")
+        move(mnt, "other", "b")
+        file.write(b"3")
+    check_lasting(mnt, {"b": b"other"})
+
+
+def test_an_unfinished_file_shadows_the_name_that_it_replaces(mnt):
+    files = {}
+    for name in "closed", "removed", "moved", "crashed":
+        add(mnt, name, b"old")
+        files[name] = os.open(mnt / "atoms/in/new", os.O_WRONLY | os.O_CREAT)
+        os.write(files[name], b"new")
+        move(mnt, "new", name)
+    check_eq(records(mnt), dict.fromkeys(files, b"new"), "while they are open")
+    os.unlink(mnt / "atoms/in/removed")
+    move(mnt, "moved", "elsewhere")
+    for name in "closed", "removed", "moved":
+        os.close(files[name])
+    run(["sync", mnt / "atoms/in"])
+    mnt.kill9()
+    close_dead(files["crashed"])
+    mnt.start()
+    check_eq(records(mnt), {"closed": b"new", "elsewhere": b"new", "crashed": b"old"}, "after a crash")
+
+
+def test_each_kind_of_fsync_commits_atom_and_name(mnt):
+    want = {}
+    for number, synced in enumerate([None, "atoms/in", "atoms/in/2", "file"]):
+        add(mnt, f"first-{number}", b"first")  # the first atom of a segment is always committed
+        add(mnt, number, b"second", sync=not synced)
+        want |= {f"first-{number}": b"first", str(number): b"second"}
+        if synced:
+            write(mnt / "file", b"x")
+            run(["sync", mnt / synced])
+        mnt.kill9()
+        mnt.start()
+        check_eq(records(mnt), want, f"after an fsync of {synced}")
+
+
+def test_dirsync_commits_a_rename():
+    with Store("--portable") as store, store.mount("dirsync", "flush_interval=600000") as mnt:
+        add(mnt, "a", b"a")
+        move(mnt, "a", "b")
+        mnt.kill9()
+        mnt.start()
+        check_eq(records(mnt), {"b": b"a"}, "after a crash")
+
+
+def test_names_in_memory_are_stored_with_the_property():
+    with Store() as store, store.mount("flush_interval=600000") as mnt:
+        add(mnt, "a", b"a")
+        add(mnt, "b", b"b")
+        os.utime(mnt / "atoms/in/a", (5, 5), follow_symlinks=False)
+        protofs("config", "set", mnt, "portable=yes")
+        mnt.kill9()
+        mnt.start()
+        check_eq(records(mnt), {"a": b"a", "b": b"b"}, "after a crash")
+        check_eq(os.lstat(mnt / "atoms/in/a").st_mtime, 5, "the time")
+
+
+@pytest.mark.parametrize("harm", [os.unlink, lambda path: os.truncate(path, os.path.getsize(path) // 8)], ids=["lost", "cut"])
+def test_damaged_atoms_cost_no_file(mnt, harm):
+    for name in "abc":
+        add(mnt, name, random_bytes(MIB))
+    segment = os.readlink(mnt / "atoms/in/a").split("/")[1]
+    write(mnt / ".ctl/seal", b"1")
+    write(mnt / "later", b"x", sync=True)
+    mnt.kill9()
+    for part in mnt.store.parts(segment):
+        harm(part)
+    mnt.start()
+    check_eq(read(mnt / "later"), b"x", "before the repair")
+    mnt.umount(code=None)
+    mnt.store.fsck("--repair", "--allow-data-loss", ok=None)
+    mnt.start()
+    check_eq(read(mnt / "later"), b"x", "after the repair")
+    add(mnt, "d", b"d", sync=True)
+
+
+@pytest.mark.root("to act as another user")
+def test_a_name_belongs_to_its_writer():
+    def as_nobody(script, **options):
+        run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script], cwd=mnt / "atoms/in", **options)
+
+    with Store("--portable") as store, store.mount("allow_other") as mnt:
+        add(mnt, "root", b"x")
+        as_nobody("echo x > nobody")
+        mnt.remount()
+        as_nobody("rm -f root", ok=1)
+        as_nobody("mv -f nobody root", ok=1)
+        as_nobody("rm nobody")
+        check_eq(records(mnt), {"root": b"x"}, "what is left")
+
+
+@pytest.mark.root("to mount a small disk")
+def test_a_full_disk_keeps_the_acknowledged_names():
+    with temporary_dir() as top:
+        run(["mount", "-t", "tmpfs", "-o", "size=48M", "protofs-test", top])
+        with Store("--portable", at=f"{top}/store") as store, store.mount() as mnt:
+            want = {}
+
+            def fill():
+                for i in range(2000):
+                    add(mnt, i, bytes(60_000), sync=True)
+                    want[str(i)] = bytes(60_000)
+
+            check_errno(errno.ENOSPC, "more than fits", fill)
+            os.unlink(mnt / f"atoms/in/{len(want)}")
+            os.unlink(mnt / f"atoms/in/{want.popitem()[0]}")
+            run(["mount", "-o", "remount,size=256M", top])
+            check_lasting(mnt, want)
+
+
+def test_a_replica_and_a_new_owner_have_the_names():
+    with temporary_dir() as top, Store("--portable", "--cloud", f"file://{top}/b") as store, Store(init=False) as clone:
+        with store.mount() as mnt:
+            add(mnt, "a", b"1")
+            flush(mnt)
+            protofs("clone", f"file://{top}/b", clone)
+            with clone.mount("follow") as replica:
+                check_eq(records(replica), {"a": b"1"}, "on the replica")
+                check_errno(errno.EROFS, "a name on the replica", add, replica, "b", b"x")
+                add(mnt, "new", b"2")
+                move(mnt, "new", "a")
+                flush(mnt)
+                wait_for(lambda: read(replica / "atoms/in/a") == b"2", "the replica to follow")
+        with clone.mount("take_over") as mnt:
+            add(mnt, "b", b"3")
+            os.symlink(os.readlink(mnt / "atoms/in/a"), mnt / "atoms/in/c")
+            check_lasting(mnt, {"a": b"2", "b": b"3", "c": b"2"})
+
+
+def test_names_in_a_cluster():
+    with Cluster(3, patient=True) as cluster:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        protofs("config", "set", leader, "portable=yes")
+        want = {str(i): b"%d" % i for i in range(20)}
+        for name, data in want.items():
+            add(leader, name, data, sync=name == "19")
+        wait_for(lambda: len(os.listdir(follower / "atoms/in")) == len(want), "the names on a follower")
+        check_errno(errno.EROFS, "a new name", os.open, follower / "atoms/in/new", os.O_WRONLY | os.O_CREAT)
+        check_errno(errno.EROFS, "unlink", os.unlink, follower / "atoms/in/0")
+        check_errno(errno.EROFS, "rename", move, follower, "0", "1")
+        pointer = put(follower, b"put")
+        check_eq(records(follower), want, "after put on the follower")
+        cluster.elect(follower)
+        os.symlink(f"../{pointer}", follower / "atoms/in/put")
+        add(follower, "synced", b"old", sync=True)
+        add(follower, "new", b"new")
+        move(follower, "new", "synced")
+        follower.kill9()
+        want |= {"put": b"put", "synced": b"old"}
+        check_in(records(cluster.leader()), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")

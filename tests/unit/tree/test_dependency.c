@@ -1,0 +1,146 @@
+/* A name that depends on an atom survives a power cut only with that atom. */
+#include <check.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "engine/engine.h"
+#include "tests/lib/sim_disk.h"
+#include "tree/dependency.h"
+
+static const struct engine_options engine_options = {.flush_interval_ms = 3600000};
+static const struct tree_options tree_options = {.no_flusher = true};
+
+static struct disk *disk;
+static struct engine *engine;
+static struct tree *tree;
+static struct engine_segment *atoms;
+
+static void add(const char *name)
+{
+	const struct tree_new wanted = {
+		.parent = TREE_TOP, .name = name, .mode = S_IFLNK | 0777, .target = "atom"};
+	char payload[100] = "";
+	const struct iovec iov = {.iov_base = payload, .iov_len = sizeof(payload)};
+	struct engine_pointer pointer;
+	struct tree_attr attr;
+
+	ck_assert_int_eq(engine_append(engine, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), 0);
+	atoms = engine_segment_find(engine, &pointer.segment);
+	const struct engine_position end = {atoms, pointer.offset + ENGINE_FRAME_HEADER_SIZE +
+							   sizeof(payload)};
+	ck_assert_int_eq(tree_depend_on(tree, &end, NULL, NULL), 0);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+}
+
+static void commit_only_the_log(void)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_position all = {.length = UINT64_MAX};
+
+	while ((all.segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, all.segment, &info);
+		if (info.class == ENGINE_CLASS_TREE_LOG)
+			ck_assert_int_eq(engine_commit(engine, &all, 1, NULL), 0);
+	}
+}
+
+static bool survives(const char *name)
+{
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	struct engine *recovered;
+	struct tree *replayed;
+	struct tree_attr attr;
+
+	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &recovered), 0);
+	ck_assert_int_eq(tree_open(recovered, &tree_options, NULL, &replayed), 0);
+	ck_assert(!tree_is_damaged(replayed));
+	const int r = tree_lookup(replayed, TREE_TOP, name, &attr);
+	ck_assert(r == 0 || r == -ENOENT);
+	ck_assert_int_eq(tree_close(replayed, NULL), 0);
+	ck_assert_int_eq(engine_close(recovered, NULL), 0);
+	disk_free(crashed);
+	return r == 0;
+}
+
+static void set_up(void)
+{
+	disk = sim_disk_new(7);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, &engine_options, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &tree_options, NULL, &tree), 0);
+	add("first");
+	add("second");
+}
+
+static void tear_down(void)
+{
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+
+START_TEST(replay_stops_at_a_missing_atom)
+{
+	ck_assert_int_eq(tree_rename(tree, TREE_TOP, "first", TREE_TOP, "renamed", 0), 0);
+	commit_only_the_log();
+	ck_assert(survives("first"));
+	ck_assert(!survives("second"));
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert(survives("second") && survives("renamed"));
+}
+END_TEST
+
+START_TEST(a_sync_covers_earlier_segments)
+{
+	engine_roll(engine, ENGINE_CLASS_LOG);
+	add("third");
+	add("fourth");
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert(survives("fourth"));
+}
+END_TEST
+
+START_TEST(a_checkpoint_commits_the_atoms)
+{
+	struct engine_segment_info info;
+
+	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
+	engine_segment_info(engine, atoms, &info);
+	ck_assert_uint_eq(info.durable, info.length);
+}
+END_TEST
+
+START_TEST(a_removed_segment_holds_nothing_back)
+{
+	const struct uuid uuid = *engine_segment_uuid(atoms);
+	const struct iovec iov = {.iov_base = &(char){0}, .iov_len = 1};
+
+	ck_assert_int_eq(engine_segment_remove(engine, atoms), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert(survives("second"));
+	/* Nor does a shorter copy of it. */
+	ck_assert_int_eq(engine_segment_create(engine, &uuid, &atoms), 0);
+	ck_assert_int_eq(engine_segment_append(engine, atoms, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert(survives("second"));
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("dependency");
+	TCase *tests = tcase_create("dependency");
+	tcase_set_timeout(tests, 60);
+	tcase_add_checked_fixture(tests, set_up, tear_down);
+	tcase_add_test(tests, replay_stops_at_a_missing_atom);
+	tcase_add_test(tests, a_sync_covers_earlier_segments);
+	tcase_add_test(tests, a_checkpoint_commits_the_atoms);
+	tcase_add_test(tests, a_removed_segment_holds_nothing_back);
+	suite_add_tcase(suite, tests);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,17 @@
+/* Orders the tree's transactions after atoms, so that a name never outlives its atom in a crash. */
+#ifndef PROTOFS_TREE_DEPENDENCY_H
+#define PROTOFS_TREE_DEPENDENCY_H
+
+#include "tree/tree.h"
+
+struct engine_position;
+
+/*
+ * Later transactions survive a crash or a failover only together with the bytes before ATOMS, and
+ * tree_sync() commits those too. Waits for a commit unless the previous call was for the same
+ * segment of ENGINE_CLASS_LOG. The segment may be removed at any time.
+ */
+MUST_CHECK int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
+			      const struct remote_caller *caller, struct reterr *err);
+
+#endif

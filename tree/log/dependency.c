@@ -1,0 +1,86 @@
+/*
+ * Dependencies of the log on atoms. A dependency is a frame {16 UUID, u64 length} between two
+ * transactions. Replay stops there if that segment is shorter, as it does for missing file data.
+ *
+ * 1. A segment's first bytes are committed before the first dependency on it. So a segment that is
+ *    absent has been removed, and holds nothing back.
+ * 2. Only log.atoms may be uncommitted, and each commit of the log includes it.
+ * 3. Corruption of atoms costs no transaction.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "base/waiting.h"
+#include "engine/damage.h"
+#include "tree/log/log.h"
+
+enum { LENGTH_OFFSET = 16, DEPENDENCY_SIZE = 24 };
+
+/* Under log.lock. */
+MUST_CHECK static int append(struct tree_log *log, const struct engine_position *atoms)
+{
+	uint8_t bytes[DEPENDENCY_SIZE];
+
+	if (atoms->length <= log->atoms.length)
+		return 0;
+	memcpy(bytes, engine_segment_uuid(atoms->segment)->bytes, LENGTH_OFFSET);
+	store_le64(bytes + LENGTH_OFFSET, atoms->length);
+	int r = log_append_frame(log, FORMAT_DEPENDENCY,
+				 &(struct iovec){.iov_base = bytes, .iov_len = sizeof(bytes)});
+	if (r == 0)
+		log->atoms.length = atoms->length;
+	return r;
+}
+
+/* Commits ATOMS and PREVIOUS, the value of log.atoms, which can then move to the new segment. */
+MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_position *previous,
+				     const struct engine_position *atoms,
+				     const struct remote_caller *caller, struct reterr *err)
+{
+	const struct engine_position both[] = {*atoms, *previous};
+	struct engine_segment_info info;
+
+	int r = engine_commit_for(log->engine, both, previous->segment ? 2 : 1, caller, err);
+	engine_segment_info(log->engine, atoms->segment, &info);
+	if (r < 0 || info.class != ENGINE_CLASS_LOG)
+		return r;
+	waiting_lock(&log->lock);
+	if (log->atoms.segment == previous->segment && log->atoms.length == previous->length) {
+		log->atoms = (struct engine_position){.segment = atoms->segment};
+		r = append(log, atoms);
+	}
+	(void)pthread_mutex_unlock(&log->lock);
+	return r;
+}
+
+int dependency_add(struct tree_log *log, const struct engine_position *atoms,
+		   const struct remote_caller *caller, struct reterr *err)
+{
+	if (log->read_only)
+		return -EROFS;
+	waiting_lock(&log->lock);
+	const struct engine_position previous = log->atoms;
+	const bool is_current = previous.segment == atoms->segment;
+	int r = is_current ? append(log, atoms) : 0;
+	(void)pthread_mutex_unlock(&log->lock);
+	return is_current ? r : switch_segment(log, &previous, atoms, caller, err);
+}
+
+int dependency_is_met(struct tree_log *log, struct slice payload, bool restored)
+{
+	struct segment_range all = {.to = UINT64_MAX};
+	struct engine_segment_info info;
+
+	if (payload.size != DEPENDENCY_SIZE)
+		return -EBADMSG;
+	memcpy(all.segment.bytes, payload.data, LENGTH_OFFSET);
+	struct engine_segment *segment = engine_segment_find(log->engine, &all.segment);
+	if (!segment)
+		return 1;
+	engine_segment_info(log->engine, segment, &info);
+	/* A segment of another class is a copy that was imported after the original's removal. */
+	return info.length >= load_le64(payload.data + LENGTH_OFFSET) ||
+	       info.class != (restored ? ENGINE_CLASS_RESTORED : ENGINE_CLASS_LOG) ||
+	       info.state == ENGINE_SEGMENT_DAMAGED ||
+	       engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &all, NULL);
+}
