@@ -17,6 +17,7 @@
 #include "engine/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/frame_marks.h"
 #include "engine/listen.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/journal.h"
@@ -135,7 +136,6 @@ struct engine_segment {
 	struct frame_scan frames; /* of all accepted bytes; valid in LOADED_FRAMES */
 	uint64_t frames_end;      /* as the catalogue has it, before LOADED_FRAMES */
 	uint64_t remote;          /* bytes of evicted parts, once they are loaded */
-	uint64_t frame_known;     /* inherited: a known frame offset; see frames.c */
 	struct part **parts;      /* by start; referenced */
 	size_t part_count, part_capacity;
 
@@ -206,6 +206,7 @@ struct engine {
 	struct page_cache *cache;
 
 	/* Atomic. */
+	struct frame_marks frame_marks;
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
 	struct space_flags space;
 	struct engine_counters counters;

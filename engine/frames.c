@@ -1,6 +1,6 @@
 /*
  * Finds and lists a segment's atoms: by the index of a sealed part, or by following frame headers
- * from the first frame of a page.
+ * from the first frame of a page or block, or from a nearer mark (frame_marks.h).
  *
  * A lost header ends the listing, unless an index predates the loss. Later atoms are then found only
  * by their pointers.
@@ -51,6 +51,29 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 	return r;
 }
 
+/* Lists the frames from FROM on whose headers end before END. A frame starts at OFFSET. */
+static int walk_frames(struct walk *walk, uint64_t offset, uint64_t end, uint64_t from,
+		       struct engine_frame *frames, size_t count, size_t *ret)
+{
+	struct frame_marks *marks = &walk->e->frame_marks;
+	const uint32_t number = walk->segment->number;
+
+	offset = frame_marks_find(marks, number, offset, from);
+	while (*ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= end) {
+		struct engine_frame frame = {.offset = offset};
+		int r = walk_header(walk, offset, &frame.size, &frame.format);
+		if (r == -ENODATA || walk->bad)
+			return 0; /* no further frames */
+		if (r < 0)
+			return r;
+		frame_marks_add(marks, number, offset);
+		if (offset >= from)
+			frames[(*ret)++] = frame;
+		offset += ENGINE_FRAME_HEADER_SIZE + frame.size;
+	}
+	return 0;
+}
+
 /* Segment locked: the first frame that starts in the page of FROM or a later page. */
 static bool wal_first_frame(const struct wal *wal, uint64_t from, uint64_t *ret)
 {
@@ -76,18 +99,7 @@ static int wal_frames(struct walk *walk, struct part *part, uint64_t end, uint64
 	segment_lock(walk->segment);
 	bool any = wal_first_frame(part->wal, from, &offset);
 	segment_unlock(walk->segment);
-	while (any && *ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= end) {
-		struct engine_frame frame = {.offset = offset};
-		int r = walk_header(walk, offset, &frame.size, &frame.format);
-		if (r == -ENODATA || walk->bad)
-			return 0; /* no further frames */
-		if (r < 0)
-			return r;
-		if (offset >= from)
-			frames[(*ret)++] = frame;
-		offset += ENGINE_FRAME_HEADER_SIZE + frame.size;
-	}
-	return 0;
+	return any ? walk_frames(walk, offset, end, from, frames, count, ret) : 0;
 }
 
 static int part_frames(struct walk *walk, struct part *part, uint64_t end, uint64_t from,
@@ -126,21 +138,19 @@ static struct part *part_from(struct engine_segment *segment, uint64_t from, siz
 
 /* ---- Segments without an index: inherited, or corrupt ---------------------------------------- */
 
-/*
- * A frame offset at or before FROM to scan from. A sequential listing continues from its last
- * frame, without a remote request; otherwise the reader supplies a hint.
- */
+/* A frame offset at or before FROM to scan from: a nearby mark, or else the reader's hint. */
 static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 {
 	struct engine_segment *segment = walk->segment;
 	struct remote_reader *reader = walk->e->options.reader;
 	uint64_t hint = 0;
+	const uint64_t low = from > FRAME_MARKS_SPAN ? from - FRAME_MARKS_SPAN - 1 : 0;
+	const uint64_t mark = frame_marks_find(&walk->e->frame_marks, segment->number, low, from);
+	const bool near = mark > low &&
+			  !damage_find(segment, ENGINE_DAMAGE_LOST, mark, from + 1, NULL);
 
-	segment_lock(segment);
-	uint64_t known = segment->frame_known <= from ? segment->frame_known : 0;
-	segment_unlock(segment);
-	*ret = known;
-	if (from - known <= 1 || !reader || !segment->inherited)
+	*ret = near ? mark : 0;
+	if (near || low == 0 || !reader || !segment->inherited)
 		return 0;
 	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, NULL);
 	if ((r == -ENOENT || r == -EBADMSG) &&
@@ -150,7 +160,7 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 		return r == -ENOENT ? -EBADMSG : r;
 	if (hint > from)
 		return -EBADMSG;
-	*ret = hint > known ? hint : known;
+	*ret = hint;
 	return 0;
 }
 
@@ -167,23 +177,7 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 	if (from >= length || count == 0)
 		return 0;
 	int r = remote_frame_before(walk, from, &offset);
-	while (r == 0 && *ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= length) {
-		struct engine_frame frame = {.offset = offset};
-		r = walk_header(walk, offset, &frame.size, &frame.format);
-		if (r == -ENODATA || walk->bad)
-			return 0; /* no further frames */
-		if (r < 0)
-			return r;
-		if (offset >= from)
-			frames[(*ret)++] = frame;
-		offset += ENGINE_FRAME_HEADER_SIZE + frame.size;
-	}
-	if (*ret) {
-		segment_lock(segment);
-		segment->frame_known = frames[*ret - 1].offset;
-		segment_unlock(segment);
-	}
-	return r;
+	return r < 0 ? r : walk_frames(walk, offset, length, from, frames, count, ret);
 }
 
 /* The last frame may be incomplete, and those after a lost range may be spurious. */

@@ -309,6 +309,24 @@ START_TEST(an_enumeration_asks_for_no_hints)
 }
 END_TEST
 
+START_TEST(listed_frames_are_found_in_any_order_without_hints)
+{
+	struct engine_frame frame;
+	size_t n;
+
+	check_frames();
+	model.hints = 0;
+	for (unsigned i = 0; i < ATOMS; i++) {
+		const unsigned atom = i * 101 % (ATOMS - 1);
+		ck_assert_int_eq(engine_frame_at(e, find(&log_uuid), offsets[atom], &frame), 0);
+		ck_assert_uint_eq(frame.size, atom_size(atom));
+		ck_assert_int_eq(engine_frames(e, find(&log_uuid), offsets[atom] + 1, &frame, 1, &n), 0);
+		ck_assert_uint_eq(frame.offset, offsets[atom + 1]);
+	}
+	ck_assert_uint_eq(model.hints, 0);
+}
+END_TEST
+
 START_TEST(a_reader_that_lies_or_fails_is_an_error_not_a_wild_read)
 {
 	struct engine_segment *segment = find(&log_uuid);
@@ -668,6 +686,7 @@ int main(void)
 	tcase_add_test(tcase, after_a_takeover_it_writes_its_own_segments);
 	tcase_add_test(tcase, a_single_frame_needs_little_where_the_reader_knows_more);
 	tcase_add_test(tcase, an_enumeration_asks_for_no_hints);
+	tcase_add_test(tcase, listed_frames_are_found_in_any_order_without_hints);
 	tcase_add_test(tcase, a_reader_that_lies_or_fails_is_an_error_not_a_wild_read);
 	tcase_add_test(tcase, unframed_bytes_list_no_atoms);
 	tcase_add_test(tcase, a_segment_that_ends_in_the_middle_of_a_frame);
