@@ -7,7 +7,7 @@
  *   atoms/<uuid>/<offset>.d/     its values as files (view_values.c); unlisted
  *
  * Node ids and readdir offsets are computed from segment number and offset, so atoms take no memory
- * here. The kernel may cache atoms and negative lookups in sealed parts indefinitely.
+ * here. The kernel may cache stable atoms, and negative lookups in sealed parts, indefinitely.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -27,7 +27,6 @@
 #include "fs/core/files/xattr.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_access.h"
-#include "status/cloud.h"
 
 /* The largest segment, in bytes, whose listing the kernel may cache. */
 #define LISTING_KEPT_MAX ((uint64_t)16 << 20)
@@ -37,7 +36,7 @@ struct atom {
 	enum node_kind kind;
 	struct engine_segment *segment;
 	struct engine_frame frame;
-	bool sealed; /* the whole frame lies in sealed parts */
+	bool stable; /* see segment_file_is_stable() */
 	mode_t mode;
 	uint64_t created_ns;
 };
@@ -51,7 +50,7 @@ static void atom_complete(struct fs_request *request, struct atom *ret)
 	engine_segment_info(request->engine, ret->segment, &info);
 	ret->created_ns = info.created_ns;
 	ret->mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
-	ret->sealed = ret->frame.offset + ENGINE_FRAME_HEADER_SIZE + ret->frame.size <= info.sealed;
+	ret->stable = segment_file_is_stable(&info, ret->frame.offset + ENGINE_FRAME_HEADER_SIZE + ret->frame.size);
 }
 
 static struct atom_memo *memo_of(const struct fs_request *request)
@@ -129,7 +128,7 @@ static void atom_entry(struct fs_request *request, const struct atom *atom, stru
 {
 	ret->id = atom_id(atom);
 	ret->entry_timeout = FS_FOREVER; /* the name determines the id */
-	ret->attr_timeout = atom->sealed ? FS_FOREVER : FS_NEVER;
+	ret->attr_timeout = atom->stable ? FS_FOREVER : FS_NEVER;
 	attr_file(request->fs, &ret->attr, ret->id, atom->mode, atom_size(atom), atom->created_ns);
 }
 
@@ -165,18 +164,23 @@ static int atom_setattr(struct fs_request *request, const uint64_t *handle,
 	return view_access_ignore(request, NODE_ATOMS, setting, ret->attr.st_mode);
 }
 
-/* The handle is the number of bytes, so that a read need not parse the header again. */
+/* Finds the frame only if it may be unstable, since the kernel often has the bytes already. */
 static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	struct atom atom;
+	struct engine_segment_info info;
+	struct atom atom = {.stable = true};
+
 	if (open_changes(flags))
 		return refuse_write(request);
-	int r = atom_of(request, &atom);
-	if (r < 0)
-		return r;
-	ret->handle = atom_size(&atom);
-	ret->keep_cache = atom.sealed;
-	ret->direct_io = !atom.sealed;
+	if (request_segment_info(request, &info) < 0)
+		return -ENOENT;
+	if (node_offset(request->id) >= info.frames_end || !segment_file_is_stable(&info, info.length)) {
+		int r = atom_of(request, &atom);
+		if (r < 0)
+			return r;
+	}
+	ret->keep_cache = atom.stable;
+	ret->direct_io = !atom.stable;
 	ret->flushless = true;
 	return 0;
 }
@@ -184,18 +188,18 @@ static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 static int atom_read(struct fs_request *request, uint64_t handle, int flags, void *data,
 		     size_t size, uint64_t offset, struct slice *ret)
 {
-	struct engine_segment *segment = request_segment(request);
+	struct atom atom;
 
-	if (!segment)
-		return -ENOENT;
-	if (offset >= handle)
-		return 0;
-	if (size > handle - offset)
-		size = (size_t)(handle - offset);
+	(void)handle;
+	int r = atom_of(request, &atom);
+	if (r < 0 || offset >= atom_size(&atom))
+		return r;
+	if (size > atom_size(&atom) - offset)
+		size = (size_t)(atom_size(&atom) - offset);
 	uint64_t from = node_offset(request->id) + offset;
 	if (node_kind(request->id) == NODE_ATOM)
 		from += ENGINE_FRAME_HEADER_SIZE;
-	return segment_file_read(request, segment, flags, false, data, size, from, ret);
+	return segment_file_read(request, atom.segment, flags, false, data, size, from, ret);
 }
 
 static int json_file_open(struct fs_request *request, int flags, struct opened *ret)
@@ -373,7 +377,8 @@ static bool list_atom(struct fs_request *request, const struct atom *atom, struc
 static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
-	enum { BATCH = 512 };
+	/* The frames that do not fit the reply are found in vain, which is costly without an index. */
+	enum { BATCH = 512, BATCH_UNINDEXED = 16 };
 	struct engine_frame frames[BATCH];
 	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
@@ -385,8 +390,11 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 	engine_segment_info(request->engine, segment, &info);
 	mode_t mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
 	for (;;) {
+		const bool indexed = !info.inherited && offset < info.sealed;
 		size_t count;
-		int r = engine_frames(request->engine, segment, offset, frames, BATCH, &count);
+		int r = engine_frames(request->engine, segment, offset, frames, indexed ? BATCH : BATCH_UNINDEXED, &count);
+		if (r == -EBADMSG)
+			explain_read_error(request, segment, offset);
 		if (r < 0 || count == 0)
 			return r;
 		for (size_t i = 0; i < count; i++) {
@@ -396,7 +404,7 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 				.segment = segment,
 				.frame = frames[i],
 				.created_ns = info.created_ns,
-				.sealed = end <= info.sealed,
+				.stable = segment_file_is_stable(&info, end),
 				.mode = mode,
 			};
 			if (frames[i].offset > NODE_OFFSET_MAX ||
@@ -461,31 +469,13 @@ static int atoms_lookup(struct fs_request *request, const char *name, struct ent
 	return 0;
 }
 
-/* Whether the block cache holds all remote bytes, as after `clone --full`. */
-static bool remote_is_cached(struct fs_request *request)
-{
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct cloud_status status = {0};
-	struct engine_stats stats;
-
-	if (!cloud)
-		return true;
-	cloud->status(cloud->arg, &status);
-	engine_stats(request->engine, &stats);
-	return status.cache_bytes >= stats.bytes_remote;
-}
-
-/*
- * Two kinds of segment can be looked up, but are listed only in wal/: those that store files, which
- * hold no user's atoms, and uncached ones of a clone, which a recursive walk would download.
- */
-static bool is_listed(struct fs_request *request, struct engine_segment *segment, bool is_here)
+/* Segments that store files hold no user's atoms. They can be looked up, but only wal/ lists them. */
+static bool is_listed(struct fs_request *request, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
 
 	engine_segment_info(request->engine, segment, &info);
-	return segment_shown(request, segment) && !segment_file_holds_tree(&info) &&
-	       (is_here || !info.inherited);
+	return segment_shown(request, segment) && !segment_file_holds_tree(&info);
 }
 
 /* Readdir offsets: 1 after "in", and number + 1 after a segment. */
@@ -505,12 +495,11 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	if (offset > NODE_NUMBER_MAX)
 		return 0;
 
-	const bool is_here = remote_is_cached(request);
 	uint32_t number = (uint32_t)(offset - 1);
 	struct engine_segment *segment;
 	while ((segment = engine_segment_next(request->engine, number))) {
 		number = engine_segment_number(segment);
-		if (!is_listed(request, segment, is_here))
+		if (!is_listed(request, segment))
 			continue;
 		char name[UUID_TEXT_LENGTH + 1];
 		struct entry entry = {0};

@@ -155,7 +155,7 @@ static void value_entry(struct fs_request *request, const struct found *found, s
 	ret->id = node_make(NODE_SEGMENT, engine_segment_number(found->segment),
 			    NODE_SUBTYPE_VALUES + found->atom->begin + found->number);
 	ret->entry_timeout = FS_FOREVER;
-	ret->attr_timeout = found->atom->end <= info.sealed ? FS_FOREVER : FS_NEVER;
+	ret->attr_timeout = segment_file_is_stable(&info, found->atom->end) ? FS_FOREVER : FS_NEVER;
 	switch (value->kind) {
 	case VALUE_DIRECTORY:
 		attr_directory(request->fs, &ret->attr, ret->id,

@@ -17,6 +17,11 @@ bool segment_file_is_collectable(const struct engine_segment_info *info)
 	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
 }
 
+bool segment_file_is_stable(const struct engine_segment_info *info, uint64_t end)
+{
+	return info->class == ENGINE_CLASS_LOG || end <= info->durable;
+}
+
 double segment_file_entry_timeout(const struct engine_segment_info *info)
 {
 	return info->final && !segment_file_is_collectable(info) ? FS_FOREVER : FS_NEVER;

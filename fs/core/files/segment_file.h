@@ -18,6 +18,13 @@ bool segment_file_holds_tree(const struct engine_segment_info *info);
 /* Whether garbage collection may remove the segment unknown to the kernel. */
 bool segment_file_is_collectable(const struct engine_segment_info *info);
 
+/*
+ * Whether the kernel may cache the bytes before END. If the engine is reopened under the mount, it
+ * may lose bytes that are not durable, and a client can then append others in their place. The engine
+ * never continues a segment of its own atoms.
+ */
+bool segment_file_is_stable(const struct engine_segment_info *info, uint64_t end);
+
 /* How long the kernel may cache a name of the segment. */
 double segment_file_entry_timeout(const struct engine_segment_info *info);
 

@@ -44,7 +44,7 @@ def test_frames_are_files():
             for offset, payload, whole in zip(offsets, payloads, frames):
                 path = mnt / f"atoms/{segment}/{offset}"
                 check_eq(os.stat(path).st_size, len(payload), f"size of {offset}")
-                check_eq(stat.filemode(os.stat(path).st_mode), "-r--r--r--", "mode")
+                check_eq(stat.filemode(os.stat(path).st_mode), "-rw-r--r--", "mode")
                 check_eq(read(path), payload, f"payload at {offset}")
                 check_eq(read(path + ".frame"), whole, f"frame at {offset}")
                 check_eq(os.stat(path + ".frame").st_size, len(whole), "size of the frame")
@@ -170,8 +170,10 @@ def test_writes_are_refused():
                 for flags in (os.O_WRONLY, os.O_RDWR, os.O_RDONLY | os.O_TRUNC, os.O_WRONLY | os.O_APPEND):
                     check_errno(errno.EROFS, f"open {name} with {flags:#x}", os.open, path, flags)
                 check_errno(errno.EROFS, "truncate", os.truncate, path, 0)
-                check_errno(errno.EROFS, "chmod", os.chmod, path, 0o666)
-                check_errno(errno.EROFS, "utime", os.utime, path)
+                before = os.stat(path)
+                os.chmod(path, 0o666)
+                os.utime(path, (1, 1))
+                check_eq(os.stat(path), before, "the attributes after chmod and utime")
             check_errno(errno.EROFS, "create", os.open, f"{top}/new", os.O_CREAT | os.O_WRONLY)
             check_errno(errno.EROFS, "unlink", os.unlink, f"{top}/0")
             check_errno(errno.EROFS, "rename", os.rename, f"{top}/0", f"{top}/1")

@@ -304,8 +304,8 @@ def test_errors_say_why():
                 (errno.EROFS, "remove the name", [overwrite, overwrite]),
                 (errno.EPERM, "noprotect", [lambda s=s: os.unlink(mnt / f"space/{s}") for s in segments])]:
             before = errors_text(mnt).splitlines()
-            if errno.EACCES in [check_errno(want, why, call) for call in refused_calls]:
-                continue  # the kernel refused an ordinary user, without asking the daemon
+            for call in refused_calls:
+                check_errno(want, why, call)
             added = errors_text(mnt).splitlines()[len(before):]
             check_eq(len(added), 1, f"lines about it: {added}")
             check_in(why, added[0], ".ctl/errors")

@@ -111,7 +111,8 @@ def test_views_that_are_read_only_answer_erofs():
         for path in (f"wal/{pointer.segment}", f"atoms/{pointer}", "roots/1"):
             check_errno(errno.EROFS, f"opening {path} for writing", os.open, mnt / path, os.O_WRONLY)
             check_errno((errno.EROFS, errno.EPERM), f"unlink of {path}", os.unlink, mnt / path)
-            check_errno((errno.EROFS, errno.EPERM), f"chmod of {path}", os.chmod, mnt / path, 0o777)
+            os.chmod(mnt / path, 0o777)
+            check_eq(stat.filemode(os.stat(mnt / path).st_mode), "-rw-r--r--", f"{path} after chmod")
             check_errno((errno.EROFS, errno.EPERM), f"truncate of {path}", os.truncate, mnt / path, 0)
         for folder in ("wal", "atoms", f"atoms/{pointer.segment}", "roots/by-time"):
             check_errno((errno.EROFS, errno.EPERM), f"a new file in {folder}", write, mnt / f"{folder}/new", b"x")
@@ -138,8 +139,8 @@ def test_modes_are_as_documented():
         append(mnt / f"space/{name}", frame(b"x"))
         os.close(os.open(mnt / "space/space_root.lock", os.O_CREAT | os.O_RDWR, 0o777))
         want = {"space": 0o755, f"space/{name}": 0o644, "space/space_root": 0o644, "space/space_root.lock": 0o644,
-                f"wal/{name}": 0o444, f"wal/{name}.sum": 0o444, "wal/in": 0o700, f"atoms/{pointer}": 0o444,
-                "atoms/in": 0o1733, "roots/1": 0o444, ".ctl": 0o700}
+                f"wal/{name}": 0o644, f"wal/{name}.sum": 0o644, "wal/in": 0o700, f"atoms/{pointer}": 0o644,
+                "atoms/in": 0o1733, "roots/1": 0o644, ".ctl": 0o700}
         for path, mode in want.items():
             check_eq(oct(stat.S_IMODE(os.stat(mnt / path).st_mode)), oct(mode), f"mode of {path}")
         flags = next(line.split()[5] for line in open("/proc/self/mountinfo") if line.split()[4] == mnt.path)
@@ -183,7 +184,7 @@ def check_private(store, mnt, segment, pointer):
     os.chmod(store.base, 0o755)
     for path in (f"wal/{segment}", f"wal/{segment}.sum", f"space/{segment}", f"atoms/{segment}/0",
                  f"atoms/{segment}/0.frame", f"atoms/{segment}/0.json"):
-        check_in(oct(os.stat(mnt / path).st_mode & 0o777), ("0o400",), f"mode of {path}")
+        check_in(oct(os.stat(mnt / path).st_mode & 0o777), ("0o600",), f"mode of {path}")
         check_eq(as_user(65534, lambda: read(mnt / path)), errno.EACCES, f"another user reads {path}")
     for path in (f"atoms/{segment}", f"wal/{segment}"):
         check_eq(as_user(65534, lambda: os.getxattr(mnt / path, "user.protofs.xxh3")), errno.EACCES, f"the checksum of {path}")

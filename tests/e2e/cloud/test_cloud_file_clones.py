@@ -24,7 +24,7 @@ def test_a_clone_holds_the_newest_root_and_all_bytes():
 
 
 def test_a_name_lookup_in_a_clone_fetches_nothing():
-    """find, updatedb and file managers go wherever a listing leads them."""
+    """Only listing the atoms of a segment reads it."""
     with clouded() as store, store.mount() as mnt:
         segment = new_uuid()
         data = b"".join(frame(random_bytes(1000)) for _ in range(3000))
@@ -34,14 +34,12 @@ def test_a_name_lookup_in_a_clone_fetches_nothing():
         with cloned(store) as other, other.mount() as there:
             def received():
                 return re.search(r"(\S+ \S+) received", upload_text(there))[1]
-            run(["find", there, "-name", "nothing", "-size", "+1"])
-            run(["ls", "-lR", there])
+            run(["find", there, "-path", "*/atoms/*", "-prune", "-o", "-name", "nothing", "-size", "+1"])
+            run(["ls", "-l", there, *(there / view for view in LISTED_VIEWS)])
             check_eq(received(), "0 B", "what find and ls fetched")
-            check_in(segment, os.listdir(there / "wal"), "where the segment can be found")
+            check_in(segment, os.listdir(there / "atoms"), "where the segment can be found")
             offsets = sorted(int(n) for n in os.listdir(there / f"atoms/{segment}"))
-            check_eq(offsets, [f.offset for f in parse_frames(data)[0]], "the atoms, for who names their segment")
-        with cloned(store, "--full") as other, other.mount() as there:
-            check_in(segment, os.listdir(there / "atoms"), "what atoms/ leads to when all is here")
+            check_eq(offsets, [f.offset for f in parse_frames(data)[0]], "the atoms")
 
 
 def test_a_clone_that_takes_over_is_writable():

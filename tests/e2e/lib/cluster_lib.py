@@ -341,7 +341,7 @@ def picture(top):
     found = {}
     try:
         for where, directories, files in os.walk(top, onerror=_raise):
-            if ".ctl" in directories:  # the views differ between members
+            if LISTED_VIEWS <= set(directories):  # the views differ between members
                 directories[:] = set(directories) & set(file_names(where))
             for name in directories + files:
                 path = os.path.join(where, name)

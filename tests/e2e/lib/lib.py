@@ -751,9 +751,12 @@ def close_dead(fd):
         os.close(fd)
 
 
+LISTED_VIEWS = {"atoms", "roots", "space", "wal"}
+
+
 def file_names(mnt):
     """The names in the top directory, without the views."""
-    return sorted(set(os.listdir(mnt)) - {".ctl", "atoms", "roots", "space", "wal"})
+    return sorted(set(os.listdir(mnt)) - LISTED_VIEWS)
 
 
 def small_names(mnt):

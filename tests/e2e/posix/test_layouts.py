@@ -4,7 +4,6 @@ import pytest
 from lib import *
 from protobase_lib import Clients, names
 
-LISTED = [".ctl", "atoms", "roots", "space", "wal"]
 DATA_VIEWS = ["atoms", "roots", "snap", "space", "wal"]
 RESERVED = [".ctl", *DATA_VIEWS]
 
@@ -34,8 +33,8 @@ def test_views_are_listed_as_soon_as_they_hold_data():
             check_eq(os.listdir(mnt), ["file"], "with files alone")
             add(mnt)
             for when in ("at once", "after a remount"):
-                check_eq(sorted(os.listdir(mnt)), sorted([*LISTED, "file"]), when)
-                check_eq(os.stat(mnt).st_nlink, 2 + len(LISTED), f"links {when}")
+                check_eq(sorted(os.listdir(mnt)), sorted([*LISTED_VIEWS, "file"]), when)
+                check_eq(os.stat(mnt).st_nlink, 2 + len(LISTED_VIEWS), f"links {when}")
                 mnt.remount()
 
 
@@ -54,7 +53,6 @@ def test_a_plain_copy_is_restored():
                     check_eq(sorted(os.listdir(new)), sorted(os.listdir(mnt)), "the top directory")
                     check_eq([read_text(new / "current"), read_text(new / ".protofs/space/notes")], [tool] * 2, "files")
                     check_eq(Pointer.of_json(read(new / ".protofs/roots/current")), pointer, "the root")
-            run(["chmod", "-R", "u+w", f"{store.base}/cp", f"{store.base}/rsync"])
 
 
 def test_a_root_that_was_copied_after_its_segment_yields_to_the_older_one():

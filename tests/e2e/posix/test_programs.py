@@ -16,12 +16,9 @@ def fill(mnt):
     return {name: read(mnt / f"wal/{name}") for name in os.listdir(mnt / "wal") if len(name) == 36}
 
 
-# On any filesystem, tar 1.34 needs root to extract a read-only file that has extended attributes.
-TAR = "tar" if os.geteuid() == 0 else "tar --mode=u+w"
-
 # How to take a whole mount {m} into the new directory {d}, and how its wal/ comes back in the directory wal/in.
 BACKUPS = {
-    "tar": (TAR + " --xattrs -C {m} -cf {d}/tar . ./space ./wal ./atoms ./roots ./.ctl",
+    "tar": ("tar --xattrs -C {m} -cf {d}/tar . ./space ./wal ./atoms ./roots ./.ctl",
             "tar --xattrs -xf {d}/tar --strip-components=2 ./wal"),
     "cp": ("cp -a {m} {d}/cp && cp -af {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/cp", "cp -a {d}/cp/wal/. ."),
     "rsync": ("rsync -aX {m}/ {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/rsync/", "rsync -aX {d}/rsync/wal/ ."),

@@ -96,7 +96,7 @@ def test_rsync_append_is_incremental():
         lengths = []
         with writing_client(mnt, log):
             for _ in range(3):
-                copy_with_rsync(mnt, target, "--append", "--chmod=u+w")
+                copy_with_rsync(mnt, target, "--append")
                 chain = pdb.walk(f"{target}/wal", Pointer.of_json(read(f"{target}/root")))
                 lengths.append(len(chain))
                 known = len(pdb.acknowledged(log))

@@ -62,7 +62,6 @@ def copies_restore(command, ok=0):
                 check_eq((got, read(new / "precious")), (version(int(got[:8])), b"written once"), "the files")
                 root = int(read(new / f"atoms/{Pointer.of_json(read(new / 'roots/current'))}"))
                 check(min(int(got[:8]), root) >= least, f"file {got[:8]} or root {root} is older than {least}")
-        run(["chmod", "-R", "u+w", f"{store.base}/copy"])
 
 
 def test_rsync_of_a_mount_during_collections():
