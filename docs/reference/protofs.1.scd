@@ -747,7 +747,7 @@ Prints the versions of protofs, its libraries and the kernel.
 # THE MOUNT
 
 The top directory holds your files. The views below are always in _.protofs/_, unless an older store has a file of that name, and
-with the standard layout also at the top. All but _snap/_ are listed once the store has an atom, a root or a file in _space/_, so
+with the standard layout also at the top. All but _snap/_ and _.ctl/_ are listed once the store has an atom, a root or a file in _space/_, so
 *cp -a* or *rsync -a* of the mount is a backup that *restore* accepts.
 
 |[ _snap/_
@@ -810,7 +810,7 @@ Segments, atoms and roots have read-only extended attributes:
 |  _user.protofs.encrypted_
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 
-In a clone, _atoms/_ lists only local segments; any segment can be opened by name. Add *fuse.protofs* to PRUNEFS in
+In a clone or after a take-over, listing _atoms/<uuid>/_ downloads that segment. Add *fuse.protofs* to PRUNEFS in
 _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* and its own *fsid=*.
 
 # ENVIRONMENT

@@ -50,7 +50,8 @@ static void atom_complete(struct fs_request *request, struct atom *ret)
 	engine_segment_info(request->engine, ret->segment, &info);
 	ret->created_ns = info.created_ns;
 	ret->mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
-	ret->stable = segment_file_is_stable(&info, ret->frame.offset + ENGINE_FRAME_HEADER_SIZE + ret->frame.size);
+	ret->stable = segment_file_is_stable(&info, ret->frame.offset + ENGINE_FRAME_HEADER_SIZE +
+							    ret->frame.size);
 }
 
 static struct atom_memo *memo_of(const struct fs_request *request)
@@ -174,7 +175,8 @@ static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 		return refuse_write(request);
 	if (request_segment_info(request, &info) < 0)
 		return -ENOENT;
-	if (node_offset(request->id) >= info.frames_end || !segment_file_is_stable(&info, info.length)) {
+	if (node_offset(request->id) >= info.frames_end ||
+	    !segment_file_is_stable(&info, info.length)) {
 		int r = atom_of(request, &atom);
 		if (r < 0)
 			return r;
@@ -392,7 +394,8 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 	for (;;) {
 		const bool indexed = !info.inherited && offset < info.sealed;
 		size_t count;
-		int r = engine_frames(request->engine, segment, offset, frames, indexed ? BATCH : BATCH_UNINDEXED, &count);
+		int r = engine_frames(request->engine, segment, offset, frames,
+				      indexed ? BATCH : BATCH_UNINDEXED, &count);
 		if (r == -EBADMSG)
 			explain_read_error(request, segment, offset);
 		if (r < 0 || count == 0)

@@ -320,7 +320,8 @@ START_TEST(listed_frames_are_found_in_any_order_without_hints)
 		const unsigned atom = i * 101 % (ATOMS - 1);
 		ck_assert_int_eq(engine_frame_at(e, find(&log_uuid), offsets[atom], &frame), 0);
 		ck_assert_uint_eq(frame.size, atom_size(atom));
-		ck_assert_int_eq(engine_frames(e, find(&log_uuid), offsets[atom] + 1, &frame, 1, &n), 0);
+		ck_assert_int_eq(
+			engine_frames(e, find(&log_uuid), offsets[atom] + 1, &frame, 1, &n), 0);
 		ck_assert_uint_eq(frame.offset, offsets[atom + 1]);
 	}
 	ck_assert_uint_eq(model.hints, 0);
