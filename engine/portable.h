@@ -4,8 +4,7 @@
 
 #include "engine/engine.h"
 
-/* Whether the bit was set when E was opened. */
-bool engine_opened_portable(const struct engine *e);
+bool engine_is_portable(struct engine *e);
 /* Sets the bit durably, also on a follower or a clone. With the option read_only, does nothing. */
 MUST_CHECK int engine_require_portable(struct engine *e, struct reterr *err);
 

@@ -107,9 +107,14 @@ int engine_require_runs(struct engine *e, struct reterr *err)
 	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
 }
 
-bool engine_opened_portable(const struct engine *e)
+bool engine_is_portable(struct engine *e)
 {
-	return e->superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE;
+	struct superblock_writer *writer = &e->superblock_writer;
+
+	(void)pthread_mutex_lock(&writer->lock);
+	const bool portable = writer->current.incompat & SUPERBLOCK_INCOMPAT_PORTABLE;
+	(void)pthread_mutex_unlock(&writer->lock);
+	return portable;
 }
 
 int engine_require_portable(struct engine *e, struct reterr *err)

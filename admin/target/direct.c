@@ -19,6 +19,7 @@
 #include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/meta/superblock.h"
+#include "fs/collect/naming.h"
 #include "fs/fs.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
@@ -504,12 +505,15 @@ static int direct_collect(struct target *target, const struct collect_options *o
 		.member = direct->is_member,
 		.only_copy = !direct->is_member && !direct->settings.cloud,
 	};
-	struct collection run = {.engine = direct->engine, .options = *options};
+	struct naming naming;
+	struct collection run = {.engine = direct->engine, .naming = &naming, .options = *options};
 
 	int r = tree_open(direct->engine, &tree_options, err, &run.tree);
 	if (r < 0)
 		return r;
+	naming_init(&naming);
 	r = target_gc_direct(&run, err);
+	naming_done(&naming);
 	const int closed = tree_close(run.tree, r < 0 ? NULL : err);
 	*ret = run.result;
 	return r < 0 ? r : closed;

@@ -22,7 +22,7 @@ static const struct argp_option gc_options[] = {
 	{"all", OPTION_ALL, NULL, 0,
 	 "Rewrite every segment that holds deleted file data or names, however little", 0},
 	{"atoms", 'a', NULL, 0,
-	 "Also remove the segments that are unreachable from the retained roots", 0},
+	 "Also remove the segments that no retained root and no stored name reaches", 0},
 	{"dry-run", 'n', NULL, 0, "Only show what would be freed", 0},
 	{"force", 'f', NULL, 0,
 	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
@@ -87,6 +87,14 @@ static void print_text(const struct collect_options *options, const struct colle
 			     " roots\n",
 			     text_size(result->removed_bytes, a), freed, result->removed_segments,
 			     text_size(result->reachable_bytes, b), result->roots);
+	if (result->names > 0)
+		(void)printf("names     %" PRIu64 " in atoms/in, whose atoms count as reachable\n",
+			     result->names);
+	if (result->dangling_names > 0)
+		(void)printf(
+			"dangling  %" PRIu64
+			" names have no atom: `find MNT/.protofs/atoms/in -xtype l` lists them\n",
+			result->dangling_names);
 	if (result->deferred_segments > 0)
 		(void)printf("deferred  %s in %" PRIu64
 			     " segments that are open, or newer than the oldest root\n",
@@ -122,7 +130,8 @@ const struct command command_gc = {
 	.usage = "WHERE",
 	.doc = "Free the space of deleted and overwritten files now.\v"
 	       "--atoms follows {transaction_id, offset} in JSON and MessagePack atoms, from every "
-	       "root that `protofs prune` has kept. Do not use it if pointers are also stored in "
+	       "root that `protofs prune` has kept and, in a portable filesystem, from every name in "
+	       "atoms/in. Do not use it if pointers are also stored in "
 	       "raw atoms, in files or in other systems: their atoms would be lost.",
 	.examples = {"gc /srv/data", "gc /srv/data --atoms --dry-run"},
 	.options = gc_options,

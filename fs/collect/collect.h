@@ -7,13 +7,14 @@
 #include "base/buf.h"
 #include "engine/engine.h"
 
+struct naming;
 struct tree;
 
 /* The longest transaction of a client that a collection of atoms allows for. */
 enum { COLLECT_GRACE_MINUTES = 10 };
 
 struct collect_options {
-	bool atoms;   /* also remove the segments that no kept root reaches */
+	bool atoms;   /* also remove the segments that no kept root and no name reaches */
 	bool all;     /* rewrite every segment of files that has a dead byte */
 	bool dry_run; /* change nothing, and estimate the result */
 	bool force;   /* no open transaction is older than the oldest kept root */
@@ -24,6 +25,8 @@ struct collect_result {
 	uint64_t postponed_bytes;                 /* garbage that stays until a file is changed */
 	uint64_t blocked_segments, blocked_bytes; /* garbage that stays with damaged files */
 	uint64_t roots, reachable_atoms, reachable_bytes;
+	uint64_t names,
+		dangling_names; /* the latter are those of the former whose atom is missing */
 	uint64_t removed_segments, removed_bytes;
 	uint64_t deferred_segments, deferred_bytes; /* unreachable, but open or too recent */
 };
@@ -39,6 +42,7 @@ struct collect_progress {
 struct collection {
 	struct engine *engine;
 	struct tree *tree;
+	struct naming *naming;
 	struct collect_options options;
 	bool member;                  /* of a cluster: clients may run on other members */
 	bool (*cancelled)(void *arg); /* optional */

@@ -1,4 +1,4 @@
-/* The set of atoms that the kept roots reach. Not thread-safe. */
+/* The set of atoms that the kept roots and the names reach. Not thread-safe. */
 #ifndef PROTOFS_FS_COLLECT_MARK_H
 #define PROTOFS_FS_COLLECT_MARK_H
 
@@ -11,16 +11,21 @@ struct mark;
 struct marks {
 	struct collection *run;
 	uint64_t next_root; /* the oldest root that has not been traced */
+	bool of_name;       /* the current trace began at a name */
 	struct hash_table table;
 	struct mark *unread;      /* a stack of the marked atoms whose pointers are still unknown */
 	struct engine_pointer at; /* the atom being examined, for error messages */
 };
 
-/*
- * Traces the roots published since the last call, and counts them and their atoms in RUN's result.
- * After an error, the set is incomplete and must not be used.
- */
-MUST_CHECK int marks_update(struct marks *marks, struct reterr *err);
+/* The next three count in RUN's result. After an error, the set is incomplete and must not be used. */
+
+/* Traces the roots published since the last call. */
+MUST_CHECK int marks_update_roots(struct marks *marks, struct reterr *err);
+/* Traces the stored names. Call it once, after naming_watch(). */
+MUST_CHECK int marks_scan_names(struct marks *marks, struct reterr *err);
+/* Traces the atoms that have been named since then, or since the last call. */
+MUST_CHECK int marks_update_names(struct marks *marks, struct reterr *err);
+
 /* Whether the segment NUMBER holds a reachable atom. */
 bool marks_reach(const struct marks *marks, uint32_t number);
 void marks_done(struct marks *marks);

@@ -38,6 +38,8 @@ static const struct {
 	{"blocked_segments", offsetof(struct collect_result, blocked_segments)},
 	{"blocked_bytes", offsetof(struct collect_result, blocked_bytes)},
 	{"roots", offsetof(struct collect_result, roots)},
+	{"names", offsetof(struct collect_result, names)},
+	{"dangling_names", offsetof(struct collect_result, dangling_names)},
 	{"reachable_atoms", offsetof(struct collect_result, reachable_atoms)},
 	{"reachable_bytes", offsetof(struct collect_result, reachable_bytes)},
 	{"removed_segments", offsetof(struct collect_result, removed_segments)},

@@ -30,6 +30,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 	struct collection run = {
 		.engine = request->engine,
 		.tree = fs_state(request->fs, FS_MODULE_TREE),
+		.naming = &request->fs->naming,
 		.member = fs_options(request->fs)->cluster != NULL,
 		.cancelled = is_cancelled,
 		.removed = invalidate,

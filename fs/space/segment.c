@@ -12,9 +12,11 @@
 
 #include "base/clock.h"
 #include "engine/damage.h"
+#include "fs/collect/atoms.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
+#include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 #include "status/members.h"
@@ -440,6 +442,30 @@ static int commit_removal(struct fs_request *request)
 	return cluster ? cluster->commit_point(cluster->arg, &caller, &request->err) : 0;
 }
 
+static int remove_unneeded(struct fs_request *request, struct engine_segment *segment)
+{
+	const struct remote_caller caller = request_caller(request);
+	struct collection run = {.engine = request->engine,
+				 .tree = fs_state(request->fs, FS_MODULE_TREE),
+				 .naming = fs_naming(request->fs),
+				 .cancelled = caller.gone,
+				 .arg = caller.arg};
+	const bool unprotected = fs_options(request->fs)->noprotect;
+
+	int r = collect_unless_named(
+		&run, segment, unprotected ? engine_segment_remove : engine_segment_remove_unneeded,
+		&request->err);
+	if (r > 0)
+		return reterr_set(&request->err, -EPERM,
+				  "a name in atoms/in needs this segment: remove the name first");
+	if (r == -EPERM)
+		return reterr_set(
+			&request->err, r,
+			"a published root may need this segment; `-o noprotect` allows its "
+			"removal");
+	return r;
+}
+
 int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 {
 	struct engine_segment_info info;
@@ -461,14 +487,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 
 	request_block_unrepeatable(request);
 	prepare_removal(fs_options(request->fs)->cluster);
-	bool unprotected = fs_options(request->fs)->noprotect;
-	r = unprotected ? engine_segment_remove(request->engine, segment)
-			: engine_segment_remove_unneeded(request->engine, segment);
-	if (r == -EPERM)
-		return reterr_set(
-			&request->err, r,
-			"a published root may need this segment; `-o noprotect` allows its "
-			"removal");
+	r = remove_unneeded(request, segment);
 	if (r < 0)
 		return r;
 	space_segment_invalidate(request->fs, &info);

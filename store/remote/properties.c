@@ -60,7 +60,7 @@ enum option_durability properties_durability(struct properties *p)
 	return atomic_load(&p->durability);
 }
 
-bool properties_portable(struct properties *p)
+static bool properties_portable(struct properties *p)
 {
 	return atomic_load(&p->portable);
 }
@@ -139,7 +139,7 @@ void properties_attach_uploader(struct properties *p, struct engine *engine,
 void properties_attach_superblock(struct properties *p, struct engine *engine)
 {
 	p->opened = engine;
-	if (!engine_opened_portable(engine) || property_set_is_portable(&p->values))
+	if (!engine_is_portable(engine) || property_set_is_portable(&p->values))
 		return;
 	p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
 	apply(p);

@@ -31,7 +31,7 @@ MUST_CHECK int properties_new(const char *store, const struct settings *settings
 			      const struct engine_options *options, struct properties **ret);
 void properties_free(struct properties *properties); /* accepts NULL */
 
-/* Call once ENGINE is open. */
+/* Call once ENGINE is open, and before all that follows. */
 void properties_attach_superblock(struct properties *properties, struct engine *engine);
 
 /* Unless the values are known, reads them from the tree in ENGINE. -EIO it is unreachable. */
@@ -51,7 +51,6 @@ void properties_attach_uploader(struct properties *properties, struct engine *en
 				struct uploader *uploader);
 
 enum option_durability properties_durability(struct properties *properties);
-bool properties_portable(struct properties *properties);
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
 

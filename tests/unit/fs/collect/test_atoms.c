@@ -3,14 +3,20 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
+#include "base/clock.h"
 #include "base/le.h"
 #include "engine/disk.h"
+#include "engine/portable.h"
 #include "fs/collect/atoms.h"
+#include "fs/collect/naming.h"
+#include "tree/hidden.h"
 
 static struct disk *disk;
 static struct engine *e;
 static struct engine_segment *first, *second; /* old and unreachable */
+static struct naming naming;
 static struct collection run;
 
 static void append(struct engine_segment *segment, const char *json)
@@ -51,6 +57,21 @@ static int publish(const struct engine_segment *segment)
 	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, NULL);
 }
 
+static void name(const char *text, const struct engine_segment *segment, unsigned offset)
+{
+	const struct engine_pointer atom = {*engine_segment_uuid(segment), offset};
+	char target[100], uuid[UUID_TEXT_LENGTH + 1];
+	const struct tree_new link = {
+		.parent = TREE_NAMES, .name = text, .mode = S_IFLNK | 0777, .target = target};
+
+	(void)snprintf(target, sizeof(target), "../%s/%u", uuid_format(&atom.segment, uuid),
+		       offset);
+	ck_assert_int_eq(engine_require_portable(e, NULL), 0);
+	naming_begin(&naming);
+	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){0}), 0);
+	naming_end(&naming, &atom);
+}
+
 static bool exists(const struct engine_segment *segment)
 {
 	return engine_segment_find(e, engine_segment_uuid(segment)) != NULL;
@@ -73,16 +94,21 @@ static void setup(void)
 	first = segment_with("1");
 	second = segment_with("2");
 	ck_assert_int_eq(publish(segment_with("3")), 0);
-	run = (struct collection){.engine = e};
+	run = (struct collection){.engine = e, .naming = &naming};
+	naming_init(&naming);
+	ck_assert_int_eq(tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &run.tree),
+			 0);
 }
 
 static void teardown(void)
 {
+	naming_done(&naming);
+	ck_assert_int_eq(tree_close(run.tree, NULL), 0);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	disk_free(disk);
 }
 
-enum action { NOTHING, PUBLISH, APPEND, OPEN, ACTIONS };
+enum action { NOTHING, PUBLISH, APPEND, OPEN, NAME, NAME_REFERRER, ACTIONS };
 
 static void act(void *arg, const struct engine_segment_info *removed)
 {
@@ -91,6 +117,10 @@ static void act(void *arg, const struct engine_segment_info *removed)
 	(void)removed;
 	if (*action == PUBLISH)
 		ck_assert_int_eq(publish(pointing_to(second, "0")), 0);
+	if (*action == NAME)
+		name("late", second, 0);
+	if (*action == NAME_REFERRER)
+		name("late", pointing_to(second, "0"), 0);
 	if (*action == APPEND)
 		append(second, "4");
 	if (*action == OPEN)
@@ -156,6 +186,76 @@ START_TEST(an_atom_with_unknown_pointers_ends_the_run)
 	ck_assert(exists(first) && exists(second));
 }
 
+START_TEST(a_name_keeps_what_its_atom_points_to)
+{
+	name("referrer", pointing_to(second, "0"), 0);
+	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, NULL), 1);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
+	ck_assert_int_eq(tree_unlink(run.tree, TREE_NAMES, "referrer"), 0);
+	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, NULL), 0);
+	ck_assert(!exists(second));
+}
+
+START_TEST(dangling_names_are_counted)
+{
+	struct engine_segment *gone = segment_with("4");
+
+	name("no segment", gone, 0);
+	name("past the end", second, 1000);
+	name("quotes a foreign pointer", pointing_to(gone, "0"), 0);
+	ck_assert_int_eq(engine_segment_remove(e, gone), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
+	ck_assert_uint_eq(run.result.names, 3);
+	ck_assert_uint_eq(run.result.dangling_names, 2);
+}
+
+START_TEST(a_named_atom_with_unknown_pointers_ends_the_run)
+{
+	struct reterr err = {0};
+
+	name("good", second, 0);
+	name("bad", segment_with("{oops"), 0);
+	ck_assert_int_eq(collect_atoms(&run, &err), -EBADMSG);
+	ck_assert_ptr_nonnull(strstr(err.text, "atoms/in/bad reaches"));
+	ck_assert(exists(first));
+}
+
+static void *name_once_awaited(void *arg)
+{
+	for (bool is_awaited = false; !is_awaited; clock_sleep_ms(1)) {
+		pthread_mutex_lock(&naming.lock);
+		is_awaited = naming.state == NAMING_DRAINING;
+		pthread_mutex_unlock(&naming.lock);
+	}
+	name("slow", first, 0);
+	naming_end(&naming, NULL);
+	return arg;
+}
+
+START_TEST(a_removal_waits_for_a_name_that_is_being_written)
+{
+	pthread_t writer;
+
+	naming_begin(&naming);
+	ck_assert_int_eq(pthread_create(&writer, NULL, name_once_awaited, NULL), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(exists(first) && !exists(second));
+	ck_assert_int_eq(pthread_join(writer, NULL), 0);
+}
+
+START_TEST(the_wait_for_a_name_is_bounded)
+{
+	naming_begin(&naming);
+	ck_assert_int_eq(naming_watch(&naming), 0);
+	ck_assert_int_eq(collect(), -EBUSY);
+	ck_assert_int_eq(naming_freeze(&naming, 1), -EBUSY);
+	naming_end(&naming, NULL);
+	ck_assert_int_eq(naming_freeze(&naming, 1), 0);
+	naming_unwatch(&naming);
+}
+
 int main(void)
 {
 	Suite *suite = suite_create("collect: atoms");
@@ -168,6 +268,12 @@ int main(void)
 	tcase_add_test(tcase, running_clients_get_a_grace_period);
 	tcase_add_loop_test(tcase, an_atom_with_unknown_pointers_ends_the_run, 0,
 			    ARRAY_SIZE(bad_offsets));
+	tcase_add_test(tcase, a_name_keeps_what_its_atom_points_to);
+	tcase_add_test(tcase, dangling_names_are_counted);
+	tcase_add_test(tcase, a_named_atom_with_unknown_pointers_ends_the_run);
+	tcase_add_test(tcase, a_removal_waits_for_a_name_that_is_being_written);
+	tcase_add_test(tcase, the_wait_for_a_name_is_bounded);
+	tcase_set_timeout(tcase, 60);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
