@@ -9,10 +9,14 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/le.h"
 #include "codec/root_json.h"
+#include "fs/collect/name_scan.h"
 #include "fs/core/files/segment_file.h"
+#include "tree/hidden.h"
 
 #define SPACE_NAME "space"
+#define ATOMS_NAME "atoms"
 
 enum { XATTR_NAMES_SIZE_MAX = 16 << 20, TARGET_SIZE_MAX = 64 << 10 };
 
@@ -93,22 +97,45 @@ static void list_space(struct export_source *source, struct export_listing *list
 		add(listing, "space_root", EXPORT_NODE_ROOT, 0);
 }
 
-/* A copy of wal/ does not record its layout, so the name may be taken even with the standard one. */
-static void list_views(struct export_source *source, struct export_listing *top)
+/* A copy that is being restored may have other entries than links to atoms. */
+static struct export_node named_node(struct export_source *source, uint64_t inode)
+{
+	const int r = name_scan_target(source->tree, inode, &(struct engine_pointer){0});
+
+	return (struct export_node){r == -EINVAL ? EXPORT_NODE_TREE : EXPORT_NODE_RECORD, inode};
+}
+
+/* Lists the views that are not empty. */
+static void list_views(struct export_source *source, struct export_listing *listing)
 {
 	CLEANUP(export_listing_done) struct export_listing space = {0};
+
+	list_space(source, &space);
+	if (space.count > 0 || space.error < 0)
+		add(listing, SPACE_NAME, EXPORT_NODE_SPACE, 0);
+	if (tree_has_entries(source->tree, TREE_NAMES) != 0)
+		add(listing, ATOMS_NAME, EXPORT_NODE_ATOMS, 0);
+}
+
+/* A copy of wal/ does not record its layout, so a name may be taken even with the standard one. */
+static void place_views(struct export_source *source, struct export_listing *top)
+{
+	CLEANUP(export_listing_done) struct export_listing views = {0};
 	struct tree_attr attr;
 
 	if (source->tree != source->present)
 		return;
-	list_space(source, &space);
-	if (space.count == 0 && space.error == 0)
-		return;
-	if (source->layout == LAYOUT_FILES ||
-	    tree_lookup(source->tree, TREE_TOP, SPACE_NAME, &attr) == 0)
-		add(top, LAYOUT_DIRECTORY, EXPORT_NODE_VIEWS, 0);
-	else
-		add(top, SPACE_NAME, EXPORT_NODE_SPACE, 0);
+	list_views(source, &views);
+	note_error(top, views.error);
+	for (size_t i = 0; i < views.count; i++) {
+		if (source->layout == LAYOUT_FILES ||
+		    tree_lookup(source->tree, TREE_TOP, views.children[i].name, &attr) == 0) {
+			add(top, LAYOUT_DIRECTORY, EXPORT_NODE_VIEWS, 0);
+			return;
+		}
+	}
+	for (size_t i = 0; i < views.count; i++)
+		add(top, views.children[i].name, views.children[i].node.kind, 0);
 }
 
 static int compare_children(const void *a, const void *b)
@@ -122,29 +149,39 @@ static int compare_children(const void *a, const void *b)
 	return strcmp(left->name, right->name);
 }
 
+/* Whether DIRECTORY has entries in the tree. */
+static bool is_stored(struct export_node directory)
+{
+	return directory.kind == EXPORT_NODE_TREE || directory.kind == EXPORT_NODE_NAMES;
+}
+
 /* Lists the children that a lookup in the tree does not find. */
 static void list_others(struct export_source *source, struct export_node directory,
 			struct export_listing *listing)
 {
 	if (directory.kind == EXPORT_NODE_VIEWS)
-		add(listing, SPACE_NAME, EXPORT_NODE_SPACE, 0);
+		list_views(source, listing);
+	else if (directory.kind == EXPORT_NODE_ATOMS)
+		add(listing, "in", EXPORT_NODE_NAMES, TREE_NAMES);
 	else if (directory.kind == EXPORT_NODE_SPACE)
 		list_space(source, listing);
-	else if (directory.kind != EXPORT_NODE_TREE)
+	else if (!is_stored(directory))
 		note_error(listing, -ENOTDIR);
 	else if (directory.id == TREE_TOP)
-		list_views(source, listing);
+		place_views(source, listing);
 }
 
 void export_node_list(struct export_source *source, struct export_node directory,
 		      struct export_listing *listing)
 {
-	if (directory.kind == EXPORT_NODE_TREE)
+	if (is_stored(directory))
 		note_error(listing, tree_list(source->tree, directory.id, 0, add_inode, listing));
 	list_others(source, directory, listing);
 	if (listing->count > 1)
 		qsort(listing->children, listing->count, sizeof(*listing->children),
 		      compare_children);
+	for (size_t i = 0; directory.kind == EXPORT_NODE_NAMES && i < listing->count; i++)
+		listing->children[i].node = named_node(source, listing->children[i].node.id);
 }
 
 int export_node_lookup(struct export_source *source, struct export_node directory, const char *name,
@@ -153,11 +190,12 @@ int export_node_lookup(struct export_source *source, struct export_node director
 	CLEANUP(export_listing_done) struct export_listing others = {0};
 	struct tree_attr attr;
 
-	int r = directory.kind == EXPORT_NODE_TREE
-			? tree_lookup(source->tree, directory.id, name, &attr)
-			: -ENOENT;
+	int r = is_stored(directory) ? tree_lookup(source->tree, directory.id, name, &attr)
+				     : -ENOENT;
 	if (r == 0) {
-		*ret = (struct export_node){EXPORT_NODE_TREE, attr.inode};
+		*ret = directory.kind == EXPORT_NODE_NAMES
+			       ? named_node(source, attr.inode)
+			       : (struct export_node){EXPORT_NODE_TREE, attr.inode};
 		return 0;
 	}
 	list_others(source, directory, &others);
@@ -188,6 +226,43 @@ static struct engine_segment *segment_of(struct export_source *source, struct ex
 	return engine_segment_at(source->engine, (uint32_t)node.id);
 }
 
+/* Reads exactly SIZE bytes at OFFSET in the frame of the record NODE. */
+static int read_frame(struct export_source *source, struct export_node node, void *data,
+		      size_t size, uint64_t offset)
+{
+	struct engine_pointer atom;
+	size_t got = 0;
+
+	int r = name_scan_target(source->tree, node.id, &atom);
+	if (r < 0)
+		return r;
+	struct engine_segment *segment = engine_segment_find(source->engine, &atom.segment);
+	if (segment && atom.offset <= ROOT_JSON_OFFSET_MAX)
+		r = engine_read(source->engine, segment, data, size, atom.offset + offset, 0, &got,
+				NULL);
+	return r == 0 && got < size ? -ENODATA : r;
+}
+
+/* A record has the times of its name. */
+static int complete_record_attr(struct export_source *source, struct export_node node,
+				struct tree_attr *attr)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	struct tree_attr name;
+
+	int r = tree_attr(source->tree, node.id, &name);
+	if (r == 0)
+		r = read_frame(source, node, header, sizeof(header), 0);
+	if (r < 0)
+		return r;
+	attr->size = load_le64(header);
+	attr->atime_ns = name.atime_ns;
+	attr->mtime_ns = name.mtime_ns;
+	const uint8_t format = header[sizeof(header) - 1];
+	return attr->size > ENGINE_FRAME_PAYLOAD_MAX || format > ENGINE_FORMAT_MSGPACK ? -EBADMSG
+										       : 0;
+}
+
 /* What lies outside the tree has no stored attributes. It is private to the caller. */
 int export_node_attr(struct export_source *source, struct export_node node, struct tree_attr *ret)
 {
@@ -201,6 +276,8 @@ int export_node_attr(struct export_source *source, struct export_node node, stru
 				  .gid = getegid(),
 				  .atime_ns = time_ns,
 				  .mtime_ns = time_ns};
+	if (node.kind == EXPORT_NODE_RECORD)
+		return complete_record_attr(source, node, ret);
 	if (node.kind == EXPORT_NODE_SEGMENT) {
 		struct engine_segment_info info;
 		engine_segment_info(source->engine, segment_of(source, node), &info);
@@ -293,6 +370,8 @@ int export_node_read(struct export_source *source, struct export_node node, void
 	size_t got = 0;
 	int r;
 
+	if (node.kind == EXPORT_NODE_RECORD)
+		return read_frame(source, node, data, size, ENGINE_FRAME_HEADER_SIZE + offset);
 	if (node.kind == EXPORT_NODE_TREE) {
 		r = tree_read(source->tree, node.id, data, size, offset, &got);
 	} else if (node.kind == EXPORT_NODE_SEGMENT) {

@@ -1,7 +1,8 @@
 /*
  * The names that an export has: the files of the tree and, unless it is empty, space/ where a mount
  * shows it. That becomes a plain ProtoBase directory, with every segment of atoms, space_root and
- * the auxiliary files. A snapshot has no space/.
+ * the auxiliary files. Beside it, atoms/in/ has each named atom as a regular file. A snapshot has
+ * neither.
  */
 #ifndef PROTOFS_ADMIN_EXPORT_NODE_H
 #define PROTOFS_ADMIN_EXPORT_NODE_H
@@ -15,6 +16,9 @@ enum export_node_kind {
 	EXPORT_NODE_SPACE,   /* space/ */
 	EXPORT_NODE_SEGMENT, /* ID is its number */
 	EXPORT_NODE_ROOT,    /* space_root, which must follow the segments */
+	EXPORT_NODE_ATOMS,   /* atoms/ */
+	EXPORT_NODE_NAMES,   /* atoms/in/ */
+	EXPORT_NODE_RECORD,  /* ID is the inode of its name */
 };
 
 struct export_node {
