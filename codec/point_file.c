@@ -11,6 +11,7 @@
 #include "base/decimal.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
+#include "engine/portable.h"
 
 static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
 
@@ -45,6 +46,7 @@ int point_file_of(struct engine *e, const struct engine_point *point,
 
 	file->time_ns = point->time_ns;
 	file->root = point->root;
+	file->portable = engine_is_portable(e);
 	for (uint32_t after = 0; r == 0 && engine_point_next(point, after, &at);) {
 		const struct point_segment segment = {
 			.uuid = *engine_segment_uuid(at.segment),
@@ -96,6 +98,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
+	if (file->portable)
+		json_string(w, slice_of_text(ROOT_JSON_PORTABLE), false);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");
 	json_open(w, JSON_ARRAY);
@@ -141,6 +145,7 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 int point_file_parse(struct slice text, struct point_file *file)
 {
 	file->of_follower = root_is_of_follower(text);
+	file->portable = root_is_portable(text);
 	int r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);

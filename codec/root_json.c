@@ -41,6 +41,7 @@ struct document {
 	struct buf text[UNKNOWN]; /* of the value, or of each element; each ends in a NUL */
 	enum key key;             /* the member being parsed */
 	unsigned depth;
+	bool portable;
 	const char *problem;
 	int error;
 };
@@ -73,6 +74,11 @@ static int on_value(struct document *doc, enum type type, const void *text, size
 		doc->type[doc->key] = type;
 	if (depth == 1 && type == LIST)
 		return 1;
+	if (depth == 2 && doc->key == SEGMENTS &&
+	    slice_is_text((struct slice){.data = text, .size = size}, ROOT_JSON_PORTABLE)) {
+		doc->portable = true;
+		return 1;
+	}
 	/* An embedded NUL would truncate the string to one that may look valid. */
 	struct buf *out = &doc->text[doc->key];
 	doc->error = buf_append(out, text, memchr(text, '\0', size) ? 0 : size);
@@ -272,6 +278,13 @@ bool root_is_of_follower(struct slice text)
 	CLEANUP(document_done) struct document doc = {0};
 
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
+}
+
+bool root_is_portable(struct slice text)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	return document_parse(&doc, text) == 0 && doc.portable;
 }
 
 /* Returns the element of list KEY at offset AT, and advances AT. NULL at the end. */

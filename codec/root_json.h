@@ -55,5 +55,11 @@ void root_json_members_with_payload(struct json_writer *w, const struct engine_r
 
 /* Whether the text of a point file, or of a backup's root, has the member "follower". */
 bool root_is_of_follower(struct slice text);
+/*
+ * In a portable filesystem, "segments" ends in this word, which the other functions skip. Older
+ * versions would ignore a new member, but they refuse this list.
+ */
+#define ROOT_JSON_PORTABLE "portable"
+bool root_is_portable(struct slice text);
 
 #endif

@@ -314,6 +314,7 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 		return r == -ENOENT ? 0 : r;
 	backup->result.root = point.root;
 	backup->listed.of_follower = point.of_follower;
+	backup->listed.portable = point.portable;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
 	r = backup_preserve(&backup->dir, &point.lost, err);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_record.h"
+#include "admin/backup/portable_copy.h"
 #include "base/buf.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
@@ -73,6 +74,9 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	struct backup_dir dir = {.path = path, .segments = -1};
 	struct stat st;
 
+	int r = portable_copy_refuse(path, err);
+	if (r < 0)
+		return r;
 	dir.top = open_top(path, &dir.layout);
 	if (dir.top < 0)
 		return reterr_set(err, dir.top, "%s", strerror(-dir.top));
@@ -92,7 +96,7 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 		if (dir.segments != -ENOENT && dir.segments != -ENOTDIR)
 			break;
 	}
-	int r = dir.segments < 0 ? dir.segments : type;
+	r = dir.segments < 0 ? dir.segments : type;
 	if (r < 0)
 		(void)reterr_set(err, r, "%s", strerror(-r));
 	else
@@ -117,10 +121,14 @@ static bool is_expected(const char *name)
 }
 
 /* Refuses a directory with other contents, in case DIR was mistyped. */
-static int check_names(int top, struct reterr *err)
+static int check_names(const char *path, int top, struct reterr *err)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
+	if (portable_copy_refuse(path, NULL) == -EMEDIUMTYPE)
+		return reterr_set(err, -ENOTEMPTY,
+				  "it is a file copy of a portable mount: update it with the tool "
+				  "that made it, or specify an empty or new directory");
 	int r = dir_iter_open(top, ".", &it);
 	while (dir_iter_next(&it, &r))
 		if (!is_expected(it.name))
@@ -167,7 +175,7 @@ int backup_dir_make(const char *path, const struct uuid *store, struct backup_di
 	if (r == 0)
 		r = dir.top = open_below(AT_FDCWD, path);
 	if (r >= 0) {
-		r = check_names(dir.top, err);
+		r = check_names(path, dir.top, err);
 		if (r == 0)
 			r = check_kind(path, err);
 		if (r == 0)

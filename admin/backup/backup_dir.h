@@ -68,7 +68,7 @@ static inline bool backup_dir_is_damage(int r)
 	return r == -EIO || r == -EBADMSG || r == -EUCLEAN || r == -ENODATA;
 }
 
-/* For reading. -ENOENT there is no such directory, -EINVAL it is a store itself. */
+/* For reading. -ENOENT there is no such directory; -EINVAL it is a store; -EMEDIUMTYPE see portable_copy.h. */
 MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
 /*
  * Opens or creates PATH for a backup of STORE. -ENOTEMPTY it has unrelated files; -EEXIST it is

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/portable_copy.h"
 #include "admin/backup/restore.h"
 #include "base/io.h"
 #include "base/json_writer.h"
@@ -33,6 +34,8 @@
 #include "store/store.h"
 
 enum { OPTION_NO_ENCRYPT = 256, OPTION_USAGE };
+
+enum { COMMANDS_SIZE_MAX = 1 << 20 };
 
 struct restore {
 	const char *slots[2]; /* DIR|URL STORE */
@@ -133,6 +136,7 @@ static int restore_properties(const char *path, struct engine *engine, struct re
 
 	if (properties_new(path, &none, &(struct engine_options){0}, &properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
+	properties_attach_superblock(properties, engine);
 	int r = properties_learn(properties, engine, err);
 	properties_free(properties);
 	property_file_load(path, &file);
@@ -281,15 +285,20 @@ static int open_bucket_directory(struct restore *restore, const char *dir, struc
 	return open_bucket(restore, err);
 }
 
-/* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
-static int open_from(struct restore *restore, struct reterr *err)
+static const char *source_directory(const struct restore *restore)
 {
 	const char *dir = restore->slots[0];
 
+	return strncmp(dir, "file://", strlen("file://")) == 0 ? dir + strlen("file://") : dir;
+}
+
+/* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
+static int open_from(struct restore *restore, struct reterr *err)
+{
+	const char *dir = source_directory(restore);
+
 	if (restore->source.cloud)
 		return open_bucket(restore, err);
-	if (strncmp(dir, "file://", strlen("file://")) == 0)
-		dir += strlen("file://");
 	bool is_bucket;
 	const int r = backup_dir_is_bucket(dir, &is_bucket, err);
 	if (r < 0)
@@ -304,6 +313,26 @@ static int open_from(struct restore *restore, struct reterr *err)
 			"without the numbered files. To use the bucket, run `protofs clone "
 			"file://DIR STORE`");
 	return open_bucket_directory(restore, dir, err);
+}
+
+/* Prints the commands that restore a copy of a portable mount. Returns false if it could not. */
+static bool advise_copying_back(const struct restore *restore)
+{
+	CLEANUP(buf_done) struct buf commands = {.max = COMMANDS_SIZE_MAX};
+	struct portable_copy copy;
+
+	if (portable_copy_find(source_directory(restore), &copy) <= 0 ||
+	    portable_copy_commands(&copy, restore->slots[1], &commands) < 0)
+		return false;
+	if (copy.has_old_views)
+		log_warning(
+			"the wal/ in '%s' may be outdated; to restore that state, name wal/ itself",
+			copy.top);
+	log_error(
+		"nothing was restored: '%s' is a file copy of a portable mount. Copy it into a new mount:",
+		copy.top);
+	(void)fwrite(commands.data, 1, commands.size, stderr);
+	return true;
 }
 
 static int restore_main(int argc, char **argv)
@@ -321,8 +350,9 @@ static int restore_main(int argc, char **argv)
 	settings_done(&restore.source);
 	if (r == 0)
 		return EXIT_CODE_DONE;
-	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
-		  store_why(&err, r));
+	if (r != -EMEDIUMTYPE || !advise_copying_back(&restore))
+		log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
+			  store_why(&err, r));
 	return EXIT_CODE_FAILED;
 }
 
