@@ -44,6 +44,7 @@ what_to_try() {
 		Clone the store from the uploaded objects, as you would on another machine:
 		  $p clone $url $c
 		  $p mount $c $m
+		  ls -l $m/atoms/in
 		  $p root $m log
 		  $p umount $m
 
@@ -73,7 +74,7 @@ main() {
 		if [[ ! -e $store || -z $(ls -A -- "$store") ]]; then
 			say "Creating a store in $store that uploads to $store.cloud"
 			mkdir -p -- "$(dirname -- "$store")"
-			"$program" init "$store" --cloud "file://$store.cloud" --upload-interval 1s
+			"$program" init "$store" --portable --cloud "file://$store.cloud" --upload-interval 1s
 		fi
 		say "Mounting it at $mountpoint"
 		# mkdir fails on the stale mount of a killed daemon, which the next line clears.

@@ -180,6 +180,8 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 			       "\ngarbage    %s\n",
 			       usage->files, text_size(usage->live, a), usage->snapshots,
 			       text_size(usage->garbage, b));
+	if (r == 0 && report->portable)
+		r = buf_append_text(out, "portable   yes\n");
 	if (r == 0 && report->quota.limit > 0)
 		r = buf_printf(out, "quota      %s used of %s\n", text_size(report->quota.used, a),
 			       text_size(report->quota.limit, b));
@@ -321,6 +323,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	numbers_of(&stats, numbers);
 	json_open(&w, JSON_MAP);
 	json_identity(&w, &stats, report->now_ns);
+	json_name_bool(&w, "portable", report->portable);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
 	scrub_as_json(&report->scrub, &w);

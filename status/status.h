@@ -40,6 +40,7 @@ struct status_report {
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
+	bool portable;                 /* the filesystem has that property */
 	bool disk_full;                /* writes or commits fail with ENOSPC */
 	bool fenced;                   /* a program of an earlier role or daemon still exists */
 	bool read_from_peers;          /* other members had to supply data that is corrupt here */

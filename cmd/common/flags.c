@@ -41,7 +41,7 @@ static const struct {
 	{"Unattended mounts:", "restart guard no-create auto-unmount"},
 	{"Logging and monitoring:", "log http http-public debug"},
 	{"Atoms and roots:",
-	 "uid gid private-views noprotect strict-root fence-root segment-size blob-max"},
+	 "portable uid gid private-views noprotect strict-root fence-root segment-size blob-max"},
 	{"FUSE tuning:", "read-ahead max-read receivers spin"},
 	{"Other options:", NULL},
 };
@@ -54,8 +54,10 @@ static const struct {
 	{"ro", "read_only", OPTION_HIDDEN},
 	/* Released abbreviations that newer options would make ambiguous. */
 	{"gid", "g", OPTION_HIDDEN},
+	{"log", "l", OPTION_HIDDEN},
 	{"noprotect", "n", OPTION_HIDDEN},
 	{"noprotect", "no", OPTION_HIDDEN},
+	{"profile", "p", OPTION_HIDDEN},
 	{"read_ahead", "rea", OPTION_HIDDEN},
 	{"read_ahead", "read", OPTION_HIDDEN},
 	{"read_ahead", "read-", OPTION_HIDDEN},

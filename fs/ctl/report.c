@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
+#include "fs/core/portable.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
 #include "process/run_table.h"
@@ -41,6 +42,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	*ret = (struct status_report){
 		.now_ns = clock_wall_ns(),
 		.role = role_of(options),
+		.portable = fs_is_portable(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.fenced = fs_is_fenced(fs),
 		.read_from_peers = engine_has_asked_others(engine),
