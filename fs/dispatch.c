@@ -158,6 +158,11 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
+	/* atoms/in shows the same names. Before the reply, this could deadlock with a rename. */
+	if (parent == NODE_COPY_NAMES) {
+		workers_block();
+		fs_invalidate_entry(request->fs, NODE_ATOMS_IN, name);
+	}
 	if (!request->reply_lost && !request->uncommitted)
 		return;
 	workers_block();

@@ -21,25 +21,19 @@ size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_
 				uuid_format(&pointer->segment, uuid), pointer->offset);
 }
 
-/* Redirects a request for atoms/in to TREE_NAMES until leave(). */
-MUST_CHECK static int enter(struct fs_request *request)
+/* Redirects REQUEST to TREE_NAMES, and returns the id to pass to leave(). */
+static uint64_t enter(struct fs_request *request)
 {
-	if (!fs_is_portable(request->fs))
-		return -ENOENT;
-	request->id = node_of_tree(TREE_NAMES) | NODE_AUXILIARY;
-	return 0;
-}
+	const uint64_t id = request->id;
 
-MUST_CHECK static int enter_to_change(struct fs_request *request)
-{
-	int r = request_check_leader(request);
-	return r < 0 ? r : enter(request);
+	request->id = node_of_tree(TREE_NAMES) | NODE_AUXILIARY;
+	return id;
 }
 
 /* Returns R. */
-static int leave(struct fs_request *request, int r)
+static int leave(struct fs_request *request, uint64_t id, int r)
 {
-	request->id = NODE_ATOMS_IN;
+	request->id = id;
 	return r;
 }
 
@@ -47,10 +41,10 @@ static int leave(struct fs_request *request, int r)
 
 int names_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	int r = enter(request);
-	if (r < 0)
-		return r;
-	r = leave(request, view_tree.lookup(request, name, ret));
+	if (!fs_is_portable(request->fs))
+		return -ENOENT;
+	const uint64_t id = enter(request);
+	int r = leave(request, id, view_tree.lookup(request, name, ret));
 	return r == 0 && ret->id == 0 ? -ENOENT : r;
 }
 
@@ -72,10 +66,10 @@ int names_resolve(struct fs_request *request, const char *name, struct engine_po
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 	       view_tree_filter_fn *filter, struct listing *listing)
 {
-	int r = enter(request);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	return leave(request, view_tree_list_filtered(request, base, offset, filter, listing));
+	if (!fs_is_portable(request->fs))
+		return 0;
+	const uint64_t id = enter(request);
+	return leave(request, id, view_tree_list_filtered(request, base, offset, filter, listing));
 }
 
 uint64_t names_modified_ns(struct fs_request *request)
@@ -139,8 +133,11 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 
 int names_unlink(struct fs_request *request, const char *name)
 {
-	int r = enter_to_change(request);
-	return r < 0 ? r : leave(request, view_tree.unlink(request, name));
+	int r = request_check_leader(request);
+	if (r < 0)
+		return r;
+	const uint64_t id = enter(request);
+	return leave(request, id, view_tree.unlink(request, name));
 }
 
 /* A collection's scan may miss a name that moves, so the collection is told of its atom. */
@@ -171,9 +168,11 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	int r = moving_begin(request, from, &source);
 	const int second = exchange ? moving_begin(request, to, &target) : 0;
 	if (r == 0)
-		r = second < 0 ? second : enter_to_change(request);
-	if (r == 0)
-		r = leave(request, view_tree.move(request, from, request->id, to, flags));
+		r = second < 0 ? second : request_check_leader(request);
+	if (r == 0) {
+		const uint64_t id = enter(request);
+		r = leave(request, id, view_tree.move(request, from, request->id, to, flags));
+	}
 	if (exchange)
 		moving_end(request, &target);
 	moving_end(request, &source);

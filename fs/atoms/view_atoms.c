@@ -20,6 +20,7 @@
 #include "codec/render.h"
 #include "engine/engine.h"
 #include "fs/atoms/atom_json.h"
+#include "fs/atoms/names.h"
 #include "fs/atoms/view_values.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/segment_file.h"
@@ -204,6 +205,14 @@ static int atom_read(struct fs_request *request, uint64_t handle, int flags, voi
 	return segment_file_read(request, atom.segment, flags, false, data, size, from, ret);
 }
 
+/* The caller may have opened the atom by its name. */
+static int atom_fsync(struct fs_request *request, uint64_t handle)
+{
+	request_block(request);
+	int r = names_commit(request);
+	return r < 0 ? r : segment_file_fsync(request, handle);
+}
+
 static int json_file_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct atom atom;
@@ -232,7 +241,7 @@ static const struct view view_atom = {
 	.setattr = atom_setattr,
 	.open = atom_open,
 	.read = atom_read,
-	.fsync = segment_file_fsync,
+	.fsync = atom_fsync,
 	.getxattr = atom_getxattr,
 	.listxattr = xattr_atom_list,
 };

@@ -227,5 +227,6 @@ def test_names_in_a_cluster():
         add(follower, "new", b"new")
         move(follower, "new", "synced")
         follower.kill9()
+        follower.start()
         want |= {"put": b"put", "synced": b"old"}
-        check_in(records(cluster.leader()), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")
+        check_in(records(cluster.elect(leader)), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")
