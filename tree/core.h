@@ -25,6 +25,8 @@ void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);
+/* Opens a read-only tree that reads the index of TREE as of transaction AT. */
+MUST_CHECK int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
 
 /* dirent.c */
 struct dir_entry {
@@ -75,6 +77,8 @@ void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
 MUST_CHECK int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);
 /* paths.c. Decodes a directory entry. False for any other item. */
 bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TREE_NAME_MAX + 1]);
+/* The path under which a mount shows the hidden directory ROOT. */
+const char *path_of_hidden(struct tree *tree, uint64_t root);
 /* lost.c. Reports each line of tree_lost(). */
 void owners_report_lost(struct tree *tree);
 /* background.c */

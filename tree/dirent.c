@@ -117,6 +117,9 @@ int tree_check_names(const struct tree *tree, uint64_t directory)
 {
 	if (tree->log->state == TREE_NAMELESS && directory == TREE_TOP)
 		return -EIO;
+	if (tree->log->state == TREE_NAMELESS && directory == TREE_NAMES &&
+	    directory_is_empty(tree->index, directory) != 0)
+		return -EIO;
 	return tree->log->state == TREE_UNREACHABLE ? -EIO : log_check_whole(tree->log->present);
 }
 

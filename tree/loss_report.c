@@ -182,8 +182,6 @@ MUST_CHECK static int find_prefix(struct report *report, uint64_t directory)
 	for (unsigned depth = 0; depth < DEPTH_MAX; depth++) {
 		if (directory == TREE_TOP)
 			return 0;
-		if (directory == TREE_SPACE)
-			return prepend(&report->prefix, "space", strlen("space"));
 		int r = tree_path(report->tree, directory, &path);
 		if (r != -ENOENT && r != -ESTALE)
 			return r < 0 ? r : prepend(&report->prefix, path.data, path.size);

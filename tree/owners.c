@@ -49,7 +49,7 @@ struct search {
 	const struct segment_ranges *ranges;
 	tree_owner_fn *fn;
 	void *arg;
-	const char *views; /* the directory of snap/, space/ and wal/; NULL is the top */
+	const char *views; /* the directory of snap/ and wal/; NULL is the top */
 
 	struct version_key previous; /* of the running scan */
 	struct facts hits, links;
@@ -257,13 +257,15 @@ MUST_CHECK static int announce_path(struct search *search, const struct fact *hi
 		top = link->link.parent;
 		link = facts_next(&search->links, NULL, top, at);
 	}
-	/* A deleted directory may have left entries. Snapshots do not show space/. */
-	if (r < 0 || (top != TREE_TOP && (top != TREE_SPACE || snapshot)))
+	/* A deleted directory may have left entries. Snapshots do not show hidden ones. */
+	if (r < 0 || (top != TREE_TOP && (!tree_is_hidden(top) || snapshot)))
 		return r;
 	if (snapshot)
 		r = prepend(&search->path, snapshot);
-	if (r == 0 && (snapshot || top == TREE_SPACE))
-		r = prepend_view(search, snapshot ? "snap" : "space");
+	else if (tree_is_hidden(top))
+		r = prepend(&search->path, path_of_hidden(search->tree, top));
+	if (r == 0 && snapshot)
+		r = prepend_view(search, "snap");
 	if (r == 0 && search->path.size == 0)
 		r = prepend(&search->path, ".");
 	return r < 0 ? r : announce(search, &owner, UINT64_MAX);
@@ -277,7 +279,7 @@ MUST_CHECK static int announce_inode(struct search *search, uint64_t inode, cons
 
 	if (!hit)
 		return 0;
-	if (inode == TREE_TOP || inode == TREE_SPACE)
+	if (tree_is_root(inode))
 		return announce_path(search, hit, NULL, snapshot, at);
 	while (r == 0 && (link = facts_next(&search->links, link, inode, at)))
 		r = announce_path(search, hit, link, snapshot, at);

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/layout.h"
 #include "tree/core.h"
 
 enum { DEPTH_MAX = 1024, NAME_HEADER_SIZE = 9 };
@@ -42,12 +43,28 @@ static bool match_name(void *arg, const struct item *item)
 	return false;
 }
 
+const char *path_of_hidden(struct tree *tree, uint64_t root)
+{
+	struct engine_stats stats;
+
+	if (root == TREE_INCOMING)
+		return LAYOUT_DIRECTORY "/data";
+	engine_stats(tree->engine, &stats);
+	const char *path = root == TREE_NAMES ? LAYOUT_DIRECTORY "/atoms/in" : LAYOUT_DIRECTORY "/space";
+	return layout_of(&stats.store) == LAYOUT_FILES ? path : strchr(path, '/') + 1;
+}
+
 /* A directory records its parent. Finding any other inode takes a scan of all entries. */
 MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
 {
 	struct inode inode;
 
 	*ret = (struct found_name){.inode = number};
+	if (tree_is_hidden(number)) {
+		ret->parent = TREE_TOP;
+		(void)memccpy(ret->name, path_of_hidden(tree, number), '\0', sizeof(ret->name));
+		return 0;
+	}
 	int r = index_inode(tree->index, number, &inode);
 	if (r < 0)
 		return r;

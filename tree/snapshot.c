@@ -161,7 +161,7 @@ int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 	return found.time_ns == snapshot->time_ns ? 0 : -ESTALE;
 }
 
-int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
+int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret)
 {
 	struct tree_options options = tree->options;
 
@@ -171,9 +171,14 @@ int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, 
 		return r;
 	(*ret)->log->present = tree->log;
 	(*ret)->index->present = tree->index;
-	(*ret)->index->at = snapshot->number;
+	(*ret)->index->at = at;
 	(*ret)->log->read_only = true;
 	atomic_store(&(*ret)->index->seed, atomic_load(&tree->index->seed));
 	(*ret)->index->opened_ns = tree->index->opened_ns;
 	return 0;
+}
+
+int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
+{
+	return tree_open_past(tree, snapshot->number, ret);
 }

@@ -12,6 +12,7 @@
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
+#include "tree/hidden.h"
 
 /* Opens the tree of the restored segments. RET is NULL while required segments are missing. */
 MUST_CHECK static int open_restored(struct space *space, struct tree **ret, struct reterr *err)
@@ -127,26 +128,17 @@ MUST_CHECK static int merge(struct fs_request *request, struct tree *before, str
 	return r < 0 ? r : space_commit_files(request);
 }
 
-static bool note_any(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
-{
-	(void)name;
-	(void)inode;
-	(void)mode;
-	(void)position;
-	*(bool *)arg = true;
-	return false;
-}
-
 static void report_hidden_files(struct fs_request *request, struct tree *restored)
 {
 	struct reterr event;
-	bool any = false;
+	const bool has_files = tree_has_entries(restored, TREE_TOP) > 0;
 
-	if (tree_list(restored, TREE_TOP, 0, note_any, &any) < 0 || !any)
+	if (!has_files && tree_has_entries(restored, TREE_NAMES) <= 0)
 		return;
 	(void)reterr_set(&event, -EEXIST,
-			 "the segments that were copied in hold ordinary files, which are not "
-			 "shown: this store has files of its own. Restore them into a new store");
+			 "the segments that were copied in hold %s, which are not "
+			 "shown: this store has files of its own. Restore them into a new store "
+"with `protofs restore`", has_files ? "ordinary files" : "names of atoms");
 	fs_report(request->fs, &event);
 }
 

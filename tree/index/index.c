@@ -60,6 +60,7 @@ void index_free(struct tree_index *index)
 	block_cache_free(index->blocks);
 	snapshots_free(index);
 	segments_free(index);
+	engine_point_release(index->pin);
 	(void)pthread_rwlock_destroy(&index->lock);
 	(void)pthread_mutex_destroy(&index->segments_lock);
 	free(index);
@@ -143,8 +144,8 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	index->attached_count = new_.attached_count;
 	index->attached_capacity = new_.attached_capacity;
 	index->uuid_last = new_.uuid_last;
+	atomic_store(&index->seed, atomic_load(&fresh->seed));
 	(void)pthread_mutex_unlock(&index->segments_lock);
 	(void)pthread_rwlock_unlock(&index->lock);
-	atomic_store(&index->seed, atomic_load(&fresh->seed));
 	atomic_fetch_add(&index->changes, 1);
 }

@@ -39,6 +39,7 @@ struct tree_index {
 	/* Reads see PRESENT as of transaction AT. Except in a snapshot: itself, and UINT64_MAX. */
 	struct tree_index *present;
 	uint64_t at;
+	struct engine_point *pin; /* only in a capture, which has contents of its own */
 	struct engine *engine;
 	const struct tree_options *options;
 	atomic_uint_least64_t seed; /* for name hashes; a follower may learn it after opening */
@@ -70,6 +71,12 @@ struct tree_index {
 	struct uuid uuid_last;        /* the greatest so far */
 	struct tree_segment *retired; /* see segments_retire() */
 };
+
+/* The index whose memtables, runs and segments INDEX reads. The present's lock covers the first two. */
+static inline struct tree_index *index_contents(struct tree_index *index)
+{
+	return index->pin ? index : index->present;
+}
 
 /* ---- Changes (index.c) ----------------------------------------------------------------------- */
 
@@ -155,6 +162,13 @@ bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_s
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max);
 
+/* ---- Captures (capture.c) -------------------------------------------------------------------- */
+
+/* Gives CAPTURE, which is as empty as the index of a snapshot, the contents of its present. */
+MUST_CHECK int index_capture(struct tree_index *capture);
+bool index_pins_runs(const struct tree_index *capture); /* false: one may have been removed first */
+size_t index_capture_size(const struct tree_index *capture);
+
 /* ---- Segments (segments.c) ------------------------------------------------------------------- */
 
 /* Creates an empty segment whose UUID is greater than all earlier ones. */
@@ -177,6 +191,8 @@ void segment_detach(struct tree_index *index, struct tree_segment *segment);
 uint32_t segments_count(struct tree_index *index); /* exceeds every segment number */
 /* Keeps the segments of OLD allocated as long as INDEX, because readers may still use them. */
 void segments_retire(struct tree_index *index, struct tree_index *old);
+/* Enters the attached segments of FROM into INDEX, which no other thread knows yet. */
+MUST_CHECK int segments_copy(struct tree_index *index, struct tree_index *from);
 void segments_free(struct tree_index *index);
 /* -ENOENT: garbage collection has removed the segment. Look the extent up again. */
 MUST_CHECK int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data,

@@ -84,7 +84,7 @@ static bool get_from_memtables(const struct tree_index *index, struct key key, u
 
 int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 {
-	struct tree_index *index = of->present;
+	struct tree_index *index = of->present, *contents = index_contents(of);
 	struct version version;
 	unsigned tries = 0;
 	uint64_t at = of->at;
@@ -93,17 +93,17 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 	do {
 		struct run_set *set = NULL;
 		(void)pthread_rwlock_rdlock(&index->lock);
-		if (get_from_memtables(index, key, at, &version))
+		if (get_from_memtables(contents, key, at, &version))
 			r = copy_item(&version, ret);
-		else if (index->run_set->count == 0)
+		else if (contents->run_set->count == 0)
 			r = -ENOENT;
 		else
-			set = run_set_get(index->run_set);
+			set = run_set_get(contents->run_set);
 		(void)pthread_rwlock_unlock(&index->lock);
 		if (set)
 			r = get_from_runs(index, set, key, at, ret);
 		run_set_put(set);
-	} while (r == -EREMCHG && (r = prepare_retry(index, ++tries)) == 0);
+	} while (r == -EREMCHG && (r = prepare_retry(of, ++tries)) == 0);
 	return r;
 }
 
@@ -111,7 +111,7 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 
 /* One step of a scan. It works on copies of the memtables, so that callbacks run without a lock. */
 struct batch {
-	struct tree_index *index;
+	struct tree_index *index, *contents;
 	struct key from, to; /* inclusive */
 	uint64_t at;
 	version_fn *every;        /* if not NULL, it receives all versions, and AT is ignored */
@@ -144,15 +144,15 @@ MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *tab
 
 MUST_CHECK static int copy_tables(struct batch *batch)
 {
-	struct tree_index *index = batch->index;
+	struct tree_index *index = batch->index, *contents = batch->contents;
 
 	buf_clear(&batch->items);
 	buf_clear(&batch->frozen);
 	(void)pthread_rwlock_rdlock(&index->lock);
-	int r = copy_range(batch, index->memtable, &batch->items);
-	if (r == 0 && index->frozen)
-		r = copy_range(batch, index->frozen, &batch->frozen);
-	batch->set = run_set_get(index->run_set);
+	int r = copy_range(batch, contents->memtable, &batch->items);
+	if (r == 0 && contents->frozen)
+		r = copy_range(batch, contents->frozen, &batch->frozen);
+	batch->set = run_set_get(contents->run_set);
 	(void)pthread_rwlock_unlock(&index->lock);
 	return r;
 }
@@ -216,6 +216,7 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 {
 	struct batch batch = {
 		.index = index->present,
+		.contents = index_contents(index),
 		.from = from,
 		.at = index->at,
 		.every = every,

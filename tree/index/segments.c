@@ -110,7 +110,7 @@ int segment_register(struct tree_index *index, uint32_t number, const struct uui
 
 struct tree_segment *segment_by_number(struct tree_index *of, uint32_t number)
 {
-	struct tree_index *index = of->present;
+	struct tree_index *index = index_contents(of);
 	(void)pthread_mutex_lock(&index->segments_lock);
 	struct tree_segment *segment = number < index->segment_count ? index->segments[number]
 								     : NULL;
@@ -162,6 +162,27 @@ struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid
 	if (found)
 		*at = found->number;
 	return found;
+}
+
+int segments_copy(struct tree_index *index, struct tree_index *from)
+{
+	int r = 0;
+
+	(void)pthread_mutex_lock(&from->segments_lock);
+	for (size_t i = 0; r == 0 && i < from->attached_count; i++) {
+		const struct tree_segment *original = from->attached[i];
+		struct tree_segment *copy = malloc(sizeof(*copy));
+		if (copy)
+			*copy = (struct tree_segment){.uuid = original->uuid,
+						      .number = original->number,
+						      .class = original->class,
+						      .engine = atomic_load(&original->engine)};
+		r = copy ? enter(index, copy) : -ENOMEM;
+		if (r < 0)
+			free(copy);
+	}
+	(void)pthread_mutex_unlock(&from->segments_lock);
+	return r;
 }
 
 void segments_free(struct tree_index *index)

@@ -2,6 +2,7 @@
 #include "tree/lsm/memtable.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,6 +38,9 @@ struct memtable {
 	size_t block_count, block_capacity;
 	size_t block_now, used; /* the next allocation; later blocks are empty */
 	size_t size;
+	uint64_t last_seq;
+	atomic_uint users;
+	atomic_uint_least64_t shared_seq; /* versions up to it are never overwritten */
 };
 
 /* ---- Memory --------------------------------------------------------------------------------- */
@@ -96,6 +100,7 @@ int memtable_new(struct memtable **ret)
 	struct memtable *table = calloc(1, sizeof(*table));
 	if (!table)
 		return -ENOMEM;
+	atomic_init(&table->users, 1);
 	if (add_block(table) < 0) {
 		memtable_free(table);
 		return -ENOMEM;
@@ -105,14 +110,31 @@ int memtable_new(struct memtable **ret)
 	return 0;
 }
 
+struct memtable *memtable_share(struct memtable *table)
+{
+	atomic_store(&table->shared_seq, table->last_seq);
+	atomic_fetch_add(&table->users, 1);
+	return table;
+}
+
 void memtable_free(struct memtable *table)
 {
-	if (!table)
+	if (!table || atomic_fetch_sub(&table->users, 1) > 1)
 		return;
 	for (size_t i = 0; i < table->block_count; i++)
 		free(table->blocks[i]);
 	free(table->blocks);
 	free(table);
+}
+
+unsigned memtable_users(const struct memtable *table)
+{
+	return atomic_load(&table->users);
+}
+
+uint64_t memtable_last_seq(const struct memtable *table)
+{
+	return table->last_seq;
 }
 
 size_t memtable_size(const struct memtable *table)
@@ -335,11 +357,12 @@ void memtable_put(struct memtable *table, const struct item *item, uint64_t seq,
 {
 	struct memtable_cursor cursor;
 
+	table->last_seq = seq;
 	memtable_seek(table, item->key, &cursor);
 	/* The table is writable here; only the cursor's type is const. */
 	struct entry *newest = (struct entry *)(uintptr_t)entry_at(&cursor);
 	if (newest && key_compare(newest->position.key, item->key) == 0 &&
-	    newest->position.seq > floor) {
+	    newest->position.seq > floor && newest->position.seq > atomic_load(&table->shared_seq)) {
 		entry_set(table, newest, item);
 		return;
 	}

@@ -1,6 +1,6 @@
 /*
  * The memtable: recent items in key order, each with its sequence number. A new version overwrites
- * the previous one unless a snapshot sees that one; then both are kept, newest first.
+ * the previous one unless a snapshot or a capture sees that one; then both are kept, newest first.
  *
  * The caller provides locking. Results point into the table until the next memtable_put().
  */
@@ -12,7 +12,11 @@
 struct memtable;
 
 MUST_CHECK int memtable_new(struct memtable **ret);
-void memtable_free(struct memtable *table); /* accepts NULL */
+/* Adds a user, for whom the present versions are kept. A shared lock suffices. Returns TABLE. */
+struct memtable *memtable_share(struct memtable *table);
+void memtable_free(struct memtable *table); /* takes effect with the last user; accepts NULL */
+unsigned memtable_users(const struct memtable *table);
+uint64_t memtable_last_seq(const struct memtable *table); /* 0 if it is empty */
 
 /* Preallocates for COUNT items with SIZE bytes of values, so that memtable_put() cannot fail. */
 MUST_CHECK int memtable_reserve(struct memtable *table, size_t count, size_t size);

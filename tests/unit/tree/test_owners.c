@@ -8,6 +8,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tree/hidden.h"
 #include "tree/owners.h"
 
 enum { FILE_SIZE = 512 << 10, MANY = 10000 };
@@ -119,6 +120,8 @@ START_TEST(attributes_atoms_and_odd_names)
 	ck_assert_int_eq(tree_setxattr(tree, directory, "user.a", bytes, TREE_XATTR_MAX, 0), 0);
 	(void)make(TREE_TOP, "a\n\\\xff", 1);
 	(void)make(TREE_SPACE, "auxiliary", 1);
+	(void)make(make(TREE_INCOMING, "atoms", 0), "arriving", 1);
+	const uint64_t name = make(TREE_NAMES, "name", 1);
 	(void)make(TREE_TOP, "deleted", FILE_SIZE);
 	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "deleted"), 0);
 	hit_everything();
@@ -127,9 +130,14 @@ START_TEST(attributes_atoms_and_odd_names)
 		     "an extended attribute of 'd\xc3\xa9'\n"
 		     "'a\\x0a\\x5c\\xff', from byte 0 on\n"
 		     "'space/auxiliary', from byte 0 on\n"
+"'.protofs/data/atoms/arriving', from byte 0 on\n"
+"'atoms/in/name', from byte 0 on\n"
 		     "'wal/00000000-0000-0000-0000-000000000000', from byte 10 to byte 19\n");
 
 	CLEANUP(buf_done) struct buf small = {.max = 40};
+	ck_assert_int_eq(tree_path(tree, name, &small), 0);
+	ck_assert_int_eq(buf_append(&small, "", 1), 0);
+	ck_assert_str_eq((const char *)small.data, "atoms/in/name");
 	ck_assert_int_eq(tree_owners_print(tree, &ranges, "", '\n', &small), -EFBIG);
 }
 END_TEST

@@ -254,20 +254,23 @@ START_TEST(a_power_cut_leaves_the_old_state_or_the_new)
 }
 END_TEST
 
-START_TEST(space_stays_and_orphans_do_not_return)
+START_TEST(hidden_files_stay_and_orphans_do_not_return)
 {
+	const uint64_t hidden = TREE_HIDDEN_MIN + (uint64_t)_i;
 	struct tree_attr attr;
 
 	make_store();
-	const uint64_t gone = create(TREE_SPACE, "gone"), orphan = create(TREE_TOP, "orphan");
+	const uint64_t gone = create(hidden, "gone"), orphan = create(TREE_TOP, "orphan");
 	OK(tree_hold(tree, orphan));
 	OK(tree_unlink(tree, TREE_TOP, "orphan"));
 	take_snapshot(0);
 	tree_release(tree, orphan);
-	OK(tree_unlink(tree, TREE_SPACE, "gone"));
-	(void)create(TREE_SPACE, "kept");
+	OK(tree_unlink(tree, hidden, "gone"));
+	OK(tree_sync(tree, hidden, NULL, NULL));
+	crash(1); /* replay must not count on from the number of HIDDEN */
+	(void)create(hidden, "kept");
 	OK(tree_rollback(tree, &snapshots[0]));
-	OK(tree_lookup(tree, TREE_SPACE, "kept", &attr));
+	OK(tree_lookup(tree, hidden, "kept", &attr));
 	ck_assert_int_eq(tree_attr(tree, gone, &attr), -ESTALE);
 	ck_assert_int_eq(tree_attr(tree, orphan, &attr), -ESTALE);
 	check_all();
@@ -341,7 +344,7 @@ int main(void)
 	tcase_set_timeout(tests, 240);
 	tcase_add_loop_test(tests, random_histories_match_a_model, 0, THOROUGH ? 8 : 3);
 	tcase_add_test(tests, a_power_cut_leaves_the_old_state_or_the_new);
-	tcase_add_test(tests, space_stays_and_orphans_do_not_return);
+	tcase_add_loop_test(tests, hidden_files_stay_and_orphans_do_not_return, 0, 3);
 	tcase_add_test(tests, promises_return_to_their_old_state);
 	tcase_add_test(tests, a_deleted_snapshot_shares_nothing);
 	tcase_add_test(tests, diff_sees_an_overwrite_within_one_clock_tick);
