@@ -129,8 +129,8 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 {
 	struct fs *fs = request->fs;
 	const bool in_tree = node_kind(id) == NODE_TREE;
-	const bool has_names = id == NODE_TOP || id == NODE_SPACE ||
-			       (id == NODE_ATOMS_IN && fs_is_portable(fs));
+	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_NAMES ||
+			       id == NODE_COPY_SPACE || (id == NODE_ATOMS_IN && fs_is_portable(fs));
 
 	/* The other views commit their changes themselves, or keep nothing. */
 	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||

@@ -50,7 +50,8 @@ const char *path_of_hidden(struct tree *tree, uint64_t root)
 	if (root == TREE_INCOMING)
 		return LAYOUT_DIRECTORY "/data";
 	engine_stats(tree->engine, &stats);
-	const char *path = root == TREE_NAMES ? LAYOUT_DIRECTORY "/atoms/in" : LAYOUT_DIRECTORY "/space";
+	const char *path = root == TREE_NAMES ? LAYOUT_DIRECTORY "/atoms/in"
+					      : LAYOUT_DIRECTORY "/space";
 	return layout_of(&stats.store) == LAYOUT_FILES ? path : strchr(path, '/') + 1;
 }
 

@@ -131,6 +131,26 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 	return r;
 }
 
+int names_symlink(struct fs_request *request, const char *name,
+		  const struct engine_pointer *pointer, struct entry *ret)
+{
+	const uint64_t id = enter(request);
+	char target[NAMES_TARGET_SIZE];
+
+	(void)names_target(pointer, target);
+	naming_begin(fs_naming(request->fs));
+	int r = view_tree.symlink(request, name, target, ret);
+	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
+	return leave(request, id, r);
+}
+
+int names_reserve(struct fs_request *request, const char *name, int flags, struct entry *ret,
+		  struct opened *ret_opened)
+{
+	const uint64_t id = enter(request);
+	return leave(request, id, view_tree.create(request, name, 0, flags, ret, ret_opened));
+}
+
 int names_unlink(struct fs_request *request, const char *name)
 {
 	int r = request_check_leader(request);

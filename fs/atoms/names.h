@@ -40,6 +40,11 @@ uint64_t names_modified_ns(struct fs_request *request);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);
+/* For a restore: a name whose atom may arrive later, and an empty placeholder file. -EEXIST. */
+MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
+			     const struct engine_pointer *pointer, struct entry *ret);
+MUST_CHECK int names_reserve(struct fs_request *request, const char *name, int flags,
+			     struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
 MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,
 			    unsigned flags);

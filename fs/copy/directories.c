@@ -9,6 +9,7 @@
 
 #include "fs/copy/state.h"
 #include "fs/posix/view_access.h"
+#include "tree/hidden.h"
 
 enum { DIRECTORY_MODE = 0755 };
 
@@ -107,8 +108,7 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 	return r;
 }
 
-/* The handle is the caller's lease, or 0. */
-static int open_with_lease(struct fs_request *request, struct opened *ret)
+int copy_directory_open(struct fs_request *request, struct opened *ret)
 {
 	ret->handle =
 		leases_own(copy_state_of(request)->leases, request,
@@ -121,7 +121,7 @@ const struct view view_copy_segment = {
 	.within = NODE_COPY,
 	.getattr = segment_getattr,
 	.lookup = copy_file_lookup,
-	.opendir = open_with_lease,
+	.opendir = copy_directory_open,
 	.readdir = segment_readdir,
 	.create = copy_file_create,
 	.mknod = copy_file_mknod,
@@ -136,7 +136,7 @@ static enum node_subtype subtype_in(const struct fs_request *request)
 	return request->id == NODE_COPY_LOG ? NODE_SUBTYPE_COPY_LOG : NODE_SUBTYPE_COPY_ATOMS;
 }
 
-static int segments_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	directory_entry(request, request->id, DIRECTORY_MODE, ret);
@@ -222,9 +222,9 @@ static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_
 const struct view view_copy_segments = {
 	.name = "the segments in .protofs/data",
 	.within = NODE_COPY,
-	.getattr = segments_getattr,
+	.getattr = copy_directory_getattr,
 	.lookup = segments_lookup,
-	.opendir = open_with_lease,
+	.opendir = copy_directory_open,
 	.readdir = segments_readdir,
 	.mkdir = segments_mkdir,
 };
@@ -265,7 +265,6 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 	struct engine_root root;
 	struct reterr event;
 
-	request_block(request);
 	engine_stats(request->engine, &stats);
 	if (stats.damaged || engine_root_current(request->engine, &root) == -EIO)
 		return reterr_set(
@@ -281,10 +280,24 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 	return leases_list_point(copy_state_of(request)->leases, request, lease, listing);
 }
 
+/* The names are captured before the point commits the atoms, so it has the atom of each name. */
+static int begin_copy(struct fs_request *request, uint64_t lease, struct listing *listing)
+{
+	struct captures *captures = copy_state_of(request)->captures;
+
+	request_block(request);
+	captures_end(captures, lease); /* if the directory was rewound */
+	int r = captures_take(captures, fs_state(request->fs, FS_MODULE_TREE), lease, TREE_NAMES);
+	if (r == 0)
+		r = list_point(request, lease, listing);
+	copy_check_lease(request->fs, lease);
+	return r;
+}
+
 static int data_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			struct listing *listing)
 {
-	int r = offset == 0 ? list_point(request, handle, listing) : 0;
+	int r = offset == 0 ? begin_copy(request, handle, listing) : 0;
 
 	for (uint64_t i = offset > 0 ? offset - 1 : 0; r == 0 && i < ARRAY_SIZE(children); i++)
 		r = list_fixed(request, children[i].name, children[i].id, i + 2, listing);

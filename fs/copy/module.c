@@ -21,6 +21,14 @@ int copy_begin_change(struct fs_request *request)
 	return fs_make_portable(request);
 }
 
+void copy_check_lease(struct fs *fs, uint64_t lease)
+{
+	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
+
+	if (leases_length(copy->leases, lease, NULL) == UINT64_MAX)
+		captures_end(copy->captures, lease);
+}
+
 static struct import_target target_of(struct fs_request *request, struct remote_caller *ret_caller)
 {
 	request_block_unrepeatable(request);
@@ -113,6 +121,7 @@ static void copy_stop(struct fs *fs, void *state)
 
 	(void)fs;
 	leases_free(copy->leases);
+	captures_free(copy->captures);
 	import_free(copy->import);
 	pthread_mutex_destroy(&copy->lock);
 	free(copy);
@@ -123,6 +132,7 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 	const struct leases_options options = {
 		.view = &view_copy_point,
 		.includes = copy_includes,
+		.ended = copy_check_lease,
 		.print = point_file_print_checked,
 	};
 
@@ -133,6 +143,8 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 	pthread_mutex_init(&copy->lock, NULL);
 	int r = leases_new(fs, &options, &copy->leases);
 	if (r == 0)
+		r = captures_new(&copy->captures);
+	if (r == 0)
 		r = import_new(report, fs, &copy->import);
 	if (r < 0) {
 		copy_stop(fs, copy);
@@ -142,9 +154,12 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 	fs_add_fixed(fs, NODE_COPY, &view_copy);
 	fs_add_fixed(fs, NODE_COPY_LOG, &view_copy_segments);
 	fs_add_fixed(fs, NODE_COPY_ATOMS, &view_copy_segments);
+	fs_add_fixed(fs, NODE_COPY_NAMES, &view_copy_names);
+	fs_add_fixed(fs, NODE_COPY_SPACE, &view_copy_space);
 	fs_set_subtype(fs, NODE_SUBTYPE_COPY_LOG, &view_copy_segment);
 	fs_set_subtype(fs, NODE_SUBTYPE_COPY_ATOMS, &view_copy_segment);
 	fs_set_view(fs, NODE_PIECE, &view_copy_piece);
+	fs_set_view(fs, NODE_CAPTURED, &view_copy_captured);
 	fs->incoming = &view_copy_incoming;
 	*ret_state = copy;
 	return 0;

@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 
+#include "fs/copy/captures.h"
 #include "fs/pack/import.h"
 #include "fs/pack/piece.h"
 #include "fs/wal/leases.h"
@@ -12,6 +13,7 @@ enum { COPY_WHITEOUTS_MAX = 16 };
 
 struct copy_state {
 	struct leases *leases;
+	struct captures *captures;
 	struct import *import;
 
 	pthread_mutex_t lock; /* a leaf; protects the ring of files.c */
@@ -32,6 +34,8 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 bool copy_includes(const struct engine_segment_info *info);
 /* Call before any change. Blocks REQUEST, sets the property, and shows the caller the present. */
 MUST_CHECK int copy_begin_change(struct fs_request *request);
+/* Ends the captures of LEASE unless it exists. */
+void copy_check_lease(struct fs *fs, uint64_t lease);
 /* As import_changed(). */
 MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			   const char *name);
@@ -39,6 +43,18 @@ MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir
 /* ---- directories.c -------------------------------------------------------------------------- */
 
 extern const struct view view_copy, view_copy_segments, view_copy_segment;
+int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
+/* The handle is the caller's lease, or 0. */
+int copy_directory_open(struct fs_request *request, struct opened *ret);
+
+/* ---- names.c, space.c and captured.c -------------------------------------------------------- */
+
+extern const struct view view_copy_names, view_copy_space, view_copy_captured;
+/* LOOKUP and READDIR in the capture of DIRECTORY for LEASE. -ESTALE it has ended. */
+int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directory,
+		    const char *name, struct entry *ret);
+int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory, uint64_t offset,
+		  struct listing *listing);
 
 /* ---- computed.c: pieces and point files ----------------------------------------------------- */
 

@@ -138,7 +138,8 @@ static void report_hidden_files(struct fs_request *request, struct tree *restore
 	(void)reterr_set(&event, -EEXIST,
 			 "the segments that were copied in hold %s, which are not "
 			 "shown: this store has files of its own. Restore them into a new store "
-"with `protofs restore`", has_files ? "ordinary files" : "names of atoms");
+			 "with `protofs restore`",
+			 has_files ? "ordinary files" : "names of atoms");
 	fs_report(request->fs, &event);
 }
 

@@ -77,13 +77,17 @@ static void end_lease(struct leases *leases, size_t index)
 {
 	struct lease *lease = &leases->all[index];
 	struct pin *pin = lease->pin;
+	const uint64_t number = lease->number;
 
 	memmove(lease, lease + 1, (--leases->count - index) * sizeof(*lease));
-	if (--pin->leases > 0)
-		return;
+	const bool is_last = --pin->leases == 0;
 	pthread_mutex_unlock(&leases->lock);
-	engine_point_release(pin->point);
-	node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
+	if (leases->options.ended)
+		leases->options.ended(leases->fs, number);
+	if (is_last) {
+		engine_point_release(pin->point);
+		node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
+	}
 	pthread_mutex_lock(&leases->lock);
 }
 

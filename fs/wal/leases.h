@@ -20,6 +20,8 @@ struct leases_options {
 	/* Whether point files name the segment. NULL: always. */
 	bool (*includes)(const struct engine_segment_info *info);
 	int (*print)(const struct point_file *file, struct buf *out);
+	/* Optional, and called without a lock. A newer lease may have the same number. */
+	void (*ended)(struct fs *fs, uint64_t lease);
 };
 
 struct leases;

@@ -362,7 +362,8 @@ void memtable_put(struct memtable *table, const struct item *item, uint64_t seq,
 	/* The table is writable here; only the cursor's type is const. */
 	struct entry *newest = (struct entry *)(uintptr_t)entry_at(&cursor);
 	if (newest && key_compare(newest->position.key, item->key) == 0 &&
-	    newest->position.seq > floor && newest->position.seq > atomic_load(&table->shared_seq)) {
+	    newest->position.seq > floor &&
+	    newest->position.seq > atomic_load(&table->shared_seq)) {
 		entry_set(table, newest, item);
 		return;
 	}

@@ -28,6 +28,8 @@ uint64_t inode_number_of(uint64_t id)
 	case NODE_TREE:
 		return NODE_FIXED_MAX + spread((id & NODE_INCARNATION_MASK) / NODE_INCARNATION_ONE,
 					       node_tree_inode(id), TREE_BITS);
+	case NODE_CAPTURED: /* so that incremental backups recognize the file */
+		return NODE_FIXED_MAX + node_tree_inode(id);
 	case NODE_ROOT:
 		/* High bits distinguish the links to one root. */
 		return bit(TREE_BITS) + bit(ROOT_BITS) +

@@ -19,7 +19,7 @@ struct node_table {
 
 uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset)
 {
-	invariant(kind < NODE_KINDS && number <= NODE_NUMBER_MAX && offset <= NODE_OFFSET_MAX);
+	invariant(kind <= NODE_PIECE && number <= NODE_NUMBER_MAX && offset <= NODE_OFFSET_MAX);
 	return (uint64_t)kind << NODE_KIND_SHIFT | (uint64_t)number << NODE_OFFSET_BITS | offset;
 }
 

@@ -15,6 +15,7 @@
  *    5  root: (seq << 1 | by-time) in the lower 61 bits
  *    6  file in a snapshot: slot << 45 | inode
  *    7  file of the tree: NODE_AUXILIARY | NODE_INCOMING | incarnation << 45 | inode
+ *       With only the second flag, NODE_CAPTURED: a file in a capture, as slot << 45 | inode
  *
  * The engine reuses no segment number within a mount, even across roles, so an id keeps its
  * meaning.
@@ -41,8 +42,9 @@ enum node_kind {
 	NODE_ROOT = 5,
 	NODE_SNAP = 6,
 	NODE_TREE = 7,
-	NODE_PIECE = 8, /* shares its three bits with NODE_ALLOCATED */
-	NODE_KINDS = 9,
+	NODE_PIECE = 8,    /* shares its three bits with NODE_ALLOCATED */
+	NODE_CAPTURED = 9, /* shares them with NODE_TREE */
+	NODE_KINDS = 10,
 };
 
 /* The files that one segment appears as. */
@@ -106,12 +108,6 @@ enum node_fixed {
 /* The caller must have checked the bounds of NUMBER and OFFSET. */
 uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset);
 
-static inline enum node_kind node_kind(uint64_t id)
-{
-	const enum node_kind kind = (enum node_kind)(id >> NODE_KIND_SHIFT);
-	return kind == NODE_ALLOCATED && id > NODE_OFFSET_MAX ? NODE_PIECE : kind;
-}
-
 static inline uint32_t node_number(uint64_t id)
 {
 	return (uint32_t)(id >> NODE_OFFSET_BITS) & NODE_NUMBER_MAX;
@@ -135,10 +131,26 @@ static inline uint64_t node_offset(uint64_t id)
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
 #define NODE_INCARNATION_MASK (NODE_INCOMING - NODE_INCARNATION_ONE)
 
+static inline enum node_kind node_kind(uint64_t id)
+{
+	const enum node_kind kind = (enum node_kind)(id >> NODE_KIND_SHIFT);
+
+	if (kind == NODE_TREE && (id & (NODE_AUXILIARY | NODE_INCOMING)) == NODE_INCOMING)
+		return NODE_CAPTURED;
+	return kind == NODE_ALLOCATED && id > NODE_OFFSET_MAX ? NODE_PIECE : kind;
+}
+
 /* The first node id of INODE, which has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)
 {
 	return (uint64_t)NODE_TREE << NODE_KIND_SHIFT | inode;
+}
+
+/* INODE in the capture with this SERIAL number (fs/copy/captures.h). */
+static inline uint64_t node_of_captured(uint32_t serial, uint64_t inode)
+{
+	return node_of_tree(inode) | NODE_INCOMING |
+	       (serial * NODE_INCARNATION_ONE & NODE_INCARNATION_MASK);
 }
 
 static inline uint64_t node_tree_inode(uint64_t id)

@@ -59,7 +59,8 @@ static void change(char letter)
 		OK(tree_collect_all(tree));
 }
 
-static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode,
+		       uint64_t position)
 {
 	(void)mode;
 	(void)position;

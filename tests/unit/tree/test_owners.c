@@ -130,8 +130,8 @@ START_TEST(attributes_atoms_and_odd_names)
 		     "an extended attribute of 'd\xc3\xa9'\n"
 		     "'a\\x0a\\x5c\\xff', from byte 0 on\n"
 		     "'space/auxiliary', from byte 0 on\n"
-"'.protofs/data/atoms/arriving', from byte 0 on\n"
-"'atoms/in/name', from byte 0 on\n"
+		     "'.protofs/data/atoms/arriving', from byte 0 on\n"
+		     "'atoms/in/name', from byte 0 on\n"
 		     "'wal/00000000-0000-0000-0000-000000000000', from byte 10 to byte 19\n");
 
 	CLEANUP(buf_done) struct buf small = {.max = 40};

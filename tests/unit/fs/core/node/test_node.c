@@ -14,7 +14,7 @@ START_TEST(test_round_trip)
 	const uint64_t offsets[] = {
 		0, 1, 9, (uint64_t)1 << 32, NODE_OFFSET_MAX - 1, NODE_OFFSET_MAX};
 
-	for (enum node_kind kind = 0; kind < NODE_KINDS; kind++) {
+	for (enum node_kind kind = 0; kind <= NODE_PIECE; kind++) {
 		for (size_t n = 0; n < ARRAY_SIZE(numbers); n++) {
 			for (size_t o = 0; o < ARRAY_SIZE(offsets); o++) {
 				uint64_t id = node_make(kind, numbers[n], offsets[o]);
@@ -37,6 +37,9 @@ START_TEST(test_bits)
 	ck_assert_uint_eq(node_make(NODE_ATOM, 1, 0x10),
 			  (uint64_t)2 << 61 | (uint64_t)1 << 36 | 0x10);
 	ck_assert_uint_eq(node_of_root(5, true), (uint64_t)5 << 61 | 11);
+	ck_assert_uint_eq(node_of_captured(1 << 14 | 3, 9),
+			  (uint64_t)0x1d << 59 | (uint64_t)3 << 45 | 9);
+	ck_assert_int_eq(node_kind(node_of_captured(UINT32_MAX, 9)), NODE_CAPTURED);
 }
 END_TEST
 

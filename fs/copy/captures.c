@@ -1,0 +1,175 @@
+/* The table of captures. Its lock precedes the tree's index.lock, and no I/O happens under it. */
+#include "fs/copy/captures.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/queue.h>
+
+#include "fs/core/node/node.h"
+#include "tree/capture.h"
+
+enum { CAPTURES_MAX = 256, CAPTURES_SIZE_MAX = 128 << 20 };
+
+struct row {
+	struct capture capture; /* first */
+	atomic_uint users;      /* the table, and requests */
+	TAILQ_ENTRY(row) link;
+};
+
+TAILQ_HEAD(rows, row);
+
+struct captures {
+	pthread_mutex_t lock;
+	struct rows rows; /* most recently used first */
+};
+
+int captures_new(struct captures **ret)
+{
+	struct captures *captures = malloc(sizeof(*captures));
+
+	if (!captures)
+		return -ENOMEM;
+	pthread_mutex_init(&captures->lock, NULL);
+	TAILQ_INIT(&captures->rows);
+	*ret = captures;
+	return 0;
+}
+
+/* Without the lock, since closing a capture may delete segments. */
+static void row_put(struct row *row)
+{
+	if (!row || atomic_fetch_sub(&row->users, 1) > 1)
+		return;
+	(void)!tree_close(row->capture.tree, NULL); /* nothing was written to it */
+	free(row);
+}
+
+void capture_put(struct capture **capture)
+{
+	row_put((struct row *)*capture);
+}
+
+static void rows_put(const struct rows *rows)
+{
+	for (struct row *row = TAILQ_FIRST(rows), *next; row; row = next) {
+		next = TAILQ_NEXT(row, link);
+		row_put(row);
+	}
+}
+
+void captures_free(struct captures *captures)
+{
+	if (!captures)
+		return;
+	rows_put(&captures->rows);
+	pthread_mutex_destroy(&captures->lock);
+	free(captures);
+}
+
+/* ---- With the lock held ---------------------------------------------------------------------- */
+
+static struct row *row_of_lease(const struct captures *captures, uint64_t lease, uint64_t directory)
+{
+	struct row *row = TAILQ_FIRST(&captures->rows);
+
+	while (row && (row->capture.lease != lease || row->capture.directory != directory))
+		row = TAILQ_NEXT(row, link);
+	return row;
+}
+
+static struct row *row_of_node(const struct captures *captures, uint64_t id)
+{
+	struct row *row = TAILQ_FIRST(&captures->rows);
+
+	while (row && node_of_captured(row->capture.serial, node_tree_inode(id)) != id)
+		row = TAILQ_NEXT(row, link);
+	return row;
+}
+
+static void move_to(struct captures *captures, struct row *row, struct rows *rows)
+{
+	TAILQ_REMOVE(&captures->rows, row, link);
+	TAILQ_INSERT_HEAD(rows, row, link);
+}
+
+/* ROW may be NULL. */
+static struct capture *use(struct captures *captures, struct row *row)
+{
+	if (!row)
+		return NULL;
+	move_to(captures, row, &captures->rows);
+	atomic_fetch_add(&row->users, 1);
+	return &row->capture;
+}
+
+/* Makes room for one more. */
+static void evict(struct captures *captures, struct rows *ended)
+{
+	size_t count = 0, size = 0;
+
+	for (struct row *row = TAILQ_FIRST(&captures->rows), *next; row; row = next) {
+		next = TAILQ_NEXT(row, link);
+		size += tree_capture_size(row->capture.tree);
+		if (++count >= CAPTURES_MAX || size > CAPTURES_SIZE_MAX)
+			move_to(captures, row, ended);
+	}
+}
+
+/* ---- Entry points ---------------------------------------------------------------------------- */
+
+int captures_take(struct captures *captures, struct tree *tree, uint64_t lease, uint64_t directory)
+{
+	static atomic_uint taken; /* node ids outlive a role, and so this table */
+	struct rows ended = TAILQ_HEAD_INITIALIZER(ended);
+	struct row *row = malloc(sizeof(*row));
+
+	if (!row)
+		return -ENOMEM;
+	*row = (struct row){.capture = {.lease = lease, .directory = directory}, .users = 1};
+	int r = tree_capture(tree, &row->capture.tree);
+	if (r < 0) {
+		free(row);
+		return r;
+	}
+	pthread_mutex_lock(&captures->lock);
+	evict(captures, &ended);
+	do
+		row->capture.serial = atomic_fetch_add(&taken, 1);
+	while (row_of_node(captures, node_of_captured(row->capture.serial, directory)));
+	struct rows *rows = row_of_lease(captures, lease, directory) ? &ended : &captures->rows;
+	TAILQ_INSERT_HEAD(rows, row, link);
+	pthread_mutex_unlock(&captures->lock);
+	rows_put(&ended);
+	return 0;
+}
+
+void captures_end(struct captures *captures, uint64_t lease)
+{
+	struct rows ended = TAILQ_HEAD_INITIALIZER(ended);
+
+	pthread_mutex_lock(&captures->lock);
+	for (struct row *row = TAILQ_FIRST(&captures->rows), *next; row; row = next) {
+		next = TAILQ_NEXT(row, link);
+		if (row->capture.lease == lease)
+			move_to(captures, row, &ended);
+	}
+	pthread_mutex_unlock(&captures->lock);
+	rows_put(&ended);
+}
+
+struct capture *captures_find(struct captures *captures, uint64_t lease, uint64_t directory)
+{
+	pthread_mutex_lock(&captures->lock);
+	struct capture *capture = use(captures, row_of_lease(captures, lease, directory));
+	pthread_mutex_unlock(&captures->lock);
+	return capture;
+}
+
+struct capture *captures_of_node(struct captures *captures, uint64_t id)
+{
+	pthread_mutex_lock(&captures->lock);
+	struct capture *capture = use(captures, row_of_node(captures, id));
+	pthread_mutex_unlock(&captures->lock);
+	return capture;
+}
