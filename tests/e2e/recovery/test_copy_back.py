@@ -1,0 +1,230 @@
+"""A copy of .protofs/data goes back in any order, and one that is incomplete or corrupt is reported and not published."""
+import collections
+import errno
+import json
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, new_uuid, protofs,
+                 publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
+
+DATA = ".protofs/data"
+# COPY has two nights, as cp leaves them. FIRST and LAST have one each.
+Scene = collections.namedtuple("Scene", "copy first last atoms names client old_root root")
+
+
+def copy(source, target):
+    run(["cp", "-aT", source, target])
+
+
+def pointer_of(mnt, name):
+    return Pointer.parse(os.readlink(mnt / f"atoms/in/{name}")[3:])
+
+
+@pytest.fixture(scope="module")
+def scene():
+    with Store("--portable") as store:
+        base, atoms, names, client, roots, length = Path(store.base), {}, {}, new_uuid(), [], 0
+        with store.mount() as mnt:
+            for night in "first", "last":
+                for i, size in enumerate((1, 100, 70_000, 5 * MIB if night == "first" else 9, 30, 4096)):
+                    data = random_bytes(size)
+                    write(mnt / f"atoms/in/{night}{i}", data)
+                    names[f"{night}{i}"] = pointer_of(mnt, f"{night}{i}")
+                    atoms[names[f"{night}{i}"]] = data
+                for size in 10, 0, 3 * MIB, 1_300_000, 20:
+                    pointer = Pointer(client, length)
+                    atoms[pointer] = random_bytes(size)
+                    append(mnt / f"space/{client}", frame(atoms[pointer]))
+                    length += len(frame(atoms[pointer]))
+                publish(mnt, pointer)
+                roots.append(pointer)
+                copy(mnt, base / "copy")
+                copy(mnt, base / night)
+        yield Scene(base / "copy", base / "first", base / "last", atoms, names, client, *roots)
+
+
+@pytest.fixture
+def mnt():
+    with Store() as store:
+        with store.mount() as mounted:
+            yield mounted
+        store.fsck()
+
+
+@pytest.fixture
+def spoilt(scene):
+    """A copy of the last night, for the case to damage."""
+    with temporary_dir() as top:
+        copy(scene.last, top)
+        yield Path(top)
+
+
+def root_of(mnt):
+    return Pointer.of_json(read(mnt / "space/space_root")) if os.path.exists(mnt / "space/space_root") else None
+
+
+def problem(mnt):
+    reasons = json.loads(protofs("status", mnt, "--json", ok=None).out)["health"]["reasons"]
+    return next((each["cause"] for each in reasons if each["reason"] == "copy_incomplete"), None)
+
+
+def check_whole(scene, mnt, lost=()):
+    check_eq((problem(mnt), root_of(mnt)), (None, scene.root), "the problem and the root")
+    check_eq({name: pointer_of(mnt, name) for name in os.listdir(mnt / "atoms/in")}, scene.names, "the names")
+    for pointer, data in scene.atoms.items():
+        if pointer in lost:
+            check_errno(errno.EIO, f"the lost atom {pointer}", read, mnt / f"atoms/{pointer}")
+        else:
+            check_eq(read(mnt / f"atoms/{pointer}"), data, f"the atom {pointer}")
+
+
+def files_of(top):
+    return sorted(path.relative_to(top) for path in top.rglob("*") if not path.is_dir())
+
+
+def put_back(top, mnt, path):
+    os.makedirs(mnt / str(path.parent), exist_ok=True)
+    shutil.copy2(top / path, mnt / str(path), follow_symlinks=False)
+
+
+@pytest.mark.parametrize("order", ["sorted", "reversed", "shuffled", "parallel"])
+def test_any_order_gives_the_newest_state(scene, mnt, order):
+    files = files_of(scene.copy)
+    if order != "sorted":
+        files = files[::-1] if order == "reversed" else rng.sample(files, len(files))
+    with ThreadPoolExecutor(4 if order == "parallel" else 1) as pool:
+        list(pool.map(lambda path: put_back(scene.copy, mnt, path), files))
+    check_whole(scene, mnt)
+    for path in files:
+        check_eq(read(mnt / str(path)), read(scene.copy / path), f"{path} after the import")
+    mnt.remount()
+    check_whole(scene, mnt)
+    run(["diff", "-r", "--no-dereference", "--exclude", ".point-*", scene.last, mnt])
+
+
+def test_a_crash_is_reported_until_the_copy_is_repeated(scene, mnt):
+    files = [path for path in files_of(scene.last) if not (scene.last / path).is_symlink()]
+    for path in rng.sample(files, len(files) - 2):
+        put_back(scene.last, mnt, path)
+    write(mnt / ".ctl/sync", b"1")
+    mnt.kill9()
+    mnt.start()
+    check(problem(mnt), "the restore is incomplete")
+    refused("gc", mnt, "--atoms", says=["partly restored"])
+    mnt.umount()
+    refused("gc", mnt.store, "--atoms", says=["partly restored"])
+    check(problem(mnt.store), "also without a mount")
+    mnt.start()
+    run(["rsync", "-a", f"{scene.last}/", mnt])
+    check_whole(scene, mnt)
+
+
+FAULTS = {"missing": os.unlink, "flipped": lambda path: flip(path, 12), "short": lambda path: os.truncate(path, 16)}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("victim", [".point-*", ".log/*/*.pack", ".log/*/*.index", "atoms/*/10"])
+def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim, fault):
+    path = min((spoilt / DATA).glob(victim))
+    FAULTS[fault](path)
+    copy(spoilt, mnt)
+    check_eq(root_of(mnt), None, "the root")
+    check_in(".point-" if victim == ".point-*" else path.parent.name, problem(mnt), "the problem")
+    put_back(scene.last, mnt, path.relative_to(spoilt))
+    check_whole(scene, mnt)
+
+
+def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoilt, mnt):
+    flip(spoilt / DATA / "atoms/in/first1", 3)
+    os.unlink(sorted((spoilt / DATA).glob(".log/*/*.pack"))[1])
+    lost = [scene.names["first1"], *(pointer for pointer, data in scene.atoms.items() if pointer.segment == scene.client
+                                     and pointer.offset < 8 * MIB and pointer.offset + len(frame(data)) > 4 * MIB)]
+    copy(spoilt, mnt)
+    check_in("copy: ", read_text(mnt / ".ctl/allow-data-loss"), "the decisions")
+    write(mnt / ".ctl/allow-data-loss", b"copy\n")
+    check_whole(scene, mnt, lost)
+    mnt.remount()
+    check_whole(scene, mnt, lost)
+    with Store() as second, Store(init=False) as clone:
+        url = f"file://{second.base}/bucket"
+        with second.mount(f"cloud={url}") as again:
+            copy(mnt, again)
+            check_whole(scene, again, lost)
+            protofs("flush", again)
+        protofs("clone", url, clone.dir)
+        with clone.mount() as cloned:
+            check_whole(scene, cloned, lost)
+
+
+def test_an_interrupted_night_gives_the_one_before(scene, mnt):
+    put_back(scene.last, mnt, next(scene.last.glob(f"{DATA}/.point-*")).relative_to(scene.last))
+    copy(scene.first, mnt)
+    check_eq(root_of(mnt), scene.old_root, "the root")
+    check_in("lacks the file", problem(mnt), "the problem")
+    write(mnt / ".ctl/allow-data-loss", b"discard-copy\n")
+    check_eq(problem(mnt), None, "the problem")
+    mnt.remount()
+    check_eq((problem(mnt), root_of(mnt)), (None, scene.old_root), "after a remount")
+    run(["rsync", "-a", "--delete", f"{scene.last}/", mnt])
+    check_whole(scene, mnt)
+
+
+def test_a_filesystem_keeps_its_own_root_and_bytes(scene, mnt):
+    own = put(mnt, b"own")
+    publish(mnt, own)
+    copy(scene.first, mnt)
+    check_eq((problem(mnt), root_of(mnt)), (None, own), "the problem and the root")
+    check_in(str(scene.old_root), errors_text(mnt), ".ctl/errors")
+    atom = mnt / f"{DATA}/atoms/{scene.names['first1']}"
+    check_errno(errno.EPERM, "other bytes", write, atom, bytes(100))
+    write(f"{atom}.tmp", bytes(100))
+    check_errno(errno.EPERM, "other bytes by a rename", os.rename, f"{atom}.tmp", atom)
+    check_eq(read(atom), scene.atoms[scene.names["first1"]], "the atom")
+    append(mnt / f"space/{scene.client}", frame(b"diverges"))
+    run(["cp", "-aT", scene.last, mnt], ok=1)
+    check_in("other bytes", problem(mnt), "the problem")
+
+
+def test_a_restore_goes_on_once_the_quota_allows(scene, mnt):
+    protofs("config", "set", mnt, "quota=6M")
+    check_in("quota", run(["cp", "-aT", scene.last, mnt], ok=1).err, "cp's errors")
+    check(problem(mnt) and not root_of(mnt), "the restore is incomplete")
+    protofs("config", "set", mnt, "quota=1G")
+    copy(scene.last, mnt)
+    check_whole(scene, mnt)
+
+
+def test_a_torn_last_atom_is_copied_too(scene, mnt):
+    segment = scene.names["first0"].segment
+    copy(scene.first, mnt)
+    append(mnt / f"space/{segment}", frame(bytes(5 * MIB))[:-1])
+    with Store() as second, second.mount() as again:
+        copy(mnt, again)
+        check_eq((problem(again), read(again / f"wal/{segment}")), (None, read(mnt / f"wal/{segment}")), "the segment")
+
+
+def test_incremental_tar_has_the_new_atoms(mnt):
+    with Store("--portable") as store, store.mount() as source:
+        for night in "1", "2":
+            write(source / f"atoms/in/{night}", night.encode())
+            run(["tar", "-g", f"{store.base}/state", "-cf", f"{store.base}/{night}.tar", "-C", source, "."])
+            run(["tar", "-xf", f"{store.base}/{night}.tar", "-C", mnt])
+            check_eq((problem(mnt), read(mnt / f"atoms/in/{night}")), (None, night.encode()), "the record")
+
+
+def test_a_collection_does_not_disturb_a_copy(scene, mnt):
+    copy(scene.first, mnt)
+    publish(mnt, put(mnt, b"later"))
+    protofs("prune", mnt, "--keep-roots", "1", "--yes")
+    point = min(name for name in os.listdir(mnt / DATA) if name.startswith(".point-"))
+    check_in(scene.client, read_text(mnt / f"{DATA}/{point}"), "the point")
+    protofs("gc", mnt, "--atoms", "--force")
+    check(scene.client not in os.listdir(mnt / "space"), "the segment is collected")
+    packs = f"{DATA}/.log/{scene.client}"
+    check_eq({name: read(mnt / f"{packs}/{name}") for name in os.listdir(mnt / packs)},
+             {path.name: read(path) for path in (scene.first / packs).iterdir()}, "its packs")

@@ -1,0 +1,49 @@
+/* The input is a name, a newline, and that file of .protofs/data. What parses lies within its range. */
+#include <stdint.h>
+
+#include "base/invariant.h"
+#include "codec/pack_file.h"
+#include "codec/point_file.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_index(struct slice file, const struct pack_name *name)
+{
+	struct pack_entry entry;
+	struct slice skipped;
+
+	while (pack_entry_parse(file, name, &entry) == 0) {
+		invariant(entry.frame.offset >= name->from && entry.frame.size < name->to);
+		invariant(entry.frame.offset + ENGINE_FRAME_HEADER_SIZE + entry.frame.size <= name->to);
+		invariant(slice_take(&file, PACK_ENTRY_SIZE, &skipped) == 0);
+	}
+}
+
+static void check_pack(struct slice file, const struct pack_name *name)
+{
+	const struct segment_range range = {.from = name->from, .to = name->to};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+
+	invariant(name->to - name->from <= PACK_WINDOW);
+	if (pack_verify(file, &range, &lost) == 0)
+		invariant(file.size >= name->to - name->from + pack_trailer_size(lost.count));
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	CLEANUP(point_file_done) struct point_file point = {0};
+	struct slice file = {.data = data, .size = size}, line;
+	char text[PACK_NAME_SIZE] = {0};
+	struct pack_name name;
+
+	if (!slice_line(&file, &line) || line.size >= sizeof(text))
+		return 0;
+	memcpy(text, line.data, line.size);
+	if (!pack_name_parse(text, &name))
+		(void)!point_file_parse_checked(file, &point);
+	else if (name.is_index)
+		check_index(file, &name);
+	else
+		check_pack(file, &name);
+	return 0;
+}
