@@ -156,7 +156,7 @@ else()
 		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
 		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|restore_url|s3_dialects)"
 		"cluster/cluster(_addresses|_roles|_tier)?" cluster/kill_before_error
-		"recovery/(acknowledged|backup_lost|backup_restore|damaged_copies|dirsync|earlier_settings|fsck_files)")
+		"recovery/(acknowledged|backup_lost|backup_restore|copy_back|damaged_copies|dirsync|earlier_settings|fsck_files)")
 endif()
 list(JOIN sanitized "|" sanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.

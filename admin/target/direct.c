@@ -21,6 +21,7 @@
 #include "engine/meta/superblock.h"
 #include "fs/collect/naming.h"
 #include "fs/fs.h"
+#include "fs/pack/import.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
 #include "process/log.h"
@@ -545,8 +546,12 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 
 	store_report(direct->engine, &direct->settings, direct->is_member, &report);
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
-	if (metadata_is_local(direct->engine) && open_tree(direct) == 0)
+	if (metadata_is_local(direct->engine) && open_tree(direct) == 0) {
+		struct reterr copy;
 		status_count_files(&report, direct->tree);
+		if (import_check_complete(direct->tree, &copy) == -EINPROGRESS)
+			report.copy_incomplete = copy;
+	}
 	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }

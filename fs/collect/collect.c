@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/collect/atoms.h"
+#include "fs/pack/import.h"
 #include "tree/tree.h"
 
 static int collect_files(struct collection *run)
@@ -38,6 +39,12 @@ static int collect_files(struct collection *run)
 int collect_run(struct collection *run, struct reterr *err)
 {
 	int r = run->options.dry_run ? 0 : engine_check_writable(run->engine, err);
+	if (r == 0 && run->options.atoms && !tree_is_damaged(run->tree))
+		r = import_check_complete(run->tree, err);
+	if (r == -EINPROGRESS)
+		return reterr_set(
+			err, -EBUSY,
+			"a backup is only partly restored, so its root and names may be missing: see `protofs status`");
 	if (r == 0 && run->options.atoms)
 		r = collect_atoms(run, err);
 	if (r < 0)

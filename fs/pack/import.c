@@ -303,7 +303,8 @@ int import_changed(struct import *import, const struct import_target *target,
 	return end(import, r < 0 ? r : reviewed);
 }
 
-int import_is_incomplete(struct tree *tree)
+/* 1, 0 or -errno. */
+static int is_incomplete(struct tree *tree)
 {
 	struct import_record record;
 	struct points points = {0};
@@ -316,6 +317,17 @@ int import_is_incomplete(struct tree *tree)
 		return r;
 	r = list_points(tree, &points);
 	return r < 0 ? r : points.count > 0 || !points.has_imported;
+}
+
+int import_check_complete(struct tree *tree, struct reterr *err)
+{
+	const int r = is_incomplete(tree);
+
+	if (r < 0)
+		return reterr_set(err, r,
+				  "cannot read the files that were copied into .protofs/data: %s",
+				  strerror(-r));
+	return r == 0 ? 0 : reterr_set(err, -EINPROGRESS, "some of .protofs/data has not arrived");
 }
 
 /* Enters IDLE. The mark keeps a crash meanwhile from looking like an incomplete copy. */
@@ -345,10 +357,9 @@ int import_resume(struct import *import, struct tree *tree, bool writable)
 {
 	struct reterr problem;
 
-	int r = import_is_incomplete(tree);
-	if (r <= 0)
+	int r = import_check_complete(tree, &problem);
+	if (r != -EINPROGRESS)
 		return r == 0 && writable ? clear(import, tree) : r;
-	(void)reterr_set(&problem, -ENODATA, "it began before this mount");
 	set_problem(import, &problem);
 	return list_points(tree, &import->points);
 }
@@ -357,7 +368,7 @@ int import_resume(struct import *import, struct tree *tree, bool writable)
 
 static int check_incomplete(struct tree *tree, struct reterr *err)
 {
-	int r = import_is_incomplete(tree);
+	int r = is_incomplete(tree);
 	if (r == 0)
 		return reterr_set(err, -EINVAL, "no copy is incomplete");
 	return r < 0 ? r : 0;

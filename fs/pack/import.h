@@ -15,8 +15,8 @@
 #include "fs/pack/assemble.h"
 #include "fs/pack/incoming.h"
 
-/* Whether the state is INCOMPLETE: 1, 0 or -errno. */
-MUST_CHECK int import_is_incomplete(struct tree *tree);
+/* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
+MUST_CHECK int import_check_complete(struct tree *tree, struct reterr *err);
 
 struct import;
 /* REPORT receives the reason why the root of a complete copy was not published. */

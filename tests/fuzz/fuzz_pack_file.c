@@ -14,7 +14,8 @@ static void check_index(struct slice file, const struct pack_name *name)
 
 	while (pack_entry_parse(file, name, &entry) == 0) {
 		invariant(entry.frame.offset >= name->from && entry.frame.size < name->to);
-		invariant(entry.frame.offset + ENGINE_FRAME_HEADER_SIZE + entry.frame.size <= name->to);
+		invariant(entry.frame.offset + ENGINE_FRAME_HEADER_SIZE + entry.frame.size <=
+			  name->to);
 		invariant(slice_take(&file, PACK_ENTRY_SIZE, &skipped) == 0);
 	}
 }
