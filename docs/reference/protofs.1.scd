@@ -89,7 +89,10 @@ as flags and saved in _STORE/cloud.conf_.
 	The unit of upload: a multiple of 64K up to 64M (default 5M). It cannot be changed later.
 
 *-L*, *--layout* standard|files
-	With *files*, only the name _.protofs_ is reserved in the top directory. Also for *cluster create* and *restore*.
+	With *files*, only the name _.protofs_ is reserved in the top directory. Also for *mount*, *cluster create* and *restore*.
+
+*--portable*
+	Set the property *portable*; see *mount*. Also for a new store of *cluster create*.
 
 *-n*, *--node* _N_
 	The node number recorded in roots (default 1).
@@ -121,6 +124,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
+
+*layout*=standard|files
+	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the layout differs.
 
 *take_over*
 	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first,
@@ -167,6 +173,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *quota*=_SIZE_
 	Limit the data of files and atoms: at least 1M (default: none). Growth beyond it fails with EDQUOT; overwrites and deletions
 	pass. Snapshots, metadata and garbage do not count. *df*(1) shows the quota as the size.
+
+*portable*
+	Store the names in _atoms/in_, and list only the files and _.protofs/data_, so that any tool can copy the mount out and back.
+	This sets a property that cannot be turned off, and that versions before 0.5.0 refuse.
 
 *auto_unmount*
 	Unmount at once if the daemon dies.
@@ -285,11 +295,11 @@ _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seco
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
-*sse*, *sse_kms_key* and *storage_class* are
+*portable*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
-that mount. Of those, a longer retention is also stored, as is the first *sse*, *sse_kms_key* or *storage_class*.
+that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
 
 ## config get|set [-w|--wait TIME]
 
@@ -351,6 +361,10 @@ data or name. A segment whose damaged bytes a file or snapshot still needs alway
 MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten
 minutes old; *--force* declares instead that no open transaction began before it.
 
+In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
+_dangling_. Without a root, all segments that no name reaches are removed. That needs *--force* if one of them is less than ten
+minutes old, or comes from a client or a restore.
+
 # CHECKS AND BACKUPS
 
 ## fsck
@@ -408,6 +422,8 @@ Creates a verified store from a backup, a plain copy of a mount, a ProtoBase dir
 only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
 
+For a file copy of a portable mount, it prints the commands that copy it into a new mount, and exits with 1.
+
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable, holds all data, and has no bucket.
 
 *--at* _TIME_
@@ -446,7 +462,8 @@ Copies all files, or each _PATH_, out of an unmounted store, a bucket or a backu
 the source. A _PATH_ starts at the top of the filesystem. Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
 
 Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
-segments, _space_root_ and the auxiliary files. A file that cannot be read and verified is named and left out. The exit code is
+segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
+A file that cannot be read and verified is named and left out. The exit code is
 then 1, as it is if an attribute is lost or the source's metadata is damaged.
 
 *--to* _DIR_
@@ -748,7 +765,8 @@ Prints the versions of protofs, its libraries and the kernel.
 
 The top directory holds your files. The views below are always in _.protofs/_, unless an older store has a file of that name, and
 with the standard layout also at the top. All but _snap/_ and _.ctl/_ are listed once the store has an atom, a root or a file in _space/_, so
-*cp -a* or *rsync -a* of the mount is a backup that *restore* accepts.
+*cp -a* or *rsync -a* of the mount is a backup that *restore* accepts. A portable filesystem lists only _.protofs/data_ instead,
+and such a backup is restored by copying it into a new mount.
 
 |[ _snap/_
 :< snapshots of all files: *mkdir* takes one, *rmdir* deletes it
@@ -759,7 +777,7 @@ with the standard layout also at the top. All but _snap/_ and _.ctl/_ are listed
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
 |  _atoms/in/_
-:  a file written here becomes an atom on close, and its name a link until unmount
+:  a file written here becomes an atom on close, and its name a link: until unmount, or for good if *portable*
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
