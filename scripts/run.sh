@@ -3,9 +3,12 @@
 
 # what_to_try PROGRAM STORE MOUNTPOINT: every indented line must work in a shell exactly as printed
 what_to_try() {
-	local p s m c url clone=$2.clone number=1
+	local p s m c url clone=$2.clone record=hello.json number=1
 	while [[ -e $clone ]]; do
 		clone=$2.clone$((++number))
+	done
+	while [[ -L $3/atoms/in/$record ]]; do # atoms are immutable, and their names last
+		record=hello$((number++)).json
 	done
 	p=$(typed "$1")
 	s=$(typed "$2")
@@ -21,9 +24,9 @@ what_to_try() {
 		  cat $m/hello.txt
 
 		An atom is an immutable record. Write one, then read its address and its contents:
-		  echo '{"hello": "world"}' > $m/atoms/in/hello.json
-		  readlink $m/atoms/in/hello.json
-		  cat $m/atoms/in/hello.json
+		  echo '{"hello": "world"}' > $m/atoms/in/$record
+		  readlink $m/atoms/in/$record
+		  cat $m/atoms/in/$record
 
 		Store an atom that is durable when the command returns, and publish it as the root:
 		  $p root $m set "\$(echo '{"answer": 42}' | $p put $m --format json -)"

@@ -22,7 +22,7 @@ static int explain(struct mounted *mounted, int r, struct reterr *err)
 
 	if (r == -ENOENT)
 		return reterr_set(err, r, "its daemon is an older version: mount the store again");
-	if (r != -EINVAL)
+	if (r != -EINVAL && r != -EEXIST && r != -EPERM)
 		return target_mount_failed(mounted, r, CTL_CONFIG, err);
 	target_mount_cause(mounted, r, why, sizeof(why));
 	return reterr_set(err, r, "%s", why);

@@ -232,7 +232,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	r = destination_take(&restore->destination, err);
 	if (r < 0)
 		return r;
-	if (restore->result.has_atoms && !restore->result.has_root)
+	if (restore->result.has_atoms && !restore->result.has_root &&
+	    !store_is_portable(restore->slots[1]))
 		log_warning(
 			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
 			"set`",

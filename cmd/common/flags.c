@@ -41,7 +41,7 @@ static const struct {
 	{"Unattended mounts:", "restart guard no-create auto-unmount"},
 	{"Logging and monitoring:", "log http http-public debug"},
 	{"Atoms and roots:",
-	 "portable uid gid private-views noprotect strict-root fence-root segment-size blob-max"},
+	 "portable layout uid gid private-views noprotect strict-root fence-root segment-size blob-max"},
 	{"FUSE tuning:", "read-ahead max-read receivers spin"},
 	{"Other options:", NULL},
 };

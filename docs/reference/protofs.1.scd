@@ -125,7 +125,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
 
-*layout*=standard|files
+*layout*=standard|files, *-L*
 	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the layout differs.
 
 *take_over*

@@ -42,6 +42,7 @@ def test_it_is_set_for_good(how):
             protofs(*how.split(), "--portable", store)
         else:
             protofs("config", "set", store, "portable=no")
+            refused("cluster", "create", "--portable", store, code=2, says=["config set"])
         assert is_portable(store) == excludes_older_versions(store) == creates
         if how == "config of a store":
             protofs("config", "set", store, "portable=yes")
@@ -215,7 +216,7 @@ def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
             run(["cp", "-aT", mnt, copy])
         for args in (["export", copy, "--to", new], ["history", copy], ["backup", store, copy],
                      ["fsck", "--repair", "--from", copy, store], ["restore", "--allow-data-loss", f"{copy}/.protofs/data", new]):
-            assert "file copy of a portable mount" in protofs(*args, ok=(1, 2, 8)).err
+            assert "file copy of a portable mount" in protofs(*args, ok=(1, 2)).err
         said = protofs("restore", copy, new, ok=1).err
         assert ("may be outdated" in said) == stale and not os.path.exists(new)
         commands = [line for line in said.splitlines() if line.startswith("  ")]

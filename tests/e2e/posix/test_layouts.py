@@ -86,7 +86,10 @@ def test_a_file_that_an_earlier_version_named_protofs_keeps_its_name():
         run(["tar", "-C", base, "-xf", f"{CHECKOUT}/tests/e2e/posix/own-protofs-file.tar.xz"])
         refused("restore", "--layout", "files", f"{base}/backup", f"{base}/store", says=["--layout standard"])
         protofs("restore", f"{base}/backup", f"{base}/store")
+        os.mkdir(f"{base}/refused")
+        refused("mount", f"{base}/store", f"{base}/refused", "--portable", says=["rename that file"])
         with mount_of(f"{base}/store") as mnt:
+            refused("config", "set", mnt, "portable=yes", says=["rename that file"])
             check_eq((os.listdir(mnt), read(mnt / ".protofs")), ([".protofs"], b"mine\n"), "the user's file")
             protofs("status", mnt)
             os.rename(mnt / ".protofs", mnt / "moved")

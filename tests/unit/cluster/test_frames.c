@@ -66,12 +66,34 @@ START_TEST(a_member_of_another_cluster_is_named)
 }
 END_TEST
 
+static bool always(void *arg)
+{
+	(void)arg;
+	return true;
+}
+
+START_TEST(a_portable_filesystem_refuses_older_members)
+{
+	const struct uuid ours = cluster.identity.cluster;
+	struct reterr err = {0};
+
+	pthread_mutex_init(&cluster.clock_lock, NULL);
+	pthread_cond_init(&cluster.clock_wake, NULL);
+	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PORTABLE - 1, NULL), 0);
+	cluster.options.is_portable = always;
+	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PORTABLE, NULL), 0);
+	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PORTABLE - 1, &err), -EPROTO);
+	ck_assert_msg(strstr(err.text, "member 2 is refused") != NULL, "%s", err.text);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("frames");
 	tcase_add_test(tcase, versions_one_apart_work_together);
 	tcase_add_test(tcase, versions_with_nothing_in_common_are_named);
 	tcase_add_test(tcase, a_member_of_another_cluster_is_named);
+	tcase_add_test(tcase, a_portable_filesystem_refuses_older_members);
 	Suite *suite = suite_create("cluster/frames");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
