@@ -52,7 +52,7 @@ def growth(what: str, timings: list[turns.Timing]) -> report.Result:
 
 def names(b: Bench) -> Iterator[report.Result]:
     count, batch = b.pick(10_000, 100_000, 1_000_000, tiny=20), b.pick(200, 200, 200, tiny=10)
-    what, rounds = f"{count:,} named atoms", b.pick(3, 5, 3, tiny=1)
+    what, rounds = f"{count:,} named atoms", b.pick(3, 3, 1, tiny=1)
     b.need(3000 * count)
     with mounts.scratch(b.dir) as top:
         where, mnt = top / "store", top / "mnt"

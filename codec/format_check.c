@@ -324,7 +324,7 @@ int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *ar
 		 struct reterr *err)
 {
 	struct format_check *check = NULL;
-	uint8_t *window = malloc(WINDOW_SIZE);
+	uint8_t *window = malloc(size < WINDOW_SIZE ? (size_t)size + 1 : WINDOW_SIZE);
 	int r = window ? format_check_new(format, &check) : -ENOMEM;
 
 	for (uint64_t at = 0; r == 0 && at < size;) {

@@ -187,8 +187,7 @@ static void dispatch_forget_one(struct fs *fs, uint64_t id, uint64_t count)
 		view_tree_forget(fs, id);
 	if (node_kind(id) != NODE_ALLOCATED || id < NODE_FIXED_MAX)
 		return;
-	/* The node exists, because the kernel still holds the references that it is returning. */
-	struct node *node = node_get(fs->nodes, id);
+	struct node *node = node_get_for_kernel(fs->nodes, id);
 	if (node)
 		node_unref(fs->nodes, node, count + 1);
 }

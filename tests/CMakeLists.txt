@@ -151,7 +151,7 @@ if(PROTOFS_SANITIZE STREQUAL "thread")
 	set(sanitized "atoms/(client|concurrent)" cloud/cloud_back cluster/cluster "posix/(collector|mappings|snapshots)")
 else()
 	set(sanitized posix/.*
-		"atoms/(atoms|atoms_in|client|concurrent|lock|roots|space_.*|wal_in)"
+		"atoms/(atoms|atoms_in|client|concurrent|lock|names|roots|space_.*|wal_in)"
 		"cli/(bad_input|command_line|config|ctl|gc|http|readme_tour|snapshot_command|stale_mount|stats|url_as_store)"
 		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
 		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|restore_url|s3_dialects)"

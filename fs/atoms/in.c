@@ -219,6 +219,8 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.done_max = LINKS_MAX,
 		.size_max = fs_options(fs)->blob_size_max,
 		.mode = 01733,
+		/* The kernel may cache the files of a million names that are links by now. */
+		.ephemeral = true,
 		.allow = allow,
 		.admit = admit,
 	};

@@ -161,16 +161,6 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	return r;
 }
 
-static int file_open(struct fs_request *request, int flags, struct opened *ret)
-{
-	struct staging_file *file = staging_file_of(request->node);
-
-	/* The file was closed after the lookup, and its content is gone. The kernel looks again. */
-	if (!staging_file_shown(file) && staging_file_opens(file) == 0)
-		return -ESTALE;
-	return staging_file_open(request, flags, ret);
-}
-
 static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		      size_t size, uint64_t offset)
 {
@@ -234,42 +224,41 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 }
 
 /* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
-static void drop_oldest(struct fs *fs)
+static void drop_oldest(struct fs_request *request)
 {
 	char name[STAGING_NAME_SIZE];
-	while (staging_drop_oldest(in_of(fs)->staging, name))
-		fs_invalidate_entry(fs, NODE_ATOMS_IN, name);
+	while (staging_drop_oldest(in_of(request->fs)->staging, name)) {
+		request_block(request);
+		fs_invalidate_entry(request->fs, NODE_ATOMS_IN, name);
+	}
 }
 
-/*
- * Appends what was written since the opener's close, unless it was already refused. Frees the
- * staged bytes once they are unreachable, since the kernel may keep the node much longer.
- */
+/* Appends what was written since the opener's close, unless it was already refused. */
 static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	struct staging_file *file = staging_file_of(request->node);
 	int r = 0;
 
-	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	waiting_lock(&file->content_lock);
+	if (file->settled != file->changes)
+		request_block(request);
 	/* Append before the release, after which the name can be evicted. */
 	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
-	if (staging_file_release(file, flags) == 0 && !staging_file_shown(file))
-		blob_done(&file->content);
+	staging_file_release(file, flags);
 	pthread_mutex_unlock(&file->content_lock);
 	/* RELEASE cannot return an error. */
 	if (r < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
-	drop_oldest(request->fs);
+	drop_oldest(request);
 }
 
 const struct view view_in_file = {
 	.name = "new atom",
 	.getattr = staging_file_getattr,
 	.setattr = staging_file_setattr,
-	.open = file_open,
+	.open = staging_file_open,
 	.read = staging_file_read,
 	.write = file_write,
 	.flush = file_flush,

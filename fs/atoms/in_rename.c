@@ -49,8 +49,6 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 		staging_hide(in_of(request->fs)->staging, rename->to);
 	else if (rename->file)
 		r = in_link_show(request->fs, rename->file, &rename->atom);
-	if (r == 0 && rename->file && staging_file_opens(rename->file) == 0)
-		blob_done(&rename->file->content);
 	return r;
 }
 

@@ -16,7 +16,7 @@ static bool memory_take(struct blob *blob)
 {
 	if (atomic_fetch_add(&blob_memory_total, BLOB_MEMORY_MAX) <=
 	    BLOB_MEMORY_TOTAL_MAX - BLOB_MEMORY_MAX)
-		blob->memory = calloc(1, BLOB_MEMORY_MAX);
+		blob->memory = malloc(BLOB_MEMORY_MAX);
 	if (!blob->memory)
 		atomic_fetch_sub(&blob_memory_total, BLOB_MEMORY_MAX);
 	return blob->memory != NULL;
@@ -31,8 +31,7 @@ static void memory_give(struct blob *blob)
 	atomic_fetch_sub(&blob_memory_total, BLOB_MEMORY_MAX);
 }
 
-/* Whether bytes up to END fit in memory, which is allocated if necessary. */
-static bool memory_holds(struct blob *blob, uint64_t end)
+bool blob_reserve_memory(struct blob *blob, uint64_t end)
 {
 	if (blob->stage || end > BLOB_MEMORY_MAX)
 		return false;
@@ -69,7 +68,9 @@ int blob_write(struct blob *blob, const void *data, size_t size, uint64_t offset
 		return -EFBIG;
 
 	uint64_t end = offset + size;
-	if (memory_holds(blob, end)) {
+	if (blob_reserve_memory(blob, end)) {
+		if (offset > blob->size)
+			memset(blob->memory + blob->size, 0, (size_t)(offset - blob->size));
 		memcpy(blob->memory + offset, data, size);
 	} else {
 		struct engine_stage *stage;
@@ -115,9 +116,9 @@ int blob_truncate(struct blob *blob, uint64_t size)
 		blob_done(blob);
 		return 0;
 	}
-	if (memory_holds(blob, size)) {
-		if (size < blob->size)
-			memset(blob->memory + size, 0, (size_t)(blob->size - size));
+	if (blob_reserve_memory(blob, size)) {
+		if (size > blob->size)
+			memset(blob->memory + blob->size, 0, (size_t)(size - blob->size));
 	} else {
 		struct engine_stage *stage;
 		int r = blob_to_stage(blob, &stage);

@@ -8,6 +8,7 @@
 #ifndef PROTOFS_FS_STAGING_BLOB_H
 #define PROTOFS_FS_STAGING_BLOB_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -25,10 +26,12 @@ struct blob {
 	struct engine *engine;
 	uint64_t size_max;
 	uint64_t size;
-	uint8_t *memory; /* BLOB_MEMORY_MAX bytes, zero after SIZE; NULL if empty or spilled */
+	uint8_t *memory; /* BLOB_MEMORY_MAX bytes; NULL if empty or spilled */
 	struct engine_stage *stage;
 };
 
+/* Whether bytes up to END fit in memory, which is allocated if necessary. Otherwise they spill. */
+bool blob_reserve_memory(struct blob *blob, uint64_t end);
 /* A gap before OFFSET reads as zeros. */
 MUST_CHECK int blob_write(struct blob *blob, const void *data, size_t size, uint64_t offset);
 /* Fewer than SIZE bytes only at the end. */

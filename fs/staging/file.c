@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "base/waiting.h"
 #include "fs/core/cluster/change.h"
 #include "fs/fuse/process.h"
 #include "fs/staging/internal.h"
@@ -56,6 +57,7 @@ int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mod
 	struct staging_file *file = calloc(1, sizeof(*file));
 	if (!file)
 		return -ENOMEM;
+	file->node.ephemeral = dir->options.ephemeral;
 	file->dir = dir;
 	file->content = (struct blob){.engine = request->engine, .size_max = dir->options.size_max};
 	file->mode = mode & 0777;
@@ -78,6 +80,8 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 			 struct opened *ret)
 {
 	pid_t process;
+
+	node_ref(&file->node, 1);
 	ret->direct_io = true;
 	ret->flushless = !writes(flags);
 	if (!writes(flags))
@@ -95,7 +99,7 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	pthread_mutex_unlock(&file->dir->lock);
 }
 
-unsigned staging_file_release(struct staging_file *file, int flags)
+void staging_file_release(struct staging_file *file, int flags)
 {
 	pthread_mutex_lock(&file->dir->lock);
 	invariant(file->opens > 0);
@@ -108,7 +112,7 @@ unsigned staging_file_release(struct staging_file *file, int flags)
 	pthread_mutex_unlock(&file->dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(file->dir->fs), dropped, 1);
-	return left;
+	node_unref(fs_nodes(file->dir->fs), &file->node, 1); /* the request holds another */
 }
 
 void staging_file_attr(struct staging_file *file, struct stat *ret)
@@ -138,14 +142,6 @@ bool staging_file_shown(struct staging_file *file)
 	bool shown = file->name && !file->name->hidden && file->name->node == &file->node;
 	pthread_mutex_unlock(&file->dir->lock);
 	return shown;
-}
-
-unsigned staging_file_opens(struct staging_file *file)
-{
-	pthread_mutex_lock(&file->dir->lock);
-	unsigned opens = file->opens;
-	pthread_mutex_unlock(&file->dir->lock);
-	return opens;
 }
 
 unsigned staging_file_writers(struct staging_file *file)
@@ -198,7 +194,7 @@ int staging_file_getattr(struct fs_request *request, const uint64_t *handle, str
 {
 	(void)handle;
 	staging_file_attr(staging_file_of(request->node), &ret->attr);
-	ret->attr_timeout = FS_NEVER;
+	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
 
@@ -306,9 +302,10 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	(void)handle;
 	(void)flags;
 	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
-	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->content_lock);
+	waiting_lock(&file->content_lock);
 	int r = file->dir->options.admit(request, offset + size);
+	if (r == 0 && !blob_reserve_memory(&file->content, offset + size))
+		request_block_unrepeatable(request);
 	if (r == 0)
 		r = blob_write(&file->content, data, size, offset);
 	file->changes++;

@@ -8,7 +8,8 @@
  * If the result is kept elsewhere, the name is hidden instead, and disappears at the last close.
  *
  * Lock order: a file's content_lock, then the directory's lock. content_lock is held across engine
- * calls, so call request_block() first. Only wal/in takes two: the segment's, then its .sum's.
+ * calls, so call request_block() first, or use waiting_lock().
+ * Only wal/in takes two: the segment's, then its .sum's.
  */
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
@@ -84,6 +85,7 @@ struct staging_options {
 	size_t done_max;   /* limit of converted names: see staging_drop_oldest() */
 	uint64_t size_max; /* of a file */
 	mode_t mode;       /* initial mode of the directory */
+	bool ephemeral;    /* only its name and its descriptors keep a file: see struct node */
 	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
 	int (*allow)(struct fs_request *request, const char *name);
 	/* Returns 0 if a write may end at offset END, else -errno. Called with content_lock. */
@@ -141,12 +143,11 @@ MUST_CHECK int staging_file_check_whole(const struct staging_file *file, struct 
 void staging_file_attr(struct staging_file *file, struct stat *ret);
 /* Whether the file's name still leads to the file: it was not unlinked, and did not become something else. */
 bool staging_file_shown(struct staging_file *file);
-unsigned staging_file_opens(struct staging_file *file);
 /* Descriptors open for writing. */
 unsigned staging_file_writers(struct staging_file *file);
 bool staging_file_is_synchronous(struct staging_file *file);
-/* Call this for each descriptor that is closed. Returns how many are still open. */
-unsigned staging_file_release(struct staging_file *file, int flags);
+/* Call this for each descriptor that is closed. */
+void staging_file_release(struct staging_file *file, int flags);
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 

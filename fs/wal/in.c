@@ -499,7 +499,7 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	struct staging_file *file = staging_file_of(request->node);
 	(void)handle;
-	(void)staging_file_release(file, flags);
+	staging_file_release(file, flags);
 	if (staging_file_writers(file) > 0)
 		return;
 	request_block(request);

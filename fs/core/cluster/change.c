@@ -143,14 +143,26 @@ static int send_atom(struct fs_request *request, struct remote_length *end, uint
 	return r;
 }
 
+/* Streaming costs a large buffer and a look at the free space, so a small atom goes in one piece. */
+static int append_here(struct engine *engine, uint8_t format, uint64_t size, engine_source_fn *read,
+		       void *arg, struct engine_pointer *ret)
+{
+	uint8_t payload[16 << 10];
+
+	if (size > sizeof(payload))
+		return engine_append_from(engine, ENGINE_CLASS_LOG, format, size, read, arg, ret);
+	const struct iovec iov = {.iov_base = payload, .iov_len = (size_t)size};
+	int r = read(arg, payload, iov.iov_len, 0);
+	return r < 0 ? r : engine_append(engine, ENGINE_CLASS_LOG, format, &iov, 1, ret);
+}
+
 int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
 		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
 {
 	struct remote_length *end = &request->fs->atoms_end;
 
 	if (!follows(request))
-		return engine_append_from(request->engine, ENGINE_CLASS_LOG, format, size, read,
-					  arg, ret);
+		return append_here(request->engine, format, size, read, arg, ret);
 	pthread_mutex_lock(&request->fs->atoms_lock);
 	int r = choose_segment(request, end);
 	const struct engine_pointer pointer = {end->segment, end->length};

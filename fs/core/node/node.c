@@ -114,6 +114,16 @@ struct node *node_get(struct node_table *table, uint64_t id)
 	return node;
 }
 
+struct node *node_get_for_kernel(struct node_table *table, uint64_t id)
+{
+	struct node *node = node_get(table, id);
+
+	if (!node || !node->ephemeral)
+		return node;
+	node_unref(table, node, 1);
+	return NULL;
+}
+
 void node_ref(struct node *node, uint64_t count)
 {
 	if (node->id >= NODE_FIXED_MAX)

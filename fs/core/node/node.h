@@ -195,6 +195,7 @@ struct node {
 	uint64_t id;
 	const struct view *view;
 	atomic_uint_least64_t refs;
+	bool ephemeral; /* the kernel holds no reference, so its id may become stale; immutable */
 	void (*free)(struct node *node); /* after the last reference; no lock held */
 	struct hash_link link;           /* the table's lock */
 };
@@ -218,6 +219,8 @@ void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *n
 
 /* The node with a new reference, or NULL. */
 struct node *node_get(struct node_table *table, uint64_t id);
+/* Likewise for the kernel's references: NULL for an ephemeral node. */
+struct node *node_get_for_kernel(struct node_table *table, uint64_t id);
 void node_ref(struct node *node, uint64_t count);
 void node_unref(struct node_table *table, struct node *node, uint64_t count);
 

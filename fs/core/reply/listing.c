@@ -47,7 +47,7 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 	    entry->id >= NODE_FIXED_MAX) {
 		if (listing->node_count == LISTING_NODES_MAX)
 			return false;
-		node = node_get(listing->fs->nodes, entry->id);
+		node = node_get_for_kernel(listing->fs->nodes, entry->id);
 	}
 	struct entry plain = *entry;
 	if (plain.attr.st_ino == 0)

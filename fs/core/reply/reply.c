@@ -154,7 +154,7 @@ static struct node *entry_ref(struct fs_request *request, const struct entry *en
 {
 	if (entry->id == 0 || node_kind(entry->id) != NODE_ALLOCATED)
 		return NULL;
-	return node_get(request->fs->nodes, entry->id);
+	return node_get_for_kernel(request->fs->nodes, entry->id);
 }
 
 static bool entry_arrived(struct fs_request *request, struct node *node, int r)

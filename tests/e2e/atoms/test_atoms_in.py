@@ -620,9 +620,10 @@ def test_our_own_segment_grows_after_it_was_sealed():
             check_eq(sorted(int(n) for n in os.listdir(mnt / f"atoms/{segment}")), offsets, "atoms/")
 
 
-def test_nothing_stays_staged():
+@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
+def test_nothing_stays_staged(flags):
     """Neither memory nor scratch files grow with what was written and closed."""
-    with Store() as store, store.mount() as mnt:
+    with Store(*flags) as store, store.mount() as mnt:
         for i in range(100):
             write(mnt / f"atoms/in/{i}", random_bytes(200_000))
         fds = len(os.listdir(f"/proc/{mnt.pid}/fd"))

@@ -67,6 +67,14 @@ def test_rename_unlink_and_symlink(mnt):
     check_lasting(mnt, {"b": b"d", "d": b"a", "e": b"d"})
 
 
+def test_a_restoring_tool_changes_cached_names(mnt):
+    add(mnt, "a", b"a")
+    add(mnt, "b", b"b")
+    check_lasting(mnt, {"a": b"a", "b": b"b"})
+    os.rename(mnt / ".protofs/data/atoms/in/a", mnt / ".protofs/data/atoms/in/b")
+    wait_for(lambda: not os.path.lexists(mnt / "atoms/in/a") and read(mnt / "atoms/in/b") == b"a", "the rename to show")
+
+
 def test_an_open_file_follows_its_name(mnt):
     with open(mnt / "atoms/in/a", "wb", buffering=0) as file:
         file.write(b"1")
@@ -221,12 +229,10 @@ def test_names_in_a_cluster():
         check_errno(errno.EROFS, "rename", move, follower, "0", "1")
         pointer = put(follower, b"put")
         check_eq(records(follower), want, "after put on the follower")
-        cluster.elect(follower)
-        os.symlink(f"../{pointer}", follower / "atoms/in/put")
-        add(follower, "synced", b"old", sync=True)
-        add(follower, "new", b"new")
-        move(follower, "new", "synced")
-        follower.kill9()
-        follower.start()
+        os.symlink(f"../{pointer}", leader / "atoms/in/put")
+        add(leader, "synced", b"old", sync=True)
+        add(leader, "new", b"new")
+        move(leader, "new", "synced")
+        leader.kill9()
         want |= {"put": b"put", "synced": b"old"}
-        check_in(records(cluster.elect(leader)), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")
+        check_in(records(cluster.leader()), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")
