@@ -13,6 +13,7 @@
 #include "base/invariant.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
+#include "fs/core/portable.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
@@ -233,6 +234,11 @@ int fs_run(struct fs *fs, struct reterr *err)
 		.session = fs->session,
 		.changes_role = fs->opens != NULL,
 		.serves_flocks = fs->options.cluster != NULL,
+		/*
+		 * This saves a request for each use of an atom's name, but a cached symlink keeps its
+		 * access time. After a change of role, the number of a root can have another target.
+		 */
+		.caches_symlinks = fs_is_portable(fs) && !fs->opens,
 		.read_ahead_size = fs->options.read_ahead_size,
 		.write_size_max = FS_SCRATCH_SIZE,
 		/*

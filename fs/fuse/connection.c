@@ -67,8 +67,7 @@ CANCELLED_FRAME int connection_receive(const struct connection *connection,
 /*
  * Some capabilities are left out on purpose. Files that change by another path use direct_io instead
  * of invalidation: with EXPLICIT_INVAL_DATA their new tail would read as zeros. ASYNC_DIO would
- * reorder appends to a segment, and makes reads uninterruptible. With CACHE_SYMLINKS a target never
- * expires, but roots/current changes with every root.
+ * reorder appends to a segment, and makes reads uninterruptible.
  */
 static uint32_t capabilities_wanted(const struct connection *connection)
 {
@@ -76,6 +75,7 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 	       FUSE_DONT_MASK | FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_PARALLEL_DIROPS |
 	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | INIT_HANDLE_KILLPRIV_V2 |
 	       (connection->changes_role ? FUSE_AUTO_INVAL_DATA : 0U) |
+	       (connection->caches_symlinks ? FUSE_CACHE_SYMLINKS : 0U) |
 	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U);
 }
 

@@ -23,7 +23,8 @@ struct connection {
 	 * to the kernel, which therefore checks mtime and size before each read.
 	 */
 	bool changes_role;
-	bool serves_flocks; /* otherwise the kernel keeps them, which is faster */
+	bool serves_flocks;   /* otherwise the kernel keeps them, which is faster */
+	bool caches_symlinks; /* the kernel reads the target of a node only once */
 	uint64_t read_ahead_size;
 	uint32_t write_size_max;
 	uint16_t background_max, congestion_threshold;

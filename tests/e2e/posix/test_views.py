@@ -108,6 +108,30 @@ def test_the_kernel_caches_the_atoms_of_an_open_segment():
             assert mapped[:] == b"ada"
 
 
+def requests_answered(mnt):
+    """An upper bound, since each reply is a write."""
+    return int(re.search(r"syscw: (\d+)", read_text(f"/proc/{mnt.daemon.pid}/io"))[1])
+
+
+def test_cached_symlinks_follow_every_change():
+    with Store("--portable") as store, store.mount() as mnt:
+        for name in ("ada", "bob", "a longer name"):
+            pointer = add_records(mnt, name)
+            os.rename(mnt / f"atoms/in/{name}.json", mnt / "atoms/in/last.json")
+            run(["ln", "-sfn", name, mnt / "link"])
+            for _ in range(2):
+                assert json.loads(read(mnt / "atoms/in/last.json")) == {"name": name}
+                assert Pointer.of_json(read(mnt / "roots/current")) == pointer
+                assert os.readlink(mnt / "roots/current.d") == f"../atoms/{pointer}.d"
+                assert os.readlink(mnt / "link") == name
+        link = os.open(mnt / "atoms/in/last.json", os.O_PATH | os.O_NOFOLLOW)
+        before = requests_answered(mnt)
+        for _ in range(1000):
+            os.readlink("", dir_fd=link)
+        os.close(link)
+        assert requests_answered(mnt) - before < 500
+
+
 @contextlib.contextmanager
 def uploaded(*init):
     """Yields an unmounted store whose bucket has everything, and the paths of its atoms."""
