@@ -30,15 +30,4 @@ static inline bool tree_is_root(uint64_t inode)
 /* Whether DIRECTORY has an entry: 1, 0 or an error. */
 MUST_CHECK int tree_has_entries(struct tree *tree, uint64_t directory);
 
-enum tree_hidden { TREE_HIDDEN_NAMES, TREE_HIDDEN_INCOMING };
-
-MUST_CHECK static inline int tree_hidden_directory(struct tree *tree, enum tree_hidden which,
-						   bool create, uint64_t *ret_inode)
-{
-	(void)tree;
-	(void)create;
-	*ret_inode = which == TREE_HIDDEN_NAMES ? TREE_NAMES : TREE_INCOMING;
-	return 0;
-}
-
 #endif

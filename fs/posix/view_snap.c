@@ -19,7 +19,7 @@
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
-#include "tree/tree.h"
+#include "tree/hidden.h"
 
 struct snaps {
 	struct snap_handles *handles;
@@ -73,7 +73,7 @@ static int space_entry(struct fs_request *request, const struct snap_handle *sna
 {
 	struct tree_attr attr;
 
-	int r = top_layout(request->fs) == LAYOUT_STANDARD ? top_has_space_files(snap->tree) : 0;
+	int r = top_layout(request->fs) == LAYOUT_STANDARD ? tree_has_entries(snap->tree, TREE_SPACE) : 0;
 	if (r <= 0)
 		return r < 0 ? r : -ENOENT;
 	r = tree_attr(snap->tree, TREE_SPACE, &attr);

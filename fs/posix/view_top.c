@@ -10,7 +10,7 @@
 #include "fs/core/files/segment_file.h"
 #include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
-#include "tree/tree.h"
+#include "tree/hidden.h"
 
 static const struct {
 	const char *name;
@@ -100,22 +100,13 @@ int top_find(struct fs_request *request, const char *name)
 	return r == -ENOENT ? NODE_VIEWS : r;
 }
 
-static bool stop_at_first(void *arg, const char *name, uint64_t inode, uint32_t mode,
-			  uint64_t position)
+/* Whether there is an auxiliary file or a stored name: 1, 0 or -errno. */
+static int has_hidden_files(const struct fs *fs)
 {
-	(void)name;
-	(void)inode;
-	(void)mode;
-	(void)position;
-	*(bool *)arg = true;
-	return false;
-}
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
-int top_has_space_files(struct tree *tree)
-{
-	bool any = false;
-	int r = tree_list(tree, TREE_SPACE, 0, stop_at_first, &any);
-	return r < 0 ? r : any;
+	int r = tree_has_entries(tree, TREE_SPACE);
+	return r == 0 && fs_is_portable(fs) ? tree_has_entries(tree, TREE_NAMES) : r;
 }
 
 /* Whether the engine has a root, or a segment other than those that store the files. */
@@ -151,7 +142,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 	request_block(request);
 	int r = top->always_listed || has_roots_or_atoms(request->engine)
 			? 1
-			: top_has_space_files(fs_state(request->fs, FS_MODULE_TREE));
+			: has_hidden_files(request->fs);
 	if (r < 0)
 		return r;
 	const bool listed = r > 0;

@@ -32,8 +32,6 @@ unsigned top_count(const struct fs *fs);
 /* The node id of the directory that holds the views. */
 uint64_t top_views_parent(const struct fs *fs);
 
-/* Whether TREE has a file in space/: 1, 0 or -errno. */
-MUST_CHECK int top_has_space_files(struct tree *tree);
 /*
  * -EEXIST if LAYOUT hides a name in the top directory of TREE. Only a tree that was restored from a
  * store of the other layout can have one.
