@@ -73,7 +73,9 @@ static int space_entry(struct fs_request *request, const struct snap_handle *sna
 {
 	struct tree_attr attr;
 
-	int r = top_layout(request->fs) == LAYOUT_STANDARD ? tree_has_entries(snap->tree, TREE_SPACE) : 0;
+	int r = top_layout(request->fs) == LAYOUT_STANDARD
+			? tree_has_entries(snap->tree, TREE_SPACE)
+			: 0;
 	if (r <= 0)
 		return r < 0 ? r : -ENOENT;
 	r = tree_attr(snap->tree, TREE_SPACE, &attr);

@@ -32,6 +32,10 @@ MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segm
 	int r = engine_read(e, segment, data, size, offset, flags, &got, NULL);
 	if (r == 0 && got == size)
 		return 0;
+	/* A removed segment can be fetched while it is pinned, and a capture has no other. */
+	if (r == -EREMOTE &&
+	    engine_segment_find_readable(e, engine_segment_uuid(segment)) == segment)
+		return r;
 	/* A segment that is removed during the read looks corrupt. */
 	if (engine_segment_find(e, engine_segment_uuid(segment)) != segment)
 		return -ENOENT;

@@ -128,8 +128,8 @@ END_TEST
 
 static void *change_up_to_z(void *arg)
 {
-	for (char letter = 'b'; letter <= 'z'; letter++)
-		change(letter);
+	for (int letter = 'b'; letter <= 'z'; letter++)
+		change((char)letter);
 	return arg;
 }
 
