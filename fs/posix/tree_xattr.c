@@ -61,6 +61,8 @@ int tree_node_setxattr(struct fs_request *request, const char *name, const void 
 
 int tree_node_removexattr(struct fs_request *request, const char *name)
 {
+	if (request->id == NODE_TOP && xattr_is_ours(name))
+		return 0; /* rsync -X removes every listed attribute that its source lacks */
 	if (!is_supported_xattr(name))
 		return -ENOTSUP;
 	int r = tree_node_changed(request,

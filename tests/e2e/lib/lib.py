@@ -756,7 +756,7 @@ LISTED_VIEWS = {"atoms", "roots", "space", "wal"}
 
 def file_names(mnt):
     """The names in the top directory, without the views."""
-    return sorted(set(os.listdir(mnt)) - LISTED_VIEWS)
+    return sorted(set(os.listdir(mnt)) - LISTED_VIEWS - {".ctl"})  # versions before 0.5.0 list .ctl
 
 
 def small_names(mnt):

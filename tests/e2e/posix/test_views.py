@@ -99,6 +99,13 @@ def test_copying_back_names_restore(layout):
             assert "`protofs restore`" in errors_text(mnt / ".protofs")[known:], path
 
 
+def test_rsync_of_extended_attributes_into_the_top_directory():
+    need("rsync")
+    with Store() as store, store.mount() as mnt, temporary_dir() as source:
+        run(["rsync", "-aAX", f"{source}/", mnt])
+        assert os.getxattr(mnt, "user.protofs.store")
+
+
 def test_the_kernel_caches_the_atoms_of_an_open_segment():
     with Store() as store, store.mount() as mnt:
         for name in ("ada", "bob"):
