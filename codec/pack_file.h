@@ -32,6 +32,12 @@ struct pack_name {
 	bool is_index;
 };
 
+/* Whether the piece [FROM, TO) ends within its window, so that a longer one can supersede it. */
+static inline bool pack_is_partial(uint64_t from, uint64_t to)
+{
+	return from / PACK_WINDOW == to / PACK_WINDOW;
+}
+
 char *pack_name_format(const struct pack_name *name, char text[static PACK_NAME_SIZE]);
 bool pack_name_parse(const char *text, struct pack_name *ret);
 

@@ -27,13 +27,15 @@ enum key {
 	LOST,
 	STORE,
 	ENCRYPTED,
+	NAMES,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",  "seq",       "time",     "node", "payload", "segments",
-	"point_time",     "lengths", "checksums", "follower", "lost", "store",   "encrypted",
+	"transaction_id", "offset",   "seq",        "time",      "node",
+	"payload",        "segments", "point_time", "lengths",   "checksums",
+	"follower",       "lost",     "store",      "encrypted", "names",
 };
 
 struct document {
@@ -278,6 +280,13 @@ bool root_is_of_follower(struct slice text)
 	CLEANUP(document_done) struct document doc = {0};
 
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
+}
+
+bool root_has_names(struct slice text)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	return document_parse(&doc, text) == 0 && doc.type[NAMES] == LITERAL;
 }
 
 bool root_is_portable(struct slice text)

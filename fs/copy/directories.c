@@ -261,6 +261,7 @@ static int data_lookup(struct fs_request *request, const char *name, struct entr
 /* Returns 1 if the reply is full. A store that cannot commit must still be copied, to rescue it. */
 static int list_point(struct fs_request *request, uint64_t lease, struct listing *listing)
 {
+	const struct copy_state *copy = copy_state_of(request);
 	struct engine_stats stats;
 	struct engine_root root;
 	struct reterr event;
@@ -271,13 +272,16 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 			&request->err, -EIO,
 			"the store is damaged, so a copy of .protofs/data could lack atoms "
 			"or the root: run `protofs fsck`");
-	const int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, NULL) : 0;
+	int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, NULL) : 0;
 	if (r < 0 && r != -EROFS) {
 		(void)reterr_set(&event, r, ".protofs/data lacks the latest atoms: %s",
 				 strerror(-r));
 		fs_report(request->fs, &event);
 	}
-	return leases_list_point(copy_state_of(request)->leases, request, lease, listing);
+	CLEANUP(capture_put)
+	struct capture *names = captures_find(copy->captures, lease, TREE_NAMES);
+	r = names ? import_has_names(names->tree) : -ESTALE;
+	return r < 0 ? r : leases_list_point(copy->leases, request, lease, r > 0, listing);
 }
 
 /* The names are captured before the point commits the atoms, so it has the atom of each name. */

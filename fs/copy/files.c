@@ -130,7 +130,25 @@ static bool whiteout_find(const struct fs_request *request, uint64_t id, bool en
 struct place {
 	struct incoming_dir dir;
 	struct entry computed; /* id 0: there is none */
+	bool withheld;         /* see is_withheld() */
 };
+
+/*
+ * Every prefix of a segment has its pieces, for the copies that are under way. But cp creates files
+ * with O_EXCL in a directory that it has made, so during a restore, the piece of an earlier night
+ * exists only once it was copied in. Returns 1, 0 or -errno.
+ */
+static int is_withheld(struct fs_request *request, const struct piece_source *source,
+		       const struct piece *piece, const char *name)
+{
+	const struct incoming_dir log = {INCOMING_LOG, source->info.uuid};
+
+	if (piece->type == PIECE_ATOM || !pack_is_partial(piece->from, piece->to) ||
+	    piece->to == source->length ||
+	    leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE))
+		return 0;
+	return incoming_lacks(tree_of(request), &log, name);
+}
 
 static int find_place(struct fs_request *request, const char *name, struct place *ret)
 {
@@ -153,15 +171,20 @@ static int find_place(struct fs_request *request, const char *name, struct place
 	ret->dir =
 		(struct incoming_dir){of_atoms ? INCOMING_ATOMS : INCOMING_LOG, source.info.uuid};
 	r = piece_find(&source, of_atoms, name, &piece);
-	if (r == 0)
-		copy_piece_entry(request, &source, &piece, &ret->computed);
-	return r == -ENOENT ? 0 : r;
+	if (r != 0)
+		return r == -ENOENT ? 0 : r;
+	copy_piece_entry(request, &source, &piece, &ret->computed);
+	r = is_withheld(request, &source, &piece, name);
+	ret->withheld = r > 0;
+	return r < 0 ? r : 0;
 }
 
 static int find_place_to_change(struct fs_request *request, const char *name, struct place *ret)
 {
 	int r = copy_begin_change(request);
-	return r < 0 ? r : find_place(request, name, ret);
+	if (r == 0)
+		r = find_place(request, name, ret);
+	return r == 0 && ret->withheld ? incoming_note(tree_of(request), &ret->dir, name) : r;
 }
 
 static bool is_piece(const struct place *place)
@@ -183,7 +206,8 @@ int copy_file_lookup(struct fs_request *request, const char *name, struct entry 
 			return r;
 		r = find_place(request, name, &place); /* it may just have been imported */
 	}
-	if (r < 0 || place.computed.id == 0 || whiteout_find(request, place.computed.id, false))
+	if (r < 0 || place.computed.id == 0 || place.withheld ||
+	    whiteout_find(request, place.computed.id, false))
 		return r < 0 ? r : -ENOENT;
 	*ret = place.computed;
 	return 0;

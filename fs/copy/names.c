@@ -59,7 +59,9 @@ static int links_symlink(struct fs_request *request, const char *name, const cha
 		return refuse(request, name);
 	(void)names_target(&pointer, canonical);
 	int r = strcmp(target, canonical) == 0 ? copy_begin_change(request) : refuse(request, name);
-	return r < 0 ? r : uncached(names_symlink(request, name, &pointer, ret), ret);
+	if (r == 0)
+		r = uncached(names_symlink(request, name, &pointer, ret), ret);
+	return r < 0 ? r : copy_import(request, NULL, name);
 }
 
 /* GNU tar reserves each name with an empty file of mode 0, and makes the symlinks at its end. */

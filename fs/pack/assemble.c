@@ -349,7 +349,9 @@ static int apply_pieces(struct assembly *a)
 		a->why->code = 0;
 		int r = piece->is_index ? apply_index(a, piece, name) : apply_pack(a, piece, name);
 		if (r == 0)
-			r = discard(a, &a->log, name);
+			r = pack_is_partial(piece->from, piece->to)
+				    ? incoming_note(a->target->tree, &a->log, name)
+				    : discard(a, &a->log, name);
 		if (r < 0)
 			return r;
 	}

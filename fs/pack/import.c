@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 #include "base/decimal.h"
 #include "codec/pack_file.h"
@@ -23,8 +24,8 @@ static const struct incoming_dir points_dir = {.area = INCOMING_POINTS};
 struct points {
 	struct pending {
 		uint64_t time_ns;
-		bool corrupt;
-		struct point_segment awaited; /* one that is too short; zero until the file is read */
+		enum { POINT_UNREAD, POINT_CORRUPT, POINT_LACKS_BYTES, POINT_LACKS_NAMES } state;
+		struct point_segment awaited; /* POINT_LACKS_BYTES: one that is too short */
 	} items[POINTS_MAX + 1];
 	size_t count;
 	bool has_imported; /* one of the incoming points */
@@ -129,6 +130,24 @@ static const struct point_segment *find_missing(struct engine *e, const struct p
 	return found;
 }
 
+/* Skips the placeholders of an interrupted tar. */
+static bool stop_at_symlink(void *found, const char *name, uint64_t inode, uint32_t mode,
+			    uint64_t position)
+{
+	(void)name;
+	(void)inode;
+	(void)position;
+	*(bool *)found = S_ISLNK(mode);
+	return !S_ISLNK(mode);
+}
+
+int import_has_names(struct tree *tree)
+{
+	bool found = false;
+	int r = tree_list(tree, TREE_NAMES, 0, stop_at_symlink, &found);
+	return r < 0 ? r : found;
+}
+
 /* ---- Completing a point --------------------------------------------------------------------- */
 
 static bool is_same(const struct engine_pointer *a, const struct engine_pointer *b)
@@ -207,24 +226,34 @@ static int examine(struct import *import, const struct import_target *target, st
 {
 	CLEANUP(point_file_done) struct point_file file = {0};
 	const struct point_segment *missing;
+	struct reterr why;
 
 	int r = read_point(target->tree, point->time_ns, &file);
-	point->corrupt = r == -EINVAL;
+	point->state = r == -EINVAL ? POINT_CORRUPT : POINT_UNREAD;
 	if (r < 0)
-		return point->corrupt ? 0 : r;
+		return r == -EINVAL ? 0 : r;
 	while ((missing = find_missing(target->engine, &file))) {
 		/* This names the missing file, and resumes after a crash or a full disk. */
-		struct reterr why;
 		(void)!assemble(target, &missing->uuid, &why);
-		if (has_arrived(target->engine, missing))
-			continue;
-		point->awaited = *missing;
-		if (point == import->points.items)
-			set_problem(import, &why);
-		return 0;
+		if (!has_arrived(target->engine, missing))
+			break;
 	}
-	r = complete(import, target, &file, err);
-	return r < 0 ? r : 1;
+	r = !missing && file.has_names ? import_has_names(target->tree) : 1;
+	if (r < 0)
+		return r;
+	if (!missing && r > 0) {
+		r = complete(import, target, &file, err);
+		return r < 0 ? r : 1;
+	}
+	point->state = missing ? POINT_LACKS_BYTES : POINT_LACKS_NAMES;
+	point->awaited = missing ? *missing : (struct point_segment){0};
+	if (!missing)
+		(void)reterr_set(
+			&why, -ENODATA,
+			".protofs/data/atoms/in has no names: the tool must copy symlinks, as `rclone -l` does");
+	if (point == import->points.items)
+		set_problem(import, &why);
+	return 0;
 }
 
 static int review(struct import *import, const struct import_target *target, struct reterr *err)
@@ -236,7 +265,8 @@ static int review(struct import *import, const struct import_target *target, str
 
 	for (size_t i = 0; r == 0 && i < points->count; i++) {
 		struct pending *point = &points->items[i];
-		if (!point->corrupt && has_arrived(target->engine, &point->awaited))
+		if (point->state == POINT_UNREAD || (point->state == POINT_LACKS_BYTES &&
+						     has_arrived(target->engine, &point->awaited)))
 			r = examine(import, target, point, err);
 		if (r > 0) {
 			points->count = i;
@@ -247,11 +277,11 @@ static int review(struct import *import, const struct import_target *target, str
 		(void)reterr_set(&problem, r, "cannot publish its root: %s", strerror(-r));
 	else if (points->count == 0 && !points->has_imported)
 		(void)reterr_set(&problem, -ENODATA, ".protofs/data/.point-* is missing");
-	else if (points->count > 0 && points->items[0].corrupt)
+	else if (points->count > 0 && points->items[0].state == POINT_CORRUPT)
 		(void)reterr_set(&problem, -ENODATA, ".protofs/data/%s is incomplete or corrupt",
 				 point_file_name(points->items[0].time_ns, name));
 	else if (points->count > 0)
-		return 0; /* the awaited segment has set the problem */
+		return 0; /* examine() or assemble() has named the problem */
 	set_problem(import, &problem);
 	return r < 0 ? r : 0;
 }
@@ -285,12 +315,18 @@ static bool is_next(struct engine *e, const struct incoming_dir *dir, const char
 int import_changed(struct import *import, const struct import_target *target,
 		   const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
-	const struct points *points = &import->points;
+	struct points *points = &import->points;
 	struct reterr why;
 	int r = 0;
 
 	begin(import);
-	if (dir->area == INCOMING_POINTS) {
+	if (!dir && points->count == 0)
+		return end(import, 0);
+	if (!dir) {
+		for (size_t i = 0; i < points->count; i++)
+			if (points->items[i].state == POINT_LACKS_NAMES)
+				points->items[i].state = POINT_UNREAD;
+	} else if (dir->area == INCOMING_POINTS) {
 		r = list_points(target->tree, &import->points);
 	} else if (is_next(target->engine, dir, name)) {
 		r = assemble(target, &dir->segment, &why);

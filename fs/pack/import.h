@@ -18,6 +18,9 @@
 /* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
 MUST_CHECK int import_check_complete(struct tree *tree, struct reterr *err);
 
+/* Whether any atom has a stored name: 1, 0 or -errno. */
+MUST_CHECK int import_has_names(struct tree *tree);
+
 struct import;
 /* REPORT receives the reason why the root of a complete copy was not published. */
 MUST_CHECK int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
@@ -26,7 +29,7 @@ void import_free(struct import *import); /* accepts NULL */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
 MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);
-/* Call after the file NAME was written, renamed or removed. */
+/* Call after the file NAME was written, renamed or removed. DIR is NULL for an atom's name. */
 MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
 			      const struct incoming_dir *dir, const char *name, struct reterr *err);
 /* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */

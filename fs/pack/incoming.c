@@ -114,6 +114,24 @@ int incoming_create(struct tree *tree, const struct incoming_dir *dir, const cha
 	return r;
 }
 
+int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char *name)
+{
+	struct tree_attr attr;
+	return incoming_create(tree, dir, name, &attr);
+}
+
+int incoming_lacks(struct tree *tree, const struct incoming_dir *dir, const char *name)
+{
+	struct tree_attr attr;
+	uint64_t parent = 0;
+
+	int r = find_dir(tree, dir, false, &parent);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	r = tree_lookup(tree, parent, name, &attr);
+	return r == -ENOENT ? 1 : r;
+}
+
 int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,
 		  struct buf *ret)
 {

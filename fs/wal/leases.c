@@ -34,6 +34,7 @@ static const unsigned timeouts_s[] = {
 struct pin {
 	struct leased_point file;   /* first; the leases share one reference */
 	struct engine_point *point; /* valid while LEASES > 0 */
+	bool portable, has_names;   /* as its file says, whose size must not change */
 	unsigned leases;            /* lock */
 };
 
@@ -151,9 +152,10 @@ static void free_pin(struct node *node)
 }
 
 /* Under the lock: finds a pin of the same state as POINT, or moves POINT into a new pin. */
-static int pin_for(struct leases *leases, struct engine_point **point, struct pin **ret)
+static int pin_for(struct leases *leases, struct engine_point **point, bool has_names,
+		   struct pin **ret)
 {
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {.has_names = has_names};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	int r = describe(leases, *point, &file);
@@ -177,6 +179,8 @@ static int pin_for(struct leases *leases, struct engine_point **point, struct pi
 		return -ENOMEM;
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
+	pin->portable = file.portable;
+	pin->has_names = has_names;
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
 		free(pin);
@@ -233,7 +237,8 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 }
 
 /* Returns the point file with a reference, or NULL. */
-static int take(struct leases *leases, pid_t process, uint64_t lease, struct leased_point **ret)
+static int take(struct leases *leases, pid_t process, uint64_t lease, bool has_names,
+		struct leased_point **ret)
 {
 	struct engine_point *point = NULL;
 	struct pin *pin = NULL;
@@ -246,7 +251,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease, struct lea
 	if (r == 0)
 		r = engine_point_take(fs_engine(leases->fs), ENGINE_PIN_BREAKABLE, &point);
 	if (r == 0)
-		r = pin_for(leases, &point, &pin);
+		r = pin_for(leases, &point, has_names, &pin);
 	if (pin) {
 		add_lease(leases, lease, process, pin);
 		node_ref(&pin->file.node, 1);
@@ -268,14 +273,14 @@ int leases_opendir(struct fs_request *request, struct opened *ret)
 }
 
 int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-		      struct listing *listing)
+		      bool has_names, struct listing *listing)
 {
 	const pid_t process = process_of(request);
 	struct leased_point *point = join_walk(leases, process);
 	char name[POINT_FILE_NAME_SIZE];
 	struct entry entry;
 
-	int r = point ? 0 : take(leases, process, lease, &point);
+	int r = point ? 0 : take(leases, process, lease, has_names, &point);
 	if (r < 0 || !point)
 		return r;
 	r = fs_entry_of(request, point->node.id, &entry);
@@ -381,6 +386,8 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 	pthread_mutex_lock(&leases->lock);
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
+	ret->portable = pin->portable;
+	ret->has_names = pin->has_names;
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
 	pthread_mutex_unlock(&leases->lock);

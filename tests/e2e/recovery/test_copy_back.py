@@ -92,6 +92,22 @@ def put_back(top, mnt, path):
     shutil.copy2(top / path, mnt / str(path), follow_symlinks=False)
 
 
+def test_an_earlier_night_can_be_created_after_a_later_one(scene, mnt):
+    """cp uses O_EXCL in a directory that it has made."""
+    copy(scene.last, mnt)
+    for path in set(files_of(scene.first)) - set(files_of(scene.last)):
+        write(mnt / str(path), read(scene.first / path), flags=os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    check_whole(scene, mnt)
+
+
+def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
+    run(["rsync", "-r", f"{scene.last}/", mnt])
+    check_eq(root_of(mnt), None, "the root")
+    check_in("symlinks", problem(mnt), "the problem")
+    copy(scene.last, mnt)
+    check_whole(scene, mnt)
+
+
 @pytest.mark.parametrize("order", ["sorted", "reversed", "shuffled", "parallel"])
 def test_any_order_gives_the_newest_state(scene, mnt, order):
     files = files_of(scene.copy)
