@@ -57,13 +57,13 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	return r;
 }
 
-static bool filter_stored(struct fs *fs, const char *name, struct entry *entry)
+static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
 {
 	const enum staging_presence presence = staging_presence(in_of(fs)->staging, name);
 
 	if (presence == STAGING_HIDDEN)
-		entry->entry_timeout = FS_NEVER;
-	return presence != STAGING_SHOWN;
+		return VIEW_TREE_LIST_UNCACHED;
+	return presence == STAGING_SHOWN ? VIEW_TREE_OMIT : VIEW_TREE_LIST;
 }
 
 static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,

@@ -26,12 +26,11 @@ static int links_lookup(struct fs_request *request, const char *name, struct ent
 		     : uncached(names_lookup(request, name, ret), ret);
 }
 
-static bool list_uncached(struct fs *fs, const char *name, struct entry *entry)
+static enum view_tree_verdict list_uncached(struct fs *fs, const char *name)
 {
 	(void)fs;
 	(void)name;
-	entry->entry_timeout = FS_NEVER;
-	return true;
+	return VIEW_TREE_LIST_UNCACHED;
 }
 
 static int links_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,

@@ -111,6 +111,10 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 {
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
+		const enum view_tree_verdict verdict = filter ? filter(request->fs, listed->name)
+							      : VIEW_TREE_LIST;
+		if (verdict == VIEW_TREE_OMIT)
+			continue;
 		struct tree_attr attr;
 		struct entry entry = {
 			.attr = {.st_ino = inode_number_of(tree_node_id(request, listed->inode)),
@@ -119,8 +123,8 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 		if (listing_wants_attr(listing) &&
 		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
 			tree_node_entry(request, &attr, &entry);
-		if (filter && !filter(request->fs, listed->name, &entry))
-			continue;
+		if (verdict == VIEW_TREE_LIST_UNCACHED)
+			entry.entry_timeout = FS_NEVER;
 		if (!listing_add(listing, listed->name, &entry, base + listed->position))
 			return false;
 	}

@@ -8,8 +8,8 @@
  * If the result is kept elsewhere, the name is hidden instead, and disappears at the last close.
  *
  * Lock order: a file's content_lock, then the directory's lock. content_lock is held across engine
- * calls, so call request_block() first, or use waiting_lock().
- * Only wal/in takes two: the segment's, then its .sum's.
+ * calls, so call request_block() first, or use waiting_lock(). Only wal/in takes two: the segment's,
+ * then its .sum's.
  */
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
