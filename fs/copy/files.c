@@ -182,8 +182,9 @@ static int find_place(struct fs_request *request, const char *name, struct place
 static int find_place_to_change(struct fs_request *request, const char *name, struct place *ret)
 {
 	int r = copy_begin_change(request);
-	if (r == 0)
-		r = find_place(request, name, ret);
+	if (r < 0)
+		return r;
+	r = find_place(request, name, ret);
 	return r == 0 && ret->withheld ? incoming_note(tree_of(request), &ret->dir, name) : r;
 }
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster_lib import Cluster
 from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, new_uuid, protofs,
                  publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
 
@@ -244,3 +245,19 @@ def test_a_collection_does_not_disturb_a_copy(scene, mnt):
     packs = f"{DATA}/.log/{scene.client}"
     check_eq({name: read(mnt / f"{packs}/{name}") for name in os.listdir(mnt / packs)},
              {path.name: read(path) for path in (scene.first / packs).iterdir()}, "its packs")
+
+
+def test_a_restored_cluster_survives_its_leader(scene):
+    with Cluster(3, patient=True) as cluster:
+        leader = cluster.leader()
+        copy(scene.last, leader)
+        run(["sync", leader])
+        leader.kill9()
+        check_whole(scene, cluster.leader())
+
+
+def test_the_stored_copy_of_version_5_goes_back(mnt):
+    run(["tar", "-xf", Path(__file__).parent.parent / "stores/copies/5.tar.xz", "-C", mnt])
+    paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
+    check_eq([read_text(mnt / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
+    check_eq(problem(mnt), None, "the problem")
