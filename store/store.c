@@ -70,7 +70,7 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 
 	if (store_is_memory(path)) {
 		r = disk_memory_new(memory_size, &disk);
-		if (r == 0)
+		if (r >= 0)
 			r = engine_format(disk, &(struct engine_format_options){0}, err);
 		else
 			(void)reterr_set(err, r, "cannot allocate the in-memory store: %s",
@@ -83,9 +83,10 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 		(void)lock_owner_await_upload(path, UINT64_MAX);
 		r = disk_posix_open(path, disk_path, err, &disk);
 	}
-	if (r == 0)
-		*ret = (struct store){.disk = disk};
-	return r;
+	if (r < 0)
+		return r;
+	*ret = (struct store){.disk = disk};
+	return 0;
 }
 
 int store_format(const char *path, const struct engine_format_options *options, struct reterr *err)

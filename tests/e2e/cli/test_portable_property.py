@@ -6,6 +6,7 @@ import pytest
 
 from cluster_lib import Cluster
 from lib import *
+from protobase_lib import Clients, names as databases
 
 ADA = b'{"name": "Ada"}'
 
@@ -105,6 +106,12 @@ def test_a_mount_by_url_takes_both_choices():
             protofs("umount", mnt)
         for store in ("b", "c"):
             refused("mount", url, mnt, "--store", f"{base}/{store}", "--layout", "standard", code=2, says=["layout is not standard"])
+
+
+def test_the_python_package_finds_the_unlisted_views():
+    with Store("--portable") as store, store.mount() as mnt:
+        Clients(store, mnt)
+        assert os.listdir(mnt) == [".protofs"] and databases("ls", mnt).out == "db/\n"
 
 
 # ---- Garbage collection ----
