@@ -228,6 +228,10 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 		r = forget_files(&tree);
 	if (r == 0 && options->member && !options->follows)
 		begin_as_leader(tree);
+	if (r == 0 && tree_has_own_log(tree))
+		report_failure(tree->log, tree_drop_held_back(tree),
+			       "the names whose atoms were lost in a crash cannot be dropped",
+			       "They stay hidden, and the next change of a file drops them");
 	if (r == 0 && tree->flusher)
 		flusher_localize(tree->flusher);
 	if (r < 0) {
@@ -307,6 +311,11 @@ int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
 		   const struct remote_caller *caller, struct reterr *err)
 {
 	return dependency_add(tree->log, atoms, caller, err);
+}
+
+int tree_drop_held_back(struct tree *tree)
+{
+	return dependency_drop_held_back(tree->log);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,

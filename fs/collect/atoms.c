@@ -14,6 +14,7 @@
 #include "fs/collect/mark.h"
 #include "fs/collect/naming.h"
 #include "protofs/remote.h"
+#include "tree/dependency.h"
 #include "tree/hidden.h"
 
 #define GRACE_NS ((uint64_t)COLLECT_GRACE_MINUTES * 60 * 1000000000)
@@ -45,7 +46,9 @@ static int commit_unlinks(struct collection *run, struct reterr *err)
 
 	if (!engine_is_portable(run->engine))
 		return 0;
-	int r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : NULL, NULL);
+	int r = tree_drop_held_back(run->tree);
+	if (r == 0)
+		r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : NULL, NULL);
 	if (r == 0 || r == -ENOSPC) /* a full disk needs the removals more */
 		return 0;
 	return reterr_set(err, r, "cannot commit the names in atoms/in: %s", strerror(-r));

@@ -6,6 +6,7 @@
  *    absent has been removed, and holds nothing back.
  * 2. Only log.atoms may be uncommitted, and each commit of the log includes it.
  * 3. Corruption of atoms costs no transaction.
+ * 4. A writer ends the log where replay has stopped, before that segment can grow or be removed.
  */
 #include <errno.h>
 #include <string.h>
@@ -79,8 +80,25 @@ int dependency_is_met(struct tree_log *log, struct slice payload, bool restored)
 		return 1;
 	engine_segment_info(log->engine, segment, &info);
 	/* A segment of another class is a copy that was imported after the original's removal. */
-	return info.length >= load_le64(payload.data + LENGTH_OFFSET) ||
-	       info.class != (restored ? ENGINE_CLASS_RESTORED : ENGINE_CLASS_LOG) ||
-	       info.state == ENGINE_SEGMENT_DAMAGED ||
-	       engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &all, NULL);
+	const bool is_met = info.length >= load_le64(payload.data + LENGTH_OFFSET) ||
+			    info.class != (restored ? ENGINE_CLASS_RESTORED : ENGINE_CLASS_LOG) ||
+			    info.state == ENGINE_SEGMENT_DAMAGED ||
+			    engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &all, NULL);
+	log->is_held_back |= !is_met;
+	return is_met;
+}
+
+int dependency_drop_held_back(struct tree_log *log)
+{
+	int r = 0;
+
+	waiting_lock(&log->lock);
+	if (!log->read_only && log->is_held_back) {
+		r = log->segment ? 0 : log_rotate(log);
+		if (r == 0)
+			r = log_commit_local(log);
+		log->is_held_back = r < 0;
+	}
+	(void)pthread_mutex_unlock(&log->lock);
+	return r;
 }

@@ -69,6 +69,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	log->previous = fresh->previous;
 	log->previous_end = fresh->previous_end;
 	log->replay = fresh->replay;
+	log->is_held_back = fresh->is_held_back;
 	(void)pthread_rwlock_unlock(&log->apply_lock);
 	log_mark_resident(log);
 }

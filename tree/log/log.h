@@ -59,6 +59,7 @@ struct tree_log {
 	uint64_t adopted_count;
 	uint64_t data_referenced;     /* transactions point into DATA up to this offset */
 	struct engine_position atoms; /* the newest dependency, or zero */
+	bool is_held_back; /* replay has stopped at a dependency, and no durable header says so */
 
 	pthread_mutex_t data_lock; /* serializes appends to DATA */
 	struct tree_segment *data; /* the open data segment; changed under both locks */
@@ -186,6 +187,8 @@ MUST_CHECK int data_segment_end(struct tree_log *log);
 /* Implements tree_depend_on(). */
 MUST_CHECK int dependency_add(struct tree_log *log, const struct engine_position *atoms,
 			      const struct remote_caller *caller, struct reterr *err);
+/* Implements tree_drop_held_back(). */
+MUST_CHECK int dependency_drop_held_back(struct tree_log *log);
 /* Returns 1 if replay may pass this frame, or 0. RESTORED: its log segment came from a backup. */
 MUST_CHECK int dependency_is_met(struct tree_log *log, struct slice payload, bool restored);
 

@@ -91,6 +91,21 @@ START_TEST(replay_stops_at_a_missing_atom)
 }
 END_TEST
 
+START_TEST(a_dropped_name_stays_dropped)
+{
+	const struct uuid uuid = *engine_segment_uuid(atoms);
+
+	commit_only_the_log();
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	tear_down();
+	disk = crashed;
+	ck_assert_int_eq(engine_open(disk, &engine_options, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &tree_options, NULL, &tree), 0);
+	ck_assert_int_eq(engine_segment_remove(engine, engine_segment_find(engine, &uuid)), 0);
+	ck_assert(!survives("second"));
+}
+END_TEST
+
 START_TEST(a_sync_covers_earlier_segments)
 {
 	engine_roll(engine, ENGINE_CLASS_LOG);
@@ -134,6 +149,7 @@ int main(void)
 	tcase_set_timeout(tests, 60);
 	tcase_add_checked_fixture(tests, set_up, tear_down);
 	tcase_add_test(tests, replay_stops_at_a_missing_atom);
+	tcase_add_test(tests, a_dropped_name_stays_dropped);
 	tcase_add_test(tests, a_sync_covers_earlier_segments);
 	tcase_add_test(tests, a_checkpoint_commits_the_atoms);
 	tcase_add_test(tests, a_removed_segment_holds_nothing_back);
