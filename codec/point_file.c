@@ -37,8 +37,8 @@ int point_file_add(struct point_file *file, const struct point_segment *segment)
 	return r;
 }
 
-int point_file_of(struct engine *e, const struct engine_point *point,
-		  bool (*includes)(const struct engine_segment_info *info), struct point_file *file)
+int point_file_of(struct engine *e, const struct engine_point *point, point_filter_fn *includes,
+		  void *arg, struct point_file *file)
 {
 	struct engine_segment_info info;
 	struct engine_position at;
@@ -54,7 +54,7 @@ int point_file_of(struct engine *e, const struct engine_point *point,
 		};
 		after = engine_segment_number(at.segment);
 		engine_segment_info(e, at.segment, &info);
-		if (includes && !includes(&info))
+		if (includes && !includes(arg, &info))
 			continue;
 		r = point_file_add(file, &segment);
 		struct segment_range rest = {.segment = segment.uuid, .to = at.length}, lost;

@@ -39,12 +39,13 @@ struct point_file {
 char *point_file_name(uint64_t time_ns, char name[static POINT_FILE_NAME_SIZE]);
 bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
 
+/* Whether a point file names the segment. NULL: always. */
+typedef bool point_filter_fn(void *arg, const struct engine_segment_info *info);
+
 /* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
 MUST_CHECK int point_file_add(struct point_file *file, const struct point_segment *segment);
-MUST_CHECK int point_file_of(
-	struct engine *e, const struct engine_point *point,
-	bool (*includes)(const struct engine_segment_info *info), /* NULL: all */
-	struct point_file *file);
+MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
+			     point_filter_fn *includes, void *arg, struct point_file *file);
 MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 

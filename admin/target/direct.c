@@ -307,7 +307,7 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	if (r == 0)
 		r = direct->point->root_unreadable
 			    ? -EIO
-			    : point_file_of(direct->engine, direct->point, NULL, ret);
+			    : point_file_of(direct->engine, direct->point, NULL, NULL, ret);
 	if (r == 0 && engine_point_is_broken(direct->point))
 		r = -EAGAIN;
 	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;

@@ -805,7 +805,8 @@ These files in _.ctl/_ take commands:
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)
 :  reading lists pending decisions; a UUID imports that segment of _wal/in/_ without checksums; "space" discards unreadable changes to auxiliary files of
-   0.1.0; "cloud" confirms that an empty bucket is the right one
+   0.1.0; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
+   read as EIO; "discard-copy" keeps only what is restored so far
 
 The unlisted directories _<offset>.d_, _roots/<seq>.d_ and _roots/current.d_ show a JSON or MessagePack atom's values. Maps and
 lists are directories, scalars are files (_value_ at the top), and a map of _transaction_id_ and _offset_ is a link to that atom.

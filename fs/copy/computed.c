@@ -27,7 +27,7 @@ int copy_source(struct fs_request *request, struct piece_source *ret)
 	struct engine_segment *segment =
 		leases_segment(copy_state_of(request)->leases, node_number(request->id), &info);
 
-	if (!segment || !copy_includes(&info))
+	if (!segment || !copy_includes(request->fs, &info))
 		return -ESTALE;
 	request_block(request);
 	piece_source_init(ret, request->engine, segment, &request->err);
@@ -170,8 +170,16 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 
 	(void)flags;
 	request_block(request);
+	/* As the newest point of a backup, it would hide the root and the atoms that are missing here. */
+	int r = import_check_complete(fs_state(request->fs, FS_MODULE_TREE), &request->err);
+	if (r == -EINPROGRESS)
+		return reterr_set(
+			&request->err, -EIO,
+			"this filesystem is only partly restored, and cannot be backed up yet: see `protofs status`");
+	leases_share(leases, request, request->node);
 	(void)leases_opened(leases, request);
-	int r = leases_describe(leases, request->node, &file);
+	if (r == 0)
+		r = leases_describe(leases, request->node, &file);
 	if (r == 0)
 		r = point_file_print_checked(&file, &text);
 	return r < 0 ? r : text_open(request, &text, ret);

@@ -22,6 +22,12 @@ static void directory_entry(const struct fs_request *request, uint64_t id, mode_
 	ret->attr.st_nlink = 1; /* subdirectories are not counted */
 }
 
+void copy_explain_stray(struct fs_request *request, const char *name)
+{
+	(void)reterr_set(&request->err, -EPERM,
+			 ".protofs/data takes only what was copied from there, not '%s'", name);
+}
+
 /* Returns 1 if the reply is full. */
 static int list_fixed(struct fs_request *request, const char *name, enum node_fixed id,
 		      uint64_t next, struct listing *listing)
@@ -156,7 +162,7 @@ static int segments_lookup(struct fs_request *request, const char *name, struct 
 	if (!segment ||
 	    !leases_segment(copy_state_of(request)->leases, engine_segment_number(segment),
 			    &info) ||
-	    !copy_includes(&info))
+	    !copy_includes(request->fs, &info))
 		return -ENOENT;
 	segment_entry(request, &info, subtype_in(request), ret);
 	return 0;
@@ -171,10 +177,10 @@ static int segments_mkdir(struct fs_request *request, const char *name, mode_t m
 	struct uuid uuid;
 
 	(void)mode;
-	if (uuid_parse(name, &uuid) < 0)
-		return reterr_set(&request->err, -EPERM,
-				  ".protofs/data takes only what was copied from there, not '%s'",
-				  name);
+	if (uuid_parse(name, &uuid) < 0) {
+		copy_explain_stray(request, name);
+		return -EPERM;
+	}
 	if (cloud && !engine_segment_find(request->engine, &uuid) &&
 	    cloud->knows(cloud->arg, &uuid))
 		return reterr_set(&request->err, -EPERM,
@@ -206,7 +212,7 @@ static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_
 		if (!segment)
 			break;
 		piece_source_init(&source, request->engine, segment, NULL);
-		if (!copy_includes(&source.info) || source.length == 0 ||
+		if (!copy_includes(request->fs, &source.info) || source.length == 0 ||
 		    (of_atoms && !source.loose))
 			continue;
 		segment_entry(request, &source.info, subtype_in(request), &entry);
@@ -291,7 +297,10 @@ static int begin_copy(struct fs_request *request, uint64_t lease, struct listing
 
 	request_block(request);
 	captures_end(captures, lease); /* if the directory was rewound */
-	int r = captures_take(captures, fs_state(request->fs, FS_MODULE_TREE), lease, TREE_NAMES);
+	int r = copy_select(request);
+	if (r == 0)
+		r = captures_take(captures, fs_state(request->fs, FS_MODULE_TREE), lease,
+				  TREE_NAMES);
 	if (r == 0)
 		r = list_point(request, lease, listing);
 	copy_check_lease(request->fs, lease);

@@ -181,6 +181,10 @@ static int find_place(struct fs_request *request, const char *name, struct place
 
 static int find_place_to_change(struct fs_request *request, const char *name, struct place *ret)
 {
+	if (request->id == NODE_COPY && !strstr(name, POINT_FILE_PREFIX)) {
+		copy_explain_stray(request, name);
+		return -EPERM;
+	}
 	int r = copy_begin_change(request);
 	if (r < 0)
 		return r;

@@ -4,15 +4,9 @@
 
 #include "fs/copy/copy.h"
 #include "fs/copy/state.h"
-#include "fs/core/files/segment_file.h"
 #include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 #include "fs/space/space.h"
-
-bool copy_includes(const struct engine_segment_info *info)
-{
-	return info->class != ENGINE_CLASS_META && !segment_file_holds_tree(info);
-}
 
 int copy_begin_change(struct fs_request *request)
 {
@@ -124,6 +118,7 @@ static void copy_stop(struct fs *fs, void *state)
 	captures_free(copy->captures);
 	import_free(copy->import);
 	pthread_mutex_destroy(&copy->lock);
+	free(copy->contents);
 	free(copy);
 }
 
@@ -133,6 +128,7 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 		.view = &view_copy_point,
 		.includes = copy_includes,
 		.ended = copy_check_lease,
+		.keeps_previous = true,
 		.print = point_file_print_checked,
 	};
 

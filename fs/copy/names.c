@@ -18,6 +18,19 @@ static int uncached(int r, struct entry *entry)
 	return r;
 }
 
+/* Other users may do here at most what atoms/in allows them, which by default is not to list it. */
+static int links_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	struct entry in;
+
+	int r = fs_entry_of(request, NODE_ATOMS_IN, &in);
+	if (r == 0)
+		r = copy_directory_getattr(request, handle, ret);
+	if (r == 0)
+		ret->attr.st_mode &= in.attr.st_mode | S_IRWXU;
+	return r;
+}
+
 static int links_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	const uint64_t lease = leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE);
@@ -87,7 +100,7 @@ static int links_rename(struct fs_request *request, const char *from, const char
 const struct view view_copy_names = {
 	.name = ".protofs/data/atoms/in",
 	.within = NODE_COPY,
-	.getattr = copy_directory_getattr,
+	.getattr = links_getattr,
 	.lookup = links_lookup,
 	.opendir = copy_directory_open,
 	.readdir = links_readdir,

@@ -16,7 +16,9 @@ struct copy_state {
 	struct captures *captures;
 	struct import *import;
 
-	pthread_mutex_t lock; /* a leaf; protects the ring of files.c */
+	pthread_mutex_t lock; /* a leaf; protects the fields below */
+	uint8_t *contents;    /* by segment number: what selection.c has found */
+	size_t contents_capacity;
 	struct whiteout {
 		uint64_t id, until_ms;
 		pid_t thread;
@@ -31,7 +33,6 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 
 /* ---- module.c ------------------------------------------------------------------------------- */
 
-bool copy_includes(const struct engine_segment_info *info);
 /* Call before any change. Blocks REQUEST, sets the property, and shows the caller the present. */
 MUST_CHECK int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
@@ -40,9 +41,18 @@ void copy_check_lease(struct fs *fs, uint64_t lease);
 MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			   const char *name);
 
+/* ---- selection.c ---------------------------------------------------------------------------- */
+
+/* Inspects the segments whose class does not tell whether they hold atoms. May block. */
+MUST_CHECK int copy_select(struct fs_request *request);
+/* Whether the segment is known to hold atoms. Does no I/O. */
+bool copy_includes(void *fs, const struct engine_segment_info *info);
+
 /* ---- directories.c -------------------------------------------------------------------------- */
 
 extern const struct view view_copy, view_copy_segments, view_copy_segment;
+/* Gives the cause of -EPERM for a NAME that no copy has. */
+void copy_explain_stray(struct fs_request *request, const char *name);
 int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
 /* The handle is the caller's lease, or 0. */
 int copy_directory_open(struct fs_request *request, struct opened *ret);

@@ -180,7 +180,9 @@ static int publish(struct import *import, const struct import_target *target,
 	int r = engine_root_current(target->engine, &current);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	if (r == 0 && is_same(&current.pointer, &root->pointer))
+	if (r == 0 && is_same(&current.pointer, &root->pointer) &&
+	    current.payload_size == root->payload_size &&
+	    memcmp(current.payload, root->payload, root->payload_size) == 0)
 		return 0;
 	const bool was_imported =
 		current.seq + 1 == record->root_seq ||

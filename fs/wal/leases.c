@@ -42,6 +42,7 @@ struct lease {
 	uint64_t number;
 	struct pin *pin;
 	pid_t process; /* 0: in an invisible PID namespace */
+	pid_t reader;  /* another process that shares it, or 0 */
 	enum lease_state state;
 	enum lease_walk walk;
 	uint64_t used_ms;
@@ -92,6 +93,11 @@ static void end_lease(struct leases *leases, size_t index)
 	pthread_mutex_lock(&leases->lock);
 }
 
+static bool has_exited(pid_t process)
+{
+	return process && kill(process, 0) < 0 && errno == ESRCH;
+}
+
 /* Also marks the leases of processes that have exited. */
 static size_t first_to_expire(struct leases *leases)
 {
@@ -99,7 +105,9 @@ static size_t first_to_expire(struct leases *leases)
 
 	for (size_t i = 0; i < leases->count; i++) {
 		struct lease *lease = &leases->all[i];
-		if (lease->process && kill(lease->process, 0) < 0 && errno == ESRCH)
+		if (has_exited(lease->reader))
+			lease->reader = 0;
+		if (!lease->reader && has_exited(lease->process))
 			lease->state = LEASE_ORPHANED;
 		if (deadline_ms(lease) < deadline_ms(&leases->all[first]))
 			first = i;
@@ -143,7 +151,8 @@ static int describe(const struct leases *leases, const struct engine_point *poin
 		    struct point_file *ret)
 {
 	ret->of_follower = fs_follows(leases->fs);
-	return point_file_of(fs_engine(leases->fs), point, leases->options.includes, ret);
+	return point_file_of(fs_engine(leases->fs), point, leases->options.includes, leases->fs,
+			     ret);
 }
 
 static void free_pin(struct node *node)
@@ -195,9 +204,18 @@ static int pin_for(struct leases *leases, struct engine_point **point, bool has_
 /* The caller holds the lock. */
 static void add_lease(struct leases *leases, uint64_t number, pid_t process, struct pin *pin)
 {
-	for (size_t i = 0; process && i < leases->count; i++)
-		if (leases->all[i].process == process)
-			leases->all[i].state = LEASE_ORPHANED;
+	bool keep = leases->options.keeps_previous;
+
+	for (size_t i = leases->count; process && i-- > 0;) {
+		struct lease *old = &leases->all[i];
+		if (old->process != process)
+			continue;
+		if (!keep || old->walk != LEASE_WALK_NONE)
+			old->state = LEASE_ORPHANED;
+		else if (old->state == LEASE_LISTED)
+			old->state = LEASE_COPYING;
+		keep = false;
+	}
 	leases->all[leases->count++] = (struct lease){
 		.number = number,
 		.pin = pin,
@@ -213,7 +231,8 @@ static void add_lease(struct leases *leases, uint64_t number, pid_t process, str
 static struct lease *lease_of(struct leases *leases, pid_t process)
 {
 	for (size_t i = leases->count; i-- > 0;)
-		if (leases->all[i].process == process)
+		if (leases->all[i].process == process ||
+		    (process && leases->all[i].reader == process))
 			return &leases->all[i];
 	return NULL;
 }
@@ -313,6 +332,9 @@ static uint64_t advance(struct leases *leases, pid_t process, enum lease_state s
 	if (lease->process == process && lease->state < state)
 		lease->state = state;
 	lease->used_ms = clock_now_ms();
+	for (struct lease *kept = leases->all; process && kept < lease; kept++)
+		if (kept->process == process && kept->state != LEASE_ORPHANED)
+			kept->used_ms = lease->used_ms;
 	return lease->number;
 }
 
@@ -327,6 +349,22 @@ uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64
 		(void)advance(leases, process, LEASE_QUEUED);
 	pthread_mutex_unlock(&leases->lock);
 	return id;
+}
+
+void leases_share(struct leases *leases, struct fs_request *request, const struct node *node)
+{
+	const pid_t process = process_of(request);
+
+	pthread_mutex_lock(&leases->lock);
+	for (size_t i = leases->count; process && i-- > 0 && !lease_of(leases, process);) {
+		struct lease *lease = &leases->all[i];
+		if (&lease->pin->file.node == node &&
+		    (!lease->reader || has_exited(lease->reader))) {
+			lease->reader = process;
+			lease->state = LEASE_COPYING;
+		}
+	}
+	pthread_mutex_unlock(&leases->lock);
 }
 
 uint64_t leases_opened(struct leases *leases, struct fs_request *request)

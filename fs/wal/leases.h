@@ -16,9 +16,10 @@ struct leased_point {
 };
 
 struct leases_options {
-	const struct view *view; /* serves the point files */
-	/* Whether point files name the segment. NULL: always. */
-	bool (*includes)(const struct engine_segment_info *info);
+	const struct view *view;   /* serves the point files */
+	point_filter_fn *includes; /* its argument is the struct fs */
+	/* A lease whose walk has not begun outlasts one more listing, such as that of restic's scan. */
+	bool keeps_previous;
 	int (*print)(const struct point_file *file, struct buf *out);
 	/* Optional, and called without a lock. A newer lease may have the same number. */
 	void (*ended)(struct fs *fs, uint64_t lease);
@@ -49,6 +50,8 @@ bool leases_next(struct leases *leases, uint64_t lease, uint32_t after,
 /* The length of SEGMENT (may be NULL) in that point, or UINT64_MAX if LEASE does not exist. */
 uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engine_segment *segment);
 
+/* A caller without a lease that opens the point file NODE shares its lease, as in `find | cpio`. */
+void leases_share(struct leases *leases, struct fs_request *request, const struct node *node);
 /* Call when a file is opened. Returns the lease that its reads renew, or 0. */
 uint64_t leases_opened(struct leases *leases, struct fs_request *request);
 void leases_renew(struct leases *leases, uint64_t lease);

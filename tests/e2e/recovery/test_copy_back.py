@@ -105,6 +105,7 @@ def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
     run(["rsync", "-r", f"{scene.last}/", mnt])
     check_eq(root_of(mnt), None, "the root")
     check_in("symlinks", problem(mnt), "the problem")
+    check_in(".point-", run(["cp", "-a", mnt, f"{mnt.store.base}/backup"], ok=1).err, "a backup meanwhile")
     copy(scene.last, mnt)
     check_whole(scene, mnt)
 
@@ -261,3 +262,43 @@ def test_the_stored_copy_of_version_5_goes_back(mnt):
     paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
     check_eq([read_text(mnt / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
     check_eq(problem(mnt), None, "the problem")
+
+
+def test_a_stray_file_is_refused(mnt):
+    check_errno(errno.EPERM, "a file", write, mnt / f"{DATA}/notes", b"")
+    check_errno(errno.EPERM, "a directory", os.mkdir, mnt / f"{DATA}/atoms/notes")
+    check("data" not in os.listdir(mnt / ".protofs"), "the filesystem has not become portable")
+    check_eq(os.stat(mnt / f"{DATA}/atoms/in").st_mode & 0o777, 0o711, "others cannot list the names, as in atoms/in")
+
+
+def test_a_collection_spares_atoms_whose_names_may_still_come(scene, spoilt, mnt):
+    shutil.rmtree(spoilt / DATA / "atoms/in")
+    copy(spoilt, mnt)
+    os.symlink(f"../{scene.root}", mnt / f"{DATA}/atoms/in/root")
+    protofs("gc", mnt, "--atoms")
+    check_eq(read(mnt / f"atoms/{scene.names['first1']}"), scene.atoms[scene.names["first1"]], "an atom")
+
+
+def test_a_restored_client_segment_with_an_ordered_uuid_is_copied(mnt):
+    root = Pointer("01890a5d-ac96-774b-bcce-b302099a8057", 0)
+    with Store("--portable") as first, Store(init=False) as second:
+        with first.mount() as source:
+            write(source / "file", b"in segments of the tree")
+            append(source / f"space/{root.segment}", frame(b"root"))
+            publish(source, root)
+        protofs("backup", first, f"{first.base}/backup")
+        protofs("restore", f"{first.base}/backup", second.dir)
+        with second.mount() as source:
+            copy(source, mnt)
+    check_eq((root_of(mnt), os.listdir(mnt / f"{DATA}/.log")), (root, [root.segment]), "the root and the segments")
+
+
+def test_one_process_may_list_and_another_read(mnt):
+    with Store("--portable") as store, store.mount() as source:
+        write(source / "atoms/in/state", b"old")
+        paths = "\n".join(os.path.relpath(f"{top}/{name}", source) for top, _, names in os.walk(source) for name in names)
+        write(source / "atoms/in/next", b"new")
+        os.rename(source / "atoms/in/next", source / "atoms/in/state")
+        run(["tar", "-cf", f"{store.base}/tar", "-C", source, "-T", "-"], input=paths)
+        run(["tar", "-xf", f"{store.base}/tar", "-C", mnt])
+    check_eq(read(mnt / "atoms/in/state"), b"old", "the record")
