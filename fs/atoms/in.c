@@ -20,6 +20,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/portable.h"
+#include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 
 /*
@@ -66,6 +67,33 @@ static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
 	return presence == STAGING_SHOWN ? VIEW_TREE_OMIT : VIEW_TREE_LIST;
 }
 
+static int in_opendir(struct fs_request *request, struct opened *ret)
+{
+	struct fs *fs = request->fs;
+
+	if (fs->options.role != FS_ROLE_STANDALONE || !fs_is_portable(fs) ||
+	    tree_node_may_be_replaced(request))
+		return 0;
+	ret->keep_cache = true;
+	ret->cache_readdir = readdir_cache_acquire(fs->readdir_cache, request->id, clock_now_ms());
+	ret->handle = ret->cache_readdir ? VIEW_TREE_CACHING : 0;
+	return 0;
+}
+
+static void in_releasedir(struct fs_request *request, uint64_t handle)
+{
+	if (handle == VIEW_TREE_CACHING)
+		readdir_cache_release(request->fs->readdir_cache, request->id);
+}
+
+/* The readdir cache outlasts a role. */
+static bool in_resume(struct fs_request *request, int flags)
+{
+	(void)request;
+	(void)flags;
+	return true;
+}
+
 static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		      struct listing *listing)
 {
@@ -94,6 +122,22 @@ static int allow(struct fs_request *request, const char *name)
 static int admit(struct fs_request *request, uint64_t end)
 {
 	return tree_check_quota(tree_of(request), ENGINE_FRAME_HEADER_SIZE + end);
+}
+
+static int in_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+		     struct entry *ret, struct opened *ret_opened)
+{
+	int r = staging_create(request, name, mode, flags, ret, ret_opened);
+	names_changed(request->fs);
+	return r;
+}
+
+static int in_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+		    struct entry *ret)
+{
+	int r = staging_mknod(request, name, mode, device, ret);
+	names_changed(request->fs);
+	return r;
 }
 
 static int in_unlink(struct fs_request *request, const char *name)
@@ -197,10 +241,13 @@ static const struct view view_in = {
 	.getattr = in_getattr,
 	.setattr = staging_setattr,
 	.lookup = in_lookup,
+	.opendir = in_opendir,
 	.readdir = in_readdir,
+	.releasedir = in_releasedir,
+	.resume = in_resume,
 	.fsyncdir = in_fsyncdir,
-	.create = staging_create,
-	.mknod = staging_mknod,
+	.create = in_create,
+	.mknod = in_mknod,
 	.unlink = in_unlink,
 	.symlink = in_symlink,
 	.rename = in_rename,

@@ -14,7 +14,8 @@
  * writer left incomplete.
  *
  * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
- * stays a regular file until the rename, although its atom exists.
+ * stays a regular file until the rename, although its atom exists. It is stored all the same, since
+ * it may be a name like `.env.backup`.
  *
  * The final name selects the format: *.json or *.msgpack. Invalid content never fails a write: it
  * becomes a raw atom, and .ctl/errors reports that.
@@ -99,18 +100,19 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
 	const struct named_atom atom = atom_of(file);
 
-	if (staging_file_name(file, name) < 0 ||
-	    (in_name_is_temporary(name, final) && staging_file_shown(file)))
+	if (staging_file_name(file, name) < 0)
 		return 0;
+	const bool stays_file = in_name_is_temporary(name, final) && staging_file_shown(file);
 	if (!in_name_is_durable(request->fs, name))
-		return in_link_show(request->fs, file, &atom);
+		return stays_file ? 0 : in_link_show(request->fs, file, &atom);
 	int r = names_put(request, name, &atom);
 	if (r < 0) {
 		const struct reterr why = request->err;
 		return reterr_set(&request->err, r, "atoms/in/%s: the name cannot be stored: %s",
 				  name, why.code == r ? why.text : strerror(-r));
 	}
-	staging_hide(file->dir, name);
+	if (!stays_file)
+		staging_hide(file->dir, name);
 	return 0;
 }
 
@@ -229,6 +231,7 @@ static void drop_oldest(struct fs_request *request)
 	char name[STAGING_NAME_SIZE];
 	while (staging_drop_oldest(in_of(request->fs)->staging, name)) {
 		request_block(request);
+		names_changed(request->fs);
 		fs_invalidate_entry(request->fs, NODE_ATOMS_IN, name);
 	}
 }

@@ -28,6 +28,7 @@ static inline void in_lock(const struct fs *fs)
 static inline void in_unlock(const struct fs *fs)
 {
 	pthread_mutex_unlock(&in_of(fs)->lock);
+	names_changed(fs);
 }
 
 /* ---- What a name implies (in_name.c) -------------------------------------------------------- */

@@ -33,7 +33,7 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 	struct entry shadowed = {0};
 	const bool links = rename->has_atom &&
 			   !(rename->file && in_name_is_temporary(rename->to, final));
-	const bool stores = links && in_name_is_durable(request->fs, rename->to);
+	const bool stores = rename->has_atom && in_name_is_durable(request->fs, rename->to);
 
 	int r = stores ? names_put(request, rename->to, &rename->atom) : 0;
 	if (r < 0)

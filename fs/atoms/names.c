@@ -9,6 +9,7 @@
 #include "codec/text.h"
 #include "fs/collect/naming.h"
 #include "fs/core/portable.h"
+#include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "tree/dependency.h"
 #include "tree/hidden.h"
@@ -84,6 +85,17 @@ uint64_t names_modified_ns(struct fs_request *request)
 
 /* ---- Changing ------------------------------------------------------------------------------- */
 
+void names_changed(const struct fs *fs)
+{
+	readdir_cache_changed(fs->readdir_cache, NODE_ATOMS_IN);
+}
+
+static int leave_changed(struct fs_request *request, uint64_t id, int r)
+{
+	names_changed(request->fs);
+	return leave(request, id, r);
+}
+
 MUST_CHECK static int make_link(struct tree *tree, const char *name, const struct named_atom *atom)
 {
 	char target[NAMES_TARGET_SIZE];
@@ -128,6 +140,7 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 	if (r == 0)
 		r = make_link(tree, name, atom);
 	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
+	names_changed(request->fs);
 	return r;
 }
 
@@ -141,14 +154,15 @@ int names_symlink(struct fs_request *request, const char *name,
 	naming_begin(fs_naming(request->fs));
 	int r = view_tree.symlink(request, name, target, ret);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
-	return leave(request, id, r);
+	return leave_changed(request, id, r);
 }
 
 int names_reserve(struct fs_request *request, const char *name, int flags, struct entry *ret,
 		  struct opened *ret_opened)
 {
 	const uint64_t id = enter(request);
-	return leave(request, id, view_tree.create(request, name, 0, flags, ret, ret_opened));
+	return leave_changed(request, id,
+			     view_tree.create(request, name, 0, flags, ret, ret_opened));
 }
 
 int names_unlink(struct fs_request *request, const char *name)
@@ -157,7 +171,7 @@ int names_unlink(struct fs_request *request, const char *name)
 	if (r < 0)
 		return r;
 	const uint64_t id = enter(request);
-	return leave(request, id, view_tree.unlink(request, name));
+	return leave_changed(request, id, view_tree.unlink(request, name));
 }
 
 /* A collection's scan may miss a name that moves, so the collection is told of its atom. */
@@ -191,7 +205,8 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 		r = second < 0 ? second : request_check_leader(request);
 	if (r == 0) {
 		const uint64_t id = enter(request);
-		r = leave(request, id, view_tree.move(request, from, request->id, to, flags));
+		r = leave_changed(request, id,
+				  view_tree.move(request, from, request->id, to, flags));
 	}
 	if (exchange)
 		moving_end(request, &target);

@@ -37,6 +37,8 @@ MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t of
 /* When a name last changed, or 0 if that is unknown. */
 uint64_t names_modified_ns(struct fs_request *request);
 
+/* Drops the cached listing of atoms/in. The functions below call it themselves. */
+void names_changed(const struct fs *fs);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);

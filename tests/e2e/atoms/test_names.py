@@ -46,6 +46,32 @@ def test_tools_leave_names_with_their_times(mnt):
     check_eq({entry.stat(follow_symlinks=False).st_mtime for entry in os.scandir(mnt / "atoms/in")}, {10**9}, "times")
 
 
+def test_a_name_that_looks_temporary_lasts(mnt):
+    add(mnt, ".env.backup", b"a")
+    add(mnt, ".old.abcdef", b"b")
+    move(mnt, ".old.abcdef", ".new.abcdef")
+    check_lasting(mnt, {".env.backup": b"a", ".new.abcdef": b"b"})
+
+
+def test_a_cached_listing_follows_every_change(mnt):
+    def check_listed(**links):
+        for _ in range(2):
+            check_eq({entry.name: entry.is_symlink() for entry in os.scandir(mnt / "atoms/in")}, links, "the listing")
+
+    copied = mnt / ".protofs/data/atoms/in"
+    check_listed()
+    with open(mnt / "atoms/in/a", "wb", buffering=0) as file:
+        file.write(b"a")
+        check_listed(a=False)
+    check_listed(a=True)
+    os.symlink(os.readlink(f"{copied}/a"), f"{copied}/b")
+    check_listed(a=True, b=True)
+    os.rename(f"{copied}/b", f"{copied}/c")
+    check_listed(a=True, c=True)
+    os.unlink(f"{copied}/a")
+    check_listed(c=True)
+
+
 def test_a_long_listing_has_each_name_once(mnt):
     for i in range(600):
         add(mnt, f"{i:0100}", b"x" * (i % 2))  # an empty file stays staged
