@@ -154,17 +154,25 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 
 /* ---- Space ----------------------------------------------------------------------------------- */
 
+static uint64_t frees_so_far(const struct engine *e)
+{
+	return atomic_load(&e->points.frees);
+}
+
 /*
  * Frees the space of retired segments, and waits a while for the uploader if appends may. Returns
  * whether to try again: meanwhile, the space may also have come from elsewhere.
+ * FREES is frees_so_far() from before the attempt that found no space.
  */
-static bool reclaim_pinned(struct engine *e)
+static bool reclaim_pinned(struct engine *e, uint64_t frees)
 {
 	enum { WAIT_MS = 1000 };
-	int r = engine_pins_reclaim(e, 0);
 
+	if (frees != frees_so_far(e))
+		return true;
+	int r = engine_pins_reclaim(e, 0);
 	if (r != -EAGAIN || !e->options.wait_for_room)
-		return r == 1;
+		return frees != frees_so_far(e);
 	(void)!engine_pins_reclaim(e, WAIT_MS);
 	return true;
 }
@@ -176,6 +184,7 @@ static bool reclaim_pinned(struct engine *e)
 static int wait_for_room(struct engine_segment *segment)
 {
 	const struct engine_options *options = &segment->engine->options;
+	const uint64_t frees = frees_so_far(segment->engine);
 
 	if (!options->wait_for_room)
 		return -ENOSPC;
@@ -183,7 +192,7 @@ static int wait_for_room(struct engine_segment *segment)
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	int r = options->wait_for_room(options->room_arg);
-	if (r == -ENOSPC && reclaim_pinned(segment->engine))
+	if (r == -ENOSPC && reclaim_pinned(segment->engine, frees))
 		r = 0;
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
@@ -225,10 +234,11 @@ uint64_t engine_room(struct engine *e)
 int engine_await_room(struct engine *e)
 {
 	const struct engine_options *options = &e->options;
+	const uint64_t frees = frees_so_far(e);
 
 	if (engine_room(e) > 0 ||
 	    (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
-	    reclaim_pinned(e))
+	    reclaim_pinned(e, frees))
 		return 0;
 	return refuse_at_disk_max(e, engine_disk_used(e), NULL);
 }
@@ -340,11 +350,11 @@ static bool fits_now(const struct engine_segment *segment, uint64_t size)
 }
 
 /* Segment locked, owns APPENDING, and releases both meanwhile. Returns 0 to retry, or -ENOSPC. */
-static int relieve_full_disk(struct engine_segment *segment, struct reterr *err)
+static int relieve_full_disk(struct engine_segment *segment, uint64_t frees, struct reterr *err)
 {
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
-	const bool freed = reclaim_pinned(segment->engine);
+	const bool freed = reclaim_pinned(segment->engine, frees);
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	if (freed && err)
@@ -359,9 +369,10 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 
 	segment_take(segment, SEGMENT_GROWING);
 	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size)) {
+		const uint64_t frees = frees_so_far(segment->engine);
 		r = segment_is_removed(segment) ? -ENOENT : ensure_space_step(segment, size, err);
 		if (r == -ENOSPC)
-			r = relieve_full_disk(segment, err);
+			r = relieve_full_disk(segment, frees, err);
 	}
 	segment_release(segment, SEGMENT_GROWING);
 	if (r >= 0 && segment->open_part == OPEN_PART_FAILED)
@@ -805,11 +816,15 @@ static int append_pieces(struct engine_segment *segment, uint8_t format, uint64_
 
 static int check_space(struct engine *e, uint64_t size)
 {
-	struct disk_space space;
-	int r = e->disk->ops->space(e->disk, &space);
-	if (r < 0)
-		return r;
-	return size > space.available ? -ENOSPC : 0;
+	for (;;) {
+		const uint64_t frees = frees_so_far(e);
+		struct disk_space space;
+		int r = e->disk->ops->space(e->disk, &space);
+		if (r < 0 || size <= space.available)
+			return r;
+		if (size > space.total || !reclaim_pinned(e, frees))
+			return -ENOSPC;
+	}
 }
 
 static int append_streamed(struct engine *e, enum engine_class class, uint8_t format, uint64_t size,

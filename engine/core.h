@@ -62,6 +62,8 @@ struct part {
 	atomic_ullong used_ns;     /* when it was last read, or sealed */
 	atomic_uint sidecar_size;  /* size of table and index; 0 until measured */
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
+	struct part *successor;    /* the same file once it is sealed; holds a reference */
+	struct engine *awaited_by; /* see points_await_close() */
 	/* Under open_files.lock: */
 	struct sealed *sealed; /* open files of a sealed part; NULL until needed */
 	bool removed;          /* its files are not kept open any more */

@@ -142,6 +142,8 @@ static int replace_part(struct engine_segment *segment, struct part *ended)
 		segment->parts[i] = sealed;
 		if (segment->sealed < sealed->end)
 			segment->sealed = sealed->end;
+		part_ref(sealed);
+		ended->successor = sealed;
 		part_unref(ended);
 		return 0;
 	}

@@ -116,7 +116,7 @@ static void purge_unpinned(struct engine *e)
 			segment_purge(segment);
 		points_lock(e);
 		e->points.purging--;
-		e->points.purges++;
+		(void)atomic_fetch_add(&e->points.frees, 1);
 	}
 	(void)pthread_cond_broadcast(&e->points.changed);
 }
@@ -155,6 +155,25 @@ void points_close(struct engine *e, bool purge)
 }
 
 /* ---- Space ---------------------------------------------------------------------------------- */
+
+void points_await_close(struct engine *e, struct part *part)
+{
+	if (atomic_load(&part->remote)) /* frees next to nothing, and its readers are slow */
+		return;
+	points_lock(e);
+	part->awaited_by = e;
+	e->points.closing++;
+	points_unlock(e);
+}
+
+void points_part_closed(struct engine *e)
+{
+	points_lock(e);
+	e->points.closing--;
+	(void)atomic_fetch_add(&e->points.frees, 1);
+	(void)pthread_cond_broadcast(&e->points.changed);
+	points_unlock(e);
+}
 
 static uint64_t local_size(struct engine_segment *segment)
 {
@@ -197,15 +216,21 @@ static struct engine_segment *reclaimable(struct engine *e, bool *ret_upload)
 
 int engine_pins_reclaim(struct engine *e, uint64_t wait_ms)
 {
+	enum { CLOSE_WAIT_MS = 30000 };
 	const struct timespec until = cond_deadline(wait_ms);
-	bool upload;
+	const struct timespec closed_by = cond_deadline(CLOSE_WAIT_MS);
+	bool upload, overdue = false;
 	int r = 1;
 
 	points_lock(e);
-	for (const uint64_t purges = e->points.purges; r == 1 && purges == e->points.purges;) {
+	const uint64_t frees = atomic_load(&e->points.frees);
+	while (r == 1 && frees == atomic_load(&e->points.frees)) {
 		const struct engine_segment *segment = reclaimable(e, &upload);
 		if (e->points.purging > 0) {
 			(void)pthread_cond_wait(&e->points.changed, &e->points.lock);
+		} else if (e->points.closing > 0 && !overdue) {
+			overdue = pthread_cond_timedwait(&e->points.changed, &e->points.lock,
+							 &closed_by) != 0;
 		} else if (segment) {
 			break_points_with(segment);
 			purge_unpinned(e);

@@ -3,16 +3,21 @@
 #define PROTOFS_ENGINE_POINTS_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "engine/engine.h"
 
+struct part;
+
 struct points {
 	pthread_mutex_t lock;   /* of all below */
-	pthread_cond_t changed; /* a point was released, or a purge ended */
+	pthread_cond_t changed; /* a point was released, or space was freed */
 	struct point *newest;
 	struct engine_segment *retired; /* still pinned; newest first */
-	uint64_t taken, purges;         /* since the open */
+	uint64_t taken;                 /* since the open */
+	atomic_ullong frees;            /* purges and closed parts so far; read without the lock */
 	unsigned purging;               /* threads that are deleting segments */
+	unsigned closing;               /* parts of deleted segments that are still in use */
 };
 
 void points_init(struct points *points);
@@ -20,6 +25,12 @@ void points_done(struct points *points);
 
 /* Hides SEGMENT, whose removal is durable. Returns true if a point pins it and will purge it. */
 bool points_retire(struct engine_segment *segment);
+/*
+ * A deleted file keeps its space while a reader or a background thread has it open. This makes
+ * engine_pins_reclaim() wait for PART, whose last part_unref() calls points_part_closed().
+ */
+void points_await_close(struct engine *e, struct part *part);
+void points_part_closed(struct engine *e);
 /* Purges the retired segments with UUID, and breaks their points. */
 void points_free_uuid(struct engine *e, const struct uuid *uuid);
 /* Breaks all points and detaches them from E. */

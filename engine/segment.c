@@ -298,6 +298,7 @@ static void forget_parts(struct engine_segment *segment)
 	segment_unlist_open(segment);
 	page_cache_drop(e->cache, segment->number);
 	for (size_t i = 0; i < count; i++) {
+		points_await_close(e, parts[i]);
 		part_files_removed(e, parts[i]);
 		part_unref(parts[i]);
 	}

@@ -2,6 +2,7 @@
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -63,9 +64,37 @@ static void crash(void)
 	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
 }
 
+/* Hooks into the disk, for the thread that sets them. */
+static _Thread_local void (*before_read)(void), (*after_refusal)(void);
+static const struct disk_ops *plain;
+
+static int hooked_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
+		       size_t *ret)
+{
+	if (before_read)
+		before_read();
+	return plain->read(file, data, size, offset, ret);
+}
+
+/* An append that is refused a larger window tries again with what it needs. */
+static int hooked_reserve(struct disk_file *file, uint64_t offset, uint64_t size)
+{
+	int r = plain->reserve(file, offset, size);
+	if (r == -ENOSPC && size <= 1 << 20 && after_refusal)
+		after_refusal();
+	return r;
+}
+
 static void setup(void)
 {
+	static struct disk_ops hooked;
+
 	ck_assert_int_eq(disk_memory_new(DISK_SIZE, &disk), 0);
+	plain = disk->ops;
+	hooked = *plain;
+	hooked.read = hooked_read;
+	hooked.reserve = hooked_reserve;
+	disk->ops = &hooked;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
 	old = append(&first, 'o');
@@ -169,21 +198,106 @@ START_TEST(a_full_disk_waits_for_the_uploader_and_breaks_other_pins)
 }
 END_TEST
 
+/* ---- A full disk ---- */
+
+static char mebibyte[1 << 20];
+static struct engine_segment *other;
+static struct engine_point *pinning;
+static sem_t reading, may_read;
+
+static int append_mebibyte(struct engine_segment *segment)
+{
+	return engine_segment_append(e, segment, &(struct iovec){mebibyte, sizeof(mebibyte)}, 1,
+				     NULL);
+}
+
+static void fill_with_a_retired_segment(void)
+{
+	other = append(&second, 'n');
+	while (append_mebibyte(old) == 0)
+		continue;
+	pinning = take(ENGINE_PIN_BREAKABLE);
+	ck_assert_int_eq(engine_segment_remove(e, old), 0);
+}
+
+static void append_a_third_of_the_disk(void)
+{
+	for (size_t size = 0; size < DISK_SIZE / 3; size += sizeof(mebibyte))
+		ck_assert_int_eq(append_mebibyte(other), 0);
+}
+
 START_TEST(an_append_breaks_pins_before_it_fails)
 {
-	static char data[1 << 20];
-	const struct iovec iov = {data, sizeof(data)};
-	struct engine_segment *other = append(&second, 'n');
-	size_t count = 0;
+	fill_with_a_retired_segment();
+	append_a_third_of_the_disk();
+	ck_assert(engine_point_is_broken(pinning));
+	engine_point_release(pinning);
+}
+END_TEST
 
-	while (engine_segment_append(e, old, &iov, 1, NULL) == 0)
-		count++;
-	struct engine_point *point = take(ENGINE_PIN_BREAKABLE);
-	ck_assert_int_eq(engine_segment_remove(e, old), 0);
-	for (size_t i = 0; i < count / 2; i++)
-		ck_assert_int_eq(engine_segment_append(e, other, &iov, 1, NULL), 0);
-	ck_assert(engine_point_is_broken(point));
-	engine_point_release(point);
+static void pause_reader(void)
+{
+	before_read = NULL;
+	ck_assert_int_eq(sem_post(&reading), 0);
+	ck_assert_int_eq(sem_wait(&may_read), 0);
+}
+
+static void *read_slowly(void *segment)
+{
+	before_read = pause_reader;
+	ck_assert_int_eq(first_byte(segment), 'o');
+	return NULL;
+}
+
+static void resume_reader_after_the_purge(void)
+{
+	if (engine_point_is_broken(pinning))
+		ck_assert_int_eq(sem_post(&may_read), 0);
+}
+
+START_TEST(an_append_waits_until_a_deleted_file_is_closed)
+{
+	pthread_t reader;
+
+	ck_assert(sem_init(&reading, 0, 0) == 0 && sem_init(&may_read, 0, 0) == 0);
+	fill_with_a_retired_segment();
+	ck_assert_int_eq(pthread_create(&reader, NULL, read_slowly, old), 0);
+	ck_assert_int_eq(sem_wait(&reading), 0);
+	after_refusal = resume_reader_after_the_purge;
+	append_a_third_of_the_disk();
+	after_refusal = NULL;
+	ck_assert_int_eq(sem_post(&may_read), 0);
+	ck_assert_int_eq(pthread_join(reader, NULL), 0);
+	engine_point_release(pinning);
+}
+END_TEST
+
+static void release_the_pin(void)
+{
+	after_refusal = NULL;
+	engine_point_release(pinning);
+}
+
+START_TEST(an_append_notices_a_purge_right_after_its_refusal)
+{
+	fill_with_a_retired_segment();
+	after_refusal = release_the_pin;
+	append_a_third_of_the_disk();
+	ck_assert(!after_refusal);
+}
+END_TEST
+
+START_TEST(a_large_atom_breaks_pins_before_it_fails)
+{
+	struct iovec iov[DISK_SIZE / 3 / sizeof(mebibyte)];
+	struct engine_pointer pointer;
+
+	for (size_t i = 0; i < ARRAY_SIZE(iov); i++)
+		iov[i] = (struct iovec){mebibyte, sizeof(mebibyte)};
+	fill_with_a_retired_segment();
+	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, iov, ARRAY_SIZE(iov), &pointer), 0);
+	ck_assert(engine_point_is_broken(pinning));
+	engine_point_release(pinning);
 }
 END_TEST
 
@@ -200,6 +314,9 @@ int main(void)
 	tcase_add_test(tcase, reusing_a_retired_name_breaks_its_points);
 	tcase_add_test(tcase, a_full_disk_waits_for_the_uploader_and_breaks_other_pins);
 	tcase_add_test(tcase, an_append_breaks_pins_before_it_fails);
+	tcase_add_test(tcase, an_append_waits_until_a_deleted_file_is_closed);
+	tcase_add_test(tcase, an_append_notices_a_purge_right_after_its_refusal);
+	tcase_add_test(tcase, a_large_atom_breaks_pins_before_it_fails);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
