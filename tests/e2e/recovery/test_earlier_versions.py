@@ -6,10 +6,33 @@ import base64
 import glob
 import itertools
 
+import pytest
+
 from lib import *
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
+ORIGINALS = []  # a directory for each archive
 UUID_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.sum)?$")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def originals():
+    """Each archive holds about 100 MB of zeros. It is extracted once, and the cases get sparse copies."""
+    with temporary_dir() as base:
+        for archive in ARCHIVES:
+            ORIGINALS.append(f"{base}/{os.path.basename(archive)}")
+            with temporary_dir() as top:
+                run(["tar", "--extract", "--file", archive, "--xattrs", "--no-same-owner", "-C", top])
+                run(["cp", "-a", "--sparse=always", top, ORIGINALS[-1]])
+        yield
+
+
+def avoid_recorded_inode(store):
+    """On a machine like the one that made the archive, a copy can get the original's inode number, and pass for it."""
+    if struct.pack("<Q", os.stat(store).st_ino) in read(f"{store}/superblock"):
+        run(["cp", "-a", store, f"{store}.new"])
+        remove_tree(store)
+        os.rename(f"{store}.new", store)
 
 
 @contextlib.contextmanager
@@ -18,10 +41,11 @@ def unpacked(*names):
     check(ARCHIVES, "no store of an earlier version is here")
     with contextlib.ExitStack() as stack:
         places = []
-        for archive in ARCHIVES:
+        for original in ORIGINALS:
             top = stack.enter_context(temporary_dir())
-            run(["tar", "--extract", "--file", archive, "--xattrs", "--no-same-owner", "-C", top,
-                 "expected.json", *names])
+            run(["cp", "-a", "expected.json", *names, top], cwd=original)
+            for superblock in glob.glob(f"{top}/*/superblock"):
+                avoid_recorded_inode(os.path.dirname(superblock))
             for conf in glob.glob(f"{top}/*/cloud.conf"):
                 write(conf, read(conf).replace(b"file:///srv", f"file://{top}".encode()))
             places.append((top, json.loads(read(f"{top}/expected.json"))))

@@ -137,7 +137,7 @@ def test_a_scrub_continues_after_an_unmount():
 
         wait_for(interrupt, "an unmount during a scrub")
         flip(store.parts(pointer.segment)[0], MIB)  # behind the position
-        with store.mount() as again:
+        with store.mount("scrub_interval=30d") as again:  # a second pass would find the flip
             done = await_status(again, "the end", lambda now: not now["scrub_in_progress"])
             check_eq((done["scrub_verified_bytes"] // MIB, done["scrub_corrupt_bytes"]), (24, 0), "each byte was read once")
 

@@ -35,4 +35,9 @@ def test_a_leader_replicates_its_checkpoint():
         leader, follower = cluster.members
         write(leader / "file", b"contents", sync=True)
         protofs("umount", leader)
-        wait_for(lambda: len(runs(follower.store)) == 2, "both copies of the run on the follower")
+
+        def has_both():
+            with contextlib.suppress(FileNotFoundError):  # the follower may be deleting a segment
+                return len(runs(follower.store)) == 2
+
+        wait_for(has_both, "both copies of the run on the follower")
