@@ -118,6 +118,7 @@ lint_includes() {
 main() {
 	local check failed=()
 	need build lint
+	export GLIBC_TUNABLES=$huge_pages
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
 	mkdir -p build/lint/{cppcheck,once}

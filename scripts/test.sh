@@ -24,8 +24,8 @@ run_ctest() {
 	fi
 
 	# A daemon has no terminal, so sanitizer reports go to files. Two tests run per processor, because they spend
-	# half of their time waiting for a disk or a server.
-	ASAN_OPTIONS="detect_stack_use_after_return=1:log_path=$reports/asan:${ASAN_OPTIONS-}" \
+	# half of their time waiting for a disk or a server. Small fake stacks save AddressSanitizer page faults.
+	ASAN_OPTIONS="detect_stack_use_after_return=1:max_uar_stack_size_log=17:log_path=$reports/asan:${ASAN_OPTIONS-}" \
 		UBSAN_OPTIONS="print_stacktrace=1:log_path=$reports/ubsan:${UBSAN_OPTIONS-}" \
 		TSAN_OPTIONS="second_deadlock_stack=1:suppressions=$root/tests/tsan.supp:log_path=$reports/tsan:${TSAN_OPTIONS-}" \
 		"${wrapper[@]}" ctest --preset "$preset" --parallel $((2 * jobs)) \

@@ -17,6 +17,13 @@ set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
 
+# There are about 200 unit and fuzz programs, and gold links them in less than half the time.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=gold PROTOFS_HAVE_GOLD)
+if(PROTOFS_HAVE_GOLD AND NOT CMAKE_EXE_LINKER_FLAGS MATCHES "-fuse-ld")
+	set(fast_linker -fuse-ld=gold)
+endif()
+
 # Timeouts only catch hangs: on a busy machine a test can take twenty times as long.
 set(timeout_s 1800)
 set(case_s 30)		# of a case that names no limit of its own
@@ -86,6 +93,7 @@ foreach(module IN LISTS modules)
 			RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/${folder}"
 			OUTPUT_NAME ${stem})
 		target_link_libraries(${target} PRIVATE protofs_testlib protofs_${module})
+		target_link_options(${target} PRIVATE ${fast_linker})
 		string(REGEX REPLACE "^unit/(.*)test_" "\\1" name ${folder}/${stem})
 		string(REPLACE "/" "." name ${name})
 		set(labels unit)
@@ -134,6 +142,7 @@ foreach(source IN LISTS sources)
 		endif()
 	else()
 		protofs_program(${target} ${source} fuzz/replay_main.c)
+		target_link_options(${target} PRIVATE ${fast_linker})
 		set(command ${target} "${corpus}")
 	endif()
 	add_dependencies(fuzz_targets ${target})
@@ -163,7 +172,8 @@ list(JOIN sanitized "|" sanitized)
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster_faults cluster_pause containers damage
-	damage_sweep earlier_versions encryption kill9_rounds model mutation nfs power sim system tools tree)
+	damage_sweep earlier_versions encryption kill9_rounds model mutation nfs power sim system tools tree
+	backup_lost client cloud_back cluster_start cluster_tier disks earlier_settings faults_disk hostile store_files)
 
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
 set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)
@@ -198,7 +208,8 @@ if(TARGET protofs)
 	endforeach()
 	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
 	if(PROTOFS_SANITIZE MATCHES "address")
-		target_sources(protofs PRIVATE e2e/lib/leak_suppressions.c)
+		target_sources(protofs PRIVATE e2e/lib/cheap_keys.c e2e/lib/leak_suppressions.c)
+		target_link_options(protofs PRIVATE -Wl,--wrap=key_object_wrap)
 	endif()
 	file(GLOB scripts CONFIGURE_DEPENDS e2e/*/test_*.py)
 	foreach(script IN LISTS scripts)

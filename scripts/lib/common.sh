@@ -34,6 +34,9 @@ timed() {
 	return "$result"
 }
 
+# For GLIBC_TUNABLES. Compilers and analyzers run several percent faster with huge pages.
+huge_pages=glibc.malloc.hugetlb=1
+
 configure() {
 	cmake --preset "$1" --log-level=WARNING >/dev/null
 }
@@ -48,7 +51,7 @@ build() {
 	*) die "unknown preset \"$preset\": use dev, asan, tsan or release" ;;
 	esac
 	say "Building $preset"
-	configure "$preset" && cmake --build --preset "$preset" --target "${@:-all}" >&2
+	configure "$preset" && GLIBC_TUNABLES=$huge_pages cmake --build --preset "$preset" --target "${@:-all}" >&2
 }
 
 # Prints why this user cannot mount a FUSE filesystem, or nothing if mounting is possible.

@@ -16,4 +16,7 @@
 #define THOROUGH 1
 #endif
 
+/* The step of such a loop. It is prime, so that the sample does not follow a short period of the workload. */
+enum { SAMPLE_STEP = THOROUGH ? 1 : 7 };
+
 #endif

@@ -812,7 +812,17 @@ def new_uuid():
 
 
 def random_bytes(size):
-    return rng.randbytes(size)
+    if size < MIB:
+        return rng.randbytes(size)
+    # A seeded AES key stream is several times faster. protofs itself needs the library, so it is there.
+    library = ctypes.CDLL("libcrypto.so.3")
+    library.EVP_CIPHER_CTX_new.restype = library.EVP_aes_128_ctr.restype = ctypes.POINTER(ctypes.c_char)
+    cipher, data, done = library.EVP_CIPHER_CTX_new(), ctypes.create_string_buffer(size), ctypes.c_int()
+    library.EVP_EncryptInit(cipher, library.EVP_aes_128_ctr(), rng.randbytes(16), bytes(16))
+    library.EVP_EncryptUpdate(cipher, data, ctypes.byref(done), data, size)
+    library.EVP_CIPHER_CTX_free(cipher)
+    check_eq(done.value, size, "the size of the key stream")
+    return data.raw
 
 
 def words(size):

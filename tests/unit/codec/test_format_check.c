@@ -146,7 +146,7 @@ START_TEST(test_pieces_end_anywhere)
 	static const char msgpack[] =
 		"\x83\xa1k\xcb\x3f\xf0\x00\x00\x00\x00\x00\x00\xc4\x03xyz\xcf\x01\x02\x03\x04\x05\x06"
 		"\x07\x08\x01\xd8\x01qwertyuiqwertyui";
-	enum { ROOM = 100, STEP = THOROUGH ? 1 : 7 };
+	enum { ROOM = 100, STEP = THOROUGH ? 1 : 23 };
 	char *text = malloc(WINDOW + ROOM);
 	ck_assert_ptr_nonnull(text);
 
@@ -213,8 +213,9 @@ static int read_endless(void *arg, void *data, size_t size, uint64_t offset)
 
 START_TEST(test_huge)
 {
-	struct endless binary = {"\xc6\xff\xff\xff\xff", 5, 'x'};
-	uint64_t size = 5 + (uint64_t)UINT32_MAX;
+	struct endless binary = {THOROUGH ? "\xc6\xff\xff\xff\xff" : "\xc6\x00\xff\xff\xff", 5,
+				 'x'};
+	uint64_t size = 5 + (uint64_t)(THOROUGH ? UINT32_MAX : UINT32_MAX >> 8);
 	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, size, read_endless, &binary, NULL), 0);
 	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, size - 1, read_endless, &binary, NULL),
 			 -EBADMSG);

@@ -21,7 +21,7 @@
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { BLOCK = 64 << 10, SIZE = 4096, CRASHES = THOROUGH ? 10 : 3, TIMEOUT_S = 30 };
+enum { BLOCK = 64 << 10, SIZE = 4096, CRASHES = THOROUGH ? 10 : 1, TIMEOUT_S = 30 };
 
 static struct disk *disk;
 static struct engine *e;
@@ -475,7 +475,7 @@ static void find_a_tail(void)
 
 START_TEST(recovered_data_is_rewritten)
 {
-	for (disk_seed = 1; disk_seed <= 8; disk_seed++) {
+	for (disk_seed = 1; disk_seed <= 8; disk_seed += SAMPLE_STEP) {
 		teardown();
 		setup();
 		find_a_tail();
@@ -500,7 +500,7 @@ static void find_a_root(void)
 
 START_TEST(a_recovered_root_is_rewritten)
 {
-	for (disk_seed = 1; disk_seed <= 16; disk_seed++) {
+	for (disk_seed = 1; disk_seed <= 16; disk_seed += SAMPLE_STEP) {
 		teardown();
 		setup();
 		find_a_root();
@@ -600,7 +600,7 @@ END_TEST
  */
 START_TEST(a_root_that_failed_is_not_found_later)
 {
-	for (disk_seed = 1; disk_seed <= 16; disk_seed++) {
+	for (disk_seed = 1; disk_seed <= 16; disk_seed += SAMPLE_STEP) {
 		struct engine_root root;
 
 		teardown();
@@ -953,7 +953,7 @@ static void find_a_record(int before)
 
 START_TEST(a_recovered_record_is_rewritten)
 {
-	for (disk_seed = 1; disk_seed <= 6; disk_seed++) {
+	for (disk_seed = 1; disk_seed <= 6; disk_seed += SAMPLE_STEP) {
 		teardown();
 		setup();
 		find_a_record(_i);

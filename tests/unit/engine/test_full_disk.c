@@ -10,6 +10,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
 enum { STREAMS = 3, PIECE = 5000, ROUNDS = 3, FRAME = 100 };
 
@@ -220,7 +221,8 @@ START_TEST(the_engine_resumes_when_there_is_space_again)
 	uint64_t nth = 0, failures;
 
 	do {
-		begin(++nth, 60 * 1000);
+		nth += nth < 5 ? 1 : SAMPLE_STEP;
+		begin(nth, 60 * 1000);
 		set_full(kind, nth);
 		work();
 		check_store();

@@ -15,6 +15,7 @@
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
 enum { BLOCK = 64 << 10, ATOMS = 300, ATOM_MAX = 30000 };
 
@@ -611,7 +612,7 @@ START_TEST(a_power_cut_while_a_clone_is_made)
 	bool done = false;
 	engine_abandon(e);
 	disk_free(disk);
-	for (uint64_t cut = 0; !done; cut++) {
+	for (uint64_t cut = 0; !done; cut += SAMPLE_STEP) {
 		unsigned inherited = 0;
 		struct disk *sim = sim_disk_new(cut);
 		disk = sim;

@@ -9,6 +9,7 @@
 #include "engine/tier.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
 enum {
 	BLOCK = 64 << 10,
@@ -200,7 +201,7 @@ START_TEST(a_bad_summary_is_refused)
 {
 	struct buf *summary = &summaries[0];
 
-	for (size_t at = 0; at < summary->size; at++) {
+	for (size_t at = 0; at < summary->size; at += SAMPLE_STEP) {
 		summary->data[at] ^= 0x10;
 		ck_assert_int_eq(adopt(0), -EBADMSG);
 		summary->data[at] ^= 0x10;
@@ -231,7 +232,7 @@ START_TEST(a_power_cut_at_any_step_is_recovered_without_the_remote)
 	struct engine_stats stats;
 	bool done = false;
 
-	for (uint64_t cut = 0; !done; cut++) {
+	for (uint64_t cut = THOROUGH ? 0 : 2 * (uint64_t)_i; !done; cut += SAMPLE_STEP) {
 		sim_disk_cut_after(disk, cut);
 		done = replicate() == 0;
 		const uint64_t acknowledged = done ? LENGTH : 0;

@@ -9,6 +9,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 #include "tree/tree.h"
 
 enum { FILES = 1500, PIECES_MAX = 24 };
@@ -123,7 +124,7 @@ static void teardown(void)
 
 static void check_checkpoint_is_there(const struct piece *piece, uint64_t offset)
 {
-	for (unsigned i = 0; i < FILES; i++)
+	for (unsigned i = 0; i < FILES; i += SAMPLE_STEP)
 		ck_assert_msg(is_there(name_of(i)),
 			      "file %u is gone with byte %llu of %s, class %d", i,
 			      (unsigned long long)offset, piece->path, piece->info.class);
@@ -266,7 +267,7 @@ END_TEST
 
 START_TEST(many_unmounts_leave_few_segments)
 {
-	enum { MOUNTS = 100 };
+	enum { MOUNTS = THOROUGH ? 100 : 30 };
 
 	begin_anew();
 	only_copy = true;
@@ -306,7 +307,7 @@ START_TEST(the_power_fails_during_an_unmount)
 	bool was_cut = true;
 
 	only_copy = true;
-	for (unsigned count = 0; was_cut; count++) {
+	for (unsigned count = 0; was_cut; count += SAMPLE_STEP) {
 		begin_anew();
 		open_store();
 		(void)make("first");
@@ -354,7 +355,7 @@ START_TEST(the_power_fails_while_a_loss_is_accepted)
 {
 	bool was_cut = true;
 
-	for (unsigned count = 0; was_cut; count++) {
+	for (unsigned count = 0; was_cut; count += SAMPLE_STEP) {
 		damage_the_middle();
 		open_store();
 		was_cut = cut_short(count, true);

@@ -808,6 +808,8 @@ static void model_free(struct model *model)
 	free(model);
 }
 
+enum { CUT_EVERY = THOROUGH ? 7 : 23 };
+
 static bool run(uint64_t seed, bool told)
 {
 	struct model *model = model_new(seed, told);
@@ -819,7 +821,7 @@ static bool run(uint64_t seed, bool told)
 	note_state(model);
 	for (; at < STEPS && !model->problem; at++) {
 		step(model);
-		if (!model->problem && at % 7 == 0)
+		if (!model->problem && at % CUT_EVERY == 0)
 			check_cut(model, seed * 1000 + (uint64_t)at);
 	}
 	bool good = !model->problem;
@@ -835,7 +837,7 @@ static bool run(uint64_t seed, bool told)
 
 int main(int argc, char **argv)
 {
-	uint64_t seeds = THOROUGH ? 20 : 5;
+	uint64_t seeds = THOROUGH ? 20 : 3;
 	bool good = true;
 
 	if (argc > 1)
@@ -843,6 +845,6 @@ int main(int argc, char **argv)
 	for (uint64_t seed = 1; seed <= seeds && good; seed++)
 		good = run(seed, false);
 	(void)printf("%llu histories of %d operations, each with %d power cuts\n",
-		     (unsigned long long)seeds, STEPS, STEPS / 7 + 1);
+		     (unsigned long long)seeds, STEPS, STEPS / CUT_EVERY + 1);
 	return !good;
 }

@@ -342,7 +342,7 @@ int main(void)
 	Suite *suite = suite_create("rollback");
 	TCase *tests = tcase_create("rollback");
 	tcase_set_timeout(tests, 240);
-	tcase_add_loop_test(tests, random_histories_match_a_model, 0, THOROUGH ? 8 : 3);
+	tcase_add_loop_test(tests, random_histories_match_a_model, 0, THOROUGH ? 8 : 1);
 	tcase_add_test(tests, a_power_cut_leaves_the_old_state_or_the_new);
 	tcase_add_loop_test(tests, hidden_files_stay_and_orphans_do_not_return, 0, 3);
 	tcase_add_test(tests, promises_return_to_their_old_state);

@@ -2,6 +2,7 @@
  * kill -9 of the uploader at every write of its journal and at every request: what it put is never
  * put twice, and in the end the remote holds the segments byte for byte.
  */
+#include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 struct story {
@@ -203,7 +204,7 @@ START_TEST(test_journal)
 	synchronous = _i;
 	uint64_t n = 0;
 	while (die_after(n, true, 1000 + n))
-		n++;
+		n += SAMPLE_STEP;
 	ck_assert_uint_gt(n, 10);
 }
 END_TEST
@@ -213,7 +214,7 @@ START_TEST(test_requests)
 	synchronous = _i;
 	uint64_t n = 0;
 	while (die_after(n, false, 2000 + n))
-		n++;
+		n += SAMPLE_STEP;
 	ck_assert_uint_ge(n, 20);
 }
 END_TEST
@@ -222,7 +223,7 @@ END_TEST
 START_TEST(test_journal_lost)
 {
 	synchronous = _i;
-	for (uint64_t seed = 1; seed <= 40; seed++) {
+	for (uint64_t seed = 1; seed <= 40; seed += SAMPLE_STEP) {
 		struct story s;
 		struct writer *w = calloc(1, sizeof(*w));
 		story_begin(&s, seed);

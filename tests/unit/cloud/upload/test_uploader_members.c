@@ -318,7 +318,7 @@ static void run_world(uint64_t seed)
 
 START_TEST(test_members)
 {
-	const struct seeds seeds = seeds_to_run(1, THOROUGH ? 100 : 30);
+	const struct seeds seeds = seeds_to_run(1, THOROUGH ? 100 : 10);
 
 	synchronous = _i;
 	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++)

@@ -374,7 +374,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	block_store_free(&world.remote->base);
 }
 
-enum { SEEDS = THOROUGH ? 50 : 10 };
+enum { SEEDS = THOROUGH ? 50 : 4 };
 
 START_TEST(test_two)
 {

@@ -11,7 +11,7 @@
 #include "tests/unit/cluster/consensus/program.h"
 
 enum {
-	SEEDS = THOROUGH ? 2000 : 200,
+	SEEDS = THOROUGH ? 2000 : 60,
 	ROUNDS = 800,
 };
 

@@ -11,7 +11,7 @@
 #include "tests/unit/cluster/coordinator/world.h"
 
 enum {
-	SEEDS = THOROUGH ? 24 : 12,
+	SEEDS = THOROUGH ? 24 : 6,
 	EPISODES = 16,
 	PAIR_LEASE_MS = 5000,
 	FAILOVER_MS = 10000,

@@ -17,6 +17,7 @@
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/store_image.h"
+#include "tests/lib/thorough.h"
 
 enum {
 	BLOCK = 64 << 10,
@@ -288,7 +289,7 @@ START_TEST(an_interrupted_repair_resumes)
 	before = sim_disk_crash(disk, 1);
 	disk_free(disk);
 	disk = NULL;
-	for (uint64_t n = 0; !finished; n += n < 20 ? 1 : n / 3) {
+	for (uint64_t n = 0; !finished; n += n < 20 ? SAMPLE_STEP : n / (THOROUGH ? 3 : 1)) {
 		struct disk *during = sim_disk_crash(before, n);
 		sim_disk_cut_after(during, n);
 		finished = repair(during, &result) == 0 && !sim_disk_is_off(during);

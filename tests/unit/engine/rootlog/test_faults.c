@@ -157,7 +157,7 @@ static void begin(struct run *run, uint64_t seed)
 
 START_TEST(power_cut_after_every_operation)
 {
-	for (uint64_t n = 0;; n++) {
+	for (uint64_t n = 0;; n += SAMPLE_STEP) {
 		struct run run;
 		begin(&run, 1);
 		sim_disk_cut_after(run.disk, n);

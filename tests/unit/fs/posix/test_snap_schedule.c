@@ -8,6 +8,7 @@
 #include "fs/core/node/node.h"
 #include "fs/posix/snap_schedule.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
@@ -73,7 +74,8 @@ START_TEST(slots_are_reused_unless_a_file_is_open)
 	ck_assert_int_eq(snap_handles_new(&handles), 0);
 	const uint32_t pinned = visit_deleted(handles, tree, 1);
 	ck_assert_int_eq(snap_slot_pin(handles, pinned), 0);
-	for (uint64_t number = 2; number < NODE_SNAP_SLOT_MAX + 100; number++)
+	for (uint64_t number = THOROUGH ? 2 : NODE_SNAP_SLOT_MAX - 5000;
+	     number < NODE_SNAP_SLOT_MAX + 100; number++)
 		reused |= visit_deleted(handles, tree, number) == pinned;
 	ck_assert(!reused);
 	snap_handles_free(handles);

@@ -13,6 +13,7 @@
 #include "tests/lib/old_change.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 
 enum { MIB = 1 << 20 };
 
@@ -568,7 +569,7 @@ START_TEST(a_crash_loses_nothing)
 	}
 	store_close();
 	struct disk *before = disk;
-	for (uint64_t cut = 0; cut < 60; cut++) {
+	for (uint64_t cut = 0; cut < 60; cut += SAMPLE_STEP) {
 		disk = sim_disk_crash(before, 0);
 		store_open_with(NULL);
 		sim_disk_cut_after(disk, cut);

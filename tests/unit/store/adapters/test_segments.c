@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "store/adapters/segments.h"
 #include "tests/lib/sink_model.h"
+#include "tests/lib/thorough.h"
 
 enum { SIZE_MAX_BYTES = 64 << 20 };
 
@@ -130,7 +131,7 @@ END_TEST
 
 /* ---- A follower, beside the model that the cluster's tests use ------------------------------- */
 
-enum { STEPS = 1000, SEGMENTS = 6, DATA_SIZE = 3000 };
+enum { STEPS = THOROUGH ? 1000 : 300, SEGMENTS = 6, DATA_SIZE = 3000 };
 
 static struct sink_model model;
 static uint64_t random_state;
