@@ -11,13 +11,12 @@ declare -A installed_groups=(
 		python3 ca-certificates"
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime
-		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard"
+		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
-	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
-		gnuplot-nox"
+	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
 	[full]="@torture @containers @swift @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"

@@ -84,19 +84,19 @@ def test_it_prints_what_it_shows():
         check_tour(tour(), clean_environment(**server.environment()))
 
 
-def test_the_first_commands_make_a_backup():
+def test_the_first_commands_make_a_backup_that_can_be_repeated():
     commands = re.search(r"^```\n(.*?)^```", read_text(README), re.S | re.M)[1].splitlines()
     with FaultServer(seed=SEED) as server, temporary_dir() as home:
         server.make_bucket("my-bucket")
-        script = ["set -e", f"PATH={shlex.quote(os.path.dirname(PROTOFS))}:$PATH", *commands, "atom=$(readlink data/atoms/in/ada.json)",
-                  "protofs umount data", "protofs restore backup store", "protofs mount store data",
-                  "cat data/hello.txt data/atoms/in/$atom"]
+        script = ["set -e", f"PATH={shlex.quote(os.path.dirname(PROTOFS))}:$PATH", *commands, "echo bye > data/hello.txt",
+                  commands[-1], "protofs umount data", "protofs init store", "protofs mount store data", "cp -aT backup data",
+                  "cat data/hello.txt data/atoms/in/ada.json"]
         try:
             printed = typed(script, home, home, clean_environment(**server.environment()))
         finally:
             for mountpoint in mounted_below(home):
                 protofs("umount", mountpoint)
-    check_eq(printed[-2:], ['hi\n{"name": "ada"}\n', ""], "the restored file and atom")
+    check_eq(printed[-2:], ['bye\n{"name": "ada"}\n', ""], "the restored file and atom")
 
 
 def test_it_works_without_a_bucket():
