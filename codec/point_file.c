@@ -94,8 +94,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	root_json_members_with_payload(w, &file->root);
 	if (file->of_follower)
 		json_name_bool(w, "follower", true);
-	if (file->has_names)
-		json_name_bool(w, "names", true);
+	if (file->names > 0)
+		json_name_uint(w, "names", file->names);
 	json_key(w, "segments");
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
@@ -147,7 +147,7 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 int point_file_parse(struct slice text, struct point_file *file)
 {
 	file->of_follower = root_is_of_follower(text);
-	file->has_names = root_has_names(text);
+	file->names = root_name_count(text);
 	file->portable = root_is_portable(text);
 	int r = root_parse(text, &file->root);
 	if (r == 0)

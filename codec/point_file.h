@@ -29,7 +29,7 @@ struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
-	bool has_names;          /* "names": a copy of .protofs/data without any is incomplete */
+	uint64_t names;          /* "names": how many a copy of .protofs/data must have */
 	bool portable;           /* see ROOT_JSON_PORTABLE */
 	struct point_segment *segments;
 	size_t count, capacity;

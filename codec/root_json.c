@@ -282,11 +282,14 @@ bool root_is_of_follower(struct slice text)
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
 }
 
-bool root_has_names(struct slice text)
+uint64_t root_name_count(struct slice text)
 {
 	CLEANUP(document_done) struct document doc = {0};
+	uint64_t count;
 
-	return document_parse(&doc, text) == 0 && doc.type[NAMES] == LITERAL;
+	if (document_parse(&doc, text) < 0 || doc.type[NAMES] != NUMBER)
+		return 0;
+	return decimal_parse((const char *)doc.text[NAMES].data, &count) == 0 ? count : 0;
 }
 
 bool root_is_portable(struct slice text)

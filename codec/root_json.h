@@ -61,7 +61,7 @@ bool root_is_of_follower(struct slice text);
  */
 #define ROOT_JSON_PORTABLE "portable"
 bool root_is_portable(struct slice text);
-/* Whether the text has the member "names". */
-bool root_has_names(struct slice text);
+/* The member "names", or 0. */
+uint64_t root_name_count(struct slice text);
 
 #endif

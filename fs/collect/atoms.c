@@ -25,7 +25,6 @@ struct sweep {
 	struct marks marks;
 	struct engine_root oldest; /* zero if there is no root */
 	uint64_t began_ns;
-	bool restoring;   /* a copy was put back during this mount */
 	bool has_writers; /* a local client has a segment open */
 	struct engine_segment_info *victims;
 	size_t count, capacity;
@@ -122,10 +121,6 @@ static bool is_in_use(const struct sweep *sweep, const struct engine_segment_inf
 
 	if (info->writers > 0)
 		return true;
-	/* A copy is complete with its first name, and the others may still arrive. */
-	if (sweep->restoring && !sweep->run->options.force && info->class == ENGINE_CLASS_FOREIGN &&
-	    class_is_marked_log(&info->uuid))
-		return true;
 	if (oldest->seq == 0 && engine_is_portable(sweep->run->engine))
 		return info->created_ns >= sweep->began_ns || info->modified_ns >= sweep->began_ns;
 	/* Copying tools set modified_ns back, but cannot change born_root. */
@@ -144,11 +139,6 @@ static int choose_victims(struct sweep *sweep)
 	struct engine_segment_info info = {0};
 	struct engine_segment *segment;
 
-	const int restoring =
-		engine_is_portable(e) ? tree_has_entries(sweep->run->tree, TREE_INCOMING) : 0;
-	if (restoring < 0)
-		return restoring;
-	sweep->restoring = restoring > 0;
 	atomic_store(&sweep->run->done, 0);
 	atomic_store(&sweep->run->phase, COLLECT_REMOVING);
 	while ((segment = engine_segment_next(e, info.number))) {

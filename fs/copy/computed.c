@@ -176,7 +176,7 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 		return reterr_set(
 			&request->err, -EIO,
 			"this filesystem is only partly restored, and cannot be backed up yet: see `protofs status`");
-	leases_share(leases, request, request->node);
+	leases_choose(leases, request, request->node);
 	(void)leases_opened(leases, request);
 	if (r == 0)
 		r = leases_describe(leases, request->node, &file);

@@ -149,6 +149,21 @@ int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, s
 	return 0;
 }
 
+/* An empty segment does not survive a remount, but its incoming files do. */
+static struct engine_segment *revive(struct fs_request *request, const struct uuid *uuid)
+{
+	const struct incoming_dir dir = {
+		request->id == NODE_COPY_LOG ? INCOMING_LOG : INCOMING_ATOMS, *uuid};
+	struct engine_segment *segment = NULL;
+
+	request_block(request);
+	if (!fs_follows(request->fs) &&
+	    incoming_exists(fs_state(request->fs, FS_MODULE_TREE), &dir) > 0 &&
+	    copy_check_importable(request, uuid) == 0)
+		(void)!engine_segment_create(request->engine, uuid, &segment);
+	return segment;
+}
+
 static int segments_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct engine_segment_info info;
@@ -156,9 +171,11 @@ static int segments_lookup(struct fs_request *request, const char *name, struct 
 
 	if (request->id == NODE_COPY_ATOMS && strcmp(name, "in") == 0)
 		return fs_entry_of(request, NODE_COPY_NAMES, ret);
-	const struct engine_segment *segment =
-		uuid_parse(name, &uuid) < 0 ? NULL
-					    : engine_segment_find_readable(request->engine, &uuid);
+	if (uuid_parse(name, &uuid) < 0)
+		return -ENOENT;
+	const struct engine_segment *segment = engine_segment_find_readable(request->engine, &uuid);
+	if (!segment)
+		segment = revive(request, &uuid);
 	if (!segment ||
 	    !leases_segment(copy_state_of(request)->leases, engine_segment_number(segment),
 			    &info) ||
@@ -168,11 +185,24 @@ static int segments_lookup(struct fs_request *request, const char *name, struct 
 	return 0;
 }
 
+int copy_check_importable(struct fs_request *request, const struct uuid *segment)
+{
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	if (!cloud || engine_segment_find(request->engine, segment) ||
+	    !cloud->knows(cloud->arg, segment))
+		return 0;
+	return reterr_set(&request->err, -EPERM,
+			  "the segment %s was removed here, and the bucket cannot take it "
+			  "again: copy the backup into a new filesystem",
+			  uuid_format(segment, uuid));
+}
+
 /* The directory is an empty segment, which lasts until the unmount. */
 static int segments_mkdir(struct fs_request *request, const char *name, mode_t mode,
 			  struct entry *ret)
 {
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct engine_segment *segment;
 	struct uuid uuid;
 
@@ -181,13 +211,9 @@ static int segments_mkdir(struct fs_request *request, const char *name, mode_t m
 		copy_explain_stray(request, name);
 		return -EPERM;
 	}
-	if (cloud && !engine_segment_find(request->engine, &uuid) &&
-	    cloud->knows(cloud->arg, &uuid))
-		return reterr_set(&request->err, -EPERM,
-				  "the segment %s was removed here, and the bucket cannot take it "
-				  "again: copy the backup into a new filesystem",
-				  name);
-	int r = copy_begin_change(request);
+	int r = copy_check_importable(request, &uuid);
+	if (r == 0)
+		r = copy_begin_change(request);
 	if (r == 0)
 		r = engine_segment_create(request->engine, &uuid, &segment);
 	return r < 0 && r != -EEXIST ? r : segments_lookup(request, name, ret);
@@ -286,8 +312,9 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 	}
 	CLEANUP(capture_put)
 	struct capture *names = captures_find(copy->captures, lease, TREE_NAMES);
-	r = names ? import_has_names(names->tree) : -ESTALE;
-	return r < 0 ? r : leases_list_point(copy->leases, request, lease, r > 0, listing);
+	uint64_t count = 0;
+	r = names ? import_count_names(names->tree, &count) : -ESTALE;
+	return r < 0 ? r : leases_list_point(copy->leases, request, lease, count, listing);
 }
 
 /* The names are captured before the point commits the atoms, so it has the atom of each name. */

@@ -142,12 +142,14 @@ static int is_withheld(struct fs_request *request, const struct piece_source *so
 		       const struct piece *piece, const char *name)
 {
 	const struct incoming_dir log = {INCOMING_LOG, source->info.uuid};
+	struct tree_attr attr;
 
 	if (piece->type == PIECE_ATOM || !pack_is_partial(piece->from, piece->to) ||
 	    piece->to == source->length ||
 	    leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE))
 		return 0;
-	return incoming_lacks(tree_of(request), &log, name);
+	int r = incoming_lookup(tree_of(request), &log, name, &attr);
+	return r == -ENOENT ? incoming_exists(tree_of(request), &log) : r;
 }
 
 static int find_place(struct fs_request *request, const char *name, struct place *ret)

@@ -52,6 +52,15 @@ int copy_import(struct fs_request *request, const struct incoming_dir *dir, cons
 						&request->err));
 }
 
+int copy_import_name(struct fs_request *request, const struct engine_pointer *atom)
+{
+	struct remote_caller caller;
+	const struct import_target target = target_of(request, &caller);
+
+	return imported(request, import_name_added(copy_state_of(request)->import, &target, atom,
+						   &request->err));
+}
+
 static int give_up(struct fs_request *request,
 		   int (*how)(struct import *, const struct import_target *, struct reterr *))
 {

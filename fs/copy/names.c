@@ -57,7 +57,7 @@ static int refuse(struct fs_request *request, const char *name)
 {
 	return reterr_set(&request->err, -EPERM,
 			  ".protofs/data/atoms/in takes only symlinks to atoms, and '%s' is none: "
-			  "make the tool preserve symlinks (cp -a, rsync -a, rclone -l)",
+			  "make the tool preserve symlinks (cp -a, rsync -a, rclone -l, zip -y)",
 			  name);
 }
 
@@ -72,8 +72,10 @@ static int links_symlink(struct fs_request *request, const char *name, const cha
 	(void)names_target(&pointer, canonical);
 	int r = strcmp(target, canonical) == 0 ? copy_begin_change(request) : refuse(request, name);
 	if (r == 0)
+		r = copy_check_importable(request, &pointer.segment);
+	if (r == 0)
 		r = uncached(names_symlink(request, name, &pointer, ret), ret);
-	return r < 0 ? r : copy_import(request, NULL, name);
+	return r < 0 ? r : copy_import_name(request, &pointer);
 }
 
 /* GNU tar reserves each name with an empty file of mode 0, and makes the symlinks at its end. */
@@ -84,16 +86,26 @@ static int links_create(struct fs_request *request, const char *name, mode_t mod
 	return r < 0 ? r : uncached(names_reserve(request, name, flags, ret, ret_opened), ret);
 }
 
+static int begin_removal(struct fs_request *request, const char *name)
+{
+	struct entry entry = {0};
+
+	int r = copy_begin_change(request);
+	if (r == 0 && names_lookup(request, name, &entry) == 0 && S_ISLNK(entry.attr.st_mode))
+		import_name_removing(copy_state_of(request)->import);
+	return r;
+}
+
 static int links_unlink(struct fs_request *request, const char *name)
 {
-	int r = copy_begin_change(request);
+	int r = begin_removal(request, name);
 	return r < 0 ? r : names_unlink(request, name);
 }
 
 static int links_rename(struct fs_request *request, const char *from, const char *to,
 			unsigned flags)
 {
-	int r = flags & RENAME_WHITEOUT ? -EINVAL : copy_begin_change(request);
+	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL : begin_removal(request, to);
 	return r < 0 ? r : names_rename(request, from, to, flags);
 }
 

@@ -37,6 +37,8 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 MUST_CHECK int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
 void copy_check_lease(struct fs *fs, uint64_t lease);
+/* As import_name_added(). */
+MUST_CHECK int copy_import_name(struct fs_request *request, const struct engine_pointer *atom);
 /* As import_changed(). */
 MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			   const char *name);
@@ -51,6 +53,8 @@ bool copy_includes(void *fs, const struct engine_segment_info *info);
 /* ---- directories.c -------------------------------------------------------------------------- */
 
 extern const struct view view_copy, view_copy_segments, view_copy_segment;
+/* -EPERM if SEGMENT was removed, and cannot come back. */
+MUST_CHECK int copy_check_importable(struct fs_request *request, const struct uuid *segment);
 /* Gives the cause of -EPERM for a NAME that no copy has. */
 void copy_explain_stray(struct fs_request *request, const char *name);
 int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);

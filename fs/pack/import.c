@@ -26,6 +26,7 @@ struct points {
 		uint64_t time_ns;
 		enum { POINT_UNREAD, POINT_CORRUPT, POINT_LACKS_BYTES, POINT_LACKS_NAMES } state;
 		struct point_segment awaited; /* POINT_LACKS_BYTES: one that is too short */
+		uint64_t names_missing;       /* POINT_LACKS_NAMES: at least so many */
 	} items[POINTS_MAX + 1];
 	size_t count;
 	bool has_imported; /* one of the incoming points */
@@ -131,21 +132,20 @@ static const struct point_segment *find_missing(struct engine *e, const struct p
 }
 
 /* Skips the placeholders of an interrupted tar. */
-static bool stop_at_symlink(void *found, const char *name, uint64_t inode, uint32_t mode,
-			    uint64_t position)
+static bool count_symlink(void *count, const char *name, uint64_t inode, uint32_t mode,
+			  uint64_t position)
 {
 	(void)name;
 	(void)inode;
 	(void)position;
-	*(bool *)found = S_ISLNK(mode);
-	return !S_ISLNK(mode);
+	*(uint64_t *)count += S_ISLNK(mode);
+	return true;
 }
 
-int import_has_names(struct tree *tree)
+int import_count_names(struct tree *tree, uint64_t *ret)
 {
-	bool found = false;
-	int r = tree_list(tree, TREE_NAMES, 0, stop_at_symlink, &found);
-	return r < 0 ? r : found;
+	*ret = 0;
+	return tree_list(tree, TREE_NAMES, 0, count_symlink, ret);
 }
 
 /* ---- Completing a point --------------------------------------------------------------------- */
@@ -240,19 +240,22 @@ static int examine(struct import *import, const struct import_target *target, st
 		if (!has_arrived(target->engine, missing))
 			break;
 	}
-	r = !missing && file.has_names ? import_has_names(target->tree) : 1;
+	uint64_t names = 0;
+	r = missing ? 0 : import_count_names(target->tree, &names);
 	if (r < 0)
 		return r;
-	if (!missing && r > 0) {
+	if (!missing && names >= file.names) {
 		r = complete(import, target, &file, err);
 		return r < 0 ? r : 1;
 	}
 	point->state = missing ? POINT_LACKS_BYTES : POINT_LACKS_NAMES;
 	point->awaited = missing ? *missing : (struct point_segment){0};
+	point->names_missing = file.names - names;
 	if (!missing)
-		(void)reterr_set(
-			&why, -ENODATA,
-			".protofs/data/atoms/in has no names: the tool must copy symlinks, as `rclone -l` does");
+		(void)reterr_set(&why, -ENODATA,
+				 ".protofs/data/atoms/in lacks some of its %" PRIu64
+				 " names: the tool must copy all symlinks, as symlinks",
+				 file.names);
 	if (point == import->points.items)
 		set_problem(import, &why);
 	return 0;
@@ -317,18 +320,12 @@ static bool is_next(struct engine *e, const struct incoming_dir *dir, const char
 int import_changed(struct import *import, const struct import_target *target,
 		   const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
-	struct points *points = &import->points;
+	const struct points *points = &import->points;
 	struct reterr why;
 	int r = 0;
 
 	begin(import);
-	if (!dir && points->count == 0)
-		return end(import, 0);
-	if (!dir) {
-		for (size_t i = 0; i < points->count; i++)
-			if (points->items[i].state == POINT_LACKS_NAMES)
-				points->items[i].state = POINT_UNREAD;
-	} else if (dir->area == INCOMING_POINTS) {
+	if (dir->area == INCOMING_POINTS) {
 		r = list_points(target->tree, &import->points);
 	} else if (is_next(target->engine, dir, name)) {
 		r = assemble(target, &dir->segment, &why);
@@ -339,6 +336,37 @@ int import_changed(struct import *import, const struct import_target *target,
 	}
 	const int reviewed = review(import, target, r < 0 ? NULL : err);
 	return end(import, r < 0 ? r : reviewed);
+}
+
+int import_name_added(struct import *import, const struct import_target *target,
+		      const struct engine_pointer *atom, struct reterr *err)
+{
+	struct points *points = &import->points;
+	int r = 0;
+
+	begin(import);
+	if (points->count == 0) {
+		if (points->has_imported ||
+		    atom->offset < assemble_length(target->engine, &atom->segment))
+			return end(import, 0);
+		/* A name without its atom begins a copy, as any other file does. */
+		r = incoming_exists(target->tree, &points_dir);
+		if (r == 0)
+			r = incoming_note(target->tree, &points_dir, "name");
+	}
+	for (size_t i = 0; i < points->count; i++)
+		if (points->items[i].state == POINT_LACKS_NAMES &&
+		    --points->items[i].names_missing == 0)
+			points->items[i].state = POINT_UNREAD;
+	return end(import, r < 0 ? r : review(import, target, err));
+}
+
+void import_name_removing(struct import *import)
+{
+	pthread_mutex_lock(&import->lock);
+	for (size_t i = 0; i < import->points.count; i++)
+		import->points.items[i].names_missing++;
+	pthread_mutex_unlock(&import->lock);
 }
 
 /* 1, 0 or -errno. */

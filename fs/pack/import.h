@@ -1,7 +1,7 @@
 /*
  * Turns the files that are copied into .protofs/data back into segments and a root.
  *
- *	IDLE --a file arrives--> INCOMPLETE --the newest point has its bytes--> COMPLETE
+ *	IDLE --a file arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
  *	COMPLETE --a newer point arrives--> INCOMPLETE
  *	COMPLETE --the next mount--> IDLE
  *	INCOMPLETE --import_accept_loss, import_discard--> IDLE
@@ -18,8 +18,8 @@
 /* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
 MUST_CHECK int import_check_complete(struct tree *tree, struct reterr *err);
 
-/* Whether any atom has a stored name: 1, 0 or -errno. */
-MUST_CHECK int import_has_names(struct tree *tree);
+/* Lists all stored names. */
+MUST_CHECK int import_count_names(struct tree *tree, uint64_t *ret);
 
 struct import;
 /* REPORT receives the reason why the root of a complete copy was not published. */
@@ -29,9 +29,13 @@ void import_free(struct import *import); /* accepts NULL */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
 MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);
-/* Call after the file NAME was written, renamed or removed. DIR is NULL for an atom's name. */
+/* Call after the file NAME was written, renamed or removed. */
 MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
 			      const struct incoming_dir *dir, const char *name, struct reterr *err);
+/* Call after a name of ATOM was copied in, and before a copying tool removes or replaces a name. */
+MUST_CHECK int import_name_added(struct import *import, const struct import_target *target,
+				 const struct engine_pointer *atom, struct reterr *err);
+void import_name_removing(struct import *import);
 /* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */
 void import_problem(struct import *import, struct reterr *ret);
 

@@ -120,16 +120,11 @@ int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char 
 	return incoming_create(tree, dir, name, &attr);
 }
 
-int incoming_lacks(struct tree *tree, const struct incoming_dir *dir, const char *name)
+int incoming_exists(struct tree *tree, const struct incoming_dir *dir)
 {
-	struct tree_attr attr;
-	uint64_t parent = 0;
-
-	int r = find_dir(tree, dir, false, &parent);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	r = tree_lookup(tree, parent, name, &attr);
-	return r == -ENOENT ? 1 : r;
+	uint64_t inode;
+	int r = find_dir(tree, dir, false, &inode);
+	return r == 0 || r == -ENOENT ? r == 0 : r;
 }
 
 int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,

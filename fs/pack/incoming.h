@@ -28,10 +28,10 @@ MUST_CHECK int incoming_rename(struct tree *tree, const struct incoming_dir *dir
 /* Creates or replaces the empty file NAME. */
 MUST_CHECK int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
 			       struct tree_attr *ret);
-/* Records that the partial piece NAME has arrived, as an empty file in its place. */
+/* Records that NAME has arrived, as an empty file in its place. */
 MUST_CHECK int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char *name);
-/* Whether files have arrived in DIR, but not NAME: 1, 0 or -errno. */
-MUST_CHECK int incoming_lacks(struct tree *tree, const struct incoming_dir *dir, const char *name);
+/* Whether files have arrived in DIR: 1, 0 or -errno. */
+MUST_CHECK int incoming_exists(struct tree *tree, const struct incoming_dir *dir);
 /* Calls FN for each name, until it fails. FN must not use the tree. */
 MUST_CHECK int incoming_list(struct tree *tree, const struct incoming_dir *dir,
 			     int (*fn)(void *arg, const char *name), void *arg);

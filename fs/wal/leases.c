@@ -34,7 +34,8 @@ static const unsigned timeouts_s[] = {
 struct pin {
 	struct leased_point file;   /* first; the leases share one reference */
 	struct engine_point *point; /* valid while LEASES > 0 */
-	bool portable, has_names;   /* as its file says, whose size must not change */
+	bool portable;              /* as its file says, whose size must not change */
+	uint64_t names;             /* likewise */
 	unsigned leases;            /* lock */
 };
 
@@ -161,10 +162,10 @@ static void free_pin(struct node *node)
 }
 
 /* Under the lock: finds a pin of the same state as POINT, or moves POINT into a new pin. */
-static int pin_for(struct leases *leases, struct engine_point **point, bool has_names,
+static int pin_for(struct leases *leases, struct engine_point **point, uint64_t names,
 		   struct pin **ret)
 {
-	CLEANUP(point_file_done) struct point_file file = {.has_names = has_names};
+	CLEANUP(point_file_done) struct point_file file = {.names = names};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	int r = describe(leases, *point, &file);
@@ -189,7 +190,7 @@ static int pin_for(struct leases *leases, struct engine_point **point, bool has_
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
 	pin->portable = file.portable;
-	pin->has_names = has_names;
+	pin->names = names;
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
 		free(pin);
@@ -256,7 +257,7 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 }
 
 /* Returns the point file with a reference, or NULL. */
-static int take(struct leases *leases, pid_t process, uint64_t lease, bool has_names,
+static int take(struct leases *leases, pid_t process, uint64_t lease, uint64_t names,
 		struct leased_point **ret)
 {
 	struct engine_point *point = NULL;
@@ -270,7 +271,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease, bool has_n
 	if (r == 0)
 		r = engine_point_take(fs_engine(leases->fs), ENGINE_PIN_BREAKABLE, &point);
 	if (r == 0)
-		r = pin_for(leases, &point, has_names, &pin);
+		r = pin_for(leases, &point, names, &pin);
 	if (pin) {
 		add_lease(leases, lease, process, pin);
 		node_ref(&pin->file.node, 1);
@@ -292,14 +293,14 @@ int leases_opendir(struct fs_request *request, struct opened *ret)
 }
 
 int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-		      bool has_names, struct listing *listing)
+		      uint64_t names, struct listing *listing)
 {
 	const pid_t process = process_of(request);
 	struct leased_point *point = join_walk(leases, process);
 	char name[POINT_FILE_NAME_SIZE];
 	struct entry entry;
 
-	int r = point ? 0 : take(leases, process, lease, has_names, &point);
+	int r = point ? 0 : take(leases, process, lease, names, &point);
 	if (r < 0 || !point)
 		return r;
 	r = fs_entry_of(request, point->node.id, &entry);
@@ -351,17 +352,25 @@ uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64
 	return id;
 }
 
-void leases_share(struct leases *leases, struct fs_request *request, const struct node *node)
+void leases_choose(struct leases *leases, struct fs_request *request, const struct node *node)
 {
 	const pid_t process = process_of(request);
 
 	pthread_mutex_lock(&leases->lock);
-	for (size_t i = leases->count; process && i-- > 0 && !lease_of(leases, process);) {
+	struct lease *own = lease_of(leases, process);
+	for (size_t i = leases->count; i-- > 0 && !(own && &own->pin->file.node == node);) {
 		struct lease *lease = &leases->all[i];
-		if (&lease->pin->file.node == node &&
-		    (!lease->reader || has_exited(lease->reader))) {
-			lease->reader = process;
-			lease->state = LEASE_COPYING;
+		if (&lease->pin->file.node != node)
+			continue;
+		if (own && lease->process == process) {
+			const struct lease newer = *own;
+			*own = *lease;
+			*lease = newer;
+			own->state = LEASE_COPYING;
+		} else if (!own && process && (!lease->reader || has_exited(lease->reader))) {
+			own = lease;
+			own->reader = process;
+			own->state = LEASE_COPYING;
 		}
 	}
 	pthread_mutex_unlock(&leases->lock);
@@ -425,7 +434,7 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
 	ret->portable = pin->portable;
-	ret->has_names = pin->has_names;
+	ret->names = pin->names;
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
 	pthread_mutex_unlock(&leases->lock);

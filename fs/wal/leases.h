@@ -38,7 +38,7 @@ int leases_opendir(struct fs_request *request, struct opened *ret);
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
  */
 MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-				 bool has_names, struct listing *listing);
+				 uint64_t names, struct listing *listing);
 /* Returns the node id of the leased point with this time, or 0. */
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
 /* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */
@@ -50,8 +50,11 @@ bool leases_next(struct leases *leases, uint64_t lease, uint32_t after,
 /* The length of SEGMENT (may be NULL) in that point, or UINT64_MAX if LEASE does not exist. */
 uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engine_segment *segment);
 
-/* A caller without a lease that opens the point file NODE shares its lease, as in `find | cpio`. */
-void leases_share(struct leases *leases, struct fs_request *request, const struct node *node);
+/*
+ * The caller copies the point file NODE, and from now on sees that point: also if it has listed again
+ * since, or if another process has listed for it, as in `find | cpio`.
+ */
+void leases_choose(struct leases *leases, struct fs_request *request, const struct node *node);
 /* Call when a file is opened. Returns the lease that its reads renew, or 0. */
 uint64_t leases_opened(struct leases *leases, struct fs_request *request);
 void leases_renew(struct leases *leases, uint64_t lease);

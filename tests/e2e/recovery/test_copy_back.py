@@ -271,12 +271,48 @@ def test_a_stray_file_is_refused(mnt):
     check_eq(os.stat(mnt / f"{DATA}/atoms/in").st_mode & 0o777, 0o711, "others cannot list the names, as in atoms/in")
 
 
-def test_a_collection_spares_atoms_whose_names_may_still_come(scene, spoilt, mnt):
-    shutil.rmtree(spoilt / DATA / "atoms/in")
+def test_one_missing_name_is_reported_until_it_is_given_up(scene, spoilt, mnt):
+    os.unlink(spoilt / DATA / "atoms/in/last2")
     copy(spoilt, mnt)
-    os.symlink(f"../{scene.root}", mnt / f"{DATA}/atoms/in/root")
-    protofs("gc", mnt, "--atoms")
-    check_eq(read(mnt / f"atoms/{scene.names['first1']}"), scene.atoms[scene.names["first1"]], "an atom")
+    check_eq(root_of(mnt), None, "the root")
+    check_in("12 names", problem(mnt), "the problem")
+    write(mnt / ".ctl/allow-data-loss", b"copy")
+    check_eq((problem(mnt), root_of(mnt)), (None, scene.root), "the problem and the root")
+
+
+@pytest.mark.parametrize("first", ["atoms/in/first1", ".log/*/*.index"])
+def test_a_lone_file_is_an_incomplete_copy(scene, mnt, first):
+    put_back(scene.last, mnt, min((scene.last / DATA).glob(first)).relative_to(scene.last))
+    mnt.remount()
+    check(problem(mnt), "the restore is incomplete")
+    copy(scene.last, mnt)
+    check_whole(scene, mnt)
+
+
+def test_a_collected_record_comes_back_only_as_a_new_atom():
+    with Store("--portable") as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
+        name, old = mnt / "atoms/in/a", f"{store.base}/copy/{DATA}/atoms/in/a"
+        write(name, b"old")
+        copy(mnt, f"{store.base}/copy")
+        protofs("flush", mnt)
+        mnt.remount()
+        os.unlink(name)
+        write(name, b"new")
+        protofs("gc", mnt, "--atoms", "--force")
+        run(["cp", "-a", old, mnt / f"{DATA}/atoms/in/"], ok=1)
+        check_in("was removed here", errors_text(mnt), "the refusal of its old link")
+        run(["cp", "--remove-destination", old, mnt / "atoms/in/"])
+        check_eq(read(name), b"old", "the record, put back as the guide says")
+
+
+def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
+    with Store("--portable") as store, store.mount() as mnt:
+        write(mnt / "atoms/in/a", b"a")
+        point = next(name for name in os.listdir(mnt / DATA) if name.startswith(".point-"))
+        os.unlink(mnt / "atoms/in/a")
+        check(point not in os.listdir(mnt / DATA), "the second listing has a new point")
+        check_in('"names": 1', read_text(mnt / f"{DATA}/{point}"), "the first point")
+        check_eq(os.listdir(mnt / f"{DATA}/atoms/in"), ["a"], "its names")
 
 
 def test_a_restored_client_segment_with_an_ordered_uuid_is_copied(mnt):
