@@ -3,10 +3,9 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 
-#include "codec/text.h"
+#include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
@@ -51,17 +50,10 @@ int names_lookup(struct fs_request *request, const char *name, struct entry *ret
 
 int names_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
 {
-	CLEANUP(buf_done) struct buf target = {.max = PATH_MAX + 1};
 	struct entry entry = {0};
 
 	int r = names_lookup(request, name, &entry);
-	if (r == 0)
-		r = tree_readlink(tree_of(request), inode_of(entry.id), &target);
-	if (r == 0)
-		r = buf_append(&target, "", 1);
-	if (r < 0)
-		return r;
-	return text_parse_pointer((const char *)target.data, ret) < 0 ? -EINVAL : 0;
+	return r < 0 ? r : name_scan_target(tree_of(request), inode_of(entry.id), ret);
 }
 
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
