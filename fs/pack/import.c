@@ -450,8 +450,8 @@ static int fill_newest(struct import *import, const struct import_target *target
 		point_file_done(&file);
 		r = read_point(target->tree, import->points.items[i].time_ns, &file);
 	}
-	if (r == -EINVAL)
-		return 0; /* nothing tells what is missing */
+	if (r == -EINVAL) /* nothing tells what is missing, so keep what was appended */
+		return engine_sync_for(target->engine, target->caller, err);
 	for (size_t i = 0; r == 0 && i < file.count; i++) {
 		struct reterr why;
 		r = assemble_with_loss(target, &file.segments[i].uuid, file.segments[i].length,
