@@ -414,8 +414,11 @@ static int clear(struct import *import, struct tree *tree)
 	record.point_ns = 0;
 	r = import_record_save(tree, &record);
 	import->points = (struct points){0};
-	if (cleared == 0)
-		set_problem(import, &(struct reterr){0});
+	struct reterr problem = {0};
+	if (cleared < 0) /* what is left counts as an incomplete copy */
+		(void)reterr_set(&problem, cleared, "cannot delete the files that it has left: %s",
+				 strerror(-cleared));
+	set_problem(import, &problem);
 	return cleared < 0 ? cleared : r;
 }
 
