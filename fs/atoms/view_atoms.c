@@ -26,6 +26,7 @@
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
 #include "fs/core/files/xattr.h"
+#include "fs/core/portable.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_access.h"
 
@@ -148,7 +149,10 @@ static int refuse_write(struct fs_request *request)
 {
 	return reterr_set(&request->err, -EROFS,
 			  "atoms are immutable: to write to a name in atoms/in again, remove the "
-			  "name first. To bring back a copy of a mount, use `protofs restore`");
+			  "name first%s",
+			  fs_is_portable(request->fs)
+				  ? ""
+				  : ". To bring back a copy of a mount, use `protofs restore`");
 }
 
 /* A tool that copies a private file into atoms/in sets its mode after the close, and must not fail. */
