@@ -12,6 +12,7 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import functools
 import json
 import os
 import random
@@ -703,13 +704,20 @@ class _Hash128(ctypes.Structure):
     _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
 
 
+@functools.cache
+def _xxhash(name, result):
+    """protofs itself needs the library, so it is there."""
+    return ctypes.PYFUNCTYPE(result, ctypes.c_char_p, ctypes.c_size_t)((name, ctypes.CDLL("libxxhash.so.0")))
+
+
 def xxh3(data):
-    """XXH3-128 in hex, as `xxh128sum` prints it. protofs itself needs the library, so it is there."""
-    library = ctypes.CDLL("libxxhash.so.0")
-    library.XXH3_128bits.restype = _Hash128
-    library.XXH3_128bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
-    value = library.XXH3_128bits(bytes(data), len(data))
+    """XXH3-128 in hex, as `xxh128sum` prints it."""
+    value = _xxhash("XXH3_128bits", _Hash128)(bytes(data), len(data))
     return f"{value.high:016x}{value.low:016x}"
+
+
+def xxh3_64(data):
+    return _xxhash("XXH3_64bits", ctypes.c_uint64)(bytes(data), len(data))
 
 
 # ---- Files ---------------------------------------------------------------------------------------

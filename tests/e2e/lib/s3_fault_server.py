@@ -37,6 +37,7 @@ import datetime
 import email.utils
 import fnmatch
 import hashlib
+import itertools
 import json
 import random
 import re
@@ -57,6 +58,7 @@ HEADER_MAX = 64 << 10
 BODY_MAX = 128 << 20
 SKEW_MAX_S = 900
 SENT_AT_ONCE = 64 << 10
+is_plain = re.compile("[a-z0-9/-]*").fullmatch  # needs no escaping
 
 Request = namedtuple("Request", "method path query params headers body bucket key kind")
 
@@ -285,6 +287,12 @@ class FaultServer:
                     sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             with contextlib.suppress(OSError):
                 sock.close()
+
+    def entries(self, objects, prefix, after):
+        """Yields the key, size and ETag of the objects that a listing shows, in its order."""
+        for key in sorted((k for k in objects if k.startswith(prefix) and k + self.sort_suffix > after),
+                          key=lambda k: (k + self.sort_suffix).encode("utf-8", "surrogateescape")):
+            yield key, len(objects[key].data), objects[key].etag
 
     def now(self):
         return time.time() + self.clock_offset_s
@@ -664,18 +672,16 @@ def list_objects(server, request, objects):
     if params.get("list-type") != "2":
         raise Refused(501, "NotImplemented", "only version 2 of listings")
     prefix, after = params.get("prefix", ""), params.get("continuation-token", params.get("start-after", ""))
-    names = sorted((k for k in objects if k.startswith(prefix) and k + server.sort_suffix > after),
-                   key=lambda k: (k + server.sort_suffix).encode("utf-8", "surrogateescape"))
-    most = min(server.page_max, int(params.get("max-keys", 1000)))
-    page, more = names[:most], len(names) > most
-    return Answer(200, listing([(n, len(objects[n].data), objects[n].etag) for n in page], prefix,
-                               page[-1] + server.sort_suffix if more and page else None, params.get("encoding-type") == "url").encode())
+    entries = server.entries(objects, prefix, after)
+    page = list(itertools.islice(entries, min(server.page_max, int(params.get("max-keys", 1000)))))
+    token = page[-1][0] + server.sort_suffix if page and next(entries, None) else None
+    return Answer(200, listing(page, prefix, token, params.get("encoding-type") == "url").encode())
 
 
 def listing(entries, prefix="", next_token=None, encoded=True, truncated=None):
     """A ListBucketResult of ENTRIES (key, size, etag). Any of it may be nonsense."""
     def name(key):
-        return escape(s3_wire.quote(key, safe="-_.~/") if encoded else key)
+        return key if is_plain(key) else escape(s3_wire.quote(key, safe="-_.~/") if encoded else key)
     text = "".join(f"<Contents><Key>{name(key)}</Key><LastModified>2026-01-02T03:04:05.000Z</LastModified>"
                    f"<ETag>&quot;{escape(etag)}&quot;</ETag><Size>{size}</Size><StorageClass>STANDARD</StorageClass>"
                    "</Contents>" for key, size, etag in entries)
