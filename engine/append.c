@@ -639,7 +639,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 	if (segment->length == 0)
 		return true;
 	if (segment->length >= max || size > max - segment->length) {
-		segment->full = true;
+		segment_set_full(segment);
 		return false;
 	}
 	return true;
@@ -683,7 +683,7 @@ void engine_roll(struct engine *e, enum engine_class class)
 		return;
 	segment_lock(segment);
 	if (segment->length > 0)
-		segment->full = true;
+		segment_set_full(segment);
 	segment_unlock(segment);
 }
 
@@ -775,7 +775,7 @@ void engine_segment_end(struct engine *e, struct engine_segment *segment)
 {
 	(void)e;
 	segment_lock(segment);
-	segment->full = true;
+	segment_set_full(segment);
 	segment_unlock(segment);
 }
 
@@ -843,7 +843,7 @@ static int append_streamed(struct engine *e, enum engine_class class, uint8_t fo
 	r = append_pieces(segment, format, size, read, arg);
 	/* Nothing can follow an incomplete frame, so the segment ends. */
 	if (r < 0 && segment->length > offset)
-		segment->full = true;
+		segment_set_full(segment);
 	segment_release(segment, SEGMENT_APPENDING);
 	struct uuid uuid = segment->uuid;
 	segment_unlock(segment);

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "engine/changes.h"
 #include "engine/core.h"
 
 struct lengths {
@@ -64,18 +65,36 @@ static int wait_for(struct remote_keeper *keeper, const struct lengths *lengths,
 	return keeper->ops->wait_bytes(keeper, lengths->items, lengths->count, caller, err);
 }
 
-/* Collects all appended bytes that are not yet durable remotely. */
-static int collect_all(struct engine *e, struct remote_keeper *keeper, struct lengths *lengths)
+struct collection {
+	struct engine *engine;
+	struct remote_keeper *keeper;
+	struct lengths *lengths;
+};
+
+static int collect_one(void *arg, uint32_t number, const struct uuid *uuid)
+{
+	const struct collection *c = arg;
+	struct engine_segment *segment = engine_segment_at(c->engine, number);
+	struct remote_length length;
+
+	if (!segment || !length_of(segment, UINT64_MAX, &length) ||
+	    c->keeper->ops->safe_length(c->keeper, uuid) >= length.length)
+		return 0;
+	return lengths_add(c->lengths, &length);
+}
+
+/* Collects the bytes that were appended since *CURSOR, and are not yet durable remotely. */
+static int collect_since(struct collection *c, uint64_t *cursor)
 {
 	struct engine_segment *segment;
-	int r = 0;
 
-	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
-	     number = segment->number) {
-		struct remote_length length;
-		if (length_of(segment, UINT64_MAX, &length) &&
-		    keeper->ops->safe_length(keeper, &segment->uuid) < length.length)
-			r = lengths_add(lengths, &length);
+	int r = engine_changes(c->engine, cursor, collect_one, c);
+	if (r != -ESTALE)
+		return r;
+	r = 0;
+	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(c->engine, number));) {
+		number = segment->number;
+		r = collect_one(c, number, &segment->uuid);
 	}
 	return r;
 }
@@ -84,18 +103,26 @@ int barrier_sync(struct engine *e, struct remote_keeper *keeper, const struct re
 		 struct reterr *err)
 {
 	CLEANUP(lengths_done) struct lengths lengths = {0};
+	uint64_t cursor = atomic_load(&e->keeper_cursor);
 
-	int r = collect_all(e, keeper, &lengths);
+	int r = collect_since(&(struct collection){e, keeper, &lengths}, &cursor);
 	if (r < 0)
 		return r;
 	announce(keeper, &lengths);
 	r = commit_all(e, err);
-	return r < 0 ? r : wait_for(keeper, &lengths, caller, err);
+	if (r == 0)
+		r = wait_for(keeper, &lengths, caller, err);
+	if (r == 0 && keeper == atomic_load(&e->keeper))
+		atomic_store(&e->keeper_cursor, cursor);
+	if (keeper != atomic_load(&e->keeper)) /* that store may have undone the reset */
+		atomic_store(&e->keeper_cursor, 0);
+	return r;
 }
 
 void engine_set_keeper(struct engine *e, struct remote_keeper *keeper)
 {
 	atomic_store(&e->keeper, keeper);
+	atomic_store(&e->keeper_cursor, 0);
 }
 
 uint64_t engine_barrier_block_size(struct engine *e)

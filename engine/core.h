@@ -14,6 +14,7 @@
 #include "base/invariant.h"
 #include "engine/append.h"
 #include "engine/background.h"
+#include "engine/change_log.h"
 #include "engine/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -132,6 +133,7 @@ struct engine_segment {
 	uint64_t sealed;
 	uint64_t created_ns, modified_ns;
 	uint64_t born_root;
+	struct segment_totals totals; /* its share of those in the change log */
 	/* recover_roots.c: required length, and by which root (0: catalogue) */
 	uint64_t needed, needed_by;
 	uint64_t writers_gone_ms; /* when the last writer left, or the last append came */
@@ -192,6 +194,7 @@ struct engine {
 	/* Each has one lock, which only its own file takes. */
 	struct current_segments current;
 	struct segment_table table;
+	struct change_log changes;
 	struct points points;
 	struct open_files files;
 	struct publisher publisher;
@@ -210,6 +213,7 @@ struct engine {
 	/* Atomic. */
 	struct frame_marks frame_marks;
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
+	atomic_uint_least64_t keeper_cursor;    /* the remote has all changes before it */
 	struct space_flags space;
 	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */

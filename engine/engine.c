@@ -123,6 +123,7 @@ static void init_locks(struct engine *e)
 	current_segments_init(&e->current);
 	(void)pthread_rwlock_init(&e->quota.lock, NULL);
 	segment_table_init(&e->table);
+	change_log_init(&e->changes);
 	points_init(&e->points);
 	open_files_init(&e->files);
 	publisher_init(&e->publisher);
@@ -147,6 +148,7 @@ static void destroy(struct engine *e)
 	pool_free(e->pool);
 	current_segments_done(&e->current);
 	(void)pthread_rwlock_destroy(&e->quota.lock);
+	change_log_done(&e->changes);
 	points_done(&e->points);
 	publisher_done(&e->publisher);
 	background_done(&e->background);
@@ -459,25 +461,6 @@ int engine_close(struct engine *e, struct reterr *err)
 
 /* ---- Statistics ------------------------------------------------------------------------------ */
 
-static void sum_segments(struct engine *e, struct engine_stats *stats)
-{
-	struct engine_segment *segment;
-
-	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
-	     number = segment->number) {
-		segment_lock(segment);
-		if (segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE) {
-			stats->segments++;
-			stats->bytes_stored += segment->length;
-			stats->bytes_pending += segment->length - segment->durable;
-			stats->bytes_remote += segment->remote;
-			stats->segments_remote += segment->remote > 0;
-			stats->open_parts += segment->wal != NULL;
-		}
-		segment_unlock(segment);
-	}
-}
-
 void engine_stats(struct engine *e, struct engine_stats *ret)
 {
 	struct disk_space space = {0};
@@ -504,7 +487,7 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 		.errors = atomic_load(&e->counters.errors),
 		.buffer_bytes = pool_bytes(e->pool),
 	};
-	sum_segments(e, ret);
+	change_log_stats(e, ret);
 	engine_root_range(e, &ret->roots_first, &ret->roots_last);
 	page_cache_stats(e->cache, &ret->cache_hits, &ret->cache_misses, &ret->cache_bytes);
 	if (e->disk->ops->space(e->disk, &space) == 0) {

@@ -209,6 +209,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 		return 0;
 	segment_lock(segment);
 	segment->remote += part->end - part->start;
+	change_log_count(segment);
 	segment_unlock(segment);
 	atomic_fetch_add(&e->counters.parts_evicted, 1);
 	return 0;

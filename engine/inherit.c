@@ -146,6 +146,7 @@ static uint64_t set_length(struct engine_segment *segment, uint64_t length)
 	segment->parts[0]->end = length;
 	segment->length = segment->durable = segment->sealed = segment->remote = length;
 	segment->frames_end = length;
+	change_log_note(segment);
 	segment->modified_ns = e->clock->wall_ns(e->clock);
 	segment_unlock(segment);
 	return before;

@@ -82,6 +82,7 @@ static int push_listed(struct engine_segment *segment, const struct part_list *l
 		part_unref(segment->parts[--segment->part_count]);
 	if (r == 0)
 		segment->remote = remote;
+	change_log_count(segment);
 	return r;
 }
 

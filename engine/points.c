@@ -84,6 +84,7 @@ bool points_retire(struct engine_segment *segment)
 	segment_lock(segment);
 	const bool pinned = segment->durable > 0 && is_pinned(segment);
 	atomic_store(&segment->retired, e->points.taken + 1);
+	change_log_note(segment);
 	segment_unlock(segment);
 	if (pinned) {
 		segment->retired_next = e->points.retired;
@@ -263,8 +264,11 @@ static uint64_t current_length(const struct point *point, struct engine_segment 
 
 static int freeze_lengths(struct point *point)
 {
-	for (uint32_t number = 1; number <= point->public.last; number++) {
-		struct engine_segment *segment = segment_at_number(point->engine, number);
+	struct engine_segment *segment;
+
+	for (uint32_t number = 0; number < point->public.last &&
+				  (segment = segment_next_readable(point->engine, number));
+	     number = segment->number) {
 		const uint64_t length = current_length(point, segment);
 		if (length == 0)
 			continue;
@@ -325,11 +329,19 @@ bool engine_point_is_broken(const struct engine_point *handle)
 	return atomic_load(&((const struct point *)handle)->broken);
 }
 
-static int compare_number(const void *number, const void *position)
+/* The first frozen position above segment number AFTER, or NULL. */
+static const struct engine_position *frozen_after(const struct point *point, uint32_t after)
 {
-	const uint32_t a = *(const uint32_t *)number;
-	const uint32_t b = ((const struct engine_position *)position)->segment->number;
-	return (a > b) - (a < b);
+	size_t low = 0, high = point->count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+		if (engine_segment_number(point->positions[middle].segment) <= after)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low < point->count ? &point->positions[low] : NULL;
 }
 
 bool engine_point_at(const struct engine_point *handle, uint32_t number,
@@ -344,30 +356,30 @@ bool engine_point_at(const struct engine_point *handle, uint32_t number,
 		ret->length = current_length(point, ret->segment);
 		return ret->length > 0;
 	}
-	if (point->count == 0)
+	const struct engine_position *found = frozen_after(point, number - 1);
+	if (!found || engine_segment_number(found->segment) != number)
 		return false;
-	const struct engine_position *found =
-		bsearch(&number, point->positions, point->count, sizeof(*found), compare_number);
-	if (found)
-		*ret = *found;
-	return found != NULL;
+	*ret = *found;
+	return true;
 }
 
 bool engine_point_next(const struct engine_point *handle, uint32_t after,
 		       struct engine_position *ret)
 {
 	const struct point *point = (const struct point *)handle;
+	const struct engine_segment *segment;
 
-	while (point->engine && after < handle->last) {
-		/* Skip removed segments, unless their lengths are frozen. */
-		if (point->pin == ENGINE_PIN_UPLOAD) {
-			const struct engine_segment *next =
-				segment_next_readable(point->engine, after);
-			if (!next)
-				break;
-			after = next->number - 1;
-		}
-		if (engine_point_at(handle, ++after, ret))
+	if (!point->engine)
+		return false;
+	if (point->pin != ENGINE_PIN_UPLOAD) {
+		const struct engine_position *found = frozen_after(point, after);
+		if (found)
+			*ret = *found;
+		return found != NULL;
+	}
+	while (after < handle->last && (segment = segment_next_readable(point->engine, after))) {
+		after = segment->number;
+		if (engine_point_at(handle, after, ret))
 			return true;
 	}
 	return false;

@@ -66,8 +66,17 @@ void segment_enter(struct engine_segment *segment, enum segment_state state)
 	if (is_shown(segment->state) != is_shown(state))
 		note_change(segment, state);
 	segment->state = state;
+	change_log_note(segment);
 	if (state == SEGMENT_REMOVED)
 		(void)atomic_fetch_add(&segment->engine->counters.segments_removed, 1);
+}
+
+void segment_set_full(struct engine_segment *segment)
+{
+	if (segment->full || segment->state == SEGMENT_REMOVED)
+		return;
+	segment->full = true;
+	change_log_note(segment);
 }
 
 enum engine_segment_state segment_public_state(const struct engine_segment *segment)

@@ -107,6 +107,8 @@ enum segment_claim {
  * DAMAGED except to REMOVED, are ignored.
  */
 void segment_enter(struct engine_segment *segment, enum segment_state state);
+/* SEGMENT takes no more atoms, so it is final once it is sealed. */
+void segment_set_full(struct engine_segment *segment);
 /* The state as engine.h exposes it. */
 enum engine_segment_state segment_public_state(const struct engine_segment *segment);
 

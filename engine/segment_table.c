@@ -139,6 +139,9 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 			      present_bit(number));
 	if (number > atomic_load(&e->table.number_last))
 		atomic_store(&e->table.number_last, number);
+	segment_lock(segment);
+	change_log_note(segment);
+	segment_unlock(segment);
 	*ret = segment;
 	return 0;
 }
@@ -237,6 +240,17 @@ unsigned segment_open_count(struct engine *e)
 	const unsigned count = e->table.open_count;
 	(void)pthread_mutex_unlock(&e->table.lock);
 	return count;
+}
+
+void segment_each_open(struct engine *e, segment_visit_fn *visit, void *arg)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	for (struct engine_segment *s = e->table.open_list; s; s = s->open_next) {
+		segment_lock(s);
+		visit(arg, s);
+		segment_unlock(s);
+	}
+	(void)pthread_mutex_unlock(&e->table.lock);
 }
 
 size_t segment_open_list(struct engine *e, struct engine_segment ***ret)

@@ -54,6 +54,9 @@ void segment_list_open(struct engine_segment *segment);
 void segment_unlist_open(struct engine_segment *segment);
 /* A malloc'ed copy of that list, newest first; returns its length. RET is NULL without memory. */
 size_t segment_open_list(struct engine *e, struct engine_segment ***ret);
+/* Calls VISIT for each of them, with the table and the segment locked. */
+typedef void segment_visit_fn(void *arg, struct engine_segment *segment);
+void segment_each_open(struct engine *e, segment_visit_fn *visit, void *arg);
 unsigned segment_open_count(struct engine *e);
 
 #endif

@@ -10,6 +10,7 @@
 #ifndef PROTOFS_SEGMENT_SOURCE_H
 #define PROTOFS_SEGMENT_SOURCE_H
 
+#include <errno.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -81,6 +82,8 @@ struct segment_source;
 typedef void segment_source_changed_fn(void *arg);
 /* A negative return ends the walk with that value. */
 typedef int segment_source_record_fn(void *arg, const void *record, size_t size);
+/* Called without locks held. A negative return, which must not be -ESTALE, ends the walk. */
+typedef int segment_source_change_fn(void *arg, uint32_t number, const struct uuid *uuid);
 
 struct segment_source_ops {
 	/* The newest root. Any later NEXT shows its dependencies as durable. */
@@ -105,6 +108,9 @@ struct segment_source_ops {
 	bool (*removed)(struct segment_source *source, const struct uuid *uuid);
 	/* A counter of removals, for change detection. */
 	uint64_t (*removals)(struct segment_source *source);
+	/* See segment_source_changes(). May be NULL. */
+	int (*changes)(struct segment_source *source, uint64_t *cursor,
+		       segment_source_change_fn *fn, void *arg);
 
 	/*
 	 * Reads verified bytes; short only at the end of the segment. Only bytes below DURABLE are
@@ -217,5 +223,17 @@ struct segment_source_ops {
 struct segment_source {
 	const struct segment_source_ops *ops;
 };
+
+/*
+ * Calls FN once, by rising number, for each segment that may have been created, have grown, become
+ * final or been removed since *CURSOR, and advances the cursor.
+ * -ESTALE  *CURSOR is 0 or too old. It is advanced, and the caller visits all segments with NEXT.
+ * Any other error leaves the cursor unchanged.
+ */
+MUST_CHECK static inline int segment_source_changes(struct segment_source *source, uint64_t *cursor,
+						    segment_source_change_fn *fn, void *arg)
+{
+	return source->ops->changes ? source->ops->changes(source, cursor, fn, arg) : -ESTALE;
+}
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/changes.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
@@ -152,6 +153,12 @@ static bool source_removed(struct segment_source *source, const struct uuid *uui
 static uint64_t source_removals(struct segment_source *source)
 {
 	return engine_segments_removed(engine_of(source));
+}
+
+static int source_changes(struct segment_source *source, uint64_t *cursor,
+			  segment_source_change_fn *fn, void *arg)
+{
+	return engine_changes(engine_of(source), cursor, fn, arg);
 }
 
 static int no_segment(const struct uuid *uuid, struct reterr *err)
@@ -461,6 +468,7 @@ static const struct segment_source_ops source_ops = {
 	.find = source_find,
 	.removed = source_removed,
 	.removals = source_removals,
+	.changes = source_changes,
 	.read = source_read,
 	.read_own = source_read_own,
 	.read_local = source_read_local,

@@ -1,0 +1,138 @@
+/* The change feed (changes.h), and the totals of engine_stats(). */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "engine/changes.h"
+#include "engine/core.h"
+
+void change_log_init(struct change_log *log)
+{
+	(void)pthread_mutex_init(&log->lock, NULL);
+	log->next = 1;
+}
+
+void change_log_done(struct change_log *log)
+{
+	(void)pthread_mutex_destroy(&log->lock);
+}
+
+/* ---- Totals --------------------------------------------------------------------------------- */
+
+void change_log_count(struct engine_segment *segment)
+{
+	struct change_log *log = &segment->engine->changes;
+	const struct segment_totals old = segment->totals;
+	struct segment_totals now = {0};
+
+	if (!segment_is_removed(segment) &&
+	    segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE)
+		now = (struct segment_totals){.segments = 1,
+					      .segments_remote = segment->remote > 0,
+					      .bytes = segment->length,
+					      .bytes_remote = segment->remote};
+	segment->totals = now;
+	(void)pthread_mutex_lock(&log->lock);
+	log->totals.segments += now.segments - old.segments;
+	log->totals.segments_remote += now.segments_remote - old.segments_remote;
+	log->totals.bytes += now.bytes - old.bytes;
+	log->totals.bytes_remote += now.bytes_remote - old.bytes_remote;
+	(void)pthread_mutex_unlock(&log->lock);
+}
+
+static void count_open(void *arg, struct engine_segment *segment)
+{
+	struct engine_stats *stats = arg;
+
+	change_log_count(segment);
+	if (segment_is_removed(segment))
+		return;
+	stats->bytes_pending += segment->length - segment->durable;
+	stats->open_parts += segment->wal != NULL;
+}
+
+void change_log_stats(struct engine *e, struct engine_stats *stats)
+{
+	segment_each_open(e, count_open, stats);
+	(void)pthread_mutex_lock(&e->changes.lock);
+	stats->segments = e->changes.totals.segments;
+	stats->segments_remote = e->changes.totals.segments_remote;
+	stats->bytes_stored = e->changes.totals.bytes;
+	stats->bytes_remote = e->changes.totals.bytes_remote;
+	(void)pthread_mutex_unlock(&e->changes.lock);
+}
+
+/* ---- The feed ------------------------------------------------------------------------------- */
+
+static struct segment_change change_of(const struct engine_segment *segment)
+{
+	return (struct segment_change){segment->number, segment->uuid};
+}
+
+void change_log_note(struct engine_segment *segment)
+{
+	struct change_log *log = &segment->engine->changes;
+
+	change_log_count(segment);
+	(void)pthread_mutex_lock(&log->lock);
+	log->ring[log->next++ % CHANGE_LOG_SIZE] = change_of(segment);
+	(void)pthread_mutex_unlock(&log->lock);
+}
+
+struct changes {
+	struct segment_change *items;
+	size_t count, capacity;
+	int result;
+};
+
+static void add_change(struct changes *changes, struct segment_change change)
+{
+	if (changes->result == 0)
+		changes->result = array_reserve(&changes->items, &changes->capacity,
+						changes->count + 1, sizeof(change));
+	if (changes->result == 0)
+		changes->items[changes->count++] = change;
+}
+
+static void add_open(void *changes, struct engine_segment *segment)
+{
+	add_change(changes, change_of(segment));
+}
+
+/* Returns the position after the last change. */
+static uint64_t add_logged(struct changes *changes, struct change_log *log, uint64_t from)
+{
+	(void)pthread_mutex_lock(&log->lock);
+	const uint64_t next = log->next;
+	if (from == 0 || next - from > CHANGE_LOG_SIZE)
+		changes->result = -ESTALE;
+	for (; changes->result == 0 && from < next; from++)
+		add_change(changes, log->ring[from % CHANGE_LOG_SIZE]);
+	(void)pthread_mutex_unlock(&log->lock);
+	return next;
+}
+
+static int compare_changes(const void *a, const void *b)
+{
+	const struct segment_change *x = a, *y = b;
+	return (x->number > y->number) - (x->number < y->number);
+}
+
+int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn, void *arg)
+{
+	struct changes changes = {0};
+
+	/* In this order: a segment is logged before it leaves the open list. */
+	segment_each_open(e, add_open, &changes);
+	const uint64_t next = add_logged(&changes, &e->changes, *cursor);
+	int r = changes.result;
+	if (changes.count > 1)
+		qsort(changes.items, changes.count, sizeof(*changes.items), compare_changes);
+	for (size_t i = 0; r >= 0 && i < changes.count; i++)
+		if (i == 0 || changes.items[i].number != changes.items[i - 1].number)
+			r = fn(arg, changes.items[i].number, &changes.items[i].uuid);
+	if (r >= 0 || r == -ESTALE)
+		*cursor = next;
+	free(changes.items);
+	return r < 0 ? r : 0;
+}

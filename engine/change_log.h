@@ -1,0 +1,42 @@
+/*
+ * The recent changes of segments, and totals over all of them. Appends and commits record nothing:
+ * they change only segments in the open list, which readers of the log visit too.
+ */
+#ifndef PROTOFS_ENGINE_CHANGE_LOG_H
+#define PROTOFS_ENGINE_CHANGE_LOG_H
+
+#include <pthread.h>
+
+#include "engine/engine.h"
+
+enum { CHANGE_LOG_SIZE = 4096 };
+
+struct segment_change {
+	uint32_t number;
+	struct uuid uuid;
+};
+
+/* Of one segment, or of all. Removed and volatile ones count for nothing. */
+struct segment_totals {
+	uint32_t segments, segments_remote;
+	uint64_t bytes, bytes_remote;
+};
+
+struct change_log {
+	pthread_mutex_t lock; /* of all below */
+	uint64_t next;        /* the position of the next change, from 1 */
+	struct segment_change ring[CHANGE_LOG_SIZE];
+	struct segment_totals totals;
+};
+
+void change_log_init(struct change_log *log);
+void change_log_done(struct change_log *log);
+
+/* Segment locked: records any change of its state or length, other than an append or a commit. */
+void change_log_note(struct engine_segment *segment);
+/* Segment locked: only updates the totals. */
+void change_log_count(struct engine_segment *segment);
+/* Fills the fields of STATS that are sums over segments. No lock held. */
+void change_log_stats(struct engine *e, struct engine_stats *stats);
+
+#endif
