@@ -164,7 +164,7 @@ MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 {
 	qsort(rollback->exempt, rollback->exempt_count, sizeof(*rollback->exempt), compare_inodes);
 	rollback->seq = log_last_seq(rollback->tree->log) + 1;
-	int r = run_write_start(&rollback->writer, rollback->tree->index);
+	int r = run_write_start(&rollback->writer, rollback->tree->index, 0);
 	if (r == 0)
 		r = index_versions(rollback->tree->index, revert_version, rollback);
 	if (r == 0)

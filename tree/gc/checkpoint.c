@@ -178,17 +178,18 @@ MUST_CHECK static int write_version(struct run_writer *writer, struct filter *fi
 	return r < 0 ? r : run_write(writer, version);
 }
 
-MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, bool all,
+MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, unsigned count,
 				   struct relocation *relocation, struct run **ret)
 {
 	struct run_writer writer;
 	struct version version;
 	struct filter filter;
 
-	int r = filter_start(&filter, gc->read_points, gc->read_point_count, all);
+	int r = filter_start(&filter, gc->read_points, gc->read_point_count,
+			     count == gc->index->run_set->count);
 	if (r < 0)
 		return r;
-	r = run_write_start(&writer, gc->index);
+	r = run_write_start(&writer, gc->index, count);
 	if (r == 0)
 		r = merge_start(merge);
 	while (r == 0 && (r = merge_next(merge, &version)) == 1)
@@ -219,7 +220,7 @@ MUST_CHECK static int compact(struct collector *gc, unsigned count, struct reloc
 		merge.inputs[merge.count++] = &runs[started].base;
 	}
 	if (r == 0)
-		r = write_merged(gc, &merge, count == gc->index->run_set->count, relocation, ret);
+		r = write_merged(gc, &merge, count, relocation, ret);
 	while (started > 0)
 		run_iterator_done(&runs[--started]);
 	return r;

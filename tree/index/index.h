@@ -33,6 +33,8 @@ static inline bool key_is_file(struct key key)
 	return key_type(key) == ITEM_INODE && key.object != 0 && !tree_is_root(key.object);
 }
 
+#define KEY_LAST ((struct key){.object = TREE_INODE_MAX, .sub = UINT64_MAX})
+
 enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */
 
 struct tree_index {
@@ -117,6 +119,9 @@ MUST_CHECK int index_get(struct tree_index *index, struct key key, struct item_c
 typedef bool item_fn(void *arg, const struct item *item);
 /* Scans the items that share the object and type of FROM, starting at FROM. */
 MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
+/* Scans the items in [FROM, TO], and passes no tombstone beyond. */
+MUST_CHECK int index_range(struct tree_index *index, struct key from, struct key to, item_fn *fn,
+			   void *arg);
 /* Scans all items, except those of deleted inodes. */
 MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
 /* Scans all items from those of OBJECT on, including what deleted inodes have left. */
@@ -143,6 +148,16 @@ size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, 
 typedef int version_fn(void *arg, const struct version *version);
 /* Scans all stored versions. A concurrent compaction can make it repeat those of the current key. */
 MUST_CHECK int index_versions(struct tree_index *index, version_fn *fn, void *arg);
+MUST_CHECK int index_versions_from(struct tree_index *index, struct key from, version_fn *fn,
+				   void *arg);
+/* Likewise for the versions of SELECTION. Reads only the blocks that may have some. */
+MUST_CHECK int index_select(struct tree_index *index, const struct selection *selection,
+			    version_fn *fn, void *arg);
+/*
+ * changes.c. Likewise for all versions of the keys that were written after transaction AFTER, and of
+ * the items of the inodes that were deleted since. The cost depends on these, not on the index.
+ */
+MUST_CHECK int index_changes(struct tree_index *index, uint64_t after, version_fn *fn, void *arg);
 bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
 bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
 
@@ -204,13 +219,17 @@ struct run_writer {
 	struct tree_index *index;
 	struct engine_segment *copies[2];
 	struct run_handle name;
-	struct buf block, block_index;
+	struct buf block, summaries, block_index;
 	struct key last;
-	struct segment_ref *refs; /* by segment number */
+	uint64_t newest, newest_below; /* see struct run */
+	uint64_t paced;                /* the length at the last wait for the upload */
+	struct segment_ref *refs;      /* by segment number */
 	size_t ref_capacity;
 };
 
-MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *index);
+/* The run will replace the newest REPLACED runs. The run set must not change meanwhile. */
+MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *index,
+			       unsigned replaced);
 /* Versions must arrive in sorted order. */
 MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
 /* Makes the run durable, but not the data to which it points. RET is NULL for an empty run. */

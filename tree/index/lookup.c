@@ -114,9 +114,10 @@ struct batch {
 	struct tree_index *index, *contents;
 	struct key from, to; /* inclusive */
 	uint64_t at;
-	version_fn *every;        /* if not NULL, it receives all versions, and AT is ignored */
-	uint64_t skipped;         /* tombstones, in all batches so far */
-	struct buf items, frozen; /* copied from the memtables */
+	version_fn *every; /* if not NULL, it receives all versions, and AT is ignored */
+	const struct selection *selection; /* if not NULL, it restricts those versions */
+	uint64_t skipped;                  /* tombstones, in all batches so far */
+	struct buf items, frozen;          /* copied from the memtables */
 	struct run_set *set;
 };
 
@@ -171,7 +172,8 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 			break;
 		if (batch->every) {
 			*next = key;
-			r = batch->every(arg, &version);
+			if (!batch->selection || selection_has(batch->selection, &version))
+				r = batch->every(arg, &version);
 			continue;
 		}
 		if (version.seq > batch->at || key_compare(key, *next) < 0)
@@ -187,20 +189,27 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_fn *fn, void *arg)
 {
 	const struct version_key from = {.key = batch->from, .seq = UINT64_MAX};
+	struct selection selection = batch->selection ? *batch->selection : (struct selection){0};
+	const struct tree_index *index = batch->index;
 	struct run_iterator runs[RUNS_MAX];
 	struct bytes_iterator items, frozen;
 	struct merge merge = {.inputs = {&items.base, &frozen.base}, .count = 2};
 	unsigned count = 0;
 	int r = 0;
 
+	selection.from = batch->from;
+	selection.to = batch->to;
 	bytes_iterator_start(&items, (struct slice){batch->items.data, batch->items.size});
 	bytes_iterator_start(&frozen, (struct slice){batch->frozen.data, batch->frozen.size});
 	for (unsigned i = 0; r == 0 && i < batch->set->count; i++) {
 		struct run *run = batch->set->runs[i];
-		if (!run_reaches(run, batch->from, batch->to))
+		if (!run_reaches(run, batch->from, batch->to) ||
+		    (batch->selection && atomic_load(&run->newest) <= selection.after))
 			continue;
-		r = run_iterator_start(&runs[count], batch->index->engine, batch->index->blocks,
-				       run, &from);
+		r = batch->selection ? run_iterator_select(&runs[count], index->engine,
+							   index->blocks, run, &selection)
+				     : run_iterator_start(&runs[count], index->engine,
+							  index->blocks, run, &from);
 		merge.inputs[merge.count++] = &runs[count++].base;
 	}
 	if (r == 0)
@@ -210,22 +219,17 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 	return r;
 }
 
-/* TO is inclusive. */
-MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
-				    version_fn *every, item_fn *fn, void *arg)
+/* The caller sets the range of BATCH, and what it receives. */
+MUST_CHECK static int scan(struct tree_index *index, struct batch batch, item_fn *fn, void *arg)
 {
-	struct batch batch = {
-		.index = index->present,
-		.contents = index_contents(index),
-		.from = from,
-		.at = index->at,
-		.every = every,
-		.items = {.max = SIZE_MAX}, /* a key can have a version for each snapshot */
-		.frozen = {.max = SIZE_MAX},
-	};
+	const struct key to = batch.to;
 	unsigned tries = 0;
 	int r = 0;
 
+	batch.index = index->present;
+	batch.contents = index_contents(index);
+	batch.at = index->at;
+	batch.items.max = batch.frozen.max = SIZE_MAX; /* a version of a key for each snapshot */
 	while (r == 0 && key_compare(batch.from, to) <= 0) {
 		struct key next = batch.from;
 		batch.to = to;
@@ -233,6 +237,8 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 		if (r == 0)
 			r = each_of_batch(&batch, &next, fn, arg);
 		run_set_put(batch.set);
+		if (key_compare(next, batch.from) != 0) /* a long scan outlives many runs */
+			tries = 0;
 		if (r == 0)
 			next = key_after(batch.to);
 		/* Compaction has removed a run. Resume at the next key. */
@@ -247,16 +253,20 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 	return r < 0 ? r : 0;
 }
 
+int index_range(struct tree_index *index, struct key from, struct key to, item_fn *fn, void *arg)
+{
+	return scan(index, (struct batch){.from = from, .to = to}, fn, arg);
+}
+
 int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg)
 {
 	const struct key to = {.object = from.object, .sub = from.sub | ITEM_REST_MAX};
-	return each_of_range(index, from, to, NULL, fn, arg);
+	return index_range(index, from, to, fn, arg);
 }
 
 int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg)
 {
-	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){.object = object}, last, NULL, fn, arg);
+	return index_range(index, (struct key){.object = object}, KEY_LAST, fn, arg);
 }
 
 struct all {
@@ -286,8 +296,20 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 
 int index_versions(struct tree_index *index, version_fn *fn, void *arg)
 {
-	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){0}, last, fn, NULL, arg);
+	return index_versions_from(index, (struct key){0}, fn, arg);
+}
+
+int index_versions_from(struct tree_index *index, struct key from, version_fn *fn, void *arg)
+{
+	return scan(index, (struct batch){.from = from, .to = KEY_LAST, .every = fn}, NULL, arg);
+}
+
+int index_select(struct tree_index *index, const struct selection *selection, version_fn *fn,
+		 void *arg)
+{
+	const struct batch batch = {
+		.from = selection->from, .to = selection->to, .every = fn, .selection = selection};
+	return scan(index, batch, NULL, arg);
 }
 
 struct retained {

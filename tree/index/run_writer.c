@@ -1,17 +1,23 @@
-/* Writes both copies of a run: blocks, block index, and segment references. */
+/* Writes both copies of a run: blocks, summaries, block index, and segment references. */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "engine/barrier.h"
 #include "tree/index/index.h"
 #include "tree/lsm/run_format.h"
 
-int run_write_start(struct run_writer *writer, struct tree_index *index)
+int run_write_start(struct run_writer *writer, struct tree_index *index, unsigned replaced)
 {
+	const struct run_set *set = index->run_set;
+
 	*writer = (struct run_writer){
 		.index = index,
 		.block = {.max = BLOCK_SIZE_MAX},
+		.summaries = {.max = TAIL_SIZE_MAX},
 		.block_index = {.max = TAIL_SIZE_MAX},
+		.newest_below = replaced < set->count ? atomic_load(&set->runs[replaced]->newest)
+						      : 0,
 	};
 	int r = segment_begin_run(index, &writer->name.uuid, &writer->copies[0]);
 	if (r < 0)
@@ -38,6 +44,30 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 	return 0;
 }
 
+MUST_CHECK static int commit(const struct run_writer *writer)
+{
+	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX},
+					      {.segment = writer->copies[1], .length = UINT64_MAX}};
+
+	return engine_commit(writer->index->engine, all, ARRAY_SIZE(all), NULL);
+}
+
+/*
+ * With durability=cloud every fsync waits for this run too, so it stays only a window ahead of the
+ * upload. A window ends just after an object, since an incomplete one is sent twice.
+ */
+MUST_CHECK static int pace(struct run_writer *writer)
+{
+	enum { WINDOW_SIZE = 8 << 20 };
+	const uint64_t object_size = engine_barrier_block_size(writer->index->engine);
+	const uint64_t length = writer->name.length;
+
+	if (object_size == 0 || length - length % object_size < writer->paced + WINDOW_SIZE)
+		return 0;
+	writer->paced = length;
+	return commit(writer);
+}
+
 /* Appends the current block, and records its location in the last index entry. */
 MUST_CHECK static int end_block(struct run_writer *writer)
 {
@@ -50,19 +80,20 @@ MUST_CHECK static int end_block(struct run_writer *writer)
 		return r;
 	store_le64(writer->block_index.data + writer->block_index.size - 8,
 		   offset << BLOCK_SIZE_BITS | writer->block.size);
-	writer->name.tail = writer->name.length;
+	r = block_summary_append(&writer->summaries, buf_slice(&writer->block));
 	buf_clear(&writer->block);
-	return 0;
+	return r < 0 ? r : pace(writer);
 }
 
-/* Adds the index entry for a block that starts with this version. */
-MUST_CHECK static int note_block(struct run_writer *writer, struct key key, uint64_t seq)
+MUST_CHECK static int add_index_entry(struct run_writer *writer, struct key key, uint64_t seq,
+				      uint64_t location)
 {
 	uint8_t entry[INDEX_ENTRY_SIZE] = {0};
 
 	store_le64(entry, key.object);
 	store_le64(entry + 8, key.sub);
 	store_le64(entry + 16, seq);
+	store_le64(entry + 24, location);
 	return buf_append(&writer->block_index, entry, sizeof(entry));
 }
 
@@ -98,7 +129,9 @@ int run_write(struct run_writer *writer, const struct version *version)
 	if (r == 0 && writer->block.size >= BLOCK_SIZE_WANTED)
 		r = end_block(writer);
 	if (r == 0 && writer->block.size == 0)
-		r = note_block(writer, version->item.key, version->seq);
+		r = add_index_entry(writer, version->item.key, version->seq, 0);
+	if (version->seq > writer->newest)
+		writer->newest = version->seq;
 	writer->last = version->item.key;
 	return r < 0 ? r : version_append(&writer->block, version);
 }
@@ -141,21 +174,22 @@ MUST_CHECK static int append_refs(struct run_writer *writer)
 int run_write_end(struct run_writer *writer, struct run **ret)
 {
 	struct engine *e = writer->index->engine;
-	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX},
-					      {.segment = writer->copies[1], .length = UINT64_MAX}};
 
 	*ret = NULL;
 	if (writer->block_index.size == 0)
 		return 0;
 	int r = end_block(writer);
 	if (r == 0)
-		r = note_block(writer, writer->last, 0);
+		r = append_all(writer, FORMAT_SUMMARIES, 1, &writer->summaries);
+	writer->name.tail = writer->name.length;
+	if (r == 0)
+		r = add_index_entry(writer, writer->last, writer->newest, writer->newest_below);
 	if (r == 0)
 		r = append_all(writer, FORMAT_INDEX, INDEX_ENTRY_SIZE, &writer->block_index);
 	if (r == 0)
 		r = append_refs(writer);
 	if (r == 0)
-		r = engine_commit(e, all, ARRAY_SIZE(all), NULL);
+		r = commit(writer);
 	if (r == 0)
 		r = run_open(writer->index->engine, writer->index->options->report,
 			     writer->index->options->arg, &writer->name, ret, NULL);
@@ -182,6 +216,7 @@ void run_write_done(struct run_writer *writer)
 		(void)!engine_segment_remove(e, writer->copies[i]);
 	}
 	buf_done(&writer->block);
+	buf_done(&writer->summaries);
 	buf_done(&writer->block_index);
 	free(writer->refs);
 }

@@ -140,6 +140,7 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 		there = !whole || run_has_referenced_data(log, set->runs[set->count]);
 	}
 	if (r == 0 && there) {
+		run_set_bound(set, header->replay.seq);
 		*ret = set;
 		return 1;
 	}

@@ -17,6 +17,7 @@ enum {
 	FORMAT_REFERENCES = 0x86,
 	FORMAT_GAP = 0x88,        /* only earlier versions write it */
 	FORMAT_DEPENDENCY = 0x89, /* in the log of a portable filesystem */
+	FORMAT_SUMMARIES = 0x8a,  /* of the blocks of a run */
 };
 
 enum {

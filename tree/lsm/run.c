@@ -170,20 +170,41 @@ MUST_CHECK static int parse_refs(struct run *run, struct slice in)
 	return 0;
 }
 
-/* Parses the frames after the blocks: the block index and the segment references. */
+/* Consumes a frame, and returns its format. */
+MUST_CHECK static int take_frame(struct slice *in, struct slice *ret_payload)
+{
+	struct slice header;
+
+	if (slice_take(in, ENGINE_FRAME_HEADER_SIZE, &header) < 0 ||
+	    load_le64(header.data) > in->size ||
+	    slice_take(in, (size_t)load_le64(header.data), ret_payload) < 0)
+		return -EBADMSG;
+	return header.data[8];
+}
+
+/* The final index entry describes the whole run. Earlier versions store only the key. */
+static void take_final_entry(struct run *run)
+{
+	const struct run_block *final = &run->blocks[--run->block_count];
+	const bool has_bounds = final->first.seq != 0;
+
+	run->last = final->first.key;
+	atomic_store(&run->newest, has_bounds ? final->first.seq : UINT64_MAX);
+	run->newest_below = has_bounds ? final->offset << BLOCK_SIZE_BITS | final->size
+				       : UINT64_MAX;
+}
+
+/* Parses the last frames: the block index and the segment references. */
 MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
 {
-	struct slice header, payload;
+	struct slice payload = {0};
 	int r = 0;
 
 	while (r == 0 && tail.size > 0) {
-		if (slice_take(&tail, ENGINE_FRAME_HEADER_SIZE, &header) < 0 ||
-		    load_le64(header.data) > tail.size ||
-		    slice_take(&tail, (size_t)load_le64(header.data), &payload) < 0)
-			return -EBADMSG;
-		if (header.data[8] == FORMAT_INDEX)
+		const int format = take_frame(&tail, &payload);
+		if (format == FORMAT_INDEX)
 			r = parse_index(run, payload);
-		else if (header.data[8] == FORMAT_REFERENCES)
+		else if (format == FORMAT_REFERENCES)
 			r = parse_refs(run, payload);
 		else
 			r = -EBADMSG;
@@ -220,8 +241,8 @@ int run_open(struct engine *e, run_report_fn *report, void *arg, const struct ru
 		r = parse_tail(run, (struct slice){.data = tail.data, .size = size});
 	if (r == 0)
 		r = run->block_count > 1 ? 0 : -EBADMSG;
-	if (r == 0) /* the final index entry holds the last key */
-		run->last = run->blocks[--run->block_count].first.key;
+	if (r == 0)
+		take_final_entry(run);
 	if (r < 0) {
 		run_put(run);
 		return reterr_set(err, r, "segment %s, which holds file metadata, cannot be read",
@@ -243,6 +264,7 @@ void run_put(struct run *run)
 		return;
 	free(run->blocks);
 	free(run->refs);
+	free(atomic_load(&run->summaries));
 	free(run);
 }
 
@@ -263,6 +285,16 @@ int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 	}
 	*ret = set;
 	return 0;
+}
+
+void run_set_bound(const struct run_set *set, uint64_t seq)
+{
+	for (unsigned i = 0; i < set->count; i++) {
+		struct run *run = set->runs[i];
+		if (atomic_load(&run->newest) == UINT64_MAX)
+			atomic_store(&run->newest, seq);
+		seq = run->newest_below < seq ? run->newest_below : seq;
+	}
 }
 
 bool run_set_has(const struct run_set *set, const struct uuid *segment)
@@ -290,6 +322,78 @@ void run_set_put(struct run_set *set)
 	for (unsigned i = 0; i < set->count; i++)
 		run_put(set->runs[i]);
 	free(set);
+}
+
+/* ---- Summaries ------------------------------------------------------------------------------ */
+
+struct run_summaries {
+	uint8_t *bytes; /* in the same allocation */
+	struct block_summary of[];
+};
+
+/* The first SIZE bytes are frames, which may split a summary. */
+MUST_CHECK static int parse_summaries(struct run_summaries *summaries, size_t size, size_t count)
+{
+	struct slice frames = {summaries->bytes, size}, joined = {summaries->bytes, 0}, payload;
+	int r = 0;
+
+	while (frames.size > 0) {
+		if (take_frame(&frames, &payload) != FORMAT_SUMMARIES)
+			return -EBADMSG;
+		memmove(summaries->bytes + joined.size, payload.data, payload.size);
+		joined.size += payload.size;
+	}
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = block_summary_take(&joined, &summaries->of[i]);
+	return r;
+}
+
+/* Does nothing for a run that has none. */
+MUST_CHECK static int load_summaries(struct engine *e, struct run *run)
+{
+	const struct run_block *last = &run->blocks[run->block_count - 1];
+	const uint64_t from = last->offset + last->size;
+	struct run_summaries *summaries, *none = NULL;
+
+	if (atomic_load(&run->summaries) || from >= run->name.tail)
+		return 0;
+	if (run->name.tail - from > TAIL_SIZE_MAX)
+		return -EBADMSG;
+	const size_t size = (size_t)(run->name.tail - from);
+	summaries = malloc(sizeof(*summaries) + run->block_count * sizeof(*summaries->of) + size);
+	if (!summaries)
+		return -ENOMEM;
+	summaries->bytes = (uint8_t *)&summaries->of[run->block_count];
+	int r = run_read(e, run, summaries->bytes, size, from);
+	if (r == 0)
+		r = parse_summaries(summaries, size, run->block_count);
+	if (r < 0 || !atomic_compare_exchange_strong(&run->summaries, &none, summaries))
+		free(summaries);
+	return r == -ENOENT ? -EREMCHG : r;
+}
+
+static bool block_is_selected(const struct run *run, size_t number,
+			      const struct selection *selection)
+{
+	const struct run_summaries *summaries = atomic_load(&run->summaries);
+
+	if (summaries)
+		return block_summary_admits(&summaries->of[number], selection);
+	/* The block index alone shows that the middle of a large file has no directory entries. */
+	const struct key names = key_of(ITEM_NAME, run->blocks[number].first.key.object, 0);
+	return !selection->inodes || key_compare(run->blocks[number + 1].first.key, names) >= 0;
+}
+
+/* Returns the first block from NUMBER on that SELECTION needs, or else the count of blocks. */
+static size_t next_selected(const struct run *run, size_t number, const struct selection *selection)
+{
+	for (; number < run->block_count &&
+	       key_compare(run->blocks[number].first.key, selection->to) <= 0;
+	     number++) {
+		if (block_is_selected(run, number, selection))
+			return number;
+	}
+	return run->block_count;
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
@@ -327,6 +431,8 @@ MUST_CHECK static int next_block(struct run_iterator *iter)
 	block_put(iter->block);
 	iter->block = NULL;
 	iter->rest = (struct slice){0};
+	if (iter->selection)
+		iter->next = next_selected(iter->run, iter->next, iter->selection);
 	if (iter->next == iter->run->block_count)
 		return 0;
 	int r = block_read(iter, iter->next, &iter->block);
@@ -364,18 +470,12 @@ static size_t block_of(const struct run *run, const struct version_key *position
 	return low ? low - 1 : 0;
 }
 
-int run_iterator_start(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
-		       struct run *run, const struct version_key *position)
+MUST_CHECK static int seek(struct run_iterator *iter, const struct version_key *position)
 {
 	struct version version;
 
-	*iter = (struct run_iterator){
-		.base = {.next = next_of_run},
-		.engine = e,
-		.cache = cache,
-		.run = run,
-		.next = block_of(run, position),
-	};
+	iter->base.next = next_of_run;
+	iter->next = block_of(iter->run, position);
 	int r = next_block(iter);
 	struct slice rest = iter->rest;
 	while (r == 1 && rest.size > 0) {
@@ -387,6 +487,23 @@ int run_iterator_start(struct run_iterator *iter, struct engine *e, struct block
 		iter->rest = rest;
 	}
 	return r < 0 ? r : 0;
+}
+
+int run_iterator_start(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
+		       struct run *run, const struct version_key *position)
+{
+	*iter = (struct run_iterator){.engine = e, .cache = cache, .run = run};
+	return seek(iter, position);
+}
+
+int run_iterator_select(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
+			struct run *run, const struct selection *selection)
+{
+	*iter = (struct run_iterator){
+		.engine = e, .cache = cache, .run = run, .selection = selection};
+	int r = load_summaries(e, run);
+	return r < 0 ? r
+		     : seek(iter, &(struct version_key){.key = selection->from, .seq = UINT64_MAX});
 }
 
 void run_iterator_done(struct run_iterator *iter)

@@ -11,6 +11,7 @@
 #include "base/reterr.h"
 #include "engine/engine.h"
 #include "tree/lsm/block_cache.h"
+#include "tree/lsm/block_summary.h"
 #include "tree/lsm/fetch.h"
 #include "tree/lsm/iterator.h"
 #include "tree/lsm/log_header.h"
@@ -40,6 +41,10 @@ struct run {
 	struct run_block *blocks;
 	size_t block_count;
 	struct key last; /* the greatest key */
+	/* Upper bounds on the sequence numbers in this run, and in all older ones. */
+	_Atomic uint64_t newest;
+	uint64_t newest_below;
+	_Atomic(struct run_summaries *) summaries; /* NULL until a search needs them */
 	struct segment_ref *refs;
 	size_t ref_count;
 	run_report_fn *report; /* receives the first corruption found; may be NULL */
@@ -81,6 +86,8 @@ struct run_set {
 /* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be NULL. */
 MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 			   struct run_set **ret);
+/* No version in SET is newer than SEQ. Runs of earlier versions do not record such a bound. */
+void run_set_bound(const struct run_set *set, uint64_t seq);
 bool run_set_has(const struct run_set *set, const struct uuid *segment); /* as either copy */
 struct run_set *run_set_get(struct run_set *set);
 void run_set_put(struct run_set *set); /* accepts NULL */
@@ -91,6 +98,7 @@ struct run_iterator {
 	struct engine *engine;
 	struct block_cache *cache; /* NULL bypasses the cache */
 	struct run *run;
+	const struct selection *selection; /* NULL: all blocks */
 	struct block *block;
 	struct slice rest; /* unread part of BLOCK */
 	size_t next;       /* number of the next block */
@@ -100,6 +108,10 @@ struct run_iterator {
 MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
 				  struct block_cache *cache, struct run *run,
 				  const struct version_key *position);
+/* Likewise, but skips blocks that have no version of SELECTION, which it borrows. */
+MUST_CHECK int run_iterator_select(struct run_iterator *iter, struct engine *e,
+				   struct block_cache *cache, struct run *run,
+				   const struct selection *selection);
 void run_iterator_done(struct run_iterator *iter);
 
 #endif

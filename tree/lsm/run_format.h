@@ -1,5 +1,7 @@
 /*
- * The layout of a run: blocks of versions, the block index, and segment references, all in frames.
+ * The layout of a run: blocks of versions, their summaries, the block index, and segment references,
+ * all in frames. Earlier versions write no summaries, and never look between the blocks and the index.
+ *
  * Another segment holds the same bytes, because one block may hold the only path to many files.
  * Earlier versions put that copy into the same segment, after a gap.
  */
