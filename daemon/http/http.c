@@ -1,4 +1,4 @@
-/* The monitoring endpoints of a mount, served by libmicrohttpd on its own threads. */
+/* The monitoring endpoints of a mount, served by libmicrohttpd. */
 #include "daemon/http/http.h"
 
 #include <errno.h>
@@ -15,7 +15,7 @@
 #include "fs/fs.h"
 #include "status/health.h"
 
-enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
+enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 64, IDLE_S = 10 };
 
 struct http {
 	struct fs *fs;
@@ -170,14 +170,16 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 
 /* ---- Start and stop -------------------------------------------------------------------------- */
 
+/* Each connection has a thread, so that a slow scrape delays no health check. */
 static int start_daemons(struct http *http, const int *sockets, int count)
 {
 	for (int i = 0; i < count; i++) {
 		http->daemons[i] = MHD_start_daemon(
-			MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_AUTO, 0, NULL, NULL, answer, http,
-			MHD_OPTION_LISTEN_SOCKET, sockets[i], MHD_OPTION_CONNECTION_LIMIT,
-			(unsigned)CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S,
-			MHD_OPTION_END);
+			MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_THREAD_PER_CONNECTION |
+				MHD_USE_AUTO,
+			0, NULL, NULL, answer, http, MHD_OPTION_LISTEN_SOCKET, sockets[i],
+			MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
+			MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S, MHD_OPTION_END);
 		if (!http->daemons[i]) {
 			for (; i < count; i++) /* a started daemon closes its own */
 				(void)close(sockets[i]);

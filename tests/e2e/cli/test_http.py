@@ -1,5 +1,6 @@
 """-o http=ADDRESS: the status page, the metrics and the health check."""
 import http.client
+import socket
 
 import pytest
 
@@ -27,6 +28,7 @@ def asked(store, *options):
                 return reply.status, reply.getheader("Content-Type"), reply.read().decode()
 
         ask.url = f"http://127.0.0.1:{port}/"
+        ask.port = port
         yield mnt, ask
 
 
@@ -46,6 +48,17 @@ def test_three_pages():
         check_eq(ask("/", method="POST")[0], 405, "POST")
         for path in ("/", "/page.json"):
             check_eq(ask(path, Host="evil.example")[0], 403, "another name for this machine")
+
+
+def test_each_connection_has_its_own_thread():
+    with Store() as store, asked(store) as (mnt, ask), contextlib.ExitStack() as stack:
+        ask("/healthz")
+        before = set(os.listdir(f"/proc/{mnt.pid}/task"))
+        for _ in range(24):
+            stack.enter_context(socket.create_connection(("127.0.0.1", ask.port))).sendall(b"GET /metrics HTTP/1.1\r\n")
+        wait_for(lambda: len(set(os.listdir(f"/proc/{mnt.pid}/task")) - before) >= 24, "a thread for each unfinished request")
+        check_eq(ask("/healthz")[0], 200, "a health check meanwhile")
+        mnt.umount()
 
 
 def test_nothing_of_a_text_is_html():
