@@ -112,64 +112,89 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 }
 
 /*
- * Whether the copy of FOUND is complete. The length suffices, since segments only grow and an
- * uploaded UUID is never reused.
+ * Whether the copy of FOUND, which has SUMS, is complete. The length suffices, since segments only
+ * grow and an uploaded UUID is never reused.
  */
-static bool is_copied(struct backup *backup, const struct target_segment *found)
+static bool is_copied(struct backup *backup, const struct target_segment *found,
+		      const struct checksum_file *sums)
 {
-	struct checksum_file sums = {0};
-	struct reterr err = {0};
 	struct stat st;
 
-	if (is_damaged(found) ||
-	    backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) < 0)
+	if (is_damaged(found) || sums->length == 0 || sums->length != found->length)
 		return false;
-	bool whole = sums.length > 0 && sums.length == found->length;
-	int fd = whole ? backup_dir_open_segment(&backup->dir, &found->uuid, false, &err) : -1;
-	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length;
+	CLEANUP(fd_close) int fd = backup_dir_open_segment(&backup->dir, &found->uuid, false, NULL);
+	bool whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums->length;
 	if (whole && backup->options->verify) {
 		(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-		for (size_t i = 0; whole && i < sums.count; i++)
-			whole = backup_dir_read_line(fd, &sums, i, backup->chunk) == 0;
+		for (size_t i = 0; whole && i < sums->count; i++)
+			whole = backup_dir_read_line(fd, sums, i, backup->chunk) == 0;
 	}
-	fd_close(&fd);
-	checksum_file_done(&sums);
 	return whole;
 }
 
 /*
- * Whether the copy of FOUND matches the hash over its checksums. This avoids downloading a clone's
- * inherited segment.
+ * The entry of FOUND in the previous point, if that still describes it. Only the tree's segments
+ * qualify: a client may import other bytes under a former UUID.
  */
-static bool matches_known_checksum(struct backup *backup, const struct target_segment *found)
+static const struct point_segment *find_unchanged(const struct backup *backup,
+						  const struct target_segment *found)
 {
-	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+	const struct point_segment *before = backup_dir_find(&backup->dir, &found->uuid);
+
+	if (!before || backup->dir.adopted || backup->options->verify ||
+	    !uuid_is_ordered(&found->uuid))
+		return NULL;
+	return before->has_checksum && before->length == found->length &&
+			       found->modified_ns < backup->dir.time_ns
+		       ? before
+		       : NULL;
+}
+
+/*
+ * Whether SUMS match the hash over the checksums of FOUND. The store is asked last, because it
+ * downloads the end of an evicted segment for that.
+ */
+static bool matches_known_checksum(struct backup *backup, const struct target_segment *found,
+				   const struct checksum_file *sums)
+{
+	const struct point_segment *before = find_unchanged(backup, found);
 	struct hash wanted, got;
 
-	return backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, NULL) == 0 &&
-	       sums.length > 0 && sums.length == found->length &&
-	       backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted) &&
-	       checksum_file_total(&sums, &got) == 0 && hash_equal(&got, &wanted) &&
-	       is_copied(backup, found);
+	if (checksum_file_total(sums, &got) < 0)
+		return false;
+	if (before && sums->lost.count == 0 && hash_equal(&got, &before->checksum))
+		return true;
+	return backup->target->ops->sum_known(backup->target, &found->uuid, sums->length,
+					      &wanted) &&
+	       hash_equal(&got, &wanted);
 }
 
-static void count_complete(struct backup *backup, const struct target_segment *found)
+/* Adds the finished copy of SEGMENT, which has SUMS, to the new point. */
+static int list_segment(struct backup *backup, const struct uuid *segment,
+			const struct checksum_file *sums)
 {
+	struct point_segment listed = {
+		.uuid = *segment, .length = sums->length, .has_checksum = true};
+
 	backup->result.segments++;
-	backup->result.bytes += found->length;
-	progress_add(found->length);
+	backup->result.bytes += sums->length;
+	int r = checksum_file_total(sums, &listed.checksum);
+	if (r == 0)
+		r = checksum_file_list_lost(sums, segment, sums->length, &backup->listed.lost);
+	return r < 0 ? r : point_file_add(&backup->listed, &listed);
 }
 
-static void count_kept(struct backup *backup, const struct target_segment *found)
+static int keep_copy(struct backup *backup, const struct uuid *segment,
+		     const struct checksum_file *sums)
 {
-	backup->kept++;
-	count_complete(backup, found);
+	progress_add(sums->length);
+	return list_segment(backup, segment, sums);
 }
 
-static int copy_readable(struct backup *backup, const struct target_segment *found,
+static int copy_readable(struct backup *backup, const struct target_segment *found, bool verify,
 			 struct reterr *err)
 {
-	CLEANUP(checksum_file_done) struct checksum_file old = {0}, new = {0};
+	CLEANUP(checksum_file_done) struct checksum_file old = {0}, new = {0}, copied = {0};
 	const bool damaged = is_damaged(found);
 	struct reterr cause = {0};
 
@@ -191,17 +216,15 @@ static int copy_readable(struct backup *backup, const struct target_segment *fou
 		.uuid = &found->uuid,
 		.old = &old,
 		.source = &new,
-		.verify = backup->options->verify,
+		.verify = verify,
 		.chunks = backup->chunk,
 	};
 	r = backup_segment_update(&job, err);
 	backup->unreadable = job.unreadable;
 	backup->result.copied += job.copied;
-	if (r == 0) {
-		backup->result.segments++;
-		backup->result.bytes += new.length;
-	}
-	return r;
+	if (r == 0)
+		r = backup_dir_read_checksums(&backup->dir, &found->uuid, &copied, err);
+	return r < 0 ? r : list_segment(backup, &found->uuid, &copied);
 }
 
 /* Whether R would recur for every further segment. */
@@ -217,31 +240,32 @@ static bool ends_all(int r)
 static int copy_segment(struct backup *backup, const struct target_segment *found,
 			struct reterr *err)
 {
+	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
 	struct reterr cause = {0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
+	const bool complete = backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, NULL) ==
+				      0 &&
+			      is_copied(backup, found, &sums);
 	/* Avoid another timeout of the remote for each segment. */
-	if (backup->kept && is_copied(backup, found)) {
-		count_kept(backup, found);
-		return 0;
+	if (complete && backup->kept) {
+		backup->kept++;
+		return keep_copy(backup, &found->uuid, &sums);
 	}
-	if (matches_known_checksum(backup, found)) {
-		count_complete(backup, found);
-		return 0;
-	}
+	if (complete && matches_known_checksum(backup, found, &sums))
+		return keep_copy(backup, &found->uuid, &sums);
 	backup->unreadable = false;
-	int r = copy_readable(backup, found, &cause);
+	int r = copy_readable(backup, found, backup->options->verify && !complete, &cause);
 	if (r == 0 || r == -ENOENT)
 		return r;
 	const char *why = store_why(&cause, r);
 	if (!backup->unreadable || ends_all(r))
 		return reterr_set(err, r, "%s", why);
 	(void)uuid_format(&found->uuid, uuid);
-	if (is_copied(backup, found)) {
-		if (!backup->kept)
-			backup->kept_first = cause;
-		count_kept(backup, found);
-		return 0;
+	if (complete) {
+		backup->kept_first = cause;
+		backup->kept++;
+		return keep_copy(backup, &found->uuid, &sums);
 	}
 	log_error("not copied: %s", why);
 	if (!backup->missed)
@@ -276,15 +300,15 @@ static int restrict_to(const struct point_file *point, struct segments *segments
 	for (size_t i = 0; i < segments->count; i++)
 		if (is_damaged(&segments->items[i]))
 			chosen.items[chosen.count++] = segments->items[i];
-	const size_t damaged = chosen.count;
+	segments_sort(segments);
 	for (size_t i = 0; i < point->count; i++) {
 		const struct point_segment *segment = &point->segments[i];
-		size_t same = 0;
-		while (same < damaged && !uuid_equal(&chosen.items[same].uuid, &segment->uuid))
-			same++;
-		if (same == damaged)
+		const struct target_segment *listed = segments_find(segments, &segment->uuid);
+		if (!listed || !is_damaged(listed))
 			chosen.items[chosen.count++] = (struct target_segment){
-				.uuid = segment->uuid, .length = segment->length};
+				.uuid = segment->uuid,
+				.length = segment->length,
+				.modified_ns = listed ? listed->modified_ns : UINT64_MAX};
 		chosen.bytes += segment->length;
 	}
 	segments_done(segments);
@@ -374,21 +398,6 @@ static int check_older(struct backup *backup, struct reterr *err)
 					 "directory");
 }
 
-/* Adds the finished copy of SEGMENT to the new point. */
-static int list_segment(struct backup *backup, const struct uuid *segment, struct reterr *err)
-{
-	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
-	struct point_segment listed = {.uuid = *segment, .has_checksum = true};
-
-	int r = backup_dir_read_checksums(&backup->dir, segment, &sums, err);
-	listed.length = sums.length;
-	if (r == 0)
-		r = checksum_file_total(&sums, &listed.checksum);
-	if (r == 0)
-		r = checksum_file_list_lost(&sums, segment, sums.length, &backup->listed.lost);
-	return r < 0 ? r : point_file_add(&backup->listed, &listed);
-}
-
 /* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
 static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *err)
 {
@@ -406,14 +415,11 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 	backup->missed = backup->kept = 0;
 	progress_begin("copying", segments.bytes);
 	for (size_t i = 0; r == 0 && i < segments.count; i++) {
-		const uint64_t before = backup->result.segments;
 		r = copy_segment(backup, &segments.items[i], err);
 		if (r == -ENOENT) {
 			*ret_broken = true;
 			r = 0;
 		}
-		if (r == 0 && backup->result.segments > before)
-			r = list_segment(backup, &segments.items[i].uuid, err);
 		if (r == 0 && backup->options->copied)
 			r = backup->options->copied(backup->options->arg);
 	}

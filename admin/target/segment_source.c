@@ -29,11 +29,9 @@ static bool source_find(struct segment_source *base, const struct uuid *uuid,
 			struct source_segment *ret)
 {
 	const struct segments *segments = &target_source_of(base)->segments;
+	const struct target_segment *found = segments_find(segments, uuid);
 
-	for (size_t i = 0; i < segments->count; i++)
-		if (uuid_equal(&segments->items[i].uuid, uuid))
-			return source_next(base, (uint32_t)i, ret);
-	return false;
+	return found && source_next(base, (uint32_t)(found - segments->items), ret);
 }
 
 static int source_read(struct segment_source *base, const struct uuid *uuid, void *data,
@@ -103,6 +101,7 @@ int target_source_init(struct target_source *ret, struct target *target, struct 
 {
 	*ret = (struct target_source){.source.ops = &source_ops, .target = target};
 	int r = segments_list(target, &ret->segments, err);
+	segments_sort(&ret->segments);
 	if (r == 0)
 		r = list_lost(ret, err);
 	if (r < 0)

@@ -45,6 +45,27 @@ int segments_list(struct target *target, struct segments *ret, struct reterr *er
 	return 0;
 }
 
+static int compare_segments(const void *a, const void *b)
+{
+	const struct target_segment *left = a, *right = b;
+	return memcmp(&left->uuid, &right->uuid, sizeof(left->uuid));
+}
+
+void segments_sort(struct segments *segments)
+{
+	if (segments->count > 0)
+		qsort(segments->items, segments->count, sizeof(*segments->items), compare_segments);
+}
+
+const struct target_segment *segments_find(const struct segments *segments, const struct uuid *uuid)
+{
+	const struct target_segment key = {.uuid = *uuid};
+
+	return segments->count > 0 ? bsearch(&key, segments->items, segments->count, sizeof(key),
+					     compare_segments)
+				   : NULL;
+}
+
 void segments_done(struct segments *segments)
 {
 	free(segments->items);
