@@ -31,6 +31,7 @@ import rows_cluster
 import rows_names
 import rows_nfs
 import rows_postgres
+import rows_scale
 import rows_tree
 import sides
 import timeline
@@ -39,12 +40,12 @@ from host import TOP
 from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
-    name: group for module in (rows, rows_tree, rows_names, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs)
+    name: group for module in (rows, rows_tree, rows_names, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs, rows_scale)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "files": [*BESIDE_GROUPS, "pgbench-bucket", "amplification", "bucket"],
-        "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS)}
+        "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS)}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | {"nfs": rows_nfs.space})

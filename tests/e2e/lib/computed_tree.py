@@ -105,7 +105,8 @@ class ComputedTree:
         last = shape.directories + self.spread - 1
         run, index_offset = self._run(last, data.length)
         header = struct.pack("<8s16sQ24xIH2x16s5Q16s2Q", b"PFTREE1", segment_id(0).bytes, 1, last + 2, 1, segment_id(last + 2).bytes, 0, 1,
-                             self._directory_inode(shape.directories + 1), HASH_SEED, 0, segment_id(last + 1).bytes, run.length, index_offset)
+                             self._directory_inode(shape.directories + 1), HASH_SEED, 0,
+                             segment_id(last + 1).bytes, run.length, index_offset)
         self.segments = {str(segment_id(number)): data for number in range(1, last + 1)}
         self.segments |= {str(segment_id(last + 1, twin)): run for twin in (False, True)}
         self.segments[str(segment_id(last + 2))] = Segment(LOG, once(frame(header, 0x85)))
@@ -143,7 +144,8 @@ class ComputedTree:
 
     def _reference(self, number: int, length: int) -> bytes:
         users = sum(1 <= number - shift <= self.shape.directories for shift in range(self.spread))
-        return segment_id(number).bytes + struct.pack("<2I2Q", number, DATA, users * len(self.slots) // self.spread * self.piece_size, length)
+        live = users * len(self.slots) // self.spread * self.piece_size
+        return segment_id(number).bytes + struct.pack("<2I2Q", number, DATA, live, length)
 
     def _run(self, data_segments: int, data_length: int) -> tuple[Segment, int]:
         count = self.shape.directories
