@@ -269,6 +269,9 @@ bool segment_has_files(const struct engine_segment *segment);
  */
 MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_state state,
 			      struct reterr *err);
+/* The same with one flush, for 1 to CATALOGUE_GROUP_MAX segments that are not retired. */
+MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t count,
+				  enum catalogue_state state, struct reterr *err);
 
 /* engine_segment_remove, also in a follower's engine. */
 MUST_CHECK int segment_remove(struct engine_segment *segment);
@@ -324,6 +327,12 @@ MUST_CHECK int segment_restore_markers(struct engine_segment *segment, struct re
 /* Appends the evicted part that SUMMARY describes to a replica; see tier.h. No lock held. */
 MUST_CHECK int segment_adopt_part(struct engine_segment *segment, struct slice summary,
 				  struct reterr *err);
+
+/* ---- inherit.c ------------------------------------------------------------------------------- */
+
+/* Durably adds 1 to CATALOGUE_GROUP_MAX segments, or none. CREATED_NS has their times; NULL: now. */
+MUST_CHECK int inherit_group(struct engine *e, const struct engine_inherited *inherited,
+			     const uint64_t *created_ns, size_t count, struct reterr *err);
 
 /* ---- restore_tail.c -------------------------------------------------------------------------- */
 

@@ -25,6 +25,7 @@
 
 #include "engine/core.h"
 #include "engine/resident.h"
+#include "engine/tier.h"
 
 enum {
 	SEAL_LARGE_SIZE = 1 << 20,
@@ -81,7 +82,7 @@ void engine_set_resident(struct engine_segment *segment, bool resident)
 	atomic_store(&segment->residence, resident ? RESIDENCE_KEPT : RESIDENCE_EVICTABLE);
 }
 
-static bool is_resident(const struct engine_segment *segment)
+bool engine_is_resident(const struct engine_segment *segment)
 {
 	const enum residence residence = atomic_load(&segment->residence);
 
@@ -104,7 +105,7 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 		return reterr_set(err, -ENOENT, "segment %s: no such part is on this disk", text);
 	if (segment_claimed(segment, SEGMENT_IMPORTING))
 		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
-	if (is_resident(segment))
+	if (engine_is_resident(segment))
 		return reterr_set(err, -EBUSY, "segment %s holds metadata", text);
 	if (part->wal)
 		return reterr_set(err, -EBUSY, "segment %s: the part is not sealed yet", text);
@@ -470,7 +471,7 @@ uint64_t engine_disk_charged(struct engine *e)
 
 	for (uint32_t number = 0; (segment = segment_next_readable(e, number));
 	     number = segment->number)
-		if (is_resident(segment))
+		if (engine_is_resident(segment))
 			resident += segment_used(e, segment);
 	if (share == 0 || resident <= share)
 		return used;

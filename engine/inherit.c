@@ -29,37 +29,62 @@ static int check(const struct engine_inherited *inherited, struct reterr *err)
 	return 0;
 }
 
-static int add(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
+/* Adds the segment in memory. Sets RET if it was added, also after a failure. */
+static int add(struct engine *e, const struct engine_inherited *inherited, uint64_t created_ns,
+	       struct engine_segment **ret, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment = NULL;
 
-	int r = check(inherited, err);
-	if (r == 0)
-		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE, 0,
-				       err);
-	if (r < 0)
-		return r;
-	r = segment_add_inherited(e, inherited, &segment);
+	const int r = segment_add_inherited(e, inherited, created_ns, ret);
 	if (r == -EEXIST)
 		return reterr_set(err, r, "segment %s already exists",
 				  uuid_format(&inherited->uuid, text));
+	return r < 0 ? r : segment_clear_predecessors(*ret, err);
+}
+
+int inherit_group(struct engine *e, const struct engine_inherited *inherited,
+		  const uint64_t *created_ns, size_t count, struct reterr *err)
+{
+	struct engine_segment *segments[CATALOGUE_GROUP_MAX] = {0};
+	const uint64_t now_ns = e->clock->wall_ns(e->clock);
+	int r = 0;
+
+	invariant(count <= CATALOGUE_GROUP_MAX);
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = check(&inherited[i], err);
 	if (r == 0)
-		r = segment_record(segment, CATALOGUE_SEALED, err);
-	if (segment && r < 0) {
-		segment_lock(segment);
-		segment_enter(segment, SEGMENT_REMOVED);
-		segment_unlock(segment);
+		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE, 0,
+				       err);
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = add(e, &inherited[i], created_ns ? created_ns[i] : now_ns, &segments[i], err);
+	if (r == 0)
+		r = segment_record_all(segments, count, CATALOGUE_SEALED, err);
+	for (size_t i = 0; r < 0 && i < count && segments[i]; i++) {
+		segment_lock(segments[i]);
+		segment_enter(segments[i], SEGMENT_REMOVED);
+		segment_unlock(segments[i]);
 	}
 	if (r == 0)
 		engine_changed(e);
 	return r;
 }
 
-int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
+int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited, size_t count,
+		       struct reterr *err)
 {
 	int r = engine_check_writable(e, err);
-	return r < 0 ? r : add(e, inherited, err);
+
+	for (size_t done = 0; r == 0 && done < count; done += CATALOGUE_GROUP_MAX) {
+		const size_t left = count - done;
+		r = inherit_group(e, inherited + done, NULL,
+				  left < CATALOGUE_GROUP_MAX ? left : CATALOGUE_GROUP_MAX, err);
+	}
+	return r;
+}
+
+int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
+{
+	return engine_inherit_all(e, inherited, 1, err);
 }
 
 /* ---- A whole store -------------------------------------------------------------------------- */
@@ -161,7 +186,7 @@ int engine_follow_segment(struct engine *e, const struct engine_inherited *inher
 	if (r < 0)
 		return r;
 	if (!segment || !segment->inherited)
-		return add(e, inherited, err);
+		return inherit_group(e, inherited, NULL, 1, err);
 	r = check(inherited, err);
 	if (r < 0)
 		return r;

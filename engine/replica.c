@@ -134,6 +134,42 @@ int engine_copy_part(struct engine *e, const struct engine_copied *copied, struc
 				: reterr_set(err, -EBADMSG, "the summary of a part is empty");
 }
 
+/* An empty segment that a local client created gives way. */
+static int prepare_inherited(struct engine *e, const struct engine_copied *copied,
+			     struct reterr *err)
+{
+	struct engine_segment *segment = engine_segment_find(e, &copied->uuid);
+
+	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
+	if (r < 0 || !segment)
+		return r;
+	r = check_end(segment, copied, 0, err);
+	return r < 0 ? r : segment_remove(segment);
+}
+
+int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
+			  const uint64_t *lengths, size_t count, struct reterr *err)
+{
+	struct engine_inherited inherited[ENGINE_COPY_INHERITED_MAX];
+	uint64_t created_ns[ENGINE_COPY_INHERITED_MAX];
+
+	_Static_assert((int)ENGINE_COPY_INHERITED_MAX <= (int)CATALOGUE_GROUP_MAX, "one flush");
+	invariant(count > 0 && count <= ENGINE_COPY_INHERITED_MAX);
+	int r = check_follower(e, err);
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		const struct engine_copied *copied = &segments[i];
+		inherited[i] = (struct engine_inherited){.uuid = copied->uuid,
+							 .class = copied->class,
+							 .fileless = copied->fileless,
+							 .length = lengths[i],
+							 .node = copied->node,
+							 .epoch = 1};
+		created_ns[i] = copied->created_ns;
+		r = prepare_inherited(e, copied, err);
+	}
+	return r != 0 ? r : inherit_group(e, inherited, created_ns, count, err);
+}
+
 int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, uuid);

@@ -5,11 +5,8 @@
 
 #include "engine/core.h"
 
-int segment_record(struct engine_segment *segment, enum catalogue_state state, struct reterr *err)
+static struct catalogue_record record_of(struct engine_segment *segment, enum catalogue_state state)
 {
-	/* A retired segment may still be sealed or evicted, which must not undo its removal. */
-	if (atomic_load(&segment->retired) && state != CATALOGUE_FORGOTTEN)
-		return 0;
 	segment_lock(segment);
 	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
 	/* Without an open part an OPEN record announces the next one. */
@@ -37,13 +34,32 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 	};
 	record.length = state == CATALOGUE_OPEN ? record.part_start : segment->durable;
 	segment_unlock(segment);
-	int r = catalogue_put(segment->engine->catalogue, &record, err);
-	if (r < 0)
-		return r;
-	segment_lock(segment);
-	segment->registered = state != CATALOGUE_FORGOTTEN;
-	segment_unlock(segment);
-	return 0;
+	return record;
+}
+
+int segment_record_all(struct engine_segment *const *segments, size_t count,
+		       enum catalogue_state state, struct reterr *err)
+{
+	struct catalogue_record records[CATALOGUE_GROUP_MAX];
+
+	invariant(count > 0 && count <= CATALOGUE_GROUP_MAX);
+	for (size_t i = 0; i < count; i++)
+		records[i] = record_of(segments[i], state);
+	int r = catalogue_put_all(segments[0]->engine->catalogue, records, count, err);
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		segment_lock(segments[i]);
+		segments[i]->registered = state != CATALOGUE_FORGOTTEN;
+		segment_unlock(segments[i]);
+	}
+	return r;
+}
+
+int segment_record(struct engine_segment *segment, enum catalogue_state state, struct reterr *err)
+{
+	/* A retired segment may still be sealed or evicted, which must not undo its removal. */
+	if (atomic_load(&segment->retired) && state != CATALOGUE_FORGOTTEN)
+		return 0;
+	return segment_record_all(&segment, 1, state, err);
 }
 
 uint64_t engine_segments_changed_ns(const struct engine *e)

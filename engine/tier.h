@@ -35,4 +35,15 @@ MUST_CHECK int engine_summarize(struct engine_segment *segment, uint64_t start, 
 MUST_CHECK int engine_copy_part(struct engine *e, const struct engine_copied *segment,
 				struct slice summary, uint64_t offset, struct reterr *err);
 
+/* Whether SEGMENT must stay on the local disk; see resident.h. */
+bool engine_is_resident(const struct engine_segment *segment);
+
+/*
+ * Durably adds to a follower 1 to ENGINE_COPY_INHERITED_MAX segments of LENGTHS, as inherited ones.
+ * The caller guarantees that the remote has them. -ESTALE one of them has bytes here.
+ */
+enum { ENGINE_COPY_INHERITED_MAX = 64 };
+MUST_CHECK int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
+				     const uint64_t *lengths, size_t count, struct reterr *err);
+
 #endif

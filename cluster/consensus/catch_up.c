@@ -184,11 +184,11 @@ static void copied_bytes(struct core *core, struct peer *peer, const struct uuid
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	if (end <= segment->local) {
 		/* The peer has deleted it since its inventory; another peer may have it. */
-		at->match = 0;
+		core_set_match(core, peer, segment, 0);
 		core->planned = false;
 		return;
 	}
-	segment->local = end;
+	core_set_local(core, segment, end);
 	core_note_progress(core);
 	if (end < at->match)
 		return;

@@ -27,6 +27,7 @@
 #define PROTOFS_CLUSTER_CONSENSUS_CORE_H
 
 #include <protofs/remote.h>
+#include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -43,7 +44,6 @@ enum {
 	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
 	CORE_PING_MS = 250,
 	CORE_SCAN_MS = 20,        /* interval of scans for data that no fsync waits for */
-	CORE_SCAN_ALL_MS = 1000,  /* interval of full scans while nothing is removed */
 	CORE_LATER_MS = 50,       /* retry interval while a peer reopens its store */
 	CORE_BARRIERS_AHEAD = 4,  /* unacknowledged; then urgent data is batched */
 	CORE_BATCH_MS = 3,        /* longest delay of such a batch */
@@ -122,6 +122,7 @@ struct peer {
 		roots[MESSAGE_ROOT_DIGESTS_MAX]; /* its latest roots, newest first */
 	unsigned root_count;
 
+	uint64_t held; /* how much of core.local_bytes is durable there */
 	struct work_queue work, urgent;
 	uint64_t batch_until_ms;    /* deadline of the current batch of urgent data, or 0 */
 	unsigned syncs;             /* fsyncs since its last chunk, while it is not in sync */
@@ -153,6 +154,7 @@ struct peer {
 	bool adopts;                        /* it takes summaries of uploaded parts (parts.h) */
 	struct source_point pinned;         /* of the round in progress, if any */
 	struct cluster_config round_config; /* as of the start of the last round */
+	struct source_segment inherited[SINK_INHERIT_MAX]; /* of the last CORE_INHERITED */
 };
 
 #define SEGMENT_NONE UINT32_MAX
@@ -239,15 +241,17 @@ struct core {
 	struct segment_source *source; /* NULL: it is not open */
 	bool writable;                 /* it is open in the leader's role */
 	bool changed;                  /* since the last scan */
-	uint64_t scanned_ms, scanned_all_ms;
+	uint64_t scanned_ms;
+	bool scanned_all;          /* since the table was begun, so that scans can be incremental */
 	uint64_t removals;         /* the store's counter, before the last full scan */
 	struct work_queue growing; /* segments that were not final at the last scan */
-	bool partial;            /* the last scan was incremental, and may have missed deletions */
-	uint32_t last_number;    /* the greatest number of a segment so far */
-	struct source_root root; /* newest root at the last scan */
+	uint32_t last_number;      /* the greatest number of a segment so far */
+	struct source_root root;   /* newest root at the last scan */
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;
+	uint32_t loaded_count; /* SEGMENT_COUNT after the last full scan */
+	uint64_t local_bytes;  /* the sum of the local lengths */
 	struct hash_table by_uuid;
 	uint32_t scan;
 
@@ -299,11 +303,12 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 void core_disconnected(struct core *core, uint32_t node);
 
 enum core_action {
-	CORE_WAIT,  /* until UNTIL_MS or the next event */
-	CORE_SEND,  /* MESSAGE; the handler adds the tail of IN_SYNC and of COMMIT */
-	CORE_BYTES, /* MESSAGE, with SIZE bytes from offset message.segment.length */
-	CORE_ROOTS, /* MESSAGE, with the roots [message.from, message.to) */
-	CORE_CLOSE, /* the connection is no longer needed */
+	CORE_WAIT,      /* until UNTIL_MS or the next event */
+	CORE_SEND,      /* MESSAGE; the handler adds the tail of IN_SYNC and of COMMIT */
+	CORE_BYTES,     /* MESSAGE, with SIZE bytes from offset message.segment.length */
+	CORE_ROOTS,     /* MESSAGE, with the roots [message.from, message.to) */
+	CORE_INHERITED, /* MESSAGE, with the first SIZE segments of peer.inherited */
+	CORE_CLOSE,     /* the connection is no longer needed */
 };
 struct core_step {
 	enum core_action action;
@@ -439,9 +444,17 @@ struct segment *core_segment(struct core *core, const struct uuid *uuid);
  */
 MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
 				struct segment **ret);
+/* Only these change segment.local and segment_progress.match, because they keep the totals. */
+void core_set_local(struct core *core, struct segment *segment, uint64_t length);
+void core_set_match(struct core *core, struct peer *peer, struct segment *segment, uint64_t length);
 void core_forget_segments(struct core *core);
 /* Scans the store, and queues work for every peer. */
 void core_scan(struct core *core);
+/* Scans if the table has grown much. Without a follower nothing else would drop removed segments. */
+void core_bound_table(struct core *core);
+/* Whether a member that evicts, and speaks VERSION, can be sent SEGMENT as INHERITED. */
+bool core_can_inherit(struct segment_source *source, uint64_t version,
+		      const struct source_segment *segment);
 
 /* Enters all local segments into the table, and marks the removed ones. -ENOMEM. */
 MUST_CHECK int core_load_segments(struct core *core);

@@ -178,6 +178,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 	if (core->phase == CORE_LEADER) {
 		core_check_proposal(core);
 		core_promote_learner(core);
+		core_bound_table(core);
 		core_advance_point(core);
 	}
 	*ret = core->phase < CORE_CATCH_UP ? candidacy_ms(core) : now_ms + CORE_PING_MS;
@@ -371,10 +372,12 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 		r = message_take_segment(&tail, &info);
 		if (r == 0)
 			r = core_add_segment(core, &info, false, &segment);
-		if (r == 0 && segment)
-			segment->at[slot].match = segment->at[slot].sent = info.length;
-		else if (r == 0)
+		if (r == 0 && segment) {
+			segment->at[slot].sent = info.length;
+			core_set_match(core, peer, segment, info.length);
+		} else if (r == 0) {
 			core_segment(core, &info.uuid)->at[slot].obsolete = true;
+		}
 	}
 	if (!peer->inventoried)
 		core_note_progress(core);

@@ -98,6 +98,8 @@ int handler_step(struct handler *handler, struct segment_source *source,
 		return send_head(handler, message, err);
 	if (!source)
 		return reterr_set(err, -ESTALE, "the store was closed");
+	if (step->action == CORE_INHERITED)
+		return parts_step_inherited(handler, source, step, err);
 	if (step->action == CORE_BYTES)
 		r = prepare_bytes(handler, source, message, step->size, tail, err);
 	else
@@ -133,7 +135,7 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 	source->ops->root(source, &root);
 	lock(handler);
 	core_set_time(handler->core, now_ms);
-	if (r == 0 && message->type == MESSAGE_PART)
+	if (r == 0 && (message->type == MESSAGE_PART || message->type == MESSAGE_INHERITED))
 		parts_fetched(handler->core, handler->peer, source, message);
 	else if (r == 0)
 		core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
@@ -147,8 +149,7 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 int handler_reply(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		  const struct message *message, uint64_t now_ms, struct reterr *err)
 {
-	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS ||
-	    message->type == MESSAGE_PART || message->type == MESSAGE_LOST)
+	if (message_has_data(message->type))
 		return store_fetched(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);

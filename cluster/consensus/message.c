@@ -57,6 +57,7 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_READ_BYTES] = TAIL,
 	[MESSAGE_MACHINES] = TAIL,
 	[MESSAGE_LOST] = SEGMENT | TAIL,
+	[MESSAGE_INHERITED] = NUMBER | TAIL,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

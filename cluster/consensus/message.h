@@ -25,6 +25,7 @@ enum {
 	MESSAGE_VERSION_CARRIED = 3
 }; /* the first whose leaders upload a manifest's carried deltas */
 enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5, MESSAGE_VERSION_PORTABLE = 5 };
+enum { MESSAGE_VERSION_INHERITED = 5 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -54,6 +55,7 @@ enum message_type {
 	MESSAGE_READ_BYTES,
 	MESSAGE_MACHINES,
 	MESSAGE_LOST,
+	MESSAGE_INHERITED,
 	MESSAGE_TYPES
 };
 
@@ -80,6 +82,13 @@ struct message {
 	struct source_segment segment; /* only the fields listed in message.c are sent */
 	struct slice tail;             /* borrowed from the received payload */
 };
+
+/* Whether a message of TYPE adds to the receiver's store. */
+static inline bool message_has_data(uint8_t type)
+{
+	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_PART ||
+	       type == MESSAGE_LOST || type == MESSAGE_INHERITED;
+}
 
 enum { MESSAGE_HEAD_MAX = 128 };
 

@@ -5,6 +5,7 @@
 #include "cluster/consensus/parts.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "cluster/consensus/lost.h"
 
@@ -100,6 +101,39 @@ int parts_step(struct handler *handler, struct segment_source *source, struct co
 	return 0;
 }
 
+static int send_inherited(struct handler *handler, struct segment_source *source,
+			  const struct source_segment *segments, size_t count, uint64_t barrier,
+			  struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_CHUNK_MAX};
+	const struct message message = {.type = MESSAGE_INHERITED, .number = barrier};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		struct source_segment start = segments[i];
+		start.length = 0;
+		r = lost_announce(handler, source, &start, UINT64_MAX, err);
+		if (r == 0)
+			r = message_add_segment(&tail, &segments[i]);
+	}
+	return r < 0 ? r : handler->send(handler->send_arg, &message, buf_slice(&tail), err);
+}
+
+int parts_step_inherited(struct handler *handler, struct segment_source *source,
+			 const struct core_step *step, struct reterr *err)
+{
+	struct source_segment segments[SINK_INHERIT_MAX];
+
+	(void)pthread_mutex_lock(handler->lock);
+	const struct peer *peer = core_peer(handler->core, handler->peer);
+	if (peer)
+		memcpy(segments, peer->inherited, sizeof(segments));
+	(void)pthread_mutex_unlock(handler->lock);
+	return peer ? send_inherited(handler, source, segments, step->size, step->message.number,
+				     err)
+		    : -ESTALE;
+}
+
 int parts_answer(struct handler *handler, struct segment_source *source, struct message *get,
 		 struct reterr *err)
 {
@@ -109,6 +143,10 @@ int parts_answer(struct handler *handler, struct segment_source *source, struct 
 	get->type = MESSAGE_GET;
 	if (!source->ops->find(source, &get->uuid, &head.segment))
 		return 0;
+	if (get->from == 0 && core_can_inherit(source, handler->version, &head.segment)) {
+		const int r = send_inherited(handler, source, &head.segment, 1, 0, err);
+		return r < 0 ? r : 1;
+	}
 	head.segment.length = get->from;
 	const uint64_t end = look_up(source, &head.segment, &summary);
 	if (summary.size > 0)
@@ -121,11 +159,13 @@ int parts_answer(struct handler *handler, struct segment_source *source, struct 
 void parts_fetched(struct core *core, uint32_t node, struct segment_source *source,
 		   const struct message *message)
 {
-	struct source_segment local;
+	struct source_segment fetched = message->segment, local;
+	struct slice tail = message->tail;
 
-	if (message->from + message->tail.size < message->to)
+	if (message->type == MESSAGE_INHERITED ? message_take_segment(&tail, &fetched) < 0
+					       : message->from + tail.size < message->to)
 		return;
-	if (!source->ops->find(source, &message->segment.uuid, &local))
+	if (!source->ops->find(source, &fetched.uuid, &local))
 		local.length = 0;
-	core_fetched(core, node, &message->segment.uuid, local.length);
+	core_fetched(core, node, &fetched.uuid, local.length);
 }

@@ -1,7 +1,8 @@
 /*
  * Replication of uploaded parts without their bytes. A member that evicts gets a part's summary
  * (its checksums and index) in PART messages, where it would otherwise get BYTES. To the core the
- * part is one long chunk.
+ * part is one long chunk. An inherited segment has no summary: INHERITED carries only its identity
+ * and length, and the receiver verifies its bytes by the manifests, as the sender does.
  */
 #ifndef PROTOFS_CLUSTER_CONSENSUS_PARTS_H
 #define PROTOFS_CLUSTER_CONSENSUS_PARTS_H
@@ -17,7 +18,10 @@ MUST_CHECK int parts_step(struct handler *handler, struct segment_source *source
 /* The same for GET_PART. After 0, GET is the plain request to answer. */
 MUST_CHECK int parts_answer(struct handler *handler, struct segment_source *source,
 			    struct message *get, struct reterr *err);
-/* Leader catch-up, under the lock: like core_fetched(), for a PART from NODE that was applied. */
+/* Performs a STEP of CORE_INHERITED. */
+MUST_CHECK int parts_step_inherited(struct handler *handler, struct segment_source *source,
+				    const struct core_step *step, struct reterr *err);
+/* Leader catch-up, under the lock: like core_fetched(), for an applied PART or INHERITED. */
 void parts_fetched(struct core *core, uint32_t node, struct segment_source *source,
 		   const struct message *message);
 

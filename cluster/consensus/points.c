@@ -82,7 +82,8 @@ static void queue_deletions(struct core *core, struct peer *peer)
 		struct segment_progress *at = &core->segments[i].at[peer - core->peers];
 		if (core->segments[i].local == 0 && at->pinned == 0 && at->sent > 0) {
 			at->obsolete = true;
-			at->sent = at->match = 0;
+			at->sent = 0;
+			core_set_match(core, peer, &core->segments[i], 0);
 		}
 		if (at->obsolete)
 			core_queue(core, peer, WORK_DELETE, i, 0);
@@ -114,7 +115,7 @@ static int pin(struct core *core, struct peer *peer)
 		if (r < 0)
 			break;
 		if (info.durable > segment->local)
-			segment->local = info.durable;
+			core_set_local(core, segment, info.durable);
 		segment->at[peer - core->peers].pinned = info.durable;
 		core_queue_bytes(core, peer, (uint32_t)(segment - core->segments));
 	}

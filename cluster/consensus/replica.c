@@ -143,6 +143,29 @@ static int apply_part(struct segment_source *source, struct segment_sink *sink,
 					message->tail.size, message->from, message->to, err);
 }
 
+static int apply_inherited(struct segment_source *source, struct segment_sink *sink,
+			   struct slice tail, struct reterr *err)
+{
+	struct source_segment segments[SINK_INHERIT_MAX], local;
+	size_t count = 0;
+
+	if (!sink->ops->inherit || tail.size == 0)
+		return -EBADMSG;
+	while (tail.size > 0) {
+		if (count == SINK_INHERIT_MAX || message_take_segment(&tail, &segments[count]) < 0)
+			return -EBADMSG;
+		struct message head = {.segment = segments[count]};
+		head.segment.length = 0;
+		const int r = apply_bytes(source, sink, &head, err);
+		if (r < 0)
+			return r;
+		if (!source->ops->find(source, &head.segment.uuid, &local) ||
+		    local.length < segments[count].length)
+			count++;
+	}
+	return count > 0 ? sink->ops->inherit(sink, segments, count, err) : 0;
+}
+
 /* Bytes that are here already came with their own ranges, or are intact. */
 static int apply_lost(struct segment_source *source, struct segment_sink *sink,
 		      const struct message *message, struct reterr *err)
@@ -229,6 +252,8 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 		return apply_bytes(source, sink, message, err);
 	case MESSAGE_PART:
 		return apply_part(source, sink, message, err);
+	case MESSAGE_INHERITED:
+		return apply_inherited(source, sink, message->tail, err);
 	case MESSAGE_LOST:
 		return apply_lost(source, sink, message, err);
 	case MESSAGE_ROOTS:

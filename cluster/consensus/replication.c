@@ -105,13 +105,7 @@ uint64_t core_committed_root(const struct core *core)
 
 uint64_t core_behind(const struct core *core, const struct peer *peer)
 {
-	size_t slot = (size_t)(peer - core->peers);
-	uint64_t behind = 0;
-
-	for (uint32_t i = 0; i < core->segment_count; i++)
-		if (core->segments[i].local > core->segments[i].at[slot].match)
-			behind += core->segments[i].local - core->segments[i].at[slot].match;
-	return behind;
+	return core->local_bytes - peer->held;
 }
 
 bool core_has_all(const struct core *core, const struct peer *peer)
@@ -154,7 +148,7 @@ static int want(struct core *core, const struct remote_length *length, bool dura
 	if (r < 0)
 		return r;
 	if (length->length > segment->local)
-		segment->local = length->length;
+		core_set_local(core, segment, length->length);
 	if (durable && length->length > segment->durable)
 		segment->durable = length->length;
 	if (length->length > segment->wanted)
@@ -278,16 +272,65 @@ static bool next_roots(struct core *core, struct peer *peer, uint64_t limit, str
 {
 	if (peer->root_sent >= limit)
 		return false;
-	uint64_t to = peer->root_sent + CORE_ROOTS_CHUNK;
+	const uint64_t first = core->source->ops->root_first(core->source);
+	const uint64_t from = first > peer->root_sent && first <= limit ? first
+									: peer->root_sent + 1;
+	uint64_t to = from - 1 + CORE_ROOTS_CHUNK;
 	if (to > limit)
 		to = limit;
-	*ret = (struct core_step){
-		.action = CORE_ROOTS,
-		.message = {.type = MESSAGE_ROOTS, .from = peer->root_sent + 1, .to = to + 1}};
+	*ret = (struct core_step){.action = CORE_ROOTS,
+				  .message = {.type = MESSAGE_ROOTS, .from = from, .to = to + 1}};
 	ret->message.number = next_barrier(peer);
 	peer->root_sent = to;
 	add_inflight(peer, SEGMENT_NONE, 0, to, ret->message.number);
-	(void)core;
+	return true;
+}
+
+static uint64_t length_to_send(const struct segment *segment, const struct segment_progress *at)
+{
+	return segment->local > 0 ? segment->local : at->pinned;
+}
+
+bool core_can_inherit(struct segment_source *source, uint64_t version,
+		      const struct source_segment *segment)
+{
+	return version >= MESSAGE_VERSION_INHERITED && source->ops->inheritable &&
+	       source->ops->inheritable(source, segment);
+}
+
+/* If the first work of PEER is a segment that it can inherit, regards that segment as sent. */
+static bool take_inherited(struct core *core, struct peer *peer, struct source_segment *ret)
+{
+	if (!peer->adopts || peer->work.count == 0 || peer->inflight_count == CORE_INFLIGHTS_MAX)
+		return false;
+	const struct work work = peer->work.items[peer->work.first];
+	if (work.kind != WORK_BYTES)
+		return false;
+	struct segment *segment = &core->segments[work.segment];
+	struct segment_progress *at = &segment->at[peer - core->peers];
+	*ret = segment->info;
+	ret->length = length_to_send(segment, at);
+	if (at->sent > 0 || !core_can_inherit(core->source, peer->version, ret))
+		return false;
+	at->sent = ret->length;
+	at->obsolete = at->queued = false;
+	add_inflight(peer, work.segment, 0, at->sent, 0);
+	pop(&peer->work);
+	return true;
+}
+
+static bool next_inherited(struct core *core, struct peer *peer, struct core_step *ret)
+{
+	size_t count = 0;
+
+	while (count < SINK_INHERIT_MAX && take_inherited(core, peer, &peer->inherited[count]))
+		count++;
+	if (count == 0)
+		return false;
+	*ret = (struct core_step){
+		.action = CORE_INHERITED,
+		.message = {.type = MESSAGE_INHERITED, .number = next_barrier(peer)},
+		.size = count};
 	return true;
 }
 
@@ -301,7 +344,7 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 	case WORK_BYTES: {
 		struct segment *segment = &core->segments[work->segment];
 		struct segment_progress *at = &segment->at[peer - core->peers];
-		const uint64_t limit = segment->local > 0 ? segment->local : at->pinned;
+		const uint64_t limit = length_to_send(segment, at);
 		if (at->sent < limit) {
 			send_bytes(core, peer, work->segment, limit, CORE_CHUNK_BACKGROUND,
 				   peer->work.count == 1, ret);
@@ -345,6 +388,8 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 static bool next_work(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	while (peer->work.count > 0) {
+		if (next_inherited(core, peer, ret))
+			return true;
 		struct work work = peer->work.items[peer->work.first];
 		bool sends = begin_work(core, peer, &work, ret);
 		bool goes_on = work.kind == WORK_BYTES || work.kind == WORK_ROOTS;
@@ -372,9 +417,6 @@ static void end_pauses(const struct core *core, struct peer *peer, struct core_s
 void core_next_replication(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	uint64_t scan_ms = core->scanned_ms + CORE_SCAN_MS;
-
-	if (core->partial && core->now_ms >= core->scanned_all_ms + CORE_SCAN_ALL_MS)
-		core->changed = true;
 
 	end_pauses(core, peer, ret);
 	if (!core->source || !core->writable || peer->phase < PEER_PROBED ||
@@ -426,7 +468,7 @@ static void ack_inflight(struct core *core, struct peer *peer, const struct infl
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	/* Ignore chunks of a segment that was deleted meanwhile. */
 	if (inflight->end > at->match && inflight->end <= at->sent) {
-		at->match = inflight->end;
+		core_set_match(core, peer, segment, inflight->end);
 		peer->last_acked = segment->info;
 		peer->last_acked.length = at->match;
 	}

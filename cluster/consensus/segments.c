@@ -40,6 +40,30 @@ static int grow(struct core *core)
 	return 0;
 }
 
+static uint64_t shorter(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+void core_set_local(struct core *core, struct segment *segment, uint64_t length)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		core->peers[i].held -= shorter(segment->at[i].match, segment->local);
+		core->peers[i].held += shorter(segment->at[i].match, length);
+	}
+	core->local_bytes = core->local_bytes - segment->local + length;
+	segment->local = length;
+}
+
+void core_set_match(struct core *core, struct peer *peer, struct segment *segment, uint64_t length)
+{
+	struct segment_progress *at = &segment->at[peer - core->peers];
+
+	peer->held -= shorter(at->match, segment->local);
+	peer->held += shorter(length, segment->local);
+	at->match = length;
+}
+
 static bool is_same(const struct source_segment *a, const struct source_segment *b)
 {
 	return a->node == b->node && a->created_ns == b->created_ns;
@@ -52,7 +76,8 @@ static void mark_removed(struct core *core, struct segment *segment)
 		segment->removed = core_point(core) + 1;
 		core_unrecord_segment(core, segment);
 	}
-	segment->local = segment->wanted = 0;
+	core_set_local(core, segment, 0);
+	segment->wanted = 0;
 }
 
 /* Nothing that PEER was sent of segment NUMBER counts for the next generation. */
@@ -63,7 +88,8 @@ static void forget_generation(struct core *core, struct peer *peer, uint32_t num
 	if (at->sent < at->pinned)
 		core_restart_replication(core, peer->node);
 	at->obsolete |= at->sent > 0;
-	at->sent = at->match = at->pinned = 0;
+	at->sent = at->pinned = 0;
+	core_set_match(core, peer, &core->segments[number], 0);
 	for (size_t i = 0; i < peer->inflight_count; i++) {
 		struct inflight *inflight =
 			&peer->inflights[(peer->inflight_first + i) % CORE_INFLIGHTS_MAX];
@@ -109,10 +135,13 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 
 void core_forget_segments(struct core *core)
 {
-	core->segment_count = 0;
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		core->peers[i].held = 0;
+	core->local_bytes = 0;
+	core->segment_count = core->loaded_count = 0;
 	core->growing.count = 0;
 	core->last_number = 0;
-	core->scanned_all_ms = 0;
+	core->scanned_all = false;
 	hash_table_done(&core->by_uuid);
 }
 
@@ -233,7 +262,7 @@ static int scan_segment(struct core *core, const struct source_segment *info)
 	uint32_t number = (uint32_t)(segment - core->segments);
 	segment->scan = core->scan;
 	if (info->length > segment->local)
-		segment->local = info->length;
+		core_set_local(core, segment, info->length);
 	if (info->durable > segment->durable)
 		segment->durable = info->durable;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
@@ -260,6 +289,7 @@ int core_load_segments(struct core *core)
 	for (uint32_t i = 0; r == 0 && i < core->segment_count; i++)
 		if (core->segments[i].scan != core->scan)
 			mark_removed(core, &core->segments[i]);
+	core->scanned_all &= r == 0;
 	return r;
 }
 
@@ -295,8 +325,11 @@ static bool should_rebuild(const struct core *core)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (core->peers[i].pinned.pin)
 			return false;
-	for (uint32_t i = 0; i < core->segment_count; i++)
-		deleted += core->segments[i].local == 0 && core->segments[i].removed != 0;
+	for (uint32_t i = 0; i < core->segment_count; i++) {
+		const struct segment *segment = &core->segments[i];
+		const bool was_local = segment->removed != 0 || segment->scan != 0;
+		deleted += was_local && segment->scan != core->scan;
+	}
 	return deleted > DELETED_MAX && deleted > core->segment_count / 2;
 }
 
@@ -306,8 +339,8 @@ static int scan_all(struct core *core)
 
 	if (r < 0)
 		return r;
-	core->scanned_all_ms = core->now_ms;
-	core->partial = false;
+	core->scanned_all = true;
+	core->loaded_count = core->segment_count;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
 		if (peer->phase == PEER_PROBED && core->phase == CORE_LEADER)
@@ -328,13 +361,11 @@ static bool any_peer_probed(const struct core *core)
 
 void core_scan(struct core *core)
 {
-	bool all = core->scanned_all_ms == 0 || any_peer_probed(core) ||
-		   core->removals != core->source->ops->removals(core->source) ||
-		   core->now_ms >= core->scanned_all_ms + CORE_SCAN_ALL_MS;
+	bool all = !core->scanned_all || any_peer_probed(core) ||
+		   core->removals != core->source->ops->removals(core->source);
 
 	core->changed = false;
 	core->scanned_ms = core->now_ms;
-	core->partial = true;
 	int r = all ? -ENOENT : scan_growing(core);
 	if (r == -ENOENT)
 		r = scan_all(core);
@@ -342,9 +373,18 @@ void core_scan(struct core *core)
 		push_roots(core, &core->peers[i]);
 	if (r < 0) { /* out of memory: retry later */
 		core->changed = true;
-		core->scanned_all_ms = 0;
+		core->scanned_all = false;
 	}
 	core_advance_point(core);
+}
+
+void core_bound_table(struct core *core)
+{
+	if (!core->source || !core->writable ||
+	    core->segment_count <= core->loaded_count + DELETED_MAX)
+		return;
+	core->scanned_all = false;
+	core_scan(core);
 }
 
 void core_attach(struct core *core, struct segment_source *source, bool writable)

@@ -44,8 +44,7 @@ static int handle_reply(struct receiver *receiver, const struct message *message
 {
 	struct cluster *cluster = receiver->client->cluster;
 	struct handler handler = handler_of(cluster, receiver->link, receiver->node);
-	bool copies = message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS ||
-		      message->type == MESSAGE_PART || message->type == MESSAGE_LOST;
+	const bool copies = message_has_data(message->type);
 	struct store_pin store = {0};
 
 	if (copies) {

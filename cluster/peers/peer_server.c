@@ -163,8 +163,7 @@ static bool needs_store(uint8_t type)
 
 static bool is_copy(uint8_t type)
 {
-	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_TRUNCATE ||
-	       type == MESSAGE_DELETE || type == MESSAGE_PART || type == MESSAGE_LOST;
+	return message_has_data(type) || type == MESSAGE_TRUNCATE || type == MESSAGE_DELETE;
 }
 
 /* If COMMIT has made a root visible, wakes the threads that wait for it, and saves that. */

@@ -30,17 +30,18 @@
 #include "engine/meta/log_file.h"
 
 enum {
-	GROUP_MAX = 64, /* records per flush */
+	GROUP_MAX = CATALOGUE_GROUP_MAX,
 	RESERVE_RECORDS = 64,
 	WINDOW_RECORDS = 128, /* reserved at once: 16 KiB */
 	COMPACT_FACTOR = 4,
 	COMPACT_SIZE_MIN = 64 << 10,
 };
 
-/* One call of catalogue_put, on its caller's stack. */
+/* A queued record, on its caller's stack. */
 struct put {
 	struct catalogue_record record;
 	struct put *next;
+	size_t bound; /* so many of the next records must be in the same group */
 	int result;
 	bool done;
 };
@@ -252,7 +253,8 @@ static size_t take_group(struct catalogue *c, struct put **ret)
 	struct put **end = &c->first;
 
 	*ret = c->first;
-	while (*end && count < GROUP_MAX && ((*end)->record.state == CATALOGUE_OPEN) == open) {
+	while (*end && count + (*end)->bound < GROUP_MAX &&
+	       ((*end)->record.state == CATALOGUE_OPEN) == open) {
 		end = &(*end)->next;
 		count++;
 	}
@@ -310,35 +312,54 @@ static void lead(struct catalogue *c)
 	pthread_cond_broadcast(&c->finished);
 }
 
-static int put(struct catalogue *c, const struct catalogue_record *record, struct reterr *err)
+/* Commits the COUNT records of MINE in one group. */
+static int put(struct catalogue *c, struct put *mine, size_t count, struct reterr *err)
 {
-	struct put mine = {.record = *record};
-
 	pthread_mutex_lock(&c->lock);
-	const struct catalogue_record *other = catalogue_table_find(&c->table, record->number);
-	if (other && !uuid_equal(&other->uuid, &record->uuid)) {
-		pthread_mutex_unlock(&c->lock);
-		return reterr_set(err, -EINVAL, "number %" PRIu32 " belongs to another segment",
-				  record->number);
+	for (size_t i = 0; i < count; i++) {
+		const struct catalogue_record *record = &mine[i].record;
+		const struct catalogue_record *other =
+			catalogue_table_find(&c->table, record->number);
+		if (other && !uuid_equal(&other->uuid, &record->uuid)) {
+			pthread_mutex_unlock(&c->lock);
+			return reterr_set(err, -EINVAL,
+					  "number %" PRIu32 " belongs to another segment",
+					  record->number);
+		}
 	}
-	*c->last = &mine;
-	c->last = &mine.next;
-	while (!mine.done) {
+	for (size_t i = 0; i < count; i++) {
+		mine[i].bound = count - 1 - i;
+		*c->last = &mine[i];
+		c->last = &mine[i].next;
+	}
+	while (!mine->done) {
 		if (c->leading)
 			pthread_cond_wait(&c->finished, &c->lock);
 		else
 			lead(c);
 	}
 	pthread_mutex_unlock(&c->lock);
-	return mine.result < 0 ? log_file_error(&c->log, err, mine.result, "write") : 0;
+	return mine->result < 0 ? log_file_error(&c->log, err, mine->result, "write") : 0;
+}
+
+int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records, size_t count,
+		      struct reterr *err)
+{
+	struct put mine[GROUP_MAX];
+
+	invariant(count > 0 && count <= GROUP_MAX);
+	int r = log_file_check_writable(&c->log, err);
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		invariant(records[i].state == records[0].state);
+		mine[i] = (struct put){.record = records[i]};
+		r = catalogue_check(&records[i], err);
+	}
+	return r != 0 ? r : put(c, mine, count, err);
 }
 
 int catalogue_put(struct catalogue *c, const struct catalogue_record *record, struct reterr *err)
 {
-	int r = log_file_check_writable(&c->log, err);
-	if (r == 0)
-		r = catalogue_check(record, err);
-	return r < 0 ? r : put(c, record, err);
+	return catalogue_put_all(c, record, 1, err);
 }
 
 /* Takes the lock while there is no group leader, so that its state can be read. */
@@ -358,8 +379,8 @@ int catalogue_mark(struct catalogue *c, struct reterr *err)
 	lock_idle(c);
 	bool needed = c->log.state == LOG_FILE_BROKEN || (!c->last_is_mark && slots_used(c) > 0);
 	pthread_mutex_unlock(&c->lock);
-	struct catalogue_record mark = {.state = CATALOGUE_MARK};
-	return needed ? put(c, &mark, err) : 0;
+	struct put mark = {.record.state = CATALOGUE_MARK};
+	return needed ? put(c, &mark, 1, err) : 0;
 }
 
 void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_live)

@@ -12,6 +12,8 @@
 
 #include <protofs/segment_source.h>
 
+enum { SINK_INHERIT_MAX = 64 };
+
 struct segment_sink;
 
 struct segment_sink_ops {
@@ -45,6 +47,12 @@ struct segment_sink_ops {
 	int (*adopt)(struct segment_sink *sink, const struct source_segment *segment,
 		     const void *piece, size_t piece_size, uint64_t at, uint64_t size,
 		     struct reterr *err);
+	/*
+	 * NULL without a cloud. Durably adds 1 to SINK_INHERIT_MAX SEGMENTS, whose bytes only the cloud
+	 * has. -ESTALE one of them has bytes here.
+	 */
+	int (*inherit)(struct segment_sink *sink, const struct source_segment *segments,
+		       size_t count, struct reterr *err);
 
 	/* Durably records RANGES as lost, before APPEND or ADOPT brings what stands in for them. */
 	int (*lose)(struct segment_sink *sink, const struct segment_ranges *ranges,

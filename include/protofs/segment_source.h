@@ -91,6 +91,8 @@ struct segment_source_ops {
 	/* The root SEQ, for a cluster. -ENOENT it is not kept here. */
 	int (*root_at)(struct segment_source *source, uint64_t seq, struct source_root *ret,
 		       struct reterr *err);
+	/* The seq below which all roots are pruned, for a cluster. */
+	uint64_t (*root_first)(struct segment_source *source);
 
 	/*
 	 * The first segment numbered above AFTER; false at the end. Skips removed segments, but not
@@ -214,6 +216,11 @@ struct segment_source_ops {
 	 */
 	int (*summarize)(struct segment_source *source, const struct source_segment *segment,
 			 uint64_t *ret_end, struct buf *ret);
+	/*
+	 * Whether SEGMENT is inherited, has that length, and is not needed to mount. A peer can then
+	 * take it by segment_sink's INHERIT. Does no I/O.
+	 */
+	bool (*inheritable)(struct segment_source *source, const struct source_segment *segment);
 };
 
 #define SOURCE_SUMMARY_MAX ((size_t)64 << 20)

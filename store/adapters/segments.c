@@ -69,6 +69,14 @@ static int source_root_at(struct segment_source *source, uint64_t seq, struct so
 	return 0;
 }
 
+static uint64_t source_root_first(struct segment_source *source)
+{
+	uint64_t first, last;
+
+	engine_root_range(engine_of(source), &first, &last);
+	return first;
+}
+
 /* ---- Segments ------------------------------------------------------------------------------- */
 
 /* A segment that is still being imported is hidden, since the import may be aborted. */
@@ -464,6 +472,7 @@ static bool source_point_find(struct segment_source *source, const struct source
 static const struct segment_source_ops source_ops = {
 	.root = source_root,
 	.root_at = source_root_at,
+	.root_first = source_root_first,
 	.next = source_next,
 	.find = source_find,
 	.removed = source_removed,

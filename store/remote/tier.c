@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stddef.h>
 
+#include "base/invariant.h"
 #include "engine/tier.h"
 #include "store/remote/cloud.h"
 
@@ -13,6 +14,12 @@
 static struct store_tier *tier_of(struct segment_source *source)
 {
 	return (struct store_tier *)source;
+}
+
+static struct store_tier *tier_behind(struct segment_sink *sink)
+{
+	return (struct store_tier *)(void *)((char *)sink -
+					     offsetof(struct store_tier, segments.sink));
 }
 
 static int read_cached(struct segment_source *source, const struct uuid *segment, void *data,
@@ -58,9 +65,7 @@ static int summarize(struct segment_source *source, const struct source_segment 
 static int adopt(struct segment_sink *sink, const struct source_segment *segment, const void *piece,
 		 size_t piece_size, uint64_t at, uint64_t size, struct reterr *err)
 {
-	struct store_tier *tier =
-		(struct store_tier *)(void *)((char *)sink -
-					      offsetof(struct store_tier, segments.sink));
+	struct store_tier *tier = tier_behind(sink);
 	const struct engine_copied copied = store_segments_copied(segment);
 
 	if (at == 0)
@@ -77,6 +82,35 @@ static int adopt(struct segment_sink *sink, const struct source_segment *segment
 	return r;
 }
 
+static bool inheritable(struct segment_source *source, const struct source_segment *wanted)
+{
+	struct engine *e = tier_of(source)->segments.engine;
+	struct engine_segment *segment = engine_segment_find_readable(e, &wanted->uuid);
+	struct engine_segment_info info;
+
+	if (!segment || engine_is_resident(segment))
+		return false;
+	engine_segment_info(e, segment, &info);
+	return info.inherited && info.created_ns == wanted->created_ns &&
+	       info.length == wanted->length;
+}
+
+static int inherit(struct segment_sink *sink, const struct source_segment *segments, size_t count,
+		   struct reterr *err)
+{
+	struct engine_copied copied[SINK_INHERIT_MAX];
+	uint64_t lengths[SINK_INHERIT_MAX];
+
+	_Static_assert((int)SINK_INHERIT_MAX <= (int)ENGINE_COPY_INHERITED_MAX, "one call");
+	invariant(count > 0 && count <= SINK_INHERIT_MAX);
+	for (size_t i = 0; i < count; i++) {
+		copied[i] = store_segments_copied(&segments[i]);
+		lengths[i] = segments[i].length;
+	}
+	return engine_copy_inherited(tier_behind(sink)->segments.engine, copied, lengths, count,
+				     err);
+}
+
 void store_tier_init(struct store_tier *ret, struct engine *engine, struct store_cloud *cloud)
 {
 	*ret = (struct store_tier){.cloud = cloud, .summary.max = SOURCE_SUMMARY_MAX};
@@ -86,9 +120,11 @@ void store_tier_init(struct store_tier *ret, struct engine *engine, struct store
 	ret->source_ops = *ret->segments.source.ops;
 	ret->source_ops.read_cached = read_cached;
 	ret->source_ops.summarize = summarize;
+	ret->source_ops.inheritable = inheritable;
 	ret->segments.source.ops = &ret->source_ops;
 	ret->sink_ops = *ret->segments.sink.ops;
 	ret->sink_ops.adopt = adopt;
+	ret->sink_ops.inherit = inherit;
 	ret->segments.sink.ops = &ret->sink_ops;
 }
 

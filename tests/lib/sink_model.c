@@ -107,6 +107,16 @@ static int model_root_at(struct segment_source *source, uint64_t seq, struct sou
 	return r;
 }
 
+static uint64_t model_root_first(struct segment_source *source)
+{
+	struct sink_model *m = of_source(source);
+
+	pthread_mutex_lock(&m->lock);
+	const uint64_t first = m->root_count > 0 ? m->roots[0].seq : 0;
+	pthread_mutex_unlock(&m->lock);
+	return first;
+}
+
 static bool model_next(struct segment_source *source, uint32_t after, struct source_segment *ret)
 {
 	struct sink_model *m = of_source(source);
@@ -248,6 +258,7 @@ static const struct segment_source_ops source_ops = {
 	.point_next = model_point_next,
 	.root = model_newest_root,
 	.root_at = model_root_at,
+	.root_first = model_root_first,
 	.next = model_next,
 	.find = model_find,
 	.read = model_read,

@@ -540,12 +540,27 @@ static void sim_check_leader(struct sim_member *m)
 	*leader = m->node;
 }
 
+static void sim_check_totals(const struct sim_member *m)
+{
+	for (unsigned slot = 0; m->up && slot + 1 < m->sim->count; slot++) {
+		uint64_t behind = 0;
+		for (uint32_t i = 0; i < m->core.segment_count; i++) {
+			const struct segment *segment = &m->core.segments[i];
+			if (segment->local > segment->at[slot].match)
+				behind += segment->local - segment->at[slot].match;
+		}
+		if (behind != core_behind(&m->core, &m->core.peers[slot]))
+			sim_fail(m->sim, "a total differs from the progress table");
+	}
+}
+
 static void sim_round(struct sim *sim)
 {
 	sim->now_ms += sim_happens(sim, 20) ? sim_random(sim, 1500) : 1 + sim_random(sim, 20);
 	for (unsigned i = 0; i < sim->count; i++) {
 		sim_member_round(&sim->members[i]);
 		sim_check_leader(&sim->members[i]);
+		sim_check_totals(&sim->members[i]);
 	}
 	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++)
 		sim_connection_round(&sim->connections[i], sim);
