@@ -528,6 +528,8 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	r = store_lock(ret, true, err);
 	if (r == 0)
 		r = check_not_copied(ret, err);
+	if (r == 0)
+		serve_renumber(serve, ret);
 	if (r < 0)
 		store_abandon(ret);
 	return r;

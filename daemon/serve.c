@@ -19,6 +19,7 @@
 #include "daemon/state/retry.h"
 #include "daemon/stop/final_checkpoint.h"
 #include "daemon/watcher.h"
+#include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -52,6 +53,13 @@ struct engine_options serve_engine_options(const struct serve *serve)
 }
 
 /* A lock owner without a mount is about to exit, so wait for it briefly. */
+void serve_renumber(const struct serve *serve, struct store *store)
+{
+	/* After a failure, the open reports the cause, or the next mount tries again. */
+	if (!serve->options->read_only || serve->options->follow)
+		(void)!engine_renumber(store->disk, NULL);
+}
+
 int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 	       struct reterr *err)
 {

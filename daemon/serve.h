@@ -51,6 +51,8 @@ struct engine_options serve_engine_options(const struct serve *serve);
 typedef int serve_open_fn(const struct serve *serve, struct store *ret, struct reterr *err);
 MUST_CHECK int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 			  struct reterr *err);
+/* Calls engine_renumber(). Only before the mount, because node ids contain segment numbers. */
+void serve_renumber(const struct serve *serve, struct store *store);
 
 /*
  * Calls RUN_ROLE each time the daemon enters LIFECYCLE_OPENING, and unmounts at the end. RUN_ROLE

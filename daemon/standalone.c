@@ -70,6 +70,7 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 			   ret);
 	if (r < 0)
 		return r;
+	serve_renumber(serve, ret);
 	r = open_engine(serve, ret, err);
 	if (r < 0)
 		store_abandon(ret);

@@ -83,5 +83,7 @@ struct engine_scrubbed {
 MUST_CHECK int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from,
 			    uint64_t to, bool remote, struct engine_scrubbed *result,
 			    struct reterr *err);
+/* Returns how far from FROM on a local scrub would find only evicted bytes, none of them corrupt. */
+uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from);
 
 #endif

@@ -67,6 +67,34 @@ int engine_damage_list_live(struct engine *e, enum engine_damage kinds, struct s
 	return r;
 }
 
+/* The offset from which the evicted PART is in its marker. Its start, if a read must find out. */
+static uint64_t marker_start(struct engine_segment *segment, struct part *part)
+{
+	struct sealed *sealed;
+
+	if (part_acquire_sealed(segment->engine, &segment->uuid, part, NULL, &sealed) < 0)
+		return part->start;
+	const uint64_t start = part->start + sealed->local_from;
+	part_release_sealed(segment->engine, part, sealed);
+	return start;
+}
+
+uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
+{
+	struct segment_range corrupt;
+
+	segment_lock(segment);
+	struct part *part = segment_part_at(segment, from);
+	uint64_t to = part && part->bare ? part->end : from;
+	segment_unlock(segment);
+	if (part && !part->bare && atomic_load(&part->remote))
+		to = marker_start(segment, part);
+	part_unref(part);
+	if (to <= from)
+		return from;
+	return damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, &corrupt) ? corrupt.from : to;
+}
+
 struct scrub {
 	struct engine_segment *segment;
 	uint8_t *buffer; /* SCRUB_READ_SIZE */

@@ -18,13 +18,11 @@ MUST_CHECK static int number_of(struct tree_index *index, struct engine_segment 
 {
 	const struct uuid *uuid = engine_segment_uuid(segment);
 	struct engine_segment_info info;
-	uint32_t count = segments_count(index);
 
-	for (*ret = 1; *ret < count; ++*ret) {
-		const struct tree_segment *known = segment_by_number(index, *ret);
-		if (known && uuid_equal(&known->uuid, uuid))
-			return 0;
-	}
+	*ret = 0;
+	if (segment_by_uuid(index, uuid, ret))
+		return 0;
+	*ret = segments_count(index) ? segments_count(index) : 1;
 	engine_segment_info(index->engine, segment, &info);
 	int r = segment_register(index, *ret, uuid, info.class);
 	if (r == 0)

@@ -94,9 +94,8 @@ int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset, struct tree
 	ret->next = (chunk + 1) * CHUNK_SIZE;
 	for (unsigned i = 0; r == 0 && i < map.count; i++) {
 		const struct extent *extent = &map.extents[i];
-		const struct tree_segment *segment =
-			segment_by_number(tree->index, pointer_segment(extent->pointer));
-		struct engine_segment *engine = segment ? segment->engine : NULL;
+		struct engine_segment *engine =
+			segment_of_pointer(tree->index, extent->pointer, NULL);
 		if (engine)
 			ret->items[ret->count++] = (struct tree_extent){
 				engine, pointer_offset(extent->pointer), extent_stored(extent)};

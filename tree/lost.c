@@ -9,7 +9,7 @@ enum { REPORTED_MAX = 64 }; /* lines that the open passes to the log */
 
 static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
 {
-	struct engine_segment *there = segment ? segment->engine : NULL;
+	struct engine_segment *there = segment->engine;
 	struct engine_segment_info info = {.length = 0};
 
 	if (there)
@@ -21,14 +21,16 @@ int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
 {
 	int r = 0;
 
-	for (uint32_t i = 1; r == 0 && i < segments_count(tree->index); i++) {
-		const struct tree_segment *segment = segment_by_number(tree->index, i);
+	(void)pthread_mutex_lock(&tree->log->lock);
+	for (const struct tree_segment *segment = segment_after(tree->index, 0); r == 0 && segment;
+	     segment = segment_after(tree->index, segment->number)) {
 		const uint64_t length = stored_length(tree, segment);
 
-		if (segment && length < segment->runs_end)
+		if (length < segment->runs_end)
 			r = segment_ranges_add(ret, &(struct segment_range){segment->uuid, length,
 									    segment->runs_end});
 	}
+	(void)pthread_mutex_unlock(&tree->log->lock);
 	return r;
 }
 

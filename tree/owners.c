@@ -119,14 +119,10 @@ static bool take_version(struct search *search, const struct version *version, s
 /* RET is the offset in its chunk of the first byte of EXTENT that lies in the ranges. */
 static bool extent_is_hit(const struct search *search, const struct extent *extent, uint64_t *ret)
 {
-	const struct tree_segment *segment =
-		segment_by_number(search->tree->index, pointer_segment(extent->pointer));
 	const uint64_t from = pointer_offset(extent->pointer);
-	struct segment_range overlap;
+	struct segment_range stored = {.from = from, .to = from + extent_stored(extent)}, overlap;
 
-	if (!segment)
-		return false;
-	const struct segment_range stored = {segment->uuid, from, from + extent_stored(extent)};
+	(void)segment_of_pointer(search->tree->index, extent->pointer, &stored.segment);
 	if (!segment_ranges_find(search->ranges, &stored, &overlap))
 		return false;
 	*ret = extent->first * (uint64_t)PAGE_SIZE_ + overlap.from - from;

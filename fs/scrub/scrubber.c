@@ -19,6 +19,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "engine/age.h"
 #include "engine/damage.h"
 #include "fs/scrub/record.h"
 
@@ -133,6 +134,11 @@ static bool step_disk(struct scrubber *scrubber, struct engine_segment *segment,
 	struct engine_scrubbed found = {0};
 	struct reterr why = {0};
 
+	const uint64_t local = engine_scrub_skip(segment, pass->offset);
+	if (local > pass->offset) {
+		pass->offset = local;
+		return true;
+	}
 	int r = engine_scrub(scrubber->options.engine, segment, pass->offset, end, false, &found,
 			     &why);
 	if (r == -ECANCELED || r == -ENOMEM)
@@ -353,6 +359,10 @@ int scrubber_new(const struct scrubber_options *options, struct scrubber **ret)
 	scrubber->started_ms = scrubber->saved_ms = clock_now_ms();
 	scrubber->oldest_ns = oldest_data_ns(options->engine);
 	scrub_record_load(options->store, &scrubber->record);
+	/* After engine_renumber(), the position means nothing. The pass is still due. */
+	if (scrubber->record.pass.segment_last >
+	    engine_number_last(options->engine) + (uint64_t)ENGINE_RENUMBER_ABOVE / 2)
+		scrubber->record.pass = (struct scrub_pass){.phase = SCRUB_IDLE};
 	pthread_mutex_init(&scrubber->saving, NULL);
 	pthread_mutex_init(&scrubber->lock, NULL);
 	cond_init_monotonic(&scrubber->changed);

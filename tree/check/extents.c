@@ -17,13 +17,12 @@ struct extent_scan {
 /* A segment's length includes evicted bytes and those that a clone has not fetched. */
 static bool is_within_segment(struct tree *tree, const struct extent *extent)
 {
-	const struct tree_segment *segment =
-		segment_by_number(tree->index, pointer_segment(extent->pointer));
+	struct engine_segment *segment = segment_of_pointer(tree->index, extent->pointer, NULL);
 	struct engine_segment_info info;
 
-	if (!segment || !segment->engine)
+	if (!segment)
 		return false;
-	engine_segment_info(tree->engine, segment->engine, &info);
+	engine_segment_info(tree->engine, segment, &info);
 	return pointer_offset(extent->pointer) + extent_stored(extent) <= info.length;
 }
 

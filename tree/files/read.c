@@ -82,9 +82,7 @@ static bool read_span(const struct reading *reading)
 
 	if (size < SPAN_SIZE_MIN || size > SPAN_SIZE_MAX)
 		return false;
-	const struct tree_segment *segment =
-		segment_by_number(files->index, pointer_segment(first));
-	struct engine_segment *engine = segment ? segment->engine : NULL;
+	struct engine_segment *engine = segment_of_pointer(files->index, first, NULL);
 	if (!engine || !is_here(files, engine))
 		return false;
 	struct huge_buffers *buffers = span_buffers(files->log->present);

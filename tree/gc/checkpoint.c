@@ -423,6 +423,7 @@ int checkpoint_run(struct collector *gc, bool always)
 		return -EROFS;
 	waiting_lock(&gc->lock);
 	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	segments_free_retired(gc->index);
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
 }

@@ -246,6 +246,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	}
 	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) + atomic_load(&gc->deferred) : 0);
 	plan_done(&plan);
+	segments_free_retired(gc->index);
 	free_space_size_reserve(gc);
 	atomic_fetch_add(&gc->freed, size_minus(stored, census_stored(gc)));
 	atomic_fetch_add(&gc->collections, 1);

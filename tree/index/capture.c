@@ -58,6 +58,6 @@ size_t index_capture_size(const struct tree_index *capture)
 	const size_t size =
 		share_of(present, capture->memtable) + share_of(present, capture->frozen);
 	(void)pthread_rwlock_unlock(&present->lock);
-	return size + capture->segment_capacity * sizeof(struct tree_segment *) +
+	return size + capture->attached_capacity * sizeof(struct tree_segment *) +
 	       capture->attached_count * sizeof(struct tree_segment);
 }

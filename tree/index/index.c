@@ -127,7 +127,6 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	fresh->snapshots = index->snapshots;
 	fresh->snapshot_names = index->snapshot_names;
 	fresh->snapshot_numbers = index->snapshot_numbers;
-	fresh->segments = index->segments;
 	fresh->attached = index->attached;
 	fresh->attached_count = index->attached_count;
 	fresh->segment_count = index->segment_count;
@@ -137,9 +136,7 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	index->snapshot_names = new_.snapshot_names;
 	index->snapshot_numbers = new_.snapshot_numbers;
 	index->snapshot_count = new_.snapshot_count;
-	index->segments = new_.segments;
 	index->segment_count = new_.segment_count;
-	index->segment_capacity = new_.segment_capacity;
 	index->attached = new_.attached;
 	index->attached_count = new_.attached_count;
 	index->attached_capacity = new_.attached_capacity;

@@ -12,7 +12,12 @@
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
 
-/* An engine segment to which extents point. Pointers identify it by NUMBER. */
+enum { TREE_SEGMENT_NUMBER_MAX = (1 << (64 - POINTER_OFFSET_BITS)) - 1 };
+
+/*
+ * An engine segment to which extents point. Pointers identify it by NUMBER. The struct stays valid
+ * while its user holds gc.lock or log.lock, or has staged pages in it. Others call segment_of_pointer().
+ */
 struct tree_segment {
 	struct uuid uuid;
 	uint32_t number;
@@ -66,12 +71,12 @@ struct tree_index {
 	struct hash_table snapshot_names, snapshot_numbers; /* see snapshots.c */
 
 	pthread_mutex_t segments_lock;  /* protects this group */
-	struct tree_segment **segments; /* by number; [0] is NULL */
-	size_t segment_count, segment_capacity;
+	size_t segment_count;           /* exceeds every number so far */
 	struct tree_segment **attached; /* those not detached, sorted by number */
 	size_t attached_count, attached_capacity;
-	struct uuid uuid_last;        /* the greatest so far */
-	struct tree_segment *retired; /* see segments_retire() */
+	struct uuid uuid_last; /* the greatest so far */
+
+	struct tree_segment *retired; /* no longer in the table; gc.lock */
 };
 
 /* The index whose memtables, runs and segments INDEX reads. The present's lock covers the first two. */
@@ -199,12 +204,18 @@ MUST_CHECK int segment_register(struct tree_index *index, uint32_t number, const
 struct tree_segment *segment_by_number(struct tree_index *index, uint32_t number);
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
 				     uint32_t *at);
+/* NULL if the segment is unknown or missing. RET_UUID (may be NULL) is zero if it is unknown. */
+struct engine_segment *segment_of_pointer(struct tree_index *index, uint64_t pointer,
+					  struct uuid *ret_uuid);
 /* Iterates by number, from 0, and skips detached segments. Returns NULL after the last. */
 struct tree_segment *segment_after(struct tree_index *index, uint32_t number);
-/* Hides a dead segment from reads and iterations. It stays allocated, for readers that have it. */
+size_t segments_after(struct tree_index *index, uint32_t number); /* how many that would visit */
+/* Under gc.lock and log.lock: removes a dead segment from the table, and retires it. */
 void segment_detach(struct tree_index *index, struct tree_segment *segment);
 uint32_t segments_count(struct tree_index *index); /* exceeds every segment number */
-/* Keeps the segments of OLD allocated as long as INDEX, because readers may still use them. */
+/* Under gc.lock, while no plan of a collection exists. */
+void segments_free_retired(struct tree_index *index);
+/* Under gc.lock and log.lock: retires all segments of OLD. */
 void segments_retire(struct tree_index *index, struct tree_index *old);
 /* Enters the attached segments of FROM into INDEX, which no other thread knows yet. */
 MUST_CHECK int segments_copy(struct tree_index *index, struct tree_index *from);
@@ -223,8 +234,8 @@ struct run_writer {
 	struct key last;
 	uint64_t newest, newest_below; /* see struct run */
 	uint64_t paced;                /* the length at the last wait for the upload */
-	struct segment_ref *refs;      /* by segment number */
-	size_t ref_capacity;
+	struct segment_ref *refs;      /* sorted by segment number */
+	size_t ref_count, ref_capacity;
 };
 
 /* The run will replace the newest REPLACED runs. The run set must not change meanwhile. */

@@ -97,21 +97,43 @@ MUST_CHECK static int add_index_entry(struct run_writer *writer, struct key key,
 	return buf_append(&writer->block_index, entry, sizeof(entry));
 }
 
+/* Finds or inserts the entry for segment NUMBER. */
+MUST_CHECK static int reference_to(struct run_writer *writer, uint32_t number,
+				   struct segment_ref **ret)
+{
+	size_t low = 0, high = writer->ref_count;
+
+	while (low < high) {
+		const size_t middle = (low + high) / 2;
+		if (writer->refs[middle].number < number)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	if (low == writer->ref_count || writer->refs[low].number != number) {
+		const struct tree_segment *segment = segment_by_number(writer->index, number);
+		if (!segment)
+			return -EBADMSG;
+		if (array_reserve(&writer->refs, &writer->ref_capacity, writer->ref_count + 1,
+				  sizeof(*writer->refs)) < 0)
+			return -ENOMEM;
+		memmove(&writer->refs[low + 1], &writer->refs[low],
+			(writer->ref_count++ - low) * sizeof(*writer->refs));
+		writer->refs[low] = (struct segment_ref){
+			.uuid = segment->uuid, .number = number, .class = segment->class};
+	}
+	*ret = &writer->refs[low];
+	return 0;
+}
+
 MUST_CHECK static int add_reference(struct run_writer *writer, const struct extent *extent)
 {
-	struct tree_segment *segment =
-		segment_by_number(writer->index, pointer_segment(extent->pointer));
-	uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
+	const uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
+	struct segment_ref *found;
 
-	if (!segment)
-		return -EBADMSG;
-	if (array_reserve_zeroed(&writer->refs, &writer->ref_capacity, segment->number + (size_t)1,
-				 sizeof(*writer->refs)) < 0)
-		return -ENOMEM;
-	struct segment_ref *found = &writer->refs[segment->number];
-	found->uuid = segment->uuid;
-	found->number = segment->number;
-	found->class = segment->class;
+	int r = reference_to(writer, pointer_segment(extent->pointer), &found);
+	if (r < 0)
+		return r;
 	found->bytes += extent_stored(extent);
 	found->end = end > found->end ? end : found->end;
 	return 0;
@@ -156,7 +178,7 @@ MUST_CHECK static int append_refs(struct run_writer *writer)
 	CLEANUP(buf_done) struct buf bytes = {.max = TAIL_SIZE_MAX};
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && i < writer->ref_capacity; i++) {
+	for (size_t i = 0; r == 0 && i < writer->ref_count; i++) {
 		const struct segment_ref *ref = &writer->refs[i];
 		uint8_t entry[REFERENCE_SIZE];
 		if (ref->bytes == 0)

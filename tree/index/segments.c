@@ -22,19 +22,25 @@ static size_t rank_of(const struct tree_index *index, uint32_t number)
 	return low;
 }
 
+/* Requires segments_lock. */
+static struct tree_segment *find(const struct tree_index *index, uint32_t number)
+{
+	const size_t next = rank_of(index, number);
+
+	return next > 0 && index->attached[next - 1]->number == number ? index->attached[next - 1]
+								       : NULL;
+}
+
 /* Under segments_lock: adds SEGMENT to the table. */
 static int enter(struct tree_index *index, struct tree_segment *segment)
 {
-	if (array_reserve_zeroed(&index->segments, &index->segment_capacity,
-				 segment->number + (size_t)1, sizeof(struct tree_segment *)) < 0 ||
-	    array_reserve(&index->attached, &index->attached_capacity, index->attached_count + 1,
+	if (array_reserve(&index->attached, &index->attached_capacity, index->attached_count + 1,
 			  sizeof(struct tree_segment *)) < 0)
 		return -ENOMEM;
 	const size_t at = rank_of(index, segment->number);
 	memmove(&index->attached[at + 1], &index->attached[at],
 		(index->attached_count++ - at) * sizeof(struct tree_segment *));
 	index->attached[at] = segment;
-	index->segments[segment->number] = segment;
 	if (segment->number >= index->segment_count)
 		index->segment_count = segment->number + (size_t)1;
 	/* Segments of version 0.1.0 have random UUIDs. */
@@ -55,6 +61,8 @@ int segment_begin(struct tree_index *index, enum engine_class class, struct tree
 	(void)pthread_mutex_lock(&index->segments_lock);
 	int r = uuid_after(&index->uuid_last, (uint64_t)inode_now_ns() / 1000000, &segment->uuid);
 	segment->number = index->segment_count ? (uint32_t)index->segment_count : 1;
+	if (segment->number > TREE_SEGMENT_NUMBER_MAX)
+		r = -EMFILE;
 	if (r == 0)
 		r = engine_segment_begin(index->engine, class, &segment->uuid, &engine);
 	if (r == 0) {
@@ -87,7 +95,7 @@ int segment_register(struct tree_index *index, uint32_t number, const struct uui
 	struct tree_segment *segment = segment_by_number(index, number);
 	if (segment)
 		return uuid_equal(&segment->uuid, uuid) ? 0 : -EBADMSG;
-	if (number == 0 || number > UINT32_MAX >> (32 - (64 - POINTER_OFFSET_BITS)))
+	if (number == 0 || number > TREE_SEGMENT_NUMBER_MAX)
 		return -EBADMSG;
 
 	segment = calloc(1, sizeof(*segment));
@@ -112,10 +120,31 @@ struct tree_segment *segment_by_number(struct tree_index *of, uint32_t number)
 {
 	struct tree_index *index = index_contents(of);
 	(void)pthread_mutex_lock(&index->segments_lock);
-	struct tree_segment *segment = number < index->segment_count ? index->segments[number]
-								     : NULL;
+	struct tree_segment *segment = find(index, number);
 	(void)pthread_mutex_unlock(&index->segments_lock);
 	return segment;
+}
+
+struct engine_segment *segment_of_pointer(struct tree_index *of, uint64_t pointer,
+					  struct uuid *ret_uuid)
+{
+	struct tree_index *index = index_contents(of);
+
+	(void)pthread_mutex_lock(&index->segments_lock);
+	const struct tree_segment *segment = find(index, pointer_segment(pointer));
+	struct engine_segment *engine = segment ? segment->engine : NULL;
+	if (ret_uuid)
+		*ret_uuid = segment ? segment->uuid : (struct uuid){0};
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return engine;
+}
+
+size_t segments_after(struct tree_index *index, uint32_t number)
+{
+	(void)pthread_mutex_lock(&index->segments_lock);
+	const size_t count = index->attached_count - rank_of(index, number);
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return count;
 }
 
 struct tree_segment *segment_after(struct tree_index *index, uint32_t number)
@@ -135,6 +164,8 @@ void segment_detach(struct tree_index *index, struct tree_segment *segment)
 	memmove(&index->attached[next - 1], &index->attached[next],
 		(index->attached_count-- - next) * sizeof(struct tree_segment *));
 	segment->engine = NULL;
+	segment->next_retired = index->retired;
+	index->retired = segment;
 	(void)pthread_mutex_unlock(&index->segments_lock);
 }
 
@@ -185,12 +216,8 @@ int segments_copy(struct tree_index *index, struct tree_index *from)
 	return r;
 }
 
-void segments_free(struct tree_index *index)
+void segments_free_retired(struct tree_index *index)
 {
-	for (size_t i = 0; i < index->segment_count; i++)
-		free(index->segments[i]);
-	free(index->segments);
-	free(index->attached);
 	while (index->retired) {
 		struct tree_segment *segment = index->retired;
 		index->retired = segment->next_retired;
@@ -198,12 +225,18 @@ void segments_free(struct tree_index *index)
 	}
 }
 
+void segments_free(struct tree_index *index)
+{
+	for (size_t i = 0; i < index->attached_count; i++)
+		free(index->attached[i]);
+	free(index->attached);
+	segments_free_retired(index);
+}
+
 void segments_retire(struct tree_index *index, struct tree_index *old)
 {
-	for (size_t i = 0; i < old->segment_count; i++) {
-		struct tree_segment *segment = old->segments[i];
-		if (!segment)
-			continue;
+	for (size_t i = 0; i < old->attached_count; i++) {
+		struct tree_segment *segment = old->attached[i];
 		segment->next_retired = index->retired;
 		index->retired = segment;
 	}
@@ -212,8 +245,7 @@ void segments_retire(struct tree_index *index, struct tree_index *old)
 
 int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data, size_t size)
 {
-	struct tree_segment *segment = segment_by_number(index, pointer_segment(pointer));
-	struct engine_segment *engine = segment ? segment->engine : NULL;
+	struct engine_segment *engine = segment_of_pointer(index, pointer, NULL);
 
 	return engine ? segment_read(index->engine, engine, data, size, pointer_offset(pointer))
 		      : -ENOENT;

@@ -66,13 +66,12 @@ MUST_CHECK static int stage(struct tree_log *log, engine_atom_fn *append, const 
 	int r = data_segment(log, size, &segment);
 	if (r == 0)
 		r = append(log->engine, segment->engine, FORMAT_DATA, iov, count, &offset);
-	if (r == 0)
+	if (r == 0) {
 		atomic_fetch_add(&segment->staged, pages);
+		*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
+	}
 	(void)pthread_mutex_unlock(&log->data_lock);
-	if (r < 0)
-		return r;
-	*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
-	return 0;
+	return r;
 }
 
 int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,

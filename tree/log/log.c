@@ -260,13 +260,15 @@ void log_note_ended(struct tree_log *log, uint32_t number)
 }
 
 /* Under log.lock: lists the ended segments that may be durable only locally. Returns the count. */
-static size_t ended_positions(struct tree_log *log, uint32_t end, struct engine_position *ret)
+static size_t ended_positions(struct tree_log *log, size_t max, struct engine_position *ret)
 {
+	uint32_t number = log->unconfirmed_first - 1;
 	size_t count = 0;
 
-	for (uint32_t i = log->unconfirmed_first; i < end; i++) {
-		const struct tree_segment *segment = segment_by_number(log->index, i);
-		if (segment && segment->engine && segment != log->segment && segment != log->data)
+	for (size_t i = 0; i < max; i++) {
+		const struct tree_segment *segment = segment_after(log->index, number);
+		number = segment->number;
+		if (segment->engine && segment != log->segment && segment != log->data)
 			ret[count++] = (struct engine_position){.segment = segment->engine,
 								.length = UINT64_MAX};
 	}
@@ -280,15 +282,15 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 
 	waiting_lock(&log->lock);
 	const uint64_t ended_count = log->ended_count;
-	const uint32_t end = log->unconfirmed_first ? segments_count(log->index) : 0;
+	const size_t ended =
+		log->unconfirmed_first ? segments_after(log->index, log->unconfirmed_first - 1) : 0;
 	struct engine_position *positions =
-		end ? calloc(end - log->unconfirmed_first + OPEN_SEGMENTS_MAX, sizeof(*positions))
-		    : few;
+		ended ? calloc(ended + OPEN_SEGMENTS_MAX, sizeof(*positions)) : few;
 	size_t count = 0;
 	if (positions) {
 		count = open_positions(log, all_data ? UINT64_MAX : log->data_referenced,
 				       positions);
-		count += ended_positions(log, end, positions + count);
+		count += ended_positions(log, ended, positions + count);
 	}
 	(void)pthread_mutex_unlock(&log->lock);
 	if (!positions)

@@ -549,11 +549,10 @@ MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *n
 	bool cut = is_cut(log, newest->segment, &length) ||
 		   engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &rest, NULL);
 
-	for (uint32_t i = 1; !cut && log->previous_end < length && i < segments_count(log->index);
-	     i++) {
-		const struct tree_segment *segment = segment_by_number(log->index, i);
-		cut = segment && segment->engine && is_cut(log, segment->engine, &unused);
-	}
+	for (const struct tree_segment *segment = segment_after(log->index, 0);
+	     segment && !cut && log->previous_end < length;
+	     segment = segment_after(log->index, segment->number))
+		cut = segment->engine && is_cut(log, segment->engine, &unused);
 	return cut ? reterr_set(err, -EBADMSG, "the end of the metadata log is damaged") : 0;
 }
 

@@ -1,0 +1,22 @@
+/*
+ * What keeps a store from wearing out as it creates and removes segments. These functions weaken
+ * promises of engine.h, so the installed library neither calls nor exports them.
+ */
+#ifndef PROTOFS_ENGINE_AGE_H
+#define PROTOFS_ENGINE_AGE_H
+
+#include "engine/engine.h"
+
+enum {
+	ENGINE_NUMBER_MAX = (1 << 25) - 1,
+	ENGINE_RENUMBER_ABOVE = 1 << 23, /* so every mount can create 25 million segments */
+};
+
+/*
+ * Before engine_open(): if a segment's number exceeds ENGINE_RENUMBER_ABOVE, numbers all segments
+ * from 1 again, in the same order. Locks the store for writing. Returns 1 if it has renumbered. After
+ * an error or a crash, all numbers are old or all are new.
+ */
+MUST_CHECK int engine_renumber(struct disk *disk, struct reterr *err);
+
+#endif
