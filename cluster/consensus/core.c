@@ -42,7 +42,6 @@ void core_done(struct core *core)
 		free(core->peers[i].work.items);
 		free(core->peers[i].urgent.items);
 	}
-	free(core->growing.items);
 	free(core->segments);
 	hash_table_done(&core->by_uuid);
 	*core = (struct core){0};

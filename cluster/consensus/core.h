@@ -54,6 +54,7 @@ enum {
 	CORE_INFLIGHTS_MAX = 512,
 	CORE_UNFLUSHED_MAX = 2 << 20, /* bytes between two flush barriers */
 	CORE_ROOTS_CHUNK = 256,
+	CORE_REMOVED_MAX = 4096,     /* fewer removed segments stay in the table */
 	CORE_POINTS_MAX = 1 << 30,   /* per term; then an election restarts the count */
 	CORE_SPACE_FULL = 16 << 20,  /* with less free space, a disk is full */
 	CORE_SPACE_AMPLE = 64 << 20, /* with this much, it can relieve a full one */
@@ -175,7 +176,7 @@ struct segment {
 	uint32_t born;      /* nothing of it is committed before this point */
 	uint32_t removed;   /* the point that records its removal, or 0 */
 	struct hash_link link;
-	uint32_t scan;                           /* last scan that found it in the store */
+	uint32_t scan;                           /* core.scan while it is in the store, or 0 */
 	struct segment_progress at[MEMBERS_MAX]; /* by slot */
 };
 
@@ -242,16 +243,15 @@ struct core {
 	bool writable;                 /* it is open in the leader's role */
 	bool changed;                  /* since the last scan */
 	uint64_t scanned_ms;
-	bool scanned_all;          /* since the table was begun, so that scans can be incremental */
-	uint64_t removals;         /* the store's counter, before the last full scan */
-	struct work_queue growing; /* segments that were not final at the last scan */
-	uint32_t last_number;      /* the greatest number of a segment so far */
-	struct source_root root;   /* newest root at the last scan */
+	uint64_t cursor;   /* in the store's change feed; 0: the next scan visits all segments */
+	uint64_t removals; /* the store's counter, before the last scan */
+	struct source_root root; /* newest root at the last scan */
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;
-	uint32_t loaded_count; /* SEGMENT_COUNT after the last full scan */
-	uint64_t local_bytes;  /* the sum of the local lengths */
+	uint32_t scanned_count; /* SEGMENT_COUNT after the last scan */
+	uint32_t removed_count; /* entries that scans have found removed */
+	uint64_t local_bytes;   /* the sum of the local lengths */
 	struct hash_table by_uuid;
 	uint32_t scan;
 
@@ -456,7 +456,7 @@ void core_bound_table(struct core *core);
 bool core_can_inherit(struct segment_source *source, uint64_t version,
 		      const struct source_segment *segment);
 
-/* Enters all local segments into the table, and marks the removed ones. -ENOMEM. */
+/* Brings the local lengths in the table up to date, and marks the removed segments. -ENOMEM. */
 MUST_CHECK int core_load_segments(struct core *core);
 void core_set_in_sync(struct core *core, struct peer *peer);
 /* Promotes a learner that has caught up to a voter. */

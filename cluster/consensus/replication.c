@@ -64,8 +64,10 @@ static uint64_t committed_of_removed(struct core *core, const struct uuid *uuid)
 
 	if (cluster_config_majority(&core->state.config) == 1)
 		return UINT64_MAX;
-	if (core->removals != core->source->ops->removals(core->source))
+	if (core->removals != core->source->ops->removals(core->source)) {
+		core->changed = true;
 		return segment ? segment->committed : 0;
+	}
 	const uint32_t point = segment && segment->removed ? segment->removed
 							   : core_point(core) + core->point_due;
 	if (point > 0 ? core->point_committed >= point : core_config_committed(core))

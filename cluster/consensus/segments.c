@@ -8,7 +8,7 @@
 
 #include "cluster/consensus/core.h"
 
-enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, DELETED_MAX = 4096 };
+enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26 };
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid)
 {
@@ -138,10 +138,8 @@ void core_forget_segments(struct core *core)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		core->peers[i].held = 0;
 	core->local_bytes = 0;
-	core->segment_count = core->loaded_count = 0;
-	core->growing.count = 0;
-	core->last_number = 0;
-	core->scanned_all = false;
+	core->segment_count = core->scanned_count = core->removed_count = 0;
+	core->cursor = 0;
 	hash_table_done(&core->by_uuid);
 }
 
@@ -248,7 +246,7 @@ static void start_replication(struct core *core, struct peer *peer)
 		core_set_in_sync(core, peer);
 }
 
-/* Enters a local segment into the table, and tracks it if it can still grow. */
+/* Enters a local segment into the table, and queues its new bytes. */
 static int scan_segment(struct core *core, const struct source_segment *info)
 {
 	struct segment *segment;
@@ -267,124 +265,97 @@ static int scan_segment(struct core *core, const struct source_segment *info)
 		segment->durable = info->durable;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		core_queue_bytes(core, &core->peers[i], number);
-	if (info->number > core->last_number)
-		core->last_number = info->number;
-	if (info->final)
-		return 0;
-	const struct work open = {.segment = number};
-	return core_push(&core->growing, &open);
+	return 0;
 }
 
-int core_load_segments(struct core *core)
+static void scan_absent(struct core *core, struct segment *segment)
+{
+	core->removed_count += segment->local > 0 || segment->scan != 0;
+	segment->scan = 0;
+	mark_removed(core, segment);
+}
+
+static int scan_all(struct core *core)
 {
 	struct source_segment info = {0};
 	int r = 0;
 
-	core->source->ops->root(core->source, &core->root);
-	core->removals = core->source->ops->removals(core->source);
 	core->scan++;
-	core->growing.count = 0;
 	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
 		r = scan_segment(core, &info);
 	for (uint32_t i = 0; r == 0 && i < core->segment_count; i++)
 		if (core->segments[i].scan != core->scan)
-			mark_removed(core, &core->segments[i]);
-	core->scanned_all &= r == 0;
+			scan_absent(core, &core->segments[i]);
 	return r;
 }
 
-/*
- * Scans only new and growing segments, since this runs for every published root. -ENOENT: a segment
- * was deleted, which calls for a full scan.
- */
-static int scan_growing(struct core *core)
+static int scan_changed(void *arg, uint32_t number, const struct uuid *uuid)
 {
-	struct source_segment info = {.number = core->last_number};
-	int r = 0;
+	struct core *core = arg;
+	struct source_segment info;
+
+	(void)number;
+	if (core->source->ops->find(core->source, uuid, &info))
+		return scan_segment(core, &info);
+	struct segment *segment = core_segment(core, uuid);
+	if (segment)
+		scan_absent(core, segment);
+	return 0;
+}
+
+int core_load_segments(struct core *core)
+{
+	const uint64_t removals = core->source->ops->removals(core->source);
 
 	core->source->ops->root(core->source, &core->root);
-	for (size_t left = core->growing.count; r == 0 && left > 0; left--) {
-		uint32_t number = core->growing.items[core->growing.first].segment;
-		core->growing.first = (core->growing.first + 1) % core->growing.capacity;
-		core->growing.count--;
-		struct source_segment local;
-		r = core->source->ops->find(core->source, &core->segments[number].info.uuid, &local)
-			    ? scan_segment(core, &local)
-			    : -ENOENT;
+	int r = core->writable
+			? segment_source_changes(core->source, &core->cursor, scan_changed, core)
+			: -ESTALE;
+	if (r == -ESTALE)
+		r = scan_all(core);
+	if (r < 0) {
+		core->cursor = 0;
+		return r;
 	}
-	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
-		r = scan_segment(core, &info);
-	return r;
+	core->removals = removals;
+	core->scanned_count = core->segment_count;
+	return 0;
 }
 
 /* Whether the table consists mostly of removed segments, and a new one would abort no round. */
 static bool should_rebuild(const struct core *core)
 {
-	uint32_t deleted = 0;
-
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (core->peers[i].pinned.pin)
 			return false;
-	for (uint32_t i = 0; i < core->segment_count; i++) {
-		const struct segment *segment = &core->segments[i];
-		const bool was_local = segment->removed != 0 || segment->scan != 0;
-		deleted += was_local && segment->scan != core->scan;
-	}
-	return deleted > DELETED_MAX && deleted > core->segment_count / 2;
-}
-
-static int scan_all(struct core *core)
-{
-	int r = core_load_segments(core);
-
-	if (r < 0)
-		return r;
-	core->scanned_all = true;
-	core->loaded_count = core->segment_count;
-	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		struct peer *peer = &core->peers[i];
-		if (peer->phase == PEER_PROBED && core->phase == CORE_LEADER)
-			start_replication(core, peer);
-	}
-	if (should_rebuild(core))
-		core_attach(core, core->source, core->writable); /* begins a new table */
-	return 0;
-}
-
-static bool any_peer_probed(const struct core *core)
-{
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core->peers[i].phase == PEER_PROBED)
-			return true;
-	return false;
+	return core->removed_count > CORE_REMOVED_MAX &&
+	       core->removed_count > core->segment_count / 2;
 }
 
 void core_scan(struct core *core)
 {
-	bool all = !core->scanned_all || any_peer_probed(core) ||
-		   core->removals != core->source->ops->removals(core->source);
-
 	core->changed = false;
 	core->scanned_ms = core->now_ms;
-	int r = all ? -ENOENT : scan_growing(core);
-	if (r == -ENOENT)
-		r = scan_all(core);
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		push_roots(core, &core->peers[i]);
-	if (r < 0) { /* out of memory: retry later */
-		core->changed = true;
-		core->scanned_all = false;
+	int r = core_load_segments(core);
+	if (r == 0 && should_rebuild(core)) {
+		core_attach(core, core->source, core->writable); /* begins a new table */
+		r = core_load_segments(core);
 	}
+	for (unsigned i = 0; r == 0 && i < MEMBERS_MAX; i++) {
+		struct peer *peer = &core->peers[i];
+		if (peer->phase == PEER_PROBED && core->phase == CORE_LEADER)
+			start_replication(core, peer);
+		push_roots(core, peer);
+	}
+	core->changed |= r < 0; /* out of memory: retry later */
 	core_advance_point(core);
 }
 
 void core_bound_table(struct core *core)
 {
-	if (!core->source || !core->writable ||
-	    core->segment_count <= core->loaded_count + DELETED_MAX)
-		return;
-	core->scanned_all = false;
-	core_scan(core);
+	if (core->source && core->writable &&
+	    core->segment_count > core->scanned_count + CORE_REMOVED_MAX)
+		core_scan(core);
 }
 
 void core_attach(struct core *core, struct segment_source *source, bool writable)

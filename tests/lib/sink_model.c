@@ -123,6 +123,7 @@ static bool model_next(struct segment_source *source, uint32_t after, struct sou
 	bool found = false;
 
 	pthread_mutex_lock(&m->lock);
+	m->lookups++;
 	for (uint32_t i = after; i < m->count && !found; i++) {
 		found = m->segments[i].info.number > 0;
 		if (found)
@@ -138,6 +139,7 @@ static bool model_find(struct segment_source *source, const struct uuid *uuid,
 	struct sink_model *m = of_source(source);
 
 	pthread_mutex_lock(&m->lock);
+	m->lookups++;
 	const struct sink_model_segment *s = find(m, uuid);
 	if (s)
 		*ret = s->info;
@@ -190,6 +192,28 @@ static uint64_t model_removals(struct segment_source *source)
 	const uint64_t removals = m->removals;
 	pthread_mutex_unlock(&m->lock);
 	return removals;
+}
+
+static int model_changes(struct segment_source *source, uint64_t *cursor,
+			 segment_source_change_fn *fn, void *arg)
+{
+	struct sink_model *m = of_source(source);
+	int r = *cursor == 0 ? -ESTALE : 0;
+
+	pthread_mutex_lock(&m->lock);
+	const uint64_t next = m->calls + 1;
+	for (uint32_t i = 0; r == 0 && i < m->count; i++) {
+		if (m->segments[i].changed < *cursor)
+			continue;
+		const struct uuid uuid = m->segments[i].info.uuid;
+		pthread_mutex_unlock(&m->lock);
+		r = fn(arg, i + 1, &uuid);
+		pthread_mutex_lock(&m->lock);
+	}
+	pthread_mutex_unlock(&m->lock);
+	if (r == 0 || r == -ESTALE)
+		*cursor = next;
+	return r;
 }
 
 static int model_point_take(struct segment_source *source, enum source_pin pin,
@@ -250,8 +274,22 @@ static bool model_point_next(struct segment_source *source, const struct source_
 	return after < p->count;
 }
 
+static bool model_inheritable(struct segment_source *source, const struct source_segment *segment)
+{
+	struct sink_model *m = of_source(source);
+
+	pthread_mutex_lock(&m->lock);
+	const struct sink_model_segment *s = find_readable(m, &segment->uuid);
+	const bool found = s && s->info.inherited && s->info.created_ns == segment->created_ns &&
+			   s->info.length == segment->length;
+	pthread_mutex_unlock(&m->lock);
+	return found;
+}
+
 static const struct segment_source_ops source_ops = {
+	.inheritable = model_inheritable,
 	.removals = model_removals,
+	.changes = model_changes,
 	.point_take = model_point_take,
 	.point_release = model_point_release,
 	.point_broken = model_point_broken,
@@ -340,13 +378,40 @@ static int model_append(struct segment_sink *sink, const struct source_segment *
 	}
 	memcpy(s->data + length, data, size);
 	s->info.length += size;
+	s->changed = m->calls;
+	return end(m, 0);
+}
+
+/* Inherited segments consist of zeros. */
+static int model_inherit(struct segment_sink *sink, const struct source_segment *segments,
+			 size_t count, struct reterr *err)
+{
+	struct sink_model *m = of_sink(sink);
+	int r = begin(m, err);
+
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < count; i++) {
+		if (find(m, &segments[i].uuid))
+			return end(m, reterr_set(err, -ESTALE, "the segment has bytes here"));
+		struct sink_model_segment *s = add(m, &segments[i]);
+		s->info.inherited = true;
+		s->info.length = s->info.durable = segments[i].length;
+		s->capacity = (size_t)segments[i].length;
+		s->data = memset(grown(NULL, s->capacity), 0, s->capacity);
+		s->changed = m->calls;
+	}
 	return end(m, 0);
 }
 
 static void commit_all(struct sink_model *m)
 {
-	for (uint32_t i = 0; i < m->count; i++)
-		m->segments[i].info.durable = m->segments[i].info.length;
+	for (uint32_t i = 0; i < m->count; i++) {
+		struct sink_model_segment *s = &m->segments[i];
+		if (s->info.durable < s->info.length)
+			s->changed = m->calls;
+		s->info.durable = s->info.length;
+	}
 }
 
 static int model_commit(struct segment_sink *sink, struct reterr *err)
@@ -363,7 +428,7 @@ static int model_commit(struct segment_sink *sink, struct reterr *err)
 static void forget(struct sink_model_segment *s)
 {
 	free(s->data);
-	*s = (struct sink_model_segment){0};
+	*s = (struct sink_model_segment){.info.uuid = s->info.uuid, .changed = s->changed};
 }
 
 static int model_remove(struct segment_sink *sink, const struct uuid *uuid, struct reterr *err)
@@ -375,6 +440,8 @@ static int model_remove(struct segment_sink *sink, const struct uuid *uuid, stru
 		return r;
 	struct sink_model_segment *s = find(m, uuid);
 	m->removals += s != NULL;
+	if (s)
+		s->changed = m->calls;
 	if (s && m->points)
 		s->info.number = 0; /* its bytes may be pinned */
 	else if (s)
@@ -412,6 +479,7 @@ static int model_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr
 
 static const struct segment_sink_ops sink_ops = {
 	.append = model_append,
+	.inherit = model_inherit,
 	.commit = model_commit,
 	.remove = model_remove,
 	.root_put = model_root_put,

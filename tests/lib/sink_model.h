@@ -21,6 +21,7 @@ struct sink_model_segment {
 	struct source_segment info; /* number 0: it was removed, or a crash has left nothing of it */
 	uint8_t *data;
 	size_t capacity;
+	uint64_t changed; /* sink_model.calls at its last change */
 };
 
 struct sink_model {
@@ -33,6 +34,7 @@ struct sink_model {
 	struct source_root *roots; /* oldest first; their numbers are consecutive */
 	size_t root_count;
 	uint64_t removals;
+	uint64_t lookups; /* calls of NEXT and FIND */
 	uint32_t points_taken;
 	uint32_t points_broken; /* the points up to this number have lost their pins */
 	struct sink_model_point *points;

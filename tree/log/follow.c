@@ -137,10 +137,30 @@ static bool has_runs_of(const struct tree_log *log, const struct log_header *new
 	return true;
 }
 
+/*
+ * Whether a member that is catching up got this segment without its bytes. A later checkpoint is then
+ * on its way, and this segment and the older ones are not worth a download.
+ */
+static bool is_superseded(struct tree_log *log, const struct log_header *header)
+{
+	const struct tree_options *options = log->options;
+	struct engine_segment_info info;
+
+	engine_segment_info(log->engine, header->segment, &info);
+	return info.remote > 0 && options->replica &&
+	       options->replica(options->arg) != TREE_REPLICA_IN_SYNC;
+}
+
 MUST_CHECK static int follow_header(struct tree_log *log, const struct log_header *header,
 				    struct reterr *err)
 {
-	int r = catch_up(log, header, err);
+	/* A checkpoint ahead of the visible state saves the replay of all that it contains. */
+	const bool lags = !uuid_is_zero(&log->previous) && header->run_count > 0 &&
+			  header->replay.seq > log->seq;
+	int r = lags ? reload(log, header, false, NULL) : 0;
+	if (r == 1 || (r == -EINPROGRESS && is_superseded(log, header)))
+		return r;
+	r = catch_up(log, header, err);
 	if (r == -ESTALE)
 		return reload(log, header, true, err);
 	if (r == -EBADMSG) /* real corruption will fail again */
@@ -163,6 +183,8 @@ MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 	/* A lagging follower gets newer headers long before their data, so try older ones too. */
 	while ((r = follow_header(log, &newest, err)) == -EINPROGRESS) {
 		const struct uuid below = newest.uuid;
+		if (is_superseded(log, &newest))
+			return 0;
 		r = header_newest(log, &below, &newest, err);
 		if (r <= 0 || memcmp(&newest.uuid, &log->previous, sizeof(below)) < 0)
 			return r < 0 ? r : 0;

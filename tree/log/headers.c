@@ -46,33 +46,6 @@ int header_read(struct tree_log *log, struct engine_segment *segment, bool may_b
 	return 1;
 }
 
-/* A restored segment has lost its class, but only the tree's segments have time-ordered UUIDs. */
-static bool may_be_log(const struct engine_segment_info *info, bool restored)
-{
-	if (restored)
-		return info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid);
-	return info->class == ENGINE_CLASS_TREE_LOG;
-}
-
-/* Returns the newest candidate log segment with a UUID below BELOW, restored or not as requested. */
-static struct engine_segment *log_before(struct tree_log *log, bool restored,
-					 const struct uuid *below, struct engine_segment_info *ret)
-{
-	struct engine_segment_info info = {.number = 0};
-	struct engine_segment *segment, *newest = NULL;
-
-	while ((segment = engine_segment_next(log->engine, info.number))) {
-		engine_segment_info(log->engine, segment, &info);
-		if (may_be_log(&info, restored) &&
-		    (!below || memcmp(&info.uuid, below, sizeof(*below)) < 0) &&
-		    (!newest || memcmp(&info.uuid, &ret->uuid, sizeof(info.uuid)) > 0)) {
-			newest = segment;
-			*ret = info;
-		}
-	}
-	return newest;
-}
-
 /* Whether R, from a read of this segment, is not just the failure of an unreachable remote. */
 static bool is_unreadable(int r, const struct engine_segment_info *info)
 {
@@ -87,9 +60,12 @@ MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool ski
 	struct engine_segment_info info;
 	struct engine_segment *segment;
 	struct uuid last;
+	int r;
 
-	while ((segment = log_before(log, restored, below, &info))) {
-		int r = header_read(log, segment, restored, ret, err);
+	while ((r = candidates_before(&log->candidates, log->engine, restored, below, &segment)) ==
+	       1) {
+		engine_segment_info(log->engine, segment, &info);
+		r = header_read(log, segment, restored, ret, err);
 		if (skips && is_unreadable(r, &info))
 			r = 0;
 		if (r != 0)
@@ -97,7 +73,7 @@ MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool ski
 		last = info.uuid;
 		below = &last;
 	}
-	return 0;
+	return r;
 }
 
 MUST_CHECK static int header_below(struct tree_log *log, bool skips, const struct uuid *below,

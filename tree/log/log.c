@@ -27,6 +27,7 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	(void)pthread_mutex_init(&log->lock, NULL);
 	(void)pthread_mutex_init(&log->data_lock, NULL);
 	(void)pthread_mutex_init(&log->follow_lock, NULL);
+	candidates_init(&log->candidates);
 	/* A steady stream of readers must not starve a follower's replay. */
 	(void)pthread_rwlockattr_init(&attr);
 	(void)pthread_rwlockattr_setkind_np(&attr, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
@@ -45,6 +46,7 @@ void log_free(struct tree_log *log)
 	if (!log)
 		return;
 	index_free(log->index);
+	candidates_done(&log->candidates);
 	buf_done(&log->adopted);
 	engine_point_release(log->shown);
 	huge_buffers_free(atomic_load(&log->span_buffers));

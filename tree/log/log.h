@@ -7,6 +7,7 @@
 
 #include "base/huge_buffers.h"
 #include "tree/index/index.h"
+#include "tree/log/candidates.h"
 
 /* How much of the log was readable when the tree was opened. */
 enum tree_state {
@@ -35,6 +36,7 @@ struct tree_log {
 	atomic_ullong allocated, allocated_end;
 	_Atomic(struct huge_buffers *)
 		span_buffers; /* made on demand, for long reads of data segments */
+	struct candidates candidates;
 
 	pthread_mutex_t follow_lock; /* serializes log_follow() */
 	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */

@@ -122,6 +122,24 @@ bool run_has_referenced_data(const struct tree_log *log, const struct run *run)
 	return true;
 }
 
+/* A follower keeps the runs that a checkpoint has not changed: their block indexes can be large. */
+MUST_CHECK static int open_run(struct tree_log *log, const struct run_handle *name,
+			       struct run **ret, struct reterr *err)
+{
+	const struct run_set *shown = log->index->run_set;
+
+	for (unsigned i = 0; i < shown->count; i++) {
+		struct run *run = shown->runs[i];
+		if (uuid_equal(&run->name.uuid, &name->uuid) && run->name.length == name->length &&
+		    engine_segment_find(log->engine, engine_segment_uuid(run->segment)) ==
+			    run->segment) {
+			*ret = run_get(run);
+			return 0;
+		}
+	}
+	return run_open(log->engine, log->options->report, log->options->arg, name, ret, err);
+}
+
 /* With WHOLE, a run is found only if all data to which it points exists. */
 MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *header, bool whole,
 				struct run_set **ret, struct reterr *err)
@@ -133,8 +151,7 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 	if (r < 0)
 		return r;
 	for (; r == 0 && there && set->count < header->run_count; set->count++) {
-		r = run_open(log->engine, log->options->report, log->options->arg,
-			     &header->runs[set->count], &set->runs[set->count], err);
+		r = open_run(log, &header->runs[set->count], &set->runs[set->count], err);
 		if (r < 0)
 			break;
 		there = !whole || run_has_referenced_data(log, set->runs[set->count]);

@@ -304,6 +304,54 @@ START_TEST(a_follower_refuses_bytes_only_at_twice_its_limit)
 }
 END_TEST
 
+/* Inherits the leader's segment, and COUNT - 1 others. */
+static int inherit(size_t count)
+{
+	struct engine_copied segments[ENGINE_COPY_INHERITED_MAX];
+	uint64_t lengths[ENGINE_COPY_INHERITED_MAX];
+
+	for (size_t i = 0; i < ENGINE_COPY_INHERITED_MAX; i++) {
+		segments[i] = copied;
+		segments[i].uuid.bytes[1] = (uint8_t)i;
+		lengths[i] = LENGTH;
+	}
+	return engine_copy_inherited(e, segments, lengths, count, NULL);
+}
+
+START_TEST(inherited_segments_share_a_flush_and_survive_a_power_cut)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment;
+	struct engine_point *point;
+	struct engine_stats stats;
+
+	/* Its name belongs to a pinned predecessor, and to a client's empty segment. */
+	ck_assert_int_eq(inherit(1), 0);
+	ck_assert_int_eq(inherit(1), -ESTALE);
+	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
+	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, NULL), 0);
+	ck_assert_int_eq(engine_segment_create(e, &copied.uuid, &segment), 0);
+
+	const uint64_t flushes = sim_disk_calls(disk, SIM_FLUSH);
+	ck_assert_int_eq(inherit(ENGINE_COPY_INHERITED_MAX), 0);
+	ck_assert_uint_lt(sim_disk_calls(disk, SIM_FLUSH) - flushes, 8);
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	engine_point_release(point);
+	engine_abandon(e);
+	disk_free(disk);
+	disk = crashed;
+	e = open_as(disk, ENGINE_FOLLOWER);
+
+	engine_stats(e, &stats);
+	ck_assert(!stats.read_only);
+	ck_assert_uint_eq(stats.segments, ENGINE_COPY_INHERITED_MAX);
+	engine_segment_info(e, engine_segment_find(e, &copied.uuid), &info);
+	ck_assert_uint_eq(info.created_ns, copied.created_ns);
+	ck_assert_int_eq(read_all(0), 0);
+	ck_assert_mem_eq(got, bytes, LENGTH);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("summary");
@@ -318,6 +366,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_power_cut_at_any_step_is_recovered_without_the_remote, 0, 3);
 	tcase_add_test(tcase, an_old_replica_loses_its_tail_and_fetches_it_before_it_grows);
 	tcase_add_test(tcase, a_follower_refuses_bytes_only_at_twice_its_limit);
+	tcase_add_test(tcase, inherited_segments_share_a_flush_and_survive_a_power_cut);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -17,6 +18,7 @@
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
+#include "tree/core.h"
 #include "tree/tree.h"
 
 enum { NAMES = 6, SIZE_MAX_ = 200000, STATES = 1 << 12, STEPS = 150 };
@@ -376,6 +378,104 @@ START_TEST(a_merge_reaches_followers_without_a_change)
 }
 END_TEST
 
+static struct history *history_new(void)
+{
+	struct history *history = calloc(1, sizeof(*history));
+
+	ck_assert_ptr_nonnull(history);
+	history->random = 1;
+	member_new(&history->leader, 1, false);
+	member_new(&history->follower, 2, true);
+	return history;
+}
+
+static void history_free(struct history *history)
+{
+	member_close(&history->leader);
+	member_close(&history->follower);
+	disk_free(history->leader.disk);
+	disk_free(history->follower.disk);
+	free(history);
+}
+
+static void make_files(struct history *history, unsigned first, unsigned count)
+{
+	char name[16];
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
+	struct tree_attr attr;
+
+	for (unsigned i = first; i < first + count; i++) {
+		(void)snprintf(name, sizeof(name), "%u", i);
+		ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
+	}
+}
+
+static void replicate(struct history *history)
+{
+	copy(history, true);
+	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+}
+
+/* The segments that a follower examines for ten transactions, if it has OLD more log segments. */
+static uint64_t visited_with(unsigned old)
+{
+	struct history *history = history_new();
+	const struct candidates *candidates = &history->follower.tree->log->candidates;
+	struct engine_segment *segment;
+	struct uuid uuid = {{0}};
+
+	for (unsigned i = 1; i <= old; i++) {
+		store_le32(uuid.bytes + 12, i);
+		ck_assert_int_eq(engine_segment_begin(history->follower.engine,
+						      ENGINE_CLASS_TREE_LOG, &uuid, &segment),
+				 0);
+	}
+	make_files(history, 0, 1);
+	replicate(history);
+	const uint64_t before = candidates->visited;
+	for (unsigned i = 1; i <= 10; i++) {
+		make_files(history, i, 1);
+		replicate(history);
+	}
+	const uint64_t visited = candidates->visited - before;
+	history_free(history);
+	return visited;
+}
+
+START_TEST(a_transaction_costs_the_same_with_many_segments)
+{
+	const uint64_t few = visited_with(100);
+
+	ck_assert_uint_gt(few, 0);
+	ck_assert_uint_eq(visited_with(10000), few);
+}
+END_TEST
+
+START_TEST(a_checkpoint_is_adopted_without_replay_or_reopening_of_old_runs)
+{
+	struct history *history = history_new();
+	struct tree_index *index = history->follower.tree->index;
+	struct tree_attr attr;
+
+	make_files(history, 0, 2000);
+	ck_assert_int_eq(tree_checkpoint(history->leader.tree, true), 0);
+	replicate(history);
+	struct run *large = run_get(index->run_set->runs[0]);
+	const uint64_t changes = atomic_load(&index->changes);
+
+	make_files(history, 2000, 10);
+	ck_assert_int_eq(tree_checkpoint(history->leader.tree, true), 0);
+	replicate(history);
+	ck_assert_uint_eq(index->run_set->count, 2);
+	ck_assert_ptr_eq(index->run_set->runs[1], large);
+	ck_assert_uint_eq(atomic_load(&index->changes), changes + 1);
+	ck_assert_int_eq(tree_lookup(history->follower.tree, TREE_TOP, "0", &attr), 0);
+	ck_assert_int_eq(tree_lookup(history->follower.tree, TREE_TOP, "2009", &attr), 0);
+	run_put(large);
+	history_free(history);
+}
+END_TEST
+
 static void rewrite_and_collect(struct history *history, uint64_t inode)
 {
 	write_file(history, inode);
@@ -535,6 +635,8 @@ int main(void)
 	tcase_add_loop_test(tests, unreplicated_changes_of_a_lost_leader_are_discarded, 0,
 			    LOST_KINDS);
 	tcase_add_test(tests, a_merge_reaches_followers_without_a_change);
+	tcase_add_test(tests, a_transaction_costs_the_same_with_many_segments);
+	tcase_add_test(tests, a_checkpoint_is_adopted_without_replay_or_reopening_of_old_runs);
 	tcase_add_test(tests, a_follower_keeps_a_whole_state_between_two_points);
 	tcase_add_test(tests, a_follower_that_has_dropped_its_state_says_so);
 	tcase_add_test(tests, a_read_has_the_bytes_of_one_change);

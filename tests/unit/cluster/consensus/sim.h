@@ -18,6 +18,7 @@
 #include "base/invariant.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
+#include "cluster/consensus/parts.h"
 #include "cluster/link.h"
 #include "tests/lib/sink_model.h"
 
@@ -72,6 +73,9 @@ struct sim {
 	unsigned count;
 	bool calm; /* nothing fails any more */
 	bool traces;
+	bool evicts;      /* every member does */
+	uint64_t version; /* of the protocol */
+	uint64_t sent[MESSAGE_TYPES];
 	uint64_t bytes_per_ms; /* of every link; 0: no limit */
 	struct sim_member members[SIM_MEMBERS_MAX];
 	struct sim_connection connections[SIM_CONNECTIONS_MAX];
@@ -228,7 +232,7 @@ static void sim_dial(struct sim *sim, unsigned from, unsigned to)
 		*c = (struct sim_connection){
 			.number = ++sim->connections_made, .from = from, .to = to};
 		sim->members[from].calls[to] = c;
-		core_connected(&sim->members[from].core, sim->members[to].node, MESSAGE_VERSION,
+		core_connected(&sim->members[from].core, sim->members[to].node, sim->version,
 			       sim->now_ms);
 		return;
 	}
@@ -249,6 +253,7 @@ static int sim_send(void *arg, const struct message *message, struct slice tail,
 		return -EPIPE;
 	sim_trace(end->sim, "%u %s %u", end->connection->from + 1,
 		  end->pipe == &end->connection->there ? "to" : "from", end->connection->to + 1);
+	end->sim->sent[message->type]++;
 	sim_put(end->sim, end->pipe, message, tail);
 	if (end->pipe == &end->connection->back)
 		end->connection->replied_ms = end->sim->now_ms;
@@ -337,7 +342,8 @@ static struct handler sim_talk(struct sim_member *m, struct sim_end *end, unsign
 	return (struct handler){.core = &m->core,
 				.lock = &m->sim->lock,
 				.peer = m->sim->members[other].node,
-				.version = MESSAGE_VERSION,
+				.version = m->sim->version,
+				.adopts = m->sim->evicts,
 				.connection = end->connection->number,
 				.send = sim_send,
 				.send_arg = end};
@@ -371,6 +377,7 @@ static void sim_call(struct sim_member *m, unsigned to)
 		if (step.action == CORE_WAIT)
 			return;
 		if (step.action == CORE_CLOSE || c->cut ||
+		    parts_step(&handler, sim_source(m), &step, NULL) != 0 ||
 		    handler_step(&handler, sim_source(m), &step, &tail, NULL) < 0) {
 			sim_hang_up(c, sim);
 			return;
@@ -566,7 +573,7 @@ static void sim_round(struct sim *sim)
 		sim_connection_round(&sim->connections[i], sim);
 }
 
-static void sim_tell(const struct sim *sim)
+static inline void sim_tell(const struct sim *sim)
 {
 	for (unsigned i = 0; i < sim->count; i++) {
 		const struct sim_member *m = &sim->members[i];
@@ -617,6 +624,7 @@ static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned vo
 	struct cluster_config config = {.number = 1, .node_last = voters, .count = voters};
 
 	*sim = (struct sim){.traces = getenv("SIM_TRACE"),
+			    .version = MESSAGE_VERSION,
 			    .seed = seed,
 			    .random = (seed + 1) * 0x9e3779b97f4a7c15,
 			    .count = count,

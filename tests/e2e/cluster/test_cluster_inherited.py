@@ -1,0 +1,54 @@
+"""A cluster that has taken over a large bucket: a join and a failover transfer metadata only."""
+from cloud_lib import QUICK
+from cluster_lib import *
+from computed_bucket import *
+
+SHAPE = Shape(directories=150, files=1, file_size=4 * MIB)
+
+
+@contextlib.contextmanager
+def recovered(shape):
+    """A cluster of one member, which has inherited all segments and has the metadata on its disk."""
+    with ComputedServer(shape) as server, Store(init=False) as store:
+        env = server.environment()
+        protofs("clone", server.url, store, "--disk-max", "1G", env=env)
+        with store.mount("take_over", env=env) as mnt:
+            write(mnt / "first", b"1", sync=True)
+            protofs("flush", mnt)
+        with Cluster(1, QUICK, first_at=store.dir, env=env) as cluster:
+            protofs("flush", cluster.leader())
+            yield server, cluster
+
+
+def check_file(server, member, directory):
+    with open(member / f"d{directory}/f0", "rb") as file:
+        check(file.read(MIB) == server.tree.contents(0, 0, MIB), f"d{directory}/f0 differs in {member}")
+
+
+def test_a_member_joins_without_the_data_and_then_reads_leads_collects_and_restarts():
+    with recovered(SHAPE) as (server, cluster):
+        founder, since = cluster.leader(), server.mark()
+        new = cluster.add()
+        cluster.wait_in_sync()
+        downloaded, copied = server.sent("GET", "*wal/*", since), stats(new)["bytes_appended"]
+        check(downloaded + copied < SHAPE.file_size, f"the join has downloaded {downloaded} bytes, and copied {copied}")
+        check_file(server, new, 1)
+
+        cluster.elect(new)
+        before = stats(founder)["bytes_remote"]
+        for directory in range(1, 11):
+            os.unlink(new / f"d{directory}/f0")
+        protofs("gc", new)
+        wait_for(lambda: stats(founder)["bytes_remote"] <= before - 10 * SHAPE.file_size, "the founder drops the garbage")
+        third = cluster.add()
+        cluster.wait_in_sync()
+        check(stats(third)["bytes_appended"] < SHAPE.file_size, "the new leader has sent inherited data")
+        check_file(server, third, 70)
+        protofs("flush", new)
+
+        new.kill9()
+        new.start()
+        cluster.wait_in_sync()
+        check_file(server, new, SHAPE.directories)
+        new.mount.umount()
+        protofs("fsck", new.store, "--cloud", env=server.environment())
