@@ -423,10 +423,11 @@ struct uploader_status {
 	uint64_t ms_behind;      /* age of the oldest change that its newest whole point lacks */
 	uint64_t bytes_uploaded; /* bodies since start */
 	uint64_t blocks_uploaded, deltas_uploaded, manifests;
-	uint64_t manifest;      /* number of the newest; 0 none */
-	uint64_t root_seq;      /* the newest uploaded root */
-	uint64_t in_flight;     /* transfers now */
-	uint64_t removed;       /* segments that wait for their deletion there ... */
+	uint64_t manifest;               /* number of the newest; 0 none */
+	uint64_t root_seq;               /* the newest uploaded root */
+	uint64_t in_flight;              /* transfers now */
+	uint64_t segments, segments_max; /* in the uploader's table */
+	uint64_t removed;                /* segments that wait for their deletion there ... */
 	uint64_t bytes_removed; /* ... and their bytes; not all are known after a lost journal */
 	uint64_t retry_ms;      /* from now to the next attempt, while WAITING or PAUSED */
 	bool conditional;       /* the remote supports conditional writes */
@@ -576,7 +577,7 @@ MUST_CHECK int cloud_chain_lacks_lost(struct segment_source *source, struct bloc
 				      const struct uuid *store, struct reterr *err);
 /*
  * Records in the journal that the uploader must write a full manifest when it starts. No uploader
- * may be running. -EROFS another store owns the remote; -E2BIG too many segments.
+ * may be running. -EROFS another store owns the remote.
  */
 MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 				 const struct uuid *store, uint64_t block_size, struct reterr *err);

@@ -207,16 +207,6 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	return r < 0 ? r : find_end(plan, source, remote, err);
 }
 
-/* A full manifest must be able to list every segment. */
-static int check_capacity(const struct upload_plan *plan, struct reterr *err)
-{
-	return upload_full_fits(plan)
-		       ? 0
-		       : reterr_set(err, -E2BIG,
-				    "one manifest cannot list all segments of this store: upload "
-				    "to a new, empty bucket");
-}
-
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
 			   struct reterr *err)
 {
@@ -236,8 +226,6 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 		r = reterr_set(err, -EROFS, "this store does not own the bucket");
 	if (r == 0)
 		r = find_end(&plan, source, remote, err);
-	if (r == 0)
-		r = check_capacity(&plan, err);
 	if (r == 0)
 		r = replace_journal(source, &plan, err);
 	upload_plan_done(&plan);

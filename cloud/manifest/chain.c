@@ -282,7 +282,8 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 	for (size_t i = 0; i < m->segment_count; i++)
 		chain->segments[chain->count++] =
 			(struct chain_segment){.segment = m->segments[i], .n = m->n};
-	if (m->since != 0 && m->since == m->n - 1)
+	chain->archive = m->archive;
+	if (!manifest_is_run(m))
 		return 0;
 	if (chain->run_count == MANIFEST_RUNS_MAX)
 		return reterr_set(err, -E2BIG, "the segment list spans too many manifests");
@@ -342,7 +343,8 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 {
 	const struct hash *wanted = &chain->since_hash;
 
-	chain->since = chain->newest.since;
+	uint64_t base = chain->newest.base;
+	chain->since = chain->newest.since < base ? 0 : chain->newest.since;
 	chain->since_hash = chain->newest.since_hash;
 	for (unsigned steps = 1; chain->since > known; steps++) {
 		struct manifest m;
@@ -353,7 +355,9 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 					  MANIFEST_STEPS_MAX);
 		int r = step(store, chain, chain->since, wanted, err, &m);
 		if (r == 0) {
-			chain->since = m.since;
+			if (!wanted) /* the lost manifest may have been a slice */
+				base = m.base;
+			chain->since = m.since < base ? 0 : m.since;
 			chain->since_hash = m.since_hash;
 			wanted = &chain->since_hash;
 			continue;
@@ -503,5 +507,7 @@ const struct chain_segment *manifest_chain_find(const struct manifest_chain *cha
 
 bool manifest_chain_is_gone(const struct manifest_chain *chain, const struct uuid *uuid)
 {
+	if (chain->since == 0 && manifest_archive_may_have(&chain->archive, uuid))
+		return !manifest_chain_find(chain, uuid);
 	return chain->gone > 0 && find(chain->segments + chain->count, chain->gone, uuid);
 }

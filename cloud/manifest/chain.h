@@ -46,6 +46,7 @@ struct manifest_chain {
 	uint64_t since; /* the segments are those that changed after this manifest; 0: all */
 	struct hash since_hash;
 	uint64_t gap; /* the newest manifest that was skipped as missing or corrupt; 0: none */
+	struct manifest_archive archive; /* as of the oldest manifest that was read */
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first */
 };
@@ -98,7 +99,7 @@ void manifest_chain_done(struct manifest_chain *chain); /* accepts a zeroed one 
 /* NULL: it is not listed. */
 const struct chain_segment *manifest_chain_find(const struct manifest_chain *chain,
 						const struct uuid *uuid);
-/* Whether it was removed, and its objects may be deleted. */
+/* Whether it was removed, and its objects may be deleted. Includes what the archive may have. */
 bool manifest_chain_is_gone(const struct manifest_chain *chain, const struct uuid *uuid);
 
 #endif

@@ -2,6 +2,8 @@
 #include "cloud/manifest/manifest.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -106,6 +108,47 @@ static void put_gone(struct json_writer *w, const struct manifest *m)
 	json_close(w, JSON_ARRAY);
 }
 
+static void put_gone_at(struct json_writer *w, const struct manifest *m)
+{
+	bool repeats = false;
+
+	for (size_t i = 0; i < m->segment_count; i++)
+		repeats |= m->segments[i].gone_n > 0;
+	if (!repeats)
+		return;
+	json_key(w, "gone_at");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < m->segment_count; i++) {
+		char text[24];
+		if (!m->segments[i].gone)
+			continue;
+		(void)snprintf(text, sizeof(text), "%" PRIu64, m->segments[i].gone_n);
+		json_text(w, text);
+	}
+	json_close(w, JSON_ARRAY);
+}
+
+static void put_archive(struct json_writer *w, const struct manifest_archive *archive)
+{
+	json_name_uint(w, "archive_from", archive->from);
+	json_name_uint(w, "archive_to", archive->to);
+	json_name_uuid(w, "archive_last", &archive->last);
+	json_name_uint(w, "archive_segments", archive->segments);
+	json_name_uint(w, "archive_bytes", archive->bytes);
+}
+
+static void put_since(struct json_writer *w, const struct manifest *m)
+{
+	if (m->since != m->n - 1) {
+		json_name_uint(w, "since", m->since);
+		put_hash(w, "since_hash", &m->since_hash);
+	}
+	if (m->slice > 0)
+		json_name_uint(w, "slice", m->slice);
+	if (m->base > 0)
+		json_name_uint(w, "base", m->base);
+}
+
 static void put_carried(struct json_writer *w, const struct manifest *m)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -145,6 +188,8 @@ static enum manifest_version version_of(const struct manifest *m)
 		return MANIFEST_VERSION_LOST;
 	if (m->policy.portable)
 		return MANIFEST_VERSION_PORTABLE;
+	if (m->since > 0 && (m->slice > 0 || m->base > 0))
+		return MANIFEST_VERSION_SLICES;
 	return has_gone(m) ? MANIFEST_VERSION_GONE : MANIFEST_VERSION_FIRST;
 }
 
@@ -169,12 +214,12 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 		json_name_uint(w, "point_time", m->point_ns);
 	if (m->clock_step > 0)
 		json_name_uint(w, "clock_step", m->clock_step);
-	if (m->since == 0) {
+	if (m->archive.to > 0)
+		put_archive(w, &m->archive);
+	if (m->since == 0)
 		json_name_bool(w, "full", true);
-	} else if (m->since != m->n - 1) {
-		json_name_uint(w, "since", m->since);
-		put_hash(w, "since_hash", &m->since_hash);
-	}
+	else
+		put_since(w, m);
 	if (m->root.seq > 0)
 		put_root(w, &m->root);
 	json_key(w, "segments");
@@ -185,6 +230,7 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 	json_close(w, JSON_ARRAY);
 	if (has_gone(m))
 		put_gone(w, m);
+	put_gone_at(w, m);
 	if (m->lost.count > 0)
 		put_lost(w, &m->lost);
 	if (m->carried_count > 0)
@@ -198,6 +244,23 @@ int manifest_print(const struct manifest *manifest, struct buf *ret)
 		return -E2BIG;
 	struct json_writer w = {.out = ret, .style = JSON_COMPACT};
 	return put_manifest(&w, manifest);
+}
+
+bool manifest_archive_is_valid(const struct manifest_archive *archive, uint64_t newest)
+{
+	return archive->to == 0 || (archive->from < archive->to && archive->to <= newest);
+}
+
+bool manifest_archive_may_have(const struct manifest_archive *archive, const struct uuid *segment)
+{
+	return archive->to > 0 && uuid_is_ordered(segment) &&
+	       memcmp(segment, &archive->last, sizeof(*segment)) <= 0;
+}
+
+bool manifest_is_run(const struct manifest *manifest)
+{
+	return manifest->since == 0 || manifest->since != manifest->n - 1 ||
+	       (manifest->slice > 0 && manifest->segment_count > 0);
 }
 
 struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash)

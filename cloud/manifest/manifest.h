@@ -6,6 +6,10 @@
  * after manifest SINCE, usually n-1; SINCE 0 marks a full list. A reader follows SINCE from the
  * newest manifest back to a full one.
  *
+ * A full list that is too long for one manifest comes in *slices*: consecutive manifests, each of
+ * which also repeats a part of the segments. From the last slice on, BASE names the first one, and
+ * a reader stops there. Older readers would go on to pruned manifests, so that needs version 4.
+ *
  * A removed segment is listed as gone, and its objects are deleted later. Older readers would
  * resurrect it, so such a manifest has version 2.
  *
@@ -46,7 +50,8 @@ enum manifest_version {
 	MANIFEST_VERSION_FIRST = 1,
 	MANIFEST_VERSION_GONE = 2,
 	MANIFEST_VERSION_LOST = 4,
-	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added both */
+	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added these */
+	MANIFEST_VERSION_SLICES = MANIFEST_VERSION_LOST,
 };
 
 /* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */
@@ -55,12 +60,29 @@ enum manifest_version {
 struct manifest_segment {
 	struct uuid uuid;
 	uint64_t length;
+	uint64_t gone_n; /* an earlier manifest that first listed it as gone; 0: none is known */
 	uint8_t class;   /* enum engine_class of its store */
-	bool gone;       /* removed; the other fields are unset */
+	bool gone;       /* removed; only UUID and GONE_N are set */
 	bool ended;      /* nothing follows LENGTH, ever */
 	bool summed;     /* SUM is known */
 	struct hash sum; /* XXH3-128 of the XXH3-128s of each of its MiB, the last one short */
 };
+
+/* The manifest from which the retention counts for ENTRY, which manifest N lists as gone. */
+static inline uint64_t manifest_gone_n(const struct manifest_segment *entry, uint64_t n)
+{
+	return entry->gone_n > 0 ? entry->gone_n : n;
+}
+
+/* Removed segments that await their deletion, and that full lists omit. Zeroed: none. */
+struct manifest_archive {
+	uint64_t from, to;        /* the manifests in (FROM, TO] list them as gone */
+	struct uuid last;         /* all have ordered UUIDs, and none sorts after this one */
+	uint64_t segments, bytes; /* estimates */
+};
+
+bool manifest_archive_is_valid(const struct manifest_archive *archive, uint64_t newest);
+bool manifest_archive_may_have(const struct manifest_archive *archive, const struct uuid *segment);
 
 struct manifest_delta {
 	struct block_key key;
@@ -78,7 +100,10 @@ struct manifest {
 	struct hash previous;   /* of the bytes of n-1; zeros for n = 1 */
 	uint64_t since;         /* below n; 0: the list is full */
 	struct hash since_hash; /* of the bytes of SINCE; given if it is neither 0 nor n-1 */
-	struct uuid owner;      /* the store that wrote it */
+	uint64_t slice; /* it is a slice of the list that begins with this manifest; 0: none */
+	uint64_t base;  /* the manifests from this one on list every segment; 0: a full one does */
+	struct manifest_archive archive;
+	struct uuid owner; /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t epoch;                /* grows with each session that writes here */
 	uint64_t session;              /* random; distinguishes copies of one store */
@@ -107,6 +132,9 @@ MUST_CHECK int manifest_print(const struct manifest *manifest, struct buf *ret);
  * -EPROTONOSUPPORT written by a newer protofs; -ENOMEM.
  */
 MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);
+
+/* Whether later manifests may name it as their SINCE. */
+bool manifest_is_run(const struct manifest *manifest);
 
 /* HASH is that of its bytes. */
 struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash);

@@ -20,6 +20,7 @@ enum where {
 	AT_LIST,
 	AT_SEGMENT,
 	AT_GONE,
+	AT_GONE_AT,
 	AT_CARRIED,
 	AT_DELTA,
 	AT_LOST,
@@ -56,9 +57,17 @@ enum member {
 	MEMBER_FULL,
 	MEMBER_SINCE,
 	MEMBER_SINCE_HASH,
+	MEMBER_SLICE,
+	MEMBER_BASE,
+	MEMBER_ARCHIVE_FROM,
+	MEMBER_ARCHIVE_TO,
+	MEMBER_ARCHIVE_SEGMENTS,
+	MEMBER_ARCHIVE_BYTES,
+	MEMBER_ARCHIVE_LAST,
 	MEMBER_ROOT,
 	MEMBER_SEGMENTS,
 	MEMBER_GONE,
+	MEMBER_GONE_AT,
 	MEMBER_CARRIED,
 	MEMBER_LOST,
 	MEMBER_ROOT_SEQ,
@@ -118,9 +127,17 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_SINCE_HASH] = {"since_hash", AT_TOP, KIND_STRING, 0, false},
+	[MEMBER_SLICE] = {"slice", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_BASE] = {"base", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_ARCHIVE_FROM] = {"archive_from", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_ARCHIVE_TO] = {"archive_to", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_ARCHIVE_SEGMENTS] = {"archive_segments", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_ARCHIVE_BYTES] = {"archive_bytes", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_ARCHIVE_LAST] = {"archive_last", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_ROOT] = {"root", AT_TOP, KIND_MAP, 0, false},
 	[MEMBER_SEGMENTS] = {"segments", AT_TOP, KIND_LIST, 0, true},
 	[MEMBER_GONE] = {"gone", AT_TOP, KIND_LIST, 0, false},
+	[MEMBER_GONE_AT] = {"gone_at", AT_TOP, KIND_LIST, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_CARRIED] = {"carried", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_LOST] = {"lost", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_ROOT_SEQ] = {"seq", AT_ROOT, KIND_NUMBER, UINT64_MAX, true},
@@ -152,6 +169,7 @@ struct parse {
 	unsigned skipping;          /* open maps and lists of an unknown member */
 	uint64_t seen;              /* bits of enum member */
 	size_t capacity;            /* of m->segments */
+	size_t dated;               /* "gone_at" has passed the segments below this index */
 	size_t decoded;             /* bytes of the last delta */
 	size_t carried;             /* ... of all */
 	struct segment_range range; /* the lost range that is being read */
@@ -192,8 +210,11 @@ static int expect(struct parse *p, enum kind kind)
 {
 	if (p->skipping > 0)
 		return 0;
-	if (p->where == AT_START || p->where == AT_LIST || p->where == AT_GONE ||
-	    p->where == AT_CARRIED || p->where == AT_LOST || p->where == AT_END) {
+	if (p->where == AT_GONE_AT && kind == KIND_NUMBER)
+		return 1;
+	if (p->where == AT_START || p->where == AT_GONE_AT || p->where == AT_LIST ||
+	    p->where == AT_GONE || p->where == AT_CARRIED || p->where == AT_LOST ||
+	    p->where == AT_END) {
 		(void)bad(p, "unexpected value");
 		return -1;
 	}
@@ -258,6 +279,18 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->clock_step;
 	case MEMBER_SINCE:
 		return &m->since;
+	case MEMBER_SLICE:
+		return &m->slice;
+	case MEMBER_BASE:
+		return &m->base;
+	case MEMBER_ARCHIVE_FROM:
+		return &m->archive.from;
+	case MEMBER_ARCHIVE_TO:
+		return &m->archive.to;
+	case MEMBER_ARCHIVE_SEGMENTS:
+		return &m->archive.segments;
+	case MEMBER_ARCHIVE_BYTES:
+		return &m->archive.bytes;
 	case MEMBER_ROOT_SEQ:
 		return &m->root.seq;
 	case MEMBER_ROOT_OFFSET:
@@ -277,6 +310,16 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 	}
 }
 
+static int on_gone_at(struct parse *p, uint64_t n)
+{
+	while (p->dated < p->m->segment_count && !p->m->segments[p->dated].gone)
+		p->dated++;
+	if (p->dated == p->m->segment_count)
+		return bad_member(p, "is malformed");
+	p->m->segments[p->dated++].gone_n = n;
+	return 1;
+}
+
 static int on_number(void *arg, const char *text, size_t size)
 {
 	struct parse *p = arg;
@@ -294,6 +337,8 @@ static int on_number(void *arg, const char *text, size_t size)
 			return bad_member(p, "is too large");
 		value = value * 10 + digit;
 	}
+	if (p->where == AT_GONE_AT)
+		return on_gone_at(p, value);
 	uint64_t other;
 	*number_of(p, &other) = value;
 	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
@@ -387,6 +432,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_uuid(text, size, &m->owner);
 	case MEMBER_CLUSTER:
 		return take_uuid(text, size, &m->cluster);
+	case MEMBER_ARCHIVE_LAST:
+		return take_uuid(text, size, &m->archive.last);
 	case MEMBER_HOST:
 		return take_host(text, size, m->host);
 	case MEMBER_SSE:
@@ -616,6 +663,8 @@ static int on_list(void *arg)
 		return skip_deeper(p);
 	if (p->member == MEMBER_CARRIED)
 		p->where = AT_CARRIED;
+	else if (p->member == MEMBER_GONE_AT)
+		p->where = AT_GONE_AT;
 	else if (p->member == MEMBER_LOST)
 		p->where = AT_LOST;
 	else
@@ -667,6 +716,14 @@ static int unite_lists(struct parse *p)
 	return 1;
 }
 
+static bool refers_ahead(const struct manifest *m)
+{
+	for (size_t i = 0; i < m->segment_count; i++)
+		if (m->segments[i].gone_n > m->n)
+			return true;
+	return m->slice > m->n || m->base > m->n || !manifest_archive_is_valid(&m->archive, m->n);
+}
+
 /* Checks the constraints between members. */
 static int judge(struct parse *p)
 {
@@ -690,6 +747,8 @@ static int judge(struct parse *p)
 			   "\"last_claim\" and \"last_session\" do not refer to an earlier claim");
 	if (m->last_claim.n > 0 && !m->is_claim)
 		m->last_claim.session = m->session;
+	if (refers_ahead(m))
+		return bad(p, "it refers to a later manifest");
 	if (!full && m->n == 1)
 		return bad(p, "the first manifest must be full");
 	if (!full && !since) {

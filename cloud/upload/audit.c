@@ -69,7 +69,7 @@ void upload_audit_end(struct upload_plan *plan, uint64_t now_ns)
 void upload_audit_note_broken(struct upload_plan *plan)
 {
 	if (plan->audit.chain != CHAIN_PARTLY_READ)
-		plan->audit.chain = upload_full_fits(plan) ? CHAIN_BROKEN : CHAIN_TOO_LARGE;
+		plan->audit.chain = CHAIN_BROKEN;
 }
 
 int upload_audit_note_corrupt(struct upload_plan *plan, const struct segment_range *range)
@@ -100,10 +100,6 @@ uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *
 
 	if (damage->gaps_left > 0)
 		(void)reterr_set(why, damage->gaps_why.code, "%s", damage->gaps_why.text);
-	else if (chain == CHAIN_TOO_LARGE)
-		(void)reterr_set(why, -EBADMSG,
-				 "the bucket has lost a manifest, and a new one cannot list all "
-				 "segments of this store: upload to a new, empty bucket");
 	else if (damage->gaps > 0)
 		(void)reterr_set(
 			why, -EBADMSG,
@@ -121,5 +117,5 @@ uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *
 bool upload_audit_repairs(const struct upload_plan *plan)
 {
 	return plan->backoff.damage.gaps > plan->backoff.damage.gaps_left ||
-	       plan->audit.chain == CHAIN_BROKEN || plan->audit.chain == CHAIN_PARTLY_READ;
+	       plan->audit.chain != CHAIN_INTACT;
 }

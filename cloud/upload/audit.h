@@ -22,7 +22,7 @@ enum upload_chain_state {
 	CHAIN_INTACT,
 	CHAIN_BROKEN,      /* the next manifest is full, and uploads wait for it */
 	CHAIN_PARTLY_READ, /* so the table lacks segments: no manifest is full until a round is whole */
-	CHAIN_TOO_LARGE, /* broken, and one manifest cannot list all segments */
+	CHAIN_RESTARTING, /* the full list has more slices to come, and uploads wait for them */
 };
 
 struct upload_audit {

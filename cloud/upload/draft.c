@@ -3,10 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cloud/upload/lists.h"
 #include "cloud/upload/plan.h"
-
-/* From this many runs on, as many are merged as one list can hold. */
-enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
 
 /*
  * The length to list for S. A mount follows the tree's log, so that moves only from point to point:
@@ -22,7 +20,7 @@ static uint64_t listable(const struct upload_plan *plan, const struct upload_seg
 	return s->goal < covered ? s->goal : covered;
 }
 
-static bool is_change(const struct upload_plan *plan, const struct upload_segment *s)
+bool upload_is_change(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	const uint64_t length = listable(plan, s);
 	return s->active && (s->intent_carried || upload_unlisted(s)) &&
@@ -32,7 +30,7 @@ static bool is_change(const struct upload_plan *plan, const struct upload_segmen
 bool upload_manifest_first(const struct upload_plan *plan)
 {
 	return plan->lost.unlisted || plan->audit.needs_manifest ||
-	       plan->audit.chain == CHAIN_BROKEN;
+	       plan->audit.chain == CHAIN_BROKEN || plan->audit.chain == CHAIN_RESTARTING;
 }
 
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -46,7 +44,7 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 		return false;
 	/* During a long round, list the progress so far. */
 	for (size_t i = 0; i < plan->table.active_count; i++)
-		if (is_change(plan, &plan->table.segments[plan->table.active[i]]))
+		if (upload_is_change(plan, &plan->table.segments[plan->table.active[i]]))
 			return true;
 	return false;
 }
@@ -58,111 +56,9 @@ bool upload_has_news(const struct upload_plan *plan)
 					    plan->audit.chain == CHAIN_PARTLY_READ));
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		news = is_change(plan, s) || upload_marks_gone(plan, s);
+		news = upload_is_change(plan, s) || upload_marks_gone(plan, s);
 	}
 	return news;
-}
-
-/* How many runs are older than manifest N. */
-static unsigned runs_before(const struct upload_chain *chain, uint64_t n)
-{
-	unsigned low = 0, high = chain->run_count;
-	while (low < high) {
-		unsigned middle = low + (high - low) / 2;
-		if (chain->runs[middle].n < n)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
-}
-
-static uint64_t newest_run(const struct upload_chain *chain)
-{
-	return chain->run_count > 0 ? chain->runs[chain->run_count - 1].n : 0;
-}
-
-/* The segments that the manifests have listed. */
-struct listed {
-	uint64_t live, waiting, deleted;
-};
-
-static struct listed count_listed(const struct upload_table *table)
-{
-	struct listed listed = {0};
-	for (size_t i = 0; i < table->count; i++) {
-		const struct upload_segment *s = &table->segments[i];
-		listed.live += s->listed_n > 0 && s->gone == GONE_NOT;
-		listed.waiting += upload_awaits_deletion(s->gone);
-		listed.deleted += s->gone == GONE_DELETED;
-	}
-	return listed;
-}
-
-bool upload_full_fits(const struct upload_plan *plan)
-{
-	return count_listed(&plan->table).live + UPLOAD_CHANGES_MAX <= MANIFEST_SEGMENTS_MAX;
-}
-
-/* A full list must free at least as many manifests and table entries as it has entries. */
-static bool full_due(const struct upload_plan *plan, uint64_t changes)
-{
-	const struct upload_chain *chain = &plan->chain;
-	const struct listed listed = count_listed(&plan->table);
-	const uint64_t age = chain->run_count > 0 ? chain->n + 1 - chain->runs[0].n : 0;
-	const uint64_t freed = age + listed.deleted, needed = changes + listed.live;
-
-	return needed <= MANIFEST_SEGMENTS_MAX && freed >= UPLOAD_FULL_EVERY &&
-	       (freed >= needed + listed.waiting || freed >= MANIFEST_SEGMENTS_MAX);
-}
-
-/*
- * How many segments that await deletion a full list can repeat. The journal has the others, and a
- * new owner finds them as unlisted.
- */
-static uint64_t waiting_max(const struct upload_plan *plan, uint64_t changes)
-{
-	const uint64_t needed = changes + count_listed(&plan->table).live;
-	return needed < MANIFEST_SEGMENTS_MAX ? MANIFEST_SEGMENTS_MAX - needed : 0;
-}
-
-/*
- * Chooses how many runs stay; the new list replaces the others. As in size-tiered compaction, a run
- * is merged only with newer ones of at least half its size, so each segment is rewritten O(log n)
- * times. A run's size counts only entries that are not superseded. Occasionally the list is full,
- * so that older manifests can be deleted. -E2BIG too many runs.
- */
-static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
-{
-	const struct upload_chain *chain = &plan->chain;
-	uint64_t live[MANIFEST_RUNS_MAX + 1] = {0};
-	for (size_t i = 0; i < plan->table.count; i++) {
-		const struct upload_segment *s = &plan->table.segments[i];
-		if (s->listed_n > 0 && !(all && is_change(plan, s)))
-			live[runs_before(chain, s->listed_n)]++;
-	}
-	const bool crowded = chain->run_count >= RUNS_CROWDED;
-	unsigned kept = chain->run_count;
-	uint64_t entries = changes + live[kept];
-	if (full_due(plan, changes))
-		return 0;
-	while (kept > 0) {
-		uint64_t older = live[kept - 1];
-		if ((older > 2 * entries && !crowded) || older + entries > MANIFEST_SEGMENTS_MAX)
-			break;
-		entries += older;
-		kept--;
-	}
-	return kept < MANIFEST_RUNS_MAX ? (int)kept : -E2BIG;
-}
-
-static bool run_due(const struct upload_plan *plan)
-{
-	const struct upload_chain *chain = &plan->chain;
-	if (chain->run_count == 0 || chain->run_count == MANIFEST_RUNS_MAX)
-		return true;
-	return chain->n + 1 - chain->runs[chain->run_count - 1].n >= UPLOAD_RUN_EVERY ||
-	       plan->since_run >= MANIFEST_SEGMENTS_MAX / 2;
 }
 
 static int compare(const void *a, const void *b)
@@ -177,7 +73,8 @@ static struct manifest_segment entry_of(const struct upload_plan *plan,
 {
 	/* A live segment is always listed with at least one byte. */
 	if (!change && s->listed == 0)
-		return (struct manifest_segment){.uuid = s->uuid, .gone = true};
+		return (struct manifest_segment){
+			.uuid = s->uuid, .gone = true, .gone_n = s->gone_n};
 	struct manifest_segment entry = {
 		.uuid = s->uuid,
 		.length = s->listed,
@@ -194,35 +91,44 @@ static struct manifest_segment entry_of(const struct upload_plan *plan,
 	return entry;
 }
 
-/* Whether a list of changes after SINCE must repeat S. A full list omits deleted segments. */
-static bool is_repeated(const struct upload_segment *s, uint64_t since)
+/* Whether DRAFT must repeat S. */
+static bool is_repeated(const struct upload_segment *s, const struct manifest *draft)
 {
-	if (s->listed_n <= since)
-		return false;
-	return since > 0 || s->gone == GONE_NOT || s->gone == GONE_LISTED || s->gone == GONE_DUE;
+	if (draft->since > 0 && draft->slice == 0)
+		return s->listed_n > draft->since;
+	return s->listed_n > 0 && (draft->slice == 0 || s->listed_n < draft->slice) &&
+	       (s->gone == GONE_NOT || upload_awaits_deletion(s->gone));
 }
 
-/* Lists this round's changes and removals, and repeats those made after SINCE. */
-static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, size_t going_max)
+/* Lists this round's changes and removals, and repeats what upload_choose_list() has chosen. */
+static int fill(struct upload_plan *plan, size_t changes_max, size_t going_max)
 {
 	struct upload_table *table = &plan->table;
 	struct manifest *draft = &plan->draft.manifest;
-	bool only_changes = since != 0 && since == plan->chain.n;
-	size_t capacity = only_changes ? table->active_count : table->count;
-	uint64_t waiting_left = since == 0 ? waiting_max(plan, changes_max + going_max)
-					   : UINT64_MAX;
+	const bool full = draft->since == 0, slice = draft->slice > 0;
+	const bool only_changes = !full && !slice && draft->since == plan->chain.n;
+	const size_t capacity = only_changes ? table->active_count : table->count;
+	/* For the entries that may be left out. */
+	uint64_t room = full ? upload_waiting_max(plan, changes_max + going_max)
+			     : MANIFEST_SEGMENTS_MAX - changes_max - going_max;
+
 	draft->segments = calloc(capacity + 1, sizeof(*draft->segments));
 	if (!draft->segments)
 		return -ENOMEM;
+	draft->base = full || slice ? draft->slice : plan->chain.base;
 	for (size_t i = 0; i < capacity; i++) {
 		const struct upload_segment *s =
 			&table->segments[only_changes ? table->active[i] : i];
 		const bool goes = going_max > 0 && s->active && upload_marks_gone(plan, s);
-		const bool change = !goes && is_change(plan, s) && changes_max > 0;
-		const bool waits = !change && upload_awaits_deletion(s->gone);
-		if ((!goes && !change && !is_repeated(s, since)) || (waits && waiting_left == 0))
+		const bool change = !goes && upload_is_change(plan, s) && changes_max > 0;
+		if (!goes && !change && !is_repeated(s, draft))
 			continue;
-		waiting_left -= waits;
+		const bool optional = !goes && !change && (slice || (full && s->gone != GONE_NOT));
+		if (optional && room == 0) {
+			draft->base = slice ? plan->chain.base : 0; /* another slice must follow */
+			continue;
+		}
+		room -= optional;
 		going_max -= goes;
 		changes_max -= change;
 		draft->segments[draft->segment_count++] =
@@ -230,6 +136,15 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 			     : entry_of(plan, s, change);
 	}
 	qsort(draft->segments, draft->segment_count, sizeof(*draft->segments), compare);
+	return 0;
+}
+
+/* Marks the entries whose checksums must be computed. */
+static int choose_sums(struct upload_plan *plan)
+{
+	const struct upload_table *table = &plan->table;
+	struct manifest *draft = &plan->draft.manifest;
+
 	plan->draft.sum = calloc(draft->segment_count + 1, sizeof(*plan->draft.sum));
 	if (!plan->draft.sum)
 		return -ENOMEM;
@@ -244,52 +159,13 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	return 0;
 }
 
-/* Whether the draft replaces a broken chain. WHOLE: it closes a round that has missed nothing. */
-static bool restarts_chain(struct upload_plan *plan, bool whole)
-{
-	if (plan->audit.chain == CHAIN_PARTLY_READ) {
-		/* An outdated entry may name a segment whose objects are deleted. */
-		for (size_t i = 0; i < plan->table.active_count && whole; i++) {
-			const struct upload_segment *s =
-				&plan->table.segments[plan->table.active[i]];
-			whole = !upload_removal_unlisted(s) || upload_marks_gone(plan, s);
-		}
-		return whole && upload_full_fits(plan);
-	}
-	if (plan->audit.chain != CHAIN_INTACT)
-		upload_audit_note_broken(plan); /* the number of segments may have changed */
-	return plan->audit.chain == CHAIN_BROKEN;
-}
-
-/* Sets the manifest after which the draft's list begins. */
-static int choose_since(struct upload_plan *plan, size_t changes, bool all, bool whole)
-{
-	const struct upload_chain *chain = &plan->chain;
-	struct manifest *draft = &plan->draft.manifest;
-
-	if (restarts_chain(plan, whole))
-		return 0;
-	if (!run_due(plan)) {
-		draft->since = chain->n;
-		return 0;
-	}
-	int kept = choose_runs(plan, changes, all);
-	if (kept == 0 && plan->audit.chain == CHAIN_PARTLY_READ)
-		kept = 1;
-	if (kept > 0) {
-		draft->since = chain->runs[kept - 1].n;
-		draft->since_hash = chain->runs[kept - 1].hash;
-	}
-	return kept < 0 ? kept : 0;
-}
-
 static int prepare(struct upload_plan *plan, bool claim)
 {
 	const struct upload_chain *chain = &plan->chain;
 	size_t changes = 0, going = 0;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		changes += is_change(plan, s);
+		changes += upload_is_change(plan, s);
 		going += upload_marks_gone(plan, s);
 	}
 	bool all = changes <= UPLOAD_CHANGES_MAX;
@@ -310,6 +186,7 @@ static int prepare(struct upload_plan *plan, bool claim)
 		.is_claim = claim,
 		.last_claim = chain->claim,
 		.pruned = chain->pruned,
+		.archive = chain->archive,
 		.block_size = plan->table.block_size,
 		.policy = plan->policy,
 		.point_ns = chain->point_ns,
@@ -326,11 +203,13 @@ static int prepare(struct upload_plan *plan, bool claim)
 	if (plan->draft.manifest.point_ns < chain->point_ns)
 		plan->draft.manifest.clock_step = chain->n + 1;
 
-	int r = choose_since(plan, changes + going, all, whole);
+	int r = upload_choose_list(plan, changes + going, all, whole);
 	if (r == 0)
 		r = upload_lost_list(plan, &plan->draft.manifest.lost);
 	if (r == 0)
-		r = fill(plan, plan->draft.manifest.since, changes, going);
+		r = fill(plan, changes, going);
+	if (r == 0)
+		r = choose_sums(plan);
 	return r < 0 ? r : upload_carry_list(plan, &plan->draft.manifest);
 }
 
@@ -403,26 +282,40 @@ static void push_run(struct upload_plan *plan)
 	const struct manifest *draft = &plan->draft.manifest;
 	while (chain->run_count > 0 && chain->runs[chain->run_count - 1].n > draft->since)
 		chain->run_count--;
-	/*
-	 * Only a chain read from the remote can be full. Dropping a run just lengthens the next
-	 * list.
-	 */
-	if (chain->run_count == MANIFEST_RUNS_MAX)
+	/* Dropping a run just lengthens the next list. Slices replace the oldest runs anyway. */
+	if (chain->run_count == MANIFEST_RUNS_MAX) {
 		chain->run_count--;
+		if (draft->slice > 0)
+			memmove(&chain->runs[1], &chain->runs[2],
+				(chain->run_count - 1) * sizeof(*chain->runs));
+	}
 	chain->runs[chain->run_count++] = (struct manifest_run){
 		.n = draft->n, .hash = plan->draft.hash, .entries = draft->segment_count};
 	plan->since_run = 0;
 }
 
+/* The manifest after LAST continues its list of slices, unless that is complete. */
+static void continue_slices(struct upload_chain *chain, const struct manifest *last)
+{
+	unsigned obsolete = 0;
+
+	chain->base = last->base;
+	chain->slice = last->slice > last->base ? last->slice : 0;
+	while (obsolete < chain->run_count && chain->runs[obsolete].n < chain->base)
+		obsolete++;
+	chain->run_count -= obsolete;
+	memmove(chain->runs, chain->runs + obsolete, chain->run_count * sizeof(*chain->runs));
+}
+
 /* Marks the segment as removed. Its objects are left alone until they are deleted. */
 static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 {
-	const bool first = s->listed_n <= newest_run(&plan->chain);
+	const bool first = s->listed_n <= upload_newest_run(&plan->chain);
 	if (s->gone != GONE_NOT)
 		return false; /* already marked */
 	s->listed = 0;
 	s->listed_ended = s->summed = false;
-	s->listed_n = plan->draft.manifest.n;
+	s->listed_n = s->gone_n = plan->draft.manifest.n;
 	upload_set_gone(plan, s, s->here ? GONE_REIMPORTED : GONE_LISTED);
 	if (!s->here) {
 		s->intent_to = 0;
@@ -437,6 +330,8 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
 	if (!s)
 		return false; /* listed by an older session, and removed since */
+	if (plan->draft.manifest.slice > 0)
+		s->listed_n = plan->draft.manifest.n;
 	if (entry->gone)
 		return note_gone(plan, s);
 	bool change = s->listed_n == 0 || entry->length != s->listed ||
@@ -445,7 +340,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	s->sum = entry->sum;
 	if (!change)
 		return false;
-	bool first = s->listed_n <= newest_run(&plan->chain);
+	bool first = s->listed_n <= upload_newest_run(&plan->chain);
 	s->listed = entry->length;
 	s->listed_ended = entry->ended;
 	s->listed_n = plan->draft.manifest.n;
@@ -466,8 +361,9 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	upload_carry_done(plan, draft);
 	for (size_t i = 0; i < draft->segment_count; i++)
 		plan->since_run += note_listed(plan, &draft->segments[i]);
-	if (draft->since == 0 || draft->since != draft->n - 1)
+	if (manifest_is_run(draft))
 		push_run(plan);
+	continue_slices(chain, draft);
 	chain->n = draft->n;
 	chain->hash = plan->draft.hash;
 	chain->epoch = draft->epoch;
@@ -477,13 +373,21 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->clock_step = draft->clock_step;
 	chain->owner = draft->owner;
 	upload_lost_listed(plan, &plan->draft.manifest.lost);
-	upload_audit_listed(&plan->audit, draft->since == 0);
+	const bool completes = draft->slice > 0 && chain->slice == 0;
+	if (plan->draft.restarts)
+		plan->audit.chain = CHAIN_RESTARTING;
+	/* Slices from before the chain broke may be among the lost manifests. */
+	upload_audit_listed(&plan->audit,
+			    draft->since == 0 ||
+				    (completes && plan->audit.chain == CHAIN_RESTARTING));
 	plan->draft.confirmed_ms = now_ms;
 	upload_eviction_wanted(&plan->eviction);
 	if (plan->draft.closes)
 		upload_round_close(plan);
 	upload_removals_listed(plan, now_ms, waited);
-	if (draft->since == 0)
+	if (manifest_is_run(draft))
+		upload_archive_extend(plan);
+	if (draft->since == 0 || completes)
 		upload_forget_gone(plan);
 }
 
@@ -493,7 +397,7 @@ void upload_draft_done(struct upload_draft *draft)
 	free(draft->sum);
 	draft->sum = NULL;
 	draft->state = DRAFT_NONE;
-	draft->closes = false;
+	draft->closes = draft->restarts = false;
 }
 
 /* ---- Loading and resetting the chain ---- */
@@ -521,15 +425,18 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->clock_step = read->newest.clock_step;
 		chain->run_count = read->run_count;
 		memcpy(chain->runs, read->runs, sizeof(chain->runs));
+		chain->archive = read->newest.archive;
+		continue_slices(chain, &read->newest);
 	}
 	if (read && read->gap > 0) { /* until it is restarted, every list must lead to the gap */
 		plan->audit.chain = CHAIN_PARTLY_READ;
 		chain->runs[0] = (struct manifest_run){.n = chain->n, .hash = chain->hash};
 		chain->run_count = 1;
+		chain->slice = 0;
 	}
 	plan->since_run = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
-		plan->since_run += plan->table.segments[i].listed_n > newest_run(chain);
+		plan->since_run += plan->table.segments[i].listed_n > upload_newest_run(chain);
 }
 
 void upload_chain_forget(struct upload_plan *plan)
@@ -550,12 +457,23 @@ void upload_chain_step_back(struct upload_plan *plan, struct cloud_position end)
 	plan->chain.hash = end.hash;
 	plan->chain.claim = end.claim;
 	plan->chain.pruned = 0;
-	for (size_t i = 0; i < plan->table.count; i++)
-		if (plan->table.segments[i].listed_n > n)
-			plan->table.segments[i].listed_n = n;
+	if (plan->chain.archive.to > n)
+		plan->chain.archive.to = n;
+	if (plan->chain.archive.from >= n)
+		plan->chain.archive = (struct manifest_archive){0};
+	for (size_t i = 0; i < plan->table.count; i++) {
+		struct upload_segment *s = &plan->table.segments[i];
+		if (s->listed_n > n)
+			s->listed_n = n;
+		if (s->gone_n > n) { /* no recall would find it */
+			s->gone_n = n;
+			s->stays = true;
+		}
+	}
 }
 
 void upload_chain_want_full(struct upload_chain *chain)
 {
 	chain->run_count = 0;
+	chain->base = chain->slice = 0;
 }

@@ -33,8 +33,9 @@ enum upload_draft_state { DRAFT_NONE, DRAFT_LISTED, DRAFT_SUMMED, DRAFT_PRINTED,
 struct upload_draft {
 	enum upload_draft_state state;
 	struct manifest manifest;
-	bool *sum;   /* per entry: its checksum must be computed */
-	bool closes; /* it completes the round */
+	bool *sum;     /* per entry: its checksum must be computed */
+	bool closes;   /* it completes the round */
+	bool restarts; /* it begins to replace a broken chain */
 	struct buf text;
 	struct hash hash;      /* of TEXT */
 	uint64_t confirmed_ms; /* when the last manifest was confirmed */
@@ -42,8 +43,8 @@ struct upload_draft {
 
 /* Whether all uploads wait for a manifest, which needs no round. */
 bool upload_manifest_first(const struct upload_plan *plan);
-/* Whether one manifest can list every segment. */
-bool upload_full_fits(const struct upload_plan *plan);
+/* Whether the next manifest has something new to say about the live SEGMENT. */
+bool upload_is_change(const struct upload_plan *plan, const struct upload_segment *segment);
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 /* False: the round has brought nothing new, and needs no manifest. */
 bool upload_has_news(const struct upload_plan *plan);

@@ -268,11 +268,20 @@ static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 	free(victims);
 }
 
-/* Deletes the next manifests from FROM on, except for the claims. */
-static int prune(struct upload_io *io, uint64_t from, struct victims *victims,
+static bool is_needed_run(const struct upload_step *step, uint64_t n)
+{
+	for (unsigned i = 0; step->removal == REMOVAL_THIN && i < step->expired->needed.count; i++)
+		if (step->expired->needed.n[i] == n)
+			return true;
+	return false;
+}
+
+/* Deletes the next manifests of STEP. */
+static int prune(struct upload_io *io, const struct upload_step *step, struct victims *victims,
 		 struct upload_result *ret)
 {
 	char after[BLOCK_KEY_MAX + 1];
+	const uint64_t from = step->from;
 	bool keep[UPLOAD_REMOVE_MAX];
 	uint64_t sizes[UPLOAD_REMOVE_MAX];
 
@@ -288,6 +297,8 @@ static int prune(struct upload_io *io, uint64_t from, struct victims *victims,
 	if (r < 0)
 		return r;
 	for (size_t i = 0; i < listed; i++) {
+		if (is_needed_run(step, victims->positions[i]))
+			continue;
 		sizes[victims->count] = victims->sizes[i];
 		if (!keep[i])
 			victims->names[victims->count++] = victims->keys[i];
@@ -324,8 +335,8 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	if (!victims)
 		return;
 	victims->all = true;
-	ret->r = step->index == UPLOAD_MANIFESTS
-			 ? prune(io, step->from, victims, ret)
+	ret->r = step->removal != REMOVAL_SEGMENT
+			 ? prune(io, step, victims, ret)
 			 : delete_some(io, &step->segment, "", victims, &ret->err);
 	ret->more = victims->count == UPLOAD_REMOVE_MAX;
 	ret->deleted = victims->count;
@@ -333,17 +344,6 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	struct block_store_status status;
 	block_store_status(io->store, &status);
 	ret->versions = status.versions;
-}
-
-/* If the chain is broken there, nothing is found, and a later manifest is traced in its time. */
-static void trace_full(struct upload_io *io, uint64_t n, struct upload_result *ret)
-{
-	struct manifest_chain chain = {.count = 0};
-	const int r = manifest_chain_read_at(io->store, n, &ret->err, &chain);
-
-	ret->old_n = chain.run_count > 0 ? chain.runs[0].n : 0;
-	ret->r = r == -ENOENT || r == -EBADMSG ? 0 : r;
-	manifest_chain_done(&chain);
 }
 
 /* ---- Comparing ------------------------------------------------------------------------------ */
@@ -416,8 +416,10 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 		upload(io, step, ret);
 	else if (step->kind == UPLOAD_DELETE)
 		delete_deltas(io, step, ret);
-	else if (step->kind == UPLOAD_REMOVE && step->traces)
-		trace_full(io, step->to, ret);
+	else if (step->kind == UPLOAD_REMOVE && step->removal == REMOVAL_TRACE)
+		upload_trace(io, step, ret);
+	else if (step->kind == UPLOAD_REMOVE && step->removal == REMOVAL_RECALL)
+		upload_recall(io, step, ret);
 	else if (step->kind == UPLOAD_REMOVE)
 		remove_objects(io, step, ret);
 	else if (step->kind == UPLOAD_COMPARE)

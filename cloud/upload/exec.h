@@ -39,7 +39,7 @@ struct upload_io {
 	struct upload_tails tails; /* likewise */
 };
 
-/* A serial step may use the fields of PLAN that plan.h reserves for it; a transfer uses none. */
+/* A serial step may use the fields of PLAN that plan.h reserves for it; a transfer only its STEP. */
 void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		 struct upload_result *ret);
 void upload_io_done(struct upload_io *io);
@@ -60,6 +60,10 @@ void upload_repair(struct upload_io *io, const struct upload_step *step, struct 
  */
 MUST_CHECK int upload_scrub(struct upload_io *io, const struct upload_step *step,
 			    struct reterr *err);
+
+/* exec_expired.c */
+void upload_trace(struct upload_io *io, const struct upload_step *step, struct upload_result *ret);
+void upload_recall(struct upload_io *io, const struct upload_step *step, struct upload_result *ret);
 
 /* exec_serial.c */
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,

@@ -56,17 +56,14 @@ static int add_new_segments(struct upload_io *io, struct upload_scan *scan)
 	return 0;
 }
 
-/*
- * Limits SEGMENT to what a majority has. It is never marked as ended: a former leader may hold more
- * of it, and contributes that if it is elected again.
- */
+/* Limits SEGMENT to what a majority has. */
 static void hold_back(struct remote_keeper *majority, struct upload_scan *scan,
 		      struct source_segment *segment)
 {
 	uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
-	segment->final = false;
 	if (safe >= segment->durable)
 		return;
+	segment->final = false;
 	segment->durable = safe;
 	scan->held_back = true;
 	/* The root is held back along with its atoms. Files need all of the point's bytes. */
@@ -91,7 +88,6 @@ static int begin_scan(struct upload_io *io, struct upload_scan *scan)
 
 	if (scan->pin != PIN_KEEP)
 		upload_unpin(io);
-	scan->removals = source->ops->removals(source);
 	if (scan->pin == PIN_KEEP) {
 		source->ops->root(source, &scan->root);
 		return 0;
@@ -128,11 +124,40 @@ static int scan_once(struct upload_io *io, struct upload_scan *scan, struct remo
 	return r;
 }
 
+static int note_changed(void *arg, uint32_t number, const struct uuid *uuid)
+{
+	struct upload_removed *removed = arg;
+
+	(void)number;
+	const int r = array_reserve(&removed->uuids, &removed->capacity, removed->count + 1,
+				    sizeof(*removed->uuids));
+	if (r == 0)
+		removed->uuids[removed->count++] = *uuid;
+	return r;
+}
+
+static int find_removed(struct segment_source *source, struct upload_scan *scan)
+{
+	struct upload_removed *removed = &scan->removed;
+	size_t kept = 0;
+
+	scan->removals = source->ops->removals(source);
+	removed->count = 0;
+	const int r = segment_source_changes(source, &removed->cursor, note_changed, removed);
+	for (size_t i = 0; i < removed->count; i++)
+		if (source->ops->removed(source, &removed->uuids[i]))
+			removed->uuids[kept++] = removed->uuids[i];
+	removed->count = kept;
+	removed->known = r == 0;
+	return r == -ESTALE ? 0 : r;
+}
+
 /* The reuse of a UUID breaks the pin. A round that opened with that scan could miss segments. */
 int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remote_keeper *majority)
 {
-	int r;
-
+	int r = find_removed(io->source, scan);
+	if (r < 0)
+		return r;
 	do
 		r = scan_once(io, scan, majority);
 	while (r == 0 && scan->pin == PIN_OPEN &&

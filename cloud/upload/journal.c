@@ -25,6 +25,8 @@ enum {
 	FLAG_LOST = 4,
 	FLAG_GONE = 8,     /* a manifest lists it as gone */
 	FLAG_DELETED = 16, /* ... and all its objects are deleted */
+	FLAG_DATED = 32,   /* ... and the place of SUM holds GONE_N */
+	FLAG_STAYS = 64,
 	NUMBER_SIZE = 6,
 };
 
@@ -88,12 +90,16 @@ static void put_root(struct buf *buf, const struct source_root *root)
 /* Newer fields precede their chain as "manifest 0", which older versions drop as superseded. */
 static int record_extension(struct buf *record, const struct upload_chain *chain)
 {
-	uint8_t bytes[40];
-	store_le64(bytes, chain->point_ns);
-	store_le64(bytes + 8, chain->pruned);
-	store_le64(bytes + 16, chain->claim.n);
-	store_le64(bytes + 24, chain->claim.session);
-	store_le64(bytes + 32, chain->clock_step);
+	const struct manifest_archive *archive = &chain->archive;
+	const uint64_t values[] = {chain->point_ns,      chain->pruned,     chain->claim.n,
+				   chain->claim.session, chain->clock_step, chain->base,
+				   chain->slice,         archive->from,     archive->to,
+				   archive->segments,    archive->bytes};
+	uint8_t bytes[sizeof(values) + sizeof(archive->last.bytes)];
+
+	for (size_t i = 0; i < ARRAY_SIZE(values); i++)
+		store_le64(bytes + 8 * i, values[i]);
+	memcpy(bytes + sizeof(values), archive->last.bytes, sizeof(archive->last.bytes));
 	return upload_record_manifest(record, 0, (struct slice){bytes, sizeof(bytes)});
 }
 
@@ -129,11 +135,17 @@ int upload_record_lost(struct buf *record, const struct segment_ranges *lost)
 	return r < 0 ? r : segment_ranges_encode(lost, record);
 }
 
+static bool is_dated(const struct upload_segment *s)
+{
+	return s->gone != GONE_NOT && s->gone_n != s->listed_n;
+}
+
 static uint8_t flags_of(const struct upload_segment *s)
 {
 	return (uint8_t)((s->listed_ended ? FLAG_ENDED : 0) | (s->summed ? FLAG_SUMMED : 0) |
 			 (s->lost ? FLAG_LOST : 0) | (s->gone != GONE_NOT ? FLAG_GONE : 0) |
-			 (s->gone == GONE_DELETED ? FLAG_DELETED : 0));
+			 (s->gone == GONE_DELETED ? FLAG_DELETED : 0) |
+			 (is_dated(s) ? FLAG_DATED : 0) | (s->stays ? FLAG_STAYS : 0));
 }
 
 int upload_record_segment(struct buf *record, const struct upload_segment *s)
@@ -148,7 +160,10 @@ int upload_record_segment(struct buf *record, const struct upload_segment *s)
 	put_bytes(record, s->uuid.bytes, sizeof(s->uuid.bytes));
 	for (size_t i = 0; i < ARRAY_SIZE(values); i++)
 		put_number(record, values[i], 8);
-	put_bytes(record, s->sum.bytes, HASH_SIZE);
+	struct hash sum = s->sum;
+	if (is_dated(s))
+		store_le64(sum.bytes, s->gone_n);
+	put_bytes(record, sum.bytes, HASH_SIZE);
 	put_number(record, s->class, 1);
 	put_number(record, flags_of(s), 1);
 	put_number(record, s->lost ? s->lost_at : s->tail_count, NUMBER_SIZE);
@@ -280,15 +295,28 @@ static int take_segment(struct slice *in, struct upload_segment *s)
 	s->listed_ended = last[1] & FLAG_ENDED;
 	s->summed = last[1] & FLAG_SUMMED;
 	s->lost = last[1] & FLAG_LOST;
-	if (last[1] & FLAG_GONE)
+	s->stays = last[1] & FLAG_STAYS;
+	if (last[1] & FLAG_GONE) {
 		s->gone = last[1] & FLAG_DELETED ? GONE_DELETED : GONE_LISTED;
+		s->gone_n = last[1] & FLAG_DATED ? load_le64(s->sum.bytes) : s->listed_n;
+	}
 	uint64_t *number = s->lost ? &s->lost_at : &s->tail_count;
 	for (unsigned i = 0; i < NUMBER_SIZE; i++)
 		*number |= (uint64_t)last[2 + i] << 8 * i;
 	return possible(s) ? 0 : -EBADMSG;
 }
 
-/* Version 0.3.0 wrote only the point's time. */
+static int take_lists(struct slice in, struct upload_chain *chain)
+{
+	struct manifest_archive *archive = &chain->archive;
+	uint64_t *const values[] = {&chain->base, &chain->slice,      &archive->from,
+				    &archive->to, &archive->segments, &archive->bytes};
+
+	const int r = take_le64s(&in, values, ARRAY_SIZE(values));
+	return r < 0 ? r : take_bytes(&in, archive->last.bytes, sizeof(archive->last.bytes));
+}
+
+/* Version 0.3.0 wrote only the point's time, and 0.4.0 nothing after the clock step. */
 static int take_extension(struct slice in, struct upload_chain *chain)
 {
 	int r = slice_take_le64(&in, &chain->point_ns);
@@ -299,6 +327,8 @@ static int take_extension(struct slice in, struct upload_chain *chain)
 			       (uint64_t *const[]){&chain->pruned, &chain->claim.n,
 						   &chain->claim.session, &chain->clock_step},
 			       4);
+	if (r == 0 && in.size > 0)
+		r = take_lists(in, chain);
 	return r < 0 ? -EBADMSG : 0;
 }
 
@@ -306,7 +336,8 @@ static int visit_chain(struct slice in, struct upload_chain *chain,
 		       const struct upload_record_visitor *visitor)
 {
 	int r = take_chain(&in, chain);
-	if (r < 0 || in.size > 0 || chain->claim.n > chain->n ||
+	if (r < 0 || in.size > 0 || chain->claim.n > chain->n || chain->base > chain->n ||
+	    chain->slice > chain->n || !manifest_archive_is_valid(&chain->archive, chain->n) ||
 	    chain->pruned > BLOCK_KEY_POSITION_MAX)
 		return -EBADMSG;
 	return visitor->chain(visitor->arg, chain);

@@ -31,6 +31,9 @@ struct upload_chain {
 	uint64_t pruned;          /* only claims are left below this number */
 	uint64_t point_ns;        /* time of the newest whole recovery point; 0: unknown */
 	uint64_t clock_step;      /* as in struct manifest */
+	uint64_t base;            /* likewise */
+	uint64_t slice;           /* the first slice of an incomplete full list; 0: none */
+	struct manifest_archive archive;
 	struct source_root root;
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones after it */

@@ -50,6 +50,8 @@ void upload_plan_done(struct upload_plan *plan)
 	upload_table_done(&plan->remembered);
 	free(plan->source.scan.segments);
 	free(plan->source.scan.seen);
+	free(plan->source.scan.removed.uuids);
+	free(plan->expired.segments);
 	segment_ranges_done(&plan->source.scan.lost);
 	upload_lost_done(&plan->lost);
 	upload_draft_done(&plan->draft);
@@ -146,6 +148,8 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 		if (upload_unpin_take(plan))
 			return issue(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	}
+	if (plan->chain.slice > 0 && !plan->round.open)
+		return issue(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM, ret);
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
 	return upload_age_due(plan, now_ms) && check_age(plan, now_ms, ret);

@@ -26,6 +26,7 @@
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/restore_point.h"
+#include "cloud/upload/archive.h"
 #include "cloud/upload/audit.h"
 #include "cloud/upload/backoff.h"
 #include "cloud/upload/carry.h"
@@ -88,6 +89,7 @@ struct upload_plan {
 	struct upload_chain chain;
 	struct upload_lost_ranges lost;
 	uint64_t since_run; /* segments listed since the newest run */
+	bool frozen;        /* the oldest runs are: see lists.h */
 
 	/* What is in progress. */
 	struct upload_source source;
@@ -97,6 +99,7 @@ struct upload_plan {
 	struct upload_state journal;
 	struct upload_eviction eviction;
 	struct upload_removals removals;
+	struct upload_expired expired; /* the running REMOVE step has exclusive use of it */
 	struct upload_backoff backoff;
 	struct upload_audit audit;
 	struct manifest_chain chain_read; /* RECOVER */

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "cloud/upload/lists.h"
 #include "cloud/upload/plan.h"
 
 /* ---- Which segments ------------------------------------------------------------------------- */
@@ -10,6 +11,11 @@
 bool upload_awaits_deletion(enum upload_gone state)
 {
 	return state == GONE_LISTED || state == GONE_DUE;
+}
+
+bool upload_is_spent(enum upload_gone state)
+{
+	return state == GONE_ARCHIVED || state == GONE_DELETED;
 }
 
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum upload_gone state)
@@ -26,7 +32,15 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 		removals->bytes += bytes;
 		removals->due += state == GONE_DUE;
 	}
+	removals->spent += upload_is_spent(state);
+	removals->spent -= upload_is_spent(s->gone);
 	s->gone = state;
+}
+
+static void forget(struct upload_plan *plan, struct upload_segment *s)
+{
+	plan->removals.spent--;
+	upload_table_forget(&plan->table, s);
 }
 
 bool upload_marks_gone(const struct upload_plan *plan, const struct upload_segment *s)
@@ -45,7 +59,7 @@ uint64_t upload_first_needed(const struct upload_plan *plan)
 /* Whether no needed manifest lists the segment as live. */
 static bool is_forgotten(const struct upload_plan *plan, const struct upload_segment *s)
 {
-	return s->gone == GONE_DELETED && !s->active && !s->unsaved &&
+	return upload_is_spent(s->gone) && !s->active && !s->removal_sent && !s->unsaved &&
 	       s->listed_n < upload_first_needed(plan);
 }
 
@@ -53,7 +67,7 @@ void upload_forget_gone(struct upload_plan *plan)
 {
 	for (size_t i = 0; i < plan->table.count; i++)
 		if (is_forgotten(plan, &plan->table.segments[i]))
-			upload_table_forget(&plan->table, &plan->table.segments[i]);
+			forget(plan, &plan->table.segments[i]);
 }
 
 void upload_removals_restart(struct upload_plan *plan)
@@ -65,6 +79,7 @@ void upload_removals_restart(struct upload_plan *plan)
 		s->gone = GONE_NOT;
 		upload_set_gone(plan, s, gone);
 	}
+	upload_archive_apply(plan);
 	upload_forget_gone(plan);
 }
 
@@ -74,10 +89,11 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
 		return;
 	plan->removals.keep_ms = keep_ms;
 	plan->removals.old_n = plan->removals.look_ms = 0;
-	plan->removals.traced_n = plan->removals.old_full = 0;
+	plan->removals.traced_n = plan->removals.old_full = plan->removals.thin_to = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
 		if (plan->table.segments[i].gone == GONE_DUE)
 			upload_set_gone(plan, &plan->table.segments[i], GONE_LISTED);
+	upload_archive_apply(plan);
 }
 
 /* ---- When ----------------------------------------------------------------------------------- */
@@ -106,9 +122,22 @@ static bool prune_due(const struct upload_plan *plan)
 	return prune_limit(plan) > 1 && plan->chain.pruned < prune_limit(plan);
 }
 
+/* The newest manifest whose expiry lets others be pruned; 0: none. */
+static uint64_t last_to_expire(const struct upload_plan *plan)
+{
+	if (plan->frozen)
+		return upload_newest_run(&plan->chain);
+	return has_old_manifests(plan) ? upload_first_needed(plan) : 0;
+}
+
+static bool thin_due(const struct upload_plan *plan)
+{
+	return plan->removals.thin_at < plan->removals.thin_to;
+}
+
 static bool trace_due(const struct upload_plan *plan)
 {
-	return has_young_manifests(plan) &&
+	return (has_young_manifests(plan) || plan->frozen) &&
 	       plan->removals.old_n >= plan->removals.traced_n + UPLOAD_RUN_EVERY;
 }
 
@@ -117,24 +146,26 @@ static uint64_t next_to_expire(const struct upload_plan *plan)
 {
 	const uint64_t pruned = plan->chain.pruned, old_n = plan->removals.old_n;
 	const uint64_t n = (pruned > old_n ? pruned : old_n) + UPLOAD_RUN_EVERY;
-	return n < upload_first_needed(plan) ? n : upload_first_needed(plan);
+	return n < last_to_expire(plan) ? n : last_to_expire(plan);
 }
 
 bool upload_removals_wait(const struct upload_plan *plan)
 {
-	return plan->removals.waiting > 0 || has_old_manifests(plan);
+	return plan->removals.waiting > 0 || plan->chain.archive.to > 0 || last_to_expire(plan) > 0;
 }
 
 /* Whether a pending deletion is not yet known to be old enough. */
 static bool is_young(const struct upload_plan *plan)
 {
-	return plan->removals.waiting > plan->removals.due || has_young_manifests(plan);
+	return plan->removals.waiting > plan->removals.due ||
+	       plan->chain.archive.to > plan->removals.old_n ||
+	       last_to_expire(plan) > plan->removals.old_n;
 }
 
 static bool has_due(const struct upload_plan *plan)
 {
-	return !plan->removals.out &&
-	       (plan->removals.due > 0 || prune_due(plan) || trace_due(plan));
+	return !plan->removals.out && (plan->removals.due > 0 || upload_recall_due(plan) ||
+				       prune_due(plan) || thin_due(plan) || trace_due(plan));
 }
 
 bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -146,7 +177,7 @@ bool upload_removals_due(const struct upload_plan *plan, uint64_t now_ms)
 {
 	/* The remote's time is known only from a manifest of this session. */
 	if (plan->phase != PHASE_RUN)
-		return plan->removals.waiting > 0;
+		return plan->removals.waiting > 0 || plan->chain.archive.to > 0;
 	return upload_age_due(plan, now_ms) || (has_due(plan) && now_ms >= plan->removals.after_ms);
 }
 
@@ -169,12 +200,18 @@ void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool wait
 void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step)
 {
 	const struct upload_table *table = &plan->table;
+	const struct manifest_archive *archive = &plan->chain.archive;
+	const uint64_t old_n = plan->removals.old_n;
+	const uint64_t archived = (archive->from > old_n ? archive->from : old_n) + 1;
+
 	step->n = plan->chain.n;
-	step->from = has_young_manifests(plan) ? next_to_expire(plan) : step->n;
+	step->from = last_to_expire(plan) > old_n ? next_to_expire(plan) : step->n;
+	if (archived <= archive->to && archived < step->from)
+		step->from = archived;
 	for (size_t i = 0; i < table->count; i++)
 		if (table->segments[i].gone == GONE_LISTED &&
-		    table->segments[i].listed_n < step->from)
-			step->from = table->segments[i].listed_n;
+		    table->segments[i].gone_n < step->from)
+			step->from = table->segments[i].gone_n;
 	step->age_ms = now_ms - plan->draft.confirmed_ms;
 	step->keep_ms = plan->removals.keep_ms;
 }
@@ -189,7 +226,7 @@ void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upl
 	removals->cursor = 0;
 	for (size_t i = 0; i < plan->table.count; i++) {
 		struct upload_segment *s = &plan->table.segments[i];
-		if (s->gone == GONE_LISTED && s->listed_n <= removals->old_n)
+		if (s->gone == GONE_LISTED && s->gone_n <= removals->old_n)
 			upload_set_gone(plan, s, GONE_DUE);
 	}
 }
@@ -199,6 +236,24 @@ void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upl
 bool upload_draft_lacks_space(const struct upload_plan *plan)
 {
 	return plan->phase == PHASE_RUN && plan->draft.state == DRAFT_SAVED && plan->backoff.full;
+}
+
+static void choose_manifests(const struct upload_plan *plan, struct upload_step *step)
+{
+	if (upload_recall_due(plan)) {
+		upload_recall_ask(plan, step);
+	} else if (prune_due(plan)) {
+		step->removal = REMOVAL_PRUNE;
+		step->from = plan->chain.pruned;
+		step->to = prune_limit(plan);
+	} else if (thin_due(plan)) {
+		step->removal = REMOVAL_THIN;
+		step->from = plan->removals.thin_at;
+		step->to = plan->removals.thin_to;
+	} else {
+		step->removal = REMOVAL_TRACE;
+		step->to = plan->removals.old_n;
+	}
 }
 
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
@@ -212,14 +267,12 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 		return false;
 	*ret = (struct upload_step){.kind = UPLOAD_REMOVE,
 				    .n = plan->chain.n,
-				    .index = UPLOAD_MANIFESTS,
+				    .expired = &plan->expired,
 				    .pending = plan->draft.hash,
 				    .has_pending = pending};
 	removals->out = true;
 	if (removals->due == 0) {
-		ret->from = plan->chain.pruned;
-		ret->traces = !prune_due(plan);
-		ret->to = ret->traces ? removals->old_n : prune_limit(plan);
+		choose_manifests(plan, ret);
 		return true;
 	}
 	while (plan->table.segments[removals->cursor].gone != GONE_DUE)
@@ -256,12 +309,58 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 		      "lifecycle rule removes noncurrent versions");
 }
 
+/* Later states need no manifest before the traced one's newest run, except for its other runs. */
+static void trace_done(struct upload_plan *plan, uint64_t n)
+{
+	struct upload_removals *removals = &plan->removals;
+	const struct upload_runs *traced = &plan->expired.traced;
+	struct upload_runs *needed = &plan->expired.needed;
+	unsigned same = 0;
+
+	removals->traced_n = n;
+	removals->old_full = traced->count > 0 ? traced->n[0] : 0;
+	if (!plan->frozen || traced->count == 0)
+		return;
+	while (removals->thin_to > 0 && same < traced->count && same < needed->count &&
+	       traced->n[same] == needed->n[same])
+		same++;
+	removals->thin_at = same == 0 ? traced->n[0] : needed->n[same - (same == needed->count)];
+	removals->thin_to = traced->n[traced->count - 1];
+	*needed = *traced;
+}
+
+static void segment_deleted(struct upload_plan *plan, struct upload_segment *s)
+{
+	upload_set_gone(plan, s, GONE_DELETED);
+	if (s->listed_n == 0 && !s->active) { /* a recall has made the entry */
+		forget(plan, s);
+		return;
+	}
+	s->unsaved = true;
+	upload_table_wake(&plan->table, s);
+}
+
+static void manifests_done(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_step *step, const struct upload_result *result)
+{
+	if (step->removal == REMOVAL_PRUNE)
+		plan->chain.pruned = result->pruned;
+	else if (step->removal == REMOVAL_THIN)
+		plan->removals.thin_at = result->pruned;
+	else if (step->to > plan->removals.old_n)
+		return; /* the retention has changed */
+	else if (step->removal == REMOVAL_TRACE)
+		trace_done(plan, step->to);
+	else if (upload_recall_take(plan, &plan->expired) < 0)
+		plan->removals.after_ms = now_ms + UPLOAD_REMOVE_PAUSE_MS;
+}
+
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
 			 const struct upload_result *result)
 {
 	struct upload_removals *removals = &plan->removals;
 	struct upload_segment *s = NULL;
-	if (step->index != UPLOAD_MANIFESTS)
+	if (step->removal == REMOVAL_SEGMENT)
 		s = &plan->table.segments[step->index];
 	removals->out = false;
 	if (s)
@@ -274,18 +373,11 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 		return;
 	}
 	note_versions(plan, result);
-	if (step->traces) {
-		if (step->to > removals->old_n)
-			return; /* the retention has changed */
-		removals->traced_n = step->to;
-		removals->old_full = result->old_n;
-	} else if (!s) {
-		plan->chain.pruned = result->pruned;
-	} else if (!result->more && s->gone == GONE_DUE) { /* unless it came back */
-		upload_set_gone(plan, s, GONE_DELETED);
-		s->unsaved = true;
-		upload_table_wake(&plan->table, s);
-	}
+	if (!s)
+		manifests_done(plan, now_ms, step, result);
+	else if (!result->more && s->gone == GONE_DUE) /* unless it came back */
+		segment_deleted(plan, s);
+	upload_recall_finish(plan);
 }
 
 void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,

@@ -4,7 +4,7 @@
  * A manifest marks a segment as gone only if it closes a round that began after the removal and
  * missed nothing, so the segment's replacement is uploaded. The objects stay for KEEP_MS more, for
  * clones of earlier manifests. So do the manifests before each full list, of which the claims
- * stay for good (cloud/manifest/timeline.h).
+ * stay for good (cloud/manifest/timeline.h). A long history leaves the table (archive.h).
  *
  * Ages come from the remote's own timestamps, so no restart, lost journal or wrong local clock
  * causes an early deletion. Deletions run one at a time, beside the uploads.
@@ -29,21 +29,22 @@ enum {
 	UPLOAD_REMOVE_LOOKS = 16,       /* age checks per KEEP_MS */
 };
 
-/* The index of a step that removes manifests, not a segment. */
-#define UPLOAD_MANIFESTS UINT32_MAX
-
 struct upload_removals {
 	uint64_t keep_ms;
-	size_t waiting;    /* segments that are LISTED or DUE ... */
-	size_t due;        /* ... of them DUE */
-	uint64_t bytes;    /* of those that wait, as far as the journal knows */
-	uint64_t old_n;    /* manifests up to this one are older than KEEP_MS */
-	uint64_t traced_n; /* the last OLD_N whose full list was looked for ... */
-	uint64_t old_full; /* ... and that list; 0: none was found */
-	uint64_t look_ms;  /* time of the next age check */
-	uint64_t after_ms; /* nothing is removed before that */
-	size_t cursor;     /* in the table: no segment before it is DUE */
-	bool out;          /* a deletion is in flight */
+	size_t waiting;            /* segments that are LISTED or DUE ... */
+	size_t due;                /* ... of them DUE */
+	size_t spent;              /* entries that are ARCHIVED or DELETED */
+	uint64_t bytes;            /* of those that wait, as far as the journal knows */
+	uint64_t old_n;            /* manifests up to this one are older than KEEP_MS */
+	uint64_t traced_n;         /* the last OLD_N whose full list was looked for ... */
+	uint64_t old_full;         /* ... and that list; 0: none was found */
+	uint64_t thin_at, thin_to; /* manifests around frozen runs that are left to delete */
+	uint64_t recalled_to; /* the archive is recalled up to this manifest; 0: not at all ... */
+	uint64_t recalled;    /* ... with so many segments */
+	uint64_t look_ms;     /* time of the next age check */
+	uint64_t after_ms;    /* nothing is removed before that */
+	size_t cursor;        /* in the table: no segment before it is DUE */
+	bool out;             /* a deletion is in flight */
 	/* The remote refused to delete superseded deltas. It is asked again at the first scan after this time. */
 	uint64_t deltas_after_ms;
 	bool told; /* refused deletes or versioning were reported */
@@ -55,6 +56,8 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms);
 /* The newest full manifest. Readers of the newest state need none before it. */
 uint64_t upload_first_needed(const struct upload_plan *plan);
 bool upload_awaits_deletion(enum upload_gone state);
+/* Whether the entry is only needed until the next full list. */
+bool upload_is_spent(enum upload_gone state);
 
 /* The only function that changes a segment's removal state. */
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,

@@ -178,6 +178,7 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 			scan->segments[scan->asked++].uuid = s->uuid;
 	}
 	scan->count = scan->asked;
+	scan->removed.cursor = plan->source.cursor;
 	scan->began_ms = now_ms;
 	scan->since_ms = plan->source.changed && plan->source.changed_ms > 0
 				 ? plan->source.changed_ms
@@ -235,6 +236,8 @@ static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
 		       struct upload_segment **ret)
 {
 	int r = upload_table_add(&plan->table, uuid, ret);
+	if (r == 0)
+		(*ret)->stays = manifest_archive_may_have(&plan->chain.archive, uuid);
 	if (r < 0 || plan->source.scan.after != 0 || plan->remote_empty)
 		return r;
 	/* The journal was lost, but an earlier session's objects may exist. */
@@ -284,6 +287,11 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (seen->length > s->needed)
 		note_change(plan);
 	upload_segment_update(s, seen);
+	/* A former leader may hold more of it, and contributes that if it is elected again. */
+	if (plan->member.majority && !s->inherited) {
+		s->settled = s->final;
+		s->final = false;
+	}
 	if (s->pending && s->target < s->goal &&
 	    s->durable >= s->goal) { /* a majority has it now */
 		s->target = s->durable;
@@ -363,6 +371,28 @@ static void open_round(struct upload_plan *plan, uint64_t now_ms)
 	}
 }
 
+/* Finished segments are rescanned only after their removal. */
+static void rescan_removed(struct upload_plan *plan, uint64_t now_ms)
+{
+	struct upload_source *source = &plan->source;
+	const struct upload_scan *scan = &source->scan;
+
+	source->cursor = scan->removed.cursor;
+	source->ask_all = !scan->all && !scan->removed.known &&
+			  scan->removals != source->removals_seen;
+	if (source->ask_all)
+		upload_plan_changed(plan, now_ms);
+	else
+		source->removals_seen = scan->removals;
+	for (size_t i = 0; i < scan->removed.count; i++) {
+		struct upload_segment *s = upload_table_find(&plan->table, &scan->removed.uuids[i]);
+		if (!s || s->active || s->gone != GONE_NOT)
+			continue;
+		upload_table_wake(&plan->table, s);
+		upload_plan_changed(plan, now_ms);
+	}
+}
+
 int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_scan *scan = &plan->source.scan;
@@ -376,16 +406,11 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	if (r < 0)
 		return r;
 	scan->after = known_up_to(scan);
-	/* Finished segments are rescanned only after a removal. */
-	plan->source.ask_all = !scan->all && scan->removals != plan->source.removals_seen;
-	if (plan->source.ask_all)
-		upload_plan_changed(plan, now_ms);
-	else
-		plan->source.removals_seen = scan->removals;
 	if (scan->held_back) /* poll: there is no event for reaching a majority */
 		upload_plan_changed(plan, now_ms);
 	plan->source.looked = true;
 	upload_table_settle(&plan->table);
+	rescan_removed(plan, now_ms);
 	upload_eviction_wanted(&plan->eviction);
 	plan->source.taken_ms = now_ms;
 	update_lag(plan);
@@ -406,8 +431,8 @@ bool upload_dirty(const struct upload_plan *plan)
 	    (upload_is_member(plan) || plan->claim ||
 	     (plan->chain.n > 0 && !uuid_equal(&plan->chain.owner, &plan->store))))
 		return true;
-	/* A repair found the chain broken, so a full manifest is due. */
-	if (plan->chain.n > 0 && plan->chain.run_count == 0)
+	/* A repair found the chain broken, so a full manifest is due, or its next slice. */
+	if ((plan->chain.n > 0 && plan->chain.run_count == 0) || plan->chain.slice > 0)
 		return true;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];

@@ -45,6 +45,14 @@ enum upload_pin {
 	PIN_RENEW, /* for what is left of the open round */
 };
 
+/* The segments that the source has removed since the last scan. */
+struct upload_removed {
+	uint64_t cursor; /* in the source's changes */
+	bool known;      /* otherwise only a scan of all segments finds them */
+	struct uuid *uuids;
+	size_t count, capacity;
+};
+
 struct upload_scan {
 	enum upload_pin pin;
 	uint64_t point_ns;    /* of the new point, if any */
@@ -61,6 +69,7 @@ struct upload_scan {
 	bool all;          /* all known segments were requested */
 	bool held_back;    /* the source has more, which no majority has yet */
 	uint64_t removals; /* the source's removal count at the start */
+	struct upload_removed removed;
 	uint64_t began_ms;
 	uint64_t since_ms; /* lower bound for the time of the new bytes */
 };
@@ -73,7 +82,8 @@ struct upload_source {
 	bool looked;         /* a scan was applied: a segment that appears later was imported */
 	uint64_t taken_ms;   /* when the last scan was applied */
 	struct upload_scan scan;
-	uint64_t removals_seen;  /* removal count at the last full scan */
+	uint64_t removals_seen;  /* removal count at the last scan that missed none */
+	uint64_t cursor;         /* of the last scan that was applied */
 	bool ask_all;            /* a full scan is needed */
 	uint64_t losses;         /* losses found that the journal did not record */
 	struct source_root root; /* the newest known */

@@ -263,9 +263,12 @@ void upload_saved(struct upload_plan *plan)
 
 bool upload_compact_due(const struct upload_plan *plan)
 {
-	uint64_t live = plan->table.count * SEGMENT_BYTES;
+	uint64_t live = (plan->table.count - plan->table.vacant) * SEGMENT_BYTES;
 	uint64_t limit = 4 * live > COMPACT_BYTES_MIN ? 4 * live : COMPACT_BYTES_MIN;
-	return plan->journal.compact || plan->journal.bytes > limit;
+	/* A replay also enters the segments that were dropped since the last compaction. */
+	const bool crowded = plan->table.dropped >
+			     (UPLOAD_SEGMENTS_MAX - plan->table.count + plan->table.vacant) / 2;
+	return plan->journal.compact || crowded || plan->journal.bytes > limit;
 }
 
 static int compact_segments(struct upload_plan *plan, size_t *next)
@@ -299,7 +302,7 @@ void upload_records_done(struct upload_state *journal)
 void upload_compacted(struct upload_plan *plan)
 {
 	plan->journal.compact = false;
-	plan->journal.bytes = 0;
+	plan->journal.bytes = plan->table.dropped = 0;
 	upload_records_done(&plan->journal);
 	upload_saved(plan);
 }
@@ -386,6 +389,7 @@ static int learn_gone(struct upload_plan *plan, const struct chain_segment *list
 		return r;
 	s->known = true;
 	s->listed_n = listed->n;
+	s->gone_n = manifest_gone_n(&listed->segment, listed->n);
 	upload_set_gone(plan, s, GONE_LISTED);
 	return 0;
 }
@@ -433,6 +437,7 @@ int upload_recovered(struct upload_plan *plan)
 		return r;
 	upload_chain_resume(plan, read);
 	upload_lost_listed(plan, &plan->chain_read.newest.lost);
+	upload_archive_apply(plan);
 	upload_table_done(&plan->remembered);
 	return 0;
 }

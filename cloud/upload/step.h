@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
+#include "cloud/manifest/chain.h"
 
 enum upload_kind {
 	/* Serial. */
@@ -33,6 +34,29 @@ enum upload_kind {
 	UPLOAD_REMOVE,  /* delete a removed segment or old manifests */
 };
 
+/* What a REMOVE step does. */
+enum upload_removal {
+	REMOVAL_SEGMENT, /* delete objects of SEGMENT */
+	REMOVAL_RECALL,  /* read the removals of the manifests in (FROM, TO] */
+	REMOVAL_TRACE,   /* find the runs of manifest TO */
+	REMOVAL_PRUNE,   /* delete the manifests in [FROM, TO), except for claims */
+	REMOVAL_THIN,    /* likewise, and keep the needed runs */
+};
+
+struct upload_runs {
+	unsigned count;
+	uint64_t n[MANIFEST_RUNS_MAX]; /* ascending */
+};
+
+/* What REMOVE steps have read from expired manifests. */
+struct upload_expired {
+	struct upload_runs traced;
+	struct upload_runs needed; /* by the states since the last trace that was accepted */
+	uint64_t to;               /* SEGMENTS has the removals up to this manifest */
+	struct uuid *segments;
+	size_t count, capacity;
+};
+
 struct upload_step {
 	enum upload_kind kind;
 	/* Transfers: bytes [from, to) of the stream; of DELETE: deltas that end there. */
@@ -46,7 +70,8 @@ struct upload_step {
 	uint64_t n;                        /* the manifest; of COMPARE the segment's number */
 	struct hash pending;               /* REMOVE: of our manifest n + 1 */
 	bool has_pending;
-	bool traces;              /* REMOVE: only finds the full list of manifest TO, as OLD_N */
+	enum upload_removal removal;
+	struct upload_expired *expired; /* REMOVE */
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */
 	bool listens;             /* MANIFEST: also looks for a request to yield */
 	bool claiming;            /* OWNER */

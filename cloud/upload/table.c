@@ -96,6 +96,7 @@ void upload_table_forget(struct upload_table *table, struct upload_segment *segm
 	if (table->vacant == 0 || at < table->vacant_at)
 		table->vacant_at = at;
 	table->vacant++;
+	table->dropped++;
 }
 
 void upload_table_wake(struct upload_table *table, struct upload_segment *segment)
@@ -119,10 +120,13 @@ bool upload_removal_unlisted(const struct upload_segment *s)
 
 static bool is_finished(const struct upload_segment *s)
 {
-	if (s->trash != UPLOAD_NONE || s->trash_sent != UPLOAD_NONE || s->unsaved ||
+	if (s->trash < upload_superseded_end(s) || s->trash_sent != UPLOAD_NONE || s->unsaved ||
 	    s->intent_sent || s->sent_mask != 0 || s->compare_sent || s->gaps == GAPS_REPORTED ||
 	    s->repair_sent || s->removal_sent || upload_removal_unlisted(s))
 		return false;
+	if (s->here && s->settled && !s->final)
+		return s->listed >= s->needed && !upload_unlisted(s) && s->intent_to == 0 &&
+		       !s->pending && !s->lost && !s->broken;
 	return !s->here || (s->listed_ended && upload_progress(s) == s->durable &&
 			    upload_ended(s) && !upload_unlisted(s));
 }
@@ -177,6 +181,7 @@ void upload_segment_reimported(struct upload_segment *s)
 		s->tail_at = s->tail_to = s->tail_count = s->joined_to = 0;
 		s->doubt = UPLOAD_NONE;
 		s->trash = 0;
+		s->stays = true;
 	}
 	s->durable = s->needed = s->audit_to = 0;
 	s->lost = true;

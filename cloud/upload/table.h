@@ -47,6 +47,7 @@ enum upload_gaps {
 enum upload_gone {
 	GONE_NOT,        /* not marked as gone */
 	GONE_LISTED,     /* marked in a manifest; older clones may still read it */
+	GONE_ARCHIVED,   /* likewise, but the entry may be dropped: see archive.h */
 	GONE_DUE,        /* past its retention; being deleted */
 	GONE_DELETED,    /* all its objects are deleted */
 	GONE_REIMPORTED, /* imported again; to be listed as live */
@@ -58,6 +59,7 @@ struct upload_segment {
 	uint32_t number;
 	uint8_t class;
 	bool here, foreign, final, inherited;
+	bool settled; /* it cannot grow under this leader, but is not FINAL: it may under another */
 	uint64_t durable; /* what may be uploaded */
 	uint64_t needed;  /* what a point needs; more while a cluster's majority lags */
 	/* Journaled. 0: never on this disk; UPLOAD_NONE: not recorded by an older version. */
@@ -113,7 +115,9 @@ struct upload_segment {
 	uint64_t audit_to,
 		audit_found; /* the prefix that the running audit expects, and has found */
 	uint64_t left_in;    /* the scan that saw its removal; 0: none in this session */
+	uint64_t gone_n;     /* the manifest that first marked it as gone */
 	enum upload_gone gone;
+	bool stays;        /* it is never archived; journaled */
 	bool removal_sent; /* its objects are being deleted */
 	bool vacant;       /* there is no such segment: the entry is free */
 	bool active;       /* in the table's list of segments with pending work */
@@ -125,6 +129,7 @@ struct upload_table {
 	size_t count, capacity;
 	size_t vacant; /* entries below COUNT that are free; VACANT_AT is at or before the first */
 	size_t vacant_at;
+	size_t dropped; /* entries that were freed since the journal was compacted */
 	struct hash_table by_uuid;
 	struct hash_link *links; /* parallel to SEGMENTS, which callers copy by value */
 	uint32_t *active;        /* indexes */

@@ -36,9 +36,12 @@ static void open_ledger(struct uploader *u, struct ledger *ledger)
 	const struct upload_plan *plan = &u->plan;
 
 	ledger_open(ledger, plan->chain.pruned, upload_first_needed(plan));
-	for (size_t i = 0; i < plan->table.count; i++)
-		if (upload_awaits_deletion(plan->table.segments[i].gone))
-			ledger_set_gone(ledger, &plan->table.segments[i].uuid, true);
+	for (size_t i = 0; i < plan->table.count; i++) {
+		const struct upload_segment *s = &plan->table.segments[i];
+		if (!s->vacant && !upload_is_spent(s->gone))
+			ledger_set_gone(ledger, &s->uuid, upload_awaits_deletion(s->gone));
+	}
+	ledger_set_archived(ledger, &plan->chain.archive.last);
 	/* The first manifest precedes all other objects. */
 	const bool empty = plan->chain.n == 0 && plan->draft.state < DRAFT_PRINTED;
 	u->census.state = CENSUS_DUE;
@@ -56,6 +59,7 @@ static void follow_manifest(const struct upload_plan *plan, struct ledger *ledge
 			ledger_set_gone(ledger, &s->uuid, upload_awaits_deletion(s->gone));
 	}
 	ledger_set_full(ledger, upload_first_needed(plan));
+	ledger_set_archived(ledger, &plan->chain.archive.last);
 }
 
 void upload_usage_follow(struct uploader *u, const struct upload_step *step,

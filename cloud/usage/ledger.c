@@ -103,6 +103,12 @@ static void book_manifest(struct ledger *ledger, uint64_t n, uint64_t before, ui
 	}
 }
 
+static bool is_archived(const struct ledger *ledger, const struct uuid *segment)
+{
+	return uuid_is_ordered(segment) &&
+	       memcmp(segment, &ledger->archived, sizeof(*segment)) <= 0;
+}
+
 /* The object has counted with BEFORE bytes, and now counts with AFTER. */
 static void book(struct ledger *ledger, const char *text, uint64_t before, uint64_t after)
 {
@@ -114,6 +120,11 @@ static void book(struct ledger *ledger, const char *text, uint64_t before, uint6
 		book_manifest(ledger, key.position, before, after);
 	if (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA)
 		return;
+	if (is_archived(ledger, &key.segment) &&
+	    !hash_table_find(&ledger->accounts, &key.segment, sizeof(key.segment))) {
+		adjust(&ledger->history, before, after);
+		return;
+	}
 	struct account *account = account_of(ledger, &key.segment);
 	if (!account)
 		return;
@@ -239,6 +250,20 @@ void ledger_set_gone(struct ledger *ledger, const struct uuid *segment, bool gon
 	struct account *account = account_of(ledger, segment);
 	if (account)
 		set_account(ledger, account, account->bytes, gone);
+}
+
+void ledger_set_archived(struct ledger *ledger, const struct uuid *last)
+{
+	if (memcmp(last, &ledger->archived, sizeof(*last)) <= 0)
+		return;
+	ledger->archived = *last;
+	for (struct hash_link *link = hash_table_next(&ledger->accounts, NULL), *next; link;
+	     link = next) {
+		const struct account *account = (const struct account *)link;
+		next = hash_table_next(&ledger->accounts, link);
+		if (account->gone && is_archived(ledger, &account->segment))
+			drop(&ledger->accounts, link);
+	}
 }
 
 void ledger_set_full(struct ledger *ledger, uint64_t full)

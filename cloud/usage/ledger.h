@@ -29,6 +29,8 @@ struct ledger {
 	uint64_t live, history;
 	char cursor[BLOCK_KEY_MAX + 1];
 	struct hash_table accounts, notes;
+	struct uuid
+		archived; /* an ordered segment up to this one is history, unless it has an account */
 
 	/* The manifests in [PRUNED, FULL) are history. Those before are claims, which stay. */
 	uint64_t pruned, full;
@@ -53,6 +55,8 @@ void ledger_found(struct ledger *ledger, const char *key, uint64_t size);
 
 /* A segment is history while the manifests mark it as GONE. */
 void ledger_set_gone(struct ledger *ledger, const struct uuid *segment, bool gone);
+/* Drops the accounts of the history up to LAST. Live segments must have been set before. */
+void ledger_set_archived(struct ledger *ledger, const struct uuid *last);
 /* Call after each manifest. A new full list turns its predecessors into history. */
 void ledger_set_full(struct ledger *ledger, uint64_t full);
 /* Pruning has reached manifest N, and has kept it as a claim. */
