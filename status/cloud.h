@@ -46,6 +46,7 @@ struct cloud_status {
 	uint64_t root_seq; /* the newest uploaded root; 0 none */
 	bool root_behind;  /* CLOUD_UNMOUNTED only: the store has a newer root */
 	uint64_t in_flight;
+	uint64_t segments, segments_max;          /* that the uploader keeps in memory */
 	uint64_t segments_removed, bytes_removed; /* awaiting deletion from the remote */
 	uint64_t retry_ms;                        /* until the next attempt; 0: none is planned */
 	struct reterr error;                      /* code 0: none */

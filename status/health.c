@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/json_writer.h"
+#include "status/limits.h"
 #include "status/metric.h"
 #include "status/status.h"
 
@@ -79,6 +80,8 @@ static const struct {
 				   "the metadata needs more disk space: raise disk_max"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
 				 "the disk will be full within two days"},
+	[HEALTH_NEAR_LIMIT] = {"near_limit", HEALTH_DEGRADED,
+			       "the filesystem is approaching a limit"},
 	[HEALTH_COPY_INCOMPLETE] =
 		{"copy_incomplete", HEALTH_DEGRADED,
 		 "a backup is only partly restored: copy it in again, or read .ctl/allow-data-loss"},
@@ -97,6 +100,7 @@ static void add(struct health *health, enum health_reason reason, const char *ca
 static void check_store(const struct status_report *report, struct health *health)
 {
 	const struct engine_stats *stats = &report->stats;
+	char limit[RETERR_TEXT_SIZE];
 	double days;
 
 	if (stats->damaged)
@@ -115,6 +119,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		return;
 	if (report->fenced && report->role == STATUS_WRITER)
 		add(health, HEALTH_OLD_PROGRAM, "");
+	if (limits_find_near(report, limit))
+		add(health, HEALTH_NEAR_LIMIT, limit);
 	if (stats->read_only)
 		add(health, HEALTH_READ_ONLY, stats->read_only_reason);
 	if (report->metadata_remote)

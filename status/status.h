@@ -50,6 +50,7 @@ struct status_report {
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
+	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.h; zero unless mounted */
 	struct export_status export;
 	struct scrub_status scrub;
 	bool has_cloud, has_members; /* whether the next two fields are valid */

@@ -5,6 +5,7 @@
 #include "fs/ctl/report.h"
 
 #include "base/clock.h"
+#include "engine/damage.h"
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
@@ -32,6 +33,25 @@ static enum status_role role_of(const struct fs_options *options)
 	return options->read_only ? STATUS_READER : STATUS_WRITER;
 }
 
+static size_t count_ranges(struct engine *engine, enum engine_damage kind)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {0};
+
+	(void)!engine_damage_list(engine, kind, &ranges); /* the next report tries again */
+	return ranges.count;
+}
+
+static void add_limits(struct engine *engine, struct tree *tree, struct status_report *report)
+{
+	const size_t corrupt = count_ranges(engine, ENGINE_DAMAGE_CORRUPT);
+	const size_t lost = count_ranges(engine, ENGINE_DAMAGE_LOST);
+	int64_t newest_ns;
+
+	report->snapshots = tree_snapshot_count(tree, &newest_ns);
+	report->segment_number = engine_number_last(engine);
+	report->damaged_ranges = corrupt > lost ? corrupt : lost;
+}
+
 void ctl_report(struct fs *fs, struct status_report *ret)
 {
 	const struct fs_options *options = fs_options(fs);
@@ -56,6 +76,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 			   &ret->run_missing);
 	programs_export(&fs->programs, &ret->export);
 	copy_problem(fs, &ret->copy_incomplete);
+	add_limits(engine, tree, ret);
 	tree_dirty(tree, &dirty);
 	engine_stats(engine, &ret->stats);
 	ret->stats.bytes_pending += dirty.bytes;

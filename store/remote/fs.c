@@ -60,6 +60,8 @@ static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret
 	ret->manifest = status.manifest;
 	ret->root_seq = status.root_seq;
 	ret->in_flight = status.in_flight;
+	ret->segments = status.segments;
+	ret->segments_max = status.segments_max;
 	ret->segments_removed = status.removed;
 	ret->bytes_removed = status.bytes_removed;
 	ret->retry_ms = status.retry_ms;

@@ -4,6 +4,7 @@
 #include <check.h>
 #include <errno.h>
 
+#include "engine/age.h"
 #include "status/status.h"
 
 static struct status_report report;
@@ -108,6 +109,25 @@ START_TEST(the_cluster)
 }
 END_TEST
 
+START_TEST(limits_warn_from_three_quarters)
+{
+	const struct {
+		uint64_t *used, near;
+	} limits[] = {{&report.cloud.segments, 750},
+		      {&report.snapshots, 24576},
+		      {&report.segment_number, ENGINE_NUMBER_MAX - ENGINE_NUMBER_MAX / 4},
+		      {&report.damaged_ranges, 12288}};
+
+	for (size_t i = 0; i < 2 * ARRAY_SIZE(limits); i++) {
+		const bool below = i % 2;
+		report.cloud.segments_max = 1000;
+		*limits[i / 2].used = limits[i / 2].near - below;
+		expect(below ? HEALTH_OK : HEALTH_DEGRADED,
+		       below ? HEALTH_REASONS : HEALTH_NEAR_LIMIT);
+	}
+}
+END_TEST
+
 START_TEST(the_worst_reason_decides)
 {
 	struct health health;
@@ -128,6 +148,7 @@ int main(void)
 	tcase_add_test(tests, the_store);
 	tcase_add_test(tests, the_cloud);
 	tcase_add_test(tests, the_cluster);
+	tcase_add_test(tests, limits_warn_from_three_quarters);
 	tcase_add_test(tests, the_worst_reason_decides);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

@@ -274,8 +274,8 @@ START_TEST(a_round_looks_only_at_the_changes)
 {
 	start(_i % 2, 1);
 	fill(1000);
-if (_i >= 2)
-change_owner();
+	if (_i >= 2)
+		change_owner();
 	run_rounds(2, 1, 1);
 	world.lookups = 0;
 	run_rounds(1, 1, 1);
