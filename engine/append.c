@@ -159,132 +159,6 @@ static uint64_t frees_so_far(const struct engine *e)
 	return atomic_load(&e->points.frees);
 }
 
-/*
- * Frees the space of retired segments, and waits a while for the uploader if appends may. Returns
- * whether to try again: meanwhile, the space may also have come from elsewhere.
- * FREES is frees_so_far() from before the attempt that found no space.
- */
-static bool reclaim_pinned(struct engine *e, uint64_t frees)
-{
-	enum { WAIT_MS = 1000 };
-
-	if (frees != frees_so_far(e))
-		return true;
-	int r = engine_pins_reclaim(e, 0);
-	if (r != -EAGAIN || !e->options.wait_for_room)
-		return frees != frees_so_far(e);
-	(void)!engine_pins_reclaim(e, WAIT_MS);
-	return true;
-}
-
-/*
- * Owns APPENDING, no lock held. Releases the claim while it waits, so that sealing and eviction may
- * work on this segment.
- */
-static int wait_for_room(struct engine_segment *segment)
-{
-	const struct engine_options *options = &segment->engine->options;
-	const uint64_t frees = frees_so_far(segment->engine);
-
-	if (!options->wait_for_room)
-		return -ENOSPC;
-	segment_lock(segment);
-	segment_release(segment, SEGMENT_APPENDING);
-	segment_unlock(segment);
-	int r = options->wait_for_room(options->room_arg);
-	if (r == -ENOSPC && reclaim_pinned(segment->engine, frees))
-		r = 0;
-	segment_lock(segment);
-	segment_take(segment, SEGMENT_APPENDING);
-	segment_unlock(segment);
-	return r;
-}
-
-/* Most appends pass no ERR, so the limit is also reported, once per episode. */
-static int refuse_at_disk_max(struct engine *e, uint64_t used, struct reterr *err)
-{
-	struct reterr why;
-
-	int r = reterr_set(
-		&why, -ENOSPC,
-		"disk_max is reached, so writes fail: segments use %" PRIu64
-		" bytes of disk, and their limit, excluding the cache, is %" PRIu64
-		". Data that is not uploaded yet, or is still being written, cannot be evicted",
-		used, e->options.disk_max);
-	if (!atomic_exchange(&e->space.disk_max_reported, true))
-		engine_report(e, &why);
-	return reterr_set(err, r, "%s", why.text);
-}
-
-static uint64_t slack(const struct engine *e)
-{
-	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
-	const uint64_t share = e->options.disk_max / SHARE;
-
-	return share < SLACK_MIN ? SLACK_MIN : share > SLACK_MAX ? SLACK_MAX : share;
-}
-
-uint64_t engine_room(struct engine *e)
-{
-	const uint64_t charged = engine_disk_charged(e);
-
-	return charged > e->options.disk_max ? 0 : e->options.disk_max - charged + slack(e) / 2;
-}
-
-int engine_await_room(struct engine *e)
-{
-	const struct engine_options *options = &e->options;
-	const uint64_t frees = frees_so_far(e);
-
-	if (engine_room(e) > 0 ||
-	    (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
-	    reclaim_pinned(e, frees))
-		return 0;
-	return refuse_at_disk_max(e, engine_disk_used(e), NULL);
-}
-
-/*
- * Owns APPENDING, no lock held: enforces disk_max. Returns 1 if it waited, so the caller must
- * recheck the segment.
- */
-static int check_disk_max(struct engine_segment *segment, struct reterr *err)
-{
-	struct engine *e = segment->engine;
-
-	segment_lock(segment);
-	/* An import is evictable only when complete, so it would wait for itself. */
-	bool exempt = segment_claimed(segment, SEGMENT_RESTORING) ||
-		      (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
-	segment_unlock(segment);
-	if (exempt)
-		return 0;
-	uint64_t used = e->options.disk_max ? engine_disk_used(e) : 0;
-	bool waits = used > e->options.disk_max;
-	const uint64_t charged = waits ? engine_disk_charged(e) : used;
-
-	/*
-	 * A follower that refused bytes would stall the quorum, so up to twice the limit it only
-	 * waits once. The leader's own limit bounds what the remote lacks.
-	 */
-	if (waits && e->options.member == ENGINE_FOLLOWER && charged / 2 <= e->options.disk_max) {
-		segment->slowed = !segment->slowed;
-		if (segment->slowed)
-			(void)!wait_for_room(segment);
-		return segment->slowed;
-	}
-	if (waits && engine_class_is_tree(segment->class) && used - e->options.disk_max <= slack(e))
-		return 0;
-	/* Excess metadata costs one wait, which fails while the remote takes no uploads. */
-	if (atomic_exchange(&segment->slowed, false) && charged <= e->options.disk_max)
-		waits = false;
-	if (!waits || wait_for_room(segment) == 0) {
-		atomic_store(&segment->slowed, waits);
-		atomic_store(&e->space.disk_max_reported, false);
-		return waits;
-	}
-	return refuse_at_disk_max(e, used, err);
-}
-
 /* Segment locked, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */
 static int ensure_space_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
@@ -294,7 +168,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 
 	if (!wal) {
 		segment_unlock(segment);
-		r = check_disk_max(segment, err);
+		r = limit_check(segment, err);
 		if (r == 0)
 			r = begin_part(segment, err);
 		segment_lock(segment);
@@ -302,7 +176,8 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 	}
 	if (segment->open_part == OPEN_PART_POISONED && wal->durable < wal->accepted)
 		return segment_commit(segment, segment->length, true, err);
-	if (segment->open_part == OPEN_PART_POISONED || !wal_has_space(wal, size)) {
+	if (segment->open_part == OPEN_PART_POISONED || !wal_has_space(wal, size) ||
+	    wal->accepted >= limit_part_size(e)) {
 		r = segment_end_part(segment, err);
 		background_seal(e);
 		return r;
@@ -313,7 +188,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 	struct wal_reservation space = wal_reservation_for(wal, size);
 	if (space.data > wal->reserved || space.table > wal->table_reserved) {
 		segment_unlock(segment);
-		r = check_disk_max(segment, err);
+		r = limit_check(segment, err);
 		if (r != 0) {
 			segment_lock(segment);
 			return r;
@@ -324,6 +199,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 			return reterr_set(err, r, "no space for %" PRIu64 " more bytes: %s", size,
 					  strerror(-r));
 		wal_reserved(wal, &space);
+		disk_usage_touch(segment);
 		return 0;
 	}
 	r = wal_buffer(wal, size);
@@ -354,7 +230,8 @@ static int relieve_full_disk(struct engine_segment *segment, uint64_t frees, str
 {
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
-	const bool freed = reclaim_pinned(segment->engine, frees);
+	const bool freed = limit_reclaim_pinned(segment->engine, frees) ||
+			   engine_await_disk(segment->engine);
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	if (freed && err)
@@ -547,6 +424,7 @@ static int append_within_quota(struct engine *e, struct engine_segment *segment,
 {
 	uint64_t taken;
 
+	engine_throttle(e, iov_total(iov, iov_count));
 	int r = quota_begin_append(e, iov_total(iov, iov_count), &taken);
 	if (r == 0)
 		r = append_iov(e, segment, iov, iov_count, wanted_offset, ret_offset);
@@ -822,7 +700,7 @@ static int check_space(struct engine *e, uint64_t size)
 		int r = e->disk->ops->space(e->disk, &space);
 		if (r < 0 || size <= space.available)
 			return r;
-		if (size > space.total || !reclaim_pinned(e, frees))
+		if (size > space.total || !limit_reclaim_pinned(e, frees))
 			return -ENOSPC;
 	}
 }

@@ -19,6 +19,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/frame_marks.h"
+#include "engine/limit.h"
 #include "engine/listen.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/journal.h"
@@ -37,6 +38,7 @@
 #include "engine/segment_table.h"
 #include "engine/state.h"
 #include "engine/superblock_writer.h"
+#include "engine/usage.h"
 
 enum {
 	OPEN_PARTS_MAX = 64,        /* the sealer seals the excess, in LRU order */
@@ -102,6 +104,7 @@ struct engine_segment {
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
 	_Atomic enum residence residence;
+	struct segment_usage usage;
 
 	pthread_mutex_t lock;   /* of all below */
 	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
@@ -162,10 +165,9 @@ struct open_facts {
 
 /* Consequences of a lack of space. */
 struct space_flags {
-	atomic_bool disk_max_reported; /* reaching disk_max has been reported */
-	atomic_bool disk_full;         /* a commit met -ENOSPC, and none has succeeded since */
-	atomic_bool root_refused;      /* see roots_invalidate_failed */
-	atomic_bool removal_refused;   /* the record of a failed removal may be in the catalogue */
+	atomic_bool disk_full;       /* a commit met -ENOSPC, and none has succeeded since */
+	atomic_bool root_refused;    /* see roots_invalidate_failed */
+	atomic_bool removal_refused; /* the record of a failed removal may be in the catalogue */
 };
 
 struct quota_hook {
@@ -202,6 +204,7 @@ struct engine {
 	struct engine_state state;
 	struct superblock_writer superblock_writer;
 	struct reserve reserve;
+	struct disk_usage usage;
 	struct listeners listeners;
 	struct quota_hook quota;
 	struct damage_table damage;
@@ -215,6 +218,7 @@ struct engine {
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
 	atomic_uint_least64_t keeper_cursor;    /* the remote has all changes before it */
 	struct space_flags space;
+	struct disk_limit limit;
 	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
 	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */

@@ -140,6 +140,7 @@ static int replace_part(struct engine_segment *segment, struct part *ended)
 		if (segment->parts[i] != ended)
 			continue;
 		segment->parts[i] = sealed;
+		disk_usage_touch(segment);
 		if (segment->sealed < sealed->end)
 			segment->sealed = sealed->end;
 		part_ref(sealed);

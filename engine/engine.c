@@ -131,6 +131,7 @@ static void init_locks(struct engine *e)
 	engine_state_init(&e->state);
 	superblock_writer_init(&e->superblock_writer);
 	reserve_init(&e->reserve);
+	disk_usage_init(&e->usage);
 	listeners_init(&e->listeners);
 	damage_table_init(&e->damage);
 }
@@ -144,6 +145,7 @@ static void destroy(struct engine *e)
 	root_log_close(e->root_log);
 	journal_free(e->journal);
 	reserve_done(&e->reserve);
+	disk_usage_done(&e->usage);
 	page_cache_free(e->cache);
 	pool_free(e->pool);
 	current_segments_done(&e->current);
@@ -175,6 +177,7 @@ static int engine_new(struct disk *disk, const struct engine_options *options, s
 		o->idle_seal_ms = o->member == ENGINE_FOLLOWER ? IDLE_SEAL_FOLLOWER_MS
 							       : IDLE_SEAL_MS_DEFAULT;
 	o->cache_size_max = o->cache_size_max ? o->cache_size_max : CACHE_SIZE_DEFAULT;
+	atomic_store(&e->limit.bytes, o->disk_max);
 	e->window = o->disk_max ? wal_window(o->disk_max) : WAL_WINDOW;
 	e->clock = o->clock ? o->clock : clock_system();
 	e->opened.time_ns = e->clock->wall_ns(e->clock);
@@ -496,10 +499,5 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 	}
 	publisher_stats(&e->publisher, ret);
 	engine_state_stats(&e->state, ret);
-	if (e->options.disk_max) {
-		ret->disk_max = e->options.disk_max;
-		ret->disk_used = engine_disk_used(e);
-		ret->disk_max_stops = ret->disk_used > ret->disk_max &&
-				      atomic_load(&e->space.disk_max_reported);
-	}
+	limit_stats(e, ret);
 }

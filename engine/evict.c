@@ -1,5 +1,5 @@
 /*
- * Eviction of sealed parts that the remote holds, and the accounting of disk usage.
+ * Eviction of sealed parts that the remote holds.
  *
  * The steps, under the SEALING claim, and the state after a crash:
  *   1. set the superblock and catalogue flags         nothing is evicted yet
@@ -24,7 +24,6 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
-#include "engine/resident.h"
 #include "engine/tier.h"
 
 enum {
@@ -75,22 +74,6 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 		if (segment->parts[i]->start == start)
 			return segment->parts[i];
 	return NULL;
-}
-
-void engine_set_resident(struct engine_segment *segment, bool resident)
-{
-	atomic_store(&segment->residence, resident ? RESIDENCE_KEPT : RESIDENCE_EVICTABLE);
-}
-
-bool engine_is_resident(const struct engine_segment *segment)
-{
-	const enum residence residence = atomic_load(&segment->residence);
-
-	if (atomic_load(&segment->retired))
-		return false;
-	if (residence != RESIDENCE_BY_CLASS)
-		return residence == RESIDENCE_KEPT;
-	return segment->class == ENGINE_CLASS_TREE_RUN || segment->class == ENGINE_CLASS_TREE_LOG;
 }
 
 /* Segment locked: 0 if PART may be evicted. */
@@ -204,8 +187,10 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 	if (r < 0)
 		return r;
 	atomic_store(&part->kept_size, part->end - kept);
-	atomic_store(&part->sidecar_size, 0); /* measure again, with the marker */
 	part_files_evicted(e, part);
+	if (here)
+		atomic_store(&part->sidecar_size, 0); /* its block checksums are gone */
+	disk_usage_touch(segment);
 	if (!here)
 		return 0;
 	segment_lock(segment);
@@ -321,15 +306,23 @@ static uint64_t last_use(const struct engine_segment *segment, const struct part
 	return by_mounts ? UINT64_MAX : atomic_load(&part->used_ns);
 }
 
+static int compare_numbers(const void *a, const void *b)
+{
+	const struct engine_segment *const *x = a, *const *y = b;
+
+	return ((*x)->number > (*y)->number) - ((*x)->number < (*y)->number);
+}
+
 size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 {
-	struct engine_segment *segment;
+	struct engine_segment **local;
+	const size_t local_count = disk_usage_local(e, &local);
 	size_t n = 0;
 
-	for (uint32_t number = 0; count && (segment = segment_next_readable(e, number));
-	     number = segment->number) {
-		if (segment_load_parts(segment, NULL) < 0)
-			continue; /* a read will return the error */
+	if (local)
+		qsort(local, local_count, sizeof(*local), compare_numbers);
+	for (size_t at = 0; local && at < local_count; at++) {
+		struct engine_segment *segment = local[at];
 		bool final = is_final(e, segment);
 		segment_lock(segment);
 		for (size_t i = 0; i < segment->part_count; i++) {
@@ -347,6 +340,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 		}
 		segment_unlock(segment);
 	}
+	free(local);
 	return n;
 }
 
@@ -382,118 +376,27 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 	return result;
 }
 
-/* ---- Disk usage ------------------------------------------------------------------------------ */
+/* ---- Replicas that grow after all ------------------------------------------------------------ */
 
-static uint64_t file_size(struct engine *e, const char *path)
-{
-	struct disk_file *file;
-	uint64_t size = 0;
-
-	if (disk_open(e->disk, path, DISK_READ, &file) < 0)
-		return 0;
-	if (disk_size(file, &size) < 0)
-		size = 0;
-	disk_close(file);
-	return size;
-}
-
-/* The size of table, index, block checksums and marker; cached. */
-static uint64_t sidecar_size(struct engine *e, const struct uuid *segment, struct part *part)
-{
-	char path[DISK_PATH_MAX];
-	uint64_t size = atomic_load(&part->sidecar_size);
-
-	if (size || part->bare || part->wal)
-		return size;
-	part_path(PART_TABLE, segment, part->start, path);
-	size = file_size(e, path);
-	part_path(PART_INDEX, segment, part->start, path);
-	size += file_size(e, path);
-	part_path(PART_BLOCK_SUMS, segment, part->start, path);
-	size += file_size(e, path);
-	if (atomic_load(&part->remote)) {
-		part_path(PART_MARKER, segment, part->start, path);
-		uint64_t kept = file_size(e, path);
-		atomic_store(&part->kept_size, kept <= part->end - part->start ? kept : 0);
-		size += kept;
-	}
-	atomic_store(&part->sidecar_size, (unsigned)size);
-	return size;
-}
-
-/* The part with number AT, referenced, and the bytes of its own file; NULL at the end. */
-static struct part *part_at(struct engine_segment *segment, size_t at, uint64_t *ret_size)
+/* The part with number AT, referenced; NULL if there is none. */
+static struct part *part_at(struct engine_segment *segment, size_t at)
 {
 	segment_lock(segment);
 	struct part *part = at < segment->part_count ? segment->parts[at] : NULL;
-	if (part) {
+	if (part)
 		part_ref(part);
-		*ret_size = part->wal ? part->wal->reserved +
-						PART_TABLE_COPIES * part->wal->table_reserved
-			    : atomic_load(&part->remote) ? 0
-							 : part->end - part->start;
-	}
 	segment_unlock(segment);
 	return part;
 }
 
-static uint64_t segment_used(struct engine *e, struct engine_segment *segment)
-{
-	uint64_t used = 0, size;
-	struct part *part;
-
-	(void)!segment_load_parts(segment, NULL);
-	for (size_t i = 0; (part = part_at(segment, i, &size)); i++) {
-		used += size + sidecar_size(e, &segment->uuid, part);
-		part_unref(part);
-	}
-	return used;
-}
-
-uint64_t engine_disk_used(struct engine *e)
-{
-	struct engine_segment *segment;
-	uint64_t used = root_log_disk_size(e->root_log) +
-			2 * file_size(e, CATALOGUE_PATH) /* with its mirror */ +
-			journal_size(e->journal);
-
-	for (uint32_t number = 0; (segment = segment_next_readable(e, number));
-	     number = segment->number)
-		used += segment_used(e, segment);
-	return used;
-}
-
-uint64_t engine_disk_charged(struct engine *e)
-{
-	const uint64_t used = engine_disk_used(e), share = e->options.disk_max / 2;
-	struct engine_segment *segment;
-	uint64_t resident = 0;
-
-	for (uint32_t number = 0; (segment = segment_next_readable(e, number));
-	     number = segment->number)
-		if (engine_is_resident(segment))
-			resident += segment_used(e, segment);
-	if (share == 0 || resident <= share)
-		return used;
-	return share + (used > resident ? used - resident : 0);
-}
-
-uint64_t engine_disk_max(const struct engine *e)
-{
-	return e->options.disk_max;
-}
-
-/* ---- Replicas that grow after all ------------------------------------------------------------ */
-
 static uint64_t part_local_from(struct engine_segment *segment, struct part *part)
 {
-	(void)sidecar_size(segment->engine, &segment->uuid, part); /* measures the marker */
+	(void)part_measure(segment, part);
 	return local_from(part);
 }
 
 int segment_restore_markers(struct engine_segment *segment, struct reterr *err)
 {
-	uint64_t size;
 	int r = 0;
 
 	segment_lock(segment);
@@ -509,7 +412,7 @@ int segment_restore_markers(struct engine_segment *segment, struct reterr *err)
 	if (!may_lack)
 		return 0;
 	for (bool more = true; more && r == 0 && at-- > 0;) {
-		struct part *part = part_at(segment, at, &size);
+		struct part *part = part_at(segment, at);
 		more = part && part->end > needed;
 		if (more && part_local_from(segment, part) > page_below(part, needed))
 			r = evict_part(segment, part, page_below(part, needed), err);

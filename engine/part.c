@@ -44,6 +44,8 @@ int segment_push_part(struct engine_segment *segment, struct part *part)
 	if (r < 0)
 		return r;
 	segment->parts[segment->part_count++] = part;
+	if (!part->bare)
+		disk_usage_touch(segment);
 	return 0;
 }
 

@@ -84,6 +84,7 @@ bool points_retire(struct engine_segment *segment)
 	segment_lock(segment);
 	const bool pinned = segment->durable > 0 && is_pinned(segment);
 	atomic_store(&segment->retired, e->points.taken + 1);
+	disk_usage_touch(segment);
 	change_log_note(segment);
 	segment_unlock(segment);
 	if (pinned) {

@@ -66,6 +66,10 @@ void segment_enter(struct engine_segment *segment, enum segment_state state)
 	if (is_shown(segment->state) != is_shown(state))
 		note_change(segment, state);
 	segment->state = state;
+	if (state == SEGMENT_REMOVED)
+		disk_usage_forget(segment);
+	else
+		disk_usage_touch(segment);
 	change_log_note(segment);
 	if (state == SEGMENT_REMOVED)
 		(void)atomic_fetch_add(&segment->engine->counters.segments_removed, 1);
@@ -103,6 +107,7 @@ enum engine_segment_state segment_public_state(const struct engine_segment *segm
 void segment_set_wal(struct engine_segment *segment, struct wal *wal)
 {
 	segment->wal = wal;
+	disk_usage_touch(segment);
 	if (segment->open_part != OPEN_PART_FAILED)
 		segment->open_part = wal ? OPEN_PART_OPEN : OPEN_PART_NONE;
 }

@@ -29,6 +29,7 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 	/* While above the limit, search again for parts that are sealed later. */
 	eviction->again = eviction->part_count > 0 || eviction->over;
 	eviction->after_ms = now_ms + UPLOAD_EVICT_MS;
+	eviction->over &= !eviction->uploading || eviction->over_reported;
 	if (unreachable)
 		eviction->part_count = 0;
 	for (size_t i = 0; i < eviction->part_count; i++)

@@ -29,8 +29,9 @@ struct upload_eviction {
 	enum upload_eviction_state state;
 	bool again; /* LIST follows EVICT */
 	uint64_t after_ms;
-	bool slowly; /* the remote lacks a part's blocks, or is unreachable */
-	bool over;   /* above disk_max with nothing left to evict */
+	bool slowly;    /* the remote lacks a part's blocks, or is unreachable */
+	bool uploading; /* more will become evictable, so OVER is not reported */
+	bool over;      /* above disk_max with nothing left to evict */
 	bool over_reported;
 	bool stuck; /* an eviction failed */
 	bool stuck_reported;

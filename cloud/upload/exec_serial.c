@@ -107,7 +107,6 @@ static uint64_t eviction_threshold(const struct upload_eviction *eviction)
 	return eviction->disk_max - eviction->disk_max / 8;
 }
 
-/* Disk usage is computed once per round, since that walks all segments. */
 static void list_parts(struct upload_io *io, struct upload_eviction *eviction)
 {
 	uint64_t used = io->source->ops->disk_used(io->source);
@@ -128,7 +127,8 @@ static void evict(struct upload_io *io, struct upload_eviction *eviction, struct
 
 	const int r = evict_pass_run(&pass, eviction->parts, eviction->part_count);
 	eviction->slowly = r < 0 || pass.unrepaired;
-	eviction->over = pass.used > eviction->disk_max;
+	eviction->over = pass.used > eviction->disk_max &&
+			 (!eviction->uploading || eviction->over_reported);
 	eviction->stuck = pass.why.code != 0;
 	if (eviction->over)
 		(void)reterr_set(

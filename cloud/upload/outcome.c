@@ -107,6 +107,7 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		upload_age_done(plan, now_ms, result);
 		break;
 	case UPLOAD_PARTS:
+		plan->eviction.uploading = !upload_in_backoff(&plan->backoff) && upload_dirty(plan);
 		upload_eviction_listed(&plan->eviction, &plan->table, remote_is_unreachable(plan),
 				       now_ms);
 		break;
@@ -311,6 +312,12 @@ int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
 	if (r == 0)
 		plan->emptiness = EMPTY_CONFIRMED;
 	return r;
+}
+
+void upload_plan_claim(struct upload_plan *plan)
+{
+	plan->claim = true;
+	plan->look |= plan->phase == PHASE_VERIFY;
 }
 
 void upload_plan_reverify(struct upload_plan *plan)

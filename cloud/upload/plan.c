@@ -243,8 +243,8 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
 
-/* With URGENT, skips the blocks that the round's point does not need. */
-static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urgent,
+/* Chooses a block only with BLOCKS. */
+static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blocks,
 		    struct upload_step *ret)
 {
 	const struct upload_table *table = &plan->table;
@@ -281,8 +281,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urg
 		s->intent_sent = s->intent_tried = true;
 		return true;
 	}
-	if (s->known && upload_next_block(table, s, &position, &end) &&
-	    (!urgent || position < s->goal)) {
+	if (blocks && upload_next_block(table, s, &position, &end)) {
 		ret->kind = UPLOAD_BLOCK;
 		ret->position = ret->from = position;
 		ret->to = end;
@@ -302,20 +301,49 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urg
 	return true;
 }
 
+static bool is_passed_over(const struct upload_segment *s, uint64_t now_ms)
+{
+	return s->broken && s->broken_until_ms > now_ms;
+}
+
+/*
+ * The oldest segment with a block to send, or NULL. Only whole parts can be evicted, so a backlog is
+ * uploaded in order. With URGENT, skips the blocks that the round's point does not need.
+ */
+static const struct upload_segment *oldest_with_block(const struct upload_table *table, bool urgent,
+						      uint64_t now_ms)
+{
+	const struct upload_segment *oldest = NULL;
+	uint64_t position, end;
+
+	for (size_t i = 0; i < table->active_count; i++) {
+		const struct upload_segment *s = &table->segments[table->active[i]];
+		if ((!oldest || s->number < oldest->number) && s->known && !s->lost &&
+		    !is_passed_over(s, now_ms) && upload_next_block(table, s, &position, &end) &&
+		    (!urgent || position < s->goal))
+			oldest = s;
+	}
+	return oldest;
+}
+
+/* Segments take turns, so that a backlog does not delay deltas, repairs and deletions. */
 static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	const size_t count = plan->table.active_count;
+	const struct upload_segment *oldest = NULL;
 	bool passed = false;
 	/* Two passes while a point is incomplete: its blocks go first. */
 	const size_t urgent = plan->round.open && plan->round.left > 0 ? count : 0;
 	for (size_t i = 0; count > 0 && i < urgent + count; i++) {
 		size_t at = (plan->cursor + i) % count;
 		struct upload_segment *s = &plan->table.segments[plan->table.active[at]];
-		if (s->broken && s->broken_until_ms > now_ms) {
+		if (i % count == 0)
+			oldest = oldest_with_block(&plan->table, i < urgent, now_ms);
+		if (is_passed_over(s, now_ms)) {
 			passed = true;
 			continue;
 		}
-		if (!next_of(plan, s, i < urgent, ret))
+		if (!next_of(plan, s, s == oldest, ret))
 			continue;
 		plan->cursor = at + 1;
 		return true;

@@ -156,6 +156,8 @@ void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
 /* Requests a round for all that is durable now. It is done when round.closed reaches the result. */
 uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
 
+/* Enters PHASE_RUN, which eviction needs, even with nothing to upload. */
+void upload_plan_claim(struct upload_plan *plan);
 /* Forces a verification of the remote. */
 void upload_plan_reverify(struct upload_plan *plan);
 

@@ -6,7 +6,7 @@
 #include "base/invariant.h"
 #include "cloud/upload/plan.h"
 
-enum { NS_PER_MS = 1000000, CLASS_TREE_RUN = 7 };
+enum { NS_PER_MS = 1000000 };
 
 /* ---- The pin -------------------------------------------------------------------------------- */
 
@@ -95,7 +95,7 @@ static uint64_t age_at_start_ms(const struct upload_plan *plan)
 		if (is_behind(s) && s->created_ns > 0 && s->created_ns < oldest_ns)
 			oldest_ns = s->created_ns;
 		/* A run may have replaced the segments that held older changes. */
-		if (is_behind(s) && s->class == CLASS_TREE_RUN && plan->chain.point_ns > 0)
+		if (is_behind(s) && s->class == SOURCE_CLASS_TREE_RUN && plan->chain.point_ns > 0)
 			oldest_ns = 0;
 	}
 	if (oldest_ns < plan->chain.point_ns)

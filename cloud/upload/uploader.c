@@ -20,6 +20,7 @@ enum {
 	TRANSFERS_DEFAULT = 8,
 	TRANSFERS_DEFAULT_ENCODED = 6, /* the codec holds a second buffer for each */
 	INTERVAL_DEFAULT_MS = 5000,
+	INTERVAL_PRESSED_MS = 1000,
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
 	TRANSFER_NICE = 10,
@@ -118,6 +119,11 @@ static void take_policy(struct uploader *u)
 
 	upload_removals_set_keep(plan, policy->keep_ms > 0 ? policy->keep_ms : KEEP_DEFAULT_MS);
 	plan->interval_ms = policy->interval_ms > 0 ? policy->interval_ms : INTERVAL_DEFAULT_MS;
+	if (uploader_now_ms(u) < u->pressed_until_ms) {
+		if (plan->interval_ms > INTERVAL_PRESSED_MS)
+			plan->interval_ms = INTERVAL_PRESSED_MS;
+		upload_plan_claim(plan);
+	}
 	if (plan->round.carried)
 		return;
 	plan->policy = *policy;

@@ -43,6 +43,7 @@ struct uploader {
 	bool keeper_stopped;
 	bool held;                  /* as in struct uploader_options */
 	struct cloud_policy policy; /* the planner passes it to the plan */
+	uint64_t pressed_until_ms;  /* see uploader_press() */
 	bool fence_reported;
 	unsigned waiting;       /* callers waiting on DONE */
 	uint64_t free_us;       /* when the rate limit allows the next transfer */

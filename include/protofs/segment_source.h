@@ -24,7 +24,7 @@
 enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };
 
 /* The file tree's classes begin with that of its log, which decides what files a copy shows. */
-enum { SOURCE_CLASS_TREE_LOG = 5 };
+enum { SOURCE_CLASS_TREE_LOG = 5, SOURCE_CLASS_TREE_RUN = 7 };
 
 /* Bytes covered by one checksum. */
 #define SOURCE_SUM_SIZE ((uint64_t)1 << 20)
@@ -160,8 +160,10 @@ struct segment_source_ops {
 
 	/* Lists up to COUNT local sealed parts in LRU order, and returns their number. */
 	size_t (*parts)(struct segment_source *source, struct source_part *parts, size_t count);
-	/* Disk space used by the store. */
+	/* Disk space that counts against the limit. */
 	uint64_t (*disk_used)(struct segment_source *source);
+	/* Optional: the current value of a limit that changes; 0: none yet. */
+	uint64_t (*disk_max)(struct segment_source *source);
 	/*
 	 * Evicts the bytes below PART->away, after writing a durable marker. The caller guarantees
 	 * that the remote has them. -ENOENT already evicted; -EBUSY not sealed, or needed.

@@ -329,7 +329,7 @@ static size_t sealed_parts(struct engine *e, struct engine_part *parts, size_t c
 
 	for (size_t i = 0; i < n; i++)
 		bytes += parts[i].size;
-	if (n == count || 2 * bytes >= engine_disk_used(e))
+	if (n == count || 2 * bytes >= engine_disk_evictable(e))
 		return n;
 	/* What cannot be sealed now is reported by the engine. */
 	(void)!engine_seal_large(e, NULL);
@@ -387,7 +387,12 @@ static size_t source_parts(struct segment_source *source, struct source_part *re
 
 static uint64_t source_disk_used(struct segment_source *source)
 {
-	return engine_disk_used(engine_of(source));
+	return engine_disk_charged(engine_of(source));
+}
+
+static uint64_t source_disk_max(struct segment_source *source)
+{
+	return engine_limit_update(engine_of(source));
 }
 
 static int source_evict(struct segment_source *source, const struct source_part *part,
@@ -490,6 +495,7 @@ static const struct segment_source_ops source_ops = {
 	.journal_replace = source_journal_replace,
 	.parts = source_parts,
 	.disk_used = source_disk_used,
+	.disk_max = source_disk_max,
 	.evict = source_evict,
 	.fence = source_fence,
 	.point_take = source_point_take,

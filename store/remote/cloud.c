@@ -12,8 +12,6 @@
 
 #include <protofs/remote.h>
 
-#include "base/clock.h"
-#include "base/waiting.h"
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "engine/damage.h"
@@ -30,11 +28,8 @@
 #define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
 
 enum {
-	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
-	DISK_PARTS_MIN = 4, /* small parts that must fit into disk_max */
-	SPACE_WAIT_MS = 30000,
-	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
-	SPACE_POLL_MS = 10,
+	CACHE_PART = 10,             /* the default cache_max is disk_max divided by this */
+	DISK_PARTS_MIN = 4,          /* small parts that must fit into disk_max */
 	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
 	HOST_SIZE = 65,
@@ -252,6 +247,8 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	store_cloud_init_fs(cloud);
 	(void)pthread_mutex_init(&cloud->connecting, NULL);
 	(void)pthread_mutex_init(&cloud->engine_lock, NULL);
+	(void)pthread_mutex_init(&cloud->backpressure.lock, NULL);
+	cloud->eviction = (struct engine_eviction){.throttle = backpressure_throttle};
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
 	*ret = cloud;
@@ -265,41 +262,11 @@ static uint64_t parts_max(const struct store_cloud *cloud)
 	return disk_max ? disk_max - cache_max(cloud) : 0;
 }
 
-/* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if the cloud fails. */
-static int wait_for_space(void *arg)
-{
-	struct store_cloud *cloud = arg;
-	struct engine *engine = atomic_load(&cloud->engine);
-	const unsigned wait_ms = atomic_load(&cloud->uploader) ? SPACE_WAIT_MS : FOLLOWER_WAIT_MS;
-	uint64_t uploaded = 0;
-
-	waiting_begin();
-	for (unsigned waited_ms = 0; waited_ms < wait_ms; waited_ms += SPACE_POLL_MS) {
-		struct uploader_status status = {0};
-		struct uploader *uploader = atomic_load(&cloud->uploader);
-		struct evictor *evictor = atomic_load(&cloud->evictor);
-		if (!engine || (!uploader && !evictor) || atomic_load(&cloud->stopping))
-			return -ENOSPC;
-		if (uploader)
-			uploader_status(uploader, &status);
-		if (status.held_up || (evictor && !evictor_wake(evictor)))
-			return -ENOSPC;
-		/* A whole part must be uploaded before it can go. The limit bounds that backlog. */
-		if (status.bytes_uploaded != uploaded && evictor)
-			waited_ms = 0;
-		uploaded = status.bytes_uploaded;
-		clock_sleep_ms(SPACE_POLL_MS);
-		if (engine_disk_charged(engine) <= parts_max(cloud))
-			return 0;
-	}
-	return -ENOSPC;
-}
-
 void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret)
 {
 	ret->reader = &cloud->reader;
 	ret->disk_max = parts_max(cloud);
-	ret->wait_for_room = wait_for_space;
+	ret->wait_for_room = backpressure_await_room;
 	ret->room_arg = cloud;
 }
 
@@ -350,6 +317,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (r < 0)
 		return r;
 	atomic_store(&cloud->uploader, uploader);
+	engine_set_eviction(engine, &cloud->eviction);
 	properties_attach_uploader(cloud->options.properties, engine, uploader);
 	return 0;
 }
@@ -414,12 +382,16 @@ uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segmen
 
 void store_cloud_end_upload(struct store_cloud *cloud)
 {
-	evictor_free(atomic_exchange(&cloud->evictor, NULL));
-	if (!cloud->uploader)
+	(void)pthread_mutex_lock(&cloud->backpressure.lock);
+	struct evictor *evictor = atomic_exchange(&cloud->evictor, NULL);
+	struct uploader *uploader = atomic_exchange(&cloud->uploader, NULL);
+	(void)pthread_mutex_unlock(&cloud->backpressure.lock);
+
+	evictor_free(evictor);
+	if (!uploader)
 		return;
 	properties_attach_uploader(cloud->options.properties, cloud->engine, NULL);
-	uploader_free(cloud->uploader);
-	cloud->uploader = NULL;
+	uploader_free(uploader);
 }
 
 void store_cloud_stop(struct store_cloud *cloud)
@@ -441,6 +413,7 @@ int store_cloud_free(struct store_cloud *cloud)
 	cloud_checksums_done(&cloud->checksums);
 	(void)pthread_mutex_destroy(&cloud->connecting);
 	(void)pthread_mutex_destroy(&cloud->engine_lock);
+	(void)pthread_mutex_destroy(&cloud->backpressure.lock);
 	corruption_done(&cloud->corruption);
 	free(cloud->store);
 	free(cloud);

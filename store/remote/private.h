@@ -8,8 +8,10 @@
 #include <protofs/remote.h>
 
 #include "cloud/cloud.h"
+#include "engine/resident.h"
 #include "fs/fs.h"
 #include "store/adapters/segments.h"
+#include "store/remote/backpressure.h"
 #include "store/remote/checksums.h"
 #include "store/remote/cloud.h"
 #include "store/remote/corruption.h"
@@ -34,6 +36,8 @@ struct store_cloud {
 
 	struct cloud_checksums checksums;
 	struct corruption corruption;
+	struct backpressure backpressure;
+	struct engine_eviction eviction;
 
 	_Atomic(struct engine *) engine; /* from store_cloud_set_engine() to store_cloud_stop() */
 	pthread_mutex_t engine_lock;     /* held to set it, and by threads that outlive it */

@@ -5,6 +5,8 @@
 #include <errno.h>
 
 #include "base/clock.h"
+#include "base/waiting.h"
+#include "engine/resident.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -68,6 +70,11 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 		(void)engine_disk_available(gc->engine, &total);
 		if (total == 0) /* the disk has failed, and no collection can help */
 			return -ENOSPC;
+		if (engine_await_disk(gc->engine)) {
+			if (waiting_is_abandoned())
+				return -EINTR;
+			continue;
+		}
 		if (pthread_mutex_trylock(&gc->lock) != 0) {
 			if (gc->log->options->never_waits)
 				return free_space_check(gc, use, size);

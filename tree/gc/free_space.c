@@ -51,8 +51,11 @@ int64_t free_space_for(struct collector *gc, enum space_use use)
 {
 	uint64_t total;
 	const uint64_t available = engine_disk_unreserved(gc->engine, &total);
+	const uint64_t floor = floor_of(gc, use, total);
 
-	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor_of(gc, use, total);
+	if (use == USE_GROWTH)
+		engine_limit_leave(gc->engine, floor);
+	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor;
 }
 
 bool free_space_is_exhausted(struct collector *gc)

@@ -38,8 +38,13 @@ static bool try_take(struct collector *gc, uint64_t size)
 
 int room_take(struct collector *gc, uint64_t size)
 {
-	if (engine_disk_max(gc->engine) == 0)
+	if (engine_disk_max(gc->engine) == 0) { /* a limit may take effect before the release */
+		(void)atomic_fetch_add(&gc->room_taken, size);
 		return 0;
+	}
+	engine_throttle(gc->engine, size);
+	if (waiting_is_abandoned())
+		return -EINTR;
 	for (bool again = false; !try_take(gc, size); again = true) {
 		waiting_begin();
 		int r = engine_await_room(gc->engine);
@@ -55,6 +60,5 @@ int room_take(struct collector *gc, uint64_t size)
 
 void room_release(struct collector *gc, uint64_t size)
 {
-	if (engine_disk_max(gc->engine) > 0)
-		(void)atomic_fetch_sub(&gc->room_taken, size);
+	(void)atomic_fetch_sub(&gc->room_taken, size);
 }

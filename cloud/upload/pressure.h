@@ -1,0 +1,29 @@
+/* What writers at disk_max ask of the uploader. Any thread. */
+#ifndef PROTOFS_CLOUD_UPLOAD_PRESSURE_H
+#define PROTOFS_CLOUD_UPLOAD_PRESSURE_H
+
+#include <stdint.h>
+
+struct uploader;
+
+enum upload_activity {
+	ACTIVITY_NONE,
+	ACTIVITY_WORKING, /* a request is running, which ends or times out by itself */
+	ACTIVITY_FAILING,
+};
+
+struct upload_pressure {
+	enum upload_activity activity;
+	uint64_t uploaded; /* bytes since the start */
+	/*
+	 * Bytes that await their upload. The tree's log counts twice: it is evictable only when its
+	 * round ends, and the next round's log accumulates meanwhile.
+	 */
+	uint64_t backlog;
+};
+
+struct upload_pressure uploader_pressure(struct uploader *uploader);
+/* A writer waits for eviction, which needs manifests. For a while, they follow each other closely. */
+void uploader_press(struct uploader *uploader);
+
+#endif

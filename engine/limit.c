@@ -1,0 +1,270 @@
+/* Sets and enforces the limit on disk usage; see limit.h. */
+#include "engine/limit.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "engine/core.h"
+#include "engine/resident.h"
+
+static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
+{
+	return value < low ? low : value > high ? high : value;
+}
+
+/* ---- The limit ------------------------------------------------------------------------------- */
+
+void engine_set_eviction(struct engine *e, const struct engine_eviction *eviction)
+{
+	atomic_store(&e->limit.eviction, eviction);
+}
+
+static bool is_automatic(const struct engine *e)
+{
+	const struct engine_eviction *eviction = atomic_load(&e->limit.eviction);
+
+	return eviction && eviction->automatic;
+}
+
+bool engine_evicts(const struct engine *e)
+{
+	return e->options.disk_max > 0 || is_automatic(e);
+}
+
+uint64_t engine_disk_max(const struct engine *e)
+{
+	return atomic_load(&e->limit.bytes);
+}
+
+void engine_limit_leave(struct engine *e, uint64_t size)
+{
+	atomic_store(&e->limit.floor, size);
+}
+
+static uint64_t unevictable(const struct usage_bytes *usage)
+{
+	return usage->of[USAGE_LOG] + usage->of[USAGE_METADATA];
+}
+
+static uint64_t charged_of(const struct usage_bytes *usage, uint64_t limit)
+{
+	return usage->of[USAGE_DATA] + clamp(unevictable(usage), 0, limit ? limit / 2 : UINT64_MAX);
+}
+
+/* The limit under which data fills most of the space that it has or could get. */
+static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage, uint64_t available)
+{
+	/* Below the minimum, the tails of open segments would leave no room. */
+	enum { SPARE_SHARE = 16, LIMIT_MIN = 64 << 20, BLOCKS_MIN = 12 };
+	const uint64_t space = usage->of[USAGE_DATA] + available;
+	const uint64_t usable = space - clamp(atomic_load(&e->limit.floor), 0, space);
+	const uint64_t data = usable - usable / SPARE_SHARE;
+	const uint64_t least = clamp(BLOCKS_MIN * e->superblock.block_size, LIMIT_MIN, UINT64_MAX);
+
+	return clamp(data + clamp(unevictable(usage), 0, data), least, UINT64_MAX);
+}
+
+uint64_t engine_limit_update(struct engine *e)
+{
+	uint64_t total = 0;
+	const uint64_t available = is_automatic(e) ? engine_disk_unreserved(e, &total) : 0;
+
+	if (total == 0)
+		return engine_disk_max(e);
+	const struct usage_bytes usage = disk_usage_totals(e);
+	const uint64_t limit = fitting_limit(e, &usage, available);
+	if (engine_disk_max(e) == 0 && charged_of(&usage, limit) <= limit - limit / 4)
+		return 0;
+	if (atomic_exchange(&e->limit.bytes, limit) == 0)
+		atomic_load(&e->limit.eviction)->begins(e->options.room_arg);
+	return limit;
+}
+
+uint64_t engine_disk_charged(struct engine *e)
+{
+	const struct usage_bytes usage = disk_usage_totals(e);
+
+	return charged_of(&usage, engine_disk_max(e));
+}
+
+uint64_t engine_disk_evictable(struct engine *e)
+{
+	return disk_usage_totals(e).of[USAGE_DATA];
+}
+
+uint64_t limit_part_size(const struct engine *e)
+{
+	enum { SHARE = 16, PART_MIN = 16 << 20 };
+	const uint64_t limit = engine_disk_max(e);
+
+	return limit ? clamp(limit / SHARE, PART_MIN, UINT64_MAX) : UINT64_MAX;
+}
+
+uint64_t engine_backlog_max(struct engine *e)
+{
+	const uint64_t limit = engine_disk_max(e);
+	const uint64_t taken = clamp(disk_usage_totals(e).of[USAGE_METADATA], 0, limit / 2) +
+			       clamp(limit_part_size(e), 0, e->geometry.data_size);
+
+	return limit - clamp(taken, 0, limit);
+}
+
+void limit_stats(struct engine *e, struct engine_stats *stats)
+{
+	stats->disk_max = engine_disk_max(e);
+	if (stats->disk_max == 0)
+		return;
+	stats->disk_used = engine_disk_used(e);
+	stats->disk_max_stops = stats->disk_used > stats->disk_max && !is_automatic(e) &&
+				atomic_load(&e->limit.exceeded);
+}
+
+/* ---- Waiting --------------------------------------------------------------------------------- */
+
+void engine_throttle(struct engine *e, uint64_t size)
+{
+	const struct engine_eviction *eviction = atomic_load(&e->limit.eviction);
+
+	if (eviction && engine_disk_max(e) > 0)
+		eviction->throttle(e->options.room_arg, size);
+}
+
+bool limit_reclaim_pinned(struct engine *e, uint64_t frees)
+{
+	enum { WAIT_MS = 1000 };
+
+	if (frees != atomic_load(&e->points.frees))
+		return true;
+	int r = engine_pins_reclaim(e, 0);
+	if (r != -EAGAIN || !e->options.wait_for_room)
+		return frees != atomic_load(&e->points.frees);
+	(void)!engine_pins_reclaim(e, WAIT_MS);
+	return true;
+}
+
+/* Returns whether to check again. */
+static bool await_eviction(struct engine *e)
+{
+	const struct engine_options *options = &e->options;
+	const uint64_t frees = atomic_load(&e->points.frees);
+
+	return (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
+	       (!is_automatic(e) && limit_reclaim_pinned(e, frees));
+}
+
+/* Releases APPENDING while it waits, so that sealing and eviction may work on this segment. */
+static bool await_unclaimed(struct engine_segment *segment)
+{
+	if (!segment->engine->options.wait_for_room)
+		return false;
+	segment_lock(segment);
+	segment_release(segment, SEGMENT_APPENDING);
+	segment_unlock(segment);
+	const bool again = await_eviction(segment->engine);
+	segment_lock(segment);
+	segment_take(segment, SEGMENT_APPENDING);
+	segment_unlock(segment);
+	return again;
+}
+
+/* A wait has failed. Most appends pass no ERR, so a fixed limit is also reported, once per episode. */
+static int give_up(struct engine *e, struct reterr *err)
+{
+	const bool known = atomic_exchange(&e->limit.exceeded, true);
+	struct reterr why;
+
+	if (is_automatic(e))
+		return 0;
+	int r = reterr_set(
+		&why, -ENOSPC,
+		"disk_max is reached, so writes fail: segments use %" PRIu64
+		" bytes of disk, and their limit, excluding the cache, is %" PRIu64
+		". Data that is not uploaded yet, or is still being written, cannot be evicted",
+		engine_disk_used(e), engine_disk_max(e));
+	if (!known)
+		engine_report(e, &why);
+	return reterr_set(err, r, "%s", why.text);
+}
+
+static bool is_waived(const struct engine *e)
+{
+	return is_automatic(e) && atomic_load(&e->limit.exceeded);
+}
+
+static uint64_t slack(uint64_t limit)
+{
+	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
+
+	return clamp(limit / SHARE, SLACK_MIN, SLACK_MAX);
+}
+
+uint64_t engine_room(struct engine *e)
+{
+	const uint64_t limit = engine_disk_max(e), charged = engine_disk_charged(e);
+
+	if (charged > limit)
+		return is_waived(e) ? limit : 0;
+	return limit - charged + slack(limit) / 2;
+}
+
+int engine_await_room(struct engine *e)
+{
+	return engine_room(e) > 0 || await_eviction(e) ? 0 : give_up(e, NULL);
+}
+
+bool engine_await_disk(struct engine *e)
+{
+	const uint64_t limit = is_automatic(e) ? engine_limit_update(e) : 0;
+
+	return limit > 0 && engine_disk_charged(e) > limit && await_eviction(e);
+}
+
+static bool is_exempt(struct engine_segment *segment)
+{
+	segment_lock(segment);
+	/* An import is evictable only when complete, so it would wait for itself. */
+	const bool exempt = segment_claimed(segment, SEGMENT_RESTORING) ||
+			    (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
+	segment_unlock(segment);
+	return exempt;
+}
+
+int limit_check(struct engine_segment *segment, struct reterr *err)
+{
+	struct engine *e = segment->engine;
+	const uint64_t limit = engine_limit_update(e);
+
+	if (limit == 0 || is_exempt(segment))
+		return 0;
+	const struct usage_bytes usage = disk_usage_totals(e);
+	const uint64_t charged = charged_of(&usage, limit);
+	/* The log holds file data, and grows without bound while checkpoints wait for the remote. */
+	const uint64_t used =
+		clamp(usage.of[USAGE_DATA] + usage.of[USAGE_LOG], charged, UINT64_MAX);
+	bool waits = used > limit;
+
+	if (waits && is_waived(e))
+		return 0;
+	/*
+	 * A follower that refused bytes would stall the quorum, so up to twice the limit it only
+	 * waits once. The leader's own limit bounds what the remote lacks.
+	 */
+	if (waits && e->options.member == ENGINE_FOLLOWER && charged / 2 <= limit) {
+		segment->slowed = !segment->slowed;
+		if (segment->slowed)
+			(void)await_unclaimed(segment);
+		return segment->slowed;
+	}
+	/* The tree holds locks. It has admitted these bytes, but an automatic limit may have dropped. */
+	if (waits && engine_class_is_tree(segment->class) &&
+	    (used - limit <= slack(limit) || is_automatic(e)))
+		return 0;
+	/* An excess log costs one wait, which fails while the remote takes no uploads. */
+	if (atomic_exchange(&segment->slowed, false) && charged <= limit)
+		waits = false;
+	if (waits && !await_unclaimed(segment))
+		return give_up(e, err) < 0 ? -ENOSPC : 1;
+	atomic_store(&segment->slowed, waits);
+	atomic_store(&e->limit.exceeded, false);
+	return waits;
+}

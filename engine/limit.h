@@ -1,0 +1,42 @@
+/*
+ * The limit on disk usage, disk_max, inside the engine. resident.h has its interface.
+ *
+ *   limit      BYTES                       above it, once a wait for eviction has failed
+ *   none       0
+ *   fixed      engine_options.disk_max     appends fail
+ *   automatic  0 until the disk is short;  appends go on until the disk is full
+ *              then follows its free space
+ */
+#ifndef PROTOFS_ENGINE_LIMIT_H
+#define PROTOFS_ENGINE_LIMIT_H
+
+#include <stdatomic.h>
+
+#include "engine/engine.h"
+
+struct disk_limit {
+	atomic_uint_least64_t bytes;
+	atomic_uint_least64_t floor;                      /* see engine_limit_leave() */
+	_Atomic(const struct engine_eviction *) eviction; /* may be NULL */
+	atomic_bool exceeded; /* a wait has failed, and no append has found room since */
+};
+
+/* The length at which an open part ends, so that eviction frees space in small steps. */
+uint64_t limit_part_size(const struct engine *e);
+
+/*
+ * Owns APPENDING, no lock held: enforces the limit. Returns 1 if it waited, so the caller must
+ * recheck the segment. -ENOSPC.
+ */
+MUST_CHECK int limit_check(struct engine_segment *segment, struct reterr *err);
+
+/*
+ * Frees the space of retired segments, and waits a while for the uploader if appends may. Returns
+ * whether to try again: meanwhile, the space may also have come from elsewhere.
+ * FREES is points.frees from before the attempt that found no space.
+ */
+bool limit_reclaim_pinned(struct engine *e, uint64_t frees);
+
+void limit_stats(struct engine *e, struct engine_stats *stats);
+
+#endif

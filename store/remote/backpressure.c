@@ -1,0 +1,99 @@
+/* Connects the engine's limit with the uploader's progress; see backpressure.h. */
+#include "store/remote/backpressure.h"
+
+#include <errno.h>
+
+#include "base/clock.h"
+#include "base/waiting.h"
+#include "cloud/evictor.h"
+#include "engine/resident.h"
+#include "store/remote/private.h"
+
+enum {
+	POLL_MS = 10,
+	STALL_MS = 30000,       /* with nothing to upload, and still no room */
+	EPISODE_GAP_MS = 1000,  /* a wait after such a pause starts afresh */
+	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
+};
+
+/* Under the lock. All writers share one sample. */
+static void sample(struct store_cloud *cloud, uint64_t now_ms)
+{
+	struct backpressure *b = &cloud->backpressure;
+	struct uploader *uploader = atomic_load(&cloud->uploader);
+	const uint64_t uploaded = b->upload.uploaded;
+
+	if (now_ms < b->sampled_ms + POLL_MS)
+		return;
+	b->sampled_ms = now_ms;
+	b->upload = uploader ? uploader_pressure(uploader) : (struct upload_pressure){0};
+	if (b->upload.activity == ACTIVITY_WORKING || b->upload.uploaded != uploaded)
+		b->progress_ms = now_ms;
+	/* During an outage, writers may use all the space that is left. */
+	b->rate = !uploader || b->upload.activity == ACTIVITY_FAILING
+			  ? THROTTLE_OPEN
+			  : throttle_rate(b->upload.backlog, engine_backlog_max(cloud->engine));
+}
+
+void backpressure_throttle(void *arg, uint64_t size)
+{
+	struct store_cloud *cloud = arg;
+	struct backpressure *b = &cloud->backpressure;
+
+	(void)pthread_mutex_lock(&b->lock);
+	const uint64_t ticket = throttle_ask(&b->throttle, size);
+	for (;;) {
+		const uint64_t now_ms = clock_now_ms();
+		sample(cloud, now_ms);
+		if (throttle_admits(&b->throttle, ticket, b->rate, now_ms))
+			break;
+		(void)pthread_mutex_unlock(&b->lock);
+		waiting_begin();
+		clock_sleep_ms(POLL_MS);
+		const bool left = waiting_is_abandoned() || atomic_load(&cloud->stopping);
+		(void)pthread_mutex_lock(&b->lock);
+		if (left) {
+			throttle_cancel(&b->throttle, size);
+			break;
+		}
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
+/* Under the lock: asks for eviction, and returns whether a wait that BEGAN_MS may still succeed. */
+static bool expects_room(struct store_cloud *cloud, uint64_t began_ms)
+{
+	struct backpressure *b = &cloud->backpressure;
+	struct uploader *uploader = atomic_load(&cloud->uploader);
+	struct evictor *evictor = atomic_load(&cloud->evictor);
+	const uint64_t now_ms = clock_now_ms();
+
+	if (atomic_load(&cloud->stopping) || (evictor && !evictor_wake(evictor)))
+		return false;
+	if (!uploader)
+		return evictor && now_ms < began_ms + FOLLOWER_WAIT_MS;
+	uploader_press(uploader);
+	sample(cloud, now_ms);
+	if (now_ms > b->waited_ms + EPISODE_GAP_MS)
+		b->progress_ms = now_ms;
+	b->waited_ms = now_ms;
+	return b->upload.activity != ACTIVITY_FAILING && now_ms < b->progress_ms + STALL_MS;
+}
+
+int backpressure_await_room(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	struct engine *engine = atomic_load(&cloud->engine);
+	const uint64_t began_ms = clock_now_ms();
+
+	waiting_begin();
+	do {
+		(void)pthread_mutex_lock(&cloud->backpressure.lock);
+		const bool expected = engine && expects_room(cloud, began_ms);
+		(void)pthread_mutex_unlock(&cloud->backpressure.lock);
+		if (!expected)
+			return -ENOSPC;
+		clock_sleep_ms(POLL_MS);
+	} while (engine_disk_charged(engine) > engine_disk_max(engine) && !waiting_is_abandoned());
+	return 0;
+}
