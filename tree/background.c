@@ -9,7 +9,7 @@
 #include "engine/resident.h"
 #include "tree/core.h"
 
-enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10 };
+enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10, PROMISE_SHARE = 50 };
 
 struct flusher {
 	struct tree *tree;
@@ -18,20 +18,21 @@ struct flusher {
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
 	bool stop;           /* protected by LOCK */
-	atomic_bool compact; /* a full compaction was requested; set under LOCK */
+	atomic_bool compact; /* a purge of tombstones was requested; set under LOCK */
 	atomic_bool woken;   /* the next round was requested; set under LOCK */
 	/* State of the writeback thread: */
 	bool failed;  /* the last round failed, and reported it */
 	uint64_t seq; /* log.seq at the end of the last round */
 	/* State of the collector thread: */
 	bool checkpoint_failed, localize_failed, repair_failed;
-	unsigned repair_pause;   /* rounds until the next attempt */
-	unsigned localize_pause; /* rounds until the next attempt */
-	uint64_t changes;        /* index.changes at the last round */
-	unsigned idle;           /* rounds since then */
-	int pause;               /* rounds to skip after a failure */
-	atomic_bool collecting;  /* a round is running */
-	atomic_uint rounds;      /* completed rounds */
+	unsigned repair_pause;     /* rounds until the next attempt */
+	unsigned localize_pause;   /* rounds until the next attempt */
+	uint64_t changes;          /* index.changes at the last round */
+	unsigned idle;             /* rounds since then */
+	uint64_t promises_next_ms; /* no recount of a large tree before this time */
+	int pause;                 /* rounds to skip after a failure */
+	atomic_bool collecting;    /* a round is running */
+	atomic_uint rounds;        /* completed rounds */
 };
 
 int tree_checkpoint(struct tree *tree, bool always)
@@ -47,9 +48,7 @@ bool tree_is_full(struct tree *tree)
 
 int tree_usage(struct tree *tree, struct tree_usage *ret)
 {
-	return tree->log->state == TREE_UNREACHABLE
-		       ? -EREMOTE
-		       : usage_get(tree->gc, tree->flusher != NULL, ret);
+	return tree->log->state == TREE_UNREACHABLE ? -EREMOTE : usage_get(tree->gc, ret);
 }
 
 uint64_t tree_other_segments_size(struct tree *tree)
@@ -110,7 +109,7 @@ enum tree_residence tree_residence(struct tree *tree)
 
 static bool is_requested(const struct flusher *flusher)
 {
-	return atomic_load(&flusher->compact) || atomic_load(&flusher->tree->stop_wanted) ||
+	return atomic_load(&flusher->compact) || atomic_load(&flusher->tree->gc->stop_wanted) ||
 	       (atomic_load(&flusher->woken) && !flusher->checkpoint_failed);
 }
 
@@ -216,14 +215,6 @@ static void localize_if_due(struct flusher *flusher)
 		flusher->localize_pause = PAUSE_S;
 }
 
-MUST_CHECK static int compact_all(struct collector *gc)
-{
-	(void)pthread_mutex_lock(&gc->lock);
-	int r = checkpoint(gc, COMPACT_ALL, NULL);
-	(void)pthread_mutex_unlock(&gc->lock);
-	return r;
-}
-
 /* A new owner writes nothing by itself, because any upload would rule out take_back. */
 MUST_CHECK static int protect(struct flusher *flusher)
 {
@@ -253,7 +244,7 @@ static void gc_if_due(struct flusher *flusher)
 
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
-	int r = compact ? compact_all(gc) : checkpoint_run(gc, false);
+	int r = compact ? checkpoint_purge(gc) : checkpoint_run(gc, false);
 	if (r == 0)
 		r = protect(flusher);
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
@@ -264,14 +255,15 @@ static void gc_if_due(struct flusher *flusher)
 	if (gc_is_due(gc))
 		(void)!gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
-	else if (atomic_load(&gc->log->garbage) >= FULL_SIZE && tree_is_full(flusher->tree))
+	else if (atomic_load(&gc->log->garbage) >= size_max(FULL_SIZE, gc_rewrite_cost(gc)) &&
+		 tree_is_full(flusher->tree))
 		(void)!gc_run_short(gc);
 	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
 		(void)!gc_run_idle(gc);
 	(void)!gc_run_damaged(gc); /* after a failure, the damage stays on record */
 }
 
-/* Keeps the reserve, the promises and the cached usage in step with the files. */
+/* Keeps the reserve and the promises in step with the files. */
 static void update_accounts(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
@@ -279,20 +271,21 @@ static void update_accounts(struct flusher *flusher)
 
 	flusher->idle = changes == flusher->changes ? flusher->idle + 1 : 0;
 	flusher->changes = changes;
-	if (atomic_load(&gc->recount_wanted)) {
-		(void)!usage_recount(gc); /* after a failure, the old counts remain */
-		atomic_store(&gc->recount_wanted, false);
-	}
 	if (quota_is_set(gc)) /* for imported segments */
 		quota_recount_atoms(gc);
 	if (flusher->idle > IDLE_ROUNDS + 1 && flusher->idle % PAUSE_S != 0)
 		return;
 	free_space_size_reserve(gc);
-	if (atomic_load(&gc->promised) > 0 &&
-	    (flusher->idle == 1 || atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
+	if (atomic_load(&gc->promised) > 0 && clock_now_ms() >= flusher->promises_next_ms &&
+	    (flusher->idle == 1 || flusher->idle == PAUSE_S ||
+	     atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
 	     atomic_load(&gc->promised_zeros) || quota_is_set(gc) || free_space_is_exhausted(gc))) {
 		(void)pthread_mutex_lock(&gc->lock);
+		const uint64_t start_ms = clock_now_ms();
 		promises_recount(gc, true);
+		if (gc_is_large(gc)) /* it reads every extent map of the promised ranges */
+			flusher->promises_next_ms =
+				start_ms + PROMISE_SHARE * (clock_now_ms() - start_ms);
 		(void)pthread_mutex_unlock(&gc->lock);
 	}
 }
@@ -315,19 +308,19 @@ void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller)
 	if (!flusher)
 		return;
 	(void)pthread_mutex_lock(&flusher->lock);
-	atomic_store(&tree->stop_wanted, true);
+	atomic_store(&tree->gc->stop_wanted, true);
 	(void)pthread_cond_broadcast(&flusher->wake);
 	(void)pthread_mutex_unlock(&flusher->lock);
-	while (atomic_load(&tree->stop_wanted) && !caller->gone(caller->arg))
+	while (atomic_load(&tree->gc->stop_wanted) && !caller->gone(caller->arg))
 		clock_sleep_ms(1);
 }
 
 static void gc_round(struct flusher *flusher)
 {
-	if (atomic_load(&flusher->tree->stop_wanted)) {
+	if (atomic_load(&flusher->tree->gc->stop_wanted)) {
 		if (tree_flush(flusher->tree) == 0) /* the close reports a failure */
 			last_checkpoint(flusher->tree);
-		atomic_store(&flusher->tree->stop_wanted, false);
+		atomic_store(&flusher->tree->gc->stop_wanted, false);
 		return;
 	}
 	atomic_store(&flusher->woken, false);
@@ -337,6 +330,9 @@ static void gc_round(struct flusher *flusher)
 	gc_if_due(flusher);
 	atomic_store(&flusher->collecting, false);
 	atomic_fetch_add(&flusher->rounds, 1);
+	/* No flush waits for this. After a failure, the estimates remain. */
+	if (gc_run_census(flusher->tree->gc) == 1 && flusher->idle >= IDLE_ROUNDS)
+		flusher->idle = IDLE_ROUNDS - 1; /* the next round acts on the result */
 }
 
 /* The order of the tests matters: work stops being due only while a round is running. */

@@ -14,7 +14,6 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
-	atomic_bool stop_wanted;        /* tree_prepare_stop() awaits its checkpoint */
 	pthread_rwlock_t snapshot_gate; /* see snapshot.c */
 };
 

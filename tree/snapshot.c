@@ -138,6 +138,7 @@ MUST_CHECK static int remove_named(struct tree *tree, const char *name, bool onl
 	if (!snapshot_by_name(tree->index, name, &snapshot) ||
 	    (only_scheduled && !snapshot.scheduled))
 		return txn_end(&txn, -ENOENT);
+	txn.freed = gc_snapshot_garbage(tree->gc, snapshot.number);
 	return txn_end(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, snapshot.number)));
 }
 

@@ -1,8 +1,9 @@
 /*
  * Lists the snapshots with their exclusive bytes: the data that deleting each one alone would free.
  *
- * One scan labels every extent with the only snapshot that sees it, or as shared. Versions and
- * cloned files overlap, so a sweep in order of address then counts the bytes with a single label.
+ * A version that only one snapshot sees has changed since the oldest snapshot, so a scan of these
+ * changes finds its extents. Other versions and cloned files may share their bytes. A second scan
+ * looks for those, except in the oldest runs that point into none of the same segments.
  * Concurrent writes and garbage collection make the result approximate.
  */
 #include <errno.h>
@@ -10,22 +11,21 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/waiting.h"
 #include "tree/core.h"
+#include "tree/gc/claims.h"
 
-enum { SHARED = 0 }; /* also the read point of the present */
-
-struct claim {
-	uint64_t start;
-	uint32_t size;
-	uint32_t owner; /* the index of a read point */
-};
+enum { CLAIMS_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
 
 struct survey {
 	struct tree_snapshot *snapshots; /* oldest first */
 	size_t count, capacity;
 	struct filter filter;
-	struct claim *claims;
-	size_t claim_count, claim_capacity;
+	uint64_t *read_points; /* the present, then the snapshots from the newest */
+	struct claims *claims; /* an owner is the index of a read point */
+	bool shared;           /* which claims the current scan adds */
+	bool any;              /* a snapshot has a claim */
+	uint64_t versions;
 	int result;
 };
 
@@ -46,72 +46,74 @@ static int add_claims(void *arg, const struct version *version)
 	struct extent_map map;
 	bool unused;
 
-	if (!filter_keeps(&survey->filter, version, &unused) || !item_map(&version->item, &map))
+	if (++survey->versions % PAUSE_ITEMS == 0 && waiting_is_abandoned())
+		return -EINTR;
+	if (!filter_keeps(&survey->filter, version, &unused))
 		return 0;
-	const size_t owner = survey->filter.viewers == 1 ? survey->filter.viewer : SHARED;
-	int r = array_reserve(&survey->claims, &survey->claim_capacity,
-			      survey->claim_count + map.count, sizeof(*survey->claims));
+	const size_t owner = survey->filter.viewers == 1 ? survey->filter.viewer : CLAIM_SHARED;
+	if ((owner == CLAIM_SHARED) != survey->shared || !item_map(&version->item, &map))
+		return 0;
+	survey->any |= map.count > 0;
+	int r = 0;
 	for (unsigned i = 0; r == 0 && i < map.count; i++)
-		survey->claims[survey->claim_count++] = (struct claim){
-			.start = map.extents[i].pointer,
-			.size = (uint32_t)extent_stored(&map.extents[i]),
-			.owner = (uint32_t)owner,
-		};
+		r = claims_add(survey->claims, &map.extents[i], (uint32_t)owner);
 	return r;
 }
 
-static int compare_claims(const void *a, const void *b)
+MUST_CHECK static int scan_after(struct tree_index *index, struct survey *survey, uint64_t seq)
 {
-	const struct claim *left = a, *right = b;
-	return left->start < right->start ? -1 : left->start > right->start;
+	int r = filter_start(&survey->filter, survey->read_points, survey->count + 1, true);
+	if (r == 0)
+		r = index_changes(index, seq, add_claims, survey);
+	filter_done(&survey->filter);
+	return r;
 }
 
-static uint64_t greater(uint64_t a, uint64_t b)
+static bool may_share(const struct run *run, const struct claims *claims)
 {
-	return a > b ? a : b;
-}
-
-/* Of the claims so far, those of OWNER reach furthest, to END. All others end by OTHERS_END. */
-static void sum_exclusive(struct claim *claims, size_t count, uint64_t *exclusive)
-{
-	uint64_t end = 0, others_end = 0;
-	uint32_t owner = SHARED;
-
-	qsort(claims, count, sizeof(*claims), compare_claims);
-	for (size_t i = 0; i < count; i++) {
-		const uint64_t claim_end = claims[i].start + claims[i].size;
-		if (claims[i].owner != owner)
-			others_end = claim_end > end ? end : greater(others_end, claim_end);
-		if (claim_end > end) {
-			end = claim_end;
-			owner = claims[i].owner;
-		}
-		const uint64_t from = greater(claims[i].start, others_end);
-		const uint64_t to = i + 1 < count && claims[i + 1].start < end ? claims[i + 1].start
-									       : end;
-		if (from < to)
-			exclusive[owner] += to - from;
+	for (size_t i = 0; i < run->ref_count; i++) {
+		if (claims_may_touch(claims, run->refs[i].number))
+			return true;
 	}
+	return false;
 }
 
-/* Fills EXCLUSIVE by read point: the present, then the snapshots from the newest. */
+/* No version up to this sequence number shares bytes with CLAIMS. */
+static uint64_t last_unrelated(struct tree_index *index, const struct claims *claims)
+{
+	uint64_t seq = 0;
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	struct run_set *set = run_set_get(index->run_set);
+	(void)pthread_rwlock_unlock(&index->lock);
+	/* run.newest may be too high, but each block names a sequence number that it has. */
+	for (unsigned i = set->count; i-- > 0 && !may_share(set->runs[i], claims);) {
+		for (size_t j = 0; j < set->runs[i]->block_count; j++)
+			seq = size_max(seq, set->runs[i]->blocks[j].first.seq);
+	}
+	run_set_put(set);
+	return seq;
+}
+
+/* Fills EXCLUSIVE by read point. */
 MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t *exclusive)
 {
-	uint64_t *read_points = calloc(survey->count + 1, sizeof(*read_points));
-
-	if (!read_points)
+	survey->read_points = calloc(survey->count + 1, sizeof(*survey->read_points));
+	if (!survey->read_points)
 		return -ENOMEM;
-	read_points[0] = UINT64_MAX;
+	survey->read_points[0] = UINT64_MAX;
 	for (size_t i = 0; i < survey->count; i++)
-		read_points[survey->count - i] = survey->snapshots[i].number;
-	int r = filter_start(&survey->filter, read_points, survey->count + 1, true);
+		survey->read_points[survey->count - i] = survey->snapshots[i].number;
+	int r = claims_new(survey->count + 1, CLAIMS_MAX, &survey->claims);
 	if (r == 0)
-		r = index_versions(tree->index, add_claims, survey);
-	if (r == 0 && survey->claim_count > 0)
-		sum_exclusive(survey->claims, survey->claim_count, exclusive);
-	filter_done(&survey->filter);
-	free(survey->claims);
-	free(read_points);
+		r = scan_after(tree->index, survey, survey->snapshots[0].number);
+	survey->shared = true;
+	if (r == 0 && survey->any)
+		r = scan_after(tree->index, survey, last_unrelated(tree->index, survey->claims));
+	if (r == 0)
+		claims_sum(survey->claims, exclusive);
+	claims_free(survey->claims);
+	free(survey->read_points);
 	return r;
 }
 

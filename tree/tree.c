@@ -271,7 +271,6 @@ static void take_restored(struct tree *tree, struct tree *restored)
 	const struct buf adopted = tree->log->adopted;
 
 	log_swap(tree->log, restored->log);
-	allocated_forget(tree->log);
 	segments_retire(tree->index, restored->index);
 	tree->log->adopted = restored->log->adopted;
 	tree->log->adopted_count = restored->log->adopted_count;
@@ -375,7 +374,7 @@ int tree_close(struct tree *tree, struct reterr *err)
 	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)
 		reterr_set(err, r, "writeback failed: %s", strerror(-r));
-	else if (tree->options.only_copy || atomic_load(&tree->stop_wanted))
+	else if (tree->options.only_copy || atomic_load(&tree->gc->stop_wanted))
 		last_checkpoint(tree);
 	tree_free(tree);
 	return r;

@@ -308,8 +308,8 @@ struct tree_usage {
 };
 
 /*
- * The first call scans the metadata. In a large tree, later calls rescan for at most 2 % of the
- * time, so LIVE and GARBAGE may lag. -EREMOTE: the first scan would have to wait for the cloud.
+ * Scans only a small tree. In a large one, the bytes are estimates from the last census.
+ * -EREMOTE: a small tree of an earlier version, whose scan would have to wait for the bucket.
  */
 MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
 /* The bytes of the segments that are not the tree's, and so hold atoms. */

@@ -1,32 +1,15 @@
 /*
  * A census scans the index, and counts each live byte once. It writes nothing and blocks no
  * transaction, so it is exact only in an idle tree. It guides the collector, but removes nothing.
+ *
+ * One scan gives each segment a tally (tally.h), which is exact unless extents overlap. In a small
+ * tree, or on request, further scans sort the extents of the segments that are in doubt.
  */
 #include <errno.h>
 
-#include "base/clock.h"
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
-
-struct scan {
-	struct span_set spans;
-	uint64_t metadata;
-	int result;
-};
-
-static bool note_item(void *arg, const struct item *item)
-{
-	struct scan *scan = arg;
-	struct extent_map map;
-	const unsigned count = item_map(item, &map) ? map.count : 0;
-
-	/* A run stores each item with its sequence number, in two copies. */
-	scan->metadata += 2 * (ITEM_HEADER_SIZE + sizeof(uint64_t) + item->value.size);
-	for (unsigned i = 0; scan->result == 0 && i < count; i++)
-		scan->result = span_set_add(&scan->spans, map.extents[i].pointer,
-					    extent_stored(&map.extents[i]));
-	return scan->result == 0;
-}
+#include "tree/gc/tally.h"
 
 static uint64_t sum_segments(struct collector *gc, bool of_tree)
 {
@@ -55,167 +38,217 @@ uint64_t census_others(struct collector *gc)
 	return sum_segments(gc, false);
 }
 
-static void count_span(struct collector *gc, const struct span *span, struct candidate *candidate)
+struct scan {
+	struct collector *gc;
+	const struct census_request *request;
+	struct tallies tallies;
+	struct census_record record;
+	uint64_t items;
+	/* Of the further scans: */
+	struct span_set spans;
+	bool only_present;
+};
+
+MUST_CHECK static int pause_if_due(struct scan *scan)
 {
-	candidate->live += span->size;
-	candidate->spans++;
-	if (candidate->damage != DAMAGE_DEAD)
+	return ++scan->items % PAUSE_ITEMS == 0 && scan->request->pause
+		       ? scan->request->pause(scan->gc)
+		       : 0;
+}
+
+static void check_damage(struct collector *gc, const struct extent *extent,
+			 struct candidate *candidate)
+{
+	if (!candidate || candidate->damage != DAMAGE_DEAD)
 		return;
-	const uint64_t from = pointer_offset(span->pointer);
-	const struct segment_range range = {candidate->segment->uuid, from, from + span->size};
+	const uint64_t from = pointer_offset(extent->pointer);
+	const struct segment_range range = {candidate->segment->uuid, from,
+					    from + extent_stored(extent)};
 	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &range, NULL))
 		candidate->damage = DAMAGE_LIVE;
 }
 
-typedef int scan_fn(struct tree_index *index, item_fn *fn, void *arg);
+static int tally_item(void *arg, const struct item *item, bool present)
+{
+	struct scan *scan = arg;
+	struct extent_map map;
+	const unsigned count = item_map(item, &map) ? map.count : 0;
+	/* A run stores each item with its sequence number, in two copies. */
+	const uint64_t size = 2 * (ITEM_HEADER_SIZE + sizeof(uint64_t) + item->value.size);
+
+	scan->record.metadata += size;
+	if (present) {
+		scan->record.totals.files += key_is_file(item->key);
+		scan->record.totals.allocated += item_allocated(item);
+	} else {
+		scan->record.only_snapshots += size;
+	}
+	for (unsigned i = 0; i < count; i++) {
+		const struct extent *extent = &map.extents[i];
+		struct tally *tally = tally_of(&scan->tallies, pointer_segment(extent->pointer));
+		if (!tally || tally_add(&scan->tallies, tally, extent, present) < 0)
+			return -ENOMEM;
+		check_damage(scan->gc, extent, tally->candidate);
+	}
+	return pause_if_due(scan);
+}
+
+MUST_CHECK static int tally_all(struct scan *scan)
+{
+	for (size_t i = 0; i < scan->request->count; i++) {
+		struct candidate *candidate = &scan->request->segments[i];
+		struct tally *tally = tally_of(&scan->tallies, candidate->segment->number);
+		if (!tally)
+			return -ENOMEM;
+		tally->candidate = candidate;
+	}
+	int r = index_retained(scan->gc->index, tally_item, scan);
+	tallies_finish(&scan->tallies);
+	return r;
+}
+
+/* ---- Exact counts ---------------------------------------------------------------------------- */
+
+static int add_spans(void *arg, const struct item *item, bool present)
+{
+	struct scan *scan = arg;
+	struct extent_map map;
+	const unsigned count = (present || !scan->only_present) && item_map(item, &map) ? map.count
+											: 0;
+
+	for (unsigned i = 0; i < count; i++) {
+		const struct extent *extent = &map.extents[i];
+		const struct tally *tally =
+			tally_of(&scan->tallies, pointer_segment(extent->pointer));
+		if (!tally || (tally->unordered && span_set_add(&scan->spans, extent->pointer,
+								extent_stored(extent)) < 0))
+			return -ENOMEM;
+	}
+	return pause_if_due(scan);
+}
+
+MUST_CHECK static int count_span(struct scan *scan, const struct span *span)
+{
+	struct tally *tally = tally_of(&scan->tallies, pointer_segment(span->pointer));
+
+	if (!tally)
+		return -ENOMEM;
+	if (scan->only_present) {
+		tally->present += span->size;
+	} else {
+		tally->live += span->size;
+		tally->spans++;
+	}
+	return 0;
+}
 
 /* Memory is bounded: if the spans do not fit, further passes count the remaining segments. */
-MUST_CHECK static int census_of(struct collector *gc, scan_fn *scan_index,
-				struct candidate *segments, size_t count, struct census *ret)
+MUST_CHECK static int count_spans(struct scan *scan)
 {
-	const uint64_t stored = census_stored(gc);
-	uint64_t begin = 0, data = 0;
+	uint64_t begin = 0;
 	int r;
 
 	do {
-		struct scan scan = {.spans = {.count_max = SPANS_MAX, .begin = begin}};
-		r = scan_index(gc->index, note_item, &scan);
-		r = r < 0 ? r : scan.result;
-		data += span_set_merge(&scan.spans);
-		for (size_t i = 0; i < scan.spans.count; i++) {
-			const uint32_t number = pointer_segment(scan.spans.spans[i].pointer);
-			if (!segments || number >= count)
-				break;
-			count_span(gc, &scan.spans.spans[i], &segments[number]);
-		}
-		ret->metadata = scan.metadata;
-		begin = scan.spans.end;
-		span_set_done(&scan.spans);
+		scan->spans = (struct span_set){.count_max = SPANS_MAX, .begin = begin};
+		r = index_retained(scan->gc->index, add_spans, scan);
+		(void)span_set_merge(&scan->spans);
+		for (size_t i = 0; r == 0 && i < scan->spans.count; i++)
+			r = count_span(scan, &scan->spans.spans[i]);
+		begin = scan->spans.end;
+		span_set_done(&scan->spans);
 	} while (r == 0 && begin);
-	ret->live = size_min(stored, data + ret->metadata);
-	ret->garbage = stored - ret->live;
 	return r;
 }
 
-int census_take(struct collector *gc, struct candidate *segments, size_t count, struct census *ret)
+/* The present comes last, so that bytes written meanwhile do not count for the snapshots. */
+MUST_CHECK static int count_exactly(struct scan *scan)
 {
-	return census_of(gc, index_retained, segments, count, ret);
+	bool any = false, any_past = false;
+
+	for (struct tally *tally = scan->tallies.first; tally; tally = tally->next) {
+		if (!tally->unordered)
+			continue;
+		tally->live = tally->present = tally->spans = 0;
+		any = true;
+		any_past |= tally->bytes[SEEN_IN_PAST] > 0;
+	}
+	int r = any ? count_spans(scan) : 0;
+	scan->only_present = true;
+	return r == 0 && any_past ? count_spans(scan) : r;
 }
 
-/* ---- Cached counts --------------------------------------------------------------------------- */
+/* ---- Results --------------------------------------------------------------------------------- */
 
-enum {
-	RECOUNT_SHARE = 50,     /* recounts take at most one part in this many of the time */
-	RECOUNT_QUICK_MS = 100, /* a slower one is left to the collector thread */
-};
-
-static bool count_file(void *arg, const struct item *item)
+static void sum_tallies(struct scan *scan)
 {
-	struct usage *usage = arg;
-
-	usage->files += key_is_file(item->key);
-	usage->allocated += item_allocated(item);
-	return true;
+	scan->record.live = scan->record.metadata;
+	for (const struct tally *tally = scan->tallies.first; tally; tally = tally->next) {
+		scan->record.live += tally->live;
+		if (tally->bytes[SEEN_IN_PAST] > 0)
+			scan->record.only_snapshots += size_minus(tally->live, tally->present);
+		if (tally->candidate) {
+			tally->candidate->live += tally->live;
+			tally->candidate->spans = tally->spans;
+		}
+	}
 }
 
-/* Changes whenever the counts may have. */
-static uint64_t generation(struct collector *gc)
+/* The segments into which SET points, but no live version. A lower bound. */
+static uint64_t sum_dead(struct scan *scan, const struct run_set *set)
 {
-	return atomic_load(&gc->index->changes) + engine_segments_removed(gc->engine);
+	uint64_t sum = 0;
+
+	for (unsigned i = 0; i < set->count; i++) {
+		for (size_t j = 0; j < set->runs[i]->ref_count; j++) {
+			const struct segment_ref *ref = &set->runs[i]->refs[j];
+			struct tally *tally = tally_of(&scan->tallies, ref->number);
+			if (!tally || tally->live > 0 || ref->end <= tally->end)
+				continue;
+			sum += ref->end - tally->end;
+			tally->end = ref->end;
+		}
+	}
+	return sum;
 }
 
-/* Follows the census of USAGE, so that bytes written meanwhile do not count for the snapshots. */
-MUST_CHECK static int count_only_snapshots(struct collector *gc, struct usage *usage)
+/* If the index has not changed since CHANGES, the census has also found the exact totals. */
+static void save(struct collector *gc, const struct census_record *record, uint64_t changes)
 {
-	struct census present;
-	int64_t newest_ns;
-
-	if (snapshots_count(gc->index, &newest_ns) == 0)
-		return 0;
-	int r = census_of(gc, index_all, NULL, 0, &present);
-	if (r == 0)
-		usage->only_snapshots = size_minus(usage->census.live, present.live);
-	return r;
+	log_set_census(gc->log, *record);
+	if (gc->log->read_only || pthread_mutex_trylock(&gc->log->lock) != 0)
+		return;
+	if (changes == atomic_load(&gc->index->changes))
+		log_set_totals(gc->log, record->totals);
+	(void)pthread_mutex_unlock(&gc->log->lock);
 }
 
-int usage_recount(struct collector *gc)
+int census_take(struct collector *gc, const struct census_request *request, struct census *ret)
 {
-	struct usage usage = {.known = true,
-			      .generation = generation(gc),
-			      .collections = atomic_load(&gc->collections)};
-	const uint64_t start_ms = clock_now_ms();
+	const uint64_t stored = census_stored(gc), changes = atomic_load(&gc->index->changes);
+	struct scan scan = {.gc = gc, .request = request};
+	struct census_record *record = &scan.record;
 
-	int r = gc->log->read_only ? promises_sum(gc, &usage.allocated) : 0;
-	if (r == 0)
-		r = index_all(gc->index, count_file, &usage);
-	usage.files_added = atomic_load(&gc->log->files_added);
-	if (r == 0)
-		r = census_take(gc, NULL, 0, &usage.census);
-	if (r == 0)
-		r = count_only_snapshots(gc, &usage);
-	if (r < 0)
-		return r;
-	usage.counted_ms = clock_now_ms();
-	usage.took_ms = usage.counted_ms - start_ms;
-	(void)pthread_mutex_lock(&gc->usage_lock);
-	gc->usage = usage;
-	(void)pthread_mutex_unlock(&gc->usage_lock);
-	return 0;
-}
-
-static struct usage cached_usage(struct collector *gc)
-{
-	(void)pthread_mutex_lock(&gc->usage_lock);
-	const struct usage usage = gc->usage;
-	(void)pthread_mutex_unlock(&gc->usage_lock);
-	return usage;
-}
-
-MUST_CHECK static int refresh(struct collector *gc, bool has_thread)
-{
-	const struct usage usage = cached_usage(gc);
-	/* A small tree is always counted: a scan that was slow there has only been preempted. */
-	const bool small = atomic_load(&gc->index->memtable_size) + usage.census.metadata <
-			   (1 << 20);
-
-	if (usage.known && usage.generation == generation(gc))
-		return 0;
-	if (index_is_remote(gc->index))
-		return usage.known ? 0 : -EREMOTE;
-	if (!usage.known || small)
-		return usage_recount(gc);
-	if (usage.collections == atomic_load(&gc->collections) &&
-	    clock_now_ms() - usage.counted_ms < RECOUNT_SHARE * usage.took_ms)
-		return 0;
-	if (!has_thread || usage.took_ms <= RECOUNT_QUICK_MS)
-		return usage_recount(gc);
-	atomic_store(&gc->recount_wanted, true);
-	return 0;
-}
-
-int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret)
-{
-	int r = refresh(gc, has_thread);
-	if (r < 0)
-		return r;
-	const struct usage usage = cached_usage(gc);
-	const int64_t files =
-		(int64_t)usage.files + atomic_load(&gc->log->files_added) - usage.files_added;
-	*ret = (struct tree_usage){.files = files > 0 ? (uint64_t)files : 0,
-				   .live = usage.census.live,
-				   .only_snapshots = usage.only_snapshots,
-				   .garbage = usage.census.garbage,
-				   .promised = atomic_load(&gc->promised)};
+	atomic_fetch_add(&gc->censuses, 1);
+	record->time_s = size_max(1, (uint64_t)inode_now_ns() / 1000000000);
+	record->freed = atomic_load(&gc->log->garbage);
 	(void)pthread_rwlock_rdlock(&gc->index->lock);
-	ret->snapshots = gc->index->snapshot_count;
+	record->newest_snapshot = gc->index->snapshot_count ? gc->index->snapshots[0] : 0;
+	struct run_set *set = run_set_get(gc->index->run_set);
 	(void)pthread_rwlock_unlock(&gc->index->lock);
-	return 0;
-}
-
-int usage_allocated(struct collector *gc, uint64_t *ret)
-{
-	int r = refresh(gc, false);
-	if (r == 0)
-		*ret = cached_usage(gc).allocated;
+	tallies_init(&scan.tallies, stored);
+	int r = tally_all(&scan);
+	if (r == 0 && (request->exact || estimate_metadata(gc->index).runs < gc->large_size))
+		r = count_exactly(&scan);
+	if (r == 0) {
+		sum_tallies(&scan);
+		*ret = (struct census){.live = size_min(stored, record->live),
+				       .metadata = record->metadata,
+				       .garbage = size_minus(stored, record->live),
+				       .dead = sum_dead(&scan, set)};
+		record->declined = size_min(ret->garbage, log_census(gc->log).declined);
+		save(gc, record, changes);
+	}
+	tallies_done(&scan.tallies);
+	run_set_put(set);
 	return r;
 }

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/waiting.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
@@ -35,12 +36,45 @@ bool checkpoint_is_due(const struct collector *gc)
 	       atomic_load(&gc->log->replay_size) > LOG_SIZE || checkpoint_makes_room(gc);
 }
 
+/* A failed checkpoint leaves its frozen memtable. */
+bool checkpoint_has_changes(const struct collector *gc)
+{
+	return gc->index->frozen || atomic_load(&gc->log->replay_size) > 0;
+}
+
+bool checkpoint_is_possible(struct collector *gc)
+{
+	return !gc->log->read_only && engine_check_writable(gc->engine, NULL) == 0 &&
+	       free_space_fits_checkpoint(gc);
+}
+
+bool checkpoint_is_ours(struct collector *gc)
+{
+	return atomic_load(&gc->log->owned) && checkpoint_is_possible(gc) &&
+	       !log_is_inherited(gc->log);
+}
+
+bool checkpoint_is_old(struct collector *gc, uint64_t now_ms)
+{
+	if (!checkpoint_has_changes(gc))
+		return false;
+	if (gc->checkpoint_due_ms == 0)
+		gc->checkpoint_due_ms = now_ms + CHECKPOINT_AGE_MS;
+	return now_ms >= gc->checkpoint_due_ms || gc->index->frozen;
+}
+
+static uint64_t purge_size(const struct collector *gc)
+{
+	return size_max(gc->large_size, atomic_load(&gc->purge_size));
+}
+
 /* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
 bool compaction_claim(struct collector *gc)
 {
 	enum { BYTES_PER_SKIP = 64, SKIPS_MIN = 1 << 16 };
 	struct tree_index *index = gc->index;
-	const uint64_t size = atomic_load(&gc->runs_size) + atomic_load(&index->memtable_size);
+	const uint64_t size = size_min(atomic_load(&gc->runs_size), purge_size(gc)) +
+			      atomic_load(&index->memtable_size);
 
 	if (atomic_load(&index->skipped) < SKIPS_MIN + size / BYTES_PER_SKIP)
 		return false;
@@ -148,12 +182,13 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 	unsigned count = 0;
 
 	while (count < set->count && ((set->runs[count]->name.length <= size && size <= limit) ||
-				      set->count - count >= RUNS_MAX))
+				      set->count - count >= RUNS_MAX_WITH_USAGE))
 		size += set->runs[count++]->name.length;
 	for (unsigned i = count; i < set->count; i++) {
 		const enum run_redundancy redundancy = run_redundancy(gc->engine, set->runs[i]);
 		size += set->runs[i]->name.length;
-		if ((redundancy == RUN_DEGRADED && compaction == COMPACT_REPAIR) ||
+		if ((compaction == COMPACT_PURGE && size <= purge_size(gc)) ||
+		    (redundancy == RUN_DEGRADED && compaction == COMPACT_REPAIR) ||
 		    (redundancy == RUN_ONE_SEGMENT && size <= limit))
 			count = i + 1;
 	}
@@ -178,22 +213,63 @@ MUST_CHECK static int write_version(struct run_writer *writer, struct filter *fi
 	return r < 0 ? r : run_write(writer, version);
 }
 
-MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, unsigned count,
-				   struct relocation *relocation, struct run **ret)
+/* What a checkpoint does with the frozen memtable and the newest COUNT runs. */
+struct job {
+	unsigned count;
+	bool purges;
+	struct relocation *relocation;
+};
+
+/* True if in doubt. */
+static bool run_may_have(struct collector *gc, struct run *run, struct key key)
 {
+	struct run_iterator iter;
+	struct version version;
+
+	if (!run_reaches(run, key, key))
+		return false;
+	int r = run_iterator_start(&iter, gc->engine, gc->index->blocks, run,
+				   &(struct version_key){.key = key, .seq = UINT64_MAX});
+	if (r == 0)
+		r = iter.base.next(&iter.base, &version);
+	const bool may_have = r < 0 || (r == 1 && key_compare(version.item.key, key) == 0);
+	run_iterator_done(&iter);
+	return may_have;
+}
+
+/* Whether ITEM deletes a directory entry that none of the remaining runs has. */
+static bool is_purged(struct collector *gc, const struct job *job, const struct item *item)
+{
+	const struct run_set *set = gc->index->run_set;
+
+	if (!job->purges || !item->tombstone || key_type(item->key) != ITEM_NAME)
+		return false;
+	for (unsigned i = job->count; i < set->count; i++) {
+		if (run_may_have(gc, set->runs[i], item->key))
+			return false;
+	}
+	return true;
+}
+
+MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, const struct job *job,
+				   struct run **ret)
+{
+	const bool all = job->count == gc->index->run_set->count;
 	struct run_writer writer;
 	struct version version;
 	struct filter filter;
 
-	int r = filter_start(&filter, gc->read_points, gc->read_point_count,
-			     count == gc->index->run_set->count);
+	int r = filter_start(&filter, gc->read_points, gc->read_point_count, all);
 	if (r < 0)
 		return r;
-	r = run_write_start(&writer, gc->index, count);
+	r = run_write_start(&writer, gc->index, job->count);
 	if (r == 0)
 		r = merge_start(merge);
-	while (r == 0 && (r = merge_next(merge, &version)) == 1)
-		r = write_version(&writer, &filter, relocation, &version);
+	while (r == 0 && (r = merge_next(merge, &version)) == 1) {
+		filter.all = all || is_purged(gc, job, &version.item);
+		gc->purged += filter.tombstone && key_compare(version.item.key, filter.key) != 0;
+		r = write_version(&writer, &filter, job->relocation, &version);
+	}
 	if (r == 0)
 		r = run_write_end(&writer, ret);
 	run_write_done(&writer);
@@ -201,9 +277,8 @@ MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, un
 	return r;
 }
 
-/* Merges the frozen memtable and the newest COUNT runs. RET is NULL if no item survives. */
-MUST_CHECK static int compact(struct collector *gc, unsigned count, struct relocation *relocation,
-			      struct run **ret)
+/* RET is NULL if no item survives. */
+MUST_CHECK static int compact(struct collector *gc, const struct job *job, struct run **ret)
 {
 	const struct version_key first = {.seq = UINT64_MAX};
 	struct memtable_iterator frozen;
@@ -214,13 +289,13 @@ MUST_CHECK static int compact(struct collector *gc, unsigned count, struct reloc
 
 	*ret = NULL;
 	memtable_iterator_start(&frozen, gc->index->frozen, (struct key){0});
-	for (; r == 0 && started < count; started++) {
+	for (; r == 0 && started < job->count; started++) {
 		r = run_iterator_start(&runs[started], gc->engine, NULL,
 				       gc->index->run_set->runs[started], &first);
 		merge.inputs[merge.count++] = &runs[started].base;
 	}
 	if (r == 0)
-		r = write_merged(gc, &merge, count, relocation, ret);
+		r = write_merged(gc, &merge, job, ret);
 	while (started > 0)
 		run_iterator_done(&runs[--started]);
 	return r;
@@ -400,7 +475,8 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 						   : runs_to_compact(gc, compaction);
 	r = engine_require_runs(gc->engine, NULL);
 	if (r == 0)
-		r = compact(gc, count, relocation, &run);
+		r = compact(gc, &(struct job){count, compaction == COMPACT_PURGE, relocation},
+			    &run);
 	struct run_set *old = run_set_get(gc->index->run_set);
 	if (r == 0)
 		r = publish(gc, run, count);
@@ -417,13 +493,57 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 	return r;
 }
 
+/* Polls, because a collection writes the checkpoint long before it releases the lock. */
+static bool lock_if_due(struct collector *gc)
+{
+	enum { POLL_MS = 2 };
+
+	while (checkpoint_is_due(gc)) {
+		if (pthread_mutex_trylock(&gc->lock) == 0)
+			return true;
+		waiting_begin();
+		clock_sleep_ms(POLL_MS);
+	}
+	return false;
+}
+
 int checkpoint_run(struct collector *gc, bool always)
 {
 	if (gc->log->read_only)
 		return -EROFS;
-	waiting_lock(&gc->lock);
+	if (always)
+		waiting_lock(&gc->lock);
+	else if (!lock_if_due(gc))
+		return 0;
 	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 	segments_free_retired(gc->index);
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
+}
+
+/* Most deleted entries are young. Only if the newest runs have few does the next purge take more. */
+int checkpoint_purge(struct collector *gc)
+{
+	enum { GROWTH = 4 };
+
+	(void)pthread_mutex_lock(&gc->lock);
+	const bool all = atomic_load(&gc->runs_size) <= purge_size(gc);
+	gc->purged = 0;
+	int r = checkpoint(gc, all ? COMPACT_ALL : COMPACT_PURGE, NULL);
+	const bool is_futile = !all && gc->purged < TOMBSTONES_MANY;
+	atomic_store(&gc->purge_size, is_futile ? GROWTH * purge_size(gc) : 0);
+	if (!all) /* the older runs may have more */
+		atomic_fetch_add(&gc->index->deletions, TOMBSTONES_MANY);
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
+int gc_keep_up(struct collector *gc)
+{
+	if (gc_is_interrupted(gc))
+		return -ECANCELED;
+	/* The collector thread reports and retries a checkpoint that has failed. */
+	if (gc->index->frozen || !(checkpoint_is_due(gc) || checkpoint_is_old(gc, clock_now_ms())))
+		return 0;
+	return checkpoint_is_ours(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 }

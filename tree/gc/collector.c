@@ -1,13 +1,16 @@
 /*
  * Garbage collection reclaims segments that are only partly live. All under gc.lock:
  *
- *  1. Compact all runs, which removes dead segments. Take a census, and plan the victims.
+ *  1. Write a checkpoint, which removes dead segments. Take a census, and plan the victims.
  *     Under load, defer the costly ones while the disk has room: their data is still dying.
  *  2. Copy the live data of as many victims as the free space allows.
- *  3. Compact again, and point the extents at the copies.
+ *  3. Compact all runs, and point the extents at the copies.
  *  4. Concurrent transactions have copied old extents. Rewrite each such map in a transaction.
  *     Another checkpoint moves the replay point past the old maps, and removes the victims.
  *  5. Repeat from step 2 until the goal is reached or the plan is exhausted.
+ *
+ * Step 1 compacts all runs only if they are small, or if the goal is forced. Otherwise each full
+ * compaction must gain more than it writes, or give a waiting writer its space.
  *
  * An extent that these steps miss keeps its victim until the next collection. That costs space but
  * never data, because only a checkpoint decides which segments are dead.
@@ -15,11 +18,15 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "tree/gc/collector.h"
 
 enum {
 	GARBAGE_MIN = 64 << 20,
-	UNUSED_SHARE = 3, /* deferred garbage takes one part in this many of the unused space */
+	LARGE_SIZE = 4 << 20, /* the runs of 13 GiB, or of 12,000 files */
+	STEP_REWRITES = 16,   /* a step should copy this many times the size of the runs */
+	DEAD_REWRITES = 8,    /* dead segments of this many times that size start a collection */
+	UNUSED_SHARE = 3,     /* deferred garbage takes one part in this many of the unused space */
 	PIN_WAIT_MS = 100,
 	PASSES_MAX = 3, /* of gc_run_all() */
 };
@@ -36,6 +43,7 @@ int gc_new(struct file_table *files, struct collector **ret)
 	gc->engine = files->log->engine;
 	gc->garbage_min = gc->log->options->garbage_min ? gc->log->options->garbage_min
 							: GARBAGE_MIN;
+	gc->large_size = LARGE_SIZE;
 	(void)pthread_mutex_init(&gc->lock, NULL);
 	(void)pthread_mutex_init(&gc->usage_lock, NULL);
 	(void)pthread_mutex_init(&gc->room_lock, NULL);
@@ -117,6 +125,14 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 {
 	do {
 		const struct budget budget = free_space_budget(gc);
+		/* Eviction makes space for the copies, so they need not fit at once. */
+		const uint64_t wanted = STEP_REWRITES * gc_rewrite_cost(gc);
+		if (budget.single == UINT64_MAX && wanted > budget.step &&
+		    mark_victims(gc, plan, wanted, SIZE_MAX)) {
+			atomic_store(&gc->claimed,
+				     size_min(atomic_load(&gc->claimed), budget.step));
+			return true;
+		}
 		if (mark_victims(gc, plan, budget.step, SIZE_MAX) ||
 		    mark_victims(gc, plan, budget.single, 1))
 			return true;
@@ -168,24 +184,6 @@ MUST_CHECK static int end_open_victim(struct collector *gc, const struct plan *p
 	return 0;
 }
 
-MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
-{
-	int r = end_open_victim(gc, plan);
-
-	atomic_store(&gc->to_copy, plan->copied);
-	while (r == 0 && plan->count > 0 && !atomic_load(&gc->stopping) && !gc_reaches(gc, goal)) {
-		r = choose_victims(gc, plan) ? empty_victims(gc) : -ENOSPC;
-		drop_victims(gc, plan);
-		if (goal->yields && atomic_load(&gc->log->garbage) > gc->garbage_min)
-			break;
-	}
-	if (r == 0 && goal->percent == LIVE_PERCENT_ALL && plan->count + plan->missed > 0)
-		return -EBUSY;
-	return r;
-}
-
-/* ---- Collections ----------------------------------------------------------------------------- */
-
 static uint64_t gain_of(const struct plan *plan)
 {
 	uint64_t gain = 0;
@@ -194,6 +192,75 @@ static uint64_t gain_of(const struct plan *plan)
 		gain += plan->victims[i].length - plan->victims[i].live;
 	return gain;
 }
+
+/* The versions in the runs that a full compaction would drop. */
+static uint64_t stale_metadata(const struct collector *gc, const struct plan *plan)
+{
+	return size_minus(gc_rewrite_cost(gc), plan->census.metadata);
+}
+
+/* Whether a full compaction that empties all victims, or the MARKED ones, is worth what it writes. */
+static bool pays(struct collector *gc, const struct goal *goal, const struct plan *plan,
+		 bool marked)
+{
+	uint64_t gain = stale_metadata(gc, plan);
+	const uint64_t cost = gc_rewrite_cost(gc) - gain;
+
+	if (goal->forced)
+		return true;
+	if (atomic_load(&gc->writer_collects) &&
+	    free_space_for(gc, goal->use) >= (int64_t)goal->size - (int64_t)(gain + gain_of(plan)))
+		return true;
+	for (size_t i = 0; i < plan->count; i++) {
+		const struct candidate *victim = &plan->victims[i];
+		if (victim->segment->victim || !marked)
+			gain += victim->length - victim->live +
+				(victim->small && victim->live > 0 ? SMALL_SEGMENT_GAIN : 0);
+	}
+	return gain >= cost;
+}
+
+static void unmark_victims(struct collector *gc, const struct plan *plan)
+{
+	for (size_t i = 0; i < plan->count; i++)
+		plan->victims[i].segment->victim = false;
+	atomic_store(&gc->claimed, 0);
+}
+
+static bool is_stopping(const struct collector *gc)
+{
+	return atomic_load(&gc->stopping) || gc_is_interrupted(gc);
+}
+
+/* Whether writers were busy since the collection began. Each new start takes a census. */
+static bool is_disturbed(const struct collector *gc)
+{
+	return atomic_load(&gc->log->garbage) > size_max(gc->garbage_min, gc_rewrite_cost(gc));
+}
+
+MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
+{
+	int r = end_open_victim(gc, plan);
+
+	atomic_store(&gc->to_copy, plan->copied);
+	while (r == 0 && plan->count > 0 && !is_stopping(gc) && !gc_reaches(gc, goal)) {
+		if (!choose_victims(gc, plan))
+			return -ENOSPC;
+		if (!pays(gc, goal, plan, true)) { /* the other victims are worse */
+			unmark_victims(gc, plan);
+			break;
+		}
+		r = empty_victims(gc);
+		drop_victims(gc, plan);
+		if (goal->yields && is_disturbed(gc))
+			break;
+	}
+	if (r == 0 && goal->percent == LIVE_PERCENT_ALL && plan->count + plan->missed > 0)
+		return -EBUSY;
+	return r;
+}
+
+/* ---- Collections ----------------------------------------------------------------------------- */
 
 /* The garbage that a tree tolerates while it is being written, and at rest. */
 static uint64_t busy_limit(const struct collector *gc, uint64_t live)
@@ -213,37 +280,68 @@ static uint64_t allowance(struct collector *gc, const struct census *census)
 			free_space_without(gc, census->garbage) / UNUSED_SHARE);
 }
 
-MUST_CHECK static int follow_plan_busy(struct collector *gc, const struct goal *goal,
-				       struct plan *plan)
+/* Whether garbage exceeds the limit for a busy tree, apart from what a compaction alone removes. */
+static bool needs_copies(struct collector *gc, const struct plan *plan, bool compacted)
 {
-	if (plan->census.garbage <= busy_limit(gc, plan->census.live))
+	const uint64_t dead = compacted ? 0 : plan->census.dead + stale_metadata(gc, plan);
+
+	return size_minus(plan->census.garbage, dead) > busy_limit(gc, plan->census.live);
+}
+
+/* Steps 2 to 5, as far as they pay. COMPACTED: step 1 has rewritten all runs. */
+MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, struct plan *plan,
+			      bool compacted)
+{
+	if (goal->percent == LIVE_PERCENT_BUSY) {
+		if (needs_copies(gc, plan, compacted))
+			atomic_store(&gc->deferred, plan_defer(plan, allowance(gc, &plan->census)));
+		else if (compacted)
+			return 0;
+		else
+			plan_keep_dead(plan);
+	}
+	if (!pays(gc, goal, plan, false))
 		return 0;
-	atomic_store(&gc->deferred, plan_defer(plan, allowance(gc, &plan->census)));
-	return follow_plan(gc, goal, plan);
+	if (compacted || plan->count > 0)
+		return follow_plan(gc, goal, plan);
+	return checkpoint(gc, COMPACT_ALL, NULL);
+}
+
+/* If the collection was IDLE to its end, the next idle one waits for more garbage than it has left. */
+static void note_declined(struct collector *gc, bool idle)
+{
+	struct census_record census = log_census(gc->log);
+	const uint64_t left = size_minus(census_stored(gc), census.live);
+
+	census.declined = idle ? left : size_min(left, census.declined);
+	log_set_census(gc->log, census);
 }
 
 int gc_collect(struct collector *gc, const struct goal *goal)
 {
-	const uint64_t stored = census_stored(gc);
+	const uint64_t stored = census_stored(gc), freed = atomic_exchange(&gc->log->garbage, 0);
+	const bool compacts = goal->forced || gc_rewrite_cost(gc) == 0;
 	struct plan plan = {.count = 0};
 
 	atomic_store(&gc->copied, 0);
 	atomic_store(&gc->to_copy, 0);
 	atomic_store(&gc->running, true);
-	atomic_store(&gc->log->garbage, 0);
 	atomic_store(&gc->deferred, 0);
 	gc->idle_recount_at = gc->retry_ms = 0;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
 	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 	if (r == 0)
-		r = checkpoint(gc, COMPACT_ALL, NULL);
+		r = checkpoint(gc, compacts ? COMPACT_ALL : COMPACT_NEWEST, NULL);
 	if (r == 0)
 		r = plan_make(gc, goal->percent, &plan);
 	if (r == 0) {
 		atomic_store(&gc->counted, plan.census.live);
-		r = goal->percent == LIVE_PERCENT_BUSY ? follow_plan_busy(gc, goal, &plan)
-						       : follow_plan(gc, goal, &plan);
+		r = reclaim(gc, goal, &plan, compacts);
 	}
+	if (gc_is_interrupted(gc)) /* the next mount must try again */
+		atomic_fetch_add(&gc->log->garbage, freed);
+	note_declined(gc, r == 0 && goal->yields && !is_disturbed(gc) && !is_stopping(gc));
+	(void)!usage_save(gc); /* after a failure, the next mount may repeat the census */
 	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) + atomic_load(&gc->deferred) : 0);
 	plan_done(&plan);
 	segments_free_retired(gc->index);
@@ -256,17 +354,20 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 
 int gc_run(struct collector *gc, bool always)
 {
-	const struct goal goal = {.percent = always ? LIVE_PERCENT_IDLE : LIVE_PERCENT_BUSY};
+	const struct goal goal = {.percent = always ? LIVE_PERCENT_IDLE : LIVE_PERCENT_BUSY,
+				  .forced = always};
 	int r = 0;
 
 	if (gc->log->read_only)
 		return -EROFS;
 	(void)pthread_mutex_lock(&gc->lock);
-	atomic_store(&gc->log->garbage, 0);
-	atomic_store(&gc->deferred, 0);
-	gc->idle_recount_at = 0;
-	if (always || census_stored(gc) > gc->garbage_min)
+	if (always || census_stored(gc) > gc->garbage_min) {
 		r = gc_collect(gc, &goal);
+	} else {
+		atomic_store(&gc->log->garbage, 0);
+		atomic_store(&gc->deferred, 0);
+		gc->idle_recount_at = 0;
+	}
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
 }
@@ -283,7 +384,7 @@ int gc_run_all(struct collector *gc)
 		if (r < 0)
 			return r;
 		(void)pthread_mutex_lock(&gc->lock);
-		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_ALL});
+		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_ALL, .forced = true});
 		(void)pthread_mutex_unlock(&gc->lock);
 	}
 	return r;
@@ -308,7 +409,7 @@ MUST_CHECK static int collect_idle(struct collector *gc)
 
 	if (estimate < gc->idle_recount_at || census_stored(gc) <= idle_limit(gc, 0))
 		return 0;
-	int r = census_take(gc, NULL, 0, &census);
+	int r = census_take(gc, &(struct census_request){.pause = gc_keep_up}, &census);
 	if (r < 0)
 		return r;
 	if (census.garbage <= idle_limit(gc, census.live)) {
@@ -323,12 +424,62 @@ MUST_CHECK static int collect_idle(struct collector *gc)
 	return r;
 }
 
+/* Under gc.lock. The saved census decides, so a mount alone causes no scan. */
+MUST_CHECK static int collect_idle_large(struct collector *gc)
+{
+	enum { RETRY_SHARE = 50, RETRY_MS_MAX = 3600 * 1000 };
+	const uint64_t stored = census_stored(gc), start_ms = clock_now_ms();
+	const struct census_record census = estimate_census(gc, stored);
+	const uint64_t garbage = stored - census.live;
+
+	if (census.time_s == 0 || start_ms < gc->idle_retry_ms || index_is_remote(gc->index) ||
+	    log_is_inherited(gc->log) ||
+	    garbage <= size_max(idle_limit(gc, census.live),
+				census.declined + usage_tolerance(gc, census.live)))
+		return 0;
+	int r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
+	if (r < 0)
+		gc->idle_retry_ms = start_ms + size_min(RETRY_SHARE * (clock_now_ms() - start_ms),
+							RETRY_MS_MAX);
+	return r;
+}
+
 int gc_run_idle(struct collector *gc)
 {
 	(void)pthread_mutex_lock(&gc->lock);
-	int r = collect_idle(gc);
+	int r = gc_is_large(gc) ? collect_idle_large(gc) : collect_idle(gc);
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
+}
+
+/* log.garbage only guesses what snapshots held, and a crash during a collection resets it. */
+int gc_run_census(struct collector *gc)
+{
+	struct census census;
+
+	int r = usage_update(gc, &census);
+	if (r <= 0)
+		return r;
+	if (!gc_is_large(gc) || !atomic_load(&gc->log->owned) || log_is_inherited(gc->log))
+		return 1;
+	if (census.dead > DEAD_REWRITES * gc_rewrite_cost(gc) + gc->garbage_min ||
+	    size_minus(census.garbage, atomic_load(&gc->deferred)) >
+		    2 * busy_limit(gc, census.live))
+		r = gc_run(gc, false);
+	return r < 0 ? r : 1;
+}
+
+uint64_t gc_snapshot_garbage(struct collector *gc, uint64_t number)
+{
+	const struct census_record census = log_census(gc->log);
+
+	if (!gc_is_large(gc)) /* enough to make a collection due, which will count */
+		return (uint64_t)1 << 43;
+	/* What only a newer snapshot holds was freed after the census, and is in log.garbage. */
+	if (number > census.newest_snapshot)
+		return 0;
+	return census.only_snapshots /
+	       (free_space_is_exhausted(gc) ? 1 : gc->index->snapshot_count);
 }
 
 bool gc_is_due(struct collector *gc)

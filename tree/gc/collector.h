@@ -11,10 +11,12 @@ enum {
 	LIVE_PERCENT_BUSY = 60,
 	LIVE_PERCENT_IDLE = 90,
 	LIVE_PERCENT_FULL = 99,
-	LIVE_PERCENT_ALL = 100, /* one dead byte makes a victim */
-	LIVE_PERCENT_NONE = 0,  /* only damage does */
-	SPANS_MAX = 1 << 22,    /* in memory at a time */
-	FULL_SIZE = 1 << 20,    /* a disk is full if files cannot grow by this much */
+	LIVE_PERCENT_ALL = 100,         /* one dead byte makes a victim */
+	LIVE_PERCENT_NONE = 0,          /* only damage does */
+	SPANS_MAX = 1 << 22,            /* in memory at a time */
+	SMALL_SEGMENT_GAIN = 256 << 10, /* merging a small segment is worth this much garbage */
+	PAUSE_ITEMS = 4096,             /* a long scan calls gc_keep_up() this often */
+	FULL_SIZE = 1 << 20,            /* a disk is full if files cannot grow by this much */
 };
 
 static inline uint64_t size_min(uint64_t a, uint64_t b)
@@ -35,18 +37,16 @@ static inline uint64_t size_minus(uint64_t a, uint64_t b)
 /* Bytes in the tree's segments. LIVE includes METADATA. */
 struct census {
 	uint64_t live, metadata, garbage;
+	uint64_t dead; /* of GARBAGE: whole segments that only a full compaction releases */
 };
 
-/* The last count for tree_usage(). */
+/* The last count by usage.c. */
 struct usage {
-	bool known;
-	struct census census;
-	uint64_t only_snapshots; /* of census.live */
-	uint64_t files;
-	uint64_t allocated;  /* see usage_allocated() */
-	int64_t files_added; /* log.files_added at that time; likewise the next two */
-	uint64_t generation, collections;
-	uint64_t counted_ms, took_ms;
+	uint64_t generation; /* 0: there was none */
+	uint64_t collections;
+	struct census_record result;
+	uint64_t next_ms;                    /* no further one before this time */
+	uint64_t promised, promised_next_ms; /* likewise for the promises of a read-only tree */
 };
 
 /* See localize.c. */
@@ -58,7 +58,8 @@ struct quota {
 	atomic_bool counted; /* the usage was recounted after the quota was turned on */
 	atomic_ullong atoms_base, atoms_appended; /* only their sum, modulo 2^64, has a meaning */
 	pthread_mutex_t lock;                     /* serializes admissions; a leaf */
-	struct engine_quota appends;              /* zero until the engine has it */
+	uint64_t provisional; /* stands in for log.allocated until that is known, or 0; LOCK */
+	struct engine_quota appends; /* zero until the engine has it */
 };
 
 enum quota_mode { QUOTA_ENFORCE, QUOTA_FORCE /* count the bytes, but never refuse them */ };
@@ -69,7 +70,9 @@ struct collector {
 	struct tree_log *log;
 	struct file_table *files;
 	uint64_t garbage_min;
-	atomic_bool stopping; /* the tree is closing: end after the current step */
+	uint64_t large_size;     /* see gc_is_large() */
+	atomic_bool stop_wanted; /* see tree_prepare_stop() */
+	atomic_bool stopping;    /* the tree is closing: end after the current step */
 	_Atomic enum locality locality;
 	atomic_bool used; /* a file was read or written while LOCALITY was not METADATA_LOCAL */
 
@@ -96,7 +99,8 @@ struct collector {
 
 	pthread_mutex_t usage_lock; /* protects USAGE; a leaf */
 	struct usage usage;
-	atomic_bool recount_wanted;
+	atomic_ullong censuses;   /* begun since the open */
+	atomic_ullong purge_size; /* see checkpoint_purge() */
 
 	pthread_mutex_t lock; /* serializes checkpoints and collections, and protects the rest */
 	struct replay_point frozen_at; /* end of the last transaction in the frozen memtable */
@@ -105,8 +109,29 @@ struct collector {
 	uint64_t checkpoint_due_ms; /* by age; 0 until a change is seen */
 	uint64_t retry_ms;          /* until then, a writer does not repeat a futile collection */
 	uint64_t idle_recount_at;   /* below this log.garbage, an idle tree is within its limit */
+	uint64_t idle_retry_ms;     /* after a failed idle collection of a large tree */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
+	uint64_t small_logs_left;                 /* by the last attempt to merge them */
+	uint64_t purged;                          /* tombstones that COMPACT_PURGE has dropped */
 };
+
+/* A large tree is scanned only when that is due, and a stop does not wait for the scan. */
+static inline bool gc_is_large(const struct collector *gc)
+{
+	return atomic_load(&gc->runs_size) >= gc->large_size;
+}
+
+static inline bool gc_is_interrupted(const struct collector *gc)
+{
+	return gc_is_large(gc) && (atomic_load(&gc->stopping) || atomic_load(&gc->stop_wanted));
+}
+
+/* What a full compaction writes, and so must gain. 0 if that is too little to weigh. */
+static inline uint64_t gc_rewrite_cost(const struct collector *gc)
+{
+	const uint64_t size = atomic_load(&gc->runs_size);
+	return size < gc->large_size / 8 ? 0 : size;
+}
 
 /* What a write is for. free_space.c says how much of the disk each may take. */
 enum space_use { USE_GROWTH, USE_OVERWRITE, USE_PROMISED };
@@ -117,6 +142,7 @@ struct goal {
 	enum space_use use;
 	uint64_t size;
 	bool yields; /* stop after a step during which writers were busy */
+	bool forced; /* rewrite all runs, whatever that gains */
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
@@ -135,6 +161,10 @@ MUST_CHECK int gc_run_all(struct collector *gc);   /* implements tree_collect_al
 MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
 MUST_CHECK int gc_run_idle(struct collector *gc); /* if there is too much garbage for an idle tree */
 bool gc_is_due(struct collector *gc);
+/* Takes a census if one is due, and then returns 1. Collects if it finds unexpected garbage. */
+MUST_CHECK int gc_run_census(struct collector *gc);
+/* Under log.lock: what deleting snapshot NUMBER adds to log.garbage. */
+uint64_t gc_snapshot_garbage(struct collector *gc, uint64_t number);
 /* Both require gc.lock. For a waiting writer, gc_reaches() first reclaims pinned segments. */
 MUST_CHECK int gc_collect(struct collector *gc, const struct goal *goal);
 bool gc_reaches(struct collector *gc, const struct goal *goal);
@@ -166,17 +196,41 @@ struct plan {
 MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *ret);
 /* Drops the costliest victims while at most ALLOWANCE of garbage stays. Returns theirs. */
 uint64_t plan_defer(struct plan *plan, uint64_t allowance);
+/* Drops the victims that have live bytes. */
+void plan_keep_dead(struct plan *plan);
 void plan_done(struct plan *plan);
 MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
 
-/* census.c. Also updates LIVE, SPANS and DAMAGE of the COUNT SEGMENTS, which are indexed by number. */
-MUST_CHECK int census_take(struct collector *gc, struct candidate *segments, size_t count,
+/* census.c. */
+struct census_request {
+	struct candidate *segments; /* their LIVE, SPANS and DAMAGE are updated */
+	size_t count;
+	bool exact; /* even in a large tree, where that may take many scans */
+	int (*pause)(struct collector *gc); /* called often, unless NULL; an error ends the census */
+};
+
+/* Also saves its result in log.census. */
+MUST_CHECK int census_take(struct collector *gc, const struct census_request *request,
 			   struct census *ret);
 uint64_t census_stored(struct collector *gc); /* the total size of the tree's segments */
 uint64_t census_others(struct collector *gc); /* and of all other segments */
-/* Implements tree_usage(). With HAS_THREAD, it may set gc.recount_wanted instead of counting. */
-MUST_CHECK int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret);
-MUST_CHECK int usage_recount(struct collector *gc);
+
+/* estimate.c. Neither does I/O. */
+struct metadata_size {
+	uint64_t runs, memtables;
+};
+struct metadata_size estimate_metadata(struct tree_index *index);
+/* What a census would find now, if the tree's segments have STORED bytes. */
+struct census_record estimate_census(struct collector *gc, uint64_t stored);
+
+/* usage.c. The first implements tree_usage(). */
+MUST_CHECK int usage_get(struct collector *gc, struct tree_usage *ret);
+/* For the collector thread, with no lock held. Returns 1 if a census was due, and fills RET. */
+MUST_CHECK int usage_update(struct collector *gc, struct census *ret);
+/* Under gc.lock: starts a log segment for the census of a large tree, unless a checkpoint will. */
+MUST_CHECK int usage_save(struct collector *gc);
+/* How far the figures of a tree with LIVE bytes may drift between two censuses. */
+uint64_t usage_tolerance(const struct collector *gc, uint64_t live);
 /* The allocated and promised bytes of a read-only tree. Lags and fails as usage_get() does. */
 MUST_CHECK int usage_allocated(struct collector *gc, uint64_t *ret);
 
@@ -194,6 +248,7 @@ enum compaction {
 	COMPACT_SMALL, /* the newest, while they are small */
 	COMPACT_NEWEST,
 	COMPACT_REPAIR, /* also those that have a damaged copy */
+	COMPACT_PURGE,  /* those within gc.purge_size, and drops their needless tombstones */
 	COMPACT_ALL,
 };
 /* Writes a run, and removes dead segments. RELOCATION may be NULL. Requires gc.lock. */
@@ -204,8 +259,16 @@ MUST_CHECK int checkpoint_run(struct collector *gc, bool always);
 bool checkpoint_is_due(const struct collector *gc);
 /* Whether the log takes too much of disk_max. Its file data is evictable only after a checkpoint. */
 bool checkpoint_makes_room(const struct collector *gc);
-/* Returns true, once, when scans have wasted more work on tombstones than a full compaction costs. */
+/* Returns true, once, when scans have wasted more work on tombstones than dropping them costs. */
 bool compaction_claim(struct collector *gc);
+MUST_CHECK int checkpoint_purge(struct collector *gc); /* drops them; takes gc.lock */
+/* These require gc.lock. The age of a change counts from the first call that sees it. */
+bool checkpoint_has_changes(const struct collector *gc);
+bool checkpoint_is_possible(struct collector *gc);
+bool checkpoint_is_ours(struct collector *gc); /* and no restore or take_back forbids it */
+bool checkpoint_is_old(struct collector *gc, uint64_t now_ms);
+/* Long work calls this often, to write the checkpoints that fall due. -ECANCELED: stop that work. */
+MUST_CHECK int gc_keep_up(struct collector *gc);
 /* Recomputes the live bytes of each segment, and returns gc.live. Requires gc.lock. */
 uint64_t gc_count_live(struct collector *gc);
 /* Whether SEGMENT is the tree's. If so, INFO gets the class that it had before a restore. */
@@ -215,7 +278,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 /* protect.c. All require gc.lock. The first implements tree_rewrite_damaged(). */
 enum { CHECKPOINT_AGE_MS = 5 * 60 * 1000 };
 MUST_CHECK int checkpoint_if_damaged(struct collector *gc);
-/* The age of a change counts from the first call that sees it. Both do nothing on a full disk. */
+/* Both do nothing on a full disk. */
 MUST_CHECK int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
 MUST_CHECK int checkpoint_for_stop(struct collector *gc); /* if this mount has logged anything */
 

@@ -8,7 +8,8 @@
 #include "tree/gc/collector.h"
 
 enum {
-	CHECK_SHARE = 50,          /* checks take at most one part in this many of the time */
+	CHECK_SHARE = 50, /* checks take at most one part in this many of the time */
+	CHECK_SHARE_LARGE = 1000,
 	RETRY_MS = 10 * 60 * 1000, /* after a failed or futile collection */
 };
 
@@ -41,7 +42,8 @@ MUST_CHECK static int has_removable(struct collector *gc)
 	const int r = plan_make(gc, LIVE_PERCENT_NONE, &plan);
 	const bool any = plan.blocked_segments < damaged;
 	plan_done(&plan);
-	gc->damage_check_ms = start_ms + CHECK_SHARE * (clock_now_ms() - start_ms);
+	gc->damage_check_ms = start_ms + (gc_is_large(gc) ? CHECK_SHARE_LARGE : CHECK_SHARE) *
+						 (clock_now_ms() - start_ms);
 	return r < 0 ? r : any;
 }
 
@@ -59,7 +61,7 @@ MUST_CHECK static int collect_if_due(struct collector *gc)
 	}
 	const uint64_t before = count_damaged(gc);
 	if (r > 0)
-		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_NONE});
+		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_NONE, .forced = true});
 	if (count_damaged(gc) >= before)
 		gc->damage_check_ms = clock_now_ms() + RETRY_MS;
 	return r;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
 
@@ -69,7 +70,7 @@ static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t 
 static bool is_victim(struct collector *gc, const struct candidate *c, unsigned percent,
 		      uint64_t segment_max)
 {
-	if (!c->segment || c->length == 0)
+	if (c->length == 0)
 		return false;
 	/* Unreadable live bytes cannot move, so copying the others would free nothing. */
 	if (c->damage != DAMAGE_NONE)
@@ -89,25 +90,42 @@ static int by_live_share(const void *left, const void *right)
 	return (int)a->segment->number - (int)b->segment->number;
 }
 
+MUST_CHECK static int list_candidates(struct collector *gc, struct plan *plan, size_t *ret_count)
+{
+	size_t count = 0, capacity = 0;
+	const struct tree_segment *last = NULL;
+
+	for (;;) {
+		if (array_reserve_zeroed(&plan->victims, &capacity, count + 1,
+					 sizeof(*plan->victims)) < 0)
+			return -ENOMEM;
+		struct tree_segment *segment = segment_after(gc->index, last ? last->number : 0);
+		if (!segment)
+			break;
+		describe(gc, segment, &plan->victims[count]);
+		count += plan->victims[count].segment != NULL;
+		last = segment;
+	}
+	*ret_count = count;
+	return 0;
+}
+
 int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 {
-	const uint32_t count = segments_count(gc->index);
+	struct census_request request = {.exact = percent == LIVE_PERCENT_ALL, .pause = gc_keep_up};
 	const uint64_t segment_max = log_segment_max(gc->log);
 
-	*ret = (struct plan){.victims = calloc(count + (size_t)1, sizeof(*ret->victims))};
-	if (!ret->victims)
-		return -ENOMEM;
-	for (struct tree_segment *segment = segment_after(gc->index, 0);
-	     segment && segment->number < count;
-	     segment = segment_after(gc->index, segment->number))
-		describe(gc, segment, &ret->victims[segment->number]);
-	int r = census_take(gc, ret->victims, count, &ret->census);
+	*ret = (struct plan){.count = 0};
+	int r = list_candidates(gc, ret, &request.count);
+	request.segments = ret->victims;
+	if (r == 0)
+		r = census_take(gc, &request, &ret->census);
 	if (r < 0)
 		return r;
-	for (struct tree_segment *segment = segment_after(gc->index, 0);
-	     segment && segment->number < count;
-	     segment = segment_after(gc->index, segment->number)) {
-		struct candidate candidate = ret->victims[segment->number];
+	for (size_t i = 0; i < request.count; i++) {
+		struct candidate candidate = ret->victims[i];
+		if (!candidate.segment->engine) /* a checkpoint has removed it meanwhile */
+			continue;
 		candidate.live = size_min(candidate.live, candidate.length);
 		candidate.small = !candidate.open &&
 				  candidate.length < size_min(SMALL_SIZE, segment_max / 4);
@@ -149,6 +167,21 @@ uint64_t plan_defer(struct plan *plan, uint64_t allowance)
 	plan->count -= first;
 	memmove(plan->victims, plan->victims + first, plan->count * sizeof(*plan->victims));
 	return plan->kept - kept;
+}
+
+void plan_keep_dead(struct plan *plan)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < plan->count; i++) {
+		const struct candidate victim = plan->victims[i];
+		if (victim.live == 0)
+			plan->victims[count++] = victim;
+		else
+			plan->kept += victim.length - victim.live;
+	}
+	plan->count = count;
+	plan->copied = 0;
 }
 
 void plan_done(struct plan *plan)

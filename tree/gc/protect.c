@@ -9,18 +9,6 @@
 
 enum { SMALL_LOG_SIZE = 1 << 20, SMALL_LOGS_MAX = 256 };
 
-/* A failed checkpoint leaves its frozen memtable. */
-static bool has_changes(const struct collector *gc)
-{
-	return gc->index->frozen || atomic_load(&gc->log->replay_size) > 0;
-}
-
-static bool may_write(struct collector *gc)
-{
-	return !gc->log->read_only && engine_check_writable(gc->engine, NULL) == 0 &&
-	       free_space_fits_checkpoint(gc);
-}
-
 /* Returns 1 if a run has a damaged copy, or a log segment that a mount reads is damaged. */
 MUST_CHECK static int find_damage(struct collector *gc)
 {
@@ -63,10 +51,10 @@ int checkpoint_if_damaged(struct collector *gc)
 }
 
 /* Each checkpoint ends a log segment, which its small files keep live without causing garbage. */
-static bool has_many_small_logs(struct collector *gc)
+static uint64_t count_small_logs(struct collector *gc)
 {
 	struct engine_segment_info info;
-	unsigned count = 0;
+	uint64_t count = 0;
 
 	for (const struct tree_segment *segment = segment_after(gc->index, 0); segment;
 	     segment = segment_after(gc->index, segment->number)) {
@@ -75,20 +63,30 @@ static bool has_many_small_logs(struct collector *gc)
 		engine_segment_info(gc->engine, segment->engine, &info);
 		count += info.length < SMALL_LOG_SIZE;
 	}
-	return count > SMALL_LOGS_MAX;
+	return count;
+}
+
+/* Merging them rewrites all runs, so a larger tree waits for more. */
+static void merge_small_logs(struct collector *gc)
+{
+	const uint64_t count = count_small_logs(gc);
+
+	gc->small_logs_left = gc_is_large(gc) ? size_min(gc->small_logs_left, count) : 0;
+	if (count - gc->small_logs_left <=
+	    size_max(SMALL_LOGS_MAX, 2 * gc_rewrite_cost(gc) / SMALL_SEGMENT_GAIN))
+		return;
+	/* After a failure, a later checkpoint retries. */
+	(void)!gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
+	gc->small_logs_left = count_small_logs(gc);
 }
 
 int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 {
-	if (!has_changes(gc))
-		return 0;
-	if (gc->checkpoint_due_ms == 0)
-		gc->checkpoint_due_ms = now_ms + CHECKPOINT_AGE_MS;
-	if ((now_ms < gc->checkpoint_due_ms && !gc->index->frozen) || !may_write(gc))
+	if (!checkpoint_is_old(gc, now_ms) || !checkpoint_is_possible(gc))
 		return 0;
 	int r = checkpoint(gc, COMPACT_NEWEST, NULL);
-	if (r == 0 && has_many_small_logs(gc)) /* after a failure, the next checkpoint retries */
-		(void)!gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
+	if (r == 0)
+		merge_small_logs(gc);
 	return r;
 }
 
@@ -97,10 +95,11 @@ int checkpoint_for_stop(struct collector *gc)
 	(void)pthread_mutex_lock(&gc->log->lock);
 	const bool has_logged = gc->log->segment != NULL;
 	(void)pthread_mutex_unlock(&gc->log->lock);
-	if (!has_logged || !has_changes(gc) || !may_write(gc) || index_is_remote(gc->index))
+	if (!has_logged || !checkpoint_has_changes(gc) || !checkpoint_is_possible(gc) ||
+	    index_is_remote(gc->index))
 		return 0;
 	int r = log_commit(gc->log, true, NULL, NULL); /* in case of a kill below */
 	if (r == 0 && gc->index->frozen)
 		r = checkpoint(gc, COMPACT_SMALL, NULL);
-	return r == 0 && has_changes(gc) ? checkpoint(gc, COMPACT_SMALL, NULL) : r;
+	return r == 0 && checkpoint_has_changes(gc) ? checkpoint(gc, COMPACT_SMALL, NULL) : r;
 }

@@ -1,13 +1,16 @@
 /*
- * The quota. Usage is the sum of four counters, none of which is stored:
+ * The quota. Usage is the sum of four counters:
  *
  *   file_table.growth   admitted, and not yet in one of the others
  *   gc.promised         holes that fallocate has granted
- *   log.allocated       the logged data of all inodes
+ *   log.allocated       the logged data of all inodes; the only one that is stored
  *   quota.atoms_*       the segments of atoms
  *
  * Bytes only move down this list, and enter a counter before they leave the previous one. Read in
  * this order, the sum is an upper bound. quota_retry() recounts before a refusal becomes final.
+ *
+ * Until the collector thread has counted a large tree of an earlier version, a generous estimate
+ * admits writes. Only a write that it would refuse waits for the count.
  */
 #include <errno.h>
 
@@ -20,12 +23,13 @@ bool quota_is_set(const struct collector *gc)
 	return atomic_load(&gc->quota.limit) > 0;
 }
 
-static uint64_t used(const struct collector *gc)
+/* ESTIMATE, unless NULL, stands in for log.allocated. */
+static uint64_t used(const struct collector *gc, const uint64_t *estimate)
 {
 	uint64_t sum = atomic_load(&gc->files->growth);
 
 	sum += atomic_load(&gc->promised);
-	sum += atomic_load(&gc->log->allocated);
+	sum += estimate ? *estimate : atomic_load(&gc->log->allocated);
 	sum += atomic_load(&gc->quota.atoms_base);
 	return sum + atomic_load(&gc->quota.atoms_appended);
 }
@@ -38,12 +42,19 @@ void quota_recount_atoms(struct collector *gc)
 	atomic_store(&gc->quota.atoms_base, census_others(gc) - appended);
 }
 
-static bool fits(const struct collector *gc, uint64_t size)
+/* Under quota.lock. */
+static bool fits(struct collector *gc, uint64_t size)
 {
 	const uint64_t limit = atomic_load(&gc->quota.limit);
 
-	return limit == 0 || (atomic_load(&gc->quota.counted) && allocated_is_known(gc->log) &&
-			      size <= size_minus(limit, used(gc)));
+	if (limit == 0 || !atomic_load(&gc->quota.counted))
+		return limit == 0;
+	if (allocated_is_known(gc->log)) {
+		gc->quota.provisional = 0;
+		return size <= size_minus(limit, used(gc, NULL));
+	}
+	return gc->quota.provisional > 0 &&
+	       size <= size_minus(limit, used(gc, &gc->quota.provisional));
 }
 
 int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode)
@@ -54,6 +65,8 @@ int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode)
 	const bool granted = mode == QUOTA_FORCE || fits(gc, size);
 	if (granted)
 		atomic_fetch_add(&gc->files->growth, size);
+	if (granted && gc->quota.provisional > 0)
+		gc->quota.provisional += size;
 	(void)pthread_mutex_unlock(&gc->quota.lock);
 	return granted ? 0 : -EDQUOT;
 }
@@ -90,10 +103,25 @@ static int refuse(struct collector *gc)
 	return -EDQUOT;
 }
 
-MUST_CHECK static int recount(struct collector *gc)
+static bool is_estimated(const struct collector *gc)
+{
+	return !allocated_is_known(gc->log) && gc_is_large(gc);
+}
+
+static void set_provisional(struct collector *gc)
+{
+	const uint64_t stored = census_stored(gc);
+	const struct totals totals = estimate_census(gc, stored).totals;
+
+	(void)pthread_mutex_lock(&gc->quota.lock);
+	gc->quota.provisional = size_max(stored, totals.allocated) + totals.files * PAGE_SIZE_;
+	(void)pthread_mutex_unlock(&gc->quota.lock);
+}
+
+MUST_CHECK static int recount(struct collector *gc, bool exactly)
 {
 	waiting_begin();
-	int r = allocated_count(gc->log);
+	int r = exactly ? allocated_count(gc->log) : 0;
 	if (r != -EINTR)
 		report_failure(
 			gc->log, r, "cannot count the usage for the quota",
@@ -105,6 +133,8 @@ MUST_CHECK static int recount(struct collector *gc)
 	if (atomic_load(&gc->promised) > 0)
 		promises_recount(gc, false);
 	quota_recount_atoms(gc);
+	if (!exactly)
+		set_provisional(gc);
 	atomic_store(&gc->quota.counted, true);
 	return waiting_is_abandoned() ? -EINTR : 0;
 }
@@ -113,8 +143,9 @@ bool quota_retry(struct collector *gc, bool *retried, int *result)
 {
 	if (*result != -EDQUOT)
 		return false;
-	*result = *retried ? refuse(gc) : recount(gc);
-	*retried = true;
+	const bool exactly = !is_estimated(gc) || atomic_load(&gc->quota.counted);
+	*result = *retried ? refuse(gc) : recount(gc, exactly);
+	*retried |= exactly;
 	return *result == 0;
 }
 
@@ -161,20 +192,25 @@ int quota_get(struct collector *gc, struct tree_quota *ret)
 
 	if (limit == 0)
 		return -ENODATA;
-	if (gc->log->read_only) { /* replay keeps no counters */
+	if (gc->log->read_only) { /* replay keeps only the totals */
 		int r = usage_allocated(gc, &files);
 		if (r == 0)
 			*ret = (struct tree_quota){.limit = limit,
 						   .used = files + census_others(gc)};
 		return r;
 	}
+	quota_recount_atoms(gc);
+	if (is_estimated(gc)) {
+		files = estimate_census(gc, UINT64_MAX).totals.allocated;
+		*ret = (struct tree_quota){.limit = limit, .used = used(gc, &files)};
+		return 0;
+	}
 	if (!allocated_is_known(gc->log) && index_is_remote(gc->index))
 		return -EREMOTE;
 	int r = allocated_count(gc->log);
 	if (r < 0)
 		return r;
-	quota_recount_atoms(gc);
-	*ret = (struct tree_quota){.limit = limit, .used = used(gc)};
+	*ret = (struct tree_quota){.limit = limit, .used = used(gc, NULL)};
 	return 0;
 }
 
@@ -184,12 +220,18 @@ int quota_check(struct collector *gc, uint64_t size)
 	bool retried = false;
 	int r;
 
+	/* A guess must refuse nothing. The leader checks each write again. */
+	if (gc->log->read_only && !allocated_is_known(gc->log) &&
+	    estimate_metadata(gc->index).runs >= gc->large_size)
+		return 0;
 	if (gc->log->read_only)
 		return quota_get(gc, &quota) == 0 && size > size_minus(quota.limit, quota.used)
 			       ? refuse(gc)
 			       : 0;
-	do
+	do {
+		(void)pthread_mutex_lock(&gc->quota.lock);
 		r = fits(gc, size) ? 0 : -EDQUOT;
-	while (quota_retry(gc, &retried, &r));
+		(void)pthread_mutex_unlock(&gc->quota.lock);
+	} while (quota_retry(gc, &retried, &r));
 	return r;
 }

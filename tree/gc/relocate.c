@@ -23,7 +23,7 @@ struct relocation {
 	uint64_t *copies;      /* for each span: the pointer of its copy, which it pins, or 0 */
 	uint64_t paced;        /* gc.copied at the last wait for the upload */
 	uint64_t block;        /* pointer of the block in which the last copy ends */
-	int result;
+	uint64_t items;        /* scanned */
 };
 
 /* A span that has been read. */
@@ -35,21 +35,23 @@ struct piece {
 
 /* ---- Copying --------------------------------------------------------------------------------- */
 
-static bool note_extents(void *arg, const struct item *item)
+static int note_extents(void *arg, const struct item *item, bool present)
 {
 	struct relocation *relocation = arg;
 	struct extent_map map;
 	const unsigned count = item_map(item, &map) ? map.count : 0;
+	int r = ++relocation->items % PAUSE_ITEMS == 0 ? gc_keep_up(relocation->gc) : 0;
 
-	for (unsigned i = 0; relocation->result == 0 && i < count; i++) {
+	(void)present;
+	for (unsigned i = 0; r == 0 && i < count; i++) {
 		const struct extent *extent = &map.extents[i];
 		const struct tree_segment *segment =
 			segment_by_number(relocation->gc->index, pointer_segment(extent->pointer));
 		if (segment && segment->victim)
-			relocation->result = span_set_add(&relocation->spans, extent->pointer,
-							  extent_stored(extent));
+			r = span_set_add(&relocation->spans, extent->pointer,
+					 extent_stored(extent));
 	}
-	return relocation->result == 0;
+	return r;
 }
 
 /* Writes as many of the COUNT PIECES as fit in one frame. Returns their number, or an error. */
@@ -150,11 +152,15 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 	struct piece *pieces = calloc((size_t)size_min(count, WINDOW_SPANS), sizeof(*pieces));
 	relocation->copies = calloc(count, sizeof(*relocation->copies));
 	int r = window && pieces && relocation->copies ? 0 : -ENOMEM;
-	for (size_t next = 0; r == 0 && next < count;)
+	for (size_t next = 0; r == 0 && next < count;) {
 		r = copy_window(relocation, &next, window, pieces);
+		if (r == 0 && next < count)
+			r = gc_keep_up(relocation->gc);
+	}
 	free(pieces);
 	free(window);
-	return r;
+	/* At a stop, the step ends with what it has, so that short mounts make progress too. */
+	return r == -ECANCELED && gc_is_interrupted(relocation->gc) ? 0 : r;
 }
 
 int relocation_new(struct collector *gc, struct relocation **ret)
@@ -167,7 +173,6 @@ int relocation_new(struct collector *gc, struct relocation **ret)
 	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
 	int r = index_retained(gc->index, note_extents, relocation);
-	r = r < 0 ? r : relocation->result;
 	return r < 0 ? r : copy_spans(relocation);
 }
 

@@ -131,8 +131,9 @@ MUST_CHECK int index_range(struct tree_index *index, struct key from, struct key
 MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
 /* Scans all items from those of OBJECT on, including what deleted inodes have left. */
 MUST_CHECK int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg);
-/* Scans every version that the present or a snapshot sees. */
-MUST_CHECK int index_retained(struct tree_index *index, item_fn *fn, void *arg);
+/* Scans every version that the PRESENT or a snapshot sees, until FN returns an error. */
+typedef int retained_fn(void *arg, const struct item *item, bool present);
+MUST_CHECK int index_retained(struct tree_index *index, retained_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */
 MUST_CHECK int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
 /* Like index_inode(), given the results R and ITEM of a lookup. */

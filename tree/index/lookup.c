@@ -239,6 +239,8 @@ MUST_CHECK static int scan(struct tree_index *index, struct batch batch, item_fn
 		run_set_put(batch.set);
 		if (key_compare(next, batch.from) != 0) /* a long scan outlives many runs */
 			tries = 0;
+		if (key_compare(next, batch.from) > 0) /* a long scan outlasts many compactions */
+			tries = 0;
 		if (r == 0)
 			next = key_after(batch.to);
 		/* Compaction has removed a run. Resume at the next key. */
@@ -314,7 +316,7 @@ int index_select(struct tree_index *index, const struct selection *selection, ve
 
 struct retained {
 	struct filter filter;
-	item_fn *fn;
+	retained_fn *fn;
 	void *arg;
 };
 
@@ -323,11 +325,12 @@ static int visit_if_retained(void *arg, const struct version *version)
 	struct retained *retained = arg;
 	bool unused;
 
-	return filter_keeps(&retained->filter, version, &unused) &&
-	       !retained->fn(retained->arg, &version->item);
+	if (!filter_keeps(&retained->filter, version, &unused))
+		return 0;
+	return retained->fn(retained->arg, &version->item, retained->filter.viewer == 0);
 }
 
-int index_retained(struct tree_index *index, item_fn *fn, void *arg)
+int index_retained(struct tree_index *index, retained_fn *fn, void *arg)
 {
 	struct retained retained = {.fn = fn, .arg = arg};
 

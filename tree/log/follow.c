@@ -65,6 +65,8 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	index_swap(log->index, fresh->index);
 	log->uuid = fresh->uuid;
 	log->seq = fresh->seq;
+	log_set_totals(log, log_totals(fresh));
+	log_set_census(log, log_census(fresh));
 	log->inode_last = fresh->inode_last;
 	log->previous = fresh->previous;
 	log->previous_end = fresh->previous_end;

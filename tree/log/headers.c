@@ -138,7 +138,8 @@ struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid
 bool header_is_last(struct tree_log *log, const struct log_header *header)
 {
 	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE +
-			      (uint64_t)header->run_count * RUN_HANDLE_SIZE;
+			      (uint64_t)header->run_count * RUN_HANDLE_SIZE +
+			      (header->has_usage ? LOG_USAGE_SIZE : 0);
 	struct engine_segment_info info = {.uuid = header->uuid};
 	struct engine_segment *segment;
 	struct log_header unused;

@@ -24,7 +24,9 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	log->options = options;
 	log->inode_last = TREE_TOP;
 	log->adopted.max = SIZE_MAX;
+	log_set_totals(log, (struct totals){0});
 	(void)pthread_mutex_init(&log->lock, NULL);
+	(void)pthread_mutex_init(&log->census_lock, NULL);
 	(void)pthread_mutex_init(&log->data_lock, NULL);
 	(void)pthread_mutex_init(&log->follow_lock, NULL);
 	candidates_init(&log->candidates);
@@ -51,6 +53,7 @@ void log_free(struct tree_log *log)
 	engine_point_release(log->shown);
 	huge_buffers_free(atomic_load(&log->span_buffers));
 	(void)pthread_mutex_destroy(&log->lock);
+	(void)pthread_mutex_destroy(&log->census_lock);
 	(void)pthread_mutex_destroy(&log->data_lock);
 	(void)pthread_mutex_destroy(&log->follow_lock);
 	(void)pthread_rwlock_destroy(&log->apply_lock);
@@ -94,6 +97,18 @@ uint64_t log_segment_max(const struct tree_log *log)
 	return data_segment_max(total);
 }
 
+/* The totals are ahead of the log while adopted transactions wait. TXN, if any, comes next. */
+static struct totals totals_to_log(const struct tree_log *log, const struct transaction *txn)
+{
+	struct totals totals = log->adopted_count > 0 ? TOTALS_UNKNOWN : log_totals(log);
+
+	if (txn && totals_are_known(totals)) {
+		totals.files += (uint64_t)txn->files_added;
+		totals.allocated += txn->allocated;
+	}
+	return totals;
+}
+
 /* Starts a segment. Requires log.lock, which also keeps the run set stable. */
 MUST_CHECK static int log_begin(struct tree_log *log)
 {
@@ -117,6 +132,9 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 		.garbage = atomic_load(&log->garbage),
 		.number = segment->number,
 		.run_count = (uint16_t)log->index->run_set->count,
+		.has_usage = true,
+		.totals = totals_to_log(log, NULL),
+		.census = log_census(log),
 	};
 	if (uuid_is_zero(&header.replay.segment))
 		header.replay.segment = segment->uuid;
@@ -151,26 +169,29 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header)
 
 MUST_CHECK static int append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
 {
-	uint8_t header[TXN_HEADER_SIZE] = {0};
+	uint8_t header[TXN_HEADER_SIZE] = {0}, totals[TOTALS_SIZE];
+	const size_t data_size = txn->data.size + sizeof(totals);
 
 	int r = log->segment ? 0 : log_begin(log);
 	if (r < 0)
 		return r;
 	store_le64(header, txn->seq);
-	store_le32(header + 8, (uint32_t)txn->data.size);
+	store_le32(header + 8, (uint32_t)data_size);
 	store_le32(header + 12, pages_of(txn->freed));
+	totals_store(totals_to_log(log, txn), totals);
 	const struct iovec iov[] = {
 		{.iov_base = header, .iov_len = sizeof(header)},
 		{.iov_base = txn->data.data, .iov_len = txn->data.size},
+		{.iov_base = totals, .iov_len = sizeof(totals)},
 		{.iov_base = txn->items.data, .iov_len = txn->items.size},
 	};
 	engine_atom_fn *append_atom = txn->releases ? engine_reserve_atom : engine_segment_atom;
 	r = append_atom(log->engine, log->segment->engine, FORMAT_TRANSACTION, iov, ARRAY_SIZE(iov),
 			ret);
 	if (r == 0)
-		log_account(log, txn->data.size + txn->items.size, header);
+		log_account(log, data_size + txn->items.size, header);
 	if (r == 0)
-		log->end = *ret + ENGINE_FRAME_HEADER_SIZE + sizeof(header) + txn->data.size +
+		log->end = *ret + ENGINE_FRAME_HEADER_SIZE + sizeof(header) + data_size +
 			   txn->items.size;
 	return r;
 }

@@ -31,9 +31,10 @@ struct tree_log {
 	atomic_bool owned;
 	atomic_ullong replay_size; /* bytes that the next mount would replay */
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
-	atomic_llong files_added; /* inodes created minus inodes deleted, since the open */
-	/* The allocated bytes of the inodes below ALLOCATED_END. Both change under LOCK. */
-	atomic_ullong allocated, allocated_end;
+	/* The totals of the inodes below ALLOCATED_END. All change under LOCK, or by replay. */
+	atomic_ullong files, allocated, allocated_end;
+	pthread_mutex_t census_lock; /* protects CENSUS; a leaf */
+	struct census_record census;
 	_Atomic(struct huge_buffers *)
 		span_buffers; /* made on demand, for long reads of data segments */
 	struct candidates candidates;
@@ -79,6 +80,7 @@ enum {
 	TXN_ITEMS_MAX = 2048,
 	TXN_SIZE_MAX = (1 << 20) - 4096, /* the engine appends a frame of this size atomically */
 	TXN_HEADER_SIZE = 16,
+	TXN_BODY_MAX = TXN_SIZE_MAX - TXN_HEADER_SIZE - TOTALS_SIZE, /* its data and items */
 };
 
 struct transaction {
@@ -161,13 +163,21 @@ bool log_is_inherited(struct tree_log *log);
 void log_mark_resident(struct tree_log *log); /* tells the engine what it must not evict */
 bool log_is_remote(struct tree_log *log);     /* a replayed segment is not all on the local disk */
 
-/* ---- The allocated bytes (allocated.c) ------------------------------------------------------- */
+/* ---- The usage (allocated.c) ----------------------------------------------------------------- */
 
 bool allocated_is_known(const struct tree_log *log); /* log.allocated covers all inodes */
 /* No lock held: scans the inodes that it does not cover yet. May wait for the remote. */
 MUST_CHECK int allocated_count(struct tree_log *log);
+MUST_CHECK int allocated_count_some(struct tree_log *log); /* one short step of that */
 /* Under log.lock: the index has changed in a way that no transaction has accounted for. */
 void allocated_forget(struct tree_log *log);
+struct totals log_totals(const struct tree_log *log);            /* may be TOTALS_UNKNOWN */
+void log_set_totals(struct tree_log *log, struct totals totals); /* under log.lock, or by replay */
+struct census_record log_census(struct tree_log *log);
+void log_set_census(struct tree_log *log, struct census_record census); /* for the next header */
+/* For replay: takes the usage from HEADER, or from the embedded DATA of one of its transactions. */
+void log_usage_from_header(struct tree_log *log, const struct log_header *header);
+void log_usage_from_data(struct tree_log *log, const struct log_header *header, struct slice data);
 
 /* ---- Data segments (data.c) ------------------------------------------------------------------ */
 

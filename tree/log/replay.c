@@ -304,6 +304,7 @@ MUST_CHECK static int replay_transaction(struct reader *reader, const struct log
 		return reterr_set(err, r, "the transaction at byte %" PRIu64 " cannot be read",
 				  reader->at);
 	log->seq = seq;
+	log_usage_from_data(log, header, data);
 	return 1;
 }
 
@@ -412,6 +413,8 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 				       "it continues after transaction %" PRIu64
 				       ", but transaction %" PRIu64 " was the last",
 				       header->seq, log->seq);
+		if (r == 0 && from == 0)
+			log_usage_from_header(log, header);
 		if (r == 0)
 			r = replay_segment(log, header, from,
 					   next ? next->previous_end : UINT64_MAX, &end, &why);
@@ -482,6 +485,7 @@ int replay_begin(struct tree_log *log, const struct log_header *newest, const st
 	if (newest->replay.offset == 0)
 		log->replay.seq = first->seq;
 	log->seq = log->replay.seq;
+	log_usage_from_header(log, newest);
 	/* Without a checkpoint the amount of garbage is unknown, so force a collection. */
 	atomic_store(&log->garbage, newest->replay.offset ? newest->garbage : INT64_MAX);
 	struct snapshot_scan scan = {.log = log};

@@ -33,8 +33,7 @@ int txn_begin(struct tree_log *log, struct transaction *ret)
 static int add_item(struct transaction *txn, const struct item *item)
 {
 	if (txn->count - txn->declarations == TXN_ITEMS_MAX ||
-	    txn->items.size + txn->data.size + item->value.size + ITEM_HEADER_SIZE >
-		    TXN_SIZE_MAX - TXN_HEADER_SIZE)
+	    txn->items.size + txn->data.size + item->value.size + ITEM_HEADER_SIZE > TXN_BODY_MAX)
 		return -EFBIG;
 	txn->count++;
 	return item_append(&txn->items, item);
@@ -149,7 +148,7 @@ int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode, u
 
 int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret)
 {
-	if (txn->items.size + txn->data.size + size > TXN_SIZE_MAX - TXN_HEADER_SIZE)
+	if (txn->items.size + txn->data.size + size > TXN_BODY_MAX)
 		return -EFBIG;
 	*ret = pointer_make(0, ENGINE_FRAME_HEADER_SIZE + TXN_HEADER_SIZE + txn->data.size);
 	return buf_append(&txn->data, data, size);
@@ -174,21 +173,21 @@ static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, ui
 	}
 }
 
-/* Large enough to make garbage collection due in any store. */
-#define SNAPSHOT_BYTES ((uint64_t)1 << 43)
-
 /* ITEM is an inode. R and BEFORE are the results of looking up its previous version. */
 static void account_allocated(struct transaction *txn, const struct item *item, int r,
 			      const struct item_copy *before)
 {
 	if (item->key.object >= atomic_load(&txn->log->allocated_end))
 		return;
+	if (key_is_file(item->key))
+		txn->files_added += !item->tombstone - (r != -ENOENT);
 	txn->allocated += item_allocated(item);
 	if (r == 0) {
 		txn->allocated -= inode_allocated(inode_stored(before->value));
 	} else if (r != -ENOENT) {
 		allocated_forget(txn->log);
 		txn->allocated = 0;
+		txn->files_added = 0;
 	}
 }
 
@@ -204,24 +203,19 @@ MUST_CHECK static int account(struct transaction *txn)
 	uint64_t bytes = 0;
 
 	while (rest.size > 0 && item_take(&rest, &item) == 0) {
-		/* Only a collection can find out how much a snapshot has pinned. */
-		if (item.tombstone && item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
-			bytes += SNAPSHOT_BYTES;
 		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE)
 			continue;
 		const int r = index_get(txn->log->index, item.key, &before);
 		if (r == FETCH_NEEDED)
 			return r;
 		account_allocated(txn, &item, r, &before);
-		if (key_is_file(item.key))
-			txn->files_added += !item.tombstone - (r != -ENOENT);
 		if (r < 0)
 			continue;
 		uint64_t had = inode_stored(before.value) + txn->added;
 		uint64_t has = item.tombstone ? 0 : inode_stored(item.value);
 		bytes += had > has ? had - has : 0;
 	}
-	txn->freed = bytes;
+	txn->freed += bytes;
 	txn->releases |= bytes > 0 && txn->data.size == 0;
 	return 0;
 }
@@ -284,7 +278,7 @@ static int log_and_apply(struct transaction *txn)
 	r = txn_apply(log, &txn->items, txn->seq, segment, offset);
 	invariant(r == 0);
 	log->seq = txn->seq;
-	atomic_fetch_add(&log->files_added, txn->files_added);
+	atomic_fetch_add(&log->files, (uint64_t)txn->files_added);
 	if (txn->allocated != 0)
 		atomic_fetch_add(&log->allocated, txn->allocated);
 	log->data_referenced = txn->data_referenced;

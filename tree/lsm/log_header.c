@@ -6,6 +6,52 @@
 
 static const char magic[8] = "PFTREE1";
 
+void totals_store(struct totals totals, uint8_t out[static TOTALS_SIZE])
+{
+	store_le64(out, totals.files);
+	store_le64(out + 8, totals.allocated);
+}
+
+struct totals totals_load(const uint8_t in[static TOTALS_SIZE])
+{
+	return (struct totals){.files = load_le64(in), .allocated = load_le64(in + 8)};
+}
+
+static size_t store_usage(const struct log_header *header, uint8_t *out)
+{
+	if (!header->has_usage || header->run_count > RUNS_MAX_WITH_USAGE)
+		return 0;
+	totals_store(header->totals, out);
+	store_le64(out + 16, header->census.time_s);
+	totals_store(header->census.totals, out + 24);
+	store_le64(out + 40, header->census.live);
+	store_le64(out + 48, header->census.metadata);
+	store_le64(out + 56, header->census.only_snapshots);
+	store_le64(out + 64, header->census.newest_snapshot);
+	store_le64(out + 72, header->census.freed);
+	store_le64(out + 80, header->census.declined);
+	return LOG_USAGE_SIZE;
+}
+
+static void parse_usage(struct slice in, struct log_header *ret)
+{
+	ret->totals = TOTALS_UNKNOWN;
+	ret->has_usage = in.size >= LOG_USAGE_SIZE;
+	if (!ret->has_usage)
+		return;
+	ret->totals = totals_load(in.data);
+	ret->census = (struct census_record){
+		.time_s = load_le64(in.data + 16),
+		.totals = totals_load(in.data + 24),
+		.live = load_le64(in.data + 40),
+		.metadata = load_le64(in.data + 48),
+		.only_snapshots = load_le64(in.data + 56),
+		.newest_snapshot = load_le64(in.data + 64),
+		.freed = load_le64(in.data + 72),
+		.declined = load_le64(in.data + 80),
+	};
+}
+
 size_t log_header_store(const struct log_header *header, uint8_t out[static LOG_HEADER_SIZE_MAX])
 {
 	uint8_t *at = out + LOG_HEADER_SIZE;
@@ -29,7 +75,7 @@ size_t log_header_store(const struct log_header *header, uint8_t out[static LOG_
 		store_le64(at + 16, header->runs[i].length);
 		store_le64(at + 24, header->runs[i].tail);
 	}
-	return (size_t)(at - out);
+	return (size_t)(at - out) + store_usage(header, at);
 }
 
 int log_header_parse(struct slice in, struct log_header *ret)
@@ -62,5 +108,6 @@ int log_header_parse(struct slice in, struct log_header *ret)
 		ret->runs[i].length = load_le64(run.data + 16);
 		ret->runs[i].tail = load_le64(run.data + 24);
 	}
+	parse_usage(in, ret);
 	return 0;
 }

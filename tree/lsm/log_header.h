@@ -25,6 +25,10 @@ enum {
 	LOG_HEADER_SIZE = 120, /* without its runs */
 	RUN_HANDLE_SIZE = 32,
 	LOG_HEADER_SIZE_MAX = LOG_HEADER_SIZE + RUNS_MAX * RUN_HANDLE_SIZE,
+	/* Earlier versions refuse a longer header, so the usage takes the room of three runs. */
+	RUNS_MAX_WITH_USAGE = RUNS_MAX - 3,
+	LOG_USAGE_SIZE = 88,
+	TOTALS_SIZE = 16,
 };
 
 struct engine_segment;
@@ -42,6 +46,31 @@ struct run_handle {
 	uint64_t tail; /* offset of the block index */
 };
 
+/* The inodes of the present, and their allocated bytes. */
+struct totals {
+	uint64_t files, allocated;
+};
+
+#define TOTALS_UNKNOWN ((struct totals){UINT64_MAX, UINT64_MAX})
+
+static inline bool totals_are_known(struct totals totals)
+{
+	return totals.files != UINT64_MAX;
+}
+
+void totals_store(struct totals totals, uint8_t out[static TOTALS_SIZE]);
+struct totals totals_load(const uint8_t in[static TOTALS_SIZE]);
+
+/* What the last census found. It guides estimates and the collector, and may be wrong. */
+struct census_record {
+	uint64_t time_s; /* 0: there was none */
+	struct totals totals;
+	uint64_t live, metadata, only_snapshots; /* LIVE includes the other two */
+	uint64_t newest_snapshot;                /* its number, or 0 */
+	uint64_t freed;                          /* the header's GARBAGE at that time */
+	uint64_t declined; /* garbage that the last idle collection could not or would not free */
+};
+
 struct log_header {
 	struct engine_segment *segment; /* this and UUID are not encoded */
 	struct uuid uuid;
@@ -54,6 +83,9 @@ struct log_header {
 	uint32_t number;
 	uint16_t run_count;
 	struct run_handle runs[RUNS_MAX]; /* the newest first */
+	bool has_usage;       /* the next two are stored, and each transaction has its totals */
+	struct totals totals; /* after transaction SEQ */
+	struct census_record census;
 };
 
 /* Returns the encoded size. */

@@ -623,7 +623,10 @@ static int check_snapshots(const struct model *model, struct tree *tree)
 
 static bool add_allocated(void *arg, const struct item *item)
 {
-	*(uint64_t *)arg += item_allocated(item);
+	struct totals *totals = arg;
+
+	totals->files += key_is_file(item->key);
+	totals->allocated += item_allocated(item);
 	return true;
 }
 
@@ -633,14 +636,15 @@ static void compare_quota(struct model *model)
 	struct tree *tree = model->tree;
 	struct tree_quota quota;
 	struct tree_dirty dirty;
-	uint64_t allocated = 0;
+	struct totals totals = {0};
 
 	tree_set_quota(tree, UINT64_MAX);
 	CHECK(model, tree_quota(tree, &quota) == 0);
 	atomic_store(&tree->gc->quota.counted,
 		     true); /* a recount would log what the model has not */
-	CHECK(model, index_all(tree->index, add_allocated, &allocated) == 0);
-	CHECK(model, atomic_load(&tree->log->allocated) == allocated);
+	CHECK(model, index_all(tree->index, add_allocated, &totals) == 0);
+	CHECK(model, atomic_load(&tree->log->allocated) == totals.allocated);
+	CHECK(model, atomic_load(&tree->log->files) == totals.files);
 	tree_dirty(tree, &dirty);
 	CHECK(model, dirty.files > 0 || atomic_load(&tree->files->growth) == 0);
 }

@@ -93,7 +93,7 @@ START_TEST(above_the_quota_only_growth_fails)
 {
 	tree_set_quota(tree, 0);
 	const uint64_t file = make("a", LIMIT);
-	ck_assert(!allocated_is_known(tree->log));
+	allocated_forget(tree->log); /* as in the log of an earlier version */
 	tree_set_quota(tree, MIB);
 	REFUSED(put(file, LIMIT, 1));
 	REFUSED(put_atom(10));

@@ -1,0 +1,350 @@
+/* When a large tree is scanned or rewritten, and how close the estimates are in between. */
+#include <check.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "engine/disk.h"
+#include "tree/core.h"
+#include "tree/gc/claims.h"
+#include "tree/gc/tally.h"
+
+#define OK(call) ck_assert_int_eq(call, 0)
+#define NEAR(value, wanted, percent)                                                               \
+	ck_assert_double_eq_tol((double)(value), (double)(wanted),                                 \
+				(double)(wanted) * (percent) / 100)
+
+/* The empty files make runs of 700 KiB, which count as large here. */
+enum { MIB = 1 << 20, SIZE = 16 * MIB, FILES = 2500, LARGE_SIZE = 256 << 10 };
+
+static struct disk *disk;
+static struct engine *engine;
+static struct tree *tree;
+static uint64_t big;
+static struct uuid first_run;
+
+static struct tree *open_tree(bool follows)
+{
+	const struct tree_options options = {
+		.no_flusher = true, .follows = follows, .garbage_min = MIB, .data_size = SIZE / 4};
+	struct tree *opened;
+
+	OK(tree_open(engine, &options, NULL, &opened));
+	opened->gc->large_size = LARGE_SIZE;
+	return opened;
+}
+
+/* Writes no checkpoint, like a crash. */
+static void remount(void)
+{
+	OK(tree_close(tree, NULL));
+	tree = open_tree(false);
+}
+
+static const char *name_of(int number)
+{
+	static char name[16];
+
+	(void)snprintf(name, sizeof(name), "%d", number);
+	return name;
+}
+
+static uint64_t make(const char *name)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
+	struct tree_attr attr;
+
+	OK(tree_make(tree, &wanted, &attr));
+	return attr.inode;
+}
+
+static int put(uint64_t inode, uint64_t size)
+{
+	static const uint8_t data[MIB] = {1};
+	int r = 0;
+
+	for (uint64_t at = 0; r == 0 && at < size; at += MIB)
+		r = tree_write(tree, inode, data, (size_t)size_min(size, MIB), at, 0);
+	OK(tree_flush(tree));
+	return r;
+}
+
+static void setup(void)
+{
+	OK(disk_memory_new((uint64_t)1 << 30, &disk));
+	OK(engine_format(disk, NULL, NULL));
+	OK(engine_open(disk, NULL, NULL, &engine));
+	tree = open_tree(false);
+	big = make("big");
+	OK(put(big, SIZE));
+	for (int i = 1; i < FILES; i++)
+		(void)make(name_of(i));
+	OK(tree_collect(tree, true));
+	first_run = tree->index->run_set->runs[0]->name.uuid;
+	remount();
+}
+
+static void teardown(void)
+{
+	OK(tree_close(tree, NULL));
+	OK(engine_close(engine, NULL));
+	disk_free(disk);
+}
+
+static struct tree_usage usage_of(struct tree *of)
+{
+	const uint64_t censuses = atomic_load(&of->gc->censuses);
+	struct tree_usage usage;
+
+	OK(tree_usage(of, &usage));
+	ck_assert_uint_eq(atomic_load(&of->gc->censuses), censuses);
+	return usage;
+}
+
+/* What the collector thread does, after any pause. Returns the censuses that it took. */
+static uint64_t background(void)
+{
+	const uint64_t censuses = atomic_load(&tree->gc->censuses);
+
+	tree->gc->usage.next_ms = 0;
+	if (gc_is_due(tree->gc))
+		OK(gc_run(tree->gc, false));
+	ck_assert_int_ge(gc_run_census(tree->gc), 0);
+	OK(gc_run_idle(tree->gc));
+	return atomic_load(&tree->gc->censuses) - censuses;
+}
+
+static bool is_rewritten(void)
+{
+	return !run_set_has(tree->index->run_set, &first_run);
+}
+
+static void snapshot(const char *name)
+{
+	struct tree_snapshot made;
+
+	OK(tree_snapshot_make(tree, name, &made));
+}
+
+START_TEST(mounts_and_followers_know_the_usage_without_a_scan)
+{
+	struct tree *follower = open_tree(true);
+	struct tree_quota quota;
+
+	ck_assert_uint_eq(background(), 0);
+	OK(put(make("new"), SIZE / 2));
+	remount();
+	OK(tree_follow(follower, NULL));
+	for (int i = 0; i < 2; i++) {
+		struct tree *of = i ? follower : tree;
+		ck_assert(allocated_is_known(of->log));
+		ck_assert_uint_eq(usage_of(of).files, FILES + 1);
+		NEAR(usage_of(of).live, SIZE + SIZE / 2, 4);
+		tree_set_quota(of, UINT64_MAX);
+		OK(tree_quota(of, &quota));
+		ck_assert_uint_eq(quota.used, SIZE + SIZE / 2);
+	}
+	OK(tree_close(follower, NULL));
+}
+END_TEST
+
+static void forget_usage(void)
+{
+	allocated_forget(tree->log);
+	log_set_census(tree->log, (struct census_record){0});
+}
+
+START_TEST(the_tree_of_an_earlier_version_is_estimated_and_counted_once)
+{
+	forget_usage();
+	NEAR(usage_of(tree).files, FILES, 5);
+	NEAR(usage_of(tree).live, SIZE, 6);
+	ck_assert_uint_eq(background(), 1);
+	remount();
+	ck_assert_uint_eq(background(), 0);
+	ck_assert_uint_eq(usage_of(tree).files, FILES);
+}
+END_TEST
+
+START_TEST(only_a_write_near_the_quota_waits_for_that_count)
+{
+	forget_usage();
+	tree_set_quota(tree, (uint64_t)2 * SIZE);
+	const uint64_t inode = make("new");
+	OK(put(inode, MIB));
+	ck_assert(!allocated_is_known(tree->log));
+	OK(put(inode, SIZE));
+	ck_assert_int_eq(put(make("more"), 1), -EDQUOT);
+}
+END_TEST
+
+/* The second case is too small to skip the census, and too large to rewrite for nothing. */
+START_TEST(snapshots_that_hold_little_expire_without_a_rewrite)
+{
+	tree->gc->large_size = _i ? MIB : LARGE_SIZE;
+	for (int hour = 0; hour < 5; hour++) {
+		snapshot("hourly");
+		OK(put(big, 1));
+		OK(tree_snapshot_remove(tree, "hourly"));
+		ck_assert_int_eq(background() > 0, _i);
+		ck_assert(!is_rewritten());
+	}
+}
+END_TEST
+
+/* Among many others, it is found only by age. */
+START_TEST(a_snapshot_that_holds_much_is_reclaimed_after_a_remount)
+{
+	snapshot("old");
+	OK(tree_unlink(tree, TREE_TOP, "big"));
+	for (int i = 0; i < (_i ? 100 : 1); i++)
+		snapshot(name_of(i));
+	(void)background();
+	ck_assert(!is_rewritten());
+	NEAR(usage_of(tree).only_snapshots, SIZE, 1);
+	OK(tree_snapshot_remove(tree, "old"));
+	remount();
+	if (_i)
+		tree->log->census.time_s -= 3600;
+	(void)background();
+	ck_assert_uint_lt(census_stored(tree->gc), SIZE / 8);
+	remount();
+	ck_assert_uint_eq(background(), 0);
+}
+END_TEST
+
+START_TEST(an_idle_tree_relocates_what_pays)
+{
+	const struct tree_attr attr = {.size = SIZE / 16 * 10};
+	struct tree_attr unused;
+
+	OK(tree_set(tree, big, TREE_SET_SIZE, &attr, &unused));
+	remount();
+	OK(gc_run_idle(tree->gc));
+	ck_assert_uint_gt(atomic_load(&tree->gc->copied), 0);
+	ck_assert_uint_lt(census_stored(tree->gc), attr.size + MIB);
+}
+END_TEST
+
+START_TEST(a_census_writes_due_checkpoints_and_ends_at_a_stop)
+{
+	struct tree_estimate estimate;
+
+	OK(put(big, 1));
+	tree->gc->checkpoint_due_ms = 1;
+	OK(tree_estimate(tree, false, &estimate));
+	ck_assert(!checkpoint_has_changes(tree->gc));
+	NEAR(estimate.live, SIZE, 6);
+	OK(tree_unlink(tree, TREE_TOP, "big"));
+	atomic_store(&tree->gc->stop_wanted, true);
+	ck_assert_int_eq(gc_run(tree->gc, false), -ECANCELED);
+	remount();
+	ck_assert(gc_is_due(tree->gc));
+}
+END_TEST
+
+static bool listing_skips(void)
+{
+	atomic_store(&tree->index->skipped, 0);
+	OK(index_each(tree->index, key_of(ITEM_NAME, TREE_TOP, 0), NULL, NULL));
+	return atomic_load(&tree->index->skipped) > 0;
+}
+
+START_TEST(young_tombstones_go_without_a_rewrite)
+{
+	struct tree_attr attr;
+
+	for (int i = FILES; i < FILES + TOMBSTONES_MANY; i++) {
+		(void)make(name_of(i));
+		OK(tree_unlink(tree, TREE_TOP, name_of(i)));
+	}
+	OK(tree_unlink(tree, TREE_TOP, "big"));
+	ck_assert(listing_skips());
+	OK(checkpoint_purge(tree->gc));
+	ck_assert(!listing_skips() && !is_rewritten());
+	ck_assert_int_eq(tree_lookup(tree, TREE_TOP, "big", &attr), -ENOENT);
+	for (int i = 1; i <= TOMBSTONES_MANY; i++)
+		OK(tree_unlink(tree, TREE_TOP, name_of(i)));
+	for (int i = 0; i < 2; i++)
+		OK(checkpoint_purge(tree->gc));
+	ck_assert(!listing_skips());
+}
+END_TEST
+
+enum { PAGES = 1 << 18 }; /* of a full segment */
+
+/* Visits each page of segment 1 once, out of order. */
+static struct extent scattered(uint64_t i)
+{
+	return (struct extent){.pointer = pointer_make(1, i * 40503 % PAGES * PAGE_SIZE_),
+			       .pages = 1};
+}
+
+/* The present has every fourth page, as _i + 1 clones; a snapshot has every second. */
+START_TEST(a_tally_in_ten_terabytes_is_close)
+{
+	struct tallies tallies;
+	int r = 0;
+
+	tallies_init(&tallies, (uint64_t)10 << 40);
+	struct tally *tally = tally_of(&tallies, 1);
+	for (uint64_t i = 0; i < PAGES; i += 2) {
+		const struct extent extent = scattered(i);
+		for (int clone = 0; i % 4 == 0 && clone <= _i; clone++)
+			r |= tally_add(&tallies, tally, &extent, true);
+		r |= tally_add(&tallies, tally, &extent, false);
+	}
+	OK(r);
+	tallies_finish(&tallies);
+	NEAR(tally->present, 256 * MIB, _i ? 8 : 1e-9);
+	NEAR(tally->live, 512 * MIB, 5);
+	ck_assert_uint_le(tally->capacity * sizeof(*tally->samples), 2048);
+	tallies_done(&tallies);
+}
+END_TEST
+
+START_TEST(claims_that_do_not_fit_are_sampled)
+{
+	uint64_t exclusive[3] = {0};
+	struct claims *claims;
+
+	int r = claims_new(3, 1 << 14, &claims);
+	r |= claims_add(claims, &(struct extent){.pointer = pointer_make(2, 0), .pages = 1}, 2);
+	for (uint64_t i = 0; i < (uint64_t)2 * PAGES; i += i < PAGES ? 1 : 4) {
+		const struct extent extent = scattered(i);
+		r |= claims_add(claims, &extent, i < PAGES ? 1 : CLAIM_SHARED);
+	}
+	OK(r);
+	claims_sum(claims, exclusive);
+	NEAR(exclusive[1], 768 * MIB, 1);
+	ck_assert_uint_eq(exclusive[2], PAGE_SIZE_);
+	claims_free(claims);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("tree");
+	TCase *large = tcase_create("large"), *samples = tcase_create("samples");
+	tcase_set_timeout(large, 120);
+	tcase_add_checked_fixture(large, setup, teardown);
+	tcase_add_test(large, mounts_and_followers_know_the_usage_without_a_scan);
+	tcase_add_test(large, the_tree_of_an_earlier_version_is_estimated_and_counted_once);
+	tcase_add_test(large, only_a_write_near_the_quota_waits_for_that_count);
+	tcase_add_loop_test(large, snapshots_that_hold_little_expire_without_a_rewrite, 0, 2);
+	tcase_add_loop_test(large, a_snapshot_that_holds_much_is_reclaimed_after_a_remount, 0, 2);
+	tcase_add_test(large, an_idle_tree_relocates_what_pays);
+	tcase_add_test(large, a_census_writes_due_checkpoints_and_ends_at_a_stop);
+	tcase_add_test(large, young_tombstones_go_without_a_rewrite);
+	suite_add_tcase(suite, large);
+	tcase_set_timeout(samples, 120);
+	tcase_add_loop_test(samples, a_tally_in_ten_terabytes_is_close, 0, 2);
+	tcase_add_test(samples, claims_that_do_not_fit_are_sampled);
+	suite_add_tcase(suite, samples);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
