@@ -8,6 +8,7 @@
 
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
+#include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/attach/replica.h"
@@ -53,6 +54,7 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
 					  &engine_options, err);
 	if (r == 0 && store->cloud) {
+		engine_shed_evicted(store->engine);
 		notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 		r = store_cloud_start(store->cloud, store->engine, engine_options.take_over,
 				      options->take_back, err);

@@ -19,4 +19,17 @@ enum {
  */
 MUST_CHECK int engine_renumber(struct disk *disk, struct reterr *err);
 
+/*
+ * From now on, removed segments lose their memory. A handle stays safe to use, and keeps its number.
+ * But 256 removals later its UUID and the rest of its engine_segment_info may turn to zeros.
+ */
+void engine_free_removed(struct engine *e);
+
+/*
+ * From now on, the oldest wholly evicted segments of the tree lose their local checksums, and count
+ * as inherited. Call it right after engine_open(), and never for the store of a cluster member, where
+ * any segment may have to grow again.
+ */
+void engine_shed_evicted(struct engine *e);
+
 #endif

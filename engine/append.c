@@ -28,7 +28,7 @@ static int adopt_new_part(struct engine_segment *segment, struct wal *wal)
 		segment_set_wal(segment, wal);
 		segment_enter(segment, SEGMENT_OPEN);
 		segment->epoch_raised = true;
-		(void)pthread_cond_broadcast(&segment->changed); /* eviction waits for this */
+		segment_wake(segment); /* eviction waits for this */
 	}
 	segment_unlock(segment);
 	if (r < 0)
@@ -45,7 +45,7 @@ static uint64_t newest_root_seq(struct engine *e)
 
 int segment_prepare_part(struct engine_segment *segment, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	/* Only the owner of APPENDING changes REGISTERED. */
 	int r = segment->registered ? 0 : segment_clear_predecessors(segment, err);
@@ -70,7 +70,7 @@ int segment_prepare_part(struct engine_segment *segment, struct reterr *err)
 /* Owns APPENDING, no lock held: begins a new part at the segment's end. */
 static int begin_part(struct engine_segment *segment, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct wal *wal;
 	uint8_t *head;
 
@@ -127,7 +127,7 @@ static void drop_empty_part(struct engine_segment *segment)
 	segment_unlock(segment);
 	part_path(PART_DATA, &segment->uuid, part->start, path);
 	/* If this fails, the next part or recovery removes the file. */
-	(void)!disk_unlink(segment->engine->disk, path);
+	(void)!disk_unlink(segment_engine(segment)->disk, path);
 	part_unref(part);
 	segment_lock(segment);
 }
@@ -148,7 +148,7 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 	wal_shrink(wal);
 	if (part->start == part->end)
 		drop_empty_part(segment);
-	(void)pthread_cond_broadcast(&segment->changed);
+	segment_wake(segment);
 	return 0;
 }
 
@@ -162,7 +162,7 @@ static uint64_t frees_so_far(const struct engine *e)
 /* Segment locked, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */
 static int ensure_space_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct wal *wal = segment->wal;
 	int r;
 
@@ -230,8 +230,8 @@ static int relieve_full_disk(struct engine_segment *segment, uint64_t frees, str
 {
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
-	const bool freed = limit_reclaim_pinned(segment->engine, frees) ||
-			   engine_await_disk(segment->engine);
+	const bool freed = limit_reclaim_pinned(segment_engine(segment), frees) ||
+			   engine_await_disk(segment_engine(segment));
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	if (freed && err)
@@ -246,7 +246,7 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 
 	segment_take(segment, SEGMENT_GROWING);
 	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size)) {
-		const uint64_t frees = frees_so_far(segment->engine);
+		const uint64_t frees = frees_so_far(segment_engine(segment));
 		r = segment_is_removed(segment) ? -ENOENT : ensure_space_step(segment, size, err);
 		if (r == -ENOSPC)
 			r = relieve_full_disk(segment, frees, err);
@@ -278,7 +278,7 @@ enum wanted { WANT_WRITER = 1, WANT_FLUSHER = 2 };
 /* Segment locked: updates lengths and times after an append. Returns the background threads to wake. */
 static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct wal *wal = segment->wal;
 	uint64_t pending = wal->accepted - wal->durable;
 
@@ -323,13 +323,14 @@ static void accept_bytes(struct engine_segment *segment, const void *data, size_
 /* Segment locked: 0 if clients may append. */
 static int check_takes_bytes(const struct engine_segment *segment, struct reterr *err)
 {
-	const struct engine *e = segment->engine;
+	const struct engine *e = segment_engine(segment);
 
 	if (segment->state == SEGMENT_DAMAGED)
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
 	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
 		return reterr_set(err, -EROFS, "the segment is complete and immutable");
-	if (e->options.member == ENGINE_WRITER && segment->number <= e->opened.number_last)
+	if (e->options.member == ENGINE_WRITER &&
+	    engine_segment_number(segment) <= e->opened.number_last)
 		return reterr_set(
 			err, -EROFS,
 			"the segment predates a change or restart of the cluster's leader, and accepts no appends: open a new segment");
@@ -461,7 +462,7 @@ int segment_append_owned(struct engine_segment *segment, const void *data, size_
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	if (r == 0)
-		wake_after(segment->engine, size, wanted);
+		wake_after(segment_engine(segment), size, wanted);
 	return r;
 }
 
@@ -510,7 +511,7 @@ static int current_segment(struct engine *e, enum engine_class class, struct eng
 /* Segment locked: whether a frame of SIZE bytes still fits into SEGMENT. */
 static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
-	uint64_t max = segment->engine->options.segment_size_max;
+	uint64_t max = segment_engine(segment)->options.segment_size_max;
 
 	if (segment->full || segment->open_part == OPEN_PART_FAILED || segment_is_removed(segment))
 		return false;
@@ -661,7 +662,7 @@ void engine_segment_end(struct engine *e, struct engine_segment *segment)
 static int append_pieces(struct engine_segment *segment, uint8_t format, uint64_t size,
 			 engine_source_fn *read, void *arg)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 	uint8_t *piece = malloc(POOL_CHUNK_SIZE);
 	unsigned wanted = 0;

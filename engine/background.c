@@ -6,7 +6,7 @@
  *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
  *            commits, so that writes overlap flushes
  *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes; copies
- *            the newest root
+ *            the newest root; sheds evicted segments
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -168,7 +168,7 @@ static bool zero_slice(struct engine_segment *segment)
 	int r = wal_zero_write(wal, offset, size, table);
 	segment_lock(segment);
 	wal_zero_done(wal, offset, size, table, r);
-	(void)pthread_cond_broadcast(&segment->changed);
+	segment_wake(segment);
 	segment_unlock(segment);
 	part_unref(part);
 	return r == 0;
@@ -215,7 +215,8 @@ static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 	}
 	uint64_t since = wal->seen_ms > segment->writers_gone_ms ? wal->seen_ms
 								 : segment->writers_gone_ms;
-	return segment->writers == 0 && now_ms - since >= segment->engine->options.idle_seal_ms;
+	return segment->writers == 0 &&
+	       now_ms - since >= segment_engine(segment)->options.idle_seal_ms;
 }
 
 /* Segment locked: APPENDING must be free. */
@@ -276,7 +277,7 @@ static void seal_ended(struct engine_segment *segment)
 {
 	struct reterr err = {0};
 	if (segment_seal_ended(segment, false, &err) < 0 && err.code != 0)
-		engine_report(segment->engine, &err);
+		engine_report(segment_engine(segment), &err);
 }
 
 /* The least recently used open part if there are more than MAX, or NULL. */
@@ -353,6 +354,8 @@ static void *sealer_main(void *arg)
 		const bool any_open = segment_open_count(e) > 0;
 		if (any_open && !engine_is_read_only(e))
 			seal_round(e);
+		if (!engine_is_read_only(e) && shed_step(e))
+			background_seal(e);
 		if (clock_now_ms() >= copied_ms + ROOT_COPY_MS && !engine_is_read_only(e)) {
 			root_log_copy_newest(e->root_log);
 			copied_ms = clock_now_ms();

@@ -93,7 +93,7 @@ static int collect_since(struct collection *c, uint64_t *cursor)
 		return r;
 	r = 0;
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(c->engine, number));) {
-		number = segment->number;
+		number = engine_segment_number(segment);
 		r = collect_one(c, number, &segment->uuid);
 	}
 	return r;

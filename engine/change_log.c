@@ -21,7 +21,7 @@ void change_log_done(struct change_log *log)
 
 void change_log_count(struct engine_segment *segment)
 {
-	struct change_log *log = &segment->engine->changes;
+	struct change_log *log = &segment_engine(segment)->changes;
 	const struct segment_totals old = segment->totals;
 	struct segment_totals now = {0};
 
@@ -66,12 +66,12 @@ void change_log_stats(struct engine *e, struct engine_stats *stats)
 
 static struct segment_change change_of(const struct engine_segment *segment)
 {
-	return (struct segment_change){segment->number, segment->uuid};
+	return (struct segment_change){engine_segment_number(segment), segment->uuid};
 }
 
 void change_log_note(struct engine_segment *segment)
 {
-	struct change_log *log = &segment->engine->changes;
+	struct change_log *log = &segment_engine(segment)->changes;
 
 	change_log_count(segment);
 	(void)pthread_mutex_lock(&log->lock);

@@ -39,7 +39,7 @@ static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 	struct sleeper *woken = segment_end_commit(segment);
 	segment_unlock(segment);
 	sleepers_wake(woken);
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	atomic_fetch_add_explicit(&e->counters.commits, 1, memory_order_relaxed);
 	if (atomic_load(&e->space.disk_full) && atomic_exchange(&e->space.disk_full, false))
 		reserve_restore(e);
@@ -54,18 +54,18 @@ static void report_full(struct engine_segment *segment)
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	if (atomic_exchange(&segment->engine->space.disk_full, true))
+	if (atomic_exchange(&segment_engine(segment)->space.disk_full, true))
 		return;
 	(void)reterr_set(
 		&event, -ENOSPC,
 		"segment %s: the disk, or a quota, is full despite preallocation; the data stays in memory and is written once there is free space",
 		uuid_format(&segment->uuid, text));
-	engine_report(segment->engine, &event);
+	engine_report(segment_engine(segment), &event);
 }
 
 static void report_poisoned(struct engine_segment *segment, int result)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
@@ -124,7 +124,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 	wal_data_ahead_claim(wal, committing, &job);
 	segment_unlock(segment);
 
-	int r = disk_commit(segment->engine->disk, &job, 1);
+	int r = disk_commit(segment_engine(segment)->disk, &job, 1);
 
 	segment_lock(segment);
 	wal_data_ahead_done(wal, &job, r);
@@ -132,7 +132,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 	bool poisons = r < 0 && segment->wal == wal;
 	if (poisons)
 		segment_poison(segment, r);
-	(void)pthread_cond_broadcast(&segment->changed);
+	segment_wake(segment);
 	segment_unlock(segment);
 	if (poisons)
 		report_poisoned(segment, r);
@@ -159,7 +159,7 @@ static int move_pending(struct engine_segment *segment, struct wal *from, struct
 	while (done < size) {
 		uint64_t piece = size - done < POOL_CHUNK_SIZE ? size - done : POOL_CHUNK_SIZE;
 		uint8_t *chunk;
-		int r = pool_take_reserve(segment->engine->pool, &chunk);
+		int r = pool_take_reserve(segment_engine(segment)->pool, &chunk);
 		if (r < 0)
 			return r;
 		invariant(to->chunk_count < WAL_CHUNKS_MAX);
@@ -216,8 +216,8 @@ int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **re
 	uint8_t *head = malloc(size);
 	if (!head)
 		return -ENOMEM;
-	int r = engine_read(segment->engine, segment, head, size, end - size, ENGINE_READ_FILL,
-			    &got, err);
+	int r = engine_read(segment_engine(segment), segment, head, size, end - size,
+			    ENGINE_READ_FILL, &got, err);
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r < 0) {
@@ -262,7 +262,7 @@ static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_
 /* Owns APPENDING and COMMITTING; no lock held. OLD is the poisoned part. */
 static int replace_poisoned(struct engine_segment *segment, struct part *old, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct wal *fresh = NULL;
 	uint8_t *head;
 
@@ -334,7 +334,7 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 	}
 	if (r < 0) {
 		segment_unlock(segment);
-		engine_turn_read_only(segment->engine, &cause);
+		engine_turn_read_only(segment_engine(segment), &cause);
 		segment_lock(segment);
 		return failed_error(segment, err);
 	}
@@ -396,7 +396,7 @@ int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_ap
 		struct wal *wal = segment->wal;
 		struct disk_job job;
 		commit_begin(segment, &job);
-		r = disk_commit(segment->engine->disk, &job, 1);
+		r = disk_commit(segment_engine(segment)->disk, &job, 1);
 		commit_end(segment, wal, r);
 		segment_lock(segment);
 		/* Retry once in a new part, for which there may be space. */
@@ -459,8 +459,9 @@ int commit_together(struct engine *e, struct engine_position *positions, size_t 
 static int compare_positions(const void *a, const void *b)
 {
 	const struct engine_position *x = a, *y = b;
-	if (x->segment->number != y->segment->number)
-		return x->segment->number < y->segment->number ? -1 : 1;
+	if (engine_segment_number(x->segment) != engine_segment_number(y->segment))
+		return engine_segment_number(x->segment) < engine_segment_number(y->segment) ? -1
+											     : 1;
 	return 0;
 }
 
@@ -470,7 +471,7 @@ static int commit_one(const struct engine_position *position, struct reterr *err
 
 	segment_lock(segment);
 	uint64_t length = position->length == UINT64_MAX ? segment->length : position->length;
-	int r = length > segment->length
+	int r = length > segment->length && segment->state != SEGMENT_REMOVED
 			? reterr_set(err, -EINVAL, "commit beyond the end of the segment")
 			: segment_commit(segment, length, false, err);
 	segment_unlock(segment);

@@ -34,8 +34,10 @@
 #include "engine/reserve.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/roots.h"
+#include "engine/segment_slots.h"
 #include "engine/segment_state.h"
 #include "engine/segment_table.h"
+#include "engine/shed.h"
 #include "engine/state.h"
 #include "engine/superblock_writer.h"
 #include "engine/usage.h"
@@ -79,15 +81,15 @@ struct part {
 /* See resident.h. */
 enum residence { RESIDENCE_BY_CLASS, RESIDENCE_KEPT, RESIDENCE_EVICTABLE };
 
+/* All zeros must be a valid removed segment: see segment_slots.h. */
 struct engine_segment {
 	/* Immutable. */
-	struct engine *engine;
 	struct uuid uuid;
-	uint32_t number;
 	uint32_t node;
 	enum engine_class class;
-	/* Came with a clone and has no local bytes. Set when the segment is added. */
-	bool inherited;
+
+	/* Has no local bytes or tables: it came with a clone, or was shed (shed.c). Never reverts. */
+	atomic_bool inherited;
 
 	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
@@ -106,8 +108,8 @@ struct engine_segment {
 	_Atomic enum residence residence;
 	struct segment_usage usage;
 
-	pthread_mutex_t lock;   /* of all below */
-	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
+	/* segment_lock() guards all below. */
+
 	/* See segment_state.h, whose functions alone change these five. */
 	enum segment_state state;
 	enum open_part_state open_part;
@@ -148,6 +150,7 @@ struct engine_segment {
 
 	/* Under segment_table.lock: */
 	struct hash_link by_uuid;
+	struct engine_segment *discarded_next;
 	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
 	struct engine_segment *open_prev, *open_next;
 };
@@ -196,6 +199,7 @@ struct engine {
 	/* Each has one lock, which only its own file takes. */
 	struct current_segments current;
 	struct segment_table table;
+	struct segment_slots slots;
 	struct change_log changes;
 	struct points points;
 	struct open_files files;
@@ -204,6 +208,7 @@ struct engine {
 	struct engine_state state;
 	struct superblock_writer superblock_writer;
 	struct reserve reserve;
+	struct shed_queue shed;
 	struct disk_usage usage;
 	struct listeners listeners;
 	struct quota_hook quota;
@@ -226,12 +231,18 @@ struct engine {
 
 static inline void segment_lock(struct engine_segment *segment)
 {
-	(void)pthread_mutex_lock(&segment->lock);
+	(void)pthread_mutex_lock(&slot_lock_of(segment)->mutex);
 }
 
 static inline void segment_unlock(struct engine_segment *segment)
 {
-	(void)pthread_mutex_unlock(&segment->lock);
+	(void)pthread_mutex_unlock(&slot_lock_of(segment)->mutex);
+}
+
+/* Segment locked: wakes the callers of segment_wait(). */
+static inline void segment_wake(struct engine_segment *segment)
+{
+	(void)pthread_cond_broadcast(&slot_lock_of(segment)->changed);
 }
 
 /* L: whether it was removed, even if a point keeps it readable. */
@@ -281,6 +292,8 @@ MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t
 MUST_CHECK int segment_remove(struct engine_segment *segment);
 /* The same, but -EBUSY if the segment is longer than LENGTH_MAX. */
 MUST_CHECK int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max);
+/* Durably deletes the directory that holds its files of this kind. No lock held. */
+MUST_CHECK int segment_remove_dir(struct engine_segment *segment, enum part_file file);
 /*
  * Removes the files of a segment that the catalogue says is REMOVED, and then its record. No lock
  * held.
@@ -298,6 +311,7 @@ void segment_purge(struct engine_segment *segment);
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 
 MUST_CHECK int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret);
+MUST_CHECK int part_new_bare(uint64_t length, struct part **ret);
 void part_ref(struct part *part);
 void part_unref(struct part *part); /* frees the WAL with the last reference; accepts NULL */
 /* Segment locked: appends to the segment's parts; takes over the reference. */

@@ -153,7 +153,7 @@ bool engine_damage_find(struct engine *e, enum engine_damage kinds,
 bool damage_find(struct engine_segment *segment, enum engine_damage kinds, uint64_t from,
 		 uint64_t to, struct segment_range *ret)
 {
-	return engine_damage_find(segment->engine, kinds,
+	return engine_damage_find(segment_engine(segment), kinds,
 				  &(struct segment_range){segment->uuid, from, to}, ret);
 }
 
@@ -180,7 +180,7 @@ uint64_t engine_damage_changes(const struct engine *e)
 
 void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
-	struct damage_table *table = &segment->engine->damage;
+	struct damage_table *table = &segment_engine(segment)->damage;
 
 	/* A read that races with a removal misses the files, which is no damage. */
 	segment_lock(segment);
@@ -193,12 +193,12 @@ void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t 
 	(void)pthread_mutex_unlock(&table->lock);
 	segment_unlock(segment);
 	if (added)
-		background_dirty(segment->engine);
+		background_dirty(segment_engine(segment));
 }
 
 void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
-	struct damage_table *table = &segment->engine->damage;
+	struct damage_table *table = &segment_engine(segment)->damage;
 	const struct segment_range range = {segment->uuid, from, to};
 
 	if (!damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, NULL))
@@ -207,7 +207,7 @@ void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t t
 	if (segment_ranges_remove(&table->file.corrupt, &range) == 0)
 		changed_locked(table);
 	(void)pthread_mutex_unlock(&table->lock);
-	background_dirty(segment->engine);
+	background_dirty(segment_engine(segment));
 }
 
 /* ---- Lost ranges ----------------------------------------------------------------------------- */
@@ -272,7 +272,7 @@ static int drop_ranges(struct engine *e, const struct uuid *uuid, struct reterr 
 
 int damage_drop(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	(void)pthread_mutex_lock(&e->damage.saving);
 	const int r = segment->ranges_passed_on ? 0 : drop_ranges(e, &segment->uuid, NULL);

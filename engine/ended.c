@@ -15,7 +15,7 @@ enum { SEAL_RETRY_MS = 60 * 1000 };
 static int frames_before(struct engine_segment *segment, struct part *before, uint64_t start,
 			 struct seal_request *request, uint8_t *carry, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct sealed *sealed;
 	size_t got = 0;
 
@@ -83,7 +83,7 @@ static void report_damage(struct engine *e, const struct reterr *damage)
 static int seal_one(struct engine_segment *segment, struct part *part, struct part *before,
 		    struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	uint8_t carry[ENGINE_FRAME_HEADER_SIZE];
 	uint8_t *head;
 	struct sealed_header header;
@@ -130,7 +130,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 /* Segment locked: replaces the ended part by the sealed one. */
 static int replace_part(struct engine_segment *segment, struct part *ended)
 {
-	const struct clock *clock = segment->engine->clock;
+	const struct clock *clock = segment_engine(segment)->clock;
 	struct part *sealed;
 	int r = part_new(ended->start, ended->end, NULL, &sealed);
 	if (r < 0)
@@ -154,7 +154,7 @@ static int replace_part(struct engine_segment *segment, struct part *ended)
 
 static void seal_failed(struct engine_segment *segment, int result, const struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
 	segment->seal_retry_ms = e->clock->now_ms(e->clock) + SEAL_RETRY_MS;
@@ -189,7 +189,7 @@ static int all_sealed(struct engine_segment *segment, struct reterr *err)
 
 int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct reterr cause = {0};
 	int r = 0;
 

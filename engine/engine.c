@@ -122,6 +122,7 @@ static void init_locks(struct engine *e)
 {
 	current_segments_init(&e->current);
 	(void)pthread_rwlock_init(&e->quota.lock, NULL);
+	segment_slots_init(&e->slots);
 	segment_table_init(&e->table);
 	change_log_init(&e->changes);
 	points_init(&e->points);
@@ -130,6 +131,7 @@ static void init_locks(struct engine *e)
 	background_init(&e->background);
 	engine_state_init(&e->state);
 	superblock_writer_init(&e->superblock_writer);
+	shed_init(&e->shed);
 	reserve_init(&e->reserve);
 	disk_usage_init(&e->usage);
 	listeners_init(&e->listeners);
@@ -140,10 +142,12 @@ static void destroy(struct engine *e)
 {
 	points_close(e, false);
 	open_files_done(&e->files);
-	segment_table_done(&e->table);
+	segment_table_done(e);
+	segment_slots_done(&e->slots);
 	catalogue_close(e->catalogue);
 	root_log_close(e->root_log);
 	journal_free(e->journal);
+	shed_done(&e->shed);
 	reserve_done(&e->reserve);
 	disk_usage_done(&e->usage);
 	page_cache_free(e->cache);
@@ -329,7 +333,7 @@ static void load_remote(struct engine *e)
 	struct engine_segment *segment;
 
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
-	     number = segment->number)
+	     number = engine_segment_number(segment))
 		if (segment->flags & CATALOGUE_REMOTE)
 			(void)!segment_load_parts(segment, NULL);
 }

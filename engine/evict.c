@@ -37,7 +37,7 @@ static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
 {
 	uint64_t mib = end - end % ENGINE_SUM_SIZE;
 	uint64_t header = end > INDEX_BIAS ? end - INDEX_BIAS : 0;
-	uint64_t block = end - end % segment->engine->superblock.block_size;
+	uint64_t block = end - end % segment_engine(segment)->superblock.block_size;
 	uint64_t needed = header < mib ? header : mib;
 
 	return block < needed ? block : needed;
@@ -126,7 +126,7 @@ static int flag_segment(struct engine_segment *segment, enum catalogue_flags fla
 static int write_marker(struct engine_segment *segment, const struct part *part, uint64_t kept,
 			struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
 	size_t size = (size_t)(part->end - kept), got = 0;
 	uint8_t *bytes = malloc(size + 1);
@@ -172,7 +172,7 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 static int evict_part(struct engine_segment *segment, struct part *part, uint64_t kept,
 		      struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	bool here = !atomic_load(&part->remote);
 	struct sealed *sealed;
 
@@ -212,10 +212,10 @@ static void take_sealing(struct engine_segment *segment)
 
 static bool is_old_replica(const struct engine_segment *segment)
 {
-	const struct engine *e = segment->engine;
+	const struct engine *e = segment_engine(segment);
 
 	return e->options.member == ENGINE_FOLLOWER &&
-	       segment->number + OLD_SEGMENTS <= engine_number_last(e);
+	       engine_segment_number(segment) + OLD_SEGMENTS <= engine_number_last(e);
 }
 
 /* Whether the segment's tail may be evicted too. */
@@ -224,7 +224,8 @@ static bool is_final(struct engine *e, struct engine_segment *segment)
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	return info.final || is_old_replica(segment) ||
-	       (e->options.member == ENGINE_WRITER && segment->number <= e->opened.number_last);
+	       (e->options.member == ENGINE_WRITER &&
+		engine_segment_number(segment) <= e->opened.number_last);
 }
 
 int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t start, uint64_t away,
@@ -263,6 +264,8 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	}
 	segment_release(segment, SEGMENT_SEALING);
 	segment_unlock(segment);
+	if (r == 0)
+		shed_note_evicted(segment);
 	return r;
 }
 
@@ -271,8 +274,8 @@ int engine_segment_fileless(struct engine *e, struct engine_segment *segment, st
 	int r = engine_check_writable(e, err);
 	if (r < 0)
 		return r;
-	invariant(segment->class == ENGINE_CLASS_RESTORED);
 	segment_lock(segment);
+	invariant(segment->class == ENGINE_CLASS_RESTORED || segment->state == SEGMENT_REMOVED);
 	take_sealing(segment);
 	r = flag_segment(segment, CATALOGUE_FILELESS, err);
 	segment_release(segment, SEGMENT_SEALING);
@@ -310,7 +313,8 @@ static int compare_numbers(const void *a, const void *b)
 {
 	const struct engine_segment *const *x = a, *const *y = b;
 
-	return ((*x)->number > (*y)->number) - ((*x)->number < (*y)->number);
+	const uint32_t left = engine_segment_number(*x), right = engine_segment_number(*y);
+	return (left > right) - (left < right);
 }
 
 size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
@@ -404,7 +408,7 @@ int segment_restore_markers(struct engine_segment *segment, struct reterr *err)
 	/* The tail before an unsealed part is local. */
 	const bool may_lack = segment->flags & CATALOGUE_REMOTE && at > 0 &&
 			      !segment->parts[at - 1]->wal &&
-			      segment->engine->options.member != ENGINE_WRITER;
+			      segment_engine(segment)->options.member != ENGINE_WRITER;
 	if (may_lack)
 		segment_take(segment, SEGMENT_SEALING); /* an eviction may be under way */
 	const uint64_t needed = needed_from(segment, segment->sealed);

@@ -56,7 +56,7 @@ static int walk_frames(struct walk *walk, uint64_t offset, uint64_t end, uint64_
 		       struct engine_frame *frames, size_t count, size_t *ret)
 {
 	struct frame_marks *marks = &walk->e->frame_marks;
-	const uint32_t number = walk->segment->number;
+	const uint32_t number = engine_segment_number(walk->segment);
 
 	offset = frame_marks_find(marks, number, offset, from);
 	while (*ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= end) {
@@ -145,7 +145,8 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	struct remote_reader *reader = walk->e->options.reader;
 	uint64_t hint = 0;
 	const uint64_t low = from > FRAME_MARKS_SPAN ? from - FRAME_MARKS_SPAN - 1 : 0;
-	const uint64_t mark = frame_marks_find(&walk->e->frame_marks, segment->number, low, from);
+	const uint64_t mark =
+		frame_marks_find(&walk->e->frame_marks, engine_segment_number(segment), low, from);
 	const bool near = mark > low &&
 			  !damage_find(segment, ENGINE_DAMAGE_LOST, mark, from + 1, NULL);
 
@@ -189,22 +190,22 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
-	if (r == 0 && segment->inherited)
-		r = follow_headers(&walk, from, frames, count, &n);
 	for (size_t at = 0; r == 0 && n < count && !segment->inherited; at++) {
 		uint64_t end;
 		size_t got = 0;
 		struct part *part = part_from(segment, from, at, &end);
 		if (!part)
 			break;
-		r = part_frames(&walk, part, end, from, frames + n, count - n, &got);
+		if (!part->bare)
+			r = part_frames(&walk, part, end, from, frames + n, count - n, &got);
 		part_unref(part);
 		/* Offsets must increase, or a listing would never end. */
 		if (r == 0 && got && n && frames[n].offset <= frames[n - 1].offset)
 			r = -EBADMSG;
 		n += got;
 	}
-	if ((r == -EBADMSG || r == -EIO) && e->options.others && !segment->inherited) {
+	/* The segment may have been shed meanwhile. */
+	if (segment->inherited || ((r == -EBADMSG || r == -EIO) && e->options.others)) {
 		n = 0;
 		r = follow_headers(&walk, from, frames, count, &n);
 	}
@@ -334,7 +335,7 @@ static bool wal_frame_before(const struct wal *wal, uint64_t end, uint64_t *ret)
 
 void segment_note_frames(struct engine_segment *segment, const struct wal *old)
 {
-	struct walk walk = {.e = segment->engine, .segment = segment};
+	struct walk walk = {.e = segment_engine(segment), .segment = segment};
 	uint64_t at, size;
 	uint8_t format;
 
@@ -378,8 +379,8 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 	}
 	if (header->frames_next < end) {
 		size_t size = (size_t)(end - header->frames_next);
-		int r = engine_read(segment->engine, segment, carry, size, header->frames_next,
-				    ENGINE_READ_FILL, &got, err);
+		int r = engine_read(segment_engine(segment), segment, carry, size,
+				    header->frames_next, ENGINE_READ_FILL, &got, err);
 		if (r < 0 || got != size)
 			return r < 0 ? r : -EIO;
 	}
@@ -395,7 +396,7 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 /* Uses the last part's table, since its bytes may be evicted. */
 int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct frame_scan scan;
 	struct sealed *sealed;
 

@@ -98,7 +98,7 @@ static int check_empty(struct engine *e, struct reterr *err)
 	if (last)
 		return reterr_set(err, -ENOTEMPTY, "the store already has a root");
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
-	     number = segment->number) {
+	     number = engine_segment_number(segment)) {
 		struct engine_segment_info info;
 		engine_segment_info(e, segment, &info);
 		if (!info.inherited && info.state != ENGINE_SEGMENT_VOLATILE)
@@ -164,7 +164,7 @@ static int check_follows(struct engine *e, struct reterr *err)
 /* Returns the previous length. */
 static uint64_t set_length(struct engine_segment *segment, uint64_t length)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
 	const uint64_t before = segment->length;

@@ -155,12 +155,12 @@ static bool await_eviction(struct engine *e)
 /* Releases APPENDING while it waits, so that sealing and eviction may work on this segment. */
 static bool await_unclaimed(struct engine_segment *segment)
 {
-	if (!segment->engine->options.wait_for_room)
+	if (!segment_engine(segment)->options.wait_for_room)
 		return false;
 	segment_lock(segment);
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
-	const bool again = await_eviction(segment->engine);
+	const bool again = await_eviction(segment_engine(segment));
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
@@ -231,7 +231,7 @@ static bool is_exempt(struct engine_segment *segment)
 
 int limit_check(struct engine_segment *segment, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	const uint64_t limit = engine_limit_update(e);
 
 	if (limit == 0 || is_exempt(segment))

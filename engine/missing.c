@@ -18,7 +18,7 @@ void segment_note_lost(struct engine_segment *segment, uint64_t start)
 
 	(void)reterr_set(&damage, -EBADMSG, "segment %s: " PART_LOST_TEXT,
 			 uuid_format(&segment->uuid, text), start);
-	engine_note_damage(segment->engine, &damage);
+	engine_note_damage(segment_engine(segment), &damage);
 }
 
 static void note_missing(struct engine_segment *segment, uint64_t from, uint64_t to)
@@ -35,7 +35,7 @@ static bool is_here(const struct engine_segment *segment)
 
 static void inspect(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct part_list list;
 
 	segment->listed = false;
@@ -68,16 +68,19 @@ static void inspect_root(struct engine *e)
 
 void engine_find_lost(struct engine *e)
 {
-	unsigned looked = 0;
+	struct engine_segment *newest[INSPECT_MAX] = {0};
+	size_t count = 0;
 
-	for (uint32_t number = engine_number_last(e); number > 0; number--) {
-		struct engine_segment *segment = engine_segment_at(e, number);
-		if (!segment || !is_here(segment))
+	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
+	     segment = engine_segment_next(e, engine_segment_number(segment))) {
+		if (!is_here(segment))
 			continue;
 		if (!segment->listed && !(segment->flags & CATALOGUE_REMOTE))
 			note_missing(segment, 0, segment->length);
-		else if (segment->listed && looked++ < INSPECT_MAX)
-			inspect(segment);
+		else if (segment->listed)
+			newest[count++ % INSPECT_MAX] = segment;
 	}
+	for (size_t i = 1; i <= count && i <= INSPECT_MAX; i++)
+		inspect(newest[(count - i) % INSPECT_MAX]);
 	inspect_root(e);
 }

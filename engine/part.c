@@ -19,6 +19,16 @@ int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret)
 	return 0;
 }
 
+int part_new_bare(uint64_t length, struct part **ret)
+{
+	int r = part_new(0, length, NULL, ret);
+	if (r < 0)
+		return r;
+	(*ret)->bare = true;
+	atomic_store(&(*ret)->remote, true);
+	return 0;
+}
+
 void part_ref(struct part *part)
 {
 	(void)atomic_fetch_add(&part->refs, 1);
@@ -100,7 +110,7 @@ int segment_load_parts(struct engine_segment *segment, struct reterr *err)
 	if (loaded)
 		return 0;
 
-	int r = part_list_load(segment->engine->disk, &segment->uuid, &list);
+	int r = part_list_load(segment_engine(segment)->disk, &segment->uuid, &list);
 	/*
 	 * A crash before the first commit leaves a segment without bytes, hence without tables.
 	 */

@@ -54,7 +54,8 @@ static bool contains(const struct point *point, const struct engine_segment *seg
 {
 	const uint64_t retired = atomic_load(&segment->retired);
 
-	return !atomic_load(&point->broken) && segment->number <= point->public.last &&
+	return !atomic_load(&point->broken) &&
+	       engine_segment_number(segment) <= point->public.last &&
 	       (retired == 0 || point->public.number < retired);
 }
 
@@ -63,7 +64,8 @@ static struct point *pinned_by(const struct engine_segment *segment, enum engine
 {
 	struct point *oldest = NULL;
 
-	for (struct point *point = segment->engine->points.newest; point; point = point->older)
+	for (struct point *point = segment_engine(segment)->points.newest; point;
+	     point = point->older)
 		if (point->pin == pin && contains(point, segment))
 			oldest = point;
 	return oldest;
@@ -78,7 +80,7 @@ static bool is_pinned(const struct engine_segment *segment)
 
 bool points_retire(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	points_lock(e);
 	segment_lock(segment);
@@ -114,8 +116,10 @@ static void purge_unpinned(struct engine *e)
 	if (unpinned) {
 		e->points.purging++;
 		points_unlock(e);
-		for (segment = unpinned; segment; segment = segment->retired_next)
+		while ((segment = unpinned)) {
+			unpinned = segment->retired_next;
 			segment_purge(segment);
+		}
 		points_lock(e);
 		e->points.purging--;
 		(void)atomic_fetch_add(&e->points.frees, 1);
@@ -126,7 +130,8 @@ static void purge_unpinned(struct engine *e)
 /* Under points.lock. */
 static void break_points_with(const struct engine_segment *segment)
 {
-	for (struct point *point = segment->engine->points.newest; point; point = point->older)
+	for (struct point *point = segment_engine(segment)->points.newest; point;
+	     point = point->older)
 		if (contains(point, segment))
 			atomic_store(&point->broken, true);
 }
@@ -181,7 +186,7 @@ static uint64_t local_size(struct engine_segment *segment)
 {
 	struct engine_segment_info info;
 
-	engine_segment_info(segment->engine, segment, &info);
+	engine_segment_info(segment_engine(segment), segment, &info);
 	return info.physical;
 }
 
@@ -269,7 +274,7 @@ static int freeze_lengths(struct point *point)
 
 	for (uint32_t number = 0; number < point->public.last &&
 				  (segment = segment_next_readable(point->engine, number));
-	     number = segment->number) {
+	     number = engine_segment_number(segment)) {
 		const uint64_t length = current_length(point, segment);
 		if (length == 0)
 			continue;
@@ -353,7 +358,7 @@ bool engine_point_at(const struct engine_point *handle, uint32_t number,
 	if (!point->engine)
 		return false;
 	if (point->pin == ENGINE_PIN_UPLOAD) {
-		ret->segment = segment_at_number(point->engine, number);
+		ret->segment = slot_at(point->engine, number);
 		ret->length = current_length(point, ret->segment);
 		return ret->length > 0;
 	}
@@ -379,7 +384,7 @@ bool engine_point_next(const struct engine_point *handle, uint32_t after,
 		return found != NULL;
 	}
 	while (after < handle->last && (segment = segment_next_readable(point->engine, after))) {
-		after = segment->number;
+		after = engine_segment_number(segment);
 		if (engine_point_at(handle, after, ret))
 			return true;
 	}
@@ -392,5 +397,5 @@ bool engine_point_find(const struct engine_point *handle, const struct uuid *uui
 	struct engine *e = ((const struct point *)handle)->engine;
 	const struct engine_segment *segment = e ? engine_segment_find_readable(e, uuid) : NULL;
 
-	return segment && engine_point_at(handle, segment->number, ret);
+	return segment && engine_point_at(handle, engine_segment_number(segment), ret);
 }

@@ -92,8 +92,8 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 		return reterr_set(err, -EREMOTE, "the bytes are not on this disk");
 	if (away)
 		r = (source->unverified ? remote_read_unverified : remote_read)(
-			source->segment->engine->options.reader, source->segment, data, away,
-			source->part->start + at, err);
+			segment_engine(source->segment)->options.reader, source->segment, data,
+			away, source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
 	invariant(sealed);
@@ -105,7 +105,7 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 /* Whether a corrupt page may be fetched from a copy. */
 static bool has_copy(const struct source *source)
 {
-	const struct engine_options *options = &source->segment->engine->options;
+	const struct engine_options *options = &segment_engine(source->segment)->options;
 
 	return (options->reader || options->others) && !source->remote &&
 	       (source->flags & ENGINE_READ_HEAL ||
@@ -130,14 +130,14 @@ static void report_peer_read(const struct source *source, const struct reterr *w
 {
 	struct reterr event;
 
-	atomic_store(&source->segment->engine->read_other_copy, true);
+	atomic_store(&segment_engine(source->segment)->read_other_copy, true);
 	if (atomic_exchange(&source->part->copy_reported, true))
 		return;
 	reterr_set(
 		&event, -EBADMSG,
 		"%.300s. The bytes were read from another member. Check the disk, and replace this member: `protofs cluster remove`, and let an empty store join",
 		why->text);
-	engine_report(source->segment->engine, &event);
+	engine_report(segment_engine(source->segment), &event);
 }
 
 bool engine_has_asked_others(const struct engine *e)
@@ -151,9 +151,9 @@ static bool rewrite_page(const struct source *source, uint64_t page, const uint8
 	struct engine_segment *segment = source->segment;
 	struct disk_file *file;
 
-	if (!source->sealed || !segment->engine->opened.writable ||
-	    part_file_open(segment->engine->disk, PART_DATA, &segment->uuid, source->part->start,
-			   DISK_WRITE, &file) < 0)
+	if (!source->sealed || !segment_engine(segment)->opened.writable ||
+	    part_file_open(segment_engine(segment)->disk, PART_DATA, &segment->uuid,
+			   source->part->start, DISK_WRITE, &file) < 0)
 		return false;
 	/* After a removal, the path may be that of a new segment with this UUID. */
 	segment_lock(segment);
@@ -180,7 +180,7 @@ static void record_page(const struct source *source, uint64_t page, bool intact)
 static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 		      const struct hash *wanted, const struct reterr *why)
 {
-	struct engine *e = source->segment->engine;
+	struct engine *e = segment_engine(source->segment);
 	struct reterr event;
 
 	if (!has_copy(source))
@@ -278,16 +278,16 @@ static int load_page(const struct source *source, uint64_t page, const struct pa
 		free(data);
 		return r;
 	}
-	return page_cache_add(source->segment->engine->cache, key, data, size, ret);
+	return page_cache_add(segment_engine(source->segment)->cache, key, data, size, ret);
 }
 
 /* Part of one page, through the cache. */
 static int read_in_page(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			struct reterr *err)
 {
-	struct page_cache *cache = source->segment->engine->cache;
+	struct page_cache *cache = segment_engine(source->segment)->cache;
 	uint64_t page = offset / PART_PAGE_SIZE;
-	struct page_key key = {.segment = source->segment->number,
+	struct page_key key = {.segment = engine_segment_number(source->segment),
 			       .index = (uint32_t)page,
 			       .start = source->part->start};
 
@@ -317,7 +317,7 @@ static int read_in_page(const struct source *source, uint64_t offset, uint8_t *d
 static bool wants_blocks(const struct source *source, uint64_t offset, size_t size)
 {
 	const struct part *part = source->part;
-	const struct page_key key = {.segment = source->segment->number,
+	const struct page_key key = {.segment = engine_segment_number(source->segment),
 				     .index = (uint32_t)(offset / PART_PAGE_SIZE),
 				     .start = part->start};
 
@@ -326,7 +326,7 @@ static bool wants_blocks(const struct source *source, uint64_t offset, size_t si
 		return false;
 	if (source->sealed ? !source->sealed->blocks : !part->wal->sums->blocks)
 		return false;
-	return page_cache_is_isolated(source->segment->engine->cache, &key);
+	return page_cache_is_isolated(segment_engine(source->segment)->cache, &key);
 }
 
 /* Reads and verifies the blocks of a range. On false, the caller reads whole pages to find out why. */
@@ -422,7 +422,7 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 static bool read_from_peer(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			   const struct reterr *why)
 {
-	struct remote_reader *others = source->segment->engine->options.others;
+	struct remote_reader *others = segment_engine(source->segment)->options.others;
 
 	if (!others || !has_copy(source))
 		return false;

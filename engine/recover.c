@@ -85,7 +85,7 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 			 "segment %s: damage at byte %" PRIu64
 			 ": %s; `protofs fsck --repair` makes the store writable again",
 			 uuid_format(&segment->uuid, text), at, why);
-	engine_note_damage(segment->engine, &damage);
+	engine_note_damage(segment_engine(segment), &damage);
 	return 0;
 }
 
@@ -93,7 +93,7 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 static int recover_part(struct engine_segment *segment, const struct part_found *found,
 			uint64_t limit)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	uint64_t start = found->start;
 	struct sealed *sealed;
 	struct reterr err = {0};
@@ -149,7 +149,7 @@ static int recover_parts(struct engine_segment *segment, const struct part_list 
 		uint64_t limit = i + 1 < list->count ? list->items[i + 1].start : UINT64_MAX;
 		if (list->items[i].start != segment->length)
 			return damage_at(segment, segment->length, "bytes are missing");
-		if (part_is_lost(segment->engine->disk, &segment->uuid, &list->items[i])) {
+		if (part_is_lost(segment_engine(segment)->disk, &segment->uuid, &list->items[i])) {
 			segment_enter(segment, SEGMENT_DAMAGED);
 			segment_note_lost(segment, segment->length);
 			return 0;
@@ -168,7 +168,7 @@ static int recover_segment(struct engine_segment *segment)
 	segment->length = segment->durable = segment->sealed = segment->needed = 0;
 	segment->loaded = LOADED_FRAMES;
 	frame_scan_init(&segment->frames, 0, 0, NULL);
-	int r = part_list_load(segment->engine->disk, &segment->uuid, &list);
+	int r = part_list_load(segment_engine(segment)->disk, &segment->uuid, &list);
 	if (r < 0)
 		return r;
 	r = recover_parts(segment, &list);
@@ -193,9 +193,9 @@ static int recover_segment(struct engine_segment *segment)
 
 static int recover_open_segments(struct engine *e)
 {
-	for (uint32_t number = 1; number <= engine_number_last(e); number++) {
-		struct engine_segment *segment = engine_segment_at(e, number);
-		if (!segment || segment->state != SEGMENT_FOUND)
+	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
+	     segment = engine_segment_next(e, engine_segment_number(segment))) {
+		if (segment->state != SEGMENT_FOUND)
 			continue;
 		e->opened.recovered = true;
 		int r = recover_segment(segment);
@@ -214,7 +214,7 @@ static int unlink_empty_part(const struct engine_segment *segment, struct reterr
 	char path[DISK_PATH_MAX];
 
 	part_path(PART_DATA, &segment->uuid, segment->length, path);
-	int r = disk_unlink(segment->engine->disk, path);
+	int r = disk_unlink(segment_engine(segment)->disk, path);
 	return r == 0 || r == -ENOENT ? 0 : reterr_set(err, r, "%s: %s", path, strerror(-r));
 }
 
@@ -231,12 +231,12 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 		return r;
 	/* Make the unlink of a failed replacement part durable: it overlaps another part. */
 	part_dir(PART_DATA, &segment->uuid, path);
-	r = disk_sync_dir(segment->engine->disk, path);
+	r = disk_sync_dir(segment_engine(segment)->disk, path);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
 	if (segment->sealed) {
 		part_dir(PART_TABLE, &segment->uuid, path);
-		r = disk_sync_dir(segment->engine->disk, path);
+		r = disk_sync_dir(segment_engine(segment)->disk, path);
 		if (r < 0)
 			return reterr_set(err, r, "%s: %s", path, strerror(-r));
 	}
@@ -244,7 +244,7 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 		const struct part *part = segment->parts[i];
 		if (part->wal)
 			continue;
-		r = seal_cut(segment->engine->disk, &segment->uuid, part->start,
+		r = seal_cut(segment_engine(segment)->disk, &segment->uuid, part->start,
 			     part->end - part->start, err);
 		if (r < 0)
 			return r;
@@ -261,13 +261,13 @@ static int finish_segments(struct engine *e, struct reterr *err)
 	char text[UUID_TEXT_LENGTH + 1];
 	bool full = false;
 
-	for (uint32_t number = 1; number <= engine_number_last(e); number++) {
-		struct engine_segment *segment = segment_at_number(e, number);
+	for (struct engine_segment *segment = slot_next(e, SLOTS_USED, 0); segment;
+	     segment = slot_next(e, SLOTS_USED, engine_segment_number(segment))) {
 		int r = 0;
 		/* On failure, the next open or a segment with the same UUID retries. */
-		if (segment && segment->state == SEGMENT_REMOVED)
+		if (segment->state == SEGMENT_REMOVED)
 			(void)!segment_remove_files(segment);
-		if (!segment || segment->state != SEGMENT_OPEN)
+		if (segment->state != SEGMENT_OPEN)
 			continue;
 		/* An import has epoch 1 unless a repair reopened it. Empty segments go, too. */
 		bool half = segment->class == ENGINE_CLASS_RESTORED && segment->epoch <= 1;

@@ -201,7 +201,7 @@ static void audit_missing(struct audit *audit)
 	struct engine_segment *segment;
 
 	for (uint32_t number = 0; (segment = engine_segment_next(audit->e, number));
-	     number = segment->number)
+	     number = engine_segment_number(segment))
 		if (segment->needed)
 			audit_segment(audit, segment);
 }
@@ -248,7 +248,7 @@ void recover_roots_restore(struct engine *e)
 	struct engine_segment *segment;
 
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
-	     number = segment->number) {
+	     number = engine_segment_number(segment)) {
 		uint64_t needed = segment->needed;
 		segment->needed = 0;
 		/* This reports its own failures, and marks short segments if read-only. */

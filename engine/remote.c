@@ -15,7 +15,7 @@ int remote_read(struct remote_reader *reader, struct engine_segment *segment, vo
 		.copies = &reader, .count = 1, .segment = &segment->uuid, .lost = &lost};
 
 	if (damage_find(segment, ENGINE_DAMAGE_LOST, offset, offset + size, NULL) &&
-	    engine_damage_list(segment->engine, ENGINE_DAMAGE_LOST, &lost) < 0)
+	    engine_damage_list(segment_engine(segment), ENGINE_DAMAGE_LOST, &lost) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	return fetch_bytes(&fetch, data, size, offset, err);
 }

@@ -271,7 +271,7 @@ int engine_copy_cut_roots(struct engine *e, uint64_t seq, struct reterr *err)
 	seq = newest_up_to(e, seq);
 	r = engine_seal(e, NULL, err);
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
-	     number = segment->number)
+	     number = engine_segment_number(segment))
 		r = lower_born_root(segment, seq, err);
 	if (r == 0)
 		r = roots_cut(e, seq, err);

@@ -30,7 +30,7 @@ void segment_set_emptied(struct engine_segment *segment)
 static int compare(struct engine_segment *segment, uint64_t from, size_t size, uint8_t *buffer,
 		   struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	size_t got = 0;
 
 	int r = engine_read(e, segment, buffer, size, from, ENGINE_READ_FILL, &got, err);
@@ -65,8 +65,9 @@ static int compare_ends(struct engine_segment *segment, uint64_t here, uint64_t 
 
 int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct reterr *err)
 {
-	const struct fetch cloud = {
-		.copies = &segment->engine->options.reader, .count = 1, .segment = &segment->uuid};
+	const struct fetch cloud = {.copies = &segment_engine(segment)->options.reader,
+				    .count = 1,
+				    .segment = &segment->uuid};
 	uint64_t at = segment->durable;
 
 	int r = compare_ends(segment, at, length, err);
@@ -78,10 +79,10 @@ static int commit_and_seal(struct engine_segment *segment, uint64_t length, stru
 {
 	const struct engine_position position = {.segment = segment, .length = length};
 
-	int r = commit_positions(segment->engine, &position, 1, err);
+	int r = commit_positions(segment_engine(segment), &position, 1, err);
 	if (r < 0)
 		return r;
-	r = engine_seal(segment->engine, segment, err);
+	r = engine_seal(segment_engine(segment), segment, err);
 	return r == -ENOSPC ? 0 : r;
 }
 
@@ -100,8 +101,9 @@ static int append_piece(void *arg, struct slice bytes)
 static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t to, uint64_t *ret_at,
 		       struct reterr *err)
 {
-	const struct fetch cloud = {
-		.copies = &segment->engine->options.reader, .count = 1, .segment = &segment->uuid};
+	const struct fetch cloud = {.copies = &segment_engine(segment)->options.reader,
+				    .count = 1,
+				    .segment = &segment->uuid};
 	struct tail tail = {.segment = segment};
 	struct reterr failure = {0};
 	uint64_t at = from;
@@ -127,7 +129,7 @@ static void report_restored(struct engine_segment *segment, uint64_t from, uint6
 			 "segment %s: %" PRIu64 " bytes from byte %" PRIu64
 			 " on, which this disk had lost, were restored from the bucket",
 			 uuid_format(&segment->uuid, text), to - from, from);
-	engine_report(segment->engine, &event);
+	engine_report(segment_engine(segment), &event);
 }
 
 /* Marks the segment as corrupt, so that its prefix is not taken for the whole. */
@@ -148,7 +150,7 @@ static const char *remedy(int r)
 static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, int r,
 		  const struct reterr *why, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr reason;
 
@@ -239,7 +241,7 @@ int engine_tails_restored(struct engine *e, struct reterr *err)
 	if (engine_is_read_only(e))
 		return 0;
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
-	     number = segment->number) {
+	     number = engine_segment_number(segment)) {
 		segment_lock(segment);
 		bool empty = segment->state == SEGMENT_EMPTIED;
 		segment_unlock(segment);

@@ -72,10 +72,10 @@ static uint64_t marker_start(struct engine_segment *segment, struct part *part)
 {
 	struct sealed *sealed;
 
-	if (part_acquire_sealed(segment->engine, &segment->uuid, part, NULL, &sealed) < 0)
+	if (part_acquire_sealed(segment_engine(segment), &segment->uuid, part, NULL, &sealed) < 0)
 		return part->start;
 	const uint64_t start = part->start + sealed->local_from;
-	part_release_sealed(segment->engine, part, sealed);
+	part_release_sealed(segment_engine(segment), part, sealed);
 	return start;
 }
 
@@ -83,6 +83,8 @@ uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
 {
 	struct segment_range corrupt;
 
+	if (segment->class == ENGINE_CLASS_TREE_RUN) /* it may have a download */
+		return from;
 	segment_lock(segment);
 	struct part *part = segment_part_at(segment, from);
 	uint64_t to = part && part->bare ? part->end : from;
@@ -108,7 +110,7 @@ static int read_chunks(struct scrub *scrub, const struct chunks *chunks, unsigne
 {
 	size_t got;
 
-	return engine_read(scrub->segment->engine, scrub->segment, scrub->buffer,
+	return engine_read(segment_engine(scrub->segment), scrub->segment, scrub->buffer,
 			   (size_t)(chunks->to - chunks->from), chunks->from,
 			   ENGINE_READ_DISK | ENGINE_READ_FILL | flags, &got, &scrub->why);
 }

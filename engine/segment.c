@@ -14,7 +14,7 @@ static struct catalogue_record record_of(struct engine_segment *segment, enum ca
 	bool begun = state == CATALOGUE_OPEN && segment->wal && segment->wal->durable > 0;
 	struct catalogue_record record = {
 		.uuid = segment->uuid,
-		.number = segment->number,
+		.number = engine_segment_number(segment),
 		.node = segment->node,
 		.epoch = segment->epoch,
 		.class = (uint8_t)segment->class,
@@ -45,7 +45,7 @@ int segment_record_all(struct engine_segment *const *segments, size_t count,
 	invariant(count > 0 && count <= CATALOGUE_GROUP_MAX);
 	for (size_t i = 0; i < count; i++)
 		records[i] = record_of(segments[i], state);
-	int r = catalogue_put_all(segments[0]->engine->catalogue, records, count, err);
+	int r = catalogue_put_all(segment_engine(segments[0])->catalogue, records, count, err);
 	for (size_t i = 0; r == 0 && i < count; i++) {
 		segment_lock(segments[i]);
 		segments[i]->registered = state != CATALOGUE_FORGOTTEN;
@@ -70,11 +70,6 @@ uint64_t engine_segments_changed_ns(const struct engine *e)
 uint64_t engine_segments_removed(const struct engine *e)
 {
 	return atomic_load(&e->counters.segments_removed);
-}
-
-uint32_t engine_segment_number(const struct engine_segment *segment)
-{
-	return segment->number;
 }
 
 const struct uuid *engine_segment_uuid(const struct engine_segment *segment)
@@ -119,7 +114,7 @@ void engine_segment_info(struct engine *e, struct engine_segment *segment,
 	segment_lock(segment);
 	*ret = (struct engine_segment_info){
 		.uuid = segment->uuid,
-		.number = segment->number,
+		.number = engine_segment_number(segment),
 		.node = segment->node,
 		.epoch = segment->epoch,
 		.class = segment->class,
@@ -170,10 +165,13 @@ void engine_segment_forget(struct engine *e, struct engine_segment *segment)
 	(void)e;
 	segment_lock(segment);
 	/* If its first part could not be made, the next segment of its UUID clears the record. */
-	if (segment->state == SEGMENT_NEW && !segment_claimed(segment, SEGMENT_APPENDING) &&
-	    segment->writers == 0)
+	const bool unused = segment->state == SEGMENT_NEW &&
+			    !segment_claimed(segment, SEGMENT_APPENDING) && segment->writers == 0;
+	if (unused)
 		segment_enter(segment, SEGMENT_REMOVED);
 	segment_unlock(segment);
+	if (unused)
+		segment_discard(segment);
 }
 
 void engine_writer_add(struct engine *e, struct engine_segment *segment)
@@ -220,9 +218,17 @@ static int remove_dir(struct disk *disk, enum part_file file, const struct uuid 
 	return r == -ENOENT ? 0 : r;
 }
 
+int segment_remove_dir(struct engine_segment *segment, enum part_file file)
+{
+	struct disk *disk = segment_engine(segment)->disk;
+
+	int r = remove_dir(disk, file, &segment->uuid);
+	return r < 0 ? r : disk_sync_dir(disk, file == PART_DATA ? "segments" : "sealed");
+}
+
 int segment_remove_files(struct engine_segment *segment)
 {
-	struct disk *disk = segment->engine->disk;
+	struct disk *disk = segment_engine(segment)->disk;
 
 	int r = remove_dir(disk, PART_DATA, &segment->uuid);
 	if (r == 0)
@@ -251,9 +257,9 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 	int r = 0;
 
 	if (segment_uuid_is_reused(segment))
-		points_free_uuid(segment->engine, &segment->uuid);
-	while (r == 0 &&
-	       (old = segment_find_and_lock(segment->engine, &segment->uuid, has_leftovers))) {
+		points_free_uuid(segment_engine(segment), &segment->uuid);
+	while (r == 0 && (old = segment_find_and_lock(segment_engine(segment), &segment->uuid,
+						      has_leftovers))) {
 		segment_take(old, SEGMENT_APPENDING);
 		bool left = has_leftovers(old);
 		segment_unlock(old);
@@ -268,8 +274,10 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 			err, r,
 			"segment %s: the files of a removed segment of that name cannot be deleted: %s",
 			uuid_format(&segment->uuid, text), strerror(-r));
-	if (segment_uuid_is_reused(segment))
-		roots_await_publisher(segment->engine);
+	if (segment_uuid_is_reused(segment) ||
+	    (!engine_class_is_tree(segment->class) &&
+	     atomic_load(&segment_engine(segment)->table.forgot_uuids)))
+		roots_await_publisher(segment_engine(segment));
 	return 0;
 }
 
@@ -284,8 +292,8 @@ static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 	segment_await(segment, REMOVAL_CLAIMS);
 	if (segment_is_removed(segment))
 		r = -ENOENT;
-	else if (segment->writers &&
-		 segment->engine->options.member != ENGINE_FOLLOWER) /* the leader decides */
+	else if (segment->writers && segment_engine(segment)->options.member !=
+					     ENGINE_FOLLOWER) /* the leader decides */
 		r = -EBUSY;
 	if (r == 0 && segment->length > length_max)
 		r = -EBUSY;
@@ -298,7 +306,7 @@ static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 /* Owns REMOVAL_CLAIMS: drops the parts; current readers keep their references. */
 static void forget_parts(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
 	while (segment->wal && wal_ahead_busy(segment->wal))
@@ -312,13 +320,14 @@ static void forget_parts(struct engine_segment *segment)
 	segment_unlock(segment);
 
 	segment_unlist_open(segment);
-	page_cache_drop(e->cache, segment->number);
+	page_cache_drop(e->cache, engine_segment_number(segment));
 	for (size_t i = 0; i < count; i++) {
 		points_await_close(e, parts[i]);
 		part_files_removed(e, parts[i]);
 		part_unref(parts[i]);
 	}
 	free(parts);
+	segment_discard(segment);
 }
 
 /*
@@ -337,7 +346,7 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
 			 "segment %s: the outcome of its removal is unknown: %.300s; mount the "
 			 "store again to find out",
 			 uuid_format(&segment->uuid, text), cause->text);
-	engine_turn_read_only(segment->engine, &reason);
+	engine_turn_read_only(segment_engine(segment), &reason);
 }
 
 /*
@@ -347,7 +356,7 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
  */
 static void removal_refused(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
 	if (segment->wal)
@@ -359,7 +368,7 @@ static void removal_refused(struct engine_segment *segment)
 
 static int record_removal(struct engine_segment *segment, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	int r = segment_record(segment, CATALOGUE_REMOVED, err);
 	/* Removal must work on a full disk, since it frees space. */
@@ -385,7 +394,7 @@ int segment_remove(struct engine_segment *segment)
 
 int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	struct reterr cause = {0};
 	int r = engine_check_running(e, NULL);
 	if (r == 0)
@@ -419,7 +428,7 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 
 void segment_purge(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	const bool writable = engine_check_running(e, NULL) == 0;
 
 	segment_lock(segment);

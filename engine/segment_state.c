@@ -47,7 +47,7 @@ static bool is_shown(enum segment_state state)
 /* Updates the mtime of the directories that list segments. */
 static void note_change(const struct engine_segment *segment, enum segment_state state)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	uint64_t at_ns = is_shown(state) ? segment->created_ns : e->clock->wall_ns(e->clock);
 	uint64_t before = atomic_load(&e->segments_changed_ns);
 
@@ -70,9 +70,11 @@ void segment_enter(struct engine_segment *segment, enum segment_state state)
 		disk_usage_forget(segment);
 	else
 		disk_usage_touch(segment);
+	if (state == SEGMENT_REMOVED)
+		slot_hide(segment);
 	change_log_note(segment);
 	if (state == SEGMENT_REMOVED)
-		(void)atomic_fetch_add(&segment->engine->counters.segments_removed, 1);
+		(void)atomic_fetch_add(&segment_engine(segment)->counters.segments_removed, 1);
 }
 
 void segment_set_full(struct engine_segment *segment)
@@ -153,7 +155,9 @@ bool segment_claimed(const struct engine_segment *segment, unsigned claims)
 
 void segment_wait(struct engine_segment *segment)
 {
-	(void)pthread_cond_wait(&segment->changed, &segment->lock);
+	struct slot_lock *lock = slot_lock_of(segment);
+
+	(void)pthread_cond_wait(&lock->changed, &lock->mutex);
 }
 
 void segment_await(struct engine_segment *segment, unsigned claims)
@@ -172,7 +176,7 @@ void segment_release(struct engine_segment *segment, unsigned claims)
 {
 	invariant((segment->claims & claims) == claims);
 	segment->claims &= ~claims;
-	(void)pthread_cond_broadcast(&segment->changed);
+	segment_wake(segment);
 	if (claims & SEGMENT_COMMITTING)
 		wake_commit_queue(segment);
 }
@@ -209,7 +213,7 @@ struct sleeper *segment_end_commit(struct engine_segment *segment)
 
 	invariant(segment_claimed(segment, SEGMENT_COMMITTING));
 	segment->claims &= ~(unsigned)SEGMENT_COMMITTING;
-	(void)pthread_cond_broadcast(&segment->changed);
+	segment_wake(segment);
 	for (struct commit_waiter **next = &segment->commit_queue; *next;) {
 		struct commit_waiter *waiter = *next;
 		if (waiter->length <= segment->durable) {

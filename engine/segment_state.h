@@ -71,13 +71,13 @@ struct engine_segment;
 struct wal;
 
 enum segment_state {
+	SEGMENT_REMOVED,
 	SEGMENT_NEW,
 	SEGMENT_FOUND,
 	SEGMENT_EMPTIED,
 	SEGMENT_OPEN,
 	SEGMENT_SEALED,
 	SEGMENT_DAMAGED,
-	SEGMENT_REMOVED,
 };
 
 enum open_part_state {
@@ -88,9 +88,9 @@ enum open_part_state {
 };
 
 enum segment_loaded {
-	LOADED_NOTHING,
-	LOADED_PARTS,
 	LOADED_FRAMES,
+	LOADED_PARTS,
+	LOADED_NOTHING,
 };
 
 enum segment_claim {

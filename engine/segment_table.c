@@ -2,27 +2,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "engine/age.h"
 #include "engine/core.h"
-
-enum { WORD_BITS = 64 };
-
-struct segment_leaf {
-	_Atomic(struct engine_segment *) slots[SEGMENT_LEAF_SIZE];
-	/* A bit for each slot in use, until a walk finds that its segment is removed. */
-	atomic_uint_least64_t present[SEGMENT_LEAF_SIZE / WORD_BITS];
-};
-
-/* The word with the bit of NUMBER, or NULL if it has no leaf. */
-static atomic_uint_least64_t *present_word(struct engine *e, uint32_t number)
-{
-	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
-	return leaf ? &leaf->present[number % SEGMENT_LEAF_SIZE / WORD_BITS] : NULL;
-}
-
-static uint64_t present_bit(uint32_t number)
-{
-	return (uint64_t)1 << number % WORD_BITS;
-}
 
 /* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
 static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
@@ -37,7 +18,7 @@ static struct engine_segment *find_locked(struct engine *e, const struct uuid *u
 {
 	struct engine_segment *newest = NULL;
 	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
-		if (!newest || s->number > newest->number)
+		if (!newest || engine_segment_number(s) > engine_segment_number(newest))
 			newest = s;
 	return newest;
 }
@@ -55,42 +36,26 @@ static bool is_visible(struct engine_segment *segment)
 	return atomic_load(&segment->retired) == 0 && is_readable(segment);
 }
 
-/* NULL without memory. */
-static struct segment_leaf *leaf_for(struct engine *e, uint32_t number)
-{
-	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
-	if (!leaf) {
-		leaf = calloc(1, sizeof(*leaf));
-		atomic_store(&e->table.leaves[number / SEGMENT_LEAF_SIZE], leaf);
-	}
-	return leaf;
-}
-
 static struct engine_segment *segment_new(struct engine *e, const struct uuid *uuid,
 					  uint32_t number, enum engine_class class)
 {
-	struct engine_segment *segment = calloc(1, sizeof(*segment));
+	struct engine_segment *segment = slot_new(e, number);
 	if (!segment)
 		return NULL;
-	segment->engine = e;
 	segment->uuid = *uuid;
-	segment->number = number;
 	segment->node = e->superblock.node;
 	segment->class = class;
 	segment->loaded = LOADED_FRAMES;
-	(void)pthread_mutex_init(&segment->lock, NULL);
-	(void)pthread_cond_init(&segment->changed, NULL);
+	segment->state = SEGMENT_NEW;
+	segment->usage.state = USAGE_COUNTED;
 	return segment;
 }
 
-static void segment_free(struct engine_segment *segment)
+static void segment_done(struct engine_segment *segment)
 {
 	for (size_t i = 0; i < segment->part_count; i++)
 		part_unref(segment->parts[i]);
 	free(segment->parts);
-	(void)pthread_mutex_destroy(&segment->lock);
-	(void)pthread_cond_destroy(&segment->changed);
-	free(segment);
 }
 
 void segment_table_init(struct segment_table *table)
@@ -98,19 +63,13 @@ void segment_table_init(struct segment_table *table)
 	(void)pthread_mutex_init(&table->lock, NULL);
 }
 
-void segment_table_done(struct segment_table *table)
+void segment_table_done(struct engine *e)
 {
-	for (unsigned i = 0; i < SEGMENT_LEAVES; i++) {
-		struct segment_leaf *leaf = atomic_load(&table->leaves[i]);
-		for (unsigned j = 0; leaf && j < SEGMENT_LEAF_SIZE; j++) {
-			struct engine_segment *segment = atomic_load(&leaf->slots[j]);
-			if (segment)
-				segment_free(segment);
-		}
-		free(leaf);
-	}
-	hash_table_done(&table->by_uuid);
-	(void)pthread_mutex_destroy(&table->lock);
+	for (struct engine_segment *segment = slot_next(e, SLOTS_USED, 0); segment;
+	     segment = slot_next(e, SLOTS_USED, engine_segment_number(segment)))
+		segment_done(segment);
+	hash_table_done(&e->table.by_uuid);
+	(void)pthread_mutex_destroy(&e->table.lock);
 }
 
 static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number,
@@ -124,19 +83,14 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 	}
 	if (number == 0)
 		number = atomic_load(&e->table.number_last) + 1;
-	if (number > SEGMENT_NUMBER_MAX)
+	if (number > ENGINE_NUMBER_MAX)
 		return -EMFILE;
 
-	struct segment_leaf *leaf = leaf_for(e, number);
-	if (!leaf)
-		return -ENOMEM;
 	segment = segment_new(e, uuid, number, class);
 	if (!segment)
 		return -ENOMEM;
 	hash_table_insert(&e->table.by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
-	atomic_store(&leaf->slots[number % SEGMENT_LEAF_SIZE], segment);
-	(void)atomic_fetch_or(&leaf->present[number % SEGMENT_LEAF_SIZE / WORD_BITS],
-			      present_bit(number));
+	slot_publish(segment);
 	if (number > atomic_load(&e->table.number_last))
 		atomic_store(&e->table.number_last, number);
 	segment_lock(segment);
@@ -158,11 +112,9 @@ int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum
 int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 {
 	struct part *part;
-	int r = part_new(0, length, NULL, &part);
+	int r = part_new_bare(length, &part);
 	if (r < 0)
 		return r;
-	part->bare = true;
-	atomic_store(&part->remote, true);
 	r = segment_push_part(segment, part);
 	if (r < 0) {
 		part_unref(part);
@@ -199,11 +151,62 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 	return r;
 }
 
+/* ---- Removed segments ----------------------------------------------------------------------- */
+
+void engine_free_removed(struct engine *e)
+{
+	(void)pthread_mutex_lock(&e->table.lock);
+	e->table.frees_removed = true;
+	(void)pthread_mutex_unlock(&e->table.lock);
+}
+
+static void push_discarded(struct segment_table *table, struct engine_segment *segment)
+{
+	if (table->discarded_count++ == 0)
+		table->discarded_first = segment;
+	else
+		table->discarded_last->discarded_next = segment;
+	table->discarded_last = segment;
+}
+
+/* A segment that is still in use goes to the end of the queue. */
+static void free_oldest_discarded(struct segment_table *table)
+{
+	struct engine_segment *segment = table->discarded_first;
+
+	table->discarded_first = segment->discarded_next;
+	table->discarded_count--;
+	segment_lock(segment);
+	const bool idle = slot_is_idle(segment);
+	segment_unlock(segment);
+	if (!idle) {
+		push_discarded(table, segment);
+		return;
+	}
+	if (!engine_class_is_tree(segment->class))
+		atomic_store(&table->forgot_uuids, true);
+	hash_table_remove(&table->by_uuid, &segment->by_uuid);
+	slot_free(segment);
+}
+
+void segment_discard(struct engine_segment *segment)
+{
+	struct segment_table *table = &segment_engine(segment)->table;
+
+	(void)pthread_mutex_lock(&table->lock);
+	if (table->frees_removed)
+		push_discarded(table, segment);
+	/* Two for one, so that the queue shrinks again. */
+	for (int i = 0; i < 2 && table->discarded_count > DISCARDED_KEPT; i++)
+		free_oldest_discarded(table);
+	(void)pthread_mutex_unlock(&table->lock);
+}
+
 /* ---- Segments with unsealed parts ----------------------------------------------------------- */
 
 void segment_list_open(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	(void)pthread_mutex_lock(&e->table.lock);
 	if (!segment->open_prev && e->table.open_list != segment) {
@@ -218,7 +221,7 @@ void segment_list_open(struct engine_segment *segment)
 
 void segment_unlist_open(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	(void)pthread_mutex_lock(&e->table.lock);
 	if (segment->open_prev || e->table.open_list == segment) {
@@ -284,7 +287,8 @@ struct engine_segment *engine_segment_find_readable(struct engine *e, const stru
 	/* A successor with the same UUID is empty for as long as the retired segment exists. */
 	(void)pthread_mutex_lock(&e->table.lock);
 	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
-		if ((!oldest || s->number < oldest->number) && is_readable(s))
+		if ((!oldest || engine_segment_number(s) < engine_segment_number(oldest)) &&
+		    is_readable(s))
 			oldest = s;
 	(void)pthread_mutex_unlock(&e->table.lock);
 	return oldest;
@@ -298,37 +302,15 @@ bool segment_is_known(struct engine *e, const struct uuid *uuid)
 	return known;
 }
 
-struct engine_segment *segment_at_number(struct engine *e, uint32_t number)
-{
-	if (number == 0 || number > SEGMENT_NUMBER_MAX)
-		return NULL;
-	struct segment_leaf *leaf = atomic_load(&e->table.leaves[number / SEGMENT_LEAF_SIZE]);
-	return leaf ? atomic_load(&leaf->slots[number % SEGMENT_LEAF_SIZE]) : NULL;
-}
-
 struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
 {
-	struct engine_segment *segment = segment_at_number(e, number);
+	struct engine_segment *segment = slot_at(e, number);
 	return segment && is_visible(segment) ? segment : NULL;
 }
 
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
 {
-	uint32_t last = atomic_load(&e->table.number_last);
-
-	for (uint32_t number = after + 1; number <= last; number++) {
-		atomic_uint_least64_t *word = present_word(e, number);
-		const uint64_t rest = word ? atomic_load(word) >> number % WORD_BITS : 0;
-		if (rest == 0)
-			number |= WORD_BITS - 1;
-		if (!(rest & 1))
-			continue;
-		struct engine_segment *segment = segment_at_number(e, number);
-		if (segment && is_readable(segment))
-			return segment;
-		(void)atomic_fetch_and(word, ~present_bit(number));
-	}
-	return NULL;
+	return slot_next(e, SLOTS_READABLE, after);
 }
 
 struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
@@ -336,7 +318,7 @@ struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
 	struct engine_segment *segment = segment_next_readable(e, after);
 
 	while (segment && atomic_load(&segment->retired))
-		segment = segment_next_readable(e, segment->number);
+		segment = segment_next_readable(e, engine_segment_number(segment));
 	return segment;
 }
 
@@ -371,7 +353,7 @@ struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid
 
 bool segment_uuid_is_reused(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	bool found = false;
 
 	(void)pthread_mutex_lock(&e->table.lock);

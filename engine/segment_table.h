@@ -8,23 +8,23 @@
 #include "base/hash_table.h"
 #include "engine/engine.h"
 
-enum {
-	SEGMENT_NUMBER_MAX = (1 << 25) - 1,
-	SEGMENT_LEAF_SIZE = 4096,
-	SEGMENT_LEAVES = (SEGMENT_NUMBER_MAX + 1) / SEGMENT_LEAF_SIZE,
-};
+/* The most recently removed segments keep their fields, for the calls that are still using them. */
+enum { DISCARDED_KEPT = 256 };
 
 struct segment_table {
 	pthread_mutex_t lock; /* of all below; the atomic fields may be read without it */
-	_Atomic(struct segment_leaf *) leaves[SEGMENT_LEAVES]; /* by number */
 	atomic_uint number_last;
 	struct hash_table by_uuid;
 	struct engine_segment *open_list;
 	unsigned open_count;
+	bool frees_removed; /* see age.h */
+	struct engine_segment *discarded_first, *discarded_last;
+	size_t discarded_count;
+	atomic_bool forgot_uuids; /* of segments that a root can name */
 };
 
 void segment_table_init(struct segment_table *table);
-void segment_table_done(struct segment_table *table);
+void segment_table_done(struct engine *e);
 
 /*
  * Registers a segment in the tables. -EEXIST (RET is it), -EMFILE, -ENOMEM. NUMBER 0: the next free
@@ -39,11 +39,11 @@ MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inher
 MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 /* As engine_segment_next, retired ones included. */
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
-/* As engine_segment_at, removed ones included. */
-struct engine_segment *segment_at_number(struct engine *e, uint32_t number);
+/* Call once, without a lock, after SEGMENT has become REMOVED. Frees earlier ones (age.h). */
+void segment_discard(struct engine_segment *segment);
 /* Whether a segment with UUID exists, or was removed and may have left files. */
 bool segment_is_known(struct engine *e, const struct uuid *uuid);
-/* Whether another segment has had the UUID of SEGMENT since the open. */
+/* Whether another segment in the table has the UUID of SEGMENT. */
 bool segment_uuid_is_reused(struct engine_segment *segment);
 /* A segment with UUID, removed or not, that MATCHES under its lock. Returns it locked, or NULL. */
 struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid *uuid,

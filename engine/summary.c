@@ -110,7 +110,8 @@ int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf 
 
 	buf_clear(ret);
 	int r = part && part->start == start
-			? part_acquire_sealed(segment->engine, &segment->uuid, part, err, &sealed)
+			? part_acquire_sealed(segment_engine(segment), &segment->uuid, part, err,
+					      &sealed)
 			: -ENOENT;
 	if (r == 0) {
 		r = append_file(ret, sealed->table);
@@ -118,7 +119,7 @@ int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf 
 			r = append_file(ret, sealed->index);
 		if (r == 0 && sealed->marker)
 			r = append_file(ret, sealed->marker);
-		part_release_sealed(segment->engine, part, sealed);
+		part_release_sealed(segment_engine(segment), part, sealed);
 	}
 	part_unref(part);
 	/* The files were verified when they were opened, which may be long ago. */
@@ -237,7 +238,7 @@ static int add_part(struct engine_segment *segment, const struct sealed *sealed,
 static int commit_part(struct engine_segment *segment, uint64_t start, const char *temporary,
 		       struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
 	struct sealed *sealed = NULL;
 	struct reterr reason;
@@ -264,7 +265,7 @@ static int commit_part(struct engine_segment *segment, uint64_t start, const cha
 
 int segment_adopt_part(struct engine_segment *segment, struct slice summary, struct reterr *err)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char temporary[DISK_PATH_MAX];
 	struct sealed_header header;
 	struct slice files[FILES];

@@ -28,8 +28,8 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 {
 	struct sealed *sealed;
 
-	if (segment->inherited || damage_find(segment, ENGINE_DAMAGE_LOST, mib * ENGINE_SUM_SIZE,
-					      (mib + 1) * ENGINE_SUM_SIZE, NULL))
+	if (damage_find(segment, ENGINE_DAMAGE_LOST, mib * ENGINE_SUM_SIZE,
+			(mib + 1) * ENGINE_SUM_SIZE, NULL))
 		return computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
 
 	segment_lock(segment);
@@ -38,7 +38,9 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 	if (!part)
 		return -EBADMSG;
 	int r = 0;
-	if (part->wal) {
+	if (part->bare) {
+		r = computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
+	} else if (part->wal) {
 		*ret = part->wal->sums->mibs[mib - part->wal->sums->mib_first];
 	} else {
 		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
@@ -59,6 +61,8 @@ int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from,
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
 	segment_lock(segment);
+	if (segment->state == SEGMENT_REMOVED)
+		r = -ENOENT;
 	if (length > segment->durable)
 		length = segment->durable;
 	segment_unlock(segment);

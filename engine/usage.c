@@ -59,7 +59,7 @@ static uint64_t sidecar_size(struct engine_segment *segment, const struct part *
 	char path[DISK_PATH_MAX];
 
 	part_path(kind, &segment->uuid, part->start, path);
-	return file_size(segment->engine, path);
+	return file_size(segment_engine(segment), path);
 }
 
 /* Estimates the table and index of SIZE bytes of file data, so that a mount need not open them all. */
@@ -155,7 +155,7 @@ static void set_share(struct disk_usage *usage, struct engine_segment *segment,
 
 void disk_usage_touch(struct engine_segment *segment)
 {
-	struct disk_usage *usage = &segment->engine->usage;
+	struct disk_usage *usage = &segment_engine(segment)->usage;
 
 	if (segment->inherited)
 		return;
@@ -169,7 +169,7 @@ void disk_usage_touch(struct engine_segment *segment)
 
 void disk_usage_forget(struct engine_segment *segment)
 {
-	struct disk_usage *usage = &segment->engine->usage;
+	struct disk_usage *usage = &segment_engine(segment)->usage;
 
 	(void)pthread_mutex_lock(&usage->lock);
 	if (segment->usage.state == USAGE_STALE)

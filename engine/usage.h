@@ -25,7 +25,7 @@ struct usage_bytes {
 
 /* Under disk_usage.lock. */
 struct segment_usage {
-	enum { USAGE_COUNTED, USAGE_STALE, USAGE_FORGOTTEN } state;
+	enum { USAGE_FORGOTTEN, USAGE_COUNTED, USAGE_STALE } state;
 	struct usage_bytes counted;       /* its share of the totals */
 	LIST_ENTRY(engine_segment) stale; /* while it is STALE */
 	LIST_ENTRY(engine_segment) local; /* while it has USAGE_DATA */

@@ -13,6 +13,7 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "codec/text.h"
+#include "engine/age.h"
 #include "engine/disk.h"
 #include "engine/disk/path.h"
 #include "engine/engine.h"
@@ -256,6 +257,7 @@ int store_open(struct store *store, const struct engine_options *options, struct
 	int r = engine_open(store->disk, options, &cause, &store->engine);
 
 	if (r == 0) {
+		engine_free_removed(store->engine);
 		warn_of_limit(store->engine);
 		return 0;
 	}

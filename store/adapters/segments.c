@@ -107,7 +107,8 @@ static uint8_t class_of(const struct engine_segment_info *info)
 	return fileless ? CLOUD_CLASS_FILELESS : (uint8_t)info->class;
 }
 
-static void describe(struct engine *e, struct engine_segment *segment, struct source_segment *ret)
+/* Returns false if SEGMENT has been deleted since its lookup. */
+static bool describe(struct engine *e, struct engine_segment *segment, struct source_segment *ret)
 {
 	struct engine_segment_info info;
 
@@ -124,18 +125,19 @@ static void describe(struct engine *e, struct engine_segment *segment, struct so
 		.length = readable(&info),
 		.created_ns = info.created_ns,
 	};
+	return info.state != ENGINE_SEGMENT_REMOVED;
 }
 
 static bool source_next(struct segment_source *source, uint32_t after, struct source_segment *ret)
 {
 	struct engine *e = engine_of(source);
-	struct engine_segment *segment = engine_segment_next(e, after);
+	struct engine_segment *segment;
 
 	/* Empty segments are listed too: callers resume after the last number that they saw. */
-	if (!segment)
-		return false;
-	describe(e, segment, ret);
-	return true;
+	for (; (segment = engine_segment_next(e, after)); after = ret->number)
+		if (describe(e, segment, ret))
+			return true;
+	return false;
 }
 
 static bool source_find(struct segment_source *source, const struct uuid *uuid,
@@ -149,8 +151,7 @@ static bool source_find(struct segment_source *source, const struct uuid *uuid,
 	engine_segment_info(engine_of(source), segment, &info);
 	if (is_importing(&info))
 		return false;
-	describe(engine_of(source), segment, ret);
-	return true;
+	return describe(engine_of(source), segment, ret);
 }
 
 static bool source_removed(struct segment_source *source, const struct uuid *uuid)
@@ -447,7 +448,7 @@ static bool source_point_broken(struct segment_source *source, const struct sour
 static void describe_position(struct engine *e, const struct engine_position *position,
 			      struct source_segment *ret)
 {
-	describe(e, position->segment, ret);
+	(void)describe(e, position->segment, ret);
 	ret->final = ret->final && ret->durable == position->length;
 	ret->durable = position->length;
 }

@@ -100,7 +100,7 @@ static void check_walks(void)
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_UPLOAD, &point), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(kept); after = kept[i++]) {
 		ck_assert(engine_point_next(point, after, &position));
-		ck_assert_uint_eq(position.segment->number, kept[i]);
+		ck_assert_uint_eq(engine_segment_number(position.segment), kept[i]);
 		ck_assert_ptr_eq(engine_segment_next(e, after), position.segment);
 	}
 	ck_assert(!engine_point_next(point, after, &position));
@@ -108,19 +108,19 @@ static void check_walks(void)
 	engine_point_release(point);
 }
 
-START_TEST(a_walk_visits_a_removed_segment_only_once)
+START_TEST(a_walk_visits_no_removed_segment)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(kept);) {
 		struct engine_segment *segment = sealed_segment(1);
-		if (segment->number == kept[i])
+		if (engine_segment_number(segment) == kept[i])
 			i++;
 		else
 			ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	}
 	check_walks();
 
-	/* A second visit would now find it readable. */
-	struct engine_segment *removed = segment_at_number(e, 2);
+	/* A visit would now find it readable. */
+	struct engine_segment *removed = slot_at(e, 2);
 	background_stop(e);
 	removed->state = SEGMENT_SEALED;
 	atomic_store(&removed->retired, 0);
@@ -137,7 +137,7 @@ int main(void)
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_set_timeout(tests, 60);
 	tcase_add_test(tests, reopening_a_part_with_file_data_reads_nothing);
-	tcase_add_test(tests, a_walk_visits_a_removed_segment_only_once);
+	tcase_add_test(tests, a_walk_visits_no_removed_segment);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

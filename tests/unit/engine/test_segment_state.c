@@ -7,35 +7,37 @@
 #include "engine/core.h"
 
 static struct engine engine;
-static struct engine_segment segment;
+static struct engine_segment *segment;
 
 static void setup(void)
 {
 	engine.clock = clock_system();
-	segment = (struct engine_segment){.engine = &engine};
-	(void)pthread_mutex_init(&segment.lock, NULL);
-	(void)pthread_cond_init(&segment.changed, NULL);
-	segment_lock(&segment);
+	segment_slots_init(&engine.slots);
+	change_log_init(&engine.changes);
+	segment = slot_new(&engine, 1);
+	ck_assert_ptr_nonnull(segment);
+	segment->state = SEGMENT_NEW;
+	segment_lock(segment);
 }
 
 static void teardown(void)
 {
-	segment_unlock(&segment);
-	(void)pthread_cond_destroy(&segment.changed);
-	(void)pthread_mutex_destroy(&segment.lock);
+	segment_unlock(segment);
+	change_log_done(&engine.changes);
+	segment_slots_done(&engine.slots);
 }
 
 START_TEST(damage_lasts_until_the_segment_is_removed)
 {
-	segment_enter(&segment, SEGMENT_OPEN);
-	segment_enter(&segment, SEGMENT_DAMAGED);
+	segment_enter(segment, SEGMENT_OPEN);
+	segment_enter(segment, SEGMENT_DAMAGED);
 	/* A thread that was about to seal it finishes its work. */
-	segment_enter(&segment, SEGMENT_SEALED);
-	ck_assert_int_eq(segment.state, SEGMENT_DAMAGED);
-	segment_enter(&segment, SEGMENT_REMOVED);
-	segment_enter(&segment, SEGMENT_DAMAGED);
-	ck_assert_int_eq(segment.state, SEGMENT_REMOVED);
-	ck_assert_int_eq(segment_public_state(&segment), ENGINE_SEGMENT_REMOVED);
+	segment_enter(segment, SEGMENT_SEALED);
+	ck_assert_int_eq(segment->state, SEGMENT_DAMAGED);
+	segment_enter(segment, SEGMENT_REMOVED);
+	segment_enter(segment, SEGMENT_DAMAGED);
+	ck_assert_int_eq(segment->state, SEGMENT_REMOVED);
+	ck_assert_int_eq(segment_public_state(segment), ENGINE_SEGMENT_REMOVED);
 }
 END_TEST
 
@@ -44,12 +46,12 @@ START_TEST(a_state_without_its_conditions_is_refused)
 {
 	static char memory;
 
-	segment_enter(&segment, SEGMENT_OPEN);
+	segment_enter(segment, SEGMENT_OPEN);
 	if (_i == 0) /* a byte is not durable */
-		segment.length = 1;
+		segment->length = 1;
 	if (_i == 1) /* the last part is open */
-		segment_set_wal(&segment, (struct wal *)(void *)&memory);
-	segment_enter(&segment, _i == 2 ? SEGMENT_FOUND : SEGMENT_SEALED);
+		segment_set_wal(segment, (struct wal *)(void *)&memory);
+	segment_enter(segment, _i == 2 ? SEGMENT_FOUND : SEGMENT_SEALED);
 }
 END_TEST
 
@@ -57,16 +59,16 @@ START_TEST(the_second_open_part_in_a_row_that_fails_ends_the_segment)
 {
 	static char memory[2];
 
-	segment_set_wal(&segment, (struct wal *)(void *)&memory[0]);
-	segment_poison(&segment, -EIO);
-	segment_poison(&segment, -EIO); /* the slice written ahead, of the same part */
-	ck_assert_int_eq(segment.open_part, OPEN_PART_POISONED);
-	segment_set_wal(&segment, (struct wal *)(void *)&memory[1]);
-	ck_assert_int_eq(segment.open_part, OPEN_PART_OPEN);
-	segment_poison(&segment, -EIO);
-	ck_assert_int_eq(segment.open_part, OPEN_PART_FAILED);
-	segment_set_wal(&segment, NULL);
-	ck_assert_int_eq(segment.open_part, OPEN_PART_FAILED);
+	segment_set_wal(segment, (struct wal *)(void *)&memory[0]);
+	segment_poison(segment, -EIO);
+	segment_poison(segment, -EIO); /* the slice written ahead, of the same part */
+	ck_assert_int_eq(segment->open_part, OPEN_PART_POISONED);
+	segment_set_wal(segment, (struct wal *)(void *)&memory[1]);
+	ck_assert_int_eq(segment->open_part, OPEN_PART_OPEN);
+	segment_poison(segment, -EIO);
+	ck_assert_int_eq(segment->open_part, OPEN_PART_FAILED);
+	segment_set_wal(segment, NULL);
+	ck_assert_int_eq(segment->open_part, OPEN_PART_FAILED);
 }
 END_TEST
 
@@ -75,9 +77,9 @@ START_TEST(a_full_disk_never_ends_a_segment)
 	static char memory;
 
 	for (unsigned i = 0; i < 5; i++) {
-		segment_set_wal(&segment, (struct wal *)(void *)&memory);
-		segment_poison(&segment, -ENOSPC);
-		ck_assert_int_eq(segment.open_part, OPEN_PART_POISONED);
+		segment_set_wal(segment, (struct wal *)(void *)&memory);
+		segment_poison(segment, -ENOSPC);
+		ck_assert_int_eq(segment->open_part, OPEN_PART_POISONED);
 	}
 }
 END_TEST
@@ -88,11 +90,11 @@ static void *take_both(void *arg)
 {
 	bool *in_time = arg;
 
-	segment_lock(&segment);
-	segment_take(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
+	segment_lock(segment);
+	segment_take(segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	*in_time = all_given;
-	segment_release(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
-	segment_unlock(&segment);
+	segment_release(segment, SEGMENT_APPENDING | SEGMENT_SEALING);
+	segment_unlock(segment);
 	return NULL;
 }
 
@@ -102,19 +104,19 @@ START_TEST(claims_are_taken_when_all_of_them_are_free)
 	pthread_t thread;
 
 	all_given = false;
-	segment_take(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
+	segment_take(segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	ck_assert_int_eq(pthread_create(&thread, NULL, take_both, &in_time), 0);
-	segment_take(&segment, SEGMENT_COMMITTING); /* no thread waits for this state */
-	segment_release(&segment, SEGMENT_APPENDING);
-	segment_unlock(&segment);
+	segment_take(segment, SEGMENT_COMMITTING); /* no thread waits for this state */
+	segment_release(segment, SEGMENT_APPENDING);
+	segment_unlock(segment);
 	(void)sched_yield();
-	segment_lock(&segment);
+	segment_lock(segment);
 	all_given = true;
-	segment_release(&segment, SEGMENT_SEALING);
-	segment_unlock(&segment);
+	segment_release(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
 	(void)pthread_join(thread, NULL);
-	segment_lock(&segment);
-	ck_assert(in_time && segment.claims == SEGMENT_COMMITTING);
+	segment_lock(segment);
+	ck_assert(in_time && segment->claims == SEGMENT_COMMITTING);
 }
 END_TEST
 
@@ -129,9 +131,9 @@ static void *await_commit(void *arg)
 {
 	const struct committer *committer = arg;
 
-	segment_lock(&segment);
-	segment_await_commit(&segment, committer->length);
-	segment_unlock(&segment);
+	segment_lock(segment);
+	segment_await_commit(segment, committer->length);
+	segment_unlock(segment);
 	return NULL;
 }
 
@@ -140,28 +142,28 @@ static void queue_up(struct committer *committers, unsigned count)
 {
 	static struct wal wal;
 
-	segment_set_wal(&segment, &wal);
-	segment_take(&segment, SEGMENT_COMMITTING);
+	segment_set_wal(segment, &wal);
+	segment_take(segment, SEGMENT_COMMITTING);
 	for (unsigned i = 0; i < count; i++) {
-		const struct commit_waiter *before = segment.commit_queue;
+		const struct commit_waiter *before = segment->commit_queue;
 		committers[i].length = 10 * ((uint64_t)i + 1);
 		ck_assert_int_eq(
 			pthread_create(&committers[i].thread, NULL, await_commit, &committers[i]),
 			0);
-		while (segment.commit_queue == before) {
-			segment_unlock(&segment);
+		while (segment->commit_queue == before) {
+			segment_unlock(segment);
 			(void)sched_yield();
-			segment_lock(&segment);
+			segment_lock(segment);
 		}
 	}
 }
 
 static void join(struct committer *committers, unsigned count)
 {
-	segment_unlock(&segment);
+	segment_unlock(segment);
 	for (unsigned i = 0; i < count; i++)
 		(void)pthread_join(committers[i].thread, NULL);
-	segment_lock(&segment);
+	segment_lock(segment);
 }
 
 /* Returns how many it wakes. */
@@ -169,8 +171,8 @@ static unsigned end_commit(uint64_t durable)
 {
 	unsigned count = 0;
 
-	segment.durable = durable;
-	struct sleeper *woken = segment_end_commit(&segment);
+	segment->durable = durable;
+	struct sleeper *woken = segment_end_commit(segment);
 	for (const struct sleeper *sleeper = woken; sleeper; sleeper = sleeper->next)
 		count++;
 	sleepers_wake(woken);
@@ -185,7 +187,7 @@ START_TEST(a_commit_wakes_its_group_and_the_next_leader)
 	ck_assert_uint_eq(end_commit(20), 3);
 	join(committers, 2);
 	join(committers + 4, 1);
-	segment_take(&segment, SEGMENT_COMMITTING);
+	segment_take(segment, SEGMENT_COMMITTING);
 	ck_assert_uint_eq(end_commit(50), 2);
 	join(committers + 2, 2);
 }
@@ -196,10 +198,10 @@ START_TEST(a_commit_that_fails_wakes_all)
 	struct committer committers[3];
 
 	queue_up(committers, 3);
-	segment_poison(&segment, -EIO);
-	segment_release(&segment, SEGMENT_COMMITTING);
+	segment_poison(segment, -EIO);
+	segment_release(segment, SEGMENT_COMMITTING);
 	join(committers, 3);
-	ck_assert_ptr_null(segment.commit_queue);
+	ck_assert_ptr_null(segment->commit_queue);
 }
 END_TEST
 
@@ -210,12 +212,12 @@ START_TEST(a_thread_woken_to_lead_that_cannot_wakes_the_others)
 	queue_up(committers, 3);
 	ck_assert_uint_eq(end_commit(5), 1);
 	if (_i == 0)
-		segment_poison(&segment, -EIO);
+		segment_poison(segment, -EIO);
 	else
-		segment.wal->ahead_writing = true;
+		segment->wal->ahead_writing = true;
 	join(committers, 3);
-	ck_assert_ptr_null(segment.commit_queue);
-	segment.wal->ahead_writing = false;
+	ck_assert_ptr_null(segment->commit_queue);
+	segment->wal->ahead_writing = false;
 }
 END_TEST
 
