@@ -89,9 +89,44 @@ static void apply(unsigned set, const struct tree_attr *wanted, struct inode *in
 		inode->mode = without_setid(inode->mode);
 }
 
-/* Requires file.lock. */
-static int set(struct tree *tree, struct file *file, unsigned flags, const struct tree_attr *wanted)
+void pace_long_change(struct tree *tree)
 {
+	enum { MEMTABLE_SIZE_MAX = 48 << 20 };
+
+	/* A deletion must go on even if the disk is too full for a checkpoint. */
+	if (atomic_load(&tree->index->memtable_size) > MEMTABLE_SIZE_MAX)
+		(void)!checkpoint_run(tree->gc, false);
+}
+
+int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, void *arg)
+{
+	struct fetches fetches;
+	int r;
+
+	for (bool is_first = true;; is_first = false) {
+		fetches_begin(&fetches);
+		do {
+			waiting_wrlock(&file->lock);
+			/* If the caller was killed, the kernel may have let later writes pass. */
+			r = !is_first && waiting_is_abandoned() ? -EINTR : step(tree, file, arg);
+			(void)pthread_rwlock_unlock(&file->lock);
+		} while (fetches_retry(&fetches, &r));
+		if (r <= 0)
+			return r;
+		pace_long_change(tree);
+	}
+}
+
+struct change {
+	unsigned flags;
+	const struct tree_attr *wanted;
+};
+
+static int set(struct tree *tree, struct file *file, void *arg)
+{
+	const struct change *change = arg;
+	const struct tree_attr *wanted = change->wanted;
+	const unsigned flags = change->flags;
 	struct transaction txn;
 	struct inode inode;
 	int r = 0;
@@ -105,7 +140,7 @@ static int set(struct tree *tree, struct file *file, unsigned flags, const struc
 			r = promise_release(tree->gc, file->inode, &beyond);
 		}
 	}
-	if (r < 0 || !(flags & ~(unsigned)TREE_SET_SIZE))
+	if (r != 0 || !(flags & ~(unsigned)TREE_SET_SIZE))
 		return r;
 	r = txn_begin(tree->log, &txn);
 	if (r < 0)
@@ -156,17 +191,11 @@ int drop_privileges(struct tree *tree, struct file *file, uint32_t mode)
 int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tree_attr *wanted,
 	     struct tree_attr *ret)
 {
-	struct fetches fetches;
 	struct file *file;
 	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	fetches_begin(&fetches);
-	do {
-		waiting_wrlock(&file->lock);
-		r = set(tree, file, flags, wanted);
-		(void)pthread_rwlock_unlock(&file->lock);
-	} while (fetches_retry(&fetches, &r));
+	r = change_in_steps(tree, file, set, &(struct change){flags, wanted});
 	if (r == 0 && flags & TREE_SET_SIZE)
 		r = drop_capabilities(tree, file);
 	file_put(tree->files, file);

@@ -266,6 +266,8 @@ int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64
 					    flags & TREE_KEEP_SETID ? 0 : inode.mode);
 		if (r == 0 && *ret == 0 && copy.size > 0)
 			r = copy_bytes(&copy, flags, ret);
+		if (r == 0 && *ret >= (uint64_t)CHUNKS_AT_ONCE * CHUNK_SIZE)
+			pace_long_change(tree);
 		file_put(tree->files, copy.to);
 	}
 	file_put(source->files, copy.from);

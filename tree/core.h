@@ -71,6 +71,11 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret);
 void atimes_forget(struct tree *tree, uint64_t inode);
 
 /* attr.c */
+/* Call it without locks between the steps of a change that writes many items. */
+void pace_long_change(struct tree *tree);
+/* Calls STEP under file.lock, in a loop of fetches, and again while it returns 1. */
+typedef int file_step_fn(struct tree *tree, struct file *file, void *arg);
+MUST_CHECK int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, void *arg);
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
 /* After a change of contents: clears capabilities, and the set-id bits if MODE has any. */
 MUST_CHECK int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);

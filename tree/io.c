@@ -228,9 +228,19 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	return r;
 }
 
+struct allocation {
+	int mode;
+	struct range rest;
+};
+
+static int allocate_step(struct tree *tree, struct file *file, void *arg)
+{
+	struct allocation *allocation = arg;
+	return file_allocate(tree->files, file, allocation->mode, &allocation->rest);
+}
+
 int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
 {
-	struct fetches fetches;
 	const struct range range = {.offset = offset, .size = size};
 	struct file *file;
 
@@ -245,12 +255,7 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	fetches_begin(&fetches);
-	do {
-		waiting_wrlock(&file->lock);
-		r = file_allocate(tree->files, file, mode, &range);
-		(void)pthread_rwlock_unlock(&file->lock);
-	} while (fetches_retry(&fetches, &r));
+	r = change_in_steps(tree, file, allocate_step, &(struct allocation){mode, range});
 	if (r == 0)
 		r = drop_privileges(tree, file, 0);
 	if (r == 0 && mode & FALLOC_FL_ZERO_RANGE) /* for the holes that it has made */
@@ -280,9 +285,11 @@ static void seek_map(struct seeking *seeking, uint64_t number, const struct exte
 		seeking->page = begin;
 	}
 	while (!seeking->found && seeking->page < begin + CHUNK_PAGES) {
-		bool data = map_find(map, (unsigned)(seeking->page - begin)) != NULL;
-		seeking->found = data == seeking->data;
-		seeking->page += seeking->found ? 0 : 1;
+		const struct extent *extent = map_find(map, (unsigned)(seeking->page - begin));
+		seeking->found = (extent != NULL) == seeking->data;
+		if (!seeking->found)
+			seeking->page = extent ? begin + extent->first + extent->pages
+					       : seeking->page + 1;
 	}
 }
 

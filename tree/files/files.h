@@ -192,8 +192,9 @@ bool file_note_zeros(struct file *file, const struct inode *inode, const struct 
 /* Records the size and the times after a write, and queues the file for writeback. */
 void file_note_written(struct file_table *files, struct file *file, const struct inode *inode,
 		       uint64_t size);
+/* Both return 1 after a step of a long change. Call them again; the second advances RANGE. */
 MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
-			     const struct range *range);
+			     struct range *range);
 
 #endif

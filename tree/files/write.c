@@ -6,6 +6,8 @@
 
 #include "tree/files/files.h"
 
+enum { STEP_CHUNKS = 32 << 10 }; /* extent maps that one call deletes */
+
 /* ---- Writing -------------------------------------------------------------------------------- */
 
 static uint64_t range_end(const struct range *range)
@@ -40,8 +42,12 @@ MUST_CHECK static int page_load(struct file_table *files, const struct file *fil
 MUST_CHECK static int maps_load(struct file_table *files, const struct file *file,
 				const struct range *range)
 {
-	return index_load_maps(files->index, file->inode, range->offset / CHUNK_SIZE,
-			       (range_end(range) - 1) / CHUNK_SIZE);
+	const uint64_t first = range->offset / CHUNK_SIZE,
+		       last = (range_end(range) - 1) / CHUNK_SIZE;
+
+	/* A longer change fetches the rest as it goes, since the cache may not hold it all. */
+	return index_load_maps(files->index, file->inode, first,
+			       last - first < STEP_CHUNKS ? last : first + STEP_CHUNKS);
 }
 
 static bool is_in(void *arg, uint64_t number, struct page *page)
@@ -210,58 +216,84 @@ bool file_note_zeros(struct file *file, const struct inode *inode, const struct 
 
 /* ---- Truncating ------------------------------------------------------------------------------ */
 
-/* The last mapped chunks of a file, as many as one transaction can delete. */
+enum { MAPS_AT_ONCE = TXN_ITEMS_MAX / 2, STEP_TRANSACTIONS = STEP_CHUNKS / MAPS_AT_ONCE };
+
+/* As many mapped chunks as one transaction can delete. */
 struct chunks {
-	uint64_t numbers[TXN_ITEMS_MAX / 2];
-	size_t count; /* chunks seen; NUMBERS is a ring */
+	struct mapped {
+		uint64_t number, stored;
+	} ring[MAPS_AT_ONCE];
+	uint64_t seen;
+	bool truncates; /* take the last ones of a range instead of the first, and shrink the file */
+	int result;
 };
 
 static bool note_chunk(void *arg, const struct item *item)
 {
 	struct chunks *chunks = arg;
-	if (key_rest(item->key) >= CHUNKS_OF_XATTRS)
+	struct extent_map map;
+
+	chunks->result = map_parse(item->value, &map);
+	if (chunks->result < 0)
 		return false;
-	chunks->numbers[chunks->count++ % ARRAY_SIZE(chunks->numbers)] = key_rest(item->key);
-	return true;
+	chunks->ring[chunks->seen++ % MAPS_AT_ONCE] =
+		(struct mapped){key_rest(item->key), map_stored(&map)};
+	return chunks->truncates || chunks->seen < MAPS_AT_ONCE;
 }
 
-/* Deletes the last extent maps and shrinks the file to match. Returns 1 if more may remain. */
-MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file,
-			       uint64_t first_gone)
+/* Fills CHUNKS from [FIRST, END), where FIRST is not 0, and deletes their extent maps. */
+MUST_CHECK static int delete_maps(struct file_table *files, const struct file *file, uint64_t first,
+				  uint64_t end, struct chunks *chunks)
 {
-	struct chunks *chunks = calloc(1, sizeof(*chunks));
 	struct transaction txn;
 	struct inode inode;
 
-	if (!chunks)
-		return -ENOMEM;
-	int r = index_each(files->index, key_of(ITEM_MAP, file->inode, first_gone), note_chunk,
-			   chunks);
-	size_t count = chunks->count < ARRAY_SIZE(chunks->numbers) ? chunks->count
-								   : ARRAY_SIZE(chunks->numbers);
-	if (r == 0)
-		r = count ? txn_begin(files->log, &txn) : -ENOENT;
-	if (r < 0) {
-		free(chunks);
-		return r == -ENOENT ? 0 : r;
-	}
+	chunks->seen = 0;
+	int r = index_range(files->index, key_of(ITEM_MAP, file->inode, first),
+			    key_of(ITEM_MAP, file->inode, end - 1), note_chunk, chunks);
+	if (r < 0 || chunks->result < 0 || chunks->seen == 0)
+		return r < 0 ? r : chunks->result;
+	r = txn_begin(files->log, &txn);
+	if (r < 0)
+		return r;
 	r = txn_inode(&txn, file->inode, &inode);
-	for (size_t i = 0; r == 0 && i < count; i++) {
-		uint64_t number = chunks->numbers[i];
-		struct extent_map map;
-		r = index_extent_map(files->index, file->inode, number, &map);
-		if (r == 0) {
-			inode.stored -= map_stored(&map);
-			r = txn_delete(&txn, key_of(ITEM_MAP, file->inode, number));
-		}
-		if (number * CHUNK_SIZE < inode.size)
-			inode.size = number * CHUNK_SIZE;
+	for (size_t i = 0; r == 0 && i < chunks->seen && i < MAPS_AT_ONCE; i++) {
+		const struct mapped *chunk = &chunks->ring[i];
+		inode.stored -= chunk->stored;
+		r = txn_delete(&txn, key_of(ITEM_MAP, file->inode, chunk->number));
+		if (chunks->truncates && chunk->number * CHUNK_SIZE < inode.size)
+			inode.size = chunk->number * CHUNK_SIZE;
 	}
 	if (r == 0)
 		r = txn_put_inode(&txn, file->inode, &inode);
-	free(chunks);
-	r = txn_end(&txn, r);
-	return r < 0 ? r : 1;
+	return txn_end(&txn, r);
+}
+
+/*
+ * Deletes the extent maps between SIZE and OLD_SIZE, from the end, so that a crash leaves a prefix of
+ * the file. Scans only run forward, so it takes windows, which widen in holes. 1: more remain.
+ */
+MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file, uint64_t size,
+			       uint64_t old_size)
+{
+	const uint64_t first = size ? (size + CHUNK_SIZE - 1) / CHUNK_SIZE : 1;
+	uint64_t end = (old_size + CHUNK_SIZE - 1) / CHUNK_SIZE, width = MAPS_AT_ONCE;
+	struct chunks chunks = {.truncates = true};
+
+	for (unsigned done = 0; first < end && done<STEP_TRANSACTIONS; done += chunks.seen> 0) {
+		const uint64_t from = end - first > width ? end - width : first;
+		int r = delete_maps(files, file, from, end, &chunks);
+		if (r < 0)
+			return r;
+		end = from;
+		if (chunks.seen > MAPS_AT_ONCE) {
+			end = chunks.ring[chunks.seen % MAPS_AT_ONCE].number;
+			width = MAPS_AT_ONCE;
+		} else if (chunks.seen < MAPS_AT_ONCE / 2) {
+			width *= 2;
+		}
+	}
+	return first < end;
 }
 
 /* The last transaction of a truncation: trims the final chunk, and sets the size. */
@@ -329,35 +361,13 @@ int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 		file->size = logged.size > size ? logged.size : size;
 	}
 	r = writeback_file(files, file);
-	if (size < inode.size) {
-		uint64_t first_gone = (size + CHUNK_SIZE - 1) / CHUNK_SIZE;
-		do
-			r = r < 0 ? r : cut_maps(files, file, first_gone ? first_gone : 1);
-		while (r == 1);
-	}
-	return r < 0 ? r : set_end(files, file, size);
+	if (r == 0 && size < inode.size)
+		r = cut_maps(files, file, size,
+			     inode.size > logged.size ? inode.size : logged.size);
+	return r != 0 ? r : set_end(files, file, size);
 }
 
 /* ---- Holes ---------------------------------------------------------------------------------- */
-
-static bool note_first_chunk(void *arg, const struct item *item)
-{
-	uint64_t *chunk = arg;
-	*chunk = key_rest(item->key);
-	return false;
-}
-
-/* Returns in RET the first page of the next chunk after CHUNK that has an extent map. */
-MUST_CHECK static int skip_hole(struct file_table *files, const struct file *file, uint64_t chunk,
-				uint64_t *ret)
-{
-	uint64_t next = CHUNKS_OF_XATTRS; /* beyond the end of any file */
-
-	int r = index_each(files->index, key_of(ITEM_MAP, file->inode, chunk + 1), note_first_chunk,
-			   &next);
-	*ret = next * CHUNK_PAGES;
-	return r;
-}
 
 /* Unmaps the part of the pages [FIRST, END) that lies in one chunk. RET is where to continue. */
 MUST_CHECK static int clear_pages(struct file_table *files, const struct file *file, uint64_t first,
@@ -378,10 +388,8 @@ MUST_CHECK static int clear_pages(struct file_table *files, const struct file *f
 	r = txn_inode(&txn, file->inode, &inode);
 	if (r == 0)
 		r = index_extent_map(files->index, file->inode, chunk, &map);
-	if (r < 0 || map.count == 0) {
-		r = txn_end(&txn, r);
-		return r < 0 ? r : skip_hole(files, file, chunk, ret);
-	}
+	if (r < 0 || map.count == 0)
+		return txn_end(&txn, r);
 	const uint64_t stored = map_stored(&map);
 	map_clear(&map, from, count);
 	r = txn_put_map(&txn, file->inode, &inode, chunk, stored, &map);
@@ -390,9 +398,33 @@ MUST_CHECK static int clear_pages(struct file_table *files, const struct file *f
 	return txn_end(&txn, r);
 }
 
-/* Zeroes RANGE, which lies within the file. Whole pages become a hole. */
+/* Unmaps the pages [*FIRST, END), and advances *FIRST. Returns 1 if more remain. */
+MUST_CHECK static int unmap_pages(struct file_table *files, const struct file *file,
+				  uint64_t *first, uint64_t end)
+{
+	const uint64_t chunks_end = end / CHUNK_PAGES;
+	struct chunks chunks = {.truncates = false};
+	int r = 0;
+
+	for (unsigned done = 0; r == 0 && *first < end && done < STEP_TRANSACTIONS; done++) {
+		const uint64_t chunk = *first / CHUNK_PAGES;
+		if (chunk == 0 || *first % CHUNK_PAGES != 0 || chunk == chunks_end) {
+			r = clear_pages(files, file, *first, end, first);
+			continue;
+		}
+		r = delete_maps(files, file, chunk, chunks_end, &chunks);
+		const uint64_t next = chunks.seen < MAPS_AT_ONCE
+					      ? chunks_end
+					      : chunks.ring[MAPS_AT_ONCE - 1].number + 1;
+		*first = next * CHUNK_PAGES;
+	}
+	return r < 0 ? r : *first < end;
+}
+
+/* Zeroes RANGE, which lies within the file. Whole pages become a hole. 1: continue at RET_OFFSET. */
 MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
-				 const struct inode *inode, const struct range *range)
+				 const struct inode *inode, const struct range *range,
+				 uint64_t *ret_offset)
 {
 	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
 		 end = range_end(range) / PAGE_SIZE_;
@@ -416,13 +448,15 @@ MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
 	file_drop_pages(files, file, first, is_in, &whole);
 	file_note_written(files, file, inode, inode->size);
 	r = writeback_file(files, file);
-	while (r == 0 && first < end)
-		r = clear_pages(files, file, first, end, &first);
+	if (r == 0)
+		r = unmap_pages(files, file, &first, end);
+	*ret_offset = first * PAGE_SIZE_;
 	return r;
 }
 
-int file_allocate(struct file_table *files, struct file *file, int mode, const struct range *range)
+int file_allocate(struct file_table *files, struct file *file, int mode, struct range *range)
 {
+	uint64_t next = range->offset;
 	struct range inside = *range;
 	struct inode inode;
 
@@ -434,7 +468,9 @@ int file_allocate(struct file_table *files, struct file *file, int mode, const s
 			inside.size = inode.size - range->offset;
 		r = maps_load(files, file, &inside);
 		if (r == 0)
-			r = zero_range(files, file, &inode, &inside);
+			r = zero_range(files, file, &inode, &inside, &next);
+		if (r == 1)
+			*range = (struct range){.offset = next, .size = range_end(range) - next};
 	}
 	if (r == 0 && !(mode & FALLOC_FL_KEEP_SIZE) && range_end(range) > inode.size)
 		r = file_truncate(files, file, range_end(range));

@@ -75,8 +75,9 @@ MUST_CHECK static int add_holes(struct collector *gc, uint64_t inode, struct pag
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	if (subtract_map(&holes, &(struct item){.key = key, .value = item.value}))
-		r = index_each(gc->index, key_of(ITEM_MAP, inode, pages.first / CHUNK_PAGES),
-			       subtract_map, &holes);
+		r = index_range(gc->index, key_of(ITEM_MAP, inode, pages.first / CHUNK_PAGES),
+				key_of(ITEM_MAP, inode, (pages.end - 1) / CHUNK_PAGES),
+				subtract_map, &holes);
 	*sum += holes.count * PAGE_SIZE_;
 	return r;
 }

@@ -421,12 +421,6 @@ int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
 	return r < 0 ? r : map_parse(item.value, ret);
 }
 
-static bool is_before_last(void *arg, const struct item *item)
-{
-	const uint64_t *last = arg;
-	return key_rest(item->key) < *last;
-}
-
 int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first, uint64_t last)
 {
 	struct extent_map map;
@@ -434,9 +428,9 @@ int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first, ui
 	/* The inode holds the map of chunk 0. */
 	if (last == 0 || index->options->only_copy || !index_is_remote(index))
 		return 0;
-	return first == last
-		       ? index_extent_map(index, inode, first, &map)
-		       : index_each(index, key_of(ITEM_MAP, inode, first), is_before_last, &last);
+	return first == last ? index_extent_map(index, inode, first, &map)
+			     : index_range(index, key_of(ITEM_MAP, inode, first),
+					   key_of(ITEM_MAP, inode, last), NULL, NULL);
 }
 
 bool index_has_space(struct tree_index *index)
