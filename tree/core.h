@@ -21,6 +21,8 @@ struct tree {
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
 void tree_free(struct tree *tree);        /* accepts NULL */
 void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
+/* Deletes the unlinked files that were still open when the last mount ended. */
+MUST_CHECK int tree_remove_orphans(struct tree *tree);
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);

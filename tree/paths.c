@@ -1,15 +1,15 @@
-/* Scans of all directory entries: from an inode to one of its paths, and every name. */
+/* Searches of the directory entries: from an inode to one of its paths, and every name. */
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/layout.h"
 #include "tree/core.h"
+#include "tree/links.h"
 
 enum { DEPTH_MAX = 1024, NAME_HEADER_SIZE = 9 };
 
 struct found_name {
-	uint64_t inode; /* the inode searched for */
 	uint64_t parent;
 	char name[TREE_NAME_MAX + 1];
 	bool found;
@@ -31,16 +31,14 @@ bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TR
 	return ret->inode != 0;
 }
 
-static bool match_name(void *arg, const struct item *item)
+static int take_name(void *arg, const struct item *item)
 {
 	struct found_name *entry = arg;
 	struct dir_entry stored;
 
-	if (!path_entry(item, &stored, entry->name) || stored.inode != entry->inode)
-		return true;
+	entry->found = path_entry(item, &stored, entry->name);
 	entry->parent = item->key.object;
-	entry->found = true;
-	return false;
+	return 0;
 }
 
 const char *path_of_hidden(struct tree *tree, uint64_t root)
@@ -55,12 +53,11 @@ const char *path_of_hidden(struct tree *tree, uint64_t root)
 	return layout_of(&stats.store) == LAYOUT_FILES ? path : strchr(path, '/') + 1;
 }
 
-/* A directory records its parent. Finding any other inode takes a scan of all entries. */
 MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
 {
 	struct inode inode;
 
-	*ret = (struct found_name){.inode = number};
+	*ret = (struct found_name){.found = false};
 	if (tree_is_hidden(number)) {
 		ret->parent = TREE_TOP;
 		(void)memccpy(ret->name, path_of_hidden(tree, number), '\0', sizeof(ret->name));
@@ -69,10 +66,11 @@ MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct foun
 	int r = index_inode(tree->index, number, &inode);
 	if (r < 0)
 		return r;
-	if (S_ISDIR(inode.mode))
-		r = index_each(tree->index, key_of(ITEM_NAME, inode.parent, 0), match_name, ret);
-	else
-		r = index_all(tree->index, match_name, ret);
+	const struct link_query query = {.inodes = &number,
+					 .count = 1,
+					 .directory = S_ISDIR(inode.mode) ? inode.parent : 0,
+					 .links = 1};
+	r = links_find(tree->index, &query, take_name, ret);
 	return r < 0 ? r : ret->found ? 0 : -ENOENT;
 }
 

@@ -29,6 +29,7 @@ struct rollback {
 	bool exists;       /* KEY exists in the present */
 	uint64_t restored; /* the last inode that exists after the rollback */
 	bool revived;      /* it had been deleted */
+	uint64_t freed;    /* upper bound on the bytes that the present ceases to use */
 };
 
 static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mode,
@@ -132,22 +133,44 @@ MUST_CHECK static int end_key(struct rollback *rollback)
 	return put(rollback, &(struct item){.key = rollback->key, .tombstone = true});
 }
 
+/* The scan has passed over the inode item of OBJECT, which is therefore as in the snapshot. */
+MUST_CHECK static int keep_inode(struct rollback *rollback, uint64_t object)
+{
+	struct inode inode;
+
+	int r = index_inode(rollback->tree->index, object, &inode);
+	if (r == 0 && !is_exempt(rollback, object)) {
+		rollback->restored = object;
+		rollback->revived = false;
+	}
+	return r == -ESTALE ? 0 : r;
+}
+
+MUST_CHECK static int begin_key(struct rollback *rollback, const struct version *newest)
+{
+	const struct item *item = &newest->item;
+	struct extent_map map;
+
+	int r = end_key(rollback);
+	if (r == 0 && item->key.object != rollback->key.object && key_type(item->key) != ITEM_INODE)
+		r = keep_inode(rollback, item->key.object);
+	rollback->key = item->key;
+	rollback->pending = is_affected(rollback, item->key);
+	rollback->exists = !item->tombstone;
+	if (newest->seq > rollback->at && item_map(item, &map))
+		rollback->freed += map_stored(&map);
+	return r;
+}
+
 static int revert_version(void *arg, const struct version *version)
 {
 	struct rollback *rollback = arg;
 	const struct item *item = &version->item;
 	const bool is_newest = key_compare(item->key, rollback->key) != 0;
 
-	if (is_newest) {
-		int r = end_key(rollback);
-		if (r < 0)
-			return r;
-		rollback->key = item->key;
-		rollback->pending = is_affected(rollback, item->key);
-		rollback->exists = !item->tombstone;
-	}
-	if (!rollback->pending || version->seq > rollback->at)
-		return 0;
+	int r = is_newest ? begin_key(rollback, version) : 0;
+	if (r < 0 || !rollback->pending || version->seq > rollback->at)
+		return r;
 	if (!returns(item))
 		return end_key(rollback);
 	rollback->pending = false;
@@ -166,7 +189,7 @@ MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 	rollback->seq = log_last_seq(rollback->tree->log) + 1;
 	int r = run_write_start(&rollback->writer, rollback->tree->index, 0);
 	if (r == 0)
-		r = index_versions(rollback->tree->index, revert_version, rollback);
+		r = index_changes(rollback->tree->index, rollback->at, revert_version, rollback);
 	if (r == 0)
 		r = end_key(rollback);
 	if (r == 0)
@@ -190,7 +213,7 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	atomic_fetch_add(&tree->index->changes, 1);
 	(void)pthread_mutex_unlock(&tree->log->lock);
 	run_set_put(set);
-	r = checkpoint(tree->gc, COMPACT_ALL, NULL);
+	r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
 	if (r < 0)
 		tree->log->read_only = true;
 	else
@@ -212,6 +235,8 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	if (r == 0)
 		r = tree_flush(tree);
 	if (r == 0)
+		r = tree_remove_orphans(tree);
+	if (r == 0)
 		r = tree_snapshot_open(tree, snapshot, &past);
 	if (r == 0)
 		r = exempt_hidden(&rollback, past);
@@ -220,9 +245,12 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	tree_free(past);
 	(void)pthread_mutex_lock(&tree->gc->lock);
 	if (r == 0)
+		r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
+	if (r == 0 && tree->index->run_set->count == RUNS_MAX)
 		r = checkpoint(tree->gc, COMPACT_ALL, NULL);
 	if (r == 0)
 		r = write_run(&rollback, &run);
+	atomic_fetch_add(&tree->log->garbage, rollback.freed);
 	if (r == 0 && run)
 		r = commit_run(tree, run, rollback.seq);
 	(void)pthread_mutex_unlock(&tree->gc->lock);

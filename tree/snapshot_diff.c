@@ -1,6 +1,7 @@
 /*
  * Compares two states of the tree path by path, without reading file data. Garbage collection and
  * access times create versions too, so files are compared by inode number and change time.
+ * In a directory that both states have, only the entries on the trail are compared.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -9,6 +10,7 @@
 
 #include "base/hash.h"
 #include "tree/core.h"
+#include "tree/trail.h"
 
 enum side { OLD, NEW, SIDES };
 enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
@@ -22,7 +24,8 @@ struct pending {
 
 struct diff {
 	struct tree *trees[SIDES];
-	int64_t earlier_ns; /* when the earlier state was captured */
+	int64_t earlier_ns;          /* when the earlier state was captured */
+	const struct key_set *trail; /* NULL if it is too large */
 	struct pending *stack;
 	const struct pending *directory; /* being listed */
 	enum side side;                  /* on this side */
@@ -132,11 +135,33 @@ static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t 
 	return r == 0;
 }
 
+MUST_CHECK static int compare_trail(struct diff *diff, uint64_t directory)
+{
+	const struct key_set *trail = diff->trail;
+	char name[TREE_NAME_MAX + 1];
+	struct dir_entry entry;
+	struct item_copy item;
+
+	int r = tree_check_names(diff->trees[diff->side], directory);
+	for (size_t i = trail_seek(trail, directory);
+	     r == 0 && i < trail->count && trail->keys[i].object == directory; i++) {
+		r = index_get(diff->trees[diff->side]->index, trail->keys[i], &item);
+		if (r == 0 && path_entry(&(struct item){.key = trail->keys[i], .value = item.value},
+					 &entry, name))
+			(void)compare_entry(diff, name, entry.inode, entry.mode, 0);
+		if (r == 0 || r == -ENOENT)
+			r = diff->result;
+	}
+	return r;
+}
+
 MUST_CHECK static int compare_side(struct diff *diff, enum side side)
 {
 	const uint64_t inode = diff->directory->inodes[side];
 
 	diff->side = side;
+	if (diff->trail && diff->directory->inodes[OLD] == diff->directory->inodes[NEW])
+		return compare_trail(diff, inode);
 	int r = inode ? tree_list(diff->trees[side], inode, 0, compare_entry, diff) : 0;
 	return r < 0 && r != -ESTALE ? r : diff->result;
 }
@@ -159,6 +184,25 @@ MUST_CHECK static int walk(struct diff *diff)
 	return r;
 }
 
+static int inode_is_modified(void *arg, uint64_t inode)
+{
+	return is_modified(arg, (const uint64_t[]){inode, inode});
+}
+
+MUST_CHECK static int compare(struct diff *diff)
+{
+	struct key_set trail;
+
+	int r = trail_find(diff->trees[OLD]->index, diff->trees[NEW]->index, inode_is_modified,
+			   diff, &trail);
+	diff->trail = r == 0 ? &trail : NULL;
+	if (r == 0 || r == -E2BIG)
+		r = walk(diff);
+	diff->trail = NULL;
+	free(trail.keys);
+	return r;
+}
+
 int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret)
 {
 	struct diff diff = {.trees = {tree, tree}, .earlier_ns = INT64_MAX, .out = ret};
@@ -176,7 +220,7 @@ int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf
 			diff.earlier_ns = snapshot->time_ns;
 	}
 	if (r == 0)
-		r = walk(&diff);
+		r = compare(&diff);
 	for (int side = 0; side < SIDES; side++) {
 		if (diff.trees[side] == tree)
 			continue;

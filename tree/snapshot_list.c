@@ -117,7 +117,7 @@ MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t
 	return r;
 }
 
-int tree_snapshot_list(struct tree *tree, struct buf *ret)
+MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 {
 	struct survey survey = {.count = 0};
 
@@ -125,7 +125,7 @@ int tree_snapshot_list(struct tree *tree, struct buf *ret)
 	uint64_t *exclusive = calloc(survey.count + 1, sizeof(*exclusive));
 	if (r == 0)
 		r = exclusive ? survey.result : -ENOMEM;
-	if (r == 0 && survey.count > 0)
+	if (r == 0 && with_sizes && survey.count > 0)
 		r = measure(tree, &survey, exclusive);
 	for (size_t i = 0; r == 0 && i < survey.count; i++) {
 		const struct tree_snapshot *snapshot = &survey.snapshots[i];
@@ -138,4 +138,14 @@ int tree_snapshot_list(struct tree *tree, struct buf *ret)
 	free(exclusive);
 	free(survey.snapshots);
 	return r;
+}
+
+int tree_snapshot_list(struct tree *tree, struct buf *ret)
+{
+	return list(tree, true, ret);
+}
+
+int tree_snapshot_names(struct tree *tree, struct buf *ret)
+{
+	return list(tree, false, ret);
 }

@@ -59,8 +59,7 @@ static bool note_orphan(void *arg, const struct item *item)
 	return orphans->count < ARRAY_SIZE(orphans->inodes);
 }
 
-/* Deletes the unlinked files that were still open when the last mount ended. */
-MUST_CHECK static int remove_orphans(struct tree *tree)
+int tree_remove_orphans(struct tree *tree)
 {
 	struct transaction txn;
 
@@ -137,7 +136,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		log_note_ended(tree->log, 1);
 	owners_report_lost(tree);
 	(void)gc_count_live(tree->gc);
-	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
+	r = tree_has_own_log(tree) ? tree_remove_orphans(tree) : 0;
 	promises_recount(tree->gc, false);
 	if (r < 0 || tree->options.no_flusher)
 		return r;

@@ -109,7 +109,7 @@ bool tree_may_wait_for_cloud(struct tree *tree);
 /* Where a tree that accepts changes has its metadata. Lock-free. */
 enum tree_residence {
 	TREE_LOCAL,
-	TREE_LOCALIZING, /* some is only in the remote, until the collector has rewritten it */
+	TREE_LOCALIZING, /* some is only in the remote, until it has been copied */
 	TREE_OVERSIZED,  /* local, but so large that the store may exceed disk_max */
 };
 enum tree_residence tree_residence(struct tree *tree);
@@ -412,12 +412,14 @@ MUST_CHECK int tree_copy_from(struct tree *tree, struct tree *source, uint64_t f
 			      uint64_t from_offset, uint64_t to, uint64_t to_offset, uint64_t size,
 			      unsigned flags, uint64_t *ret);
 
-enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next two functions */
+enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next three functions */
 /*
  * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
  * EXCLUSIVE counts the data bytes to which nothing else refers. Scans all metadata.
  */
 MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
+/* The same without a scan: EXCLUSIVE is 0. */
+MUST_CHECK int tree_snapshot_names(struct tree *tree, struct buf *ret);
 /*
  * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
  * 'M', the path and a NUL for each difference. A directory's path ends in '/'. -ESTALE.

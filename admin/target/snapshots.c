@@ -141,19 +141,34 @@ static bool take_field(const char **text, uint64_t *ret)
 	return decimal_take(text, ret) == 0 && *(*text)++ == ' ';
 }
 
-int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *arg,
-			 struct reterr *err)
+/* The sizes take a scan of all metadata. A daemon before 0.5.0 cannot omit them. */
+MUST_CHECK static int read_list(struct target *target, bool with_sizes, struct buf *ret,
+				struct reterr *err)
+{
+	struct tree *tree;
+
+	if (target->ops->mounted) {
+		if (!with_sizes &&
+		    ask_daemon(target, ".ctl/snapshot-names", ret, &(struct reterr){0}) == 0)
+			return 0;
+		buf_clear(ret);
+		return ask_daemon(target, ".ctl/snapshot-list", ret, err);
+	}
+	int r = target_direct_tree(target, &tree, err);
+	if (r != 0)
+		return r;
+	return with_sizes ? tree_snapshot_list(tree, ret) : tree_snapshot_names(tree, ret);
+}
+
+MUST_CHECK static int list(struct target *target, bool with_sizes, target_snapshot_fn *fn,
+			   void *arg, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf records = {.max = TREE_REPORT_MAX};
 	struct target_snapshot snapshot;
-	struct tree *tree = NULL;
 	const char *text;
 	uint64_t scheduled;
 
-	int r = target->ops->mounted ? ask_daemon(target, ".ctl/snapshot-list", &records, err)
-				     : target_direct_tree(target, &tree, err);
-	if (r == 0 && tree)
-		r = tree_snapshot_list(tree, &records);
+	int r = read_list(target, with_sizes, &records, err);
 	for (size_t at = 0; r == 0 && (text = next_record(&records, &at));) {
 		if (!take_field(&text, &snapshot.number) || !take_field(&text, &snapshot.time_ns) ||
 		    !take_field(&text, &snapshot.exclusive) || !take_field(&text, &scheduled))
@@ -163,6 +178,12 @@ int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *ar
 		fn(arg, &snapshot);
 	}
 	return r;
+}
+
+int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *arg,
+			 struct reterr *err)
+{
+	return list(target, true, fn, arg, err);
 }
 
 struct pair {
@@ -186,7 +207,7 @@ MUST_CHECK static int read_diff(struct target *target, struct pair *pair, struct
 	char path[TARGET_MOUNT_NAME_SIZE];
 	struct tree *tree;
 
-	int r = target_snapshot_list(target, resolve, pair, err);
+	int r = list(target, false, resolve, pair, err);
 	if (r < 0)
 		return r;
 	if (pair->from_number == 0 || (pair->to && pair->to_number == 0))

@@ -11,7 +11,7 @@
 
 struct query {
 	struct node node; /* first */
-	bool is_diff;
+	bool is_diff, is_names;
 	uint64_t from, to;
 };
 
@@ -33,7 +33,9 @@ static int query_open(struct fs_request *request, int flags, struct opened *ret)
 	request_block(request);
 	int r = tree_flush(tree);
 	/* The list must work on a full disk, where it shows what to delete. */
-	if (!query->is_diff)
+	if (query->is_names)
+		r = tree_snapshot_names(tree, &text);
+	else if (!query->is_diff)
 		r = tree_snapshot_list(tree, &text);
 	else if (r == 0 || query->to != 0)
 		r = tree_snapshot_diff(tree, query->from, query->to, &text);
@@ -68,13 +70,14 @@ int ctl_snapshots_lookup(struct fs_request *request, const char *name, struct en
 {
 	uint64_t from = 0, to = 0;
 	const bool is_diff = parse_diff(name, &from, &to);
+	const bool is_names = strcmp(name, "snapshot-names") == 0;
 
-	if (!is_diff && strcmp(name, "snapshot-list") != 0)
+	if (!is_diff && !is_names && strcmp(name, "snapshot-list") != 0)
 		return -ENOENT;
 	struct query *query = malloc(sizeof(*query));
 	if (!query)
 		return -ENOMEM;
-	*query = (struct query){.is_diff = is_diff, .from = from, .to = to};
+	*query = (struct query){.is_diff = is_diff, .is_names = is_names, .from = from, .to = to};
 	int r = node_add(fs_nodes(request->fs), &query->node, &view_query, query_free);
 	if (r < 0) {
 		free(query);

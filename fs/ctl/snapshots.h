@@ -1,8 +1,9 @@
 /*
- * The files of .ctl/ behind `protofs snapshot`. Opening one scans all metadata, so they are not
+ * The files of .ctl/ behind `protofs snapshot`. Opening one may scan all metadata, so they are not
  * listed. The arguments are in the name, because a read-only mount accepts no writes.
  *
  *    snapshot-list           the output of tree_snapshot_list()
+ *    snapshot-names          the output of tree_snapshot_names()
  *    snapshot-diff-FROM-TO   the output of tree_snapshot_diff()
  */
 #ifndef PROTOFS_FS_CTL_SNAPSHOTS_H
