@@ -134,7 +134,8 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 
 	/* The other views commit their changes themselves, or keep nothing. */
 	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||
-	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
+	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)) ||
+	    bulk_has(&fs->bulk, request->pid, request->uid))
 		return r;
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);

@@ -193,8 +193,10 @@ void dispatch_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *i
 {
 	struct fs_request request;
 	const struct view *view;
-	const bool is_known = open_table_remove(fuse_req_userdata(req), &info->fh);
+	struct fs *fs = fuse_req_userdata(req);
 
+	bulk_end(&fs->bulk, id, info->fh);
+	const bool is_known = open_table_remove(fs, &info->fh);
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 	if (is_known && view->releasedir)

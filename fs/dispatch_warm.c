@@ -1,4 +1,4 @@
-/* The ioctls of fs/warm.h. */
+/* The ioctls of fs/warm.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -109,6 +109,19 @@ static void serve_fetch(struct fs_request *request, const struct view *view, con
 	reply_ioctl(request, &fetch, sizeof(fetch));
 }
 
+static void serve_bulk(fuse_req_t req, fuse_ino_t id, const struct fuse_file_info *info)
+{
+	const struct fuse_ctx *caller = fuse_req_ctx(req);
+	struct fs *fs = fuse_req_userdata(req);
+
+	const int r = bulk_begin(&fs->bulk,
+				 &(struct bulk_thread){caller->pid, caller->uid, id, info->fh});
+	if (r < 0)
+		(void)fuse_reply_err(req, -r);
+	else
+		(void)fuse_reply_ioctl(req, 0, NULL, 0);
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -117,6 +130,10 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	const struct view *view;
 
 	(void)arg;
+	if (command == BULK_BEGIN && flags & FUSE_IOCTL_DIR) {
+		serve_bulk(req, id, info);
+		return;
+	}
 	if ((command != WARM_LIST && command != WARM_FETCH) || flags & FUSE_IOCTL_DIR ||
 	    in_size != _IOC_SIZE(command) || out_size != in_size) {
 		(void)fuse_reply_err(req, ENOTTY);

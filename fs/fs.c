@@ -222,6 +222,7 @@ static int parts_new(struct fs *fs)
 						.stuck = session_abort,
 						.arg = fs};
 
+	bulk_init(&fs->bulk);
 	int r = error_ring_new(&fs->errors);
 	if (r == 0)
 		r = node_table_new(&fs->nodes);
@@ -288,6 +289,7 @@ void fs_free(struct fs *fs)
 	interrupt_watch_free(fs->watch);
 	readdir_cache_free(fs->readdir_cache);
 	mount_flags_free(fs->mount_flags);
+	bulk_done(&fs->bulk);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
 	handle_list_free(fs->opens);

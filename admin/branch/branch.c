@@ -27,6 +27,7 @@
 #include "admin/target/snapshots.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "fs/core/bulk.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
 #include "process/log.h"
@@ -349,6 +350,7 @@ int branch_run(const struct branch_options *options, struct copy_tree_result *re
 	if (r == 0)
 		r = lock_staging(&branch);
 	if (r == 0) {
+		(void)ioctl(branch.staging, BULK_BEGIN); /* a failure only costs time */
 		r = build(&branch, result);
 		remove_temporaries(&branch);
 	}

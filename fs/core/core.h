@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "fs/collect/naming.h"
+#include "fs/core/bulk.h"
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
 #include "fs/core/node/revoked.h"
@@ -66,6 +67,7 @@ struct fs {
 	struct workers *workers;
 	struct interrupt_watch *watch;
 	struct mount_flags *mount_flags;
+	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
