@@ -78,6 +78,9 @@ struct part {
 	struct sealed_header *verified; /* for sealed_reopen(), or NULL; set once, owned */
 };
 
+/* See download.c. */
+enum download_state { DOWNLOAD_UNKNOWN, DOWNLOAD_NONE, DOWNLOAD_WHOLE, DOWNLOAD_DAMAGED };
+
 /* See resident.h. */
 enum residence { RESIDENCE_BY_CLASS, RESIDENCE_KEPT, RESIDENCE_EVICTABLE };
 
@@ -105,6 +108,7 @@ struct engine_segment {
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
+	_Atomic enum download_state download;
 	_Atomic enum residence residence;
 	struct segment_usage usage;
 
@@ -320,6 +324,12 @@ MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *pa
 MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
+
+/* ---- download.c: no lock held ---------------------------------------------------------------- */
+
+/* False unless the segment's download has these bytes, intact. */
+bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset);
+uint64_t download_size(struct engine *e, struct engine_segment *segment); /* on the disk */
 
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 

@@ -205,10 +205,15 @@ static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 	return true;
 }
 
+static size_t run_size(const struct source *source, uint64_t first, uint64_t count)
+{
+	return (size_t)((count - 1) * PART_PAGE_SIZE) + page_size(source, first + count - 1);
+}
+
 static int read_run(const struct source *source, uint64_t first, uint64_t count, uint8_t *data,
 		    struct reterr *err)
 {
-	size_t size = (size_t)((count - 1) * PART_PAGE_SIZE) + page_size(source, first + count - 1);
+	const size_t size = run_size(source, first, count);
 
 	return source->remote ? read_remote(source, data, size, first, err)
 			      : read_local(source, data, size, first, err);
@@ -252,6 +257,11 @@ static int read_pages(const struct source *source, uint64_t first, uint64_t coun
 	struct reterr why = {0};
 	int r = 0;
 
+	/* A download says nothing about the remote, so it changes no record of damage. */
+	if (source->remote && !(source->flags & ENGINE_READ_DISK) &&
+	    download_read(source->segment, data, run_size(source, first, count),
+			  source->part->start + first * PART_PAGE_SIZE))
+		return 0;
 	const int read = read_run(source, first, count, data, &why);
 	/* Go page by page to find the bad ones, which a copy may supply. */
 	const bool singly = read < 0 && count > 1 && (is_damage(source, read) || has_copy(source));

@@ -151,6 +151,9 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 	struct chunks one;
 	int r = 0;
 
+	if (chunks->remote) /* a download that fails here is repeated */
+		(void)download_read(scrub->segment, scrub->buffer,
+				    (size_t)(chunks->to - chunks->from), chunks->from);
 	/* The marker of an evicted part may hold some of its chunks. */
 	if (scrub->remote || !chunks->remote) {
 		r = read_chunks(scrub, chunks, 0);

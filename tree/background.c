@@ -1,4 +1,4 @@
-/* Two background threads: one for writeback, one for checkpoints and garbage collection. */
+/* Background threads: for writeback, for checkpoints and garbage collection, and for downloads. */
 #include <errno.h>
 #include <protofs/remote.h>
 #include <stdlib.h>
@@ -11,9 +11,11 @@
 
 enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10, PROMISE_SHARE = 50 };
 
+enum run_download { RUNS_LOCAL, RUNS_DOWNLOADING, RUNS_AWAITING_RETRY };
+
 struct flusher {
 	struct tree *tree;
-	pthread_t threads[2];
+	pthread_t threads[3];
 	unsigned thread_count;
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
@@ -23,6 +25,10 @@ struct flusher {
 	/* State of the writeback thread: */
 	bool failed;  /* the last round failed, and reported it */
 	uint64_t seq; /* log.seq at the end of the last round */
+	/* State of the download thread: */
+	_Atomic enum run_download download;
+	bool download_failed;
+	uint64_t download_retry_ms;
 	/* State of the collector thread: */
 	bool checkpoint_failed, localize_failed, repair_failed;
 	unsigned repair_pause;     /* rounds until the next attempt */
@@ -101,7 +107,8 @@ enum tree_residence tree_residence(struct tree *tree)
 {
 	const uint64_t disk_max = engine_disk_max(tree->engine);
 
-	if (atomic_load(&tree->gc->locality) == METADATA_REMOTE)
+	if (atomic_load(&tree->gc->locality) == METADATA_REMOTE ||
+	    (tree->flusher && atomic_load(&tree->flusher->download) != RUNS_LOCAL))
 		return TREE_LOCALIZING;
 	return disk_max > 0 && atomic_load(&tree->gc->runs_size) > disk_max / 2 ? TREE_OVERSIZED
 										: TREE_LOCAL;
@@ -174,21 +181,27 @@ void flusher_note_use(struct flusher *flusher)
 		flusher_wake(flusher);
 }
 
-/* The collector does the work, because a checkpoint may wait for the remote without a limit. */
+static bool is_downloading(const struct flusher *flusher)
+{
+	return atomic_load(&flusher->download) == RUNS_DOWNLOADING;
+}
+
+/* The threads do the work, because it may wait for the remote without a limit. */
 void flusher_localize(struct flusher *flusher)
 {
 	enum { AWAITED_SIZE_MAX = 32 << 20, WAIT_MS = 10000, POLL_MS = 2 };
 	const uint64_t until_ms = clock_now_ms() + WAIT_MS;
 	struct collector *gc = flusher->tree->gc;
 
-	if (atomic_load(&gc->locality) == METADATA_LOCAL)
-		return;
-	flusher_wake(flusher);
+	if (atomic_load(&gc->locality) != METADATA_LOCAL)
+		flusher_wake(flusher);
 	/* A failover must not wait. */
 	if (flusher->tree->options.member || atomic_load(&gc->runs_size) > AWAITED_SIZE_MAX)
 		return;
 	while (atomic_load(&gc->locality) == METADATA_REMOTE &&
 	       atomic_load(&flusher->rounds) == 0 && clock_now_ms() < until_ms)
+		clock_sleep_ms(POLL_MS);
+	while (is_downloading(flusher) && clock_now_ms() < until_ms)
 		clock_sleep_ms(POLL_MS);
 }
 
@@ -199,7 +212,34 @@ static bool may_localize(const struct tree *tree)
 	       engine_check_writable(tree->engine, NULL) == 0;
 }
 
-/* Looks again now and then: a restored run may have been evicted before it was marked resident. */
+static void report_localize(struct flusher *flusher, int r, bool *reported)
+{
+	report_once(flusher, r, reported, "cannot copy the metadata from the bucket to this disk",
+		    "Until a retry succeeds, changes that are not uploaded depend on the bucket");
+}
+
+static void download_round(struct flusher *flusher)
+{
+	enum { RETRY_MS = 10000, RETRY_BYTES_PER_MS = 32 << 10 };
+	struct collector *gc = flusher->tree->gc;
+
+	if (!may_localize(flusher->tree) || !localize_lacks_runs(gc)) {
+		atomic_store(&flusher->download, RUNS_LOCAL);
+		return;
+	}
+	if (clock_now_ms() < flusher->download_retry_ms)
+		return;
+	atomic_store(&flusher->download, RUNS_DOWNLOADING);
+	const int r = localize_runs(gc);
+	if (r != -ECANCELED && !atomic_load(&gc->stopping))
+		report_localize(flusher, r, &flusher->download_failed);
+	if (r < 0) /* each attempt verifies what the earlier ones have written */
+		flusher->download_retry_ms = clock_now_ms() + RETRY_MS +
+					     atomic_load(&gc->runs_size) / RETRY_BYTES_PER_MS;
+	atomic_store(&flusher->download, r < 0 ? RUNS_AWAITING_RETRY : RUNS_LOCAL);
+}
+
+/* Looks again now and then: a restored log may have been evicted before it was marked resident. */
 static void localize_if_due(struct flusher *flusher)
 {
 	enum { RETRY_ROUNDS = 10 };
@@ -207,9 +247,7 @@ static void localize_if_due(struct flusher *flusher)
 
 	if (!may_localize(flusher->tree) || flusher->localize_pause-- > 0)
 		return;
-	report_once(flusher, localize_run(gc), &flusher->localize_failed,
-		    "cannot copy the metadata from the bucket to this disk",
-		    "Until a retry succeeds, changes that are not uploaded depend on the bucket");
+	report_localize(flusher, localize_log(gc), &flusher->localize_failed);
 	flusher->localize_pause = flusher->localize_failed ? RETRY_ROUNDS : 0;
 	if (atomic_load(&gc->locality) == METADATA_LOCAL)
 		flusher->localize_pause = PAUSE_S;
@@ -355,6 +393,8 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 		return;
 	if (!log_is_inherited(tree->log))
 		flusher_note_use(flusher);
+	while (is_downloading(flusher) && !caller->gone(caller->arg))
+		(void)nanosleep(&pause, NULL);
 	/* Wait for the current round and one more. Work left after that is failing or new. */
 	const unsigned first = atomic_load(&flusher->rounds);
 	while (has_work(flusher) && atomic_load(&flusher->rounds) - first < 2 &&
@@ -389,9 +429,15 @@ static void *run_gc(void *arg)
 	return run(arg, ROUND_MS, gc_round);
 }
 
+static void *run_downloads(void *arg)
+{
+	download_round(arg);
+	return run(arg, ROUND_MS, download_round);
+}
+
 int flusher_start(struct tree *tree, struct flusher **ret)
 {
-	void *(*const mains[])(void *) = {run_flushes, run_gc};
+	void *(*const mains[])(void *) = {run_flushes, run_gc, run_downloads};
 	struct flusher *flusher = calloc(1, sizeof(*flusher));
 	if (!flusher)
 		return -ENOMEM;
@@ -399,6 +445,8 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 	flusher->seq = tree->log->seq;
 	if (may_localize(tree))
 		(void)localize_is_due(tree->gc);
+	if (may_localize(tree) && localize_lacks_runs(tree->gc))
+		atomic_store(&flusher->download, RUNS_DOWNLOADING);
 	(void)pthread_mutex_init(&flusher->lock, NULL);
 	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {

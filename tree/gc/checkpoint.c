@@ -189,7 +189,8 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 		size += set->runs[i]->name.length;
 		if ((compaction == COMPACT_PURGE && size <= purge_size(gc)) ||
 		    (redundancy == RUN_DEGRADED && compaction == COMPACT_REPAIR) ||
-		    (redundancy == RUN_ONE_SEGMENT && size <= limit))
+		    (redundancy == RUN_ONE_SEGMENT && size <= ITEMS_SIZE &&
+		     !run_is_inherited(gc->engine, set->runs[i])))
 			count = i + 1;
 	}
 	return count;

@@ -282,9 +282,12 @@ MUST_CHECK int checkpoint_if_damaged(struct collector *gc);
 MUST_CHECK int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
 MUST_CHECK int checkpoint_for_stop(struct collector *gc); /* if this mount has logged anything */
 
-/* localize.c. Whether some metadata is not on the local disk. Requires gc.lock. */
+/* localize.c. Whether a copy of a run is not on the local disk. */
+bool localize_lacks_runs(struct collector *gc);
+MUST_CHECK int localize_runs(struct collector *gc); /* downloads those; no lock held */
+/* Whether some of the replayed log is not on the local disk. Requires gc.lock. */
 bool localize_is_due(struct collector *gc);
-MUST_CHECK int localize_run(struct collector *gc); /* takes the next step, if so */
+MUST_CHECK int localize_log(struct collector *gc); /* takes the next step, if so */
 /* Call before a file is read or written. Returns true if that makes a step due. Lock-free. */
 bool localize_note_use(struct collector *gc);
 

@@ -71,7 +71,7 @@ int gc_run_damaged(struct collector *gc)
 {
 	/* Remote metadata is rewritten only as localize.c decides. */
 	if (engine_damage_bytes(gc->engine, ENGINE_DAMAGE_ANY) == 0 || gc->log->read_only ||
-	    atomic_load(&gc->locality) != METADATA_LOCAL)
+	    atomic_load(&gc->locality) != METADATA_LOCAL || index_is_remote(gc->index))
 		return 0;
 	(void)pthread_mutex_lock(&gc->lock);
 	int r = collect_if_due(gc);

@@ -1,23 +1,68 @@
 /*
- * Rewrites metadata that only the remote has: inherited at a take-over, or evicted by an earlier
+ * Copies metadata that only the remote has: inherited at a take-over, or evicted by an earlier
  * version. The next owner may delete it there, and changes that were never uploaded depend on it.
  *
- *    REMOTE --- fetch ---> CACHED --- first use ---> REMOTE --- rewrite ---> LOCAL
+ * Runs are downloaded, without gc.lock and without an upload. The log that a mount replays is
+ * replaced by a small checkpoint. Its states, in gc.locality:
  *
- * A rewrite is uploaded, after which the former owner cannot take the remote back. A tree that was
- * not used since its take-over therefore only fetches the metadata into the cache.
+ *    REMOTE --- unused ---> CACHED --- first use ---> REMOTE --- checkpoint ---> LOCAL
+ *
+ * A checkpoint is uploaded, after which the former owner cannot take the remote back. A tree that
+ * was not used since its take-over therefore relies on the cache, into which replay has read the log.
  */
 #include <errno.h>
-#include <stdlib.h>
 
+#include "engine/download.h"
 #include "tree/gc/collector.h"
-#include "tree/lsm/fetch.h"
 
-enum { PIECE_SIZE = 1 << 20 };
+/* ---- Runs ------------------------------------------------------------------------------------ */
+
+/* Lists the copies that need a download, beginning with those that are read first. */
+static size_t remote_copies(struct collector *gc, struct engine_segment *ret[static 2 * RUNS_MAX])
+{
+	size_t count = 0;
+
+	(void)pthread_rwlock_rdlock(&gc->index->lock);
+	struct run_set *set = run_set_get(gc->index->run_set);
+	(void)pthread_rwlock_unlock(&gc->index->lock);
+	for (unsigned i = 0; i < 2 * set->count; i++) {
+		struct engine_segment *copy =
+			i < set->count ? set->runs[i]->segment
+				       : run_spare(gc->engine, set->runs[i - set->count]);
+		if (copy && engine_needs_remote(gc->engine, copy))
+			ret[count++] = copy;
+	}
+	run_set_put(set);
+	return count;
+}
+
+bool localize_lacks_runs(struct collector *gc)
+{
+	struct engine_segment *copies[2 * RUNS_MAX];
+
+	return remote_copies(gc, copies) > 0;
+}
+
+int localize_runs(struct collector *gc)
+{
+	struct engine_segment *copies[2 * RUNS_MAX];
+	const size_t count = remote_copies(gc, copies);
+	int result = count == 0 || free_space_fits_checkpoint(gc) ? 0 : -ENOSPC;
+
+	/* Damage to one copy makes the other more urgent. A compaction may remove both. */
+	for (size_t i = 0; i < count && (result == 0 || result == -EBADMSG); i++) {
+		const int r = engine_download(gc->engine, copies[i], &gc->stopping);
+		if (r < 0 && r != -ENOENT)
+			result = r;
+	}
+	return result;
+}
+
+/* ---- The log --------------------------------------------------------------------------------- */
 
 bool localize_is_due(struct collector *gc)
 {
-	const bool remote = index_is_remote(gc->index) || log_is_remote(gc->log);
+	const bool remote = log_is_remote(gc->log);
 
 	atomic_store(&gc->locality, remote ? METADATA_REMOTE : METADATA_LOCAL);
 	return remote;
@@ -33,33 +78,13 @@ bool localize_note_use(struct collector *gc)
 	return atomic_compare_exchange_strong(&gc->locality, &cached, METADATA_REMOTE);
 }
 
-/* Replay has fetched the log already. */
-MUST_CHECK static int fetch_runs(struct collector *gc)
-{
-	const struct run_set *set = gc->index->run_set;
-	uint8_t *piece = malloc(PIECE_SIZE);
-	int r = piece ? 0 : -ENOMEM;
-
-	for (unsigned i = 0; i < set->count; i++) {
-		const uint64_t length = set->runs[i]->name.length;
-		for (uint64_t at = 0; r == 0 && at < length && !atomic_load(&gc->stopping);
-		     at += PIECE_SIZE)
-			r = segment_read(gc->engine, set->runs[i]->segment, piece,
-					 (size_t)size_min(PIECE_SIZE, length - at), at);
-	}
-	free(piece);
-	if (r == 0)
-		atomic_store(&gc->locality, METADATA_CACHED);
-	return r;
-}
-
 MUST_CHECK static int rewrite(struct collector *gc)
 {
 	if (!localize_is_due(gc))
 		return 0;
 	if (!free_space_fits_checkpoint(gc))
 		return -ENOSPC;
-	int r = checkpoint(gc, index_is_remote(gc->index) ? COMPACT_ALL : COMPACT_NEWEST, NULL);
+	int r = checkpoint(gc, COMPACT_SMALL, NULL);
 	(void)localize_is_due(gc);
 	return r;
 }
@@ -69,12 +94,12 @@ static bool is_used(struct collector *gc)
 	return atomic_load(&gc->used) || !log_is_inherited(gc->log);
 }
 
-int localize_run(struct collector *gc)
+int localize_log(struct collector *gc)
 {
 	(void)pthread_mutex_lock(&gc->lock);
-	int r = atomic_load(&gc->locality) == METADATA_REMOTE && !is_used(gc) ? fetch_runs(gc) : 0;
-	if (r == 0 && is_used(gc))
-		r = rewrite(gc);
+	if (atomic_load(&gc->locality) == METADATA_REMOTE && !is_used(gc))
+		atomic_store(&gc->locality, METADATA_CACHED);
+	const int r = is_used(gc) ? rewrite(gc) : 0;
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
 }

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "engine/download.h"
 #include "tree/index/index.h"
 
 enum {
@@ -388,16 +389,13 @@ int index_inode(struct tree_index *index, uint64_t number, struct inode *ret)
 
 bool index_is_remote(struct tree_index *index)
 {
-	struct engine_segment_info info;
 	bool remote = false;
 
 	(void)pthread_rwlock_rdlock(&index->lock);
 	struct run_set *set = run_set_get(index->run_set);
 	(void)pthread_rwlock_unlock(&index->lock);
-	for (unsigned i = 0; i < set->count && !remote; i++) {
-		engine_segment_info(index->engine, set->runs[i]->segment, &info);
-		remote = info.remote > 0;
-	}
+	for (unsigned i = 0; i < set->count && !remote; i++)
+		remote = engine_needs_remote(index->engine, set->runs[i]->segment);
 	run_set_put(set);
 	return remote;
 }

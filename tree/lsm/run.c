@@ -7,6 +7,7 @@
 
 #include "base/invariant.h"
 #include "engine/damage.h"
+#include "engine/download.h"
 #include "tree/lsm/run_format.h"
 
 /* ---- The two copies -------------------------------------------------------------------------- */
@@ -60,6 +61,14 @@ enum run_redundancy run_redundancy(struct engine *e, const struct run *run)
 	return has_inner_copy(e, run) ? RUN_ONE_SEGMENT : RUN_DEGRADED;
 }
 
+bool run_is_inherited(struct engine *e, const struct run *run)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(e, run->segment, &info);
+	return info.inherited;
+}
+
 void run_remove(struct engine *e, const struct run *run)
 {
 	struct engine_segment *spare = run_spare(e, run);
@@ -91,7 +100,7 @@ MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *
 
 	/* Do not wait twice for an unreachable remote. */
 	engine_segment_info(e, run->segment, &info);
-	if (failure == -EIO && info.remote > 0)
+	if (failure == -EIO && info.remote > 0 && (!spare || engine_needs_remote(e, spare)))
 		return failure;
 	if (spare)
 		return length_of(e, spare) < offset + size

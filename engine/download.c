@@ -1,0 +1,188 @@
+/*
+ * Downloads of remote segments, and the reads that they serve. The states of segment.download:
+ *
+ *   UNKNOWN   the disk has not been asked yet
+ *   NONE      there is no complete file
+ *   WHOLE     there is one, and it is durable
+ *   DAMAGED   a read of it has failed. Its other pages serve until a new download replaces it
+ *
+ * The file is created and renamed under the SEALING claim, which excludes the segment's removal.
+ */
+#include "engine/download.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "engine/core.h"
+#include "engine/part/download_file.h"
+
+enum { PIECE_SIZE = 16 * PART_PAGE_SIZE };
+
+static enum download_state state_of(struct engine *e, struct engine_segment *segment)
+{
+	enum download_state known = atomic_load(&segment->download);
+	struct disk_file *file = NULL;
+	char path[DISK_PATH_MAX];
+
+	if (known != DOWNLOAD_UNKNOWN)
+		return known;
+	if (segment->class != ENGINE_CLASS_TREE_RUN && segment->class != ENGINE_CLASS_RESTORED)
+		return DOWNLOAD_NONE;
+	download_file_path(&segment->uuid, true, path);
+	const int r = disk_open(e->disk, path, DISK_READ, &file);
+	disk_close(file);
+	const enum download_state found = r == 0         ? DOWNLOAD_WHOLE
+					  : r == -ENOENT ? DOWNLOAD_NONE
+							 : DOWNLOAD_DAMAGED;
+	return atomic_compare_exchange_strong(&segment->download, &known, found) ? found : known;
+}
+
+static struct engine_segment_info info_of(struct engine *e, struct engine_segment *segment)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(e, segment, &info);
+	return info;
+}
+
+bool engine_needs_remote(struct engine *e, struct engine_segment *segment)
+{
+	return info_of(e, segment).remote > 0 && state_of(e, segment) != DOWNLOAD_WHOLE;
+}
+
+uint64_t download_size(struct engine *e, struct engine_segment *segment)
+{
+	return state_of(e, segment) == DOWNLOAD_NONE
+		       ? 0
+		       : download_file_size(info_of(e, segment).length);
+}
+
+bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset)
+{
+	struct engine *e = segment->engine;
+	char path[DISK_PATH_MAX];
+	struct reterr event;
+
+	if (state_of(e, segment) == DOWNLOAD_NONE)
+		return false;
+	const int r = download_file_load(e->disk, &segment->uuid, data, size, offset);
+	if (r != -EBADMSG && r != -EIO && r != -ENOENT)
+		return r == 0;
+	/* The file may be missing because the segment was just removed. */
+	if (atomic_exchange(&segment->download, DOWNLOAD_DAMAGED) == DOWNLOAD_WHOLE &&
+	    r != -ENOENT) {
+		download_file_path(&segment->uuid, true, path);
+		(void)reterr_set(&event, -EBADMSG,
+				 "%s is corrupt, and is read from the bucket again. Check the disk",
+				 path);
+		engine_report(e, &event);
+	}
+	return false;
+}
+
+/* ---- Downloading ----------------------------------------------------------------------------- */
+
+struct download {
+	struct engine *engine;
+	struct engine_segment *segment;
+	char dir[DISK_PATH_MAX], temporary[DISK_PATH_MAX], path[DISK_PATH_MAX];
+	struct disk_file *file;
+	bool resumable; /* the attempt was stopped, or the remote has failed */
+};
+
+MUST_CHECK static int with_claim(struct download *download, int (*step)(struct download *download))
+{
+	struct engine_segment *segment = download->segment;
+
+	segment_lock(segment);
+	segment_await(segment, SEGMENT_SEALING);
+	const bool removed = segment_is_removed(segment);
+	if (!removed)
+		segment_take(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
+	if (removed)
+		return -ENOENT;
+	const int r = step(download);
+	segment_lock(segment);
+	segment_release(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
+	return r;
+}
+
+MUST_CHECK static int open_temporary(struct download *download)
+{
+	const struct uuid *uuid = &download->segment->uuid;
+	struct disk *disk = download->engine->disk;
+
+	part_dir(PART_TABLE, uuid, download->dir);
+	download_file_path(uuid, false, download->temporary);
+	download_file_path(uuid, true, download->path);
+	int r = disk_mkdir(disk, download->dir);
+	if (r == 0 || r == -EEXIST)
+		r = disk_sync_dir(disk, "sealed");
+	if (r == 0)
+		r = disk_open(disk, download->temporary, DISK_WRITE | DISK_CREATE, &download->file);
+	return r == -EEXIST ? disk_open(disk, download->temporary, DISK_WRITE, &download->file) : r;
+}
+
+MUST_CHECK static int copy_piece(struct download *download, uint8_t *piece, size_t size,
+				 uint64_t at)
+{
+	size_t got = 0;
+
+	if (download_file_read(download->file, piece, size, at) == 0)
+		return 0;
+	int r = engine_read(download->engine, download->segment, piece, size, at, ENGINE_READ_FILL,
+			    &got, NULL);
+	download->resumable = r < 0;
+	if (r == 0)
+		r = got == size ? download_file_write(download->file, piece, size, at) : -EIO;
+	/* One large flush at the end would delay the commits of other files. */
+	return r == 0 && (at + size) % FLUSH_SIZE == 0 ? disk_flush(download->file) : r;
+}
+
+MUST_CHECK static int copy_all(struct download *download, const atomic_bool *stop)
+{
+	const uint64_t length = info_of(download->engine, download->segment).length;
+	uint8_t *piece = malloc(PIECE_SIZE);
+	int r = piece ? 0 : -ENOMEM;
+
+	for (uint64_t at = 0; r == 0 && at < length; at += PIECE_SIZE) {
+		const size_t size = length - at < PIECE_SIZE ? (size_t)(length - at) : PIECE_SIZE;
+		download->resumable = atomic_load(stop);
+		r = download->resumable ? -ECANCELED : copy_piece(download, piece, size, at);
+	}
+	free(piece);
+	return r < 0 ? r : disk_flush(download->file);
+}
+
+MUST_CHECK static int publish(struct download *download)
+{
+	struct disk *disk = download->engine->disk;
+
+	int r = disk_rename(disk, download->temporary, download->path);
+	if (r == 0)
+		r = disk_sync_dir(disk, download->dir);
+	if (r == 0)
+		atomic_store(&download->segment->download, DOWNLOAD_WHOLE);
+	return r;
+}
+
+int engine_download(struct engine *e, struct engine_segment *segment, const atomic_bool *stop)
+{
+	struct download download = {.engine = e, .segment = segment};
+
+	int r = engine_check_running(e, NULL);
+	if (r == 0)
+		r = with_claim(&download, open_temporary);
+	if (r < 0)
+		return r;
+	r = copy_all(&download, stop);
+	disk_close(download.file);
+	if (r == 0)
+		r = with_claim(&download, publish);
+	/* After a failed write, pages that verify may still be missing from the device. */
+	if (r < 0 && !download.resumable)
+		(void)!disk_unlink(e->disk, download.temporary);
+	return r;
+}
