@@ -1,4 +1,6 @@
 """Owners and members have their metadata on their own disks, so what they never uploaded needs no bucket."""
+import glob
+
 from cloud_lib import *
 from cluster_lib import Cluster
 
@@ -41,6 +43,40 @@ def test_a_new_owner_copies_it():
                 wait_for(lambda: "metadata_remote" not in reasons(mnt), "the rewrite")
                 mnt.kill9()
             check_alone(second, names)
+
+
+def test_runs_are_downloaded_and_not_uploaded_again():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as first, Store(init=False) as second:
+        names = [f"{n:0200}" for n in range(500)]
+        with first.mount() as mnt:
+            os.mkdir(mnt / "d")
+            for name in names:
+                write(mnt / f"d/{name}", b"")
+            protofs("gc", mnt)
+            flush(mnt)
+        old = set(glob.glob(f"{base}/bucket/wal/*/*"))
+        protofs("clone", f"file://{base}/bucket", second.dir, "--take-over")
+        with second.mount() as mnt:
+            write(mnt / "last", b"the only copy", sync=True)
+            protofs("flush", mnt)
+            assert sum(map(os.path.getsize, set(glob.glob(f"{base}/bucket/wal/*/*")) - old)) < 20_000
+            downloads = glob.glob(f"{second.dir}/sealed/*/download")
+            check_eq(len(downloads), 2, "copies of the run")
+            intact = read(downloads[0])
+            write(downloads[0], intact[:-1] + b"?")
+            protofs("scrub", mnt)
+            wait_for(lambda: read(downloads[0]) == intact, "a new download")
+        for download in downloads:
+            shutil.rmtree(f"{base}/bucket/wal/{download.split('/')[-2]}")
+        for download in downloads:
+            write(download, bytes(len(intact)))
+            check_alone(second, names)
+            write(download, intact)
+        protofs("fsck", second.dir, "--repair", code=None)
+        with second.mount() as mnt:
+            protofs("flush", mnt)
+        with second.clone() as third, third.mount() as mnt:
+            check_eq(sorted(os.listdir(mnt / "d")), names, "the names in the repaired bucket")
 
 
 def test_small_files_are_evicted_but_not_their_names():

@@ -1,4 +1,5 @@
 """The mount options dirsync and sync: a change is durable when its system call returns."""
+import fcntl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -7,6 +8,7 @@ from cloud_lib import *
 from cluster_lib import Cluster
 
 NO_FLUSH = "flush_interval=10m"
+BULK_BEGIN = 0xb772
 
 
 def allocate(mnt):
@@ -92,6 +94,34 @@ def test_a_remount_switches_sync_and_refuses_dirsync():
         refused(store, mnt, "-o", "remount,dirsync", says=["mount it again"])
         mnt.remount("dirsync")
         protofs(store, mnt, "-o", "remount,dirsync,noexec")
+
+
+def test_a_branch_takes_few_commits():
+    with Store() as store, store.mount("dirsync", NO_FLUSH) as mnt:
+        os.mkdir(mnt / "a")
+        for number in range(20):
+            write(mnt / f"a/{number}", b"data")
+        before = stats(mnt)["fsyncs"]
+        protofs("branch", mnt / "a", mnt / "b")
+        assert stats(mnt)["fsyncs"] - before < 8
+        crash(mnt)
+        assert [read(mnt / f"b/{number}") for number in range(20)] == [b"data"] * 20
+
+
+def test_only_the_thread_that_asks_is_exempt_and_only_until_it_closes():
+    def commits():
+        before = stats(mnt)["fsyncs"]
+        os.utime(mnt / "a")
+        return stats(mnt)["fsyncs"] - before
+
+    with Store() as store, store.mount("dirsync") as mnt, ThreadPoolExecutor(1) as pool:
+        os.mkdir(mnt / "a")
+        fd = os.open(mnt / "a", os.O_RDONLY)
+        fcntl.ioctl(fd, BULK_BEGIN)
+        counts = commits(), pool.submit(commits).result()
+        os.close(fd)
+        assert counts == (0, 1)
+        wait_for(commits, "the end of the exemption")
 
 
 def test_changes_wait_for_the_bucket_and_share_its_commits():

@@ -8,6 +8,7 @@
 #include "base/le.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
+#include "engine/download.h"
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/catalogue_format.h"
@@ -677,6 +678,39 @@ START_TEST(fsck_discards_what_the_bucket_of_a_clone_has_lost)
 }
 END_TEST
 
+START_TEST(a_download_is_whole_or_resumed_after_a_power_cut)
+{
+	const atomic_bool go = false, stop = true;
+	int r = -EIO;
+
+	for (uint64_t operations = 0; r < 0; operations += THOROUGH ? 1 : 4) {
+		engine_abandon(e);
+		disk_free(disk);
+		disk = sim_disk_new(1);
+		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+		open_clone(false);
+		ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_TREE_RUN), 0);
+		ck_assert_int_eq(engine_download(e, find(&log_uuid), &stop), -ECANCELED);
+		sim_disk_cut_after(disk, operations);
+		r = engine_download(e, find(&log_uuid), &go);
+		struct disk *crashed = sim_disk_crash(disk, operations);
+		engine_abandon(e);
+		disk_free(disk);
+		disk = crashed;
+		open_clone(false);
+		if (r < 0 && engine_needs_remote(e, find(&log_uuid)))
+			ck_assert_int_eq(engine_download(e, find(&log_uuid), &go), 0);
+		const uint64_t reads = model.reads;
+		check_bytes(&log_uuid);
+		ck_assert_uint_eq(model.reads, reads);
+	}
+	const uint64_t length = remote_model_find(&model, &log_uuid)->length;
+	ck_assert_uint_gt(engine_disk_used(e), length);
+	ck_assert_int_eq(engine_segment_remove(e, find(&log_uuid)), 0);
+	ck_assert_uint_lt(engine_disk_used(e), length);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("inherit");
@@ -703,6 +737,7 @@ int main(void)
 	tcase_add_test(tcase, fsck_remembers_that_a_store_began_as_a_clone);
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
+	tcase_add_test(tcase, a_download_is_whole_or_resumed_after_a_power_cut);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);
