@@ -327,9 +327,10 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 
 /* ---- download.c: no lock held ---------------------------------------------------------------- */
 
+bool download_may_exist(const struct engine_segment *segment); /* by its class; under any lock */
 /* False unless the segment's download has these bytes, intact. */
 bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset);
-uint64_t download_size(struct engine *e, struct engine_segment *segment); /* on the disk */
+uint64_t download_size(struct engine_segment *segment); /* on the disk */
 
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 

@@ -18,6 +18,11 @@
 
 enum { PIECE_SIZE = 16 * PART_PAGE_SIZE };
 
+bool download_may_exist(const struct engine_segment *segment)
+{
+	return segment->class == ENGINE_CLASS_TREE_RUN || segment->class == ENGINE_CLASS_RESTORED;
+}
+
 static enum download_state state_of(struct engine *e, struct engine_segment *segment)
 {
 	enum download_state known = atomic_load(&segment->download);
@@ -26,7 +31,7 @@ static enum download_state state_of(struct engine *e, struct engine_segment *seg
 
 	if (known != DOWNLOAD_UNKNOWN)
 		return known;
-	if (segment->class != ENGINE_CLASS_TREE_RUN && segment->class != ENGINE_CLASS_RESTORED)
+	if (!download_may_exist(segment))
 		return DOWNLOAD_NONE;
 	download_file_path(&segment->uuid, true, path);
 	const int r = disk_open(e->disk, path, DISK_READ, &file);
@@ -50,8 +55,10 @@ bool engine_needs_remote(struct engine *e, struct engine_segment *segment)
 	return info_of(e, segment).remote > 0 && state_of(e, segment) != DOWNLOAD_WHOLE;
 }
 
-uint64_t download_size(struct engine *e, struct engine_segment *segment)
+uint64_t download_size(struct engine_segment *segment)
 {
+	struct engine *e = segment->engine;
+
 	return state_of(e, segment) == DOWNLOAD_NONE
 		       ? 0
 		       : download_file_size(info_of(e, segment).length);
@@ -165,6 +172,7 @@ MUST_CHECK static int publish(struct download *download)
 		r = disk_sync_dir(disk, download->dir);
 	if (r == 0)
 		atomic_store(&download->segment->download, DOWNLOAD_WHOLE);
+	disk_usage_touch(download->segment);
 	return r;
 }
 

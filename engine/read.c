@@ -257,10 +257,11 @@ static int read_pages(const struct source *source, uint64_t first, uint64_t coun
 	struct reterr why = {0};
 	int r = 0;
 
-	/* A download says nothing about the remote, so it changes no record of damage. */
-	if (source->remote && !(source->flags & ENGINE_READ_DISK) &&
+	/* A download changes no record of the remote's damage. A scrub verifies both. */
+	if (source->remote &&
 	    download_read(source->segment, data, run_size(source, first, count),
-			  source->part->start + first * PART_PAGE_SIZE))
+			  source->part->start + first * PART_PAGE_SIZE) &&
+	    !(source->flags & ENGINE_READ_DISK))
 		return 0;
 	const int read = read_run(source, first, count, data, &why);
 	/* Go page by page to find the bad ones, which a copy may supply. */

@@ -92,7 +92,7 @@ uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
 	if (part && !part->bare && atomic_load(&part->remote))
 		to = marker_start(segment, part);
 	part_unref(part);
-	if (to <= from)
+	if (to <= from || download_size(segment) > 0)
 		return from;
 	return damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, &corrupt) ? corrupt.from : to;
 }
@@ -151,7 +151,7 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 	struct chunks one;
 	int r = 0;
 
-	if (chunks->remote) /* a download that fails here is repeated */
+	if (chunks->remote && !scrub->remote) /* a download that fails here is repeated */
 		(void)download_read(scrub->segment, scrub->buffer,
 				    (size_t)(chunks->to - chunks->from), chunks->from);
 	/* The marker of an evicted part may hold some of its chunks. */

@@ -54,12 +54,12 @@ def test_runs_are_downloaded_and_not_uploaded_again():
                 write(mnt / f"d/{name}", b"")
             protofs("gc", mnt)
             flush(mnt)
-        old = set(glob.glob(f"{base}/bucket/wal/*/*"))
+        old = os.listdir(f"{base}/bucket/wal")
         protofs("clone", f"file://{base}/bucket", second.dir, "--take-over")
         with second.mount() as mnt:
             write(mnt / "last", b"the only copy", sync=True)
             protofs("flush", mnt)
-            assert sum(map(os.path.getsize, set(glob.glob(f"{base}/bucket/wal/*/*")) - old)) < 20_000
+            assert sum(os.path.getsize(key) for key in glob.glob(f"{base}/bucket/wal/*/*") if key.split("/")[-2] not in old) < 20_000
             downloads = glob.glob(f"{second.dir}/sealed/*/download")
             check_eq(len(downloads), 2, "copies of the run")
             intact = read(downloads[0])

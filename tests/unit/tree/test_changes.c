@@ -69,7 +69,8 @@ static struct tree_attr find(struct tree *state, uint64_t parent, const char *na
 {
 	struct tree_attr attr;
 
-	return parent && tree_lookup(state, parent, name, &attr) == 0 ? attr : (struct tree_attr){0};
+	return parent && tree_lookup(state, parent, name, &attr) == 0 ? attr
+								      : (struct tree_attr){0};
 }
 
 static uint64_t make(uint64_t parent, const char *name, uint32_t type)
@@ -106,16 +107,19 @@ static int random_change(unsigned *seed)
 	if (dice < 2)
 		return tree_rename(tree, from, name, to, other, dice ? RENAME_EXCHANGE : 0);
 	if (dice == 2)
-		return S_ISDIR(attr.mode) ? tree_rmdir(tree, from, name) : tree_unlink(tree, from, name);
+		return S_ISDIR(attr.mode) ? tree_rmdir(tree, from, name)
+					  : tree_unlink(tree, from, name);
 	if (dice < 6)
 		return tree_link(tree, attr.inode, to, other, &attr);
 	if (dice == 6)
-		return tree_set(tree, attr.inode, TREE_SET_UID, &(struct tree_attr){.uid = *seed}, &attr);
+		return tree_set(tree, attr.inode, TREE_SET_UID, &(struct tree_attr){.uid = *seed},
+				&attr);
 	return tree_write(tree, attr.inode, "x", 1, attr.size, 0);
 }
 
 /* Walks both states, requires each difference in CHANGES, and returns the size of those records. */
-static size_t expect(struct tree *const states[2], const uint64_t parents[2], const char *path, const struct buf *changes)
+static size_t expect(struct tree *const states[2], const uint64_t parents[2], const char *path,
+		     const struct buf *changes)
 {
 	char record[PATH_SIZE];
 	size_t size = 0;
@@ -128,10 +132,18 @@ static size_t expect(struct tree *const states[2], const uint64_t parents[2], co
 					   S_ISDIR(b.mode) == directory ? b.inode : 0};
 		if (!inodes[0] && !inodes[1])
 			continue;
-		ck_assert_int_lt(snprintf(record, sizeof(record), "%c%s%s%s", !inodes[0] ? '+' : !inodes[1] ? '-' : 'M', path, names[i / 2], directory ? "/" : ""), PATH_SIZE);
+		ck_assert_int_lt(snprintf(record, sizeof(record), "%c%s%s%s",
+					  !inodes[0]   ? '+'
+					  : !inodes[1] ? '-'
+						       : 'M',
+					  path, names[i / 2], directory ? "/" : ""),
+				 PATH_SIZE);
 		if (record[0] != 'M' || a.uid != b.uid ||
-		    (!directory && (a.inode != b.inode || a.size != b.size || a.mtime_ns != b.mtime_ns || a.ctime_ns != b.ctime_ns))) {
-			ck_assert_msg(changes->size > 0 && memmem(changes->data, changes->size, record, strlen(record) + 1), "%s", record);
+		    (!directory && (a.inode != b.inode || a.size != b.size ||
+				    a.mtime_ns != b.mtime_ns || a.ctime_ns != b.ctime_ns))) {
+			ck_assert_msg(changes->size > 0 && memmem(changes->data, changes->size,
+								  record, strlen(record) + 1),
+				      "%s", record);
 			size += strlen(record) + 1;
 		}
 		size += directory ? expect(states, inodes, record + 1, changes) : 0;
@@ -149,7 +161,8 @@ static size_t check_diff(const struct tree_snapshot *from, const struct tree_sna
 	if (to)
 		OK(tree_snapshot_open(tree, to, &states[1]));
 	OK(tree_snapshot_diff(tree, from->number, to ? to->number : 0, &changes));
-	ck_assert_uint_eq(expect(states, (uint64_t[]){TREE_TOP, TREE_TOP}, "", &changes), changes.size);
+	ck_assert_uint_eq(expect(states, (uint64_t[]){TREE_TOP, TREE_TOP}, "", &changes),
+			  changes.size);
 	OK(tree_close(states[0], NULL));
 	OK(tree_close(to ? states[1] : NULL, NULL));
 	return changes.size;
@@ -274,7 +287,8 @@ START_TEST(a_hole_takes_few_transactions)
 	const uint64_t from = KEPT * CHUNK_SIZE + 1, to = (CHUNKS - KEPT) * (uint64_t)CHUNK_SIZE;
 	uint64_t found;
 
-	OK(tree_allocate(tree, file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, from, to + 1 - from));
+	OK(tree_allocate(tree, file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, from,
+			 to + 1 - from));
 	ck_assert_uint_eq(atomic_load(&tree->index->skipped), 0);
 	ck_assert_uint_lt(log_last_seq(tree->log) - seq, CHUNKS / 500);
 	ck_assert_uint_eq(find(tree, TREE_TOP, "a").stored, (2 * KEPT + 2) * PAGE_SIZE_);
