@@ -5,7 +5,7 @@
 #include "tree/core.h"
 #include "tree/owners.h"
 
-enum { REPORTED_MAX = 64 }; /* lines that the open passes to the log */
+enum { REPORTED_MAX = 64, REPORTED_SIZE_MAX = 1 << 20 }; /* lines that the open passes to the log */
 
 static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
 {
@@ -94,7 +94,7 @@ int tree_damage_list(struct tree *tree, struct buf *ret)
 
 void owners_report_lost(struct tree *tree)
 {
-	CLEANUP(buf_done) struct buf lost = {.max = TREE_REPORT_MAX};
+	CLEANUP(buf_done) struct buf lost = {.max = REPORTED_SIZE_MAX};
 	struct reterr event;
 	struct slice line;
 	unsigned count = 0;

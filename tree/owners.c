@@ -129,6 +129,15 @@ static bool extent_is_hit(const struct search *search, const struct extent *exte
 	return true;
 }
 
+/* Only the first hit of a file is reported, so a large file need not keep one for each chunk. */
+static bool is_shadowed(const struct facts *hits, const struct fact *hit)
+{
+	const struct fact *last = hits->count ? &hits->items[hits->count - 1] : NULL;
+
+	return last && last->inode == hit->inode && last->born <= hit->born &&
+	       hit->replaced <= last->replaced;
+}
+
 static int collect_hit(void *arg, const struct version *version)
 {
 	struct search *search = arg;
@@ -137,7 +146,8 @@ static int collect_hit(void *arg, const struct version *version)
 	struct extent_map map;
 	uint64_t offset;
 
-	if (!take_version(search, version, &fact) || !item_map(&version->item, &map))
+	if (!take_version(search, version, &fact) || is_shadowed(&search->hits, &fact) ||
+	    !item_map(&version->item, &map))
 		return 0;
 	for (unsigned i = 0; i < map.count; i++) {
 		if (!extent_is_hit(search, &map.extents[i], &offset))
