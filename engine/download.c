@@ -57,7 +57,7 @@ bool engine_needs_remote(struct engine *e, struct engine_segment *segment)
 
 uint64_t download_size(struct engine_segment *segment)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 
 	return state_of(e, segment) == DOWNLOAD_NONE
 		       ? 0
@@ -66,7 +66,7 @@ uint64_t download_size(struct engine_segment *segment)
 
 bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset)
 {
-	struct engine *e = segment->engine;
+	struct engine *e = segment_engine(segment);
 	char path[DISK_PATH_MAX];
 	struct reterr event;
 

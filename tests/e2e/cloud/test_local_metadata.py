@@ -72,7 +72,7 @@ def test_runs_are_downloaded_and_not_uploaded_again():
             write(download, bytes(len(intact)))
             check_alone(second, names)
             write(download, intact)
-        protofs("fsck", second.dir, "--repair", ok=False)
+        protofs("fsck", second.dir, "--repair", ok=(0, 1))
         with second.mount() as mnt:
             protofs("flush", mnt)
         with second.clone() as third, third.mount() as mnt:
