@@ -262,7 +262,9 @@ MUST_CHECK static int protect(struct flusher *flusher)
 		return 0;
 	(void)pthread_mutex_lock(&gc->lock);
 	if (flusher->repair_pause-- == 0) {
-		const int repaired = checkpoint_if_damaged(gc);
+		int repaired = checkpoint_if_damaged(gc);
+		if (repaired == -ECANCELED) /* by an unmount */
+			repaired = 0;
 		report_once(flusher, repaired, &flusher->repair_failed,
 			    "cannot rewrite damaged metadata",
 			    "Retrying every minute; `protofs scrub` finds all corruption");
@@ -285,6 +287,8 @@ static void gc_if_due(struct flusher *flusher)
 	int r = compact ? checkpoint_purge(gc) : checkpoint_run(gc, false);
 	if (r == 0)
 		r = protect(flusher);
+	if (gc_is_interrupted(gc))
+		return;
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
 		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;

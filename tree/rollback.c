@@ -16,6 +16,8 @@
 #include "base/array.h"
 #include "tree/core.h"
 
+_Static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
+
 struct rollback {
 	struct tree *tree;
 	uint64_t at, seq; /* of the snapshot, and of the rollback */
@@ -24,12 +26,14 @@ struct rollback {
 	size_t exempt_count, exempt_capacity;
 	int result;
 
-	struct key key;    /* whose versions are being scanned */
-	bool pending;      /* the snapshot's version of KEY has not come yet */
-	bool exists;       /* KEY exists in the present */
-	uint64_t restored; /* the last inode that exists after the rollback */
-	bool revived;      /* it had been deleted */
-	uint64_t freed;    /* upper bound on the bytes that the present ceases to use */
+	struct key key;        /* whose versions are being scanned */
+	bool pending;          /* the snapshot's version of KEY has not come yet */
+	bool exists;           /* KEY exists in the present */
+	uint64_t restored;     /* the last inode that exists after the rollback */
+	bool revived;          /* it had been deleted */
+	uint64_t freed;        /* upper bound on the bytes that the present ceases to use */
+	struct totals present; /* what KEY counts for now */
+	struct totals change;  /* by the versions written so far, modulo 2^64 */
 };
 
 static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mode,
@@ -98,8 +102,17 @@ static bool returns(const struct item *item)
 	       inode.links > 0;
 }
 
+static struct totals totals_of(const struct item *item)
+{
+	return (struct totals){.files = key_is_file(item->key) && !item->tombstone,
+			       .allocated = item_allocated(item)};
+}
+
+/* ITEM has the current key. */
 MUST_CHECK static int put(struct rollback *rollback, const struct item *item)
 {
+	rollback->change.files += totals_of(item).files - rollback->present.files;
+	rollback->change.allocated += totals_of(item).allocated - rollback->present.allocated;
 	return run_write(&rollback->writer, &(struct version){.item = *item, .seq = rollback->seq});
 }
 
@@ -157,6 +170,7 @@ MUST_CHECK static int begin_key(struct rollback *rollback, const struct version 
 	rollback->key = item->key;
 	rollback->pending = is_affected(rollback, item->key);
 	rollback->exists = !item->tombstone;
+	rollback->present = totals_of(item);
 	if (newest->seq > rollback->at && item_map(item, &map))
 		rollback->freed += map_stored(&map);
 	return r;
@@ -199,7 +213,8 @@ MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 }
 
 /* Step 3. After a failure, no transaction may follow the sequence number that the log lacks. */
-MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t seq)
+MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t seq,
+				 struct totals change)
 {
 	struct run_set *set;
 
@@ -209,7 +224,12 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	(void)pthread_mutex_lock(&tree->log->lock);
 	memtable_free(index_install(tree->index, &set));
 	tree->log->seq = seq;
-	allocated_forget(tree->log);
+	const struct totals totals = log_totals(tree->log);
+	if (totals_are_known(totals))
+		log_set_totals(tree->log, (struct totals){totals.files + change.files,
+							  totals.allocated + change.allocated});
+	else
+		allocated_forget(tree->log);
 	atomic_fetch_add(&tree->index->changes, 1);
 	(void)pthread_mutex_unlock(&tree->log->lock);
 	run_set_put(set);
@@ -246,13 +266,11 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	(void)pthread_mutex_lock(&tree->gc->lock);
 	if (r == 0)
 		r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
-	if (r == 0 && tree->index->run_set->count == RUNS_MAX)
-		r = checkpoint(tree->gc, COMPACT_ALL, NULL);
 	if (r == 0)
 		r = write_run(&rollback, &run);
 	atomic_fetch_add(&tree->log->garbage, rollback.freed);
 	if (r == 0 && run)
-		r = commit_run(tree, run, rollback.seq);
+		r = commit_run(tree, run, rollback.seq, rollback.change);
 	(void)pthread_mutex_unlock(&tree->gc->lock);
 	run_put(run);
 	free(rollback.exempt);

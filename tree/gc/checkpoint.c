@@ -219,7 +219,18 @@ struct job {
 	unsigned count;
 	bool purges;
 	struct relocation *relocation;
+	bool yields; /* to an unmount */
 };
+
+static bool takes_long(const struct collector *gc, unsigned count)
+{
+	enum { LARGE_TREES = 16 };
+	uint64_t size = 0;
+
+	for (unsigned i = 0; i < count; i++)
+		size += gc->index->run_set->runs[i]->name.length;
+	return size / LARGE_TREES > gc->large_size;
+}
 
 /* True if in doubt. */
 static bool run_may_have(struct collector *gc, struct run *run, struct key key)
@@ -269,7 +280,9 @@ MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, co
 	while (r == 0 && (r = merge_next(merge, &version)) == 1) {
 		filter.all = all || is_purged(gc, job, &version.item);
 		gc->purged += filter.tombstone && key_compare(version.item.key, filter.key) != 0;
-		r = write_version(&writer, &filter, job->relocation, &version);
+		r = job->yields && gc_is_interrupted(gc)
+			    ? -ECANCELED
+			    : write_version(&writer, &filter, job->relocation, &version);
 	}
 	if (r == 0)
 		r = run_write_end(&writer, ret);
@@ -474,10 +487,13 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 		return r;
 	unsigned count = compaction == COMPACT_ALL ? gc->index->run_set->count
 						   : runs_to_compact(gc, compaction);
+	const struct job job = {.count = count,
+				.purges = compaction == COMPACT_PURGE,
+				.relocation = relocation,
+				.yields = compaction != COMPACT_SMALL && takes_long(gc, count)};
 	r = engine_require_runs(gc->engine, NULL);
 	if (r == 0)
-		r = compact(gc, &(struct job){count, compaction == COMPACT_PURGE, relocation},
-			    &run);
+		r = compact(gc, &job, &run);
 	struct run_set *old = run_set_get(gc->index->run_set);
 	if (r == 0)
 		r = publish(gc, run, count);
@@ -517,6 +533,8 @@ int checkpoint_run(struct collector *gc, bool always)
 	else if (!lock_if_due(gc))
 		return 0;
 	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	if (r == -ECANCELED && !always && gc_is_interrupted(gc)) /* the stop writes a smaller one */
+		r = 0;
 	segments_free_retired(gc->index);
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;

@@ -75,8 +75,10 @@ def test_runs_are_downloaded_and_not_uploaded_again():
         protofs("fsck", second.dir, "--repair", ok=(0, 1))
         with second.mount() as mnt:
             protofs("flush", mnt)
-        with second.clone() as third, third.mount() as mnt:
-            check_eq(sorted(os.listdir(mnt / "d")), names, "the names in the repaired bucket")
+        with Store(init=False) as third:
+            protofs("clone", f"file://{base}/bucket", third.dir)
+            with third.mount() as mnt:
+                check_eq(sorted(os.listdir(mnt / "d")), names, "the names in the repaired bucket")
 
 
 def test_small_files_are_evicted_but_not_their_names():

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
@@ -168,6 +169,16 @@ static size_t check_diff(const struct tree_snapshot *from, const struct tree_sna
 	return changes.size;
 }
 
+static void check_totals(void)
+{
+	const struct totals kept = log_totals(tree->log);
+
+	allocated_forget(tree->log);
+	OK(allocated_count(tree->log));
+	ck_assert_uint_eq(kept.files, log_totals(tree->log).files);
+	ck_assert_uint_eq(kept.allocated, log_totals(tree->log).allocated);
+}
+
 START_TEST(a_diff_equals_a_walk_of_both_trees)
 {
 	struct tree_snapshot snapshots[NAMES];
@@ -186,6 +197,7 @@ START_TEST(a_diff_equals_a_walk_of_both_trees)
 		if (round % 13 == 12) {
 			OK(tree_rollback(tree, &snapshots[round % NAMES]));
 			ck_assert_uint_eq(check_diff(&snapshots[round % NAMES], NULL), 0);
+			check_totals();
 		} else if (round % 11 == 10) {
 			compact_all();
 		} else if (round % 5 == 0) {
@@ -297,6 +309,47 @@ START_TEST(a_hole_takes_few_transactions)
 }
 END_TEST
 
+/* ---- Large compactions ----------------------------------------------------------------------- */
+
+START_TEST(a_large_run_keeps_pace_with_the_upload)
+{
+	static const uint8_t value[ITEM_VALUE_MAX];
+	struct version version = {.item.value = {value, sizeof(value)}, .seq = 1};
+	struct remote_model model;
+	struct run_writer writer;
+
+	remote_model_init(&model);
+	struct remote_keeper_ops ops = *model.keeper.ops;
+	ops.level = "cloud";
+	model.keeper.ops = &ops;
+	engine_set_keeper(engine, &model.keeper);
+	OK(run_write_start(&writer, tree->index, 0));
+	for (uint64_t inode = 2; !model.log[0]; inode++) {
+		version.item.key = key_of(ITEM_TARGET, inode, 0);
+		ck_assert(run_write(&writer, &version) == 0 && writer.name.length < 11 << 20);
+	}
+	ck_assert_uint_gt(writer.name.length, 10 << 20);
+	run_write_done(&writer);
+	engine_set_keeper(engine, NULL);
+	remote_model_done(&model);
+}
+END_TEST
+
+START_TEST(a_stop_abandons_a_long_compaction)
+{
+	(void)make(TREE_TOP, "a", S_IFREG);
+	compact_all();
+	const uint64_t last = make(TREE_TOP, "b", S_IFREG);
+	tree->gc->large_size = 1;
+	atomic_store(&tree->gc->stop_wanted, true);
+	ck_assert_int_eq(checkpoint(tree->gc, COMPACT_ALL, NULL), -ECANCELED);
+	close_store();
+	open_store();
+	ck_assert(!checkpoint_has_changes(tree->gc));
+	ck_assert_uint_eq(find(tree, TREE_TOP, "b").inode, last);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("changes");
@@ -309,6 +362,8 @@ int main(void)
 	tcase_add_test(tests, a_rollback_restores_a_map_whose_inode_is_unchanged);
 	tcase_add_test(tests, a_truncation_never_rescans_what_it_has_deleted);
 	tcase_add_test(tests, a_hole_takes_few_transactions);
+	tcase_add_test(tests, a_large_run_keeps_pace_with_the_upload);
+	tcase_add_test(tests, a_stop_abandons_a_long_compaction);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
