@@ -174,6 +174,9 @@ MUST_CHECK int codec_probe(struct block_store *store, struct reterr *err, struct
 MUST_CHECK int codec_probe_compression(struct block_store *store,
 				       const struct codec_options *options, struct reterr *err);
 
+/* The layer below the codec in the stack STORE, whose listings have stored sizes; STORE if it has none. */
+struct block_store *codec_stored(struct block_store *store);
+
 /* ---- The stack ---- */
 
 struct cloud_options {
@@ -299,6 +302,13 @@ struct restore_point {
 	struct reterr damage;          /* names the first missing object */
 	uint64_t gap;                  /* the newest missing or corrupt manifest; 0: none */
 	uint64_t omitted; /* unlisted segments of the tree that are newer than all of SEGMENTS */
+	size_t trusted; /* SEGMENTS whose objects were not checked */
+};
+
+enum restore_flags {
+	RESTORE_CHECK_TAILS = 1,
+	RESTORE_BOUNDED = 2, /* check only a sample of a large bucket: see manifest/coverage.h */
+	RESTORE_ACCEPT = 4,  /* an earlier state may lack objects */
 };
 
 /*
@@ -309,7 +319,7 @@ struct restore_point {
 MUST_CHECK int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
 				  struct restore_point *ret);
 /* The same, but a missing object only adds to MISSING. The root may point into lost bytes. */
-MUST_CHECK int restore_point_find_holes(struct block_store *store, bool check_tails,
+MUST_CHECK int restore_point_find_holes(struct block_store *store, unsigned flags,
 					struct reterr *err, struct restore_point *ret);
 /* Likewise, and lost manifests are made up for (manifest/rebuild.h). The root may point anywhere. */
 MUST_CHECK int restore_point_find_left(struct block_store *store, struct reterr *err,
@@ -398,6 +408,7 @@ struct uploader_options {
 	 */
 	bool take_over, take_back;
 	bool audit; /* compare the remote with the journal, at the start and daily: upload/audit.h */
+	const char *directory; /* optional, borrowed: for the files of upload/census_file.h */
 	bool claim; /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */

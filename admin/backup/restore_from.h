@@ -45,6 +45,7 @@ struct restore_from_ops {
 
 struct restore_options {
 	bool accept;    /* restore what exists of incomplete or unverifiable segments */
+	bool on_demand; /* only some data will be read, so a large bucket is not listed in full */
 	uint64_t at_ns; /* choose the newest recovery point that is not after it; 0: the newest */
 };
 

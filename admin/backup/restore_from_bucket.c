@@ -226,6 +226,9 @@ static void warn_of_damage(const struct restore_point *point, const struct resto
 	if (point->omitted > 0 && !options->accept && !options->at_ns)
 		log_info(
 			"the bucket has data that no manifest lists: an upload is unfinished, or the newest manifest is lost. --allow-data-loss includes that data");
+	if (point->trusted > 0)
+		log_info("the bucket is large, so only %zu of its %zu segments were checked; its owner's audit checks all",
+			 point->segment_count - point->trusted, point->segment_count);
 	for (size_t i = 0; i < point->missing.count; i++) {
 		const struct segment_range *range = &point->missing.items[i];
 		log_warning("%s: bytes %" PRIu64 " to %" PRIu64 " of the segment are missing",
@@ -238,15 +241,16 @@ static void warn_of_damage(const struct restore_point *point, const struct resto
 int restore_choose_point(struct block_store *remote, const struct restore_options *options,
 			 struct reterr *err, struct restore_point *ret)
 {
+	const unsigned flags = options->accept ? RESTORE_ACCEPT : options->on_demand ? RESTORE_BOUNDED : 0;
 	struct reterr cause = {0};
 	int r;
 
 	if (options->at_ns)
-		r = history_find(remote, options->at_ns, options->accept, &cause, ret);
+		r = history_find(remote, options->at_ns, flags, &cause, ret);
 	else if (options->accept)
 		r = restore_point_find_left(remote, &cause, ret);
 	else
-		r = restore_point_find_holes(remote, true, &cause, ret);
+		r = restore_point_find_holes(remote, flags | RESTORE_CHECK_TAILS, &cause, ret);
 	if (r < 0)
 		return reterr_set(err, r, "%s%s",
 				  r == -ENOENT ? "no store was ever uploaded there: " : "",

@@ -483,17 +483,23 @@ static void codec_done(struct block_wrapper *wrapper)
 	explicit_bzero(store->options.key, sizeof(store->options.key));
 }
 
+static const struct block_wrapper_ops codec_ops = {
+	.around = codec_around, .status = codec_status, .done = codec_done};
+
+struct block_store *codec_stored(struct block_store *store)
+{
+	const struct block_wrapper *codec = block_wrapper_find(store, &codec_ops);
+	return codec ? codec->below : store;
+}
+
 int block_store_codec_new(struct block_store *below, const struct codec_options *options,
 			  struct block_store **ret)
 {
-	static const struct block_wrapper_ops ops = {
-		.around = codec_around, .status = codec_status, .done = codec_done};
-
 	if (!options->encrypt && !options->compress) {
 		*ret = below;
 		return 0;
 	}
-	struct codec_store *store = block_wrapper_new(sizeof(*store), &ops, below);
+	struct codec_store *store = block_wrapper_new(sizeof(*store), &codec_ops, below);
 	if (!store)
 		return -ENOMEM;
 	store->options = *options;

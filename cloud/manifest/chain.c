@@ -8,12 +8,16 @@
 
 #include "base/array.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/backend/block_wave.h"
 #include "cloud/encoding/object.h"
+#include "cloud/manifest/cache.h"
 
 enum {
 	FIRST_READ_SIZE = 65536,
 	FIND_ROUNDS_MAX = 10000,
 	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
+	PROBES_MAX = 4, /* of a search, at once */
+	GROWTH = 8, /* of its steps */
 };
 
 /* ---- The newest ----------------------------------------------------------------------------- */
@@ -47,28 +51,48 @@ int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err
 	return 0;
 }
 
-/* Exponential, then binary search for the end of consecutive numbers. LOW exists, or is 0. */
-static int search(struct block_store *store, uint64_t low, struct reterr *err, uint64_t *ret)
+struct probes {
+	struct block_store *store;
+	size_t count;
+	uint64_t n[PROBES_MAX]; /* ascending */
+	bool found[PROBES_MAX];
+};
+
+static int send_probe(void *arg, size_t i, struct reterr *err)
 {
-	uint64_t high = low, step = 1;
-	int r;
-	do {
-		low = high;
-		high = low + step;
-		step *= 2;
-		r = high > BLOCK_KEY_POSITION_MAX ? 0 : exists(store, high, err);
+	struct probes *p = arg;
+	const int r = p->n[i] > BLOCK_KEY_POSITION_MAX ? 0 : exists(p->store, p->n[i], err);
+
+	p->found[i] = r > 0;
+	return r;
+}
+
+/*
+ * Finds a manifest that is less than PRECISION before the end of consecutive numbers: in growing
+ * steps, then by dividing the range. LOW exists, or is 0.
+ */
+static int search(struct block_store *store, uint64_t low, uint64_t precision, struct reterr *err,
+		  uint64_t *ret)
+{
+	struct probes p = {.store = store,
+			   .count = precision > 1 && block_wave_width(store) > 1 ? PROBES_MAX : 1};
+	uint64_t high = UINT64_MAX, step = precision;
+
+	while (high - low > precision) {
+		for (size_t i = 0; i < p.count; i++) {
+			p.n[i] = low + (high == UINT64_MAX ? step
+							   : (high - low) / (p.count + 1) * (i + 1));
+			if (step <= BLOCK_KEY_POSITION_MAX / GROWTH)
+				step *= GROWTH;
+		}
+		const int r = block_wave(p.count, send_probe, &p, err);
 		if (r < 0)
 			return r;
-	} while (r > 0);
-	while (high - low > 1) {
-		uint64_t middle = low + (high - low) / 2;
-		r = exists(store, middle, err);
-		if (r < 0)
-			return r;
-		if (r > 0)
-			low = middle;
-		else
-			high = middle;
+		size_t i = 0;
+		for (; i < p.count && p.found[i]; i++)
+			low = p.n[i];
+		if (i < p.count)
+			high = p.n[i];
 	}
 	*ret = low;
 	return 0;
@@ -99,7 +123,7 @@ static int find_after(struct block_store *store, uint64_t after, struct reterr *
 					     after > 0 ? block_key_of_manifest(after, key) : "",
 					     note_last, &listing, err);
 		if (listing.count == LISTED_MAX)
-			r = search(store, listing.last, err, &listing.last);
+			r = search(store, listing.last, LISTED_MAX, err, &listing.last);
 		if (r < 0)
 			return r;
 		if (listing.count < LISTED_MAX) {
@@ -123,7 +147,7 @@ int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t
 
 	int r = find_after(store, 0, err, &n);
 	if (r == 0) /* the listings of some servers lag */
-		r = search(store, n, err, &n);
+		r = search(store, n, 1, err, &n);
 	if (r < 0)
 		return r;
 	if (n == 0)
@@ -292,17 +316,41 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 	return 0;
 }
 
-/* Reads manifest N, whose hash must be WANTED unless that is NULL, into the chain. */
-static int step(struct block_store *store, struct manifest_chain *chain, uint64_t n,
+/* What a reader does at a missing or corrupt manifest. */
+enum gaps { GAPS_FAIL, GAPS_SKIP };
+
+struct reader {
+	struct block_store *store;
+	struct manifest_cache *cache;
+	uint64_t known; /* it ends at this manifest */
+	enum gaps gaps;
+	uint64_t last; /* the manifest that it has just read */
+};
+
+/* A manifest that names its direct predecessor usually follows more of that kind. */
+static uint64_t read_ahead_floor(const struct reader *reader, const struct manifest_chain *chain,
+				 uint64_t n)
+{
+	if (n + 1 != reader->last)
+		return n;
+	return chain->newest.pruned > reader->known ? chain->newest.pruned : reader->known + 1;
+}
+
+/* Reads manifest N, whose hash must be WANTED unless that is NULL, into the chain. RET has no lists. */
+static int step(struct reader *reader, struct manifest_chain *chain, uint64_t n,
 		const struct hash *wanted, struct reterr *err, struct manifest *ret)
 {
-	struct hash hash;
-	int r = manifest_get(store, n, err, ret, &hash, NULL);
+	const struct cached_manifest *got;
+	int r = manifest_cache_get(reader->cache, reader->store, n,
+				   read_ahead_floor(reader, chain, n), err, &got);
+	reader->last = n;
 	if (r == -ENOENT)
 		return reterr_set(err, -EBADMSG,
 				  "manifest %" PRIu64 " is missing: the chain is broken", n);
 	if (r < 0)
 		return r;
+	const struct hash hash = got->hash;
+	*ret = manifest_head(&got->manifest);
 	if (wanted && !hash_equal(&hash, wanted))
 		r = reterr_set(err, -EBADMSG,
 			       "manifest %" PRIu64
@@ -311,13 +359,9 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 	else if (ret->block_size != chain->newest.block_size)
 		r = reterr_set(err, -EBADMSG, "manifest %" PRIu64 " has a different block size", n);
 	else
-		r = absorb(chain, ret, &hash, err);
-	manifest_done(ret); /* frees only the lists */
+		r = absorb(chain, &got->manifest, &hash, err);
 	return r;
 }
-
-/* What a reader does at a missing or corrupt manifest. */
-enum gaps { GAPS_FAIL, GAPS_SKIP };
 
 static int start(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		 enum gaps gaps, struct reterr *err)
@@ -338,22 +382,21 @@ static int start(struct block_store *store, struct manifest_chain *chain, uint64
 	return absorb(chain, &newest, &chain->hash, err);
 }
 
-static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t known,
-		  enum gaps gaps, struct reterr *err)
+static int follow(struct reader *reader, struct manifest_chain *chain, struct reterr *err)
 {
 	const struct hash *wanted = &chain->since_hash;
 
 	uint64_t base = chain->newest.base;
 	chain->since = chain->newest.since < base ? 0 : chain->newest.since;
 	chain->since_hash = chain->newest.since_hash;
-	for (unsigned steps = 1; chain->since > known; steps++) {
+	for (unsigned steps = 1; chain->since > reader->known; steps++) {
 		struct manifest m;
 		uint64_t previous = 0;
 		if (steps == MANIFEST_STEPS_MAX)
 			return reterr_set(err, -E2BIG,
 					  "none of the last %d manifests has a full segment list",
 					  MANIFEST_STEPS_MAX);
-		int r = step(store, chain, chain->since, wanted, err, &m);
+		int r = step(reader, chain, chain->since, wanted, err, &m);
 		if (r == 0) {
 			if (!wanted) /* the lost manifest may have been a slice */
 				base = m.base;
@@ -362,11 +405,11 @@ static int follow(struct block_store *store, struct manifest_chain *chain, uint6
 			wanted = &chain->since_hash;
 			continue;
 		}
-		if (r != -EBADMSG || gaps == GAPS_FAIL)
+		if (r != -EBADMSG || reader->gaps == GAPS_FAIL)
 			return r;
 		if (chain->gap == 0)
 			chain->gap = chain->since;
-		r = find_previous(store, chain->since, err, &previous);
+		r = find_previous(reader->store, chain->since, err, &previous);
 		/* The claims that pruning has left are long outdated. */
 		if (r < 0 || previous == 0 || previous < chain->newest.pruned)
 			return r;
@@ -442,13 +485,14 @@ int manifest_chain_add(struct manifest_chain *chain, const struct manifest_segme
 	return arrange(chain, err);
 }
 
-static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enum gaps gaps,
+static int read_with(struct reader reader, uint64_t n,
 		      struct reterr *err, struct manifest_chain *ret)
 {
 	struct manifest_chain chain = {.count = 0};
-	int r = start(store, &chain, n, gaps, err);
+	int r = start(reader.store, &chain, n, reader.gaps, err);
+	reader.last = n;
 	if (r == 0)
-		r = follow(store, &chain, known, gaps, err);
+		r = follow(&reader, &chain, err);
 	if (r == 0)
 		r = arrange(&chain, err);
 	reverse(&chain);
@@ -458,6 +502,20 @@ static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enu
 	}
 	*ret = chain;
 	return 0;
+}
+
+static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enum gaps gaps,
+		      struct reterr *err, struct manifest_chain *ret)
+{
+	CLEANUP(manifest_cache_done) struct manifest_cache cache = {0};
+
+	return read_with((struct reader){.store = store, .cache = &cache, .known = known, .gaps = gaps}, n, err, ret);
+}
+
+int manifest_chain_read_cached(struct block_store *store, struct manifest_cache *cache, uint64_t n,
+			       struct reterr *err, struct manifest_chain *ret)
+{
+	return read_with((struct reader){.store = store, .cache = cache}, n, err, ret);
 }
 
 int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,

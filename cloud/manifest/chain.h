@@ -16,6 +16,8 @@
 #include "base/reterr.h"
 #include "cloud/manifest/manifest.h"
 
+struct manifest_cache;
+
 enum {
 	MANIFEST_RUNS_MAX = 128,
 	MANIFEST_STEPS_MAX = 1024, /* manifests that are read to know all segments */
@@ -81,6 +83,9 @@ MUST_CHECK int manifest_chain_read(struct block_store *store, struct reterr *err
 /* Reads the state as of manifest N. */
 MUST_CHECK int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
 				      struct manifest_chain *ret);
+/* The same for a caller that reads many states. */
+MUST_CHECK int manifest_chain_read_cached(struct block_store *store, struct manifest_cache *cache,
+					  uint64_t n, struct reterr *err, struct manifest_chain *ret);
 /* The same, but reads no further back than needed by a caller that has the state as of KNOWN. */
 MUST_CHECK int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
 					 struct reterr *err, struct manifest_chain *ret);

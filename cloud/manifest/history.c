@@ -7,8 +7,13 @@
 #include <errno.h>
 
 #include "base/utc.h"
+#include "cloud/manifest/cache.h"
 #include "cloud/manifest/dating.h"
 #include "cloud/manifest/restore_point.h"
+#include "cloud/manifest/segment_cover.h"
+
+/* Beyond so many manifests, a search takes steps that grow by FAR_GROWTH instead of doubling. */
+enum { NEAR_MAX = 128, FAR_GROWTH = 16 };
 
 struct span {
 	uint64_t first;
@@ -52,6 +57,65 @@ static int last_until(const struct dating *dating, const struct span *span, uint
 	return 0;
 }
 
+/* ---- States ---- */
+
+/*
+ * Segments only grow. So a state needs no check of the segments that it shares with a later state
+ * whose objects are there.
+ */
+struct history {
+	struct dating dating;
+	struct manifest_cache cache;
+	struct manifest_chain newest; /* zeroed if it is unreadable */
+	struct manifest_chain intact; /* the last state that has passed a probe */
+	enum coverage_scope scope;    /* of the probes */
+};
+
+static void history_done(struct history *h)
+{
+	manifest_cache_done(&h->cache);
+	manifest_chain_done(&h->newest);
+	manifest_chain_done(&h->intact);
+}
+
+static int history_begin(struct history *h, struct block_store *store, struct reterr *err)
+{
+	int r = dating_begin(store, err, &h->dating);
+	if (r < 0)
+		return r;
+	r = manifest_chain_read_cached(store, &h->cache, h->dating.newest.n, err, &h->newest);
+	return r == -EBADMSG || r == -ENOENT || r == -E2BIG ? 0 : r;
+}
+
+static bool has_bytes(const struct manifest_chain *chain, const struct manifest_segment *segment)
+{
+	const struct chain_segment *found = manifest_chain_find(chain, &segment->uuid);
+	return found && found->segment.length >= segment->length;
+}
+
+static bool may_have_expired(void *arg, const struct manifest_segment *segment)
+{
+	const struct history *h = arg;
+	return !has_bytes(&h->newest, segment) && !has_bytes(&h->intact, segment);
+}
+
+/* Zeros may since have replaced bytes of manifest N. Only the newest manifest tells. */
+static int read_chain(struct history *h, uint64_t n, struct manifest_chain *ret)
+{
+	const struct dating *dating = &h->dating;
+	const struct cached_manifest *newest;
+
+	int r = manifest_chain_read_cached(dating->store, &h->cache, n, dating->err, ret);
+	if (r < 0 || !dating->newest.has_lost)
+		return r;
+	r = manifest_cache_get(&h->cache, dating->store, dating->newest.n, dating->newest.n,
+			       dating->err, &newest);
+	if (r < 0)
+		return r;
+	r = segment_ranges_add_all(&ret->newest.lost, &newest->manifest.lost);
+	return r < 0 ? segment_cover_refuse_ranges(r, dating->err) : 0;
+}
+
 /* ---- The range ------------------------------------------------------------------------------ */
 
 /* A state without files has no segment that garbage collection replaces, so it outlives later ones. */
@@ -67,42 +131,85 @@ static enum state state_of(const struct restore_point *point)
 	return point->time_ns && point->missing.count == 0 ? state : STATE_LOST;
 }
 
-/* Zeros may since have replaced bytes of manifest N. Only the newest manifest tells. */
-static int read_point(const struct dating *dating, uint64_t n, struct restore_point *ret)
-{
-	return restore_point_at(dating->store, n, dating->newest.has_lost ? dating->newest.n : 0,
-				dating->err, ret);
-}
-
 /* Returns the enum state of manifest N, or an error. */
-static int probe_state(const struct dating *dating, uint64_t n)
+static int probe_state(struct history *h, uint64_t n)
 {
+	const struct coverage_query query = {.scope = n == h->dating.newest.n ? COVERAGE_BOUNDED : h->scope,
+					     .wants = may_have_expired,
+					     .arg = h};
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {0};
 	CLEANUP(restore_point_done) struct restore_point point = {0};
 
-	int r = read_point(dating, n, &point);
-	if (r == -ENOENT || r == -EBADMSG)
-		return STATE_LOST;
-	return r < 0 ? r : (int)state_of(&point);
+	int r = read_chain(h, n, &chain);
+	if (r == 0)
+		r = restore_point_of(h->dating.store, &chain, &query, h->dating.err, &point);
+	if (r < 0)
+		return r == -ENOENT || r == -EBADMSG ? STATE_LOST : r;
+	if (point.missing.count == 0) {
+		const struct manifest_chain before = h->intact;
+		h->intact = chain;
+		chain = before;
+	}
+	return (int)state_of(&point);
 }
 
-/* Moves N back to the start of its run of manifests in STATE: in growing steps, then by bisection. */
-static int start_of_run(const struct dating *dating, int state, uint64_t *n)
+/*
+ * Moves N back to the start of its run of manifests in STATE: in growing steps, then by bisection.
+ * Pruning follows expiry closely, so a long run usually starts near the first manifest.
+ */
+static int start_of_run(struct history *h, int state, uint64_t *n)
 {
-	uint64_t other = dating->first - 1, step = 1;
+	uint64_t other = h->dating.first - 1;
 
-	while (*n - other > 1) {
-		if (step > (*n - other) / 2)
-			step = (*n - other) / 2;
-		int r = probe_state(dating, *n - step);
+	for (uint64_t step = 1; *n - other > 1;) {
+		const uint64_t left = *n - other;
+		uint64_t probe = *n - (step < left / 2 ? step : left / 2);
+		if (step >= left / 2 && left > NEAR_MAX && other < h->dating.first)
+			probe = other + left / FAR_GROWTH;
+		int r = probe_state(h, probe);
 		if (r < 0)
 			return r;
 		if (r == state)
-			*n -= step;
+			*n = probe;
 		else
-			other = *n - step;
-		step *= 2;
+			other = probe;
+		if (step < NEAR_MAX)
+			step *= 2;
+		else
+			step = step < left / FAR_GROWTH ? step * FAR_GROWTH : left;
 	}
 	return 0;
+}
+
+/* Finds the manifest before the newest run of states that pass their probes. */
+static int find_last_lost(struct history *h, enum coverage_scope scope, uint64_t *ret)
+{
+	uint64_t n = h->dating.newest.n;
+	int r;
+
+	h->scope = scope;
+	for (; n >= h->dating.first && (r = probe_state(h, n)) != STATE_LOST; n--) {
+		if (r > 0)
+			r = start_of_run(h, r, &n);
+		if (r < 0)
+			return r;
+	}
+	manifest_chain_done(&h->intact);
+	*ret = n;
+	return 0;
+}
+
+/* The same. Samples guide the search, but its answer is checked in full. */
+static int find_boundary(struct history *h, uint64_t *ret)
+{
+	int r = find_last_lost(h, COVERAGE_WANTED_SAMPLE, ret);
+	if (r < 0 || *ret + 1 >= h->dating.newest.n)
+		return r;
+	h->scope = COVERAGE_WANTED;
+	r = probe_state(h, *ret + 1);
+	if (r == STATE_LOST)
+		return find_last_lost(h, COVERAGE_WANTED, ret);
+	return r < 0 ? r : 0;
 }
 
 /* Lowers TIME_NS to the earliest time of the manifests from FLOOR on. */
@@ -122,22 +229,19 @@ static int lower_to_earliest(const struct dating *dating, uint64_t floor, uint64
 	return r;
 }
 
-static int find_range(const struct dating *dating, struct history_range *ret)
+static int find_range(struct history *h, struct history_range *ret)
 {
+	const struct dating *dating = &h->dating;
 	const struct dated *newest = &dating->newest;
 	uint64_t n = newest->n, oldest_ns = newest->time_ns;
-	int r;
 
 	if (newest->time_ns == 0)
 		return reterr_set(dating->err, -ERANGE,
 				  "its manifests predate version 0.3.0 and record no time: only "
 				  "the newest state can be restored, without --at");
-	for (; n >= dating->first && (r = probe_state(dating, n)) != STATE_LOST; n--) {
-		if (r > 0)
-			r = start_of_run(dating, r, &n);
-		if (r < 0)
-			return r;
-	}
+	int r = find_boundary(h, &n);
+	if (r < 0)
+		return r;
 	if (n == newest->n)
 		return reterr_set(
 			dating->err, -EBADMSG,
@@ -150,24 +254,24 @@ static int find_range(const struct dating *dating, struct history_range *ret)
 
 int history_range(struct block_store *store, struct reterr *err, struct history_range *ret)
 {
-	struct dating dating;
+	CLEANUP(history_done) struct history h = {0};
 
-	int r = dating_begin(store, err, &dating);
-	return r < 0 ? r : find_range(&dating, ret);
+	int r = history_begin(&h, store, err);
+	return r < 0 ? r : find_range(&h, ret);
 }
 
 /* ---- One point ------------------------------------------------------------------------------ */
 
-static int refuse(const struct dating *dating, uint64_t at_ns)
+static int refuse(struct history *h, uint64_t at_ns)
 {
 	char at[UTC_TEXT_SIZE], oldest[UTC_TEXT_SIZE];
 	struct history_range range = {0};
 
-	int r = find_range(dating, &range);
+	int r = find_range(h, &range);
 	if (r < 0)
 		return r;
 	return reterr_set(
-		dating->err, -ERANGE,
+		h->dating.err, -ERANGE,
 		"it has no complete state for %s: that state has expired (see bucket_keep), or was "
 		"never uploaded; the earliest time that can be restored is %s",
 		utc_format(at_ns, at), utc_format(range.oldest_ns, oldest));
@@ -193,28 +297,37 @@ static int search(const struct dating *dating, uint64_t at_ns, struct dated *ret
 	return r;
 }
 
-int history_find(struct block_store *store, uint64_t at_ns, bool accept, struct reterr *err,
+int history_find(struct block_store *store, uint64_t at_ns, unsigned flags, struct reterr *err,
 		 struct restore_point *ret)
 {
+	CLEANUP(history_done) struct history h = {0};
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {0};
+	const bool accept = flags & RESTORE_ACCEPT;
+	const struct coverage_query query = {
+		.scope = flags & RESTORE_BOUNDED ? COVERAGE_BOUNDED : COVERAGE_ALL,
+		.holes = accept ? COVERAGE_EVERY_HOLE : COVERAGE_FIRST_HOLE,
+		.wants = may_have_expired,
+		.arg = &h};
 	struct restore_point point;
-	struct dating dating;
 	struct dated found;
 
-	int r = dating_begin(store, err, &dating);
+	int r = history_begin(&h, store, err);
 	if (r == 0)
-		r = search(&dating, at_ns, &found);
+		r = search(&h.dating, at_ns, &found);
 	if (r != 0)
 		return r;
 	if (found.time_ns == 0)
-		return refuse(&dating, at_ns);
-	r = dating_rewind(&dating, &found);
+		return refuse(&h, at_ns);
+	r = dating_rewind(&h.dating, &found);
 	if (r == 0)
-		r = read_point(&dating, found.n, &point);
+		r = read_chain(&h, found.n, &chain);
+	if (r == 0)
+		r = restore_point_of(store, &chain, &query, err, &point);
 	if (r != 0)
 		return r;
 	if (!accept && state_of(&point) == STATE_LOST) {
 		restore_point_done(&point);
-		return refuse(&dating, at_ns);
+		return refuse(&h, at_ns);
 	}
 	point.time_ns = found.time_ns;
 	*ret = point;

@@ -29,22 +29,24 @@ static uint64_t plain_size(const struct upload_table *table, const struct upload
 	return size == 0 && last && stored_size > OBJECT_PREFIX_SIZE ? table->block_size : size;
 }
 
-void upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded)
+bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded, struct block_object *ret)
 {
 	struct block_object object = {.text = text};
 	const struct block_key *key = &object.key;
 
 	if (block_key_parse(text, &object.key) < 0 ||
 	    (key->kind != BLOCK_KEY_BLOCK && key->kind != BLOCK_KEY_DELTA))
-		return;
+		return false;
 	struct upload_segment *s = upload_table_find(&plan->table, &key->segment);
-	if (!s)
-		return;
-	object.size = encoded ? plain_size(&plan->table, s, key, size) : size;
+	object.size = encoded && s ? plain_size(&plan->table, s, key, size) : size;
 	const uint64_t from = key->position + key->from, to = from + object.size;
-	if (block_object_is_possible(&object, plan->table.block_size) && from <= s->audit_found &&
+	object.from = from;
+	object.to = to;
+	*ret = object;
+	if (s && block_object_is_possible(&object, plan->table.block_size) && from <= s->audit_found &&
 	    to > s->audit_found)
 		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, to);
+	return true;
 }
 
 void upload_audit_end(struct upload_plan *plan, uint64_t now_ns)

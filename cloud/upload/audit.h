@@ -5,7 +5,7 @@
  *   1. Only objects that were confirmed before the listing, and not superseded since, are expected.
  *   2. A manifest precedes the repairs. It proves that this store still owns the remote.
  *   3. A finding only schedules a repair (exec_repair.c), which looks again before it acts.
- *   4. Findings are not journaled: the next session audits too.
+ *   4. Findings are not journaled: the next session audits too, unless there were none.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_AUDIT_H
 #define PROTOFS_CLOUD_UPLOAD_AUDIT_H
@@ -13,6 +13,7 @@
 #include "base/reterr.h"
 #include "base/segment_ranges.h"
 
+struct block_object;
 struct upload_plan;
 
 enum { UPLOAD_AUDIT_MS = 86400000, UPLOAD_REPAIRS_MAX = 2 /* segments at once */ };
@@ -34,8 +35,11 @@ struct upload_audit {
 };
 
 void upload_audit_begin(struct upload_plan *plan);
-/* The listing's next object, with its SIZE as stored. ENCODED: as in struct block_store_status. */
-void upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded);
+/*
+ * The listing's next object, with its SIZE as stored. ENCODED: as in struct block_store_status.
+ * Returns whether it is a block or a delta, which RET then describes.
+ */
+bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded, struct block_object *ret);
 void upload_audit_end(struct upload_plan *plan, uint64_t now_ns);
 
 /* A manifest that readers need is missing or corrupt. */

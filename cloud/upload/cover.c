@@ -79,7 +79,7 @@ static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_
 		return 0;
 	if (title == TITLE_ELECTED || (mine && was_removed(plan, &entry->uuid))) {
 		/* The disk may have lost it along with journal records. The remote then keeps it. */
-		plan->coverage[i].lost = plan->journal.gap && !upload_is_member(plan);
+		plan->coverage.segments[i].lost = plan->journal.gap && !upload_is_member(plan);
 		return 0;
 	}
 	return refuse(ret,
@@ -88,18 +88,28 @@ static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_
 		      &entry->uuid, entry->length, 0);
 }
 
+/* Whether the journal shows that the store had these very bytes when it last wrote to the remote. */
+static bool is_unchanged(const struct upload_plan *plan, const struct manifest_segment *entry,
+			 const struct source_segment *here)
+{
+	const struct upload_segment *s = upload_table_find(&plan->remembered, &entry->uuid);
+
+	return s && s->summed && s->listed == entry->length && s->created_ns == here->created_ns &&
+	       hash_equal(&s->sum, &entry->sum);
+}
+
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
 			   enum upload_title title, struct upload_result *ret)
 {
 	const bool mine = title != TITLE_SUCCESSOR, elected = title == TITLE_ELECTED;
 	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
-	struct restore_coverage *coverage = &plan->coverage[i];
+	struct restore_coverage *coverage = &plan->coverage.segments[i];
 	struct source_segment here;
 	if (!io->source->ops->find(io->source, &entry->uuid, &here))
 		return compare_absent(plan, i, title, ret);
 	coverage->created_ns = here.created_ns;
 	/* Missing blocks count as confirmed, so that their repair holds up no round. */
-	if (coverage->has_hole) {
+	if (coverage->has_hole || coverage->trusted) {
 		const bool ends_short = entry->ended && !here.foreign &&
 					coverage->deltas == UINT64_MAX;
 		const uint64_t blocks =
@@ -128,6 +138,8 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	/* A member has compared what it evicted. The checksum would cost a download per segment. */
 	if (upload_is_member(plan) && entry->length > 0 &&
 	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))
+		return 0;
+	if (coverage->trusted && (elected || is_unchanged(plan, entry, &here)))
 		return 0;
 	if (!here.inherited)
 		return same_bytes(io, entry, ret);
@@ -182,12 +194,28 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 	return 0;
 }
 
+/* An earlier owner may have uploaded what this store has beyond the manifest. */
+static bool has_grown(void *arg, const struct manifest_segment *entry)
+{
+	struct segment_source *source = arg;
+	struct source_segment here;
+
+	return source->ops->find(source, &entry->uuid, &here) && here.durable > entry->length;
+}
+
 /* Passes over the store's lost ranges too, which the manifests may not list yet. */
 static int find_coverage(struct upload_io *io, struct upload_plan *plan, bool allow_holes,
 			 struct reterr *err)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
 	struct manifest_chain chain = plan->chain_read;
+	const struct reterr *damage = &plan->coverage.damage;
+	/* No sweep follows the repair of a journal. */
+	const struct coverage_query query = {
+		.scope = plan->journal.gap ? COVERAGE_ALL : COVERAGE_BOUNDED,
+		.holes = allow_holes ? COVERAGE_SOME_HOLES : COVERAGE_FIRST_HOLE,
+		.wants = has_grown,
+		.arg = io->source};
 
 	int r = segment_ranges_add_all(&lost, &chain.newest.lost);
 	if (r == 0)
@@ -198,7 +226,8 @@ static int find_coverage(struct upload_io *io, struct upload_plan *plan, bool al
 	for (size_t i = 0; i < chain.count; i++)
 		if (upload_lost_any(&lost, &chain.segments[i].segment.uuid))
 			chain.segments[i].segment.summed = false;
-	return restore_cover(io->store, &chain, allow_holes, err, &plan->coverage);
+	r = coverage_find(io->store, &chain, &query, err, &plan->coverage);
+	return r == 0 && damage->code && !allow_holes ? reterr_set(err, -EBADMSG, "%s", damage->text) : r;
 }
 
 int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,

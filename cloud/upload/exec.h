@@ -23,6 +23,7 @@ struct upload_io {
 	struct segment_source *source;
 	struct block_store *store;
 	uint64_t block_size;
+	const char *directory; /* as in struct uploader_options */
 
 	/*
 	 * Shared by all threads; NULL if there is only one. One thread at a time reads the source,

@@ -2,10 +2,9 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "base/array.h"
-#include "cloud/backend/block_list.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/upload/attach.h"
+#include "cloud/upload/census_file.h"
 #include "cloud/upload/exec.h"
 
 /* Inherited bytes exist only in the remote that the clone was made from. */
@@ -136,22 +135,18 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 	return conclude(store, &bucket, intent, may_refill, ret);
 }
 
-/* Collects the segments that have objects but are in no manifest, as many as the table can take. */
-static int note_unlisted(void *arg, const struct block_object *object)
+/* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
+static void plan_sweep(const struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
 {
-	struct upload_plan *plan = arg;
-	struct upload_unlisted *list = &plan->unlisted;
-	const struct manifest_chain *chain = &plan->chain_read;
-	const struct uuid *uuid = &object->key.segment;
+	struct coverage *found = &plan->coverage;
+	const size_t listed = plan->chain_read.count + plan->chain_read.gone;
+	const bool fits = listed + found->unlisted_count <= UPLOAD_SEGMENTS_MAX / 2;
 
-	if ((list->count > 0 && uuid_equal(&list->uuids[list->count - 1], uuid)) ||
-	    manifest_chain_find(chain, uuid) || manifest_chain_is_gone(chain, uuid) ||
-	    chain->count + chain->gone + list->count >= UPLOAD_SEGMENTS_MAX / 2)
-		return 0;
-	int r = array_reserve(&list->uuids, &list->capacity, list->count + 1, sizeof(*list->uuids));
-	if (r == 0)
-		list->uuids[list->count++] = *uuid;
-	return r;
+	ret->owes_sweep = !plan->journal.gap && (!found->saw_all || found->trusted > 0 || !fits);
+	if (plan->journal.gap || !fits)
+		found->unlisted_count = 0;
+	ret->r = census_file_set_sweep(io->directory, ret->owes_sweep, &ret->err);
+	ret->local = ret->r < 0;
 }
 
 void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
@@ -161,9 +156,8 @@ void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct
 	if (ret->r < 0 || ret->empty)
 		return;
 	ret->r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);
-	/* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
-	if (ret->r == 0 && !plan->journal.gap)
-		ret->r = block_list_segment(io->store, NULL, "", note_unlisted, plan, &ret->err);
+	if (ret->r == 0)
+		plan_sweep(io, plan, ret);
 }
 
 /* ---- Without an uploader ---- */

@@ -4,7 +4,7 @@
  * driver guards the plan with one lock, which it releases for I/O.
  *
  * Transfers run in parallel. Serial steps run one at a time, and the running one has exclusive use
- * of source.scan, draft, journal.record, journal.records, chain_read, coverage, unlisted and
+ * of source.scan, draft, journal.record, journal.records, chain_read, coverage and
  * eviction. Every other field is written by one file, named in cloud/README.md.
  *
  * A session lasts from start to stop or crash, and has these phases:
@@ -25,8 +25,8 @@
 #include "base/slice.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
-#include "cloud/manifest/restore_point.h"
 #include "cloud/upload/archive.h"
+#include "cloud/manifest/coverage.h"
 #include "cloud/upload/audit.h"
 #include "cloud/upload/backoff.h"
 #include "cloud/upload/carry.h"
@@ -52,12 +52,6 @@ enum upload_emptiness {
 	EMPTY_REFILL,      /* upload everything again */
 	EMPTY_UNCONFIRMED, /* it may be the wrong one: wait for the operator */
 	EMPTY_CONFIRMED,   /* the operator confirmed; lasts until the first manifest */
-};
-
-/* Segments that an earlier owner began to upload, and never listed. */
-struct upload_unlisted {
-	struct uuid *uuids;
-	size_t count, capacity;
 };
 
 struct upload_plan {
@@ -103,8 +97,7 @@ struct upload_plan {
 	struct upload_backoff backoff;
 	struct upload_audit audit;
 	struct manifest_chain chain_read; /* RECOVER */
-	struct restore_coverage *coverage;
-	struct upload_unlisted unlisted;
+	struct coverage coverage;
 
 	/* Steps in flight. */
 	bool serial_out;

@@ -394,8 +394,7 @@ static int learn_gone(struct upload_plan *plan, const struct chain_segment *list
 	return 0;
 }
 
-/* Unless the next scan finds the segment, it is marked as gone and deleted like any other. */
-static int learn_unlisted(struct upload_plan *plan, const struct uuid *uuid)
+int upload_learn_unlisted(struct upload_plan *plan, const struct uuid *uuid)
 {
 	struct upload_segment *s;
 	int r = upload_table_add(&plan->table, uuid, &s);
@@ -411,10 +410,7 @@ static int learn_unlisted(struct upload_plan *plan, const struct uuid *uuid)
 void upload_read_done(struct upload_plan *plan)
 {
 	manifest_chain_done(&plan->chain_read);
-	free(plan->coverage);
-	plan->coverage = NULL;
-	free(plan->unlisted.uuids);
-	plan->unlisted = (struct upload_unlisted){0};
+	coverage_done(&plan->coverage);
 }
 
 int upload_recovered(struct upload_plan *plan)
@@ -428,11 +424,11 @@ int upload_recovered(struct upload_plan *plan)
 		upload_forget_remote(plan);
 	upload_table_done(&old);
 	for (size_t i = 0; i < read->count && r == 0; i++)
-		r = learn(plan, &read->segments[i], &plan->coverage[i]);
+		r = learn(plan, &read->segments[i], &plan->coverage.segments[i]);
 	for (size_t i = 0; i < read->gone && r == 0; i++)
 		r = learn_gone(plan, &read->segments[read->count + i]);
-	for (size_t i = 0; i < plan->unlisted.count && r == 0; i++)
-		r = learn_unlisted(plan, &plan->unlisted.uuids[i]);
+	for (size_t i = 0; i < plan->coverage.unlisted_count && r == 0; i++)
+		r = upload_learn_unlisted(plan, &plan->coverage.unlisted[i]);
 	if (r < 0)
 		return r;
 	upload_chain_resume(plan, read);

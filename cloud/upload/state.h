@@ -55,5 +55,10 @@ MUST_CHECK int upload_recovered(struct upload_plan *plan);
 void upload_read_done(struct upload_plan *plan);
 /* Clears all state that describes the remote. The caller decides on the next phase. */
 void upload_forget_remote(struct upload_plan *plan);
+/*
+ * Adds a segment that has objects, but is in no manifest. Unless the next scan finds it, it is marked
+ * as gone and deleted like any other. The errors of upload_table_add().
+ */
+MUST_CHECK int upload_learn_unlisted(struct upload_plan *plan, const struct uuid *uuid);
 
 #endif

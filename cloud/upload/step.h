@@ -88,6 +88,7 @@ struct upload_result {
 	bool weak;                /* the remote lacks conditional writes */
 	bool empty;               /* the remote is empty, and is to be filled again */
 	bool corrupt_end;         /* the confirmed manifest is corrupt */
+	bool owes_sweep;          /* of RECOVER: see sweep.h */
 	bool more;                /* of REMOVE: not all is deleted yet */
 	bool unreadable;          /* of SUM: a delta cannot be carried */
 	struct hash yield;        /* of MANIFEST: identifies a request to yield; zero: none */

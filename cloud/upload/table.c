@@ -201,10 +201,14 @@ uint64_t upload_covered(const struct upload_segment *s)
 	return s->tail_at <= s->full && s->tail_to > s->full ? s->tail_to : s->full;
 }
 
-/* Whether its last block is uploaded short: it has ended, and is no client segment. */
+/*
+ * Whether its last block is uploaded short: it has ended, and is no client segment. Inherited deltas
+ * stay, or the successor of a cluster would download the end of every segment.
+ */
 static bool upload_ends_short(const struct upload_segment *s)
 {
-	return s->here && s->final && !s->foreign;
+	return s->here && s->final && !s->foreign &&
+!(s->inherited && upload_covered(s) == s->durable);
 }
 
 bool upload_ended(const struct upload_segment *s)

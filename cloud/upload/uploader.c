@@ -387,6 +387,7 @@ static void init_sync(struct uploader *u, unsigned transfers)
 static void destroy(struct uploader *u)
 {
 	upload_plan_done(&u->plan);
+	upload_usage_done(&u->usage);
 	destroy_gate(&u->sending);
 	destroy_gate(&u->reading);
 	(void)pthread_cond_destroy(&u->left);
@@ -426,6 +427,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->clock = options->clock ? options->clock : clock_system();
 	u->io = (struct upload_io){
 		.source = source, .store = store, .block_size = options->block_size};
+	u->io.directory = options->directory;
 	u->io.reading = &u->reading;
 	u->io.sending = &u->sending;
 	u->io.pace = pace;
@@ -442,6 +444,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (r == 0)
 		r = upload_load_journal(source, &u->plan, err);
 	if (r == 0) {
+		upload_usage_load(u);
 		take_policy(u);
 		source->ops->listen(source, source_changed, u);
 		r = start_threads(u, transfers + UPLOADER_AHEAD);
@@ -466,5 +469,6 @@ void uploader_free(struct uploader *u)
 		return;
 	u->io.source->ops->listen(u->io.source, NULL, NULL);
 	stop_threads(u);
+	upload_usage_save(u);
 	destroy(u);
 }

@@ -52,6 +52,7 @@ struct uploader {
 	struct upload_gather gather;
 	struct upload_plan plan;
 	struct upload_census census;
+	struct upload_usage usage;
 };
 
 uint64_t uploader_now_ms(const struct uploader *uploader);

@@ -8,7 +8,74 @@
 #include "cloud/upload/uploader.h"
 #include "cloud/usage/metering.h"
 
-enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000 };
+enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000, NS_PER_MS = 1000000 };
+
+/* A ledger does not see what other programs change, so it is not passed on for ever. */
+#define RECOUNT_MS (30 * (uint64_t)UPLOAD_AUDIT_MS)
+
+/* ---- Between sessions ---- */
+
+void upload_usage_load(struct uploader *u)
+{
+	if (census_file_owes_sweep(u->io.directory))
+		u->usage.sweep.state = SWEEP_OWED;
+	else
+		census_file_load(u->io.directory, &u->usage.saved, &u->usage.saved_ledger);
+}
+
+void upload_usage_save(struct uploader *u)
+{
+	const struct upload_plan *plan = &u->plan;
+	const struct census_summary summary = {.remote_id = plan->remote_id,
+					       .manifest = plan->chain.hash,
+					       .audited_ns = plan->audit.ended_ns,
+					       .counted_ns = u->usage.counted_ns};
+	CLEANUP(buf_done) struct buf ledger = {.max = LEDGER_PRINTED_MAX};
+	struct metering *metering = metering_find(u->io.store);
+
+	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan) ||
+	    plan->draft.state >= DRAFT_PRINTED || upload_audit_unrepaired(plan, NULL) > 0)
+		return;
+	pthread_mutex_lock(&metering->lock);
+	const int r = ledger_print(&metering->ledger, &ledger);
+	pthread_mutex_unlock(&metering->lock);
+	if (r == 0)
+		census_file_save(u->io.directory, &summary, buf_slice(&ledger));
+}
+
+void upload_usage_done(struct upload_usage *usage)
+{
+	upload_sweep_clear(&usage->sweep);
+	buf_done(&usage->saved_ledger);
+}
+
+/* A time in the future counts as long ago. */
+static uint64_t age_ms(const struct uploader *u, uint64_t then_ns)
+{
+	const uint64_t now_ns = u->clock->wall_ns(u->clock);
+	return now_ns >= then_ns ? (now_ns - then_ns) / NS_PER_MS : UINT64_MAX;
+}
+
+/* Takes the last session's results, if they still hold. */
+static bool resume_ledger(struct uploader *u, struct ledger *ledger)
+{
+	const struct census_summary *saved = &u->usage.saved;
+	const uint64_t audited_ms = age_ms(u, saved->audited_ns);
+	struct upload_plan *plan = &u->plan;
+
+	if (plan->recovered || !plan->audit.enabled || audited_ms >= UPLOAD_AUDIT_MS ||
+	    age_ms(u, saved->counted_ns) >= RECOUNT_MS || plan->draft.state >= DRAFT_PRINTED ||
+	    !hash_equal(&saved->remote_id, &plan->remote_id) ||
+	    !hash_equal(&saved->manifest, &plan->chain.hash) ||
+	    ledger_parse(ledger, buf_slice(&u->usage.saved_ledger)) < 0)
+		return false;
+	plan->audit.ended_ns = saved->audited_ns;
+	u->usage.counted_ns = saved->counted_ns;
+	u->usage.large = true;
+	u->census.state = CENSUS_DUE;
+	u->census.after_ms = uploader_now_ms(u) + UPLOAD_AUDIT_MS - audited_ms;
+	return true;
+}
 
 /* ---- Following the plan ---- */
 
@@ -16,6 +83,8 @@ static void end_census(struct uploader *u, struct ledger *ledger, bool complete)
 {
 	const bool again = u->census.again;
 
+	if (complete)
+		u->usage.large = u->census.listed > COVERAGE_SMALL_MAX;
 	if (ledger->state == LEDGER_COUNTING && complete)
 		ledger_counted(ledger);
 	else if (ledger->state == LEDGER_COUNTING)
@@ -25,6 +94,10 @@ static void end_census(struct uploader *u, struct ledger *ledger, bool complete)
 		return;
 	if (complete)
 		upload_audit_end(&u->plan, u->clock->wall_ns(u->clock));
+	if (complete && u->usage.sweep.state == SWEEP_OWED) {
+		u->usage.sweep.state = SWEEP_LISTED;
+		upload_plan_changed(&u->plan, uploader_now_ms(u));
+	}
 	u->census.state = CENSUS_DUE;
 	u->census.after_ms = uploader_now_ms(u) + UPLOAD_AUDIT_MS;
 	if (again)
@@ -45,7 +118,9 @@ static void open_ledger(struct uploader *u, struct ledger *ledger)
 	/* The first manifest precedes all other objects. */
 	const bool empty = plan->chain.n == 0 && plan->draft.state < DRAFT_PRINTED;
 	u->census.state = CENSUS_DUE;
-	u->census.awaited = plan->audit.enabled;
+	u->usage.counted_ns = u->clock->wall_ns(u->clock);
+	if (plan->audit.enabled)
+		u->census.awaited = u->usage.requested ? AWAITED_WHOLE : AWAITED_IF_SMALL;
 	if (empty)
 		end_census(u, ledger, true);
 }
@@ -60,6 +135,16 @@ static void follow_manifest(const struct upload_plan *plan, struct ledger *ledge
 	}
 	ledger_set_full(ledger, upload_first_needed(plan));
 	ledger_set_archived(ledger, &plan->chain.archive.last);
+}
+
+/* Temporarily releases the lock. A marker that stays only causes another sweep. */
+static void follow_sweep(struct uploader *u)
+{
+	if (!upload_sweep_advance(&u->usage.sweep, &u->plan, uploader_now_ms(u)))
+		return;
+	pthread_mutex_unlock(&u->lock);
+	(void)!census_file_set_sweep(u->io.directory, false, NULL);
+	pthread_mutex_lock(&u->lock);
 }
 
 void upload_usage_follow(struct uploader *u, const struct upload_step *step,
@@ -77,12 +162,22 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 	    result->r == -ENOMEDIUM) {
 		ledger_close(&metering->ledger);
 		u->census = (struct upload_census){.number = u->census.number + 1};
+		if (step->kind == UPLOAD_RECOVER)
+			u->usage.sweep.state = result->owes_sweep ? SWEEP_OWED : SWEEP_NONE;
+		else if (u->usage.sweep.state != SWEEP_NONE)
+			u->usage.sweep.state = SWEEP_OWED;
+		upload_usage_done(&u->usage);
 	}
-	if (verified && u->census.state == CENSUS_UNVERIFIED)
-		open_ledger(u, &metering->ledger);
+	if (verified && u->census.state == CENSUS_UNVERIFIED) {
+		if (u->usage.requested || !resume_ledger(u, &metering->ledger))
+			open_ledger(u, &metering->ledger);
+		buf_done(&u->usage.saved_ledger);
+		u->usage.requested = false;
+	}
 	if (step->kind == UPLOAD_MANIFEST && result->r == 0)
 		follow_manifest(&u->plan, &metering->ledger);
 	pthread_mutex_unlock(&metering->lock);
+	follow_sweep(u);
 }
 
 /* ---- The census ---- */
@@ -105,7 +200,13 @@ static int count_object(void *arg, const char *key, uint64_t size)
 	const bool wanted = !u->stopping && u->census.number == listing->number;
 	if (wanted) {
 		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", key);
-		upload_audit_object(&u->plan, key, size, listing->encoded);
+		struct block_object object;
+		if (upload_audit_object(&u->plan, key, size, listing->encoded, &object))
+			upload_sweep_object(&u->usage.sweep, &u->plan, &object);
+		if (++u->census.listed > COVERAGE_SMALL_MAX && u->census.awaited == AWAITED_IF_SMALL) {
+			u->census.awaited = AWAITED_NOT;
+			(void)pthread_cond_broadcast(&u->done);
+		}
 		pthread_mutex_lock(&listing->metering->lock);
 		if (ledger->state == LEDGER_COUNTING)
 			ledger_count(ledger, key, size);
@@ -134,7 +235,7 @@ static bool census_due(const struct uploader *u)
 	const struct upload_plan *plan = &u->plan;
 
 	if (u->census.state != CENSUS_DUE || uploader_now_ms(u) < u->census.after_ms ||
-	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked)
+	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked || u->usage.sweep.state == SWEEP_LISTED)
 		return false;
 	/* The previous owner may write until this session's claim. */
 	return plan->phase == PHASE_RUN ||
@@ -149,7 +250,7 @@ static void retry_later(struct uploader *u)
 	census->state = CENSUS_DUE;
 	census->pause_ms = pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
 	census->after_ms = uploader_now_ms(u) + census->pause_ms;
-	census->awaited = false;
+	census->awaited = AWAITED_NOT;
 }
 
 /* Returns 1 if a reader cannot follow the chain from manifest N, else 0. */
@@ -189,8 +290,10 @@ bool upload_usage_count(struct uploader *u)
 	const uint64_t full = upload_first_needed(plan);
 
 	memcpy(listing.cursor, u->census.cursor, sizeof(listing.cursor));
-	if (listing.cursor[0] == '\0')
+	if (listing.cursor[0] == '\0') {
 		upload_audit_begin(plan);
+		upload_sweep_clear(&u->usage.sweep);
+	}
 	u->census.state = CENSUS_RUNNING;
 	(void)pthread_cond_signal(&u->work);
 	pthread_mutex_unlock(&u->lock);
@@ -216,9 +319,10 @@ void upload_usage_audit(struct uploader *u)
 {
 	struct upload_census *census = &u->census;
 
+	u->usage.requested = census->state == CENSUS_UNVERIFIED;
 	if (!u->plan.audit.enabled || census->state == CENSUS_UNVERIFIED)
 		return;
-	census->awaited = true;
+	census->awaited = AWAITED_WHOLE;
 	census->again = census->state == CENSUS_RUNNING || census->cursor[0] != '\0';
 	census->after_ms = 0;
 	(void)pthread_cond_signal(&u->work);

@@ -290,3 +290,65 @@ void ledger_keep_claim(struct ledger *ledger, uint64_t n, uint64_t size)
 	ledger->live += counted;
 	ledger->pruned = n + 1;
 }
+
+/* ---- Between sessions ---- */
+
+static int print_number(struct buf *out, uint64_t value)
+{
+	uint8_t bytes[sizeof(value)];
+
+	store_le64(bytes, value);
+	return buf_append(out, bytes, sizeof(bytes));
+}
+
+int ledger_print(const struct ledger *ledger, struct buf *out)
+{
+	const uint64_t sums[] = {ledger->live, ledger->history, ledger->pruned, ledger->full,
+				 ledger->needed_bytes, ledger->newest, ledger->newest_bytes};
+	int r = ledger->state == LEDGER_COUNTED && ledger->notes.count == 0 ? 0 : -EAGAIN;
+
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
+		r = print_number(out, sums[i]);
+	for (struct hash_link *link = hash_table_next(&ledger->accounts, NULL); r == 0 && link;
+	     link = hash_table_next(&ledger->accounts, link)) {
+		const struct account *account = (const struct account *)link;
+		r = buf_append(out, account->segment.bytes, sizeof(account->segment.bytes));
+		if (r == 0)
+			r = print_number(out, account->bytes << 1 | account->gone);
+	}
+	return r;
+}
+
+static int parse_account(struct ledger *ledger, struct slice *in)
+{
+	struct uuid segment;
+	struct slice name;
+	uint64_t value;
+
+	if (slice_take(in, sizeof(segment.bytes), &name) < 0 || slice_take_le64(in, &value) < 0)
+		return -ENODATA;
+	memcpy(segment.bytes, name.data, name.size);
+	struct account *account = account_of(ledger, &segment);
+	if (!account)
+		return -ENOMEM;
+	account->bytes = value >> 1;
+	account->gone = value & 1;
+	return 0;
+}
+
+int ledger_parse(struct ledger *ledger, struct slice in)
+{
+	uint64_t *const sums[] = {&ledger->live, &ledger->history, &ledger->pruned, &ledger->full,
+				  &ledger->needed_bytes, &ledger->newest, &ledger->newest_bytes};
+	int r = 0;
+
+	ledger_close(ledger);
+	ledger->state = LEDGER_COUNTED;
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
+		r = slice_take_le64(&in, sums[i]);
+	while (r == 0 && in.size > 0)
+		r = parse_account(ledger, &in);
+	if (r < 0)
+		ledger_close(ledger);
+	return r;
+}

@@ -12,10 +12,11 @@
 #ifndef PROTOFS_CLOUD_USAGE_LEDGER_H
 #define PROTOFS_CLOUD_USAGE_LEDGER_H
 
+#include "base/buf.h"
 #include "base/hash_table.h"
 #include "cloud/backend/block_key.h"
 
-enum { LEDGER_NOTES_MAX = 1 << 18 /* of 64 bytes */ };
+enum { LEDGER_NOTES_MAX = 1 << 18 /* of 64 bytes */, LEDGER_PRINTED_MAX = 64 << 20 };
 
 enum ledger_state {
 	LEDGER_CLOSED,   /* not opened, or out of memory or notes: nothing is booked */
@@ -61,5 +62,10 @@ void ledger_set_archived(struct ledger *ledger, const struct uuid *last);
 void ledger_set_full(struct ledger *ledger, uint64_t full);
 /* Pruning has reached manifest N, and has kept it as a claim. */
 void ledger_keep_claim(struct ledger *ledger, uint64_t n, uint64_t size);
+
+/* Appends the ledger's bytes. -EAGAIN it is not counted, or has doubts; the errors of a buf. */
+MUST_CHECK int ledger_print(const struct ledger *ledger, struct buf *out);
+/* Replaces LEDGER by a printed one. -ENODATA and -ENOMEM leave it closed. */
+MUST_CHECK int ledger_parse(struct ledger *ledger, struct slice in);
 
 #endif

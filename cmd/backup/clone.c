@@ -183,6 +183,7 @@ static int find_point(struct clone *clone, struct reterr *err)
 	int r = store_cloud_open_remote(&clone->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
+	clone->options.on_demand = !clone->full;
 	r = restore_choose_point(remote, &clone->options, err, &clone->point);
 	block_store_free(remote);
 	if (r == 0)

@@ -33,6 +33,7 @@
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"
 #include "store/config/cloud_url.h"
+#include "store/follow/position.h"
 #include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -153,6 +154,18 @@ static int create(void *arg, struct reterr *err)
 		return r;
 	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
 				  : create_owner(mount, &to, err);
+}
+
+/* A take-over need not check the bucket again that a new clone has just checked. */
+static int create_in_child(struct mount *mount, struct reterr *err)
+{
+	struct cloud_position position = {0};
+
+	int r = child_call(create, mount, 0, err);
+	if (r == 0)
+		r = position_load(mount->store, &position, err);
+	mount->options.cloned = position.n;
+	return r;
 }
 
 /* ---- A store that exists --------------------------------------------------------------------- */
@@ -339,7 +352,7 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	}
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
 	if (r == 0 && !store_exists(mount->store))
-		r = child_call(create, mount, 0, err);
+		r = create_in_child(mount, err);
 	if (r < 0 || options->take_over || options->take_back || !store_is_clone(mount->store))
 		return r;
 	if (!options->follow && !options->read_only)

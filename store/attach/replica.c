@@ -74,7 +74,7 @@ static int check_objects(const struct catch_up *clone, struct restore_point *ret
 
 	if (engine_damage_list(clone->engine, ENGINE_DAMAGE_LOST, &lost) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
-	int r = restore_point_find_holes(clone->remote, false, err, ret);
+	int r = restore_point_find_holes(clone->remote, RESTORE_BOUNDED, err, ret);
 	for (size_t i = 0; r == 0 && i < ret->missing.count; i++)
 		if (!segment_ranges_cover(&lost, &ret->missing.items[i]))
 			return restore_point_refuse(ret->damage.text, err);

@@ -6,12 +6,12 @@
 #include "store/follow/catch_up.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "store/adapters/segments.h"
 #include "store/follow/position.h"
-#include "store/store.h"
 
 /* NODE may be 0. */
 static int describe(const struct manifest_segment *entry, uint32_t node, uint64_t epoch,
@@ -35,31 +35,24 @@ static int describe(const struct manifest_segment *entry, uint32_t node, uint64_
 	return 0;
 }
 
-static int inherit(struct engine *engine, const struct restore_point *point,
-		   const struct restore_segment *segment, struct reterr *err)
-{
-	const struct manifest_segment entry = {
-		.uuid = segment->uuid, .length = segment->length, .class = segment->class};
-	char uuid[UUID_TEXT_LENGTH + 1];
-	struct engine_inherited inherited;
-	struct reterr cause = {0};
-
-	int r = describe(&entry, point->root.node, point->position.epoch, &inherited, err);
-	if (r < 0)
-		return r;
-	r = engine_inherit(engine, &inherited, &cause);
-	return r < 0 ? reterr_set(err, r, "segment %s: %.400s", uuid_format(&segment->uuid, uuid),
-				  store_why(&cause, r))
-		     : 0;
-}
-
 int catch_up_inherit(struct engine *engine, const struct restore_point *point, struct reterr *err)
 {
-	int r = engine_damage_lose(engine, &point->lost, err);
+	struct engine_inherited *all = calloc(point->segment_count + 1, sizeof(*all));
+	size_t count = 0;
 
-	for (size_t i = 0; r == 0 && i < point->segment_count; i++)
-		if (point->segments[i].length > 0)
-			r = inherit(engine, point, &point->segments[i], err);
+	if (!all)
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
+	int r = engine_damage_lose(engine, &point->lost, err);
+	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
+		const struct restore_segment *segment = &point->segments[i];
+		const struct manifest_segment entry = {
+			.uuid = segment->uuid, .length = segment->length, .class = segment->class};
+		if (entry.length > 0)
+			r = describe(&entry, point->root.node, point->position.epoch, &all[count++], err);
+	}
+	if (r == 0)
+		r = engine_inherit_all(engine, all, count, err);
+	free(all);
 	return r;
 }
 
@@ -128,13 +121,17 @@ static int apply_removals(struct engine *engine, const struct manifest_chain *ch
 	struct engine_segment *segment;
 	int r = 0;
 
-	if (chain->since > 0 && chain->gone == 0)
-		return 0;
+	for (size_t i = 0; r == 0 && chain->since > 0 && i < chain->gone; i++) {
+		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
+		if (engine_segment_find(engine, uuid))
+			r = engine_copy_remove(engine, uuid, err);
+	}
+	if (chain->since > 0)
+		return r;
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(engine, number));) {
 		const struct uuid *uuid = engine_segment_uuid(segment);
 		number = engine_segment_number(segment);
-		if (chain->since > 0 ? manifest_chain_is_gone(chain, uuid)
-				     : !manifest_chain_find(chain, uuid))
+		if (!manifest_chain_find(chain, uuid))
 			r = engine_copy_remove(engine, uuid, err);
 	}
 	return r;

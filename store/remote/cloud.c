@@ -308,6 +308,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.member = cloud->member,
 		.held = true,
 		.audit = !cloud->skips_audit,
+		.directory = cloud->store,
 		.report = cloud->options.report,
 		.report_arg = cloud->options.report_arg,
 	};

@@ -1,6 +1,7 @@
 /* Finding restore points in intact, corrupt and hostile remotes. */
 #include <inttypes.h>
 
+#include "cloud/manifest/history.h"
 #include "cloud/manifest/restore_point.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -214,24 +215,25 @@ END_TEST
 START_TEST(test_recorded_loss)
 {
 	struct segment_range range = {segment, BLOCK, 2 * BLOCK};
-	struct restore_coverage *coverage;
+	struct coverage coverage;
 	struct manifest_chain chain;
 	struct restore_point point;
 
-	put_round(1, 3 * BLOCK);
-	put_manifest((struct manifest){.since = 1, .lost = {&range, 1, 1}}, 2, 0, false);
+	put_manifest((struct manifest){.point_ns = 1}, 1, 3 * BLOCK, false);
+	put_manifest((struct manifest){.since = 1, .point_ns = 2, .lost = {&range, 1, 1}}, 2, 0, false);
 	put_object(P2, BLOCK, 'c');
 	ck_assert_int_eq(find(P0 " is missing"), -EBADMSG);
 	put_object(P0, BLOCK, 'a');
 	ck_assert_int_eq(find(NULL), 3 * BLOCK);
 	ck_assert_int_eq(manifest_chain_read(stack, NULL, &chain), 0);
-	ck_assert_int_eq(restore_cover(stack, &chain, false, NULL, &coverage), 0);
-	ck_assert_uint_eq(coverage->blocks, 3 * BLOCK);
-	free(coverage);
+	ck_assert_int_eq(coverage_find(stack, &chain, &(struct coverage_query){0}, NULL, &coverage), 0);
+	ck_assert_uint_eq(coverage.segments->blocks, 3 * BLOCK);
+	coverage_done(&coverage);
 	manifest_chain_done(&chain);
 	/* An older state must not read the filler. */
 	put_object(P1, BLOCK, 0);
-	ck_assert_int_eq(restore_point_at(stack, 1, 2, NULL, &point), 0);
+	ck_assert_int_eq(history_find(stack, 1, 0, NULL, &point), 0);
+	ck_assert_uint_eq(point.manifest, 1);
 	ck_assert(segment_ranges_cover(&point.lost, &range));
 	ck_assert_uint_eq(point.missing.count, 0);
 	restore_point_done(&point);

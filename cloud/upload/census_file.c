@@ -1,0 +1,87 @@
+/* Reads and writes the census's files. A summary is valid if and only if its magic and checksum match. */
+#include "cloud/upload/census_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "base/io.h"
+#include "base/le.h"
+
+#define SUMMARY_FILE "cloud.audit"
+#define SWEEP_FILE "cloud.sweep"
+
+enum { AT_SUM = 8, AT_REMOTE = 16, AT_MANIFEST = 32, AT_AUDITED = 48, AT_COUNTED = 56, AT_LEDGER = 64 };
+
+static const char magic[] = "PFSAUD01";
+
+static int open_directory(const char *directory)
+{
+	return directory ? open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+}
+
+static uint64_t checksum(const struct buf *file)
+{
+	return hash64_of(file->data + AT_REMOTE, file->size - AT_REMOTE);
+}
+
+void census_file_save(const char *directory, const struct census_summary *summary,
+		      struct slice ledger)
+{
+	CLEANUP(fd_close) int dir = open_directory(directory);
+	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
+
+	if (dir < 0 || buf_append_zeros(&file, AT_LEDGER) < 0 ||
+	    buf_append(&file, ledger.data, ledger.size) < 0)
+		return;
+	memcpy(file.data, magic, AT_SUM);
+	memcpy(file.data + AT_REMOTE, summary->remote_id.bytes, HASH_SIZE);
+	memcpy(file.data + AT_MANIFEST, summary->manifest.bytes, HASH_SIZE);
+	store_le64(file.data + AT_AUDITED, summary->audited_ns);
+	store_le64(file.data + AT_COUNTED, summary->counted_ns);
+	store_le64(file.data + AT_SUM, checksum(&file));
+	(void)!io_replace_file(dir, SUMMARY_FILE, file.data, file.size, 0600);
+}
+
+void census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)
+{
+	CLEANUP(fd_close) int dir = open_directory(directory);
+	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
+
+	*ret = (struct census_summary){0};
+	*ret_ledger = (struct buf){.max = LEDGER_PRINTED_MAX};
+	if (dir < 0 || io_read_file(dir, SUMMARY_FILE, &file) < 0 || file.size < AT_LEDGER ||
+	    memcmp(file.data, magic, AT_SUM) != 0 ||
+	    load_le64(file.data + AT_SUM) != checksum(&file) ||
+	    buf_append(ret_ledger, file.data + AT_LEDGER, file.size - AT_LEDGER) < 0)
+		return;
+	memcpy(ret->remote_id.bytes, file.data + AT_REMOTE, HASH_SIZE);
+	memcpy(ret->manifest.bytes, file.data + AT_MANIFEST, HASH_SIZE);
+	ret->audited_ns = load_le64(file.data + AT_AUDITED);
+	ret->counted_ns = load_le64(file.data + AT_COUNTED);
+}
+
+bool census_file_owes_sweep(const char *directory)
+{
+	CLEANUP(fd_close) int dir = open_directory(directory);
+
+	return dir >= 0 && faccessat(dir, SWEEP_FILE, F_OK, 0) == 0;
+}
+
+int census_file_set_sweep(const char *directory, bool owed, struct reterr *err)
+{
+	if (!directory || owed == census_file_owes_sweep(directory))
+		return 0;
+	CLEANUP(fd_close) int dir = open_directory(directory);
+	int r = dir < 0 ? -errno : 0;
+
+	if (r == 0 && owed)
+		r = io_replace_file(dir, SWEEP_FILE, "", 0, 0600);
+	else if (r == 0 && (unlinkat(dir, SWEEP_FILE, 0) < 0 || fsync(dir) < 0))
+		r = -errno;
+	return r < 0 ? reterr_set(err, r, "cannot update '%.300s/" SWEEP_FILE "': %s", directory,
+				  strerror(-r))
+		     : 0;
+}
