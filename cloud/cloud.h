@@ -302,7 +302,7 @@ struct restore_point {
 	struct reterr damage;          /* names the first missing object */
 	uint64_t gap;                  /* the newest missing or corrupt manifest; 0: none */
 	uint64_t omitted; /* unlisted segments of the tree that are newer than all of SEGMENTS */
-	size_t trusted; /* SEGMENTS whose objects were not checked */
+	size_t trusted;   /* SEGMENTS whose objects were not checked */
 };
 
 enum restore_flags {
@@ -409,7 +409,7 @@ struct uploader_options {
 	bool take_over, take_back;
 	bool audit; /* compare the remote with the journal, at the start and daily: upload/audit.h */
 	const char *directory; /* optional, borrowed: for the files of upload/census_file.h */
-	bool claim; /* upload the first manifest even if the store is empty */
+	bool claim;            /* upload the first manifest even if the store is empty */
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
 	bool held;                  /* send no request until uploader_set_policy() */

@@ -48,7 +48,8 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	if (options->follow)
 		return open_replica(serve, store, err);
 	int r = engine_options.take_over
-			? replica_fence_owner(store, serve->store, &options->settings, options->cloned, err)
+			? replica_fence_owner(store, serve->store, &options->settings,
+					      options->cloned, err)
 			: 0;
 	if (r == 0)
 		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,

@@ -227,8 +227,9 @@ static void warn_of_damage(const struct restore_point *point, const struct resto
 		log_info(
 			"the bucket has data that no manifest lists: an upload is unfinished, or the newest manifest is lost. --allow-data-loss includes that data");
 	if (point->trusted > 0)
-		log_info("the bucket is large, so only %zu of its %zu segments were checked; its owner's audit checks all",
-			 point->segment_count - point->trusted, point->segment_count);
+		log_info(
+			"the bucket is large, so only %zu of its %zu segments were checked; its owner's audit checks all",
+			point->segment_count - point->trusted, point->segment_count);
 	for (size_t i = 0; i < point->missing.count; i++) {
 		const struct segment_range *range = &point->missing.items[i];
 		log_warning("%s: bytes %" PRIu64 " to %" PRIu64 " of the segment are missing",
@@ -241,7 +242,9 @@ static void warn_of_damage(const struct restore_point *point, const struct resto
 int restore_choose_point(struct block_store *remote, const struct restore_options *options,
 			 struct reterr *err, struct restore_point *ret)
 {
-	const unsigned flags = options->accept ? RESTORE_ACCEPT : options->on_demand ? RESTORE_BOUNDED : 0;
+	const unsigned flags = options->accept      ? RESTORE_ACCEPT
+			       : options->on_demand ? RESTORE_BOUNDED
+						    : 0;
 	struct reterr cause = {0};
 	int r;
 

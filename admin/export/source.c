@@ -44,7 +44,8 @@ static int open_store(const struct export_origin *origin, struct export_source *
 static int find_point(const struct export_origin *origin, bool accept, struct reterr *err,
 		      struct restore_from **ret)
 {
-	const struct restore_options options = {.accept = accept, .on_demand = true, .at_ns = origin->at_ns};
+	const struct restore_options options = {
+		.accept = accept, .on_demand = true, .at_ns = origin->at_ns};
 
 	return origin->kind == EXPORT_BUCKET
 		       ? restore_from_bucket(origin->settings, &options, err, ret)

@@ -129,10 +129,21 @@ static int list_below(const struct listing *l, int fd, const char *name, const c
 	return r;
 }
 
+/* A prefix that names one segment spares reading the names of all. */
+static int read_segments(const struct listing *l, int fd, const char *path, struct names *ret)
+{
+	char name[UUID_TEXT_LENGTH + 1] = "";
+
+	if (strlen(l->prefix) < strlen(path) + UUID_TEXT_LENGTH)
+		return names_read(fd, "", ret);
+	memcpy(name, l->prefix + strlen(path), UUID_TEXT_LENGTH);
+	return names_add(ret, name);
+}
+
 static int list_segments(const struct listing *l, int fd, const char *path)
 {
 	CLEANUP(names_done) struct names names = {0};
-	int r = names_read(fd, "", &names);
+	int r = read_segments(l, fd, path, &names);
 	for (size_t i = 0; i < names.count && r >= 0; i++) {
 		char below[BLOCK_KEY_MAX + 1];
 		struct uuid uuid;

@@ -16,8 +16,8 @@ enum {
 	FIRST_READ_SIZE = 65536,
 	FIND_ROUNDS_MAX = 10000,
 	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
-	PROBES_MAX = 4, /* of a search, at once */
-	GROWTH = 8, /* of its steps */
+	PROBES_MAX = 4,   /* of a search, at once */
+	GROWTH = 8,       /* of its steps */
 };
 
 /* ---- The newest ----------------------------------------------------------------------------- */
@@ -80,8 +80,9 @@ static int search(struct block_store *store, uint64_t low, uint64_t precision, s
 
 	while (high - low > precision) {
 		for (size_t i = 0; i < p.count; i++) {
-			p.n[i] = low + (high == UINT64_MAX ? step
-							   : (high - low) / (p.count + 1) * (i + 1));
+			p.n[i] = low + (high == UINT64_MAX
+						? step
+						: (high - low) / (p.count + 1) * (i + 1));
 			if (step <= BLOCK_KEY_POSITION_MAX / GROWTH)
 				step *= GROWTH;
 		}
@@ -485,8 +486,8 @@ int manifest_chain_add(struct manifest_chain *chain, const struct manifest_segme
 	return arrange(chain, err);
 }
 
-static int read_with(struct reader reader, uint64_t n,
-		      struct reterr *err, struct manifest_chain *ret)
+static int read_with(struct reader reader, uint64_t n, struct reterr *err,
+		     struct manifest_chain *ret)
 {
 	struct manifest_chain chain = {.count = 0};
 	int r = start(reader.store, &chain, n, reader.gaps, err);
@@ -509,7 +510,9 @@ static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enu
 {
 	CLEANUP(manifest_cache_done) struct manifest_cache cache = {0};
 
-	return read_with((struct reader){.store = store, .cache = &cache, .known = known, .gaps = gaps}, n, err, ret);
+	return read_with(
+		(struct reader){.store = store, .cache = &cache, .known = known, .gaps = gaps}, n,
+		err, ret);
 }
 
 int manifest_chain_read_cached(struct block_store *store, struct manifest_cache *cache, uint64_t n,

@@ -85,7 +85,8 @@ MUST_CHECK int manifest_chain_read_at(struct block_store *store, uint64_t n, str
 				      struct manifest_chain *ret);
 /* The same for a caller that reads many states. */
 MUST_CHECK int manifest_chain_read_cached(struct block_store *store, struct manifest_cache *cache,
-					  uint64_t n, struct reterr *err, struct manifest_chain *ret);
+					  uint64_t n, struct reterr *err,
+					  struct manifest_chain *ret);
 /* The same, but reads no further back than needed by a caller that has the state as of KNOWN. */
 MUST_CHECK int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
 					 struct reterr *err, struct manifest_chain *ret);

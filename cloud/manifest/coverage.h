@@ -23,7 +23,7 @@ struct restore_coverage {
 	uint64_t blocks; /* ... blocks alone, including wholly lost ones */
 	uint64_t deltas; /* the first block that has deltas; UINT64_MAX: none */
 	bool has_hole;   /* LENGTH passes over listed bytes that are missing, and not lost */
-	bool trusted;    /* not checked: LENGTH is the manifest's, and BLOCKS and DELTAS are unknown */
+	bool trusted; /* not checked: LENGTH is the manifest's, and BLOCKS and DELTAS are unknown */
 	/*
 	 * Set by the uploader: the local segment conflicts from LOST_AT on (cloud/upload/table.h).
 	 */
@@ -57,8 +57,8 @@ struct coverage {
 	struct restore_coverage *segments; /* as in the chain; each has at least the listed length */
 	size_t trusted;
 	struct segment_ranges missing;
-	struct reterr damage; /* names the first missing or invalid object; code 0: none */
-	uint64_t omitted;     /* as in struct restore_point */
+	struct reterr damage;  /* names the first missing or invalid object; code 0: none */
+	uint64_t omitted;      /* as in struct restore_point */
 	struct uuid *unlisted; /* segments that have objects, and are in no manifest */
 	size_t unlisted_count;
 	bool saw_all; /* UNLISTED is complete */

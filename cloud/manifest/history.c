@@ -134,7 +134,8 @@ static enum state state_of(const struct restore_point *point)
 /* Returns the enum state of manifest N, or an error. */
 static int probe_state(struct history *h, uint64_t n)
 {
-	const struct coverage_query query = {.scope = n == h->dating.newest.n ? COVERAGE_BOUNDED : h->scope,
+	const struct coverage_query query = {.scope = n == h->dating.newest.n ? COVERAGE_BOUNDED
+									      : h->scope,
 					     .wants = may_have_expired,
 					     .arg = h};
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {0};

@@ -48,7 +48,8 @@ int restore_point_lose(struct restore_point *point, const struct segment_range *
 	return r < 0 ? segment_cover_refuse_ranges(r, err) : 0;
 }
 
-static int fill_lost(const struct manifest_chain *chain, const struct coverage *found, struct restore_point *point, struct reterr *err)
+static int fill_lost(const struct manifest_chain *chain, const struct coverage *found,
+		     struct restore_point *point, struct reterr *err)
 {
 	const struct segment_ranges *recorded = &chain->newest.lost, *missing = &found->missing;
 	int r = 0;
@@ -68,7 +69,8 @@ static int fill_lost(const struct manifest_chain *chain, const struct coverage *
 	return r;
 }
 
-static int fill(const struct manifest_chain *chain, const struct coverage *found, struct reterr *err, struct restore_point *ret)
+static int fill(const struct manifest_chain *chain, const struct coverage *found,
+		struct reterr *err, struct restore_point *ret)
 {
 	struct restore_segment *segments = calloc(chain->count + 1, sizeof(*segments));
 	if (!segments)
@@ -100,7 +102,7 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 		.damage = found->damage,
 		.gap = chain->gap,
 		.omitted = found->omitted,
-.trusted = found->trusted,
+		.trusted = found->trusted,
 	};
 	memcpy(ret->owner_name, chain->newest.host, sizeof(chain->newest.host));
 	return fill_lost(chain, found, ret, err);
@@ -208,10 +210,10 @@ int restore_point_find(struct block_store *store, bool check_tails, struct reter
 int restore_point_find_holes(struct block_store *store, unsigned flags, struct reterr *err,
 			     struct restore_point *ret)
 {
-	const struct coverage_query query = {
-		.scope = flags & RESTORE_BOUNDED ? COVERAGE_BOUNDED : COVERAGE_ALL,
-		.holes = COVERAGE_EVERY_HOLE,
-		.check_tails = flags & RESTORE_CHECK_TAILS};
+	const struct coverage_query query = {.scope = flags & RESTORE_BOUNDED ? COVERAGE_BOUNDED
+									      : COVERAGE_ALL,
+					     .holes = COVERAGE_EVERY_HOLE,
+					     .check_tails = flags & RESTORE_CHECK_TAILS};
 
 	return find_newest(store, &query, err, ret);
 }

@@ -34,8 +34,8 @@ static int judge_difference(struct segment_cover *c, const char *one, const char
 			  two);
 }
 
-static int compare_range(struct segment_cover *c, const struct block_key *a, const struct block_key *b,
-			 uint64_t from, uint64_t to)
+static int compare_range(struct segment_cover *c, const struct block_key *a,
+			 const struct block_key *b, uint64_t from, uint64_t to)
 {
 	char one[BLOCK_KEY_MAX + 1], two[BLOCK_KEY_MAX + 1];
 	uint8_t *bytes = malloc(2 * (size_t)COMPARE_SIZE);
@@ -230,7 +230,8 @@ int segment_cover_list(struct segment_cover *c, const struct manifest_segment *s
 		segment_cover_begin(c, said);
 		int r = c->missing ? segment_ranges_remove(c->missing, &all) : 0;
 		if (r == 0)
-			r = block_list_segment(c->store, &said->uuid, "", segment_cover_take, c, c->err);
+			r = block_list_segment(c->store, &said->uuid, "", segment_cover_take, c,
+					       c->err);
 		if (r == 0)
 			r = segment_cover_end(c);
 		if (r < 0)

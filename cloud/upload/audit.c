@@ -29,7 +29,8 @@ static uint64_t plain_size(const struct upload_table *table, const struct upload
 	return size == 0 && last && stored_size > OBJECT_PREFIX_SIZE ? table->block_size : size;
 }
 
-bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded, struct block_object *ret)
+bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded,
+			 struct block_object *ret)
 {
 	struct block_object object = {.text = text};
 	const struct block_key *key = &object.key;
@@ -43,8 +44,8 @@ bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t si
 	object.from = from;
 	object.to = to;
 	*ret = object;
-	if (s && block_object_is_possible(&object, plan->table.block_size) && from <= s->audit_found &&
-	    to > s->audit_found)
+	if (s && block_object_is_possible(&object, plan->table.block_size) &&
+	    from <= s->audit_found && to > s->audit_found)
 		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, to);
 	return true;
 }

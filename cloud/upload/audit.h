@@ -39,7 +39,8 @@ void upload_audit_begin(struct upload_plan *plan);
  * The listing's next object, with its SIZE as stored. ENCODED: as in struct block_store_status.
  * Returns whether it is a block or a delta, which RET then describes.
  */
-bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded, struct block_object *ret);
+bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded,
+			 struct block_object *ret);
 void upload_audit_end(struct upload_plan *plan, uint64_t now_ns);
 
 /* A manifest that readers need is missing or corrupt. */

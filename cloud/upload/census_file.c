@@ -13,7 +13,14 @@
 #define SUMMARY_FILE "cloud.audit"
 #define SWEEP_FILE "cloud.sweep"
 
-enum { AT_SUM = 8, AT_REMOTE = 16, AT_MANIFEST = 32, AT_AUDITED = 48, AT_COUNTED = 56, AT_LEDGER = 64 };
+enum {
+	AT_SUM = 8,
+	AT_REMOTE = 16,
+	AT_MANIFEST = 32,
+	AT_AUDITED = 48,
+	AT_COUNTED = 56,
+	AT_LEDGER = 64
+};
 
 static const char magic[] = "PFSAUD01";
 

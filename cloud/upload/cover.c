@@ -227,7 +227,9 @@ static int find_coverage(struct upload_io *io, struct upload_plan *plan, bool al
 		if (upload_lost_any(&lost, &chain.segments[i].segment.uuid))
 			chain.segments[i].segment.summed = false;
 	r = coverage_find(io->store, &chain, &query, err, &plan->coverage);
-	return r == 0 && damage->code && !allow_holes ? reterr_set(err, -EBADMSG, "%s", damage->text) : r;
+	return r == 0 && damage->code && !allow_holes
+		       ? reterr_set(err, -EBADMSG, "%s", damage->text)
+		       : r;
 }
 
 int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,

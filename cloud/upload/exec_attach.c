@@ -136,7 +136,8 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 }
 
 /* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
-static void plan_sweep(const struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+static void plan_sweep(const struct upload_io *io, struct upload_plan *plan,
+		       struct upload_result *ret)
 {
 	struct coverage *found = &plan->coverage;
 	const size_t listed = plan->chain_read.count + plan->chain_read.gone;

@@ -208,7 +208,7 @@ uint64_t upload_covered(const struct upload_segment *s)
 static bool upload_ends_short(const struct upload_segment *s)
 {
 	return s->here && s->final && !s->foreign &&
-!(s->inherited && upload_covered(s) == s->durable);
+	       !(s->inherited && upload_covered(s) == s->durable);
 }
 
 bool upload_ended(const struct upload_segment *s)

@@ -35,8 +35,9 @@ static bool round_closed(const struct uploader *u, const struct waiter *w)
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
-	const bool settled = round_closed(u, w) &&
-			     !(w->whole && (u->census.awaited != AWAITED_NOT || upload_audit_repairs(plan)));
+	const bool settled =
+		round_closed(u, w) &&
+		!(w->whole && (u->census.awaited != AWAITED_NOT || upload_audit_repairs(plan)));
 	const uint64_t unrepaired = w->whole ? upload_audit_unrepaired(plan, NULL)
 					     : plan->backoff.damage.gaps;
 	struct reterr why;

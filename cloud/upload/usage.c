@@ -203,7 +203,8 @@ static int count_object(void *arg, const char *key, uint64_t size)
 		struct block_object object;
 		if (upload_audit_object(&u->plan, key, size, listing->encoded, &object))
 			upload_sweep_object(&u->usage.sweep, &u->plan, &object);
-		if (++u->census.listed > COVERAGE_SMALL_MAX && u->census.awaited == AWAITED_IF_SMALL) {
+		if (++u->census.listed > COVERAGE_SMALL_MAX &&
+		    u->census.awaited == AWAITED_IF_SMALL) {
 			u->census.awaited = AWAITED_NOT;
 			(void)pthread_cond_broadcast(&u->done);
 		}
@@ -235,7 +236,8 @@ static bool census_due(const struct uploader *u)
 	const struct upload_plan *plan = &u->plan;
 
 	if (u->census.state != CENSUS_DUE || uploader_now_ms(u) < u->census.after_ms ||
-	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked || u->usage.sweep.state == SWEEP_LISTED)
+	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked ||
+	    u->usage.sweep.state == SWEEP_LISTED)
 		return false;
 	/* The previous owner may write until this session's claim. */
 	return plan->phase == PHASE_RUN ||

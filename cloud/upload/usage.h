@@ -28,9 +28,13 @@ struct upload_census {
 	uint64_t number; /* grows when the ledger is closed, which cancels a running census */
 	uint64_t after_ms, pause_ms;
 	char cursor[BLOCK_KEY_MAX + 1]; /* a retry continues after this key */
-	uint64_t listed; /* keys up to CURSOR */
-	enum { AWAITED_NOT, AWAITED_IF_SMALL, AWAITED_WHOLE } awaited; /* this attempt, by flushes */
-	bool again;                     /* an audit was requested while it ran */
+	uint64_t listed;                /* keys up to CURSOR */
+	enum {
+		AWAITED_NOT,
+		AWAITED_IF_SMALL,
+		AWAITED_WHOLE
+	} awaited;  /* this attempt, by flushes */
+	bool again; /* an audit was requested while it ran */
 };
 
 /* What outlasts a census. */

@@ -303,8 +303,9 @@ static int print_number(struct buf *out, uint64_t value)
 
 int ledger_print(const struct ledger *ledger, struct buf *out)
 {
-	const uint64_t sums[] = {ledger->live, ledger->history, ledger->pruned, ledger->full,
-				 ledger->needed_bytes, ledger->newest, ledger->newest_bytes};
+	const uint64_t sums[] = {ledger->live,        ledger->history,      ledger->pruned,
+				 ledger->full,        ledger->needed_bytes, ledger->newest,
+				 ledger->newest_bytes};
 	int r = ledger->state == LEDGER_COUNTED && ledger->notes.count == 0 ? 0 : -EAGAIN;
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
@@ -338,8 +339,9 @@ static int parse_account(struct ledger *ledger, struct slice *in)
 
 int ledger_parse(struct ledger *ledger, struct slice in)
 {
-	uint64_t *const sums[] = {&ledger->live, &ledger->history, &ledger->pruned, &ledger->full,
-				  &ledger->needed_bytes, &ledger->newest, &ledger->newest_bytes};
+	uint64_t *const sums[] = {&ledger->live,        &ledger->history,      &ledger->pruned,
+				  &ledger->full,        &ledger->needed_bytes, &ledger->newest,
+				  &ledger->newest_bytes};
 	int r = 0;
 
 	ledger_close(ledger);

@@ -48,7 +48,8 @@ int catch_up_inherit(struct engine *engine, const struct restore_point *point, s
 		const struct manifest_segment entry = {
 			.uuid = segment->uuid, .length = segment->length, .class = segment->class};
 		if (entry.length > 0)
-			r = describe(&entry, point->root.node, point->position.epoch, &all[count++], err);
+			r = describe(&entry, point->root.node, point->position.epoch, &all[count++],
+				     err);
 	}
 	if (r == 0)
 		r = engine_inherit_all(engine, all, count, err);

@@ -220,13 +220,15 @@ START_TEST(test_recorded_loss)
 	struct restore_point point;
 
 	put_manifest((struct manifest){.point_ns = 1}, 1, 3 * BLOCK, false);
-	put_manifest((struct manifest){.since = 1, .point_ns = 2, .lost = {&range, 1, 1}}, 2, 0, false);
+	put_manifest((struct manifest){.since = 1, .point_ns = 2, .lost = {&range, 1, 1}}, 2, 0,
+		     false);
 	put_object(P2, BLOCK, 'c');
 	ck_assert_int_eq(find(P0 " is missing"), -EBADMSG);
 	put_object(P0, BLOCK, 'a');
 	ck_assert_int_eq(find(NULL), 3 * BLOCK);
 	ck_assert_int_eq(manifest_chain_read(stack, NULL, &chain), 0);
-	ck_assert_int_eq(coverage_find(stack, &chain, &(struct coverage_query){0}, NULL, &coverage), 0);
+	ck_assert_int_eq(coverage_find(stack, &chain, &(struct coverage_query){0}, NULL, &coverage),
+			 0);
 	ck_assert_uint_eq(coverage.segments->blocks, 3 * BLOCK);
 	coverage_done(&coverage);
 	manifest_chain_done(&chain);

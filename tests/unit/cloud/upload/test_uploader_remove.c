@@ -157,9 +157,11 @@ static void check_objects(uint64_t n)
 	struct manifest_chain chain = read_from(n);
 	struct coverage coverage;
 	struct reterr err = {0};
-	int r = coverage_find(&world.remote->base, &chain, &(struct coverage_query){0}, &err, &coverage);
-	ck_assert_msg(r == 0 && coverage.damage.code == 0, "seed %llu: a reader of manifest %llu: %s",
-		      (unsigned long long)world.seed, (unsigned long long)n, r < 0 ? err.text : coverage.damage.text);
+	int r = coverage_find(&world.remote->base, &chain, &(struct coverage_query){0}, &err,
+			      &coverage);
+	ck_assert_msg(r == 0 && coverage.damage.code == 0,
+		      "seed %llu: a reader of manifest %llu: %s", (unsigned long long)world.seed,
+		      (unsigned long long)n, r < 0 ? err.text : coverage.damage.text);
 	coverage_done(&coverage);
 	manifest_chain_done(&chain);
 	world.readers++;
