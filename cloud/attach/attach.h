@@ -30,8 +30,9 @@ struct attach_store {
 	/* The last manifest that it wrote or, as a clone, showed. Its number is 0 if unknown. */
 	struct cloud_position position;
 	struct hash pending; /* of a manifest after it, whose upload is unconfirmed; zero: none */
-	uint64_t root_seq;   /* of a clone */
-	bool encrypts;       /* without a store: a new one would */
+	uint64_t seen; /* without a position: a manifest from which to search for the newest, or 0 */
+	uint64_t root_seq; /* of a clone */
+	bool encrypts;     /* without a store: a new one would */
 };
 
 enum attach_content {

@@ -68,7 +68,8 @@ static int survey_newest(struct block_store *remote, const struct attach_store *
 	struct hash hash;
 	uint64_t n = 0;
 
-	int r = manifest_find_last(remote, store->position.n, &ret->detail, &n);
+	int r = manifest_find_last(remote, store->position.n ? store->position.n : store->seen,
+				   &ret->detail, &n);
 	if (r < 0 || n == 0)
 		return r;
 	r = manifest_get(remote, n, &ret->detail, &newest, &hash, NULL);

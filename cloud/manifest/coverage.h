@@ -4,7 +4,7 @@
  * Listing everything takes 210 requests per TiB. A *bounded* search does so only if the remote is small.
  * Of a large one it lists a sample, and trusts the manifests for the other segments. The sample has:
  *
- *   1. the newest segments that have not ended, which may have grown past their manifest;
+ *   1. the newest segments that have not ended, in which two owners may have collided;
  *   2. the tree's newest logs and runs, without which nothing can be read;
  *   3. the oldest segment, which a lifecycle rule expires first;
  *   4. segments spread from the first key to the last, of which an unfinished copy lacks some.

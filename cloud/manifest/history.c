@@ -13,7 +13,7 @@
 #include "cloud/manifest/segment_cover.h"
 
 /* Beyond so many manifests, a search takes steps that grow by FAR_GROWTH instead of doubling. */
-enum { NEAR_MAX = 128, FAR_GROWTH = 16 };
+enum { NEAR_MAX = 128, FAR_GROWTH = 16, RUN_DISTANCE = 64 };
 
 struct span {
 	uint64_t first;
@@ -154,6 +154,15 @@ static int probe_state(struct history *h, uint64_t n)
 	return (int)state_of(&point);
 }
 
+/* A run's state takes the fewest requests. Guesses the first run from N on, by a later state's last one. */
+static uint64_t guess_run(const struct history *h, uint64_t n)
+{
+	const unsigned count = h->intact.run_count;
+	const uint64_t run = count > 0 ? h->intact.runs[count - 1].n : 0;
+
+	return run > n ? n + (run - n) % RUN_DISTANCE : n;
+}
+
 /*
  * Moves N back to the start of its run of manifests in STATE: in growing steps, then by bisection.
  * Pruning follows expiry closely, so a long run usually starts near the first manifest.
@@ -167,6 +176,8 @@ static int start_of_run(struct history *h, int state, uint64_t *n)
 		uint64_t probe = *n - (step < left / 2 ? step : left / 2);
 		if (step >= left / 2 && left > NEAR_MAX && other < h->dating.first)
 			probe = other + left / FAR_GROWTH;
+		if (*n - probe >= RUN_DISTANCE)
+			probe = guess_run(h, probe);
 		int r = probe_state(h, probe);
 		if (r < 0)
 			return r;

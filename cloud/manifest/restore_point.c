@@ -163,6 +163,12 @@ static int find(struct block_store *store, const struct manifest_chain *chain,
 	struct restore_point point = {.manifest = 0};
 
 	int r = coverage_find(store, chain, query, err, &found);
+	/*
+	 * A sample has only some of the later objects. A successor would also have to download their
+	 * whole segments, for the new checksums.
+	 */
+	if (found.trusted > 0 && !found.saw_all)
+		extent = EXTENT_LISTED;
 	for (size_t i = 0; r == 0 && extent == EXTENT_LISTED && i < chain->count; i++)
 		found.segments[i].length = chain->segments[i].segment.length;
 	if (r == 0)

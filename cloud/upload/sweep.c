@@ -19,7 +19,8 @@ static struct swept_segment *entry_of(struct upload_sweep *sweep, const struct u
 	if (sweep->count > 0 && uuid_equal(&sweep->segments[sweep->count - 1].uuid, uuid))
 		return &sweep->segments[sweep->count - 1];
 	const struct upload_segment *s = upload_table_find(&plan->table, uuid);
-	if (sweep->partial || (s && !s->here))
+	if (sweep->partial ||
+	    (s ? !s->here : manifest_archive_may_have(&plan->chain.archive, uuid)))
 		return NULL;
 	sweep->partial = sweep->count == UPLOAD_SEGMENTS_MAX ||
 			 array_reserve(&sweep->segments, &sweep->capacity, sweep->count + 1,
@@ -82,6 +83,8 @@ static bool apply(struct upload_plan *plan, const struct swept_segment *found)
 	struct upload_segment *s = upload_table_find(table, &found->uuid);
 	bool changed = !s;
 
+	if (!s && manifest_archive_may_have(&plan->chain.archive, &found->uuid))
+		return true;
 	if (!s) {
 		if (table->count - table->vacant >= UPLOAD_SEGMENTS_MAX / 2 ||
 		    upload_learn_unlisted(plan, &found->uuid) < 0)

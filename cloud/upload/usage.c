@@ -69,6 +69,7 @@ static bool resume_ledger(struct uploader *u, struct ledger *ledger)
 	    !hash_equal(&saved->manifest, &plan->chain.hash) ||
 	    ledger_parse(ledger, buf_slice(&u->usage.saved_ledger)) < 0)
 		return false;
+	ledger_set_archived(ledger, &plan->chain.archive.last);
 	plan->audit.ended_ns = saved->audited_ns;
 	u->usage.counted_ns = saved->counted_ns;
 	u->usage.large = true;

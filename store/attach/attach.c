@@ -129,10 +129,13 @@ struct probe {
 static int run_probe(const struct probe *probe, struct attach_store *store,
 		     struct attach_decision *ret, struct reterr *ret_denial, struct reterr *err)
 {
+	struct cloud_position cloned;
 	struct attach_bucket bucket;
 
 	if (describe(probe->path, store) < 0)
 		return -ECANCELED;
+	if (position_load(probe->path, &cloned, NULL) == 0)
+		store->seen = cloned.n;
 	const bool uploads = !probe->read_only &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
 	if (survey(probe->settings, store, &bucket, uploads ? ret_denial : NULL) < 0 &&
