@@ -19,22 +19,36 @@ void change_log_done(struct change_log *log)
 
 /* ---- Totals --------------------------------------------------------------------------------- */
 
+static struct segment_totals totals_of(const struct engine_segment *segment)
+{
+	const bool of_tree =
+		engine_class_is_tree(segment->class) ||
+		(segment->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid));
+
+	if (segment_is_removed(segment))
+		return (struct segment_totals){0};
+	return (struct segment_totals){
+		.segments = segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE,
+		.segments_remote = segment->remote > 0,
+		.other_segments = !of_tree,
+		.bytes = segment->length,
+		.bytes_remote = segment->remote,
+		.file_bytes = of_tree || segment->class == ENGINE_CLASS_META ? segment->length : 0,
+	};
+}
+
 void change_log_count(struct engine_segment *segment)
 {
 	struct change_log *log = &segment_engine(segment)->changes;
 	const struct segment_totals old = segment->totals;
-	struct segment_totals now = {0};
+	const struct segment_totals now = totals_of(segment);
 
-	if (!segment_is_removed(segment) &&
-	    segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE)
-		now = (struct segment_totals){.segments = 1,
-					      .segments_remote = segment->remote > 0,
-					      .bytes = segment->length,
-					      .bytes_remote = segment->remote};
 	segment->totals = now;
 	(void)pthread_mutex_lock(&log->lock);
 	log->totals.segments += now.segments - old.segments;
 	log->totals.segments_remote += now.segments_remote - old.segments_remote;
+	log->totals.other_segments += now.other_segments - old.other_segments;
+	log->totals.file_bytes += now.file_bytes - old.file_bytes;
 	log->totals.bytes += now.bytes - old.bytes;
 	log->totals.bytes_remote += now.bytes_remote - old.bytes_remote;
 	(void)pthread_mutex_unlock(&log->lock);
@@ -45,21 +59,39 @@ static void count_open(void *arg, struct engine_segment *segment)
 	struct engine_stats *stats = arg;
 
 	change_log_count(segment);
-	if (segment_is_removed(segment))
+	if (!stats || segment_is_removed(segment))
 		return;
 	stats->bytes_pending += segment->length - segment->durable;
 	stats->open_parts += segment->wal != NULL;
 }
 
-void change_log_stats(struct engine *e, struct engine_stats *stats)
+/* Adds what only open segments have to STATS, which may be NULL. */
+static struct segment_totals current_totals(struct engine *e, struct engine_stats *stats)
 {
 	segment_each_open(e, count_open, stats);
 	(void)pthread_mutex_lock(&e->changes.lock);
-	stats->segments = e->changes.totals.segments;
-	stats->segments_remote = e->changes.totals.segments_remote;
-	stats->bytes_stored = e->changes.totals.bytes;
-	stats->bytes_remote = e->changes.totals.bytes_remote;
+	const struct segment_totals totals = e->changes.totals;
 	(void)pthread_mutex_unlock(&e->changes.lock);
+	return totals;
+}
+
+void change_log_stats(struct engine *e, struct engine_stats *stats)
+{
+	const struct segment_totals totals = current_totals(e, stats);
+
+	stats->segments = totals.segments;
+	stats->segments_remote = totals.segments_remote;
+	stats->bytes_stored = totals.bytes;
+	stats->bytes_remote = totals.bytes_remote;
+}
+
+struct engine_shares engine_shares(struct engine *e)
+{
+	const struct segment_totals totals = current_totals(e, NULL);
+
+	return (struct engine_shares){.file_bytes = totals.file_bytes,
+				      .other_bytes = totals.bytes - totals.file_bytes,
+				      .other_segments = totals.other_segments};
 }
 
 /* ---- The feed ------------------------------------------------------------------------------- */

@@ -16,10 +16,11 @@ struct segment_change {
 	struct uuid uuid;
 };
 
-/* Of one segment, or of all. Removed and volatile ones count for nothing. */
+/* Of one segment, or of all. Removed ones count for nothing. */
 struct segment_totals {
 	uint32_t segments, segments_remote;
-	uint64_t bytes, bytes_remote;
+	uint32_t other_segments; /* this and FILE_BYTES: see struct engine_shares */
+	uint64_t bytes, bytes_remote, file_bytes;
 };
 
 struct change_log {

@@ -9,7 +9,7 @@
  *  4. A page is returned under the locks of all its slots, and only if all of them are idle.
  *
  * So a thread that has neither the lock nor a claim must expect a removed segment to lose its UUID,
- * class and lengths. Segments share locks: a thread never holds two, and wakeups may be spurious.
+ * class and lengths. Segments share locks, so no other code may hold two, and wakeups may be spurious.
  */
 #ifndef PROTOFS_ENGINE_SEGMENT_SLOTS_H
 #define PROTOFS_ENGINE_SEGMENT_SLOTS_H

@@ -5,7 +5,7 @@
 #include "engine/age.h"
 #include "engine/core.h"
 
-/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
+/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones linger in the table, and a UUID may be reused. */
 static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
 					const struct engine_segment *after)
 {

@@ -31,7 +31,7 @@ enum catalogue_state {
 };
 
 enum catalogue_flags {
-	CATALOGUE_INHERITED = 1, /* came with a clone; has no local parts */
+	CATALOGUE_INHERITED = 1, /* came with a clone, or was shed; has no local parts */
 	CATALOGUE_REMOTE = 2,    /* parts may be evicted (evict.c) */
 	CATALOGUE_BEGUN = 4,     /* OPEN: the open part has held durable bytes (background.c) */
 	CATALOGUE_FILELESS = 8,  /* imported, without live auxiliary files */
@@ -39,7 +39,7 @@ enum catalogue_flags {
 
 struct catalogue_record {
 	struct uuid uuid;
-	uint32_t number; /* 1..CATALOGUE_NUMBER_MAX, of this segment for ever */
+	uint32_t number; /* 1..CATALOGUE_NUMBER_MAX, changed only by engine_renumber() */
 	uint32_t node;
 	uint32_t epoch;
 	uint8_t class;       /* enum engine_class */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/changes.h"
 #include "engine/engine.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/portable.h"
@@ -119,6 +120,8 @@ static bool has_roots_or_atoms(struct engine *e)
 	engine_root_range(e, &first, &last);
 	if (last > 0)
 		return true;
+	if (engine_shares(e).other_segments == 0)
+		return false;
 	while ((segment = engine_segment_next(e, info.number))) {
 		engine_segment_info(e, segment, &info);
 		if (!segment_file_holds_tree(&info) &&

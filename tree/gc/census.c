@@ -7,35 +7,19 @@
  */
 #include <errno.h>
 
+#include "engine/changes.h"
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
 #include "tree/gc/tally.h"
 
-static uint64_t sum_segments(struct collector *gc, bool of_tree)
-{
-	struct engine_segment_info info = {.number = 0};
-	struct engine_segment *segment;
-	uint64_t stored = 0;
-
-	while ((segment = engine_segment_next(gc->engine, info.number))) {
-		engine_segment_info(gc->engine, segment, &info);
-		const bool is_tree =
-			engine_class_is_tree(info.class) || info.class == ENGINE_CLASS_META ||
-			(info.class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info.uuid));
-		if (is_tree == of_tree)
-			stored += info.length;
-	}
-	return stored;
-}
-
 uint64_t census_stored(struct collector *gc)
 {
-	return sum_segments(gc, true);
+	return engine_shares(gc->engine).file_bytes;
 }
 
 uint64_t census_others(struct collector *gc)
 {
-	return sum_segments(gc, false);
+	return engine_shares(gc->engine).other_bytes;
 }
 
 struct scan {

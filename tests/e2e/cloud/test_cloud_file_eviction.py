@@ -1,4 +1,5 @@
 """A store whose bucket is a directory: eviction and disk_max."""
+import pytest
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root
 from file_bucket import clouded, small_filesystem
 from lib import *
@@ -32,6 +33,37 @@ def test_disk_max_evicts_and_reads_come_back():
         flip(path, 77)
         check_in("only copy", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "fsck --repair of an evicted block")
         check(os.path.exists(path), "an evicted block was deleted")
+
+
+def test_the_tables_of_old_evicted_data_leave_the_disk():
+    with clouded("--disk-max", "16M") as store, store.mount(QUICK) as mnt:
+        piece, count = random_bytes(MIB // 8), 90
+        data = piece * count
+        with open(mnt / "old", "wb", buffering=0) as file:
+            for _ in range(count):  # the files of so many parts exceed 1/16 of disk_max
+                file.write(piece)
+                os.fsync(file.fileno())
+                write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+        flush(mnt)
+        mnt.umount()  # ends the segment
+        segment = max(os.listdir(f"{store.cloud.dir}/wal"), key=lambda name: len(store.cloud.assemble(name)))
+        mnt.start()
+        write(mnt / "new", data * 2)
+        wait_for(lambda: not os.path.exists(store / f"segments/{segment}"), "the segment to be shed")
+        check(not os.path.exists(store / f"sealed/{segment}"), "its tables are left")
+        flush(mnt)
+        mnt.remount()
+        check(read(mnt / "old") == data, "the file differs")
+        mnt.umount()
+        store.fsck("--cloud")
+        flip(f"{store.cloud.dir}/wal/{segment}/{BLOCK:020}", 77)
+        shutil.rmtree(store / "cache")
+        mnt.start()
+        with pytest.raises(OSError):
+            read(mnt / "old")
+        os.unlink(mnt / "old")
+        protofs("gc", mnt)
+        flush(mnt)
 
 
 def test_what_the_remote_has_lost_is_not_evicted():

@@ -286,6 +286,7 @@ START_TEST(the_feed_and_the_totals_follow_each_change)
 	engine_stats(e, &stats);
 	ck_assert_uint_eq(stats.segments, 1);
 	ck_assert_uint_eq(stats.bytes_stored, 2 * LENGTH);
+	ck_assert_uint_eq(engine_shares(e).file_bytes, 2 * LENGTH);
 	ck_assert_int_eq(engine_seal(e, second, NULL), 0);
 	ck_assert_uint_eq(changed(&cursor), 1 << 1 | 1 << 2);
 	engine_segment_end(e, second);

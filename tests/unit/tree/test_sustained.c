@@ -1,9 +1,11 @@
 /* Under steady overwrites the collector copies little, and disk use and memory level off. */
 #include <check.h>
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "engine/age.h"
 #include "engine/disk.h"
 #include "tree/core.h"
 
@@ -164,6 +166,35 @@ START_TEST(checkpoints_leave_nothing_behind)
 }
 END_TEST
 
+START_TEST(nothing_is_sized_by_the_segment_numbers_ever_used)
+{
+	enum { ROUNDS = 120 };
+	const struct uuid gone = {{1}};
+
+	start(false);
+	engine_free_removed(engine);
+	ck_assert_int_eq(segment_register(tree->index, TREE_SEGMENT_NUMBER_MAX - 20 * ROUNDS, &gone,
+					  ENGINE_CLASS_TREE_DATA),
+			 0);
+	for (int i = 0; i < ROUNDS; i++) {
+		put(0);
+		ck_assert_int_eq(tree_flush(tree), 0);
+		ck_assert_int_eq(tree_checkpoint(tree, true), 0);
+		if (i % 20 == 19)
+			(void)collect();
+		ck_assert_ptr_null(tree->index->retired);
+	}
+	ck_assert_uint_gt(engine_number_last(engine), 3 * ROUNDS);
+	ck_assert_uint_le(tree->index->attached_capacity, 64);
+
+	struct tree_segment *beyond;
+	ck_assert_int_eq(segment_register(tree->index, TREE_SEGMENT_NUMBER_MAX, &(struct uuid){{2}},
+					  ENGINE_CLASS_TREE_DATA),
+			 0);
+	ck_assert_int_eq(segment_begin(tree->index, ENGINE_CLASS_TREE_DATA, &beyond), -EMFILE);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -176,6 +207,7 @@ int main(void)
 	tcase_add_test(tcase, an_idle_tree_collects_what_was_deferred);
 	tcase_add_test(tcase, a_filling_disk_collects_what_was_deferred);
 	tcase_add_test(tcase, checkpoints_leave_nothing_behind);
+	tcase_add_test(tcase, nothing_is_sized_by_the_segment_numbers_ever_used);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
