@@ -11,7 +11,9 @@
 #endif
 #endif
 #ifdef __SANITIZE_ADDRESS__
-#include <sanitizer/lsan_interface.h>
+/* LeakSanitizer does not search mapped memory for pointers. Its header may not be installed. */
+void __lsan_register_root_region(const void *start, size_t size);
+void __lsan_unregister_root_region(const void *start, size_t size);
 #endif
 
 enum {

@@ -57,7 +57,7 @@ def test_the_tables_of_old_evicted_data_leave_the_disk():
         mnt.umount()
         store.fsck("--cloud")
         flip(f"{store.cloud.dir}/wal/{segment}/{BLOCK:020}", 77)
-        shutil.rmtree(store / "cache")
+        shutil.rmtree(store / "cloud_page_cache")
         mnt.start()
         with pytest.raises(OSError):
             read(mnt / "old")
