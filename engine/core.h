@@ -288,7 +288,7 @@ bool segment_has_files(const struct engine_segment *segment);
  */
 MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_state state,
 			      struct reterr *err);
-/* The same with one flush, for 1 to CATALOGUE_GROUP_MAX segments that are not retired. */
+/* The same with one flush, for one or more segments that are not retired. */
 MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t count,
 				  enum catalogue_state state, struct reterr *err);
 
@@ -359,7 +359,7 @@ MUST_CHECK int segment_adopt_part(struct engine_segment *segment, struct slice s
 
 /* ---- inherit.c ------------------------------------------------------------------------------- */
 
-/* Durably adds 1 to CATALOGUE_GROUP_MAX segments, or none. CREATED_NS has their times; NULL: now. */
+/* Durably adds one or more segments, or none. CREATED_NS has their times; NULL: now. */
 MUST_CHECK int inherit_group(struct engine *e, const struct engine_inherited *inherited,
 			     const uint64_t *created_ns, size_t count, struct reterr *err);
 

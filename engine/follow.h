@@ -15,7 +15,7 @@ MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inher
 MUST_CHECK int engine_follow_root(struct engine *e, const struct engine_root *root,
 				  struct reterr *err);
 
-/* Like COUNT calls of engine_inherit(), but with one flush for many. After a failure some may exist. */
+/* Like COUNT calls of engine_inherit(), but with a few flushes in all. After a failure some may exist. */
 MUST_CHECK int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited,
 				  size_t count, struct reterr *err);
 /* Marks a clone under construction as fixed: it shows a chosen state, and must never move. */

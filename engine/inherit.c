@@ -45,11 +45,12 @@ static int add(struct engine *e, const struct engine_inherited *inherited, uint6
 int inherit_group(struct engine *e, const struct engine_inherited *inherited,
 		  const uint64_t *created_ns, size_t count, struct reterr *err)
 {
-	struct engine_segment *segments[CATALOGUE_GROUP_MAX] = {0};
+	struct engine_segment **segments = (struct engine_segment **)calloc(count + 1, sizeof(*segments));
 	const uint64_t now_ns = e->clock->wall_ns(e->clock);
 	int r = 0;
 
-	invariant(count <= CATALOGUE_GROUP_MAX);
+	if (!segments)
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = check(&inherited[i], err);
 	if (r == 0)
@@ -64,6 +65,7 @@ int inherit_group(struct engine *e, const struct engine_inherited *inherited,
 		segment_enter(segments[i], SEGMENT_REMOVED);
 		segment_unlock(segments[i]);
 	}
+	free((void *)segments);
 	if (r == 0)
 		engine_changed(e);
 	return r;
@@ -74,12 +76,7 @@ int engine_inherit_all(struct engine *e, const struct engine_inherited *inherite
 {
 	int r = engine_check_writable(e, err);
 
-	for (size_t done = 0; r == 0 && done < count; done += CATALOGUE_GROUP_MAX) {
-		const size_t left = count - done;
-		r = inherit_group(e, inherited + done, NULL,
-				  left < CATALOGUE_GROUP_MAX ? left : CATALOGUE_GROUP_MAX, err);
-	}
-	return r;
+	return r < 0 || count == 0 ? r : inherit_group(e, inherited, NULL, count, err);
 }
 
 int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)

@@ -40,12 +40,16 @@ static struct catalogue_record record_of(struct engine_segment *segment, enum ca
 int segment_record_all(struct engine_segment *const *segments, size_t count,
 		       enum catalogue_state state, struct reterr *err)
 {
-	struct catalogue_record records[CATALOGUE_GROUP_MAX];
+	struct catalogue_record one, *records = count > 1 ? calloc(count, sizeof(one)) : &one;
 
-	invariant(count > 0 && count <= CATALOGUE_GROUP_MAX);
+	invariant(count > 0);
+	if (!records)
+		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
 	for (size_t i = 0; i < count; i++)
 		records[i] = record_of(segments[i], state);
 	int r = catalogue_put_all(segment_engine(segments[0])->catalogue, records, count, err);
+	if (records != &one)
+		free(records);
 	for (size_t i = 0; r == 0 && i < count; i++) {
 		segment_lock(segments[i]);
 		segments[i]->registered = state != CATALOGUE_FORGOTTEN;

@@ -236,6 +236,8 @@ static int rewrite_with(struct catalogue *c, const struct put *group, size_t cou
  */
 static int write_group(struct catalogue *c, const struct put *group, size_t count)
 {
+	if (count > GROUP_MAX)
+		return rewrite_with(c, group, count);
 	int appended = c->log.state == LOG_FILE_READY ? append_group(c, group, count) : 0;
 	if (c->log.state == LOG_FILE_READY)
 		return appended;
@@ -245,7 +247,7 @@ static int write_group(struct catalogue *c, const struct put *group, size_t coun
 	return r < 0 && appended < 0 ? -EIO : r;
 }
 
-/* Called and left with the lock held. At most GROUP_MAX, all OPEN or none (invariant 7). */
+/* Called and left with the lock held. At most GROUP_MAX or one caller's, all OPEN or none (invariant 7). */
 static size_t take_group(struct catalogue *c, struct put **ret)
 {
 	bool open = c->first->record.state == CATALOGUE_OPEN;
@@ -253,7 +255,7 @@ static size_t take_group(struct catalogue *c, struct put **ret)
 	struct put **end = &c->first;
 
 	*ret = c->first;
-	while (*end && count + (*end)->bound < GROUP_MAX &&
+	while (*end && (count <= c->first->bound || count + (*end)->bound < GROUP_MAX) &&
 	       ((*end)->record.state == CATALOGUE_OPEN) == open) {
 		end = &(*end)->next;
 		count++;
@@ -345,16 +347,22 @@ static int put(struct catalogue *c, struct put *mine, size_t count, struct reter
 int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records, size_t count,
 		      struct reterr *err)
 {
-	struct put mine[GROUP_MAX];
+	struct put one, *mine = count > 1 ? calloc(count, sizeof(*mine)) : &one;
 
-	invariant(count > 0 && count <= GROUP_MAX);
+	invariant(count > 0);
+	if (!mine)
+		return log_file_error(&c->log, err, -ENOMEM, "write");
 	int r = log_file_check_writable(&c->log, err);
 	for (size_t i = 0; r == 0 && i < count; i++) {
 		invariant(records[i].state == records[0].state);
 		mine[i] = (struct put){.record = records[i]};
 		r = catalogue_check(&records[i], err);
 	}
-	return r != 0 ? r : put(c, mine, count, err);
+	if (r == 0)
+		r = put(c, mine, count, err);
+	if (mine != &one)
+		free(mine);
+	return r;
 }
 
 int catalogue_put(struct catalogue *c, const struct catalogue_record *record, struct reterr *err)

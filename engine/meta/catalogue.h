@@ -82,7 +82,10 @@ MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool 
  */
 MUST_CHECK int catalogue_put(struct catalogue *c, const struct catalogue_record *record,
 			     struct reterr *err);
-/* The same for 1 to CATALOGUE_GROUP_MAX records of one state, which share a flush and the result. */
+/*
+ * The same for records of one state, which share a flush and the result. More than CATALOGUE_GROUP_MAX
+ * rewrite the file.
+ */
 enum { CATALOGUE_GROUP_MAX = 64 };
 MUST_CHECK int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records,
 				 size_t count, struct reterr *err);

@@ -10,6 +10,7 @@
 #include "engine/disk.h"
 #include "engine/download.h"
 #include "engine/engine.h"
+#include "engine/follow.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/superblock.h"
@@ -607,6 +608,36 @@ END_TEST
  * The power fails while the clone is made: what was acknowledged is there, and the clone is
  * read-only.
  */
+START_TEST(many_segments_are_inherited_at_once)
+{
+	static struct engine_inherited many[2000];
+	struct engine_stats stats;
+	bool done = false;
+
+	for (size_t i = 0; i < ARRAY_SIZE(many); i++)
+		many[i] = (struct engine_inherited){.uuid = {{9, (uint8_t)(i >> 8), (uint8_t)i}},
+						    .class = ENGINE_CLASS_LOG,
+						    .length = 5};
+	for (uint64_t cut = 0; !done; cut++) {
+		struct disk *sim = sim_disk_new(cut);
+		ck_assert_msg(cut < 30, "too many disk operations");
+		engine_abandon(e);
+		disk_free(disk);
+		disk = sim;
+		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+		open_clone(false);
+		sim_disk_cut_after(sim, cut);
+		done = engine_inherit_all(e, many, ARRAY_SIZE(many), NULL) == 0;
+		engine_abandon(e);
+		disk = sim_disk_crash(sim, cut + 1);
+		disk_free(sim);
+		open_clone(false);
+		engine_stats(e, &stats);
+		ck_assert(stats.segments == ARRAY_SIZE(many) || (stats.segments == 0 && !done));
+	}
+}
+END_TEST
+
 START_TEST(a_power_cut_while_a_clone_is_made)
 {
 	struct engine_format_options format = {.block_size = BLOCK};
@@ -736,6 +767,7 @@ int main(void)
 	tcase_add_loop_test(tcase, fsck_discards_what_the_bucket_of_a_clone_has_lost, 0, 2);
 	tcase_add_test(tcase, fsck_remembers_that_a_store_began_as_a_clone);
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);
+	tcase_add_test(tcase, many_segments_are_inherited_at_once);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
 	tcase_add_test(tcase, a_download_is_whole_or_resumed_after_a_power_cut);
 	suite_add_tcase(suite, tcase);
