@@ -45,7 +45,8 @@ static int add(struct engine *e, const struct engine_inherited *inherited, uint6
 int inherit_group(struct engine *e, const struct engine_inherited *inherited,
 		  const uint64_t *created_ns, size_t count, struct reterr *err)
 {
-	struct engine_segment **segments = (struct engine_segment **)calloc(count + 1, sizeof(*segments));
+	struct engine_segment **segments =
+		(struct engine_segment **)calloc(count + 1, sizeof(*segments));
 	const uint64_t now_ns = e->clock->wall_ns(e->clock);
 	int r = 0;
 

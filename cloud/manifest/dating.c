@@ -54,7 +54,8 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 			      .epoch = manifest.epoch,
 			      .clock_step = manifest.clock_step,
 			      .pruned = manifest.pruned,
-			      .is_full = manifest.since == 0,
+			      .is_full = manifest.since == 0 ||
+					 (manifest.slice > 0 && manifest.base == manifest.slice),
 			      .is_claim = manifest.is_claim,
 			      .has_lost = manifest.lost.count > 0};
 	manifest_done(&manifest);

@@ -100,6 +100,12 @@ static bool is_repeated(const struct upload_segment *s, const struct manifest *d
 	       (s->gone == GONE_NOT || upload_awaits_deletion(s->gone));
 }
 
+/* The checksum of an inherited segment costs its download, so one that it came without is not made up. */
+static bool may_sum(const struct upload_segment *s, const struct manifest_segment *entry)
+{
+	return !s->lost && (!s->inherited || entry->length != s->listed);
+}
+
 /* Lists this round's changes and removals, and repeats what upload_choose_list() has chosen. */
 static int fill(struct upload_plan *plan, size_t changes_max, size_t going_max)
 {
@@ -154,7 +160,8 @@ static int choose_sums(struct upload_plan *plan)
 		if (upload_lost_any(&draft->lost, &entry->uuid))
 			entry->summed = false;
 		else
-			plan->draft.sum[i] = !entry->summed && !entry->gone && !(s && s->lost);
+			plan->draft.sum[i] = !entry->summed && !entry->gone &&
+					     (!s || may_sum(s, entry));
 	}
 	return 0;
 }

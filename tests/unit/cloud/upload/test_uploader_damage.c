@@ -416,6 +416,112 @@ START_TEST(a_new_leader_restarts_a_broken_chain)
 }
 END_TEST
 
+static bool has_object(const char *key)
+{
+	struct block_head head;
+	return block_store_head(remote, key, &head, NULL) == 0;
+}
+
+/* Adds segments that end in a delta, and an orphan that sorts first and exhausts a bounded listing. */
+static struct uuid make_large(void)
+{
+	const struct uuid orphan = {{[6] = 0x40, [8] = 0x80}};
+
+	for (uint64_t i = 100; i < 160; i++) {
+		const struct uuid more = source_model_uuid(i);
+		source_model_append(&source, source_model_add(&source, &more, i, false), BLOCK + 5);
+	}
+	flush();
+	stop();
+	for (uint64_t i = 0; i <= COVERAGE_SMALL_MAX; i++)
+		ck_assert_int_eq(block_store_put(upload_usage_stored(remote),
+						 block_key_of_block(&orphan, i * BLOCK, key_text),
+						 "x", 1, BLOCK_NO_FRAME, NULL),
+				 0);
+	return orphan;
+}
+
+static void await_gone(const struct uuid *orphan)
+{
+	for (bool gone = false; !gone;) {
+		flush();
+		CLEANUP(manifest_chain_done) struct manifest_chain chain = read_chain();
+		gone = manifest_chain_is_gone(&chain, orphan);
+	}
+}
+
+START_TEST(a_new_leader_of_a_large_remote_repairs_and_sweeps_later)
+{
+	static const struct remote_keeper_ops ops = {.safe_length = all_bytes,
+						     .safe_root = all_roots};
+	static struct remote_keeper majority = {&ops};
+	struct block_store_status before, after;
+
+	options.member = (struct uploader_member){
+		.cluster = source_model_uuid(7), .term = 1, .alone = true, .majority = &majority};
+	upload_first(_i);
+	const struct uuid orphan = make_large();
+	damage(block(1), MISSING);
+	source_model_append(&source, 30, BLOCK);
+	lose_journal();
+	options.store = source_model_uuid(10);
+	options.member.term = 2;
+	block_store_status(remote, &before);
+	start();
+	await_gone(&orphan);
+	flush();
+	ck_assert(has_object(block(1)));
+	block_store_status(remote, &after);
+	ck_assert_uint_le(after.requests[BLOCK_REQUEST_PUT] - before.requests[BLOCK_REQUEST_PUT],
+			  10);
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	ck_assert_int_eq(restore_point_find(remote, true, NULL, &point), 0);
+}
+END_TEST
+
+static void take_over_as(uint64_t store)
+{
+	stop();
+	lose_journal();
+	for (unsigned i = 0; i < source.count; i++)
+		source.segments[i].info.inherited = true;
+	options.store = source_model_uuid(store);
+	options.take_over = true;
+	start();
+}
+
+/* The second successor takes the ended segments to end in blocks, until its sweep. */
+START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
+{
+	upload_first(_i);
+	const struct uuid orphan = make_large();
+	options.audit = false;
+	take_over_as(10);
+	flush();
+	stop();
+	struct block_key stale = {.kind = BLOCK_KEY_DELTA, .to = 1};
+	for (unsigned i = 0; i < source.count; i++) {
+		stale.segment = source.segments[i].info.uuid;
+		ck_assert_int_eq(block_store_put(remote, block_key_format(&stale, key_text), "x", 1,
+						 BLOCK_NO_FRAME, NULL),
+				 0);
+	}
+	options.audit = true;
+	take_over_as(11);
+	await_gone(&orphan);
+	for (unsigned i = 1; i < source.count; i++) {
+		uint64_t offset = BLOCK;
+		stale.segment = source.segments[i].info.uuid;
+		while (has_object(block_key_format(&stale, key_text)))
+			(void)usleep(1000);
+		ck_assert(!has_object(block_key_of_block(&stale.segment, BLOCK, key_text)));
+		ck_assert_int_eq(uploader_scrub(uploader, &stale.segment, &offset, NULL), 0);
+	}
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	ck_assert_int_eq(restore_point_find(remote, true, NULL, &point), 0);
+}
+END_TEST
+
 START_TEST(a_scrub_replaces_corrupt_objects)
 {
 	int found = 0;
@@ -446,6 +552,8 @@ int main(void)
 	tcase_add_loop_test(tcase, a_deposed_owner_repairs_nothing, 0, 2);
 	tcase_add_loop_test(tcase, bytes_without_a_copy_are_reported_until_they_are_lost, 0, 4);
 	tcase_add_loop_test(tcase, a_new_leader_restarts_a_broken_chain, 0, 2);
+	tcase_add_loop_test(tcase, a_new_leader_of_a_large_remote_repairs_and_sweeps_later, 0, 2);
+	tcase_add_loop_test(tcase, a_sweep_keeps_the_deltas_that_a_segment_ends_in, 0, 2);
 	tcase_add_loop_test(tcase, a_scrub_replaces_corrupt_objects, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
