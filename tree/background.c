@@ -35,6 +35,7 @@ struct flusher {
 	unsigned localize_pause;   /* rounds until the next attempt */
 	uint64_t changes;          /* index.changes at the last round */
 	unsigned idle;             /* rounds since then */
+	uint64_t resume_ms;        /* until then, the work that a stop has interrupted rests */
 	uint64_t promises_next_ms; /* no recount of a large tree before this time */
 	int pause;                 /* rounds to skip after a failure */
 	atomic_bool collecting;    /* a round is running */
@@ -292,7 +293,8 @@ static void gc_if_due(struct flusher *flusher)
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
 		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
-	if (r < 0 || engine_check_writable(gc->engine, NULL) < 0)
+	if (r < 0 || engine_check_writable(gc->engine, NULL) < 0 ||
+	    clock_now_ms() < flusher->resume_ms)
 		return;
 	if (gc_is_due(gc))
 		(void)!gc_run(gc, false); /* after a failure, the last case retries */
@@ -362,6 +364,8 @@ static void gc_round(struct flusher *flusher)
 	if (atomic_load(&flusher->tree->gc->stop_wanted)) {
 		if (tree_flush(flusher->tree) == 0) /* the close reports a failure */
 			last_checkpoint(flusher->tree);
+		if (gc_is_large(flusher->tree->gc)) /* the unmount may yet be refused */
+			flusher->resume_ms = clock_now_ms() + (uint64_t)PAUSE_S * ROUND_MS;
 		atomic_store(&flusher->tree->gc->stop_wanted, false);
 		return;
 	}
@@ -373,7 +377,8 @@ static void gc_round(struct flusher *flusher)
 	atomic_store(&flusher->collecting, false);
 	atomic_fetch_add(&flusher->rounds, 1);
 	/* No flush waits for this. After a failure, the estimates remain. */
-	if (gc_run_census(flusher->tree->gc) == 1 && flusher->idle >= IDLE_ROUNDS)
+	if (clock_now_ms() >= flusher->resume_ms && gc_run_census(flusher->tree->gc) == 1 &&
+	    flusher->idle >= IDLE_ROUNDS)
 		flusher->idle = IDLE_ROUNDS - 1; /* the next round acts on the result */
 }
 

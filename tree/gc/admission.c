@@ -16,6 +16,7 @@ enum {
 	/* A futile collection is repeated after this time, or with this much new garbage. */
 	RETRY_MS = 1000,
 	RETRY_GARBAGE = 64 << 10,
+	RETRY_SHARE = 50, /* in a large tree, the time grows by this many times its duration */
 };
 
 /* Ended segments keep their preallocated tails until they are sealed. */
@@ -44,11 +45,14 @@ MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint6
 	if (!atomic_load(&gc->log->owned) ||
 	    (clock_now_ms() < gc->retry_ms && atomic_load(&gc->log->garbage) < RETRY_GARBAGE))
 		return -ENOSPC;
+	const uint64_t start_ms = clock_now_ms();
 	if (gc_collect(gc, &goal) == 0 && !gc_reaches(gc, &goal))
 		seal_ended(gc);
 	if (gc_reaches(gc, &goal))
 		return 0;
 	gc->retry_ms = clock_now_ms() + RETRY_MS;
+	if (gc_is_large(gc))
+		gc->retry_ms += RETRY_SHARE * (clock_now_ms() - start_ms);
 	return -ENOSPC;
 }
 

@@ -199,25 +199,33 @@ static uint64_t stale_metadata(const struct collector *gc, const struct plan *pl
 	return size_minus(gc_rewrite_cost(gc), plan->census.metadata);
 }
 
+static uint64_t gain_for(const struct goal *goal, const struct candidate *victim)
+{
+	const uint64_t garbage = victim->length - victim->live;
+
+	if (goal->size > 0) /* only the disk counts */
+		return size_minus(garbage, victim->remote);
+	return garbage + (victim->small && victim->live > 0 ? SMALL_SEGMENT_GAIN : 0);
+}
+
 /* Whether a full compaction that empties all victims, or the MARKED ones, is worth what it writes. */
 static bool pays(struct collector *gc, const struct goal *goal, const struct plan *plan,
 		 bool marked)
 {
-	uint64_t gain = stale_metadata(gc, plan);
-	const uint64_t cost = gc_rewrite_cost(gc) - gain;
+	uint64_t gain = stale_metadata(gc, plan), of_all = gain;
+	const uint64_t cost = size_minus(gc_rewrite_cost(gc), gain);
 
-	if (goal->forced)
-		return true;
-	if (atomic_load(&gc->writer_collects) &&
-	    free_space_for(gc, goal->use) >= (int64_t)goal->size - (int64_t)(gain + gain_of(plan)))
-		return true;
 	for (size_t i = 0; i < plan->count; i++) {
 		const struct candidate *victim = &plan->victims[i];
+		of_all += gain_for(goal, victim);
 		if (victim->segment->victim || !marked)
-			gain += victim->length - victim->live +
-				(victim->small && victim->live > 0 ? SMALL_SEGMENT_GAIN : 0);
+			gain += gain_for(goal, victim);
 	}
-	return gain >= cost;
+	if (goal->forced || gain >= cost)
+		return true;
+	return atomic_load(&gc->writer_collects) &&
+	       free_space_for(gc, goal->use) >=
+		       (int64_t)goal->size - (int64_t)(of_all + atomic_load(&gc->claimed));
 }
 
 static void unmark_victims(struct collector *gc, const struct plan *plan)

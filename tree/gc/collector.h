@@ -177,7 +177,7 @@ enum segment_damage { DAMAGE_NONE, DAMAGE_DEAD, DAMAGE_LIVE };
 
 struct candidate {
 	struct tree_segment *segment;
-	uint64_t length, live, spans;
+	uint64_t length, remote, live, spans;
 	bool open, replayed; /* the open data segment; a log segment that a mount would replay */
 	bool small;          /* merged with others, even without garbage */
 	enum segment_damage damage;

@@ -27,6 +27,7 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 	*ret = (struct candidate){
 		.segment = segment,
 		.length = info.length,
+		.remote = info.remote,
 		.live = atomic_load(&segment->staged) * PAGE_SIZE_,
 		.open = segment == gc->log->data,
 		.replayed = log_is_replayed(gc->log, info.class, &info.uuid),

@@ -82,6 +82,7 @@ static void merge_small_logs(struct collector *gc)
 
 int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 {
+	segments_free_retired(gc->index); /* what other checkpoints have detached */
 	if (!checkpoint_is_old(gc, now_ms) || !checkpoint_is_possible(gc))
 		return 0;
 	int r = checkpoint(gc, COMPACT_NEWEST, NULL);

@@ -172,7 +172,8 @@ static int keep_up(struct collector *gc)
 		return gc_is_interrupted(gc) ? -ECANCELED : 0;
 	const int r = gc_keep_up(gc);
 	(void)pthread_mutex_unlock(&gc->lock);
-	return r;
+	/* A new owner's first flush waits for this checkpoint. */
+	return r == 0 && atomic_load(&gc->locality) == METADATA_REMOTE ? localize_log(gc) : r;
 }
 
 /* Sleeps now and then, because log.lock is not fair to the writers that wait for it. */

@@ -244,6 +244,25 @@ START_TEST(a_census_writes_due_checkpoints_and_ends_at_a_stop)
 }
 END_TEST
 
+START_TEST(a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space)
+{
+	struct goal goal = {.percent = LIVE_PERCENT_FULL, .size = (uint64_t)1 << 40};
+	struct tree_attr unused;
+
+	OK(tree_set(tree, big, TREE_SET_SIZE, &(struct tree_attr){.size = SIZE - MIB / 2},
+		    &unused));
+	atomic_store(&tree->gc->writer_collects, true);
+	OK(gc_collect(tree->gc, &goal));
+	ck_assert(!is_rewritten());
+	/* The collection's own checkpoint moves the free space, so approach it from above. */
+	for (int64_t lack = MIB; !is_rewritten() && lack > -MIB; lack -= MIB / 8) {
+		goal.size = (uint64_t)(free_space_for(tree->gc, USE_GROWTH) + lack);
+		OK(gc_collect(tree->gc, &goal));
+	}
+	ck_assert(is_rewritten());
+}
+END_TEST
+
 static bool listing_skips(void)
 {
 	atomic_store(&tree->index->skipped, 0);
@@ -336,6 +355,7 @@ int main(void)
 	tcase_add_loop_test(large, a_snapshot_that_holds_much_is_reclaimed_after_a_remount, 0, 2);
 	tcase_add_test(large, an_idle_tree_relocates_what_pays);
 	tcase_add_test(large, a_census_writes_due_checkpoints_and_ends_at_a_stop);
+	tcase_add_test(large, a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space);
 	tcase_add_test(large, young_tombstones_go_without_a_rewrite);
 	suite_add_tcase(suite, large);
 	tcase_set_timeout(samples, 120);
