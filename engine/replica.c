@@ -279,3 +279,9 @@ int engine_copy_cut_roots(struct engine *e, uint64_t seq, struct reterr *err)
 		engine_changed(e);
 	return r;
 }
+
+int engine_copy_prune_roots(struct engine *e, uint64_t keep_from, struct reterr *err)
+{
+	const int r = check_follower(e, err);
+	return r < 0 ? r : roots_prune(e, keep_from, false, NULL, err);
+}

@@ -631,14 +631,12 @@ int engine_root_since(struct engine *e, uint64_t time_ns, struct engine_root *re
 	return r;
 }
 
-int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
-		      struct reterr *err)
+int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
+		struct reterr *err)
 {
 	uint64_t first, last;
+	int r = 0;
 
-	int r = dry_run ? 0 : engine_check_writable(e, err);
-	if (r < 0)
-		return r;
 	take_publishing(e);
 	root_log_range(e->root_log, &first, &last);
 	if (keep_from > last)
@@ -649,5 +647,16 @@ int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64
 	release_publishing(e);
 	if (ret_dropped)
 		*ret_dropped = r == 0 ? dropped : 0;
+	return r;
+}
+
+int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
+		      struct reterr *err)
+{
+	int r = dry_run ? 0 : engine_check_writable(e, err);
+	if (r == 0)
+		r = roots_prune(e, keep_from, dry_run, ret_dropped, err);
+	if (r == 0 && !dry_run && e->options.member == ENGINE_WRITER)
+		engine_changed(e); /* the followers prune too */
 	return r;
 }

@@ -32,6 +32,9 @@ MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, stru
 MUST_CHECK int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Drops all roots above SEQ. */
 MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
+/* engine_root_prune, also in a follower's engine. */
+MUST_CHECK int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run,
+			   uint64_t *ret_dropped, struct reterr *err);
 /* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */
 MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, struct reterr *err);
 /*

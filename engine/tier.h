@@ -46,4 +46,7 @@ enum { ENGINE_COPY_INHERITED_MAX = 64 };
 MUST_CHECK int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
 				     const uint64_t *lengths, size_t count, struct reterr *err);
 
+/* Like engine_root_prune, on a follower. */
+MUST_CHECK int engine_copy_prune_roots(struct engine *e, uint64_t keep_from, struct reterr *err);
+
 #endif

@@ -140,6 +140,7 @@ void core_reset_peer(struct core *core, struct peer *peer)
 	peer->root_count = 0;
 	peer->batch_until_ms = peer->throttle_until_ms = 0;
 	peer->held = peer->unflushed = peer->inflight_bytes = 0;
+	peer->root_pruned = 0;
 	peer->root_sent = peer->root_acked = peer->commit_root = peer->commit_ms = 0;
 	peer->roots_queued = peer->roots_unknown = peer->probe_again = false;
 	peer->sync_barrier = peer->sync_config = peer->config_acked = peer->config_term = 0;

@@ -138,6 +138,7 @@ struct peer {
 	size_t inflight_first, inflight_count;
 	uint64_t inflight_bytes;
 	uint64_t root_sent, root_acked;
+	uint64_t root_pruned; /* it was told to drop the roots up to this one */
 	bool roots_queued;
 	bool roots_unknown; /* all roots it reported diverged; probe again for older ones */
 	bool probe_again;   /* the local store was reopened during the probe */
@@ -246,6 +247,7 @@ struct core {
 	uint64_t cursor;   /* in the store's change feed; 0: the next scan visits all segments */
 	uint64_t removals; /* the store's counter, before the last scan */
 	struct source_root root; /* newest root at the last scan */
+	uint64_t root_first;     /* and the oldest one */
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;

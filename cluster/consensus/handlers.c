@@ -208,7 +208,11 @@ static int handle_get(struct handler *handler, struct segment_source *source,
 	if (message->to < message->from || message->to - message->from > TAIL_MAX)
 		return -EBADMSG;
 	if (!bytes) {
-		r = replica_read_roots(source, message->from, message->to, &tail, err);
+		/* An empty reply would end the catch-up, although later roots exist. */
+		const uint64_t first = source->ops->root_first(source);
+		r = first < message->to
+			    ? replica_read_roots(source, message->from, message->to, &tail, err)
+			    : replica_read_roots(source, first, first + 1, &tail, err);
 	} else if (source->ops->find(source, &message->uuid, &answer.segment)) {
 		answer.segment.length = message->from;
 		r = prepare_bytes(handler, source, &answer, (size_t)(message->to - message->from),

@@ -58,6 +58,7 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_MACHINES] = TAIL,
 	[MESSAGE_LOST] = SEGMENT | TAIL,
 	[MESSAGE_INHERITED] = NUMBER | TAIL,
+	[MESSAGE_PRUNE] = RANGE,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -25,7 +25,7 @@ enum {
 	MESSAGE_VERSION_CARRIED = 3
 }; /* the first whose leaders upload a manifest's carried deltas */
 enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5, MESSAGE_VERSION_PORTABLE = 5 };
-enum { MESSAGE_VERSION_INHERITED = 5 };
+enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -56,6 +56,7 @@ enum message_type {
 	MESSAGE_MACHINES,
 	MESSAGE_LOST,
 	MESSAGE_INHERITED,
+	MESSAGE_PRUNE,
 	MESSAGE_TYPES
 };
 

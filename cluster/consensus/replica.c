@@ -260,6 +260,9 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 		return apply_roots(source, sink, message->tail, err);
 	case MESSAGE_TRUNCATE:
 		return sink->ops->root_cut(sink, message->number, err);
+	case MESSAGE_PRUNE:
+		r = sink->ops->root_prune(sink, message->to, err);
+		return r == -ENOSPC ? 0 : r; /* the next PRUNE or connection tries again */
 	case MESSAGE_DELETE:
 		/* After a power cut, the segment or what replaces it must be here. */
 		r = sink->ops->commit(sink, err);

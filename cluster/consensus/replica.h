@@ -36,7 +36,7 @@ MUST_CHECK int replica_read_roots(struct segment_source *source, uint64_t from, 
 				  struct buf *tail, struct reterr *err);
 
 /*
- * Applies TRUNCATE, DELETE or a message with data, skipping data that is already present. -ESTALE: it
+ * Applies TRUNCATE, PRUNE, DELETE or a message with data, skipping data that is already present. -ESTALE: it
  * would leave a gap; -EBADMSG.
  */
 MUST_CHECK int replica_apply(struct segment_source *source, struct segment_sink *sink,

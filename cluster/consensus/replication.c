@@ -274,7 +274,7 @@ static bool next_roots(struct core *core, struct peer *peer, uint64_t limit, str
 {
 	if (peer->root_sent >= limit)
 		return false;
-	const uint64_t first = core->source->ops->root_first(core->source);
+	const uint64_t first = core->root_first;
 	const uint64_t from = first > peer->root_sent && first <= limit ? first
 									: peer->root_sent + 1;
 	uint64_t to = from - 1 + CORE_ROOTS_CHUNK;
@@ -403,6 +403,19 @@ static bool next_work(struct core *core, struct peer *peer, struct core_step *re
 	return false;
 }
 
+/* A follower keeps the newest root that it knows to be committed, since its readers see that one. */
+static void next_prune(const struct core *core, struct peer *peer, struct core_step *ret)
+{
+	const uint64_t first = core->root_first < peer->commit_root ? core->root_first
+								    : peer->commit_root;
+
+	if (peer->version < MESSAGE_VERSION_PRUNE || first <= peer->root_pruned + 1)
+		return;
+	peer->root_pruned = first - 1;
+	ret->action = CORE_SEND;
+	ret->message = (struct message){.type = MESSAGE_PRUNE, .to = first};
+}
+
 /* Expires the batch and throttle timers, and bounds RET's wait by those that remain. */
 static void end_pauses(const struct core *core, struct peer *peer, struct core_step *ret)
 {
@@ -443,6 +456,8 @@ void core_next_replication(struct core *core, struct peer *peer, struct core_ste
 	} else if (peer->roots_unknown) {
 		core_probe_again(core, peer);
 		ret->until_ms = core->now_ms;
+	} else {
+		next_prune(core, peer, ret);
 	}
 }
 

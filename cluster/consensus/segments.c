@@ -308,6 +308,7 @@ int core_load_segments(struct core *core)
 	const uint64_t removals = core->source->ops->removals(core->source);
 
 	core->source->ops->root(core->source, &core->root);
+	core->root_first = core->source->ops->root_first(core->source);
 	int r = core->writable
 			? segment_source_changes(core->source, &core->cursor, scan_changed, core)
 			: -ESTALE;

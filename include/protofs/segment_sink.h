@@ -38,6 +38,8 @@ struct segment_sink_ops {
 			struct reterr *err);
 	/* Durably drops the roots above SEQ (0: all), which conflict with the leader's. */
 	int (*root_cut)(struct segment_sink *sink, uint64_t seq, struct reterr *err);
+	/* Durably drops the roots below KEEP_FROM, but never the newest. */
+	int (*root_prune)(struct segment_sink *sink, uint64_t keep_from, struct reterr *err);
 
 	/*
 	 * NULL without a cloud. Takes the PIECE at AT of a summary of SIZE bytes. After the last one,

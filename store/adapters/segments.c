@@ -559,6 +559,11 @@ static int sink_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr 
 	return engine_copy_cut_roots(engine_behind(sink), seq, err);
 }
 
+static int sink_root_prune(struct segment_sink *sink, uint64_t keep_from, struct reterr *err)
+{
+	return engine_copy_prune_roots(engine_behind(sink), keep_from, err);
+}
+
 static int sink_lose(struct segment_sink *sink, const struct segment_ranges *ranges,
 		     struct reterr *err)
 {
@@ -571,6 +576,7 @@ static const struct segment_sink_ops sink_ops = {
 	.remove = sink_remove,
 	.root_put = sink_root_put,
 	.root_cut = sink_root_cut,
+	.root_prune = sink_root_prune,
 	.lose = sink_lose,
 };
 

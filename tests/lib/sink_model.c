@@ -477,6 +477,22 @@ static int model_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr
 	return end(m, 0);
 }
 
+static int model_root_prune(struct segment_sink *sink, uint64_t keep_from, struct reterr *err)
+{
+	struct sink_model *m = of_sink(sink);
+	size_t count = 0;
+	int r = begin(m, err);
+
+	if (r < 0)
+		return r;
+	while (count + 1 < m->root_count && m->roots[count].seq < keep_from)
+		count++;
+	m->root_count -= count;
+	if (count > 0)
+		memmove(m->roots, m->roots + count, m->root_count * sizeof(*m->roots));
+	return end(m, 0);
+}
+
 static const struct segment_sink_ops sink_ops = {
 	.append = model_append,
 	.inherit = model_inherit,
@@ -484,6 +500,7 @@ static const struct segment_sink_ops sink_ops = {
 	.remove = model_remove,
 	.root_put = model_root_put,
 	.root_cut = model_root_cut,
+	.root_prune = model_root_prune,
 };
 
 /* ---- The model ------------------------------------------------------------------------------ */

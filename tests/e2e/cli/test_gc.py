@@ -155,6 +155,7 @@ def test_members_follow_the_leaders_collection():
         absent.kill9()
         dead, live = history(follower)
         prune(leader)
+        wait_for(lambda: stats(follower)["roots_first"] == stats(leader)["roots_first"] > 1, "the follower prunes")
         refused("gc", follower, "--atoms", says=["leader"])
         refused("gc", leader, "--atoms", says=["--force"])
         check_eq(gc(leader, "--atoms", "--force")["removed_segments"], len(dead), "removed segments")

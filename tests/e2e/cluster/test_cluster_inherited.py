@@ -25,6 +25,17 @@ def check_file(server, member, directory):
         check(file.read(MIB) == server.tree.contents(0, 0, MIB), f"d{directory}/f0 differs in {member}")
 
 
+def check_failover(server, cluster, old):
+    """Nothing is requested or transferred for each segment."""
+    since = server.mark()
+    old.kill9()
+    write(cluster.leader() / "after", b"1", sync=True)
+    protofs("flush", cluster.leader())
+    requests = server.count("LIST", since=since) + sum(server.count(kind, "*wal/*", since) for kind in ("GET", "HEAD", "PUT"))
+    size = server.sent("GET", "*wal/*", since) + server.received("PUT", since=since)
+    check(requests < SHAPE.directories // 2 and size < MIB, f"the failover took {requests} requests and {size} bytes")
+
+
 def test_a_member_joins_without_the_data_and_then_reads_leads_collects_and_restarts():
     with recovered(SHAPE) as (server, cluster):
         founder, since = cluster.leader(), server.mark()
@@ -46,7 +57,7 @@ def test_a_member_joins_without_the_data_and_then_reads_leads_collects_and_resta
         check_file(server, third, 70)
         protofs("flush", new)
 
-        new.kill9()
+        check_failover(server, cluster, new)
         new.start()
         cluster.wait_in_sync()
         check_file(server, new, SHAPE.directories)

@@ -157,6 +157,50 @@ START_TEST(pruned_roots_cost_no_messages)
 }
 END_TEST
 
+static void put_roots(struct sim_member *m, uint64_t count)
+{
+	for (struct source_root root = {.seq = 1}; root.seq <= count; root.seq++)
+		ck_assert_int_eq(m->store.sink.ops->root_put(&m->store.sink, &root, NULL), 0);
+}
+
+static void prune(struct sim_member *m, uint64_t keep_from)
+{
+	ck_assert_int_eq(m->store.sink.ops->root_prune(&m->store.sink, keep_from, NULL), 0);
+}
+
+START_TEST(a_follower_prunes_with_its_leader_unless_it_is_older)
+{
+	const bool older = _i == 1;
+	struct sim_member *leader =
+		begin(1, 2, older ? MESSAGE_VERSION_PRUNE - 1 : MESSAGE_VERSION, false);
+
+	put_roots(leader, FEW);
+	(void)run_until_settled(p);
+	prune(leader, FEW - 1);
+	run_for(1000);
+	ck_assert_uint_eq(sim->members[2 - leader->node].store.root_count, older ? FEW : 2);
+	ck_assert_uint_eq(sim->sent[MESSAGE_PRUNE], !older);
+	sim_done(sim);
+}
+END_TEST
+
+START_TEST(an_elected_member_fetches_the_roots_behind_a_pruned_gap)
+{
+	enum { LAST = 3 * CORE_ROOTS_CHUNK };
+	struct sim_member *old = begin(1, 2, MESSAGE_VERSION, false);
+	struct source_root root;
+
+	put_roots(old, LAST);
+	prune(old, LAST - FEW);
+	core_transfer(&old->core, 3 - old->node);
+	struct sim_member *leader = run_until_settled(p);
+	ck_assert_ptr_ne(leader, old);
+	leader->store.source.ops->root(&leader->store.source, &root);
+	ck_assert_uint_eq(root.seq, LAST);
+	sim_done(sim);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("scale");
@@ -170,6 +214,8 @@ int main(void)
 	tcase_add_test(tcase, commits_removals_and_heartbeats_scan_only_what_has_changed);
 	tcase_add_loop_test(tcase, removed_segments_leave_the_table, 1, 3);
 	tcase_add_test(tcase, pruned_roots_cost_no_messages);
+	tcase_add_loop_test(tcase, a_follower_prunes_with_its_leader_unless_it_is_older, 0, 2);
+	tcase_add_test(tcase, an_elected_member_fetches_the_roots_behind_a_pruned_gap);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
