@@ -2,6 +2,7 @@
 #include "tree/lsm/block_cache.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -78,6 +79,37 @@ struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t 
 	return found;
 }
 
+/* Evicts the last block of a full set, and returns it unless a reader has it. */
+static struct block *take_victim(struct set *set)
+{
+	(void)pthread_mutex_lock(&set->lock);
+	struct block *victim = set->blocks[WAYS - 1];
+	set->blocks[WAYS - 1] = NULL;
+	(void)pthread_mutex_unlock(&set->lock);
+	return victim && atomic_fetch_sub(&victim->users, 1) == 1 ? victim : NULL;
+}
+
+/*
+ * Reuses the memory of the block that it will replace. Otherwise the cache would move into the malloc
+ * arena of each thread that reads much, and leave its size behind in all others.
+ */
+struct block *block_new(struct block_cache *cache, uint32_t run, uint32_t number, size_t size)
+{
+	enum { GRAIN = 512 }; /* so that most blocks fit without a move */
+	struct block *victim = cache ? take_victim(set_of(cache, run, number)) : NULL;
+	struct block *block = realloc(victim, sizeof(*block) + (size + GRAIN - 1) / GRAIN * GRAIN);
+
+	if (!block) {
+		free(victim);
+		return NULL;
+	}
+	atomic_init(&block->users, 1);
+	block->run = run;
+	block->number = number;
+	block->size = size;
+	return block;
+}
+
 void block_cache_add(struct block_cache *cache, struct block *block)
 {
 	struct set *set = set_of(cache, block->run, block->number);
@@ -106,4 +138,6 @@ void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_coun
 		}
 		(void)pthread_mutex_unlock(&set->lock);
 	}
+	if (block_count >= SETS / 2) /* other arenas may hold the next blocks */
+		(void)malloc_trim(0);
 }

@@ -27,5 +27,7 @@ void block_cache_add(struct block_cache *cache, struct block *block);
 /* Evicts the blocks of a run that compaction has replaced. */
 void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_count);
 void block_put(struct block *block); /* accepts NULL */
+/* Allocates a block with one user, for CACHE unless that is NULL. Returns NULL without memory. */
+struct block *block_new(struct block_cache *cache, uint32_t run, uint32_t number, size_t size);
 
 #endif

@@ -416,13 +416,9 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 	*ret = iter->cache ? block_cache_get(iter->cache, run, (uint32_t)number) : NULL;
 	if (*ret)
 		return 0;
-	struct block *block = malloc(sizeof(*block) + (size_t)position->size);
+	struct block *block = block_new(iter->cache, run, (uint32_t)number, (size_t)position->size);
 	if (!block)
 		return -ENOMEM;
-	atomic_init(&block->users, 1);
-	block->run = run;
-	block->number = (uint32_t)number;
-	block->size = (size_t)position->size;
 	int r = run_read(iter->engine, iter->run, block->bytes, block->size, position->offset);
 	if (r < 0) {
 		free(block);
