@@ -35,6 +35,8 @@ struct evictor {
 	bool woken; /* under LOCK */
 
 	/* The thread's own. */
+	uint64_t disk_max; /* in the last pass */
+	size_t resume;     /* see struct evict_pass */
 	uint64_t used;     /* at the end of the last pass */
 	uint64_t pause_ms; /* before the next one */
 	uint64_t stuck_ms; /* since when it is stuck; 0: it is not; UINT64_MAX: reported */
@@ -55,7 +57,7 @@ static void note_stuck(struct evictor *evictor, bool stuck, const struct reterr 
 	(void)reterr_set(&event, -ENOSPC,
 			 "nothing can be evicted: segments use %" PRIu64
 			 " bytes of disk, and disk_max allows %" PRIu64 ": %.300s",
-			 evictor->used, evictor->options.disk_max,
+			 evictor->used, evictor->disk_max,
 			 why->code ? why->text
 				   : "they hold metadata, or are not in the bucket yet; see "
 				     "`protofs status` on the leader");
@@ -67,15 +69,22 @@ static void run_pass(struct evictor *evictor)
 {
 	struct segment_source *source = evictor->source;
 	const struct evictor_options *options = &evictor->options;
+
+	evictor->disk_max = source->ops->disk_max(source);
+	if (evictor->disk_max == 0) {
+		evictor->pause_ms = IDLE_MS;
+		return;
+	}
 	struct evict_pass pass = {.source = source,
 				  .store = evictor->store,
 				  .block_size = options->block_size,
-				  .threshold = options->disk_max - options->disk_max / 4,
+				  .threshold = evictor->disk_max - evictor->disk_max / 4,
 				  .role = options->uploader ? EVICT_LEADER : EVICT_FOLLOWER,
 				  .uploader = options->uploader,
 				  .holds = uploader_holds,
 				  .note_gaps = uploader_note_gaps,
 				  .stopping = &evictor->stopping,
+				  .resume = evictor->resume,
 				  .used = source->ops->disk_used(source)};
 	int r = 0;
 
@@ -90,8 +99,9 @@ static void run_pass(struct evictor *evictor)
 			    : 2 * evictor->pause_ms < pause_max_ms ? 2 * evictor->pause_ms
 								   : pause_max_ms;
 	evictor->used = pass.used;
+	evictor->resume = pass.resume;
 	if (r != -ECANCELED)
-		note_stuck(evictor, !progress && (pass.why.code || pass.used > options->disk_max),
+		note_stuck(evictor, !progress && (pass.why.code || pass.used > evictor->disk_max),
 			   &pass.why);
 }
 

@@ -11,14 +11,13 @@ struct evictor;
 
 struct evictor_options {
 	uint64_t block_size;
-	uint64_t disk_max;         /* eviction starts at three quarters of it */
 	struct uploader *uploader; /* the leader's, borrowed; NULL on a follower */
 	/* Called once when eviction has been stuck for a while; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
 };
 
-/* Starts a thread that evicts from SOURCE what STORE has. Both are borrowed. */
+/* Starts a thread that evicts from SOURCE what STORE has, from three quarters of its disk_max on. Both are borrowed. */
 MUST_CHECK int evictor_start(struct segment_source *source, struct block_store *store,
 			     const struct evictor_options *options, struct evictor **ret);
 /* Accepts NULL. Stop the block store first, or this waits for a request. */

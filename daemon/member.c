@@ -607,7 +607,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 				  ? (struct slice){.data = format->id.bytes, .size = KEY_ID_SIZE}
 				  : (struct slice){0},
 		.election_ms = serve->options->election_ms,
-		.evicts = serve->options->settings.disk_max > 0,
+		.evicts = settings_disk_size(&serve->options->settings) > 0,
 		.settings = buf_slice(settings),
 		.secret = serve->secret,
 		.role_changed = notify_reopen,

@@ -250,7 +250,6 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.blob_size_max = options->blob_size_max,
 		.read_ahead_size = options->read_ahead_size,
 		.read_size_max = (uint32_t)options->read_size_max,
-		.appends_wait = options->settings.disk_max > 0,
 		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
 		.cluster = serve->cluster,
 		.role = serve->role,

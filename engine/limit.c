@@ -19,7 +19,7 @@ void engine_set_eviction(struct engine *e, const struct engine_eviction *evictio
 	atomic_store(&e->limit.eviction, eviction);
 }
 
-static bool is_automatic(const struct engine *e)
+bool engine_limit_is_auto(const struct engine *e)
 {
 	const struct engine_eviction *eviction = atomic_load(&e->limit.eviction);
 
@@ -28,7 +28,7 @@ static bool is_automatic(const struct engine *e)
 
 bool engine_evicts(const struct engine *e)
 {
-	return e->options.disk_max > 0 || is_automatic(e);
+	return e->options.disk_max > 0 || engine_limit_is_auto(e);
 }
 
 uint64_t engine_disk_max(const struct engine *e)
@@ -67,7 +67,7 @@ static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage,
 uint64_t engine_limit_update(struct engine *e)
 {
 	uint64_t total = 0;
-	const uint64_t available = is_automatic(e) ? engine_disk_unreserved(e, &total) : 0;
+	const uint64_t available = engine_limit_is_auto(e) ? engine_disk_unreserved(e, &total) : 0;
 
 	if (total == 0)
 		return engine_disk_max(e);
@@ -103,7 +103,8 @@ uint64_t limit_part_size(const struct engine *e)
 uint64_t engine_backlog_max(struct engine *e)
 {
 	const uint64_t limit = engine_disk_max(e);
-	const uint64_t taken = clamp(disk_usage_totals(e).of[USAGE_METADATA], 0, limit / 2) +
+	const struct usage_bytes usage = disk_usage_totals(e);
+	const uint64_t taken = clamp(unevictable(&usage), 0, limit / 2) +
 			       clamp(limit_part_size(e), 0, e->geometry.data_size);
 
 	return limit - clamp(taken, 0, limit);
@@ -115,7 +116,7 @@ void limit_stats(struct engine *e, struct engine_stats *stats)
 	if (stats->disk_max == 0)
 		return;
 	stats->disk_used = engine_disk_used(e);
-	stats->disk_max_stops = stats->disk_used > stats->disk_max && !is_automatic(e) &&
+	stats->disk_max_stops = stats->disk_used > stats->disk_max && !engine_limit_is_auto(e) &&
 				atomic_load(&e->limit.exceeded);
 }
 
@@ -149,7 +150,7 @@ static bool await_eviction(struct engine *e)
 	const uint64_t frees = atomic_load(&e->points.frees);
 
 	return (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
-	       (!is_automatic(e) && limit_reclaim_pinned(e, frees));
+	       (!engine_limit_is_auto(e) && limit_reclaim_pinned(e, frees));
 }
 
 /* Releases APPENDING while it waits, so that sealing and eviction may work on this segment. */
@@ -173,7 +174,7 @@ static int give_up(struct engine *e, struct reterr *err)
 	const bool known = atomic_exchange(&e->limit.exceeded, true);
 	struct reterr why;
 
-	if (is_automatic(e))
+	if (engine_limit_is_auto(e))
 		return 0;
 	int r = reterr_set(
 		&why, -ENOSPC,
@@ -188,7 +189,7 @@ static int give_up(struct engine *e, struct reterr *err)
 
 static bool is_waived(const struct engine *e)
 {
-	return is_automatic(e) && atomic_load(&e->limit.exceeded);
+	return engine_limit_is_auto(e) && atomic_load(&e->limit.exceeded);
 }
 
 static uint64_t slack(uint64_t limit)
@@ -214,7 +215,7 @@ int engine_await_room(struct engine *e)
 
 bool engine_await_disk(struct engine *e)
 {
-	const uint64_t limit = is_automatic(e) ? engine_limit_update(e) : 0;
+	const uint64_t limit = engine_limit_is_auto(e) ? engine_limit_update(e) : 0;
 
 	return limit > 0 && engine_disk_charged(e) > limit && await_eviction(e);
 }
@@ -227,6 +228,16 @@ static bool is_exempt(struct engine_segment *segment)
 			    (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
 	segment_unlock(segment);
 	return exempt;
+}
+
+/* The tree holds locks. It has admitted its bytes, but an automatic limit may have dropped since. */
+static bool tree_may_exceed(struct engine *e, uint64_t used, uint64_t limit)
+{
+	uint64_t total;
+
+	return used - limit <= slack(limit) ||
+	       (engine_limit_is_auto(e) &&
+		engine_disk_unreserved(e, &total) > atomic_load(&e->limit.floor) / 2);
 }
 
 int limit_check(struct engine_segment *segment, struct reterr *err)
@@ -255,9 +266,7 @@ int limit_check(struct engine_segment *segment, struct reterr *err)
 			(void)await_unclaimed(segment);
 		return segment->slowed;
 	}
-	/* The tree holds locks. It has admitted these bytes, but an automatic limit may have dropped. */
-	if (waits && engine_class_is_tree(segment->class) &&
-	    (used - limit <= slack(limit) || is_automatic(e)))
+	if (waits && engine_class_is_tree(segment->class) && tree_may_exceed(e, used, limit))
 		return 0;
 	/* An excess log costs one wait, which fails while the remote takes no uploads. */
 	if (atomic_exchange(&segment->slowed, false) && charged <= limit)

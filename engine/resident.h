@@ -45,6 +45,7 @@ struct engine_eviction {
 void engine_set_eviction(struct engine *e, const struct engine_eviction *eviction);
 /* Whether there is a limit, or will be one before the disk is full. */
 bool engine_evicts(const struct engine *e);
+bool engine_limit_is_auto(const struct engine *e);
 /* The limit in effect, or 0. It never returns to 0. Lock-free. */
 uint64_t engine_disk_max(const struct engine *e);
 /* The same, after fitting an automatic limit to the disk. */

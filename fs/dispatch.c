@@ -318,6 +318,20 @@ static void disk_below(const struct fs_request *request, struct statvfs *ret)
 	ret->f_namemax = NAME_MAX;
 }
 
+/* A store that evicts is as large as its bucket, which has no size to report. */
+static void show_bucket(const struct fs_request *request, const struct tree_usage *usage,
+			struct statvfs *disk)
+{
+	const uint64_t free_size = UINT64_C(1) << 50;
+	struct engine_stats stats;
+
+	engine_stats(request->engine, &stats);
+	const uint64_t used =
+		stats.bytes_stored > usage->garbage ? stats.bytes_stored - usage->garbage : 0;
+	disk->f_bfree = disk->f_bavail = free_size / disk->f_frsize;
+	disk->f_blocks = disk->f_bfree + used / disk->f_frsize;
+}
+
 /* Counts the inodes in use, and subtracts the space that fallocate has promised. */
 static void add_usage(struct fs_request *request, struct statvfs *disk)
 {
@@ -329,6 +343,8 @@ static void add_usage(struct fs_request *request, struct statvfs *disk)
 	/* Only space limits the inodes. A larger figure would overflow in 32-bit programs. */
 	disk->f_ffree = disk->f_favail = INT32_MAX;
 	disk->f_files = disk->f_ffree + usage.files;
+	if (disk->f_frsize && engine_evicts(request->engine))
+		show_bucket(request, &usage, disk);
 	const uint64_t promised = disk->f_frsize ? usage.promised / disk->f_frsize : 0;
 	disk->f_bfree -= promised < disk->f_bfree ? promised : disk->f_bfree;
 	disk->f_bavail -= promised < disk->f_bavail ? promised : disk->f_bavail;
@@ -343,7 +359,7 @@ static void apply_quota(struct fs_request *request, struct statvfs *disk)
 		return;
 	disk->f_blocks = quota.limit / disk->f_frsize;
 	disk->f_bfree = quota.used < quota.limit ? (quota.limit - quota.used) / disk->f_frsize : 0;
-	if (disk->f_bavail > disk->f_bfree || engine_disk_max(request->engine) > 0)
+	if (disk->f_bavail > disk->f_bfree || engine_evicts(request->engine))
 		disk->f_bavail = disk->f_bfree;
 }
 

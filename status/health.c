@@ -101,6 +101,8 @@ static void check_store(const struct status_report *report, struct health *healt
 {
 	const struct engine_stats *stats = &report->stats;
 	char limit[RETERR_TEXT_SIZE];
+	const bool evicts = stats->disk_max > 0 || report->disk_max_auto;
+	const char *advice = report->has_cloud && !evicts ? STATUS_EVICTION_ADVICE : "";
 	double days;
 
 	if (stats->damaged)
@@ -130,10 +132,9 @@ static void check_store(const struct status_report *report, struct health *healt
 	if (stats->disk_max_stops)
 		add(health, HEALTH_DISK_MAX, "");
 	if (report->disk_full)
-		add(health, HEALTH_DISK_FULL, "");
-	else if (stats->disk_max == 0 && status_days_left(stats, &report->growth, &days) &&
-		 days < 2)
-		add(health, HEALTH_DISK_FILLING, "");
+		add(health, HEALTH_DISK_FULL, advice);
+	else if (!evicts && status_days_left(stats, &report->growth, &days) && days < 2)
+		add(health, HEALTH_DISK_FILLING, advice);
 }
 
 static void check_cloud(const struct status_report *report, struct health *health)

@@ -71,8 +71,9 @@ static uint64_t seconds_since(uint64_t then_ns, uint64_t now_ns)
 }
 
 MUST_CHECK static int text_disk(const struct engine_stats *stats,
-				const struct status_growth *growth, struct buf *out)
+				const struct status_report *report, struct buf *out)
 {
+	const struct status_growth *growth = &report->growth;
 	char size[TEXT_SIZE_LENGTH], total[TEXT_SIZE_LENGTH];
 	double days;
 
@@ -82,6 +83,9 @@ MUST_CHECK static int text_disk(const struct engine_stats *stats,
 			   text_size(stats->disk_total, total));
 	if (r < 0)
 		return r;
+	if (report->disk_max_auto)
+		return buf_append_text(
+			out, ": uploaded data is evicted before it is full (disk_max=auto)\n");
 	if (!status_days_left(stats, growth, &days))
 		return buf_append_text(out, growth->interval_ms > 0 ? ": the store does not grow\n"
 								    : "\n");
@@ -201,7 +205,7 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0)
 		r = text_usage(report, out);
 	if (r == 0)
-		r = text_disk(&stats, &report->growth, out);
+		r = text_disk(&stats, report, out);
 	if (r == 0)
 		r = text_disk_max(&stats, out);
 	if (r == 0 && report->has_cloud)
@@ -329,7 +333,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	scrub_as_json(&report->scrub, &w);
 	activity_as_json(&report->activity, &w);
 	json_name_string(&w, "read_only_reason", stats.read_only_reason);
-	if (status_days_left(&stats, &report->growth, &days)) {
+	if (!report->disk_max_auto && status_days_left(&stats, &report->growth, &days)) {
 		json_name_double(&w, "disk_full_days", days, 1);
 	} else {
 		json_key(&w, "disk_full_days");
@@ -361,7 +365,7 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 		r = scrub_as_metrics(&report->scrub, out);
 	if (r == 0)
 		r = activity_as_metrics(&report->activity, out);
-	if (r == 0 && status_days_left(&stats, &report->growth, &days))
+	if (r == 0 && !report->disk_max_auto && status_days_left(&stats, &report->growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "
 			       "today's rate.\n# TYPE protofs_disk_full_days gauge\n"

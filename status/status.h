@@ -27,6 +27,9 @@ struct status_growth {
 bool status_days_left(const struct engine_stats *stats, const struct status_growth *growth,
 		      double *ret_days);
 
+/* For a full disk of a store that has a bucket, but does not evict. */
+#define STATUS_EVICTION_ADVICE "mount with disk_max=auto to evict data that is in the bucket"
+
 /* What the store is expected to do. */
 enum status_role {
 	STATUS_WRITER, /* mounted read-write, alone or as the leader */
@@ -42,6 +45,7 @@ struct status_report {
 	struct status_growth growth;
 	bool portable;                 /* the filesystem has that property */
 	bool disk_full;                /* writes or commits fail with ENOSPC */
+	bool disk_max_auto;            /* eviction keeps the disk from filling up */
 	bool fenced;                   /* a program of an earlier role or daemon still exists */
 	bool read_from_peers;          /* other members had to supply data that is corrupt here */
 	bool metadata_remote;          /* a writer has some metadata only in the cloud */

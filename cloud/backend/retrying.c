@@ -24,6 +24,7 @@
 
 enum {
 	DEADLINE_MS = 60000,
+	SLOW_PUT_MS = 45000, /* a put without progress would have timed out earlier */
 	DELAY_MAX_MS = 20000,
 	DELAY_FIRST_MS = 1000,
 	TOKENS_MAX = 500,
@@ -182,7 +183,11 @@ static int retrying_around(struct block_wrapper *wrapper, struct block_call *cal
 			return r;
 		}
 		uint64_t wait = delay_ms(retrying, attempts, details.retry_after_ms, &taken);
-		uint64_t now_ms = clock->now_ms(clock), gone_ms = now_ms - start_ms;
+		const uint64_t now_ms = clock->now_ms(clock);
+		/* On a slow uplink, sending one block can use up the time for its retries. */
+		if (attempts == 1 && call->method == BLOCK_PUT && now_ms - start_ms > SLOW_PUT_MS)
+			start_ms = now_ms;
+		const uint64_t gone_ms = now_ms - start_ms;
 		if (gone_ms >= retrying->options.deadline_ms ||
 		    wait > retrying->options.deadline_ms - gone_ms)
 			return give_up(err, &details, attempts, gone_ms);

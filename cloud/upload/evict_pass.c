@@ -239,7 +239,7 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 		r = pass->source->ops->evict(pass->source, part, &why);
 	if (r == 0) {
 		pass->evicted++;
-		pass->used -= part->size < pass->used ? part->size : pass->used;
+		pass->used = pass->source->ops->disk_used(pass->source);
 	} else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED) {
 		pass->unrepaired |= verdict == UNPROVEN;
 		if (pass->why.code == 0)
@@ -248,21 +248,37 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 	return verdict;
 }
 
+/*
+ * A follower learns only by a listing that a part is not uploaded yet. To bound those requests, it tries
+ * the oldest candidates, and a few others in turn. Returns the candidate after the MISSES-th such part, AT.
+ */
+static size_t after_miss(struct evict_pass *pass, size_t at, size_t count, unsigned misses)
+{
+	enum { MISSES_OLDEST = 4, MISSES_MAX = 8 };
+	const size_t resume = pass->resume;
+
+	if (misses == MISSES_MAX) {
+		pass->resume = at + 1;
+		return count;
+	}
+	if (misses != MISSES_OLDEST)
+		return at + 1;
+	pass->resume = 0;
+	return resume > at && resume < count ? resume : at + 1;
+}
+
 int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count)
 {
 	struct cover cover = {.pass = pass, .block.max = (size_t)pass->block_size};
 	int r = upload_read_lost(pass->source, &cover.lost);
+	unsigned misses = 0;
 
 	pass->used = pass->source->ops->disk_used(pass->source);
-	for (size_t i = 0; r >= 0 && i < count && pass->used > pass->threshold; i++) {
+	/* An owner's manifests wait for the pass, so it ends after an upload. */
+	for (size_t i = 0; r >= 0 && r != REPAIRED && i < count && pass->used > pass->threshold;) {
 		r = evict_part(pass, &cover, &parts[i]);
-		/* An owner's manifests wait for the pass, so it ends after an upload. */
-		const bool last = r < 0 || r == REPAIRED || i + 1 == count;
-		/* Measuring walks all segments, so the usage is estimated in between. */
-		if (last || pass->used <= pass->threshold)
-			pass->used = pass->source->ops->disk_used(pass->source);
-		if (last)
-			break;
+		const bool missed = r == UNPROVEN && pass->role == EVICT_FOLLOWER;
+		i = missed ? after_miss(pass, i, count, ++misses) : i + 1;
 	}
 	buf_done(&cover.block);
 	free(cover.objects);

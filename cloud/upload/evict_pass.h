@@ -31,6 +31,8 @@ struct evict_pass {
 	uint64_t (*holds)(struct uploader *, const struct source_segment *);
 	int (*note_gaps)(struct uploader *, const struct uuid *, struct reterr *);
 
+	size_t resume; /* of a FOLLOWER, from pass to pass: the first candidate that was not tried */
+
 	/* Results. */
 	uint64_t used; /* disk usage afterwards */
 	size_t evicted;

@@ -9,6 +9,13 @@ void upload_eviction_wanted(struct upload_eviction *eviction)
 		eviction->state = EVICTION_LIST;
 }
 
+void upload_eviction_hasten(struct upload_eviction *eviction, uint64_t at_ms)
+{
+	upload_eviction_wanted(eviction);
+	if (!eviction->slowly && eviction->after_ms > at_ms)
+		eviction->after_ms = at_ms;
+}
+
 static bool is_evictable(const struct upload_table *table, const struct source_part *part)
 {
 	const struct upload_segment *s = upload_table_find(table, &part->segment);
@@ -27,7 +34,8 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 {
 	size_t kept = 0;
 	/* While above the limit, search again for parts that are sealed later. */
-	eviction->again = eviction->part_count > 0 || eviction->over;
+	eviction->again = eviction->part_count > 0 || eviction->over ||
+			  eviction->disk_max == UPLOAD_DISK_MAX_AUTO;
 	eviction->after_ms = now_ms + UPLOAD_EVICT_MS;
 	eviction->over &= !eviction->uploading || eviction->over_reported;
 	if (unreachable)

@@ -14,6 +14,7 @@
 
 #include <protofs/segment_source.h>
 
+#include "cloud/upload/pressure.h"
 #include "cloud/upload/table.h"
 
 enum {
@@ -25,7 +26,7 @@ enum {
 enum upload_eviction_state { EVICTION_IDLE, EVICTION_LIST, EVICTION_EVICT };
 
 struct upload_eviction {
-	uint64_t disk_max; /* 0: no limit; always IDLE */
+	uint64_t disk_max; /* 0: no limit; always IDLE. UPLOAD_DISK_MAX_AUTO: never IDLE again */
 	enum upload_eviction_state state;
 	bool again; /* LIST follows EVICT */
 	uint64_t after_ms;
@@ -41,6 +42,8 @@ struct upload_eviction {
 
 /* Schedules a search, after more was written or uploaded. */
 void upload_eviction_wanted(struct upload_eviction *eviction);
+/* The next search begins by AT_MS, unless the remote has failed. */
+void upload_eviction_hasten(struct upload_eviction *eviction, uint64_t at_ms);
 /* Reduces PARTS to those that may be evicted. */
 void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,
 			    bool unreachable, uint64_t now_ms);

@@ -102,16 +102,19 @@ static void save(struct upload_io *io, const struct upload_plan *plan, struct up
 }
 
 /* Eviction starts early, because appends block at DISK_MAX. */
-static uint64_t eviction_threshold(const struct upload_eviction *eviction)
+static uint64_t eviction_threshold(struct upload_io *io, const struct upload_eviction *eviction)
 {
-	return eviction->disk_max - eviction->disk_max / 8;
+	if (eviction->disk_max != UPLOAD_DISK_MAX_AUTO)
+		return eviction->disk_max - eviction->disk_max / 8;
+	const uint64_t limit = io->source->ops->disk_max(io->source);
+	return limit ? limit - limit / 4 : UINT64_MAX;
 }
 
 static void list_parts(struct upload_io *io, struct upload_eviction *eviction)
 {
 	uint64_t used = io->source->ops->disk_used(io->source);
 	eviction->part_count = 0;
-	if (used > eviction_threshold(eviction))
+	if (used > eviction_threshold(io, eviction))
 		eviction->part_count = io->source->ops->parts(io->source, eviction->parts,
 							      ARRAY_SIZE(eviction->parts));
 	eviction->over = used > eviction->disk_max;
@@ -122,7 +125,7 @@ static void evict(struct upload_io *io, struct upload_eviction *eviction, struct
 	struct evict_pass pass = {.source = io->source,
 				  .store = io->store,
 				  .block_size = io->block_size,
-				  .threshold = eviction_threshold(eviction),
+				  .threshold = eviction_threshold(io, eviction),
 				  .role = EVICT_OWNER};
 
 	const int r = evict_pass_run(&pass, eviction->parts, eviction->part_count);

@@ -61,6 +61,18 @@ static bool remote_is_unreachable(const struct upload_plan *plan)
 	       plan->backoff.error.code != -ENOSPC && plan->backoff.error.code != -EDQUOT;
 }
 
+/* Parts are evicted only after this session has verified and claimed the remote. */
+static void parts_listed(struct upload_plan *plan, uint64_t now_ms)
+{
+	struct upload_eviction *eviction = &plan->eviction;
+
+	if (eviction->part_count > 0)
+		upload_plan_claim(plan);
+	eviction->uploading = !upload_in_backoff(&plan->backoff) && upload_dirty(plan);
+	upload_eviction_listed(eviction, &plan->table,
+			       plan->phase != PHASE_RUN || remote_is_unreachable(plan), now_ms);
+}
+
 static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
 			struct upload_result *result)
 {
@@ -107,9 +119,7 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		upload_age_done(plan, now_ms, result);
 		break;
 	case UPLOAD_PARTS:
-		plan->eviction.uploading = !upload_in_backoff(&plan->backoff) && upload_dirty(plan);
-		upload_eviction_listed(&plan->eviction, &plan->table, remote_is_unreachable(plan),
-				       now_ms);
+		parts_listed(plan, now_ms);
 		break;
 	case UPLOAD_EVICT:
 		if (upload_eviction_done(&plan->eviction, now_ms))
@@ -253,7 +263,8 @@ static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
 	const bool is_request = kind >= UPLOAD_BLOCK || (kind >= UPLOAD_RECOVER &&
 							 kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
-	return is_request || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN);
+	return is_request || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN &&
+			      kind != UPLOAD_PARTS);
 }
 
 void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
@@ -316,7 +327,7 @@ int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
 
 void upload_plan_claim(struct upload_plan *plan)
 {
-	plan->claim = true;
+	plan->claim |= plan->phase != PHASE_RUN;
 	plan->look |= plan->phase == PHASE_VERIFY;
 }
 

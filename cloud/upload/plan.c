@@ -204,6 +204,13 @@ static bool restart_session(struct upload_plan *plan)
 	return true;
 }
 
+/* Other programs may fill the disk while an idle session has not entered PHASE_RUN. */
+static bool seeks_parts(const struct upload_plan *plan)
+{
+	return plan->eviction.state == EVICTION_LIST &&
+	       (plan->phase == PHASE_RUN || plan->eviction.disk_max == UPLOAD_DISK_MAX_AUTO);
+}
+
 bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (plan->serial_out)
@@ -226,9 +233,7 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
 	    now_ms >= plan->backoff.retry_ms)
 		return save(plan, now_ms, SAVING_SOME, ret);
-	/* Evict only after this session has verified the remote. */
-	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN &&
-	    now_ms >= plan->eviction.after_ms && !plan->lost.unlisted)
+	if (seeks_parts(plan) && now_ms >= plan->eviction.after_ms && !plan->lost.unlisted)
 		return issue(plan, now_ms, 0, UPLOAD_PARTS, ret);
 	if (!may_send(plan, now_ms))
 		return false;
@@ -384,7 +389,7 @@ uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
 		return wake_ms;
 	if (plan->source.changed)
 		earlier(&wake_ms, now_ms, plan->source.after_ms);
-	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN)
+	if (seeks_parts(plan))
 		earlier(&wake_ms, now_ms, plan->eviction.after_ms);
 	earlier(&wake_ms, now_ms, plan->backoff.retry_ms);
 	if (plan->backoff.retry_ms > now_ms || plan->phase != PHASE_RUN)

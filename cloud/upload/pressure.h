@@ -6,6 +6,9 @@
 
 struct uploader;
 
+/* As uploader_options.disk_max: the source has the limit, which changes even without writes. */
+#define UPLOAD_DISK_MAX_AUTO UINT64_MAX
+
 enum upload_activity {
 	ACTIVITY_NONE,
 	ACTIVITY_WORKING, /* a request is running, which ends or times out by itself */

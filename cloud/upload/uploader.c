@@ -20,7 +20,7 @@ enum {
 	TRANSFERS_DEFAULT = 8,
 	TRANSFERS_DEFAULT_ENCODED = 6, /* the codec holds a second buffer for each */
 	INTERVAL_DEFAULT_MS = 5000,
-	INTERVAL_PRESSED_MS = 1000,
+	INTERVAL_PRESSED_MS = 250,
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
 	TRANSFER_NICE = 10,
@@ -122,6 +122,7 @@ static void take_policy(struct uploader *u)
 	if (uploader_now_ms(u) < u->pressed_until_ms) {
 		if (plan->interval_ms > INTERVAL_PRESSED_MS)
 			plan->interval_ms = INTERVAL_PRESSED_MS;
+		upload_eviction_hasten(&plan->eviction, uploader_now_ms(u) + INTERVAL_PRESSED_MS);
 		upload_plan_claim(plan);
 	}
 	if (plan->round.carried)

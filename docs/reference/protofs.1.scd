@@ -680,14 +680,16 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *bucket_keep*=_AGE_
 	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).
 
-*disk_max*=_SIZE_
+*disk_max*=_SIZE_|*auto*|*off*
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
-	are throttled; while the bucket is unreachable they fail with ENOSPC. At least 320 MiB with the default block
+	advance at the speed of the upload; while the bucket is unreachable they fail with ENOSPC. At least 320 MiB with the default block
 	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is
 	never evicted, and counts for at most half of the budget. Accepted writes may exceed it by 3 %, between 4 and 128 MiB.
+	With *auto*, all data stays local until the disk runs short; *off* never evicts. The default is *auto* for a store
+	that a mount by URL has created, unless its bucket is on the same disk, and otherwise *off*.
 
 *cache_max*=_SIZE_
-	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB).
+	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB; with *auto*, at most a tenth of the disk).
 
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "engine/damage.h"
+#include "engine/resident.h"
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
@@ -64,6 +65,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.role = role_of(options),
 		.portable = fs_is_portable(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
+		.disk_max_auto = engine_limit_is_auto(engine),
 		.fenced = fs_is_fenced(fs),
 		.read_from_peers = engine_has_asked_others(engine),
 		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "engine/damage.h"
+#include "engine/resident.h"
 #include "fs/collect/atoms.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/segment_file.h"
@@ -333,7 +334,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	bool synchronous = fs_writes_synchronously(request->fs, flags);
 	bool publishes = space_holds_root(request);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
-	    publishes || fs_options(request->fs)->appends_wait ||
+	    publishes || engine_disk_max(request->engine) > 0 ||
 	    fs_options(request->fs)->role == FS_ROLE_FOLLOWER ||
 	    (!anywhere && offset < info.length))
 		request_block_unrepeatable(request);

@@ -353,16 +353,18 @@ static bool of_small_files(struct engine *e, const struct engine_part *part)
 
 /*
  * Returns how many of PARTS may be evicted. Auxiliary files and the small files in checkpointed log
- * segments come last, and stay until they take a quarter of the store.
+ * segments come last, and stay until they take a quarter of the store, or a backlog needs their space.
  */
 static size_t without_small_files(struct engine *e, const struct engine_part *parts, size_t n)
 {
+	const uint64_t charged = engine_disk_charged(e), limit = engine_disk_max(e);
+	const bool needed = limit > 0 && charged > limit - limit / 8;
 	size_t others = n;
 	uint64_t bytes = 0;
 
 	while (others > 0 && of_small_files(e, &parts[others - 1]))
 		bytes += parts[--others].size;
-	return bytes > engine_disk_charged(e) / SMALL_FILES_PART ? n : others;
+	return needed || bytes > charged / SMALL_FILES_PART ? n : others;
 }
 
 static size_t source_parts(struct segment_source *source, struct source_part *ret, size_t count)

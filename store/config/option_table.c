@@ -115,8 +115,8 @@ const struct option_row option_table[] = {
 	 "Upload limit in bytes per second (default: none)"},
 	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
 	 "How long the bucket keeps earlier states, for --at and clones (default 1d)"},
-	{"disk_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
-	 "Evict uploaded data above this disk usage (default: never)"},
+	{"disk_max", OPTION_LIMIT, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
+	 "Evict uploaded data above this disk usage; or auto (default if created by URL), or off"},
 	{"cache_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(cache_max), MIB, UINT64_MAX, "SIZE",
 	 "Disk space for downloaded blocks (default: a tenth of disk_max, else 500 MB)"},
 	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
@@ -354,6 +354,23 @@ static int read_number(const struct option_row *option, const char *value, uint6
 	return r < 0 ? reterr_set(err, r, "option %s: %s", option->name, cause.text) : r;
 }
 
+static const char *const limits[] = {[LIMIT_OFF] = "off", [LIMIT_AUTO] = "auto"};
+
+static int read_limit(const struct option_row *option, const char *value, uint64_t *ret,
+		      struct reterr *err)
+{
+	struct reterr cause = {0};
+
+	for (size_t i = LIMIT_OFF; i < ARRAY_SIZE(limits); i++) {
+		if (strcasecmp(value, limits[i]) == 0) {
+			*ret = i;
+			return 0;
+		}
+	}
+	int r = read_number(option, value, ret, &cause);
+	return r < 0 ? reterr_set(err, r, "%.400s; it also takes auto and off", cause.text) : r;
+}
+
 /* Accepts a numeric id, or a user or group name. */
 static int set_owner(const struct option_row *option, struct option_owner *owner, const char *value,
 		     struct reterr *err)
@@ -415,6 +432,8 @@ int option_set(const struct option_row *option, void *record, const char *value,
 		return r;
 	case OPTION_NUMBER:
 		return read_number(option, value, field, err);
+	case OPTION_LIMIT:
+		return read_limit(option, value, field, err);
 	case OPTION_USER:
 	case OPTION_GROUP:
 		return set_owner(option, field, value, err);
@@ -452,8 +471,8 @@ static size_t size_of(const struct option_row *option)
 {
 	return option->kind == OPTION_ANSWER       ? sizeof(enum option_answer)
 	       : option->kind == OPTION_DURABILITY ? sizeof(enum option_durability)
-	       : option->kind == OPTION_NUMBER     ? sizeof(uint64_t)
-						   : sizeof(char *);
+	       : is_text(option)                   ? sizeof(char *)
+						   : sizeof(uint64_t);
 }
 
 static union value value_of(const struct option_row *option, const struct settings *settings)
@@ -466,6 +485,18 @@ static union value value_of(const struct option_row *option, const struct settin
 bool option_is_set(const struct option_row *option, const struct settings *settings)
 {
 	return value_of(option, settings).number != 0;
+}
+
+/* `off`, `auto` or NULL. */
+static const char *word_of(const struct option_row *option, union value value)
+{
+	return option->kind == OPTION_LIMIT && value.number <= LIMIT_AUTO ? limits[value.number]
+									  : NULL;
+}
+
+bool option_is_word(const struct option_row *option, const struct settings *settings)
+{
+	return word_of(option, value_of(option, settings)) != NULL;
 }
 
 int option_copy(const struct option_row *option, struct settings *to, const struct settings *from)
@@ -501,6 +532,8 @@ static void show(const struct option_row *option, union value value,
 		text = value.answer == OPTION_YES ? "yes" : "no";
 	else if (option->kind == OPTION_DURABILITY)
 		text = durabilities[value.durability];
+	else if (word_of(option, value))
+		text = word_of(option, value);
 	else
 		text = value_print(option->unit, value.number, number);
 	(void)snprintf(ret, OPTION_LINE_MAX + 1, "%s", text);
@@ -550,6 +583,8 @@ int option_print(const struct option_row *option, const struct settings *setting
 		return buf_append_text(out, value.answer == OPTION_YES ? "yes" : "no");
 	if (option->kind == OPTION_DURABILITY)
 		return buf_append_text(out, durabilities[value.durability]);
+	if (word_of(option, value))
+		return buf_append_text(out, word_of(option, value));
 	return buf_printf(out, "%" PRIu64 "%s", value.number,
 			  option->unit == VALUE_TIME || option->unit == VALUE_AGE ? "ms" : "");
 }

@@ -19,6 +19,7 @@ enum option_kind {
 	OPTION_FLAG,     /* bool */
 	OPTION_ANSWER,   /* enum option_answer: an explicit "no" overrides a saved "yes" */
 	OPTION_NUMBER,   /* uint64_t, in the option's unit; 0 is "not set" */
+	OPTION_LIMIT,    /* as OPTION_NUMBER, or enum option_limit */
 	OPTION_USER,     /* struct option_owner */
 	OPTION_GROUP,    /* struct option_owner */
 	OPTION_TEXT,     /* char *, owned, as are those below; NULL is "not set" */
@@ -30,6 +31,9 @@ enum option_kind {
 };
 
 enum option_answer { OPTION_UNSET, OPTION_NO, OPTION_YES };
+
+/* Below the minimum of any such option. */
+enum option_limit { LIMIT_OFF = 1, LIMIT_AUTO };
 
 enum option_durability {
 	DURABILITY_UNSET, /* local, and in a cluster quorum */
@@ -85,6 +89,8 @@ const char *option_durability_name(enum option_durability level);
 
 /* For cloud options only. A zero field is unset. */
 bool option_is_set(const struct option_row *option, const struct settings *settings);
+/* Whether its value is `off` or `auto`. */
+bool option_is_word(const struct option_row *option, const struct settings *settings);
 MUST_CHECK int option_copy(const struct option_row *option, struct settings *to,
 			   const struct settings *from); /* -ENOMEM */
 void option_clear(const struct option_row *option, struct settings *settings);

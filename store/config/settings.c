@@ -145,6 +145,16 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	return r < 0 ? r : take_sts(settings, err);
 }
 
+uint64_t settings_disk_size(const struct settings *settings)
+{
+	return settings->disk_max > LIMIT_AUTO ? settings->disk_max : 0;
+}
+
+bool settings_evict(const struct settings *settings)
+{
+	return settings->cloud && settings->disk_max >= LIMIT_AUTO;
+}
+
 bool settings_any(const struct settings *settings)
 {
 	const struct option_row *option = option_table_cloud();
@@ -167,7 +177,7 @@ int settings_check(const struct settings *settings, struct reterr *err)
 			"durability=cloud needs a bucket, and this store has none: give it "
 			"one with cloud=URL, or let fsync wait for the disk with "
 			"durability=local");
-	if (settings->disk_max)
+	if (settings_disk_size(settings))
 		return reterr_set(
 			err, -EINVAL,
 			"disk_max needs a bucket: only uploaded data can be evicted, and this store"

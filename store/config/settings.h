@@ -40,7 +40,7 @@ struct settings {
 	uint64_t transfers;
 	uint64_t bandwidth; /* bytes a second */
 	uint64_t bucket_keep_ms;
-	uint64_t disk_max;
+	uint64_t disk_max; /* or enum option_limit */
 	uint64_t cache_max;
 	char *server_id;
 	char *key_path; /* absolute; NULL: KEY_FILE in the store */
@@ -81,6 +81,11 @@ MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_po
 const char *settings_endpoint(const struct settings *settings);
 /* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
 MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
+
+/* disk_max if it is a size, else 0. */
+uint64_t settings_disk_size(const struct settings *settings);
+/* Whether uploaded data is evicted, above a size or when the disk is short. */
+bool settings_evict(const struct settings *settings);
 
 /* Whether anything is set. */
 bool settings_any(const struct settings *settings);

@@ -20,6 +20,9 @@ enum {
 	LINE_MAX_SIZE = 199, /* inih silently truncates longer lines */
 };
 
+/* Precedes a line that versions before 0.5.0 would refuse. They take it for a comment. */
+#define SINCE_MARK "#since-0.5 "
+
 static int open_store(const char *store, struct reterr *err)
 {
 	int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -55,6 +58,9 @@ static char *next_line(char *line, int size, void *arg)
 		return NULL;
 	while (skip < length && is_blank((char)rest->data[skip]))
 		skip++;
+	if (length - skip > strlen(SINCE_MARK) &&
+	    memcmp(rest->data + skip, SINCE_MARK, strlen(SINCE_MARK)) == 0)
+		skip += strlen(SINCE_MARK);
 	if (skip < length && (rest->data[skip] == '#' || rest->data[skip] == ';'))
 		skip = end ? length - 1 : length;
 	if (length - skip > LINE_MAX_SIZE - 1 || length - skip >= (size_t)size) {
@@ -241,7 +247,8 @@ int settings_print(const struct settings *settings, struct buf *text)
 	     option++) {
 		if (!option_is_set(option, settings))
 			continue;
-		r = buf_printf(text, "%s = ", option->name);
+		r = buf_printf(text, "%s%s = ", option_is_word(option, settings) ? SINCE_MARK : "",
+			       option->name);
 		if (r == 0)
 			r = option_print(option, settings, text);
 		if (r == 0)

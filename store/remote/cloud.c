@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <protofs/remote.h>
@@ -18,6 +19,7 @@
 #include "engine/engine.h"
 #include "engine/part/format.h"
 #include "engine/resident.h"
+#include "process/log.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
 #include "store/remote/key_keeper.h"
@@ -43,12 +45,25 @@ static bool cache_is_temporary(const struct store_cloud *cloud)
 	return cloud->options.read_only || !cloud->options.store;
 }
 
+/* Eviction cannot shrink the cache, so it must not fill a small disk. */
+static uint64_t cache_max_auto(const struct store_cloud *cloud)
+{
+	struct statvfs disk;
+
+	if (!cloud->store || statvfs(cloud->store, &disk) < 0 || disk.f_blocks == 0)
+		return CACHE_MAX_DEFAULT;
+	const uint64_t share = (uint64_t)disk.f_blocks * disk.f_frsize / CACHE_PART;
+	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;
+}
+
 static uint64_t cache_max(const struct store_cloud *cloud)
 {
 	const struct settings *settings = cloud->options.settings;
 	if (settings->cache_max)
 		return settings->cache_max;
-	return settings->disk_max ? settings->disk_max / CACHE_PART : CACHE_MAX_DEFAULT;
+	if (settings->disk_max == LIMIT_AUTO)
+		return cache_max_auto(cloud);
+	return settings_disk_size(settings) ? settings->disk_max / CACHE_PART : CACHE_MAX_DEFAULT;
 }
 
 /* Decrypted blocks never reach a disk outside the store. */
@@ -216,7 +231,7 @@ int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size
 	const uint64_t parts_min = DISK_PARTS_MIN * part <= DISK_MIN_ENOUGH ? DISK_PARTS_MIN * part
 				   : part > DISK_MIN_ENOUGH                 ? part
 									    : DISK_MIN_ENOUGH;
-	const uint64_t disk_max = settings->disk_max;
+	const uint64_t disk_max = settings_disk_size(settings);
 
 	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
 		return 0;
@@ -225,6 +240,17 @@ int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size
 			  ", but with blocks of %" PRIu64 " at least %" PRIu64
 			  " must be left: open parts cannot be evicted",
 			  disk_max, settings->cache_max, block_size, parts_min);
+}
+
+static void announce_eviction(void *arg)
+{
+	const struct store_cloud *cloud = arg;
+
+	log_warning(
+		"the disk of '%s' is running short, so uploaded data is now evicted from it and "
+		"read from the bucket on demand. disk_max=SIZE sets a limit, and disk_max=off "
+		"keeps all data local",
+		cloud->store ? cloud->store : "mem:");
 }
 
 int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
@@ -248,18 +274,30 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	(void)pthread_mutex_init(&cloud->connecting, NULL);
 	(void)pthread_mutex_init(&cloud->engine_lock, NULL);
 	(void)pthread_mutex_init(&cloud->backpressure.lock, NULL);
-	cloud->eviction = (struct engine_eviction){.throttle = backpressure_throttle};
+	cloud->eviction =
+		(struct engine_eviction){.automatic = options->settings->disk_max == LIMIT_AUTO,
+					 .begins = announce_eviction,
+					 .throttle = backpressure_throttle};
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
 	*ret = cloud;
 	return 0;
 }
 
-/* The share of disk_max that the cache leaves for segments. 0: no limit. */
+/* The share of disk_max that the cache leaves for segments. 0: it is no size. */
 static uint64_t parts_max(const struct store_cloud *cloud)
 {
-	uint64_t disk_max = cloud->options.settings->disk_max;
+	uint64_t disk_max = settings_disk_size(cloud->options.settings);
 	return disk_max ? disk_max - cache_max(cloud) : 0;
+}
+
+/* The uploader's limit. It is lower, so that concurrent writes still find space. */
+static uint64_t uploader_disk_max(const struct store_cloud *cloud)
+{
+	if (cloud->options.member) /* it has an evictor instead */
+		return 0;
+	return cloud->eviction.automatic ? UPLOAD_DISK_MAX_AUTO
+					 : parts_max(cloud) - parts_max(cloud) / EVICT_EARLY_PART;
 }
 
 void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret)
@@ -291,14 +329,11 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		       settings->endpoint ? settings->endpoint : "");
 	if (gethostname(host, sizeof(host) - 1) < 0)
 		host[0] = '\0';
-	/* A member has an evictor instead. */
-	const uint64_t disk_max = cloud->options.member ? 0 : parts_max(cloud);
 	const struct uploader_options options = {
 		.block_size = stats.block_size,
 		.transfers = (unsigned)settings->transfers,
 		.bandwidth = settings->bandwidth,
-		/* Start early, so that concurrent writes still find space. */
-		.disk_max = disk_max - disk_max / EVICT_EARLY_PART,
+		.disk_max = uploader_disk_max(cloud),
 		.store = stats.store,
 		.host = host,
 		.remote_name = remote,
@@ -353,15 +388,15 @@ int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peer
 			   struct reterr *err)
 {
 	const struct evictor_options options = {.block_size = cloud->options.block_size,
-						.disk_max = parts_max(cloud),
 						.uploader = cloud->uploader,
 						.report = cloud->options.report,
 						.report_arg = cloud->options.report_arg};
 	struct evictor *evictor = NULL;
 
 	block_cache_set_peers(cloud->cache, peers);
-	if (options.disk_max == 0)
+	if (!settings_evict(cloud->options.settings))
 		return 0;
+	engine_set_eviction(cloud->engine, &cloud->eviction);
 	if (!options.uploader)
 		store_segments_init(&cloud->source, cloud->engine);
 	const int r = evictor_start(&cloud->source.source, cloud->remote, &options, &evictor);

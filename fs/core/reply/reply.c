@@ -7,13 +7,20 @@
 #include "base/hash.h"
 #include "base/le.h"
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
+#include "status/status.h"
 
 /* These errors are recorded even if the operation gave no cause. */
 static bool error_is_grave(int error)
 {
 	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
+}
+
+static bool could_evict(const struct fs *fs)
+{
+	return fs->options.cloud && !engine_evicts(fs->engine);
 }
 
 static void error_record(const struct fs_request *request, int error)
@@ -22,8 +29,10 @@ static void error_record(const struct fs_request *request, int error)
 		fs_report(request->fs, &request->err);
 	} else if (error_is_grave(error)) {
 		struct reterr event;
-		reterr_set(&event, -error, "a request for node %#llx failed: %s",
-			   (unsigned long long)request->id, strerror(error));
+		reterr_set(&event, -error, "a request for node %#llx failed: %s%s",
+			   (unsigned long long)request->id, strerror(error),
+			   error == ENOSPC && could_evict(request->fs) ? "; " STATUS_EVICTION_ADVICE
+								       : "");
 		fs_report(request->fs, &event);
 	}
 }

@@ -11,6 +11,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
@@ -763,6 +764,28 @@ END_TEST
 
 /* ---- Removal, check, repair ---- */
 
+START_TEST(totals_follow_changes_without_visiting_evicted_segments)
+{
+	struct engine_segment *evicted = make_final();
+	struct engine_part part;
+
+	while (engine_parts(e, &part, 1) == 1)
+		ck_assert_int_eq(engine_evict(e, part.segment, part.start, part.away, NULL), 0);
+	ck_assert_uint_eq(engine_disk_evictable(e), 0);
+	struct engine_segment *local = make_final();
+	segment_lock(evicted); /* a walk would block */
+	const uint64_t evictable = engine_disk_evictable(e);
+	ck_assert_uint_gt(evictable, 2 * PART);
+	ck_assert_uint_eq(engine_parts(e, &part, 1), 1);
+	segment_unlock(evicted);
+	engine_set_resident(local, true);
+	ck_assert_uint_eq(engine_disk_evictable(e), 0);
+	close_engine();
+	open_engine(true);
+	ck_assert_uint_eq(engine_disk_evictable(e), evictable);
+}
+END_TEST
+
 START_TEST(a_removed_segment_leaves_no_marker)
 {
 	struct engine_segment *segment = make_final();
@@ -1264,6 +1287,7 @@ int main(void)
 	tcase_add_test(tcase, parts_are_listed_in_lru_order);
 	tcase_add_test(tcase, a_newly_sealed_part_is_evicted_last);
 	tcase_add_test(tcase, reported_usage_approximates_the_disk);
+	tcase_add_test(tcase, totals_follow_changes_without_visiting_evicted_segments);
 	tcase_add_test(tcase, a_removed_segment_leaves_no_marker);
 	tcase_add_test(tcase, fsck_recognizes_evicted_parts);
 	tcase_add_test(tcase, repair_of_the_catalogue_finds_evicted_parts);

@@ -3,6 +3,9 @@
 
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/manifest/timeline.h"
+#include "cloud/upload/evict_pass.h"
+#include "cloud/upload/eviction.h"
+#include "cloud/upload/uploader.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/upload/usage.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
@@ -51,12 +54,18 @@ static uint64_t listed_as_lost(void)
 	return segment_ranges_bytes(&chain.newest.lost);
 }
 
+static atomic_bool blocks_refused;
+static atomic_uint listings;
+
 /* No object with zeros for lost bytes may precede the manifest that lists them. */
 static int watch_puts(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
 {
 	static const uint8_t zeros[16];
 	struct block_key key;
 
+	listings += call->method == BLOCK_LIST;
+	if (call->method == BLOCK_PUT && blocks_refused && strstr(call->key, "wal/"))
+		return reterr_set(err, -EACCES, "refused");
 	if (call->method == BLOCK_PUT && block_key_parse(call->key, &key) == 0 &&
 	    key.kind != BLOCK_KEY_ROOT && memmem(call->source, call->size, zeros, sizeof(zeros)))
 		ck_assert_uint_gt(listed_as_lost(), 0);
@@ -257,6 +266,86 @@ START_TEST(a_start_repairs_any_missing_or_short_object)
 		ck_assert_uint_eq(uploader_audit_status(uploader).problems, 1);
 		check_whole();
 	}
+}
+END_TEST
+
+/* A follower compares objects with its local bytes. */
+static void allow_local_reads(void)
+{
+	static struct segment_source_ops ops;
+
+	ops = *source.source.ops;
+	ops.read_local = ops.read;
+	source.source.ops = &ops;
+}
+
+static size_t evict_as(enum evict_role role)
+{
+	static const atomic_bool stopping;
+	static struct upload_eviction eviction;
+	struct evict_pass pass = {.source = &source.source,
+				  .store = remote,
+				  .block_size = BLOCK,
+				  .role = role,
+				  .stopping = &stopping,
+				  .uploader = uploader,
+				  .holds = uploader_holds,
+				  .note_gaps = uploader_note_gaps};
+
+	eviction.part_count = source.source.ops->parts(&source.source, eviction.parts, 1);
+	ck_assert_uint_eq(eviction.part_count, 1);
+	if (role == EVICT_OWNER) {
+		(void)pthread_mutex_lock(&uploader->lock);
+		upload_eviction_listed(&eviction, &uploader->plan.table, false, 0);
+		(void)pthread_mutex_unlock(&uploader->lock);
+	}
+	ck_assert_int_eq(evict_pass_run(&pass, eviction.parts, eviction.part_count), 0);
+	return pass.evicted;
+}
+
+START_TEST(what_the_audit_has_found_missing_is_not_evicted)
+{
+	allow_local_reads();
+	upload_first(0);
+	stop();
+	/* A follower has no audit, and relies on the listing of the part itself. */
+	damage(block(_i == EVICT_FOLLOWER ? 0 : 5), MISSING);
+	blocks_refused = true;
+	start();
+	while (uploader_audit_status(uploader).problems == 0)
+		(void)usleep(1000);
+	ck_assert_uint_eq(evict_as((enum evict_role)_i), 0);
+	stop();
+	blocks_refused = false;
+	start();
+	flush();
+	ck_assert_uint_eq(evict_as((enum evict_role)_i), 1);
+}
+END_TEST
+
+START_TEST(a_follower_lists_few_of_the_parts_that_await_their_upload)
+{
+	enum { PARTS = 24 };
+	static const atomic_bool stopping;
+	struct source_part parts[PARTS];
+
+	allow_local_reads();
+	upload_first(0);
+	stop();
+	source_model_append(&source, 1, 2 * PARTS * BLOCK);
+	ck_assert_uint_eq(source.source.ops->parts(&source.source, parts, PARTS), PARTS);
+	parts[PARTS - 1] = parts[0]; /* the only uploaded candidate comes last */
+	struct evict_pass pass = {.source = &source.source,
+				  .store = remote,
+				  .block_size = BLOCK,
+				  .role = EVICT_FOLLOWER,
+				  .stopping = &stopping};
+	for (unsigned i = 0; i < 4; i++) {
+		listings = 0;
+		ck_assert_int_eq(evict_pass_run(&pass, parts + 4, PARTS - 4), 0);
+		ck_assert_uint_le(listings, 8);
+	}
+	ck_assert_uint_eq(pass.evicted, 1);
 }
 END_TEST
 
@@ -545,6 +634,9 @@ int main(void)
 	tcase_add_loop_test(tcase, old_bytes_or_no_object_in_a_lost_range_stop_nothing, 0, 4);
 	tcase_add_test(tcase, a_range_is_listed_before_its_zeros_and_until_their_deletion);
 	tcase_add_loop_test(tcase, a_start_repairs_any_missing_or_short_object, 0, 4);
+	tcase_add_loop_test(tcase, what_the_audit_has_found_missing_is_not_evicted, EVICT_OWNER,
+			    EVICT_FOLLOWER + 1);
+	tcase_add_test(tcase, a_follower_lists_few_of_the_parts_that_await_their_upload);
 	tcase_add_test(tcase, a_repaired_segment_is_evicted_again);
 	tcase_add_test(tcase, an_idle_uploader_audits_daily);
 	tcase_add_loop_test(tcase, audits_beside_uploads_find_nothing, 0, 2);

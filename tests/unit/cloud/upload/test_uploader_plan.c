@@ -120,6 +120,28 @@ START_TEST(test_idle)
 }
 END_TEST
 
+START_TEST(test_backlog_goes_oldest_first)
+{
+	const struct uuid first = source_model_uuid(1), second = source_model_uuid(2);
+	uint64_t uploaded = 0;
+	struct rig rig;
+
+	rig_up(&rig, BLOCK);
+	source_model_append(&rig.source, rig.log, 8 * BLOCK);
+	source_model_append(&rig.source, source_model_add(&rig.source, &second, 1, false),
+			    8 * BLOCK);
+	upload_plan_changed(rig.writer.plan, now_ms);
+	while (uploaded == 0) {
+		ck_assert(writer_step(&rig.writer, &rig.random));
+		const struct upload_segment *s =
+			upload_table_find(&rig.writer.plan->table, &second);
+		uploaded = s ? s->full : 0;
+	}
+	ck_assert_uint_eq(upload_table_find(&rig.writer.plan->table, &first)->full, 8 * BLOCK);
+	rig_down(&rig);
+}
+END_TEST
+
 START_TEST(test_too_many_segments)
 {
 	struct rig rig;
@@ -896,6 +918,7 @@ int main(void)
 	tcase_add_test(tcase, test_trickle);
 	tcase_add_test(tcase, test_load);
 	tcase_add_test(tcase, test_idle);
+	tcase_add_test(tcase, test_backlog_goes_oldest_first);
 	tcase_add_test(tcase, test_too_many_segments);
 	tcase_add_test(tcase, test_unreachable);
 	tcase_add_test(tcase, test_back_again);

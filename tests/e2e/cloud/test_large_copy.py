@@ -1,0 +1,102 @@
+"""Copies that exceed disk_max or the disk: the throttle, disk_max=auto, and df."""
+import pytest
+
+from cloud_lib import QUICK, flush
+from file_bucket import clouded, small_filesystem
+from lib import *
+
+PIECE = random_bytes(MIB)
+NOTICE = "uploaded data is now evicted"
+
+
+def copy_in(path, mib):
+    with open(path, "wb", buffering=0) as file:
+        for _ in range(mib):
+            write_all(file.fileno(), PIECE)
+        os.fsync(file.fileno())
+
+
+def check_copy(path, mib):
+    with open(path, "rb") as file:
+        check_eq(sum(file.read(MIB) == PIECE for _ in range(mib)), mib, f"intact MiB of {path}")
+
+
+def available(path):
+    space = os.statvfs(path)
+    return space.f_bavail * space.f_frsize
+
+
+@contextlib.contextmanager
+def small_disk(mib):
+    with temporary_dir() as base, small_filesystem(f"{base}/disk", mib * MIB):
+        yield base
+
+
+@contextlib.contextmanager
+def mounted_by_url(base, *options):
+    mnt = f"{base}/mnt"
+    os.makedirs(mnt, exist_ok=True)
+    protofs("mount", f"file://{base}/bucket", mnt, "--store", f"{base}/disk/store", "-o", ",".join([QUICK, f"log={base}/log", *options]))
+    try:
+        yield mnt
+    finally:
+        protofs("umount", mnt)
+
+
+def test_a_store_made_by_url_holds_more_than_its_disk():
+    with small_disk(128) as base, mounted_by_url(base) as mnt:
+        copy_in(f"{mnt}/small", 32)
+        flush(mnt)
+        check_eq((stats(mnt)["bytes_remote"], stats(mnt)["disk_max_bytes"]), (0, 0), "evicted bytes and the limit, with space left")
+        check(available(mnt) > 1 << 40, "df shows the disk")
+        copy_in(f"{mnt}/large", 128)
+        check_eq(read_text(f"{base}/log").count(NOTICE), 1, "notices in the log")
+        check_eq(errors_text(mnt), "", ".ctl/errors")
+        space = os.statvfs(mnt)
+        check(160 * MIB <= (space.f_blocks - space.f_bfree) * space.f_frsize < 170 * MIB, f"df shows {space}")
+        check_copy(f"{mnt}/small", 32)
+        copy_in(f"{mnt}/after", 32)  # the cache has left room
+        protofs("config", mnt, "set", "quota=1G")
+        wait_for(lambda: 512 * MIB < available(mnt) < 1024 * MIB, "df shows the quota")
+        (line,) = (line for line in read_text(f"{base}/disk/store/cloud.conf").splitlines() if "disk_max" in line)
+        check(line.startswith("#"), "earlier versions would refuse the line")
+
+
+@pytest.mark.full("fills a disk of 160 MiB")
+def test_an_idle_mount_evicts_when_another_program_fills_the_disk():
+    with small_disk(160) as base:
+        with mounted_by_url(base) as mnt:
+            copy_in(f"{mnt}/file", 72)
+            flush(mnt)
+        with mounted_by_url(base) as mnt:
+            check_eq(stats(mnt)["bytes_remote"], 0, "evicted bytes")
+            write(f"{base}/disk/other", bytes(available(f"{base}/disk") - 4 * MIB))
+            wait_for(lambda: available(f"{base}/disk") > 24 * MIB, "eviction")
+
+
+def test_a_store_that_does_not_evict_names_the_option():
+    with small_disk(24) as base, mounted_by_url(base, "disk_max=off") as mnt:
+        check(available(mnt) < 24 * MIB, "df does not show the disk")
+        check_errno(errno.ENOSPC, "a copy", copy_in, f"{mnt}/file", 24)
+        with contextlib.suppress(OSError):
+            copy_in(f"{base}/disk/other", 24)
+        for path in f"{mnt}/.ctl/errors", f"{mnt}/.ctl/status", f"{base}/log":
+            check_in("disk_max=auto", read_text(path), path)
+        os.unlink(f"{base}/disk/other")
+
+
+def test_a_bucket_on_the_same_disk_gets_no_eviction():
+    with temporary_dir() as base:
+        os.mkdir(f"{base}/disk")
+        with mounted_by_url(base):
+            check("disk_max" not in read_text(f"{base}/disk/store/cloud.conf"), "cloud.conf has a disk_max")
+
+
+@pytest.mark.full("thousands of files")
+def test_small_files_pass_through_disk_max_whatever_the_upload_interval():
+    with clouded("--disk-max", "16M") as store, store.mount("upload_interval=1h") as mnt:
+        for n in range(2500):
+            write(mnt / str(n), PIECE[n:n + 16384])
+        check(stats(mnt)["disk_used_bytes"] < 24 * MIB, "the store has exceeded its limit")
+        for n in range(0, 2500, 97):
+            check_eq(read(mnt / str(n)), PIECE[n:n + 16384], f"file {n}")
