@@ -22,6 +22,8 @@ void upload_archive_extend(struct upload_plan *plan)
 	if (removals->waiting - removals->due <= UPLOAD_ARCHIVE_ABOVE ||
 	    chain->n <= archive.to + UPLOAD_RUN_EVERY)
 		return;
+	if (chain->slice > 0) /* the first slice has told readers what the list omits */
+		return;
 	if (archive.to == 0)
 		archive.from = chain->pruned > removals->old_n ? chain->pruned - 1
 							       : removals->old_n;

@@ -237,6 +237,30 @@ START_TEST(test_gone)
 }
 END_TEST
 
+/* Older versions ignore the archive, and must refuse slices. */
+START_TEST(test_archive_and_slices)
+{
+	struct manifest m = trickle(), got;
+	uint64_t *const numbers[] = {&segments[1].gone_n, &m.archive.to, &m.slice, &m.base};
+
+	m.segment_count = 2;
+	segments[1].gone = true;
+	*numbers[_i] = m.n;
+	struct buf text = print(&m);
+	ck_assert_mem_eq(text.data, _i < 2 ? "{\"version\":2," : "{\"version\":4,", 13);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), 0);
+	const uint64_t read[] = {got.segments[1].gone_n, got.archive.to, got.slice, got.base};
+	ck_assert_uint_eq(read[_i], m.n);
+	manifest_done(&got);
+	buf_done(&text);
+
+	*numbers[_i] = m.n + 1;
+	text = print(&m);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), -EBADMSG);
+	buf_done(&text);
+}
+END_TEST
+
 START_TEST(test_lost)
 {
 	struct manifest m = trickle(), got;
@@ -444,6 +468,7 @@ int main(void)
 	tcase_add_test(tcase, test_too_many);
 	tcase_add_test(tcase, test_newer);
 	tcase_add_test(tcase, test_gone);
+	tcase_add_loop_test(tcase, test_archive_and_slices, 0, 4);
 	tcase_add_test(tcase, test_lost);
 	tcase_add_loop_test(tcase, test_refused, 0, (int)ARRAY_SIZE(refused));
 	tcase_add_test(tcase, test_taken);

@@ -156,6 +156,30 @@ START_TEST(the_rate_follows_the_last_ten_minutes)
 }
 END_TEST
 
+START_TEST(archived_segments_need_no_account)
+{
+	const struct uuid live = {{1, [6] = 0x70}}, old = {{2, [6] = 0x70}}, recent = {{3, [6] = 0x70}};
+	char key[BLOCK_KEY_MAX + 1];
+	struct ledger ledger = {0};
+
+	ledger_open(&ledger, 0, 0);
+	ledger_set_gone(&ledger, &live, false);
+	ledger_set_archived(&ledger, &old);
+	ledger_count(&ledger, block_key_of_block(&live, 0, key), 1);
+	ledger_count(&ledger, block_key_of_block(&old, 0, key), 10);
+	ledger_count(&ledger, block_key_of_block(&recent, 0, key), 100);
+	ledger_counted(&ledger);
+	ledger_set_gone(&ledger, &recent, true);
+	ledger_set_archived(&ledger, &recent);
+	ck_assert_uint_eq(ledger.accounts.count, 1);
+	ck_assert_uint_eq(ledger.history, 110);
+	ledger_after_delete(&ledger, key, 100, 0);
+	ck_assert_uint_eq(ledger.history, 10);
+	ck_assert_uint_eq(ledger.live, 1);
+	ledger_close(&ledger);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("ledger");
@@ -163,6 +187,7 @@ int main(void)
 	tcase_set_timeout(tcase, 60);
 	tcase_add_test(tcase, each_object_counts_once_whatever_races_with_the_census);
 	tcase_add_test(tcase, manifests_before_a_full_one_are_history_but_claims_stay);
+	tcase_add_test(tcase, archived_segments_need_no_account);
 	tcase_add_test(tcase, the_rate_follows_the_last_ten_minutes);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
