@@ -256,6 +256,15 @@ static bool is_still_needed(const struct upload_plan *plan, const struct upload_
 	return s->pending && (s->durable >= s->goal || seen->durable >= s->goal);
 }
 
+/* A former leader may hold more of S, and contributes that if it is elected again. */
+static void keep_open_in_cluster(const struct upload_plan *plan, struct upload_segment *s)
+{
+	if (!plan->member.majority || s->inherited)
+		return;
+	s->settled = s->final;
+	s->final = false;
+}
+
 static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &seen->uuid);
@@ -287,11 +296,7 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (seen->length > s->needed)
 		note_change(plan);
 	upload_segment_update(s, seen);
-	/* A former leader may hold more of it, and contributes that if it is elected again. */
-	if (plan->member.majority && !s->inherited) {
-		s->settled = s->final;
-		s->final = false;
-	}
+	keep_open_in_cluster(plan, s);
 	if (s->pending && s->target < s->goal &&
 	    s->durable >= s->goal) { /* a majority has it now */
 		s->target = s->durable;

@@ -115,6 +115,7 @@ static int point_take(struct segment_source *source, enum source_pin pin, struct
 {
 	const int r = world.model_ops->point_take(source, pin, ret);
 	ret->last = world.last;
+	ret->time_ns = now_ms * 1000000;
 	return r;
 }
 
@@ -182,7 +183,7 @@ static int serve_object(struct block_wrapper *wrapper, struct block_call *call, 
 		world.manifests++;
 		world.manifest_bytes += call->size;
 	}
-	if (call->method == BLOCK_HEAD)
+	if (call->method == BLOCK_HEAD || call->method == BLOCK_GET)
 		call->ret_head->modified_ns = world.put_ms[key.position] * 1000000;
 	world.manifests -= call->method == BLOCK_DELETE;
 	return r;

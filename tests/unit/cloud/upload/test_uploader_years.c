@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 
+#include "cloud/manifest/history.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/aging_world.h"
 
@@ -116,6 +117,18 @@ static void check_retention(void)
 	for (uint32_t number = 1; number <= world.retired; number++)
 		invariant(world.segments[number].stored == NO_OBJECT ||
 			  world.segments[number].removed_ms + late_ms > now_ms);
+}
+
+/* What `--at` finds for the time of manifest N. */
+static void check_point_in_time(uint64_t n)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	struct reterr err = {0};
+
+	ck_assert_msg(history_find(world.remote, world.put_ms[n] * 1000000, false, &err, &point) ==
+			      0,
+		      "%s", err.text);
+	ck_assert_uint_eq(point.time_ns, world.put_ms[n] * 1000000);
 }
 
 /* An idle store deletes all of its history, and then sends no request. */
@@ -294,6 +307,8 @@ START_TEST(more_segments_than_one_manifest_lists)
 	check_drains();
 	ck_assert_uint_eq(world.writer.plan->chain.base, 0);
 	ck_assert_uint_lt(world.manifests, 2 * UPLOAD_RUN_EVERY + 10);
+	run_rounds(4, 1, 1);
+	check_point_in_time(world.writer.plan->chain.n - 2);
 
 	/* Slices restart a broken chain, and a restart continues them. */
 	lose_manifest(upload_first_needed(world.writer.plan));
@@ -311,6 +326,8 @@ START_TEST(more_segments_than_one_manifest_lists)
 	run_rounds(UPLOAD_RUN_EVERY, 1, 1);
 	check_drains();
 	ck_assert_uint_eq(world.writer.plan->chain.pruned, first);
+	run_rounds(4, 1, 1);
+	check_point_in_time(world.writer.plan->chain.n - 2);
 }
 END_TEST
 

@@ -158,7 +158,8 @@ END_TEST
 
 START_TEST(archived_segments_need_no_account)
 {
-	const struct uuid live = {{1, [6] = 0x70}}, old = {{2, [6] = 0x70}}, recent = {{3, [6] = 0x70}};
+	const struct uuid live = {{1, [6] = 0x70}}, old = {{2, [6] = 0x70}},
+			  recent = {{3, [6] = 0x70}};
 	char key[BLOCK_KEY_MAX + 1];
 	struct ledger ledger = {0};
 
