@@ -20,11 +20,25 @@ struct uuid run_twin(const struct uuid *uuid)
 	return twin;
 }
 
+/* Earlier versions did not reserve the twin's UUID, so a segment of another kind may have it. */
+static struct engine_segment *find_twin(struct engine *e, const struct uuid *uuid)
+{
+	const struct uuid twin = run_twin(uuid);
+	struct engine_segment *segment = engine_segment_find(e, &twin);
+	struct engine_segment_info info;
+
+	if (!segment)
+		return NULL;
+	engine_segment_info(e, segment, &info);
+	return info.class == ENGINE_CLASS_TREE_DATA || info.class == ENGINE_CLASS_TREE_LOG
+		       ? NULL
+		       : segment;
+}
+
 /* Looked up each time, because a follower may receive it after the run was opened. */
 struct engine_segment *run_spare(struct engine *e, const struct run *run)
 {
-	const struct uuid twin = run_twin(engine_segment_uuid(run->segment));
-	return engine_segment_find(e, &twin);
+	return find_twin(e, engine_segment_uuid(run->segment));
 }
 
 static uint64_t length_of(struct engine *e, struct engine_segment *segment)
@@ -81,9 +95,8 @@ void run_remove(struct engine *e, const struct run *run)
 /* Returns the copy to read first, or NULL. It is short only if neither copy is long enough. */
 static struct engine_segment *best_copy(struct engine *e, const struct run_handle *name)
 {
-	const struct uuid twin = run_twin(&name->uuid);
 	struct engine_segment *first = engine_segment_find(e, &name->uuid);
-	struct engine_segment *second = engine_segment_find(e, &twin);
+	struct engine_segment *second = find_twin(e, &name->uuid);
 
 	if (is_whole(e, first, name->length, ENGINE_DAMAGE_LOST))
 		return first;
