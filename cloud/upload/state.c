@@ -363,6 +363,7 @@ static int learn(struct upload_plan *plan, const struct chain_segment *listed,
 	}
 	s->doubt = coverage->length + size;
 	s->trash = coverage->deltas;
+	s->checked = !coverage->trusted;
 	s->known = true; /* it is journaled before any upload */
 	s->class = entry->class;
 	s->listed = entry->length;

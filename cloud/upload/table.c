@@ -202,13 +202,14 @@ uint64_t upload_covered(const struct upload_segment *s)
 }
 
 /*
- * Whether its last block is uploaded short: it has ended, and is no client segment. Inherited deltas
- * stay, or the successor of a cluster would download the end of every segment.
+ * Whether its last block is uploaded short: it has ended, and is no client segment. Of inherited
+ * deltas, only those that RECOVER has checked are replaced, which takes the block's key from the fenced
+ * owner. Otherwise the successor of a large cluster would download the end of every segment.
  */
 static bool upload_ends_short(const struct upload_segment *s)
 {
 	return s->here && s->final && !s->foreign &&
-	       !(s->inherited && upload_covered(s) == s->durable);
+	       !(s->inherited && !s->checked && upload_covered(s) == s->durable);
 }
 
 bool upload_ended(const struct upload_segment *s)

@@ -85,6 +85,7 @@ struct upload_segment {
 	uint64_t trash_sent; /* ... from here are being deleted; UPLOAD_NONE: none */
 	bool unsaved;        /* changed since its last record */
 	bool recorded;       /* it is in the record in progress */
+	bool checked;        /* RECOVER has listed its objects, in this session */
 	bool known;          /* journaled, which precedes its first upload */
 
 	/* What the newest confirmed manifest says, and which manifest said it. */

@@ -34,7 +34,7 @@ void upload_usage_save(struct uploader *u)
 	struct metering *metering = metering_find(u->io.store);
 
 	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan) ||
-	    plan->draft.state >= DRAFT_PRINTED || upload_audit_unrepaired(plan, NULL) > 0)
+	    upload_audit_unrepaired(plan, NULL) > 0)
 		return;
 	pthread_mutex_lock(&metering->lock);
 	const int r = ledger_print(&metering->ledger, &ledger);
@@ -62,11 +62,14 @@ static bool resume_ledger(struct uploader *u, struct ledger *ledger)
 	const struct census_summary *saved = &u->usage.saved;
 	const uint64_t audited_ms = age_ms(u, saved->audited_ns);
 	struct upload_plan *plan = &u->plan;
+	/* The stop may have come between a manifest and the record of its confirmation. */
+	const bool is_current = hash_equal(&saved->manifest, &plan->chain.hash) ||
+				(plan->draft.state >= DRAFT_PRINTED &&
+				 hash_equal(&saved->manifest, &plan->draft.hash));
 
 	if (plan->recovered || !plan->audit.enabled || audited_ms >= UPLOAD_AUDIT_MS ||
-	    age_ms(u, saved->counted_ns) >= RECOUNT_MS || plan->draft.state >= DRAFT_PRINTED ||
-	    !hash_equal(&saved->remote_id, &plan->remote_id) ||
-	    !hash_equal(&saved->manifest, &plan->chain.hash) ||
+	    age_ms(u, saved->counted_ns) >= RECOUNT_MS ||
+	    !hash_equal(&saved->remote_id, &plan->remote_id) || !is_current ||
 	    ledger_parse(ledger, buf_slice(&u->usage.saved_ledger)) < 0)
 		return false;
 	ledger_set_archived(ledger, &plan->chain.archive.last);

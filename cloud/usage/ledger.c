@@ -303,13 +303,20 @@ static int print_number(struct buf *out, uint64_t value)
 
 int ledger_print(const struct ledger *ledger, struct buf *out)
 {
-	const uint64_t sums[] = {ledger->live,        ledger->history,      ledger->pruned,
-				 ledger->full,        ledger->needed_bytes, ledger->newest,
-				 ledger->newest_bytes};
-	int r = ledger->state == LEDGER_COUNTED && ledger->notes.count == 0 ? 0 : -EAGAIN;
+	const uint64_t sums[] = {ledger->live,         ledger->history,      ledger->pruned,
+				 ledger->full,         ledger->needed_bytes, ledger->newest,
+				 ledger->newest_bytes, ledger->notes.count};
+	int r = ledger->state == LEDGER_COUNTED ? 0 : -EAGAIN;
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
 		r = print_number(out, sums[i]);
+	for (struct hash_link *link = hash_table_next(&ledger->notes, NULL); r == 0 && link;
+	     link = hash_table_next(&ledger->notes, link)) {
+		const struct note *note = (const struct note *)link;
+		r = buf_append(out, note->key.bytes, HASH_SIZE);
+		if (r == 0)
+			r = print_number(out, note->size);
+	}
 	for (struct hash_link *link = hash_table_next(&ledger->accounts, NULL); r == 0 && link;
 	     link = hash_table_next(&ledger->accounts, link)) {
 		const struct account *account = (const struct account *)link;
@@ -318,6 +325,23 @@ int ledger_print(const struct ledger *ledger, struct buf *out)
 			r = print_number(out, account->bytes << 1 | account->gone);
 	}
 	return r;
+}
+
+/* A counted ledger has only doubtful notes. */
+static int parse_note(struct ledger *ledger, struct slice *in)
+{
+	struct slice key;
+	uint64_t size;
+
+	if (slice_take(in, HASH_SIZE, &key) < 0 || slice_take_le64(in, &size) < 0)
+		return -ENODATA;
+	struct note *note = malloc(sizeof(*note));
+	if (!note)
+		return -ENOMEM;
+	*note = (struct note){.size = size, .doubtful = true};
+	memcpy(note->key.bytes, key.data, HASH_SIZE);
+	hash_table_insert(&ledger->notes, &note->link, &note->key, sizeof(note->key));
+	return 0;
 }
 
 static int parse_account(struct ledger *ledger, struct slice *in)
@@ -339,15 +363,18 @@ static int parse_account(struct ledger *ledger, struct slice *in)
 
 int ledger_parse(struct ledger *ledger, struct slice in)
 {
-	uint64_t *const sums[] = {&ledger->live,        &ledger->history,      &ledger->pruned,
-				  &ledger->full,        &ledger->needed_bytes, &ledger->newest,
-				  &ledger->newest_bytes};
+	uint64_t notes = 0;
+	uint64_t *const sums[] = {
+		&ledger->live,         &ledger->history, &ledger->pruned,       &ledger->full,
+		&ledger->needed_bytes, &ledger->newest,  &ledger->newest_bytes, &notes};
 	int r = 0;
 
 	ledger_close(ledger);
 	ledger->state = LEDGER_COUNTED;
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
 		r = slice_take_le64(&in, sums[i]);
+	for (uint64_t i = 0; r == 0 && i < notes; i++)
+		r = parse_note(ledger, &in);
 	while (r == 0 && in.size > 0)
 		r = parse_account(ledger, &in);
 	if (r < 0)

@@ -269,7 +269,7 @@ bucket lacks. Fails if data could not be made durable locally.
 ## flush
 
 Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
-each mount runs at its start and daily.
+each mount runs at its start and daily. It does not wait for the audit of a bucket with more than 8,192 objects.
 
 ## warm
 

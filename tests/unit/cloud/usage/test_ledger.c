@@ -44,12 +44,25 @@ static void list_one(struct model *m)
 		ledger_counted(&m->ledger);
 }
 
+/* Passes a counted ledger through its bytes, as a clean restart does. */
+static void restart(struct model *m)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = LEDGER_PRINTED_MAX};
+
+	if (ledger_print(&m->ledger, &bytes) == -EAGAIN)
+		return;
+	const struct slice torn = {bytes.data, bytes.size - 1};
+	ck_assert_int_eq(ledger_parse(&m->ledger, torn), -ENODATA);
+	ck_assert_int_eq(ledger_parse(&m->ledger, buf_slice(&bytes)), 0);
+}
+
 /* If the reply is lost, a HEAD or a second put finds the object. */
 static void finish_put(struct model *m, unsigned i)
 {
 	const unsigned how = chance(m, 3);
 
 	ledger_after_put(&m->ledger, key_of(m, i), size_of(i), how == 0 ? 0 : -ETIMEDOUT);
+	restart(m);
 	if (how == 1)
 		ledger_after_put(&m->ledger, key_of(m, i), size_of(i), -EEXIST);
 	if (how == 2)
