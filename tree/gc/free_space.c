@@ -127,9 +127,8 @@ struct budget free_space_budget(struct collector *gc)
 void free_space_size_reserve(struct collector *gc)
 {
 	enum { STORED_SHARE = 16 };
-	uint64_t victim = log_segment_max(gc->log);
 
-	if (atomic_load(&gc->live) / STORED_SHARE < victim) /* else no need to visit all segments */
-		victim = size_min(victim, census_stored(gc) / STORED_SHARE);
-	engine_reserve_set(gc->engine, compaction_size(gc) + victim);
+	engine_reserve_set(gc->engine,
+			   compaction_size(gc) + size_min(log_segment_max(gc->log),
+							  census_stored(gc) / STORED_SHARE));
 }

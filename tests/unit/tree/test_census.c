@@ -140,7 +140,7 @@ START_TEST(mounts_and_followers_know_the_usage_without_a_scan)
 		struct tree *of = i ? follower : tree;
 		ck_assert(allocated_is_known(of->log));
 		ck_assert_uint_eq(usage_of(of).files, FILES + 1);
-		NEAR(usage_of(of).live, 1.5 * SIZE, 4);
+		NEAR(usage_of(of).live, 1.5 * (double)SIZE, 4);
 		tree_set_quota(of, UINT64_MAX);
 		OK(tree_quota(of, &quota));
 		ck_assert_uint_eq(quota.used, SIZE + SIZE / 2);
