@@ -98,6 +98,17 @@ static bool is_unchanged(const struct upload_plan *plan, const struct manifest_s
 	       hash_equal(&s->sum, &entry->sum);
 }
 
+/* Unchecked blocks count as confirmed. So do missing ones, so that their repair holds up no round. */
+static void assume_blocks(const struct manifest_segment *entry, const struct source_segment *here,
+			  uint64_t block_size, struct restore_coverage *coverage)
+{
+	const bool ends_short = entry->ended && !here->foreign && coverage->deltas == UINT64_MAX;
+	const uint64_t blocks = entry->length - (ends_short ? 0 : entry->length % block_size);
+
+	if (coverage->blocks < blocks)
+		coverage->blocks = blocks;
+}
+
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
 			   enum upload_title title, struct upload_result *ret)
 {
@@ -108,15 +119,8 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (!io->source->ops->find(io->source, &entry->uuid, &here))
 		return compare_absent(plan, i, title, ret);
 	coverage->created_ns = here.created_ns;
-	/* Missing blocks count as confirmed, so that their repair holds up no round. */
-	if (coverage->has_hole || coverage->trusted) {
-		const bool ends_short = entry->ended && !here.foreign &&
-					coverage->deltas == UINT64_MAX;
-		const uint64_t blocks =
-			entry->length - (ends_short ? 0 : entry->length % io->block_size);
-		if (coverage->blocks < blocks)
-			coverage->blocks = blocks;
-	}
+	if (coverage->has_hole || coverage->trusted)
+		assume_blocks(entry, &here, io->block_size, coverage);
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
 	/*

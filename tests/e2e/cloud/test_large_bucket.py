@@ -6,6 +6,7 @@ from computed_bucket import BLOCK_SIZE, BUCKET, PREFIX, ComputedServer, Shape
 from lib import *
 
 WAL = f"{PREFIX}wal/"
+ORPHAN = "00000000-0000-7000-8000-000000000001"
 
 
 def listings(server):
@@ -22,7 +23,7 @@ def test_a_take_over_leaves_the_listing_to_the_background():
     with ComputedServer(Shape(56), manifests=575) as server, Store(init=False) as store:
         env, release = os.environ | server.environment(), threading.Event()
         unsampled = f"{WAL}{list(server.tree.segments)[2]}/"
-        leftovers = [f"{WAL}{name}/{0:020}+{0:010}-{1:010}" for name in ("00000000-0000-7000-8000-000000000001", list(server.tree.segments)[3])]
+        leftovers = [f"{WAL}{name}/{0:020}+{0:010}-{1:010}" for name in (ORPHAN, list(server.tree.segments)[3])]
         for key in leftovers:
             server.put(BUCKET, key, b"x")
         server.fault("hold", until=release, method="LIST", prefix=WAL, skip=10, times=None)
