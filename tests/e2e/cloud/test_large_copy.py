@@ -2,6 +2,7 @@
 import pytest
 
 from cloud_lib import QUICK, flush
+from cluster_lib import Cluster
 from file_bucket import clouded, small_filesystem
 from lib import *
 
@@ -100,3 +101,15 @@ def test_small_files_pass_through_disk_max_whatever_the_upload_interval():
         check(stats(mnt)["disk_used_bytes"] < 24 * MIB, "the store has exceeded its limit")
         for n in range(0, 2500, 97):
             check_eq(read(mnt / str(n)), PIECE[n:n + 16384], f"file {n}")
+
+
+@pytest.mark.full("a cluster")
+def test_a_cluster_made_from_such_a_store_goes_on_evicting():
+    with small_disk(128) as base:
+        with mounted_by_url(base):
+            pass
+        with Cluster(2, QUICK, first_at=f"{base}/disk/store") as cluster:
+            copy_in(cluster.leader() / "file", 136)
+            for member in cluster.alive():
+                check_in("disk_max=auto", read_text(member / ".ctl/status"), f"the status of {member.name}")
+            check(any(stats(member)["bytes_remote"] > 0 for member in cluster.alive()), "no member has evicted")

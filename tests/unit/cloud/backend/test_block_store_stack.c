@@ -19,10 +19,13 @@
 
 enum { SCRIPT_MAX = 64 };
 
+static struct fake_clock clock_;
+
 struct answer {
 	int r;
 	bool effect; /* of a put, also when it fails */
 	uint64_t retry_after_ms;
+	uint64_t takes_ms; /* of a put */
 };
 
 struct scripted {
@@ -54,6 +57,8 @@ static int scripted_put(struct block_store *base, const char *key, const void *d
 	struct scripted *s = (struct scripted *)base;
 	struct answer answer = next_answer(s);
 	int r = 0;
+	if (answer.takes_ms)
+		fake_clock_advance_ms(&clock_, answer.takes_ms);
 	if (answer.effect)
 		r = block_store_put(s->remote, key, data, size, first_frame, err);
 	return answer.r ? fail_as(&answer, err) : r;
@@ -156,7 +161,6 @@ static const struct block_store_ops scripted_ops = {
 };
 
 static struct scripted script;
-static struct fake_clock clock_;
 static struct block_store *store;
 static uint64_t slept[SCRIPT_MAX];
 static unsigned sleeps;
@@ -197,6 +201,20 @@ static int put(const char *text, struct reterr *err)
 }
 
 /* ---- Retrying ---- */
+
+START_TEST(a_put_that_outlasts_the_deadline_is_retried_once)
+{
+	setup_retrying(1, 0);
+	for (unsigned i = 0; i < 3; i++) {
+		say(-EAGAIN, false, 0);
+		script.answers[i].takes_ms = 90000;
+	}
+	ck_assert_int_eq(put("x", NULL), -ETIMEDOUT);
+	ck_assert_uint_eq(script.calls, 2);
+	ck_assert_int_eq(put("x", NULL), 0);
+	block_store_free(store);
+}
+END_TEST
 
 START_TEST(transient_errors_are_retried)
 {
@@ -681,6 +699,7 @@ int main(void)
 {
 	Suite *suite = suite_create("block_store_stack");
 	TCase *tcase = tcase_create("block_store_stack");
+	tcase_add_test(tcase, a_put_that_outlasts_the_deadline_is_retried_once);
 	tcase_add_test(tcase, transient_errors_are_retried);
 	tcase_add_loop_test(tcase, permanent_errors_are_not_retried, 0, 9);
 	tcase_add_test(tcase, the_delays_are_full_jitter);
