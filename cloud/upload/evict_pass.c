@@ -239,7 +239,9 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 		r = pass->source->ops->evict(pass->source, part, &why);
 	if (r == 0) {
 		pass->evicted++;
-		pass->used = pass->source->ops->disk_used(pass->source);
+		pass->used -= part->size < pass->used ? part->size : pass->used;
+		if (pass->used <= pass->threshold) /* writers may have added more */
+			pass->used = pass->source->ops->disk_used(pass->source);
 	} else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED) {
 		pass->unrepaired |= verdict == UNPROVEN;
 		if (pass->why.code == 0)
