@@ -86,6 +86,8 @@ static inline void mount_forged(struct slice run, uint64_t tail, struct slice tr
 		forge_frame(e, log, FORMAT_TRANSACTION, transaction);
 	engine_fence(e, &(struct reterr){.code = -EROFS, .text = "read-only, as in fsck"});
 	if (tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &tree) == 0) {
+		CLEANUP(buf_done) struct buf path = {.max = 4096};
+		(void)!tree_path(tree, TREE_TOP + 1, &path); /* reads the block summaries */
 		(void)!tree_check(tree, NULL, NULL, &problems);
 		(void)!tree_all_names(tree, read_entry, tree);
 		(void)tree_close(tree, NULL);
