@@ -86,6 +86,7 @@ def computed(name: str, b: Bench) -> Iterator[report.Result]:
             life.take_over()
             life.restart()
             life.change()
+            life.count_garbage()
             life.maintain()
             if name == "scale-bytes":
                 life.truncate(files * shape.file_size // 10)
@@ -125,6 +126,7 @@ def copy(b: Bench) -> Iterator[report.Result]:
             life.verify_copy(count, size)
             life.restart()
             life.change()
+            life.count_garbage()
             life.maintain()
             life.ask_the_bucket()
             life.take_over()

@@ -161,11 +161,11 @@ if(PROTOFS_SANITIZE STREQUAL "thread")
 else()
 	set(sanitized posix/.*
 		"atoms/(atoms|atoms_in|client|concurrent|lock|names|roots|space_.*|wal_in)"
-		"cli/(bad_input|command_line|config|ctl|gc|http|readme_tour|snapshot_command|stale_mount|stats|url_as_store)"
-		"cloud/cloud_(back|file_eviction|file_fsck|file_owners|health|removal)"
-		"cloud/(bare_restore|copied_bucket|credentials|mount_url|one_round_trip|restore_url|s3_dialects)"
-		"cluster/cluster(_addresses|_roles|_tier)?" cluster/kill_before_error
-		"recovery/(acknowledged|backup_lost|backup_restore|copy_back|damaged_copies|dirsync|earlier_settings|fsck_files)")
+		"cli/(bad_input|config|ctl|gc|http|readme_tour|snapshot_command|stats|url_as_store)"
+		"cloud/cloud_(back|file_eviction|file_owners|health|removal)"
+		"cloud/(bare_restore|copied_bucket|credentials|large_bucket|mount_url|one_round_trip|restore_url|s3_dialects)"
+		"cluster/cluster(_addresses|_inherited|_roles|_tier)?" cluster/kill_before_error
+		"recovery/(acknowledged|backup_lost|backup_restore|copy_back|damaged_copies|dirsync|fsck_files)")
 endif()
 list(JOIN sanitized "|" sanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.

@@ -64,6 +64,13 @@ def test_named_atoms_are_compared_with_files():
         check(rows["names-growth"]["value"] and rows["names-memory"]["value"], f"no result: {rows}")
 
 
+@pytest.mark.full("a cluster, and all commands")
+def test_the_scale_rows_cover_each_goal():
+    with temporary_dir() as base:
+        goals = {row["row"].split("-", 2)[2] for row in bench(base, "scale-bytes")[1]["rows"] if row["limit"]}
+    check(goals >= {"take-over", "failover", "history", "df", "snapshot-delete", "snapshot-diff", "truncate", "memory"}, f"only {goals}")
+
+
 def test_the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
     need("git")
     with temporary_dir() as base, Store() as store, store.mount() as mnt:

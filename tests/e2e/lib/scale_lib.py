@@ -71,7 +71,7 @@ class Meter:
                 busy += any(map(has_work, self._pids()))
                 if busy > 4 or self.server.mark() > mark or self._cpu_seconds() - cpu > 0.025 + self.quiet_s / 20:
                     return False
-            return True
+            return all(one.status for one in self.server.seen[-1:])
         wait_for(is_quiet, "the end of the background work", TIMEOUT_S, interval=0)
 
     @contextlib.contextmanager
@@ -217,15 +217,17 @@ class Life:
             remove_tree(mnt / "branch")
             self._flush()
 
-    def maintain(self) -> None:
-        """These read all metadata."""
+    def count_garbage(self) -> None:
         self._timed("census", "gc", self.mnt, "--dry-run")
+
+    def maintain(self) -> None:
         self._timed("ls-segments", "ls", "segments", self.mnt)
         for name in sorted(os.listdir(self.mnt / "d3"))[1:]:
             os.unlink(self.mnt / f"d3/{name}")
         with self.task("relocate"):
             self.command("gc", self.mnt)
             self._flush()
+        write(self.mnt / "first", b"2")
         self.command("snapshot", "create", self.mnt, "good")
         write(self.mnt / "first", b"3")
         self.mnt.umount()
@@ -240,7 +242,9 @@ class Life:
     def back_up(self) -> None:
         """These read all data, and need the disk space for it."""
         self._timed("scrub", "scrub", self.mnt)
+        self.command("gc", self.mnt)
         for name in "backup-first", "backup-next":
+            self.meter.settle()
             write(self.mnt / name, b"1")
             self._timed(name, "backup", self.mnt, f"{self.store.base}/backup")
         remove_tree(f"{self.store.base}/backup")
