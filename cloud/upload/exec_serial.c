@@ -17,14 +17,24 @@ struct age {
 	uint64_t young_ns; /* time until the last manifest examined is old enough */
 };
 
-/* Returns 1 if manifest N is old enough or already deleted; 0 if it is younger or undated. */
+/*
+ * Returns 1 if manifest N is old enough; 0 if it is younger or undated. A missing one may be lost rather
+ * than pruned, so the next one dates it.
+ */
 static int is_old(struct age *age, uint64_t n)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	int r = block_store_head(age->io->store, block_key_of_manifest(n, key), &head, age->err);
-	if (r == -ENOENT)
-		return 1;
+	while (r == -ENOENT) {
+		uint64_t next = 0;
+		r = manifest_find_next(age->io->store, n, age->err, &next);
+		if (r < 0 || next <= n)
+			return r;
+		n = next;
+		r = block_store_head(age->io->store, block_key_of_manifest(n, key), &head,
+				     age->err);
+	}
 	if (r < 0)
 		return r;
 	const uint64_t old_ns = head.modified_ns + age->keep_ns;

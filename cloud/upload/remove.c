@@ -117,9 +117,15 @@ static uint64_t prune_limit(const struct upload_plan *plan)
 	return has_young_manifests(plan) ? plan->removals.old_full : upload_first_needed(plan);
 }
 
+/* A slice counts as a run. But until the last one, the newest state needs the manifests before them. */
+static bool may_prune(const struct upload_plan *plan)
+{
+	return plan->chain.slice == 0;
+}
+
 static bool prune_due(const struct upload_plan *plan)
 {
-	return prune_limit(plan) > 1 && plan->chain.pruned < prune_limit(plan);
+	return may_prune(plan) && prune_limit(plan) > 1 && plan->chain.pruned < prune_limit(plan);
 }
 
 /* The newest manifest whose expiry lets others be pruned; 0: none. */
@@ -132,7 +138,7 @@ static uint64_t last_to_expire(const struct upload_plan *plan)
 
 static bool thin_due(const struct upload_plan *plan)
 {
-	return plan->removals.thin_at < plan->removals.thin_to;
+	return may_prune(plan) && plan->removals.thin_at < plan->removals.thin_to;
 }
 
 static bool trace_due(const struct upload_plan *plan)

@@ -265,6 +265,22 @@ START_TEST(a_lost_manifest_leaks_only_its_own_removals)
 }
 END_TEST
 
+START_TEST(a_lost_manifest_does_not_shorten_the_retention)
+{
+	start(false, 100);
+	fill(100);
+	run_rounds(1, 1, 1);
+	const uint64_t marked = world.writer.plan->chain.n;
+	run_rounds(2 * UPLOAD_RUN_EVERY, 1, 1);
+	for (uint64_t n = 2; n <= marked + 2; n++)
+		lose_manifest(n);
+	world_start();
+	run_rounds(1, 0, 0);
+	ck_assert_uint_eq(world.objects, world.last);
+	check_drains();
+}
+END_TEST
+
 /* A new leader may still have segments that its predecessor has removed. */
 START_TEST(segments_that_come_back_are_not_deleted)
 {
@@ -331,6 +347,26 @@ START_TEST(more_segments_than_one_manifest_lists)
 }
 END_TEST
 
+/* The first slice has expired while the bucket refused the next. Its state needs its predecessors. */
+START_TEST(no_manifest_is_deleted_between_slices)
+{
+	struct upload_step step;
+
+	start(false, 1);
+	fill(100);
+	struct upload_plan *plan = world.writer.plan;
+	plan->removals.old_n = plan->chain.slice = plan->chain.n;
+	if (_i == 0) /* a trace has taken it for the newest run */
+		plan->removals.thin_to = plan->chain.n;
+	else /* a repair has made it the only run */
+		plan->chain.runs[0].n = plan->chain.n;
+	ck_assert(!upload_next_removal(plan, now_ms, &step));
+	plan->chain.slice = 0;
+	ck_assert(upload_next_removal(plan, now_ms, &step));
+	ck_assert_int_eq(step.removal, _i == 0 ? REMOVAL_THIN : REMOVAL_PRUNE);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader over the years");
@@ -342,9 +378,11 @@ int main(void)
 	tcase_add_test(archive, a_new_owner_counts_the_history);
 	tcase_add_test(archive, a_longer_retention_cancels_a_recall);
 	tcase_add_test(archive, a_lost_manifest_leaks_only_its_own_removals);
+	tcase_add_test(archive, a_lost_manifest_does_not_shorten_the_retention);
 	tcase_add_test(archive, segments_that_come_back_are_not_deleted);
 	tcase_add_loop_test(many, a_round_looks_only_at_the_changes, 0, 4);
 	tcase_add_loop_test(many, more_segments_than_one_manifest_lists, 0, 1 + THOROUGH);
+	tcase_add_loop_test(archive, no_manifest_is_deleted_between_slices, 0, 2);
 	for (size_t i = 0; i < ARRAY_SIZE(all); i++) {
 		tcase_set_timeout(all[i], 3600);
 		tcase_set_tags(all[i], "sequential");
