@@ -74,7 +74,7 @@ def computed(name: str, b: Bench) -> Iterator[report.Result]:
     from computed_tree import Shape
 
     for divisor in b.pick([100, 10], [10, 1], [10, 1], tiny=[2500]):
-        shape = {"scale-bytes": Shape(10_240 // divisor, 4, b.pick(*[256 * MIB] * 3, tiny=MIB)),
+        shape = {"scale-bytes": Shape(10_240 // divisor, 4, MIB if b.scale == "tiny" else 256 * MIB),
                  "scale-files": Shape(10_000 // divisor, 1000, 16 * KIB),
                  "scale-fragments": Shape(max(4, 1024 // divisor), fragments=16)}[name]
         files = shape.directories * shape.files
@@ -114,14 +114,15 @@ def copy(b: Bench) -> Iterator[report.Result]:
     use_test_library(b)
     from s3_fault_server import FaultServer
 
-    most, size, disk_max = b.pick((40, 512 * MIB, 2 * GIB), *[(200, GIB, 2 * GIB)] * 2, tiny=(120, 4 * MIB, 400 * MIB))
-    for divisor, count in (10, max(12, most // 10)), (1, most):
+    size, disk_max = b.pick(100 * MIB, GIB, GIB, tiny=4 * MIB), 2 * GIB
+    for divisor in 10, 1:
+        count = 200 // divisor
         rows, server = Rows(f"scale-copy/{divisor}", f"{count * size / GIB:,.0f} GiB, encrypted"), FaultServer()
         b.need(2 * disk_max)
         server.make_bucket("copy")
         with life_on(b, server, "s3://copy/fs", rows, disk_max) as life:
             life.create_encrypted()
-            with sampled_size(Path(life.store.dir)) as sizes:
+            with sampled_size(Path(life.store)) as sizes:
                 life.copy_in(count, size)
             life.verify_copy(count, size)
             life.restart()

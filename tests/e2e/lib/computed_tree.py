@@ -101,7 +101,7 @@ class ComputedTree:
         if shape.fragments > 1:
             random.Random(0).shuffle(self.slots)
             self.spread = SPREAD
-        data = Segment(DATA, Repeated(len(self.slots), self.frame_size, lambda slot: frame(self._piece(slot), 0x82)))
+        data = Segment(DATA, Repeated(len(self.slots), self.frame_size, lambda slot: bytes(frame(self._piece(slot), 0x82))))
         last = shape.directories + self.spread - 1
         run, index_offset = self._run(last, data.length)
         header = struct.pack("<8s16sQ24xIH2x16s5Q16s2Q", b"PFTREE1", segment_id(0).bytes, 1, last + 2, 1, segment_id(last + 2).bytes, 0, 1,
