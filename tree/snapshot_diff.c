@@ -30,6 +30,8 @@ struct diff {
 	const struct pending *directory; /* being listed */
 	enum side side;                  /* on this side */
 	struct buf *out;
+	void (*drain)(void *arg);
+	void *arg;
 	int result;
 };
 
@@ -106,7 +108,11 @@ MUST_CHECK static int record(const struct diff *diff, const uint64_t inodes[SIDE
 		return r;
 	r = buf_printf(diff->out, "%s%s%s%s", change, diff->directory->path, name,
 		       S_ISDIR(mode) ? "/" : "");
-	return r < 0 ? r : buf_append(diff->out, "", 1);
+	if (r == 0)
+		r = buf_append(diff->out, "", 1);
+	if (r == 0 && diff->drain)
+		diff->drain(diff->arg);
+	return r;
 }
 
 /* An entry that has changed its type counts as removed and added. */
@@ -203,9 +209,14 @@ MUST_CHECK static int compare(struct diff *diff)
 	return r;
 }
 
-int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret)
+int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, void (*drain)(void *arg),
+		       void *arg, struct buf *ret)
 {
-	struct diff diff = {.trees = {tree, tree}, .earlier_ns = INT64_MAX, .out = ret};
+	struct diff diff = {.trees = {tree, tree},
+			    .earlier_ns = INT64_MAX,
+			    .out = ret,
+			    .drain = drain,
+			    .arg = arg};
 	struct tree_snapshot snapshots[SIDES] = {{.number = from}, {.number = to}};
 	int r = 0;
 

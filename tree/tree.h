@@ -422,9 +422,11 @@ MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
 MUST_CHECK int tree_snapshot_names(struct tree *tree, struct buf *ret);
 /*
  * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
- * 'M', the path and a NUL for each difference. A directory's path ends in '/'. -ESTALE.
+ * 'M', the path and a NUL for each difference. A directory's path ends in '/'. DRAIN, unless NULL,
+ * is called after each, and may empty RET. -ESTALE.
  */
-MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret);
+MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to,
+				  void (*drain)(void *arg), void *arg, struct buf *ret);
 /*
  * Atomically and durably returns all files outside TREE_SPACE to their state in SNAPSHOT. Needs
  * exclusive use of a TREE without background threads or open files. After an error, close it.

@@ -214,7 +214,8 @@ MUST_CHECK static int read_diff(struct target *target, struct pair *pair, struct
 		return explain(target, -ENOENT, pair->from_number ? pair->to : pair->from, err);
 	if (!target->ops->mounted) {
 		r = target_direct_tree(target, &tree, err);
-		return r == 0 ? tree_snapshot_diff(tree, pair->from_number, pair->to_number, ret)
+		return r == 0 ? tree_snapshot_diff(tree, pair->from_number, pair->to_number, NULL,
+						   NULL, ret)
 			      : r;
 	}
 	(void)snprintf(path, sizeof(path), ".ctl/snapshot-diff-%" PRIu64 "-%" PRIu64,

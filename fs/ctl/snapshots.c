@@ -26,7 +26,9 @@ static int query_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	const struct query *query = (const struct query *)request->node;
 	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
-	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
+	CLEANUP(long_text_done)
+	struct long_text text = {
+		.directory = fs_options(request->fs)->store, .fd = -1, .tail.max = TREE_REPORT_MAX};
 
 	if (open_changes(flags))
 		return -EACCES;
@@ -34,12 +36,13 @@ static int query_open(struct fs_request *request, int flags, struct opened *ret)
 	int r = tree_flush(tree);
 	/* The list must work on a full disk, where it shows what to delete. */
 	if (query->is_names)
-		r = tree_snapshot_names(tree, &text);
+		r = tree_snapshot_names(tree, &text.tail);
 	else if (!query->is_diff)
-		r = tree_snapshot_list(tree, &text);
+		r = tree_snapshot_list(tree, &text.tail);
 	else if (r == 0 || query->to != 0)
-		r = tree_snapshot_diff(tree, query->from, query->to, &text);
-	return r < 0 ? r : text_open(request, &text, ret);
+		r = tree_snapshot_diff(tree, query->from, query->to, long_text_spill, &text,
+				       &text.tail);
+	return r < 0 ? r : long_text_open(request, &text, ret);
 }
 
 static const struct view view_query = {

@@ -2,17 +2,45 @@
 #include "fs/core/files/text.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
+
+#include "base/fd.h"
+
+enum { SPILL_SIZE = 1 << 20 };
 
 /* Its bytes never change, so reads take no lock. */
 struct text {
 	struct handle_link link; /* first */
-	struct buf bytes;
+	struct long_text bytes;
 };
+
+void long_text_spill(void *arg)
+{
+	struct long_text *text = arg;
+
+	if (text->tail.size < SPILL_SIZE || !text->directory)
+		return;
+	if (text->fd < 0)
+		text->fd = open(text->directory, O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
+	if (text->fd < 0 || fd_write(text->fd, text->tail.data, text->tail.size) < 0) {
+		text->directory = NULL;
+		return;
+	}
+	text->spilled += text->tail.size;
+	buf_clear(&text->tail);
+}
+
+void long_text_done(struct long_text *text)
+{
+	fd_close(&text->fd);
+	buf_done(&text->tail);
+}
 
 void text_free(struct handle_link *link)
 {
-	buf_done(&((struct text *)link)->bytes);
+	long_text_done(&((struct text *)link)->bytes);
 	free(link);
 }
 
@@ -21,13 +49,13 @@ static struct text *text_from(uint64_t handle)
 	return (struct text *)(uintptr_t)handle;
 }
 
-int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
+int long_text_open(struct fs_request *request, struct long_text *text, struct opened *ret)
 {
 	struct text *open = malloc(sizeof(*open));
 	if (!open)
 		return -ENOMEM;
 	open->bytes = *text;
-	*text = (struct buf){.max = text->max};
+	*text = (struct long_text){.fd = -1, .tail.max = text->tail.max};
 	handle_list_add(fs_texts(request->fs), &open->link);
 	ret->handle = (uintptr_t)open;
 	ret->direct_io = true;
@@ -35,19 +63,44 @@ int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 	return 0;
 }
 
+int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
+{
+	struct long_text whole = {.fd = -1, .tail = *text};
+
+	const int r = long_text_open(request, &whole, ret);
+	*text = whole.tail;
+	return r;
+}
+
+static struct slice part_of(const struct buf *text, uint64_t offset, size_t size)
+{
+	if (offset >= text->size)
+		return (struct slice){0};
+	const size_t rest = text->size - (size_t)offset;
+	return (struct slice){.data = text->data + offset, .size = size < rest ? size : rest};
+}
+
 int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret)
 {
-	(void)request;
+	const struct long_text *text = &text_from(handle)->bytes;
+	size_t got = 0;
+
 	(void)flags;
-	(void)data;
-	const struct buf *text = &text_from(handle)->bytes;
-	if (offset >= text->size) {
-		*ret = (struct slice){0};
+	if (offset >= text->spilled) {
+		*ret = part_of(&text->tail, offset - text->spilled, size);
 		return 0;
 	}
-	size_t rest = text->size - (size_t)offset;
-	*ret = (struct slice){.data = text->data + offset, .size = size < rest ? size : rest};
+	request_block(request);
+	const size_t wanted = size < text->spilled - offset ? size
+							    : (size_t)(text->spilled - offset);
+	const int r = fd_read_at(text->fd, data, wanted, offset, &got);
+	if (r < 0 || got < wanted)
+		return r < 0 ? r : -EIO;
+	const struct slice more = part_of(&text->tail, 0, size - got);
+	if (more.size > 0)
+		memcpy((char *)data + got, more.data, more.size);
+	*ret = (struct slice){.data = data, .size = got + more.size};
 	return 0;
 }
 

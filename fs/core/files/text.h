@@ -18,6 +18,21 @@ void text_free(struct handle_link *link);
  */
 MUST_CHECK int text_open(struct fs_request *request, struct buf *text, struct opened *ret);
 
+/* A text that may be too long for memory. Its start is in an unnamed file, and the rest in TAIL. */
+struct long_text {
+	const char *directory; /* for that file; NULL after a failure there */
+	int fd;                /* at first -1 */
+	uint64_t spilled;      /* bytes in it */
+	struct buf tail;
+};
+
+/* Moves a large tail of the struct long_text ARG to its file. On a full disk it stays in memory. */
+void long_text_spill(void *arg);
+/* As text_open(). */
+MUST_CHECK int long_text_open(struct fs_request *request, struct long_text *text,
+			      struct opened *ret);
+void long_text_done(struct long_text *text);
+
 /* For struct view. */
 int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret);

@@ -11,6 +11,18 @@ def listed(where):
     return {entry["name"]: entry for entry in snapshot("list", where)}
 
 
+def test_a_long_difference_waits_on_the_disk_and_not_in_memory():
+    with Store() as store, store.mount() as mnt:
+        os.makedirs(mnt / (deep := "/".join(["d" * 250] * 14)))
+        snapshot("create", mnt, "before")
+        names = [f"{deep}/{number:03}" for number in range(700)]
+        for name in names:
+            write(mnt / name, b"")
+        check_eq(protofs("snapshot", "diff", mnt, "before").out.splitlines(), [f"+ {name}" for name in names], "the differences")
+        with open(mnt / f".ctl/snapshot-diff-{read_text(mnt / '.ctl/snapshot-names').split()[0]}-0"):
+            check(any(name.startswith(store / "#") for name in open_files(mnt.pid)), "the daemon has no unnamed file")
+
+
 def test_mounted_and_unmounted_stores_answer_alike():
     changes = ["- big", "+ dir/new\\012line", "M dir/text", "- kind", "+ kind/", "+ kind/inner"]
 

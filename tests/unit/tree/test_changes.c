@@ -161,7 +161,7 @@ static size_t check_diff(const struct tree_snapshot *from, const struct tree_sna
 	OK(tree_snapshot_open(tree, from, &states[0]));
 	if (to)
 		OK(tree_snapshot_open(tree, to, &states[1]));
-	OK(tree_snapshot_diff(tree, from->number, to ? to->number : 0, &changes));
+	OK(tree_snapshot_diff(tree, from->number, to ? to->number : 0, NULL, NULL, &changes));
 	ck_assert_uint_eq(expect(states, (uint64_t[]){TREE_TOP, TREE_TOP}, "", &changes),
 			  changes.size);
 	OK(tree_close(states[0], NULL));
@@ -230,7 +230,7 @@ START_TEST(two_changes_in_a_large_run_take_few_reads)
 
 	/* Each page takes another read for its checksum. The seed decides about false positives. */
 	uint64_t reads = sim_disk_calls(disk, SIM_READ);
-	OK(tree_snapshot_diff(tree, snapshot.number, 0, &changes));
+	OK(tree_snapshot_diff(tree, snapshot.number, 0, NULL, NULL, &changes));
 	ck_assert_uint_eq(changes.size, sizeof("Md/a") + sizeof("Md/b"));
 	ck_assert_uint_lt(sim_disk_calls(disk, SIM_READ) - reads, 2 * READS_MAX);
 

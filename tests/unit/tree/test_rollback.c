@@ -329,7 +329,8 @@ START_TEST(diff_sees_an_overwrite_within_one_clock_tick)
 		take_snapshot(0);
 		write_page(1, 3);
 		take_snapshot(1);
-		OK(tree_snapshot_diff(tree, snapshots[0].number, snapshots[1].number, &changes));
+		OK(tree_snapshot_diff(tree, snapshots[0].number, snapshots[1].number, NULL, NULL,
+				      &changes));
 		ck_assert_uint_eq(changes.size, sizeof("Mb"));
 		ck_assert_str_eq((const char *)changes.data, "Mb");
 	}
