@@ -52,7 +52,6 @@ struct engine_options serve_engine_options(const struct serve *serve)
 	};
 }
 
-/* A lock owner without a mount is about to exit, so wait for it briefly. */
 void serve_renumber(const struct serve *serve, struct store *store)
 {
 	/* After a failure, the open reports the cause, or the next mount tries again. */
@@ -60,6 +59,7 @@ void serve_renumber(const struct serve *serve, struct store *store)
 		(void)!engine_renumber(store->disk, NULL);
 }
 
+/* A lock owner without a mount is about to exit, so wait for it briefly. */
 int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 	       struct reterr *err)
 {

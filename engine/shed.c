@@ -13,6 +13,7 @@
 #include "engine/age.h"
 #include "engine/core.h"
 #include "engine/resident.h"
+#include "engine/tier.h"
 
 enum { SHED_CLAIMS = SEGMENT_APPENDING | SEGMENT_SEALING };
 
@@ -109,12 +110,13 @@ static int shed_claimed(struct engine_segment *segment)
 	return r < 0 ? r : delete_files(segment);
 }
 
+/* Earlier versions evicted the log that a mount replays. If inherited, it would pass for a clone's. */
 static int shed(struct engine_segment *segment)
 {
 	int r = 0;
 
 	segment_lock(segment);
-	if (segment_claimed(segment, SHED_CLAIMS)) {
+	if (segment_claimed(segment, SHED_CLAIMS) || engine_is_resident(segment)) {
 		r = -EBUSY;
 	} else if (may_shed(segment)) {
 		segment_take(segment, SHED_CLAIMS);

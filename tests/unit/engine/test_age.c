@@ -8,6 +8,7 @@
 #include "engine/age.h"
 #include "engine/changes.h"
 #include "engine/core.h"
+#include "engine/resident.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 
@@ -431,6 +432,38 @@ START_TEST(a_tail_damage_or_a_reader_keeps_the_files)
 }
 END_TEST
 
+START_TEST(a_resident_segment_is_not_shed)
+{
+	(void)evicted(false);
+	close_engine();
+
+	open_small();
+	engine_set_resident(engine_segment_at(e, 1), true);
+	ck_assert_uint_eq(shed_all(), 2);
+	engine_set_resident(engine_segment_at(e, 1), false);
+	ck_assert_uint_eq(shed_all(), 0);
+}
+END_TEST
+
+/* As on a cluster member. Atoms have no slack. */
+START_TEST(tables_that_are_never_shed_leave_room_for_writes)
+{
+	struct engine_segment *segment;
+
+	for (int i = 0; i < 40; i++)
+		(void)evicted(false);
+	close_engine();
+
+	disk_max = 16 << 10;
+	open_engine();
+	ck_assert_uint_gt(engine_disk_used(e) - 2 * file_size(CATALOGUE_PATH), disk_max);
+	ck_assert_uint_eq(engine_disk_charged(e), disk_max / 2);
+	ck_assert_int_eq(engine_await_room(e), 0);
+	ck_assert_int_eq(engine_segment_create(e, &(struct uuid){{1}}, &segment), 0);
+	ck_assert_int_eq(limit_check(segment, NULL), 0);
+}
+END_TEST
+
 START_TEST(renumbering_and_shedding_survive_a_power_cut)
 {
 	bool done = false;
@@ -473,6 +506,8 @@ int main(void)
 	tcase_add_test(tests, a_sync_visits_what_no_earlier_one_has_confirmed);
 	tcase_add_test(tests, the_files_of_evicted_segments_level_off);
 	tcase_add_test(tests, a_tail_damage_or_a_reader_keeps_the_files);
+	tcase_add_test(tests, a_resident_segment_is_not_shed);
+	tcase_add_test(tests, tables_that_are_never_shed_leave_room_for_writes);
 	tcase_add_loop_test(tests, renumbering_and_shedding_survive_a_power_cut, 0, 2);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
