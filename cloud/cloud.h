@@ -122,9 +122,11 @@ MUST_CHECK int block_store_carried_new(struct block_store *below, struct block_s
 /*
  * Checks objects that have lost their checksum metadata against the manifests. A mismatch is
  * -EBADMSG. BELOW must be verifying. APPLIES, called from any thread, returns false for a segment
- * that the caller verifies itself; otherwise it may set the length that the remote must hold.
+ * that the caller verifies itself; otherwise it may set the length that the remote must hold, and
+ * a generation: manifests that were read in an earlier one may not list that length yet.
  */
-typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_t *ret_length);
+typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_t *ret_length,
+				  uint64_t *ret_generation);
 MUST_CHECK int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies,
 				     void *arg, struct block_store **ret);
 

@@ -44,6 +44,7 @@ struct verifier {
 	pthread_mutex_t lock;
 	struct manifest_chain chain; /* read on first use */
 	struct scan *scans;          /* one for each segment of CHAIN */
+	uint64_t generation;         /* in which CHAIN was read */
 };
 
 struct scanner {
@@ -116,26 +117,66 @@ static bool scan_has(const struct scan *scan, uint64_t from, const struct hash *
 	return false;
 }
 
-static int load_chain(struct verifier *verifier, struct reterr *err)
+static void chain_done(struct verifier *verifier)
+{
+	for (size_t i = 0; i < verifier->chain.count; i++)
+		free(verifier->scans[i].objects);
+	free(verifier->scans);
+	manifest_chain_done(&verifier->chain);
+}
+
+/* Moves the scans of the segments that are unchanged in CHAIN to SCANS. */
+static void move_scans(struct verifier *verifier, const struct manifest_chain *chain,
+		       struct scan *scans)
+{
+	for (size_t i = 0; i < verifier->chain.count; i++) {
+		const struct manifest_segment *old = &verifier->chain.segments[i].segment;
+		const struct chain_segment *now = manifest_chain_find(chain, &old->uuid);
+		if (!now || !hash_equal(&now->segment.sum, &old->sum))
+			continue;
+		scans[now - chain->segments] = verifier->scans[i];
+		verifier->scans[i] = (struct scan){0};
+	}
+}
+
+static int load_chain(struct verifier *verifier, uint64_t generation, struct reterr *err)
 {
 	struct manifest_chain chain = {0};
 
 	int r = manifest_chain_read_left(verifier->wrapper.below, err, &chain);
-	if (r >= 0 && !(verifier->scans = calloc(chain.count + 1, sizeof(*verifier->scans))))
-		r = reterr_set(err, -ENOMEM, "out of memory for the list of segments");
-	if (r < 0)
+	struct scan *scans = r < 0 ? NULL : calloc(chain.count + 1, sizeof(*scans));
+	if (!scans) {
 		manifest_chain_done(&chain);
-	else
-		verifier->chain = chain;
+		return r < 0 ? r
+			     : reterr_set(err, -ENOMEM, "out of memory for the list of segments");
+	}
+	if (verifier->scans) {
+		move_scans(verifier, &chain, scans);
+		chain_done(verifier);
+	}
+	verifier->chain = chain;
+	verifier->scans = scans;
+	verifier->generation = generation;
 	return r;
 }
 
+static bool is_outdated(const struct verifier *verifier, const struct uuid *segment,
+			uint64_t length, uint64_t generation)
+{
+	const struct chain_segment *listed = manifest_chain_find(&verifier->chain, segment);
+
+	return generation > verifier->generation && (!listed || listed->segment.length < length);
+}
+
 static int verify(struct verifier *verifier, const struct block_call *get,
-		  const struct block_key *key, uint64_t length, struct reterr *err)
+		  const struct block_key *key, uint64_t length, uint64_t generation,
+		  struct reterr *err)
 {
 	const uint64_t from = key->position + key->from;
 
-	int r = verifier->scans ? 0 : load_chain(verifier, err);
+	int r = !verifier->scans || is_outdated(verifier, &key->segment, length, generation)
+			? load_chain(verifier, generation, err)
+			: 0;
 	if (r < 0)
 		return r;
 	const struct chain_segment *listed = manifest_chain_find(&verifier->chain, &key->segment);
@@ -158,16 +199,16 @@ static int verifier_around(struct block_wrapper *wrapper, struct block_call *cal
 {
 	struct verifier *verifier = (struct verifier *)wrapper;
 	struct block_key key;
-	uint64_t length = 0;
+	uint64_t length = 0, generation = 0;
 
 	int r = block_wrapper_pass(wrapper, call, err);
 	if (r < 0 || call->method != BLOCK_GET || call->ret_head->recorded ||
 	    block_key_parse(call->key, &key) < 0 ||
 	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA) ||
-	    !verifier->applies(verifier->arg, &key.segment, &length))
+	    !verifier->applies(verifier->arg, &key.segment, &length, &generation))
 		return r;
 	pthread_mutex_lock(&verifier->lock);
-	r = verify(verifier, call, &key, length, err);
+	r = verify(verifier, call, &key, length, generation, err);
 	pthread_mutex_unlock(&verifier->lock);
 	return r;
 }
@@ -176,10 +217,7 @@ static void verifier_done(struct block_wrapper *wrapper)
 {
 	struct verifier *verifier = (struct verifier *)wrapper;
 
-	for (size_t i = 0; i < verifier->chain.count; i++)
-		free(verifier->scans[i].objects);
-	free(verifier->scans);
-	manifest_chain_done(&verifier->chain);
+	chain_done(verifier);
 	(void)pthread_mutex_destroy(&verifier->lock);
 }
 

@@ -1,4 +1,4 @@
-/* Loads the manifest chain once, and looks up segment checksums in it. */
+/* Loads the manifest chain, and looks up segment checksums in it. */
 #include "store/remote/checksums.h"
 
 #include <stdlib.h>
@@ -27,36 +27,38 @@ void cloud_checksums_done(struct cloud_checksums *checksums)
 	(void)pthread_mutex_destroy(&checksums->lock);
 }
 
-/* Whether the chain is not loaded and no backoff is in effect. */
-static bool is_due(struct cloud_checksums *checksums, uint64_t now_ms)
+/* Whether the chain is absent or older than GENERATION, and no backoff is in effect. */
+static bool is_due(struct cloud_checksums *checksums, uint64_t generation, uint64_t now_ms)
 {
 	(void)pthread_mutex_lock(&checksums->lock);
-	bool due = !checksums->chain && now_ms >= checksums->retry_ms;
+	bool due = (!checksums->chain || checksums->generation < generation) &&
+		   now_ms >= checksums->retry_ms;
 	(void)pthread_mutex_unlock(&checksums->lock);
 	return due;
 }
 
-/* Concurrent callers each read the chain, without the lock. The first result is kept. */
-static void load(struct cloud_checksums *checksums, struct block_store *remote)
+/* Concurrent callers each read the chain, without the lock. */
+static void load(struct cloud_checksums *checksums, struct block_store *remote, uint64_t generation)
 {
-	if (!is_due(checksums, clock_now_ms()))
+	if (!is_due(checksums, generation, clock_now_ms()))
 		return;
 	struct manifest_chain *chain = calloc(1, sizeof(*chain));
 	bool read = chain && manifest_chain_read(remote, NULL, chain) == 0;
 	(void)pthread_mutex_lock(&checksums->lock);
-	if (read && !checksums->chain) {
+	if (read && generation >= checksums->generation) {
+		struct manifest_chain *old = checksums->chain;
 		checksums->chain = chain;
-		chain = NULL;
+		checksums->generation = generation;
+		chain = old;
 	}
-	checksums->retry_ms = clock_now_ms() + RETRY_MS;
+	checksums->retry_ms = read ? 0 : clock_now_ms() + RETRY_MS;
 	(void)pthread_mutex_unlock(&checksums->lock);
 	free_chain(chain);
 }
 
-bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
-			  const struct uuid *segment, uint64_t length, struct hash *ret)
+static bool look_up(struct cloud_checksums *checksums, const struct uuid *segment, uint64_t length,
+		    struct hash *ret)
 {
-	load(checksums, remote);
 	(void)pthread_mutex_lock(&checksums->lock);
 	const struct chain_segment *found =
 		checksums->chain ? manifest_chain_find(checksums->chain, segment) : NULL;
@@ -65,4 +67,14 @@ bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store 
 		*ret = found->segment.sum;
 	(void)pthread_mutex_unlock(&checksums->lock);
 	return known;
+}
+
+bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
+			  uint64_t generation, const struct uuid *segment, uint64_t length,
+			  struct hash *ret)
+{
+	if (look_up(checksums, segment, length, ret))
+		return true;
+	load(checksums, remote, generation);
+	return look_up(checksums, segment, length, ret);
 }

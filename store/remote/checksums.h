@@ -18,6 +18,7 @@ struct manifest_chain;
 struct cloud_checksums {
 	pthread_mutex_t lock;         /* a leaf lock; guards the rest */
 	struct manifest_chain *chain; /* NULL: not loaded yet */
+	uint64_t generation;          /* in which CHAIN was read */
 	uint64_t retry_ms;            /* earliest next attempt after a failed load */
 };
 
@@ -26,9 +27,10 @@ void cloud_checksums_done(struct cloud_checksums *checksums);
 
 /*
  * The hash of the per-MiB checksums of SEGMENT at LENGTH bytes. False if it is unknown. The first
- * call waits for REMOTE. Any thread.
+ * call waits for REMOTE, as does the first miss of a later GENERATION. Any thread.
  */
 bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
-			  const struct uuid *segment, uint64_t length, struct hash *ret);
+			  uint64_t generation, const struct uuid *segment, uint64_t length,
+			  struct hash *ret);
 
 #endif

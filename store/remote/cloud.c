@@ -135,8 +135,21 @@ static bool has_lost(struct store_cloud *cloud, const struct segment_range *rang
 	return lost;
 }
 
+uint64_t store_cloud_generation(struct store_cloud *cloud)
+{
+	struct engine_stats stats = {0};
+
+	(void)pthread_mutex_lock(&cloud->engine_lock);
+	struct engine *engine = atomic_load(&cloud->engine);
+	if (engine)
+		engine_stats(engine, &stats);
+	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	return stats.parts_evicted;
+}
+
 /* The engine has checksums of the segments that were written here, but not of inherited ones. */
-static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length)
+static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length,
+			    uint64_t *ret_generation)
 {
 	struct store_cloud *cloud = arg;
 	struct engine_segment_info info;
@@ -145,6 +158,7 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 	if (!find_segment(cloud, uuid, &info))
 		return cloud->store != NULL;
 	*ret_length = info.durable;
+	*ret_generation = info.inherited ? store_cloud_generation(cloud) : 0;
 	/* A manifest's checksum cannot verify the bytes around a lost range. */
 	return info.inherited && !has_lost(cloud, &(struct segment_range){*uuid, 0, info.durable});
 }

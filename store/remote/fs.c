@@ -152,7 +152,8 @@ bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment,
 			  struct hash *ret)
 {
 	return store_cloud_connect(cloud, NULL) == 0 &&
-	       cloud_checksums_find(&cloud->checksums, cloud->remote, segment, length, ret);
+	       cloud_checksums_find(&cloud->checksums, cloud->remote, store_cloud_generation(cloud),
+				    segment, length, ret);
 }
 
 static bool fs_checksum(void *arg, const struct uuid *segment, uint64_t length, struct hash *ret)

@@ -63,6 +63,9 @@ extern const struct remote_reader_ops store_cloud_reader_ops;
 int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
 				 struct reterr *err);
 
+/* Rises with each eviction. Manifests that are read afterwards list all that can have been shed. */
+uint64_t store_cloud_generation(struct store_cloud *cloud);
+
 void store_cloud_init_fs(struct store_cloud *cloud);
 
 #endif

@@ -1,7 +1,7 @@
 """A store whose bucket is a directory: eviction and disk_max."""
 import pytest
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root
-from file_bucket import clouded, small_filesystem
+from file_bucket import Cloud, clouded, small_filesystem
 from lib import *
 
 
@@ -64,6 +64,38 @@ def test_the_tables_of_old_evicted_data_leave_the_disk():
         os.unlink(mnt / "old")
         protofs("gc", mnt)
         flush(mnt)
+
+
+def test_the_manifests_verify_what_is_shed_after_they_were_read():
+    def shed_one(name):
+        """Returns a new segment that is shed, and whose first block has no checksum."""
+        before, piece = set(cloud.segments()), random_bytes(MIB // 8)
+        with open(mnt / name, "wb", buffering=0) as file:
+            for _ in range(120):
+                file.write(piece)
+                os.fsync(file.fileno())
+                write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+            file.write(piece * 120)
+            os.fsync(file.fileno())
+        flush(mnt)
+        segment = min(s for s in set(cloud.segments()) - before if len(cloud.assemble(s)) > MIB)
+        wait_for(lambda: not os.path.exists(store / f"segments/{segment}"), "the segment to be shed")
+        block = f"{cloud.dir}/wal/{segment}/{0:020}"
+        os.replace(shutil.copyfile(block, f"{cloud.dir}/.copy"), block)
+        return segment
+
+    with Store(init=False) as store, small_filesystem(store.dir, 64 * MIB):  # for small segments
+        cloud = Cloud(store.base)
+        protofs("init", store.dir, "--block-size", "64K", "--cloud", cloud.url, "--disk-max", "16M")
+        with small_filesystem(cloud.dir, 128 * MIB), store.mount(QUICK) as mnt:
+            first = shed_one("first")
+            os.getxattr(mnt / f"wal/{first}", "user.protofs.xxh3")
+            check(read(mnt / f"wal/{first}") == cloud.assemble(first), "the segment differs")
+            second = shed_one("second")
+            flip(f"{cloud.dir}/wal/{second}/{0:020}", 7777)
+            with pytest.raises(OSError):
+                read(mnt / f"wal/{second}")
+            os.getxattr(mnt / f"wal/{second}", "user.protofs.xxh3")  # needs no object
 
 
 def test_what_the_remote_has_lost_is_not_evicted():
