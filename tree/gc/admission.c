@@ -32,28 +32,57 @@ static void seal_ended(struct collector *gc)
 	}
 }
 
+/* Updates the LACK of GOAL. */
+static bool is_short(struct collector *gc, struct goal *goal)
+{
+	if (gc_reaches(gc, goal))
+		return false;
+	const int64_t spare = free_space_for(gc, goal->use);
+	goal->lack = goal->size - (uint64_t)spare;
+	return spare < (int64_t)goal->size;
+}
+
+static bool is_futile(const struct collector *gc, const struct goal *goal)
+{
+	return clock_now_ms() < gc->retry_ms && atomic_load(&gc->log->garbage) < RETRY_GARBAGE &&
+	       goal->lack > gc->forgone;
+}
+
+static void collect_for(struct collector *gc, const struct goal *goal)
+{
+	const uint64_t start_ms = clock_now_ms();
+
+	const int r = gc_collect(gc, goal);
+	if (r == 0 && !gc_reaches(gc, goal))
+		seal_ended(gc);
+	gc->retry_ms = clock_now_ms() + RETRY_MS;
+	/* Any other failure, such as an outage of the bucket, says nothing about the garbage. */
+	if (gc_is_large(gc) && (r == 0 || r == -ENOSPC || r == -EBADMSG))
+		gc->retry_ms += RETRY_SHARE * (clock_now_ms() - start_ms);
+}
+
 /* Under gc.lock: tries the cheapest remedies first. */
 MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint64_t size)
 {
-	const struct goal goal = {.percent = LIVE_PERCENT_FULL, .use = use, .size = size};
+	enum { TRIES_MAX = 3 }; /* a collection stops at its goal, which sealing may undo */
+	struct goal goal = {.percent = LIVE_PERCENT_FULL, .use = use, .size = size};
 
 	/* Until it is logged, an overwrite leaves no garbage and a write fulfils no promise. */
 	(void)!writeback_all(gc->files, false);
 	promises_recount(gc, true);
-	if (gc_reaches(gc, &goal))
+	if (!is_short(gc, &goal))
 		return 0;
-	if (!atomic_load(&gc->log->owned) ||
-	    (clock_now_ms() < gc->retry_ms && atomic_load(&gc->log->garbage) < RETRY_GARBAGE))
+	if (!atomic_load(&gc->log->owned) || is_futile(gc, &goal))
 		return -ENOSPC;
-	const uint64_t start_ms = clock_now_ms();
-	if (gc_collect(gc, &goal) == 0 && !gc_reaches(gc, &goal))
-		seal_ended(gc);
-	if (gc_reaches(gc, &goal))
-		return 0;
-	gc->retry_ms = clock_now_ms() + RETRY_MS;
-	if (gc_is_large(gc))
-		gc->retry_ms += RETRY_SHARE * (clock_now_ms() - start_ms);
-	return -ENOSPC;
+	for (int tries = 1;; tries++) {
+		collect_for(gc, &goal);
+		if (!is_short(gc, &goal))
+			break;
+		if (goal.lack > gc->forgone || tries == TRIES_MAX)
+			return -ENOSPC;
+	}
+	gc->retry_ms = 0;
+	return 0;
 }
 
 /* While a writer collects, others may not take the space that it has freed. */

@@ -127,8 +127,12 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 		const struct budget budget = free_space_budget(gc);
 		/* Eviction makes space for the copies, so they need not fit at once. */
 		const uint64_t wanted = STEP_REWRITES * gc_rewrite_cost(gc);
-		if (budget.single == UINT64_MAX && wanted > budget.step &&
+		if (budget.single == UINT64_MAX && gc->eviction_use != EVICTION_FAILED &&
+		    wanted > budget.step &&
+		    budget.step >= size_max(FULL_SIZE, log_segment_max(gc->log)) &&
 		    mark_victims(gc, plan, wanted, SIZE_MAX)) {
+			if (atomic_load(&gc->claimed) > budget.step)
+				gc->eviction_use = EVICTION_NEEDED;
 			atomic_store(&gc->claimed,
 				     size_min(atomic_load(&gc->claimed), budget.step));
 			return true;
@@ -221,11 +225,20 @@ static bool pays(struct collector *gc, const struct goal *goal, const struct pla
 		if (victim->segment->victim || !marked)
 			gain += gain_for(goal, victim);
 	}
-	if (goal->forced || gain >= cost)
+	if (goal->forced || gain >= cost || (goal->lack > 0 && of_all >= goal->lack))
 		return true;
 	return atomic_load(&gc->writer_collects) &&
 	       free_space_for(gc, goal->use) >=
 		       (int64_t)goal->size - (int64_t)(of_all + atomic_load(&gc->claimed));
+}
+
+static uint64_t gain_left(const struct goal *goal, const struct plan *plan)
+{
+	uint64_t gain = 0;
+
+	for (size_t i = 0; i < plan->count; i++)
+		gain += gain_for(goal, &plan->victims[i]);
+	return gain;
 }
 
 static void unmark_victims(struct collector *gc, const struct plan *plan)
@@ -251,6 +264,7 @@ MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal,
 	int r = end_open_victim(gc, plan);
 
 	atomic_store(&gc->to_copy, plan->copied);
+	gc->eviction_use = EVICTION_UNNEEDED;
 	while (r == 0 && plan->count > 0 && !is_stopping(gc) && !gc_reaches(gc, goal)) {
 		if (!choose_victims(gc, plan))
 			return -ENOSPC;
@@ -258,7 +272,12 @@ MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal,
 			unmark_victims(gc, plan);
 			break;
 		}
+		const bool needed_eviction = gc->eviction_use == EVICTION_NEEDED;
 		r = empty_victims(gc);
+		if (gc->eviction_use == EVICTION_NEEDED)
+			gc->eviction_use = EVICTION_UNNEEDED;
+		else if (needed_eviction) /* smaller steps take the victims that it has not reached */
+			unmark_victims(gc, plan);
 		drop_victims(gc, plan);
 		if (goal->yields && is_disturbed(gc))
 			break;
@@ -310,7 +329,7 @@ MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, str
 	}
 	if (!pays(gc, goal, plan, false))
 		return 0;
-	if (compacted || plan->count > 0)
+	if (compacted || plan->count > 0 || gc_reaches(gc, goal))
 		return follow_plan(gc, goal, plan);
 	return checkpoint(gc, COMPACT_ALL, NULL);
 }
@@ -335,7 +354,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	atomic_store(&gc->to_copy, 0);
 	atomic_store(&gc->running, true);
 	atomic_store(&gc->deferred, 0);
-	gc->idle_recount_at = gc->retry_ms = 0;
+	gc->idle_recount_at = gc->retry_ms = gc->forgone = 0;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
 	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 	if (r == 0)
@@ -345,11 +364,14 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	if (r == 0) {
 		atomic_store(&gc->counted, plan.census.live);
 		r = reclaim(gc, goal, &plan, compacts);
+		gc->forgone = r == 0 ? gain_left(goal, &plan) : 0;
 	}
 	if (gc_is_interrupted(gc)) /* the next mount must try again */
 		atomic_fetch_add(&gc->log->garbage, freed);
 	note_declined(gc, r == 0 && goal->yields && !is_disturbed(gc) && !is_stopping(gc));
-	(void)!usage_save(gc); /* after a failure, the next mount may repeat the census */
+	/* That would take a waiting writer's space. At worst, the next mount repeats the census. */
+	if (!atomic_load(&gc->writer_collects))
+		(void)!usage_save(gc);
 	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) + atomic_load(&gc->deferred) : 0);
 	plan_done(&plan);
 	segments_free_retired(gc->index);

@@ -49,6 +49,9 @@ struct usage {
 	uint64_t promised, promised_next_ms; /* likewise for the promises of a read-only tree */
 };
 
+/* Whether the copies of a step exceed the free space. FAILED lasts for the rest of the collection. */
+enum eviction_use { EVICTION_UNNEEDED, EVICTION_NEEDED, EVICTION_FAILED };
+
 /* See localize.c. */
 enum locality { METADATA_LOCAL, METADATA_CACHED, METADATA_REMOTE };
 
@@ -108,8 +111,10 @@ struct collector {
 	size_t read_point_count;
 	uint64_t checkpoint_due_ms; /* by age; 0 until a change is seen */
 	uint64_t retry_ms;          /* until then, a writer does not repeat a futile collection */
-	uint64_t idle_recount_at;   /* below this log.garbage, an idle tree is within its limit */
-	uint64_t idle_retry_ms;     /* after a failed idle collection of a large tree */
+	uint64_t forgone; /* unless it lacks at most this, which that collection has left */
+	enum eviction_use eviction_use;
+	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
+	uint64_t idle_retry_ms;   /* after a failed idle collection of a large tree */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
 	uint64_t small_logs_left;                 /* by the last attempt to merge them */
 	uint64_t purged;                          /* tombstones that COMPACT_PURGE has dropped */
@@ -121,9 +126,12 @@ static inline bool gc_is_large(const struct collector *gc)
 	return atomic_load(&gc->runs_size) >= gc->large_size;
 }
 
+/* A writer has a file open, so the unmount may be refused. It must not cost that writer its space. */
 static inline bool gc_is_interrupted(const struct collector *gc)
 {
-	return gc_is_large(gc) && (atomic_load(&gc->stopping) || atomic_load(&gc->stop_wanted));
+	return gc_is_large(gc) &&
+	       (atomic_load(&gc->stopping) ||
+		(atomic_load(&gc->stop_wanted) && !atomic_load(&gc->writer_collects)));
 }
 
 /* What a full compaction writes, and so must gain. 0 if that is too little to weigh. */
@@ -141,8 +149,9 @@ struct goal {
 	unsigned percent;
 	enum space_use use;
 	uint64_t size;
-	bool yields; /* stop after a step during which writers were busy */
-	bool forced; /* rewrite all runs, whatever that gains */
+	uint64_t lack; /* what a waiting writer lacked before the collection took any space; or 0 */
+	bool yields;   /* stop after a step during which writers were busy */
+	bool forced;   /* rewrite all runs, whatever that gains */
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "engine/barrier.h"
+#include "engine/resident.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -104,14 +105,27 @@ static int by_order(const void *left, const void *right)
 	return a->order < b->order ? -1 : a->order > b->order;
 }
 
+/* Eviction may fail, and an automatic limit then stops no append. The compaction must still fit. */
+static uint64_t await_window(struct collector *gc)
+{
+	uint64_t size;
+
+	if (gc->eviction_use != EVICTION_NEEDED)
+		return WINDOW_SIZE;
+	do
+		size = size_min(free_space_budget(gc).step, WINDOW_SIZE);
+	while (size < FRAME_SIZE && !gc_is_interrupted(gc) && engine_await_disk(gc->engine));
+	return size;
+}
+
 /* Copies a window of spans, and advances NEXT. Unreadable data stays, and keeps its victim live. */
 MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, uint8_t *window,
-				  struct piece *pieces)
+				  uint64_t window_size, struct piece *pieces)
 {
 	size_t count = 0, used = 0;
 
 	for (; *next < relocation->spans.count && count < WINDOW_SPANS &&
-	       used + FRAME_SIZE <= WINDOW_SIZE;
+	       used + FRAME_SIZE <= window_size;
 	     ++*next) {
 		const struct span *span = &relocation->spans.spans[*next];
 		if (span->size > FRAME_SIZE) /* overlapping clones of an imported file */
@@ -153,7 +167,12 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 	relocation->copies = calloc(count, sizeof(*relocation->copies));
 	int r = window && pieces && relocation->copies ? 0 : -ENOMEM;
 	for (size_t next = 0; r == 0 && next < count;) {
-		r = copy_window(relocation, &next, window, pieces);
+		const uint64_t window_size = await_window(relocation->gc);
+		if (window_size < FRAME_SIZE) {
+			relocation->gc->eviction_use = EVICTION_FAILED;
+			break;
+		}
+		r = copy_window(relocation, &next, window, window_size, pieces);
 		if (r == 0 && next < count)
 			r = gc_keep_up(relocation->gc);
 	}

@@ -238,8 +238,6 @@ MUST_CHECK static int scan(struct tree_index *index, struct batch batch, item_fn
 		if (r == 0)
 			r = each_of_batch(&batch, &next, fn, arg);
 		run_set_put(batch.set);
-		if (key_compare(next, batch.from) != 0) /* a long scan outlives many runs */
-			tries = 0;
 		if (key_compare(next, batch.from) > 0) /* a long scan outlasts many compactions */
 			tries = 0;
 		if (r == 0)

@@ -1,11 +1,13 @@
 /* When a large tree is scanned or rewritten, and how close the estimates are in between. */
 #include <check.h>
 #include <errno.h>
+#include <linux/falloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "engine/resident.h"
 #include "tree/core.h"
 #include "tree/gc/claims.h"
 #include "tree/gc/tally.h"
@@ -70,9 +72,9 @@ static int put(uint64_t inode, uint64_t size)
 	return r;
 }
 
-static void setup(void)
+static void setup_on(uint64_t disk_size)
 {
-	OK(disk_memory_new((uint64_t)1 << 30, &disk));
+	OK(disk_memory_new(disk_size, &disk));
 	OK(engine_format(disk, NULL, NULL));
 	OK(engine_open(disk, NULL, NULL, &engine));
 	tree = open_tree(false);
@@ -83,6 +85,16 @@ static void setup(void)
 	OK(tree_collect(tree, true));
 	first_run = tree->index->run_set->runs[0]->name.uuid;
 	remount();
+}
+
+static void setup(void)
+{
+	setup_on((uint64_t)1 << 30);
+}
+
+static void setup_small(void)
+{
+	setup_on((uint64_t)96 * MIB);
 }
 
 static void teardown(void)
@@ -263,6 +275,57 @@ START_TEST(a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space)
 }
 END_TEST
 
+static void punch(uint64_t offset, uint64_t size)
+{
+	OK(tree_allocate(tree, big, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, size));
+}
+
+static int take_beyond_free(uint64_t lack)
+{
+	return free_space_take(tree->gc, (uint64_t)free_space_for(tree->gc, USE_GROWTH) + lack);
+}
+
+START_TEST(a_refused_writer_does_not_keep_a_smaller_one_from_the_garbage)
+{
+	punch(0, MIB / 2);
+	ck_assert_int_eq(take_beyond_free(SIZE), -ENOSPC);
+	ck_assert(!is_rewritten());
+	tree->gc->retry_ms = UINT64_MAX;
+	OK(take_beyond_free(MIB / 8));
+}
+END_TEST
+
+/* That writer's open file will make the unmount fail. */
+START_TEST(an_unmount_lets_a_waiting_writer_collect)
+{
+	OK(tree_unlink(tree, TREE_TOP, "big"));
+	atomic_store(&tree->gc->stop_wanted, true);
+	OK(take_beyond_free(SIZE / 2));
+}
+END_TEST
+
+static void ignore_begin(void *arg)
+{
+	(void)arg;
+}
+
+/* Nothing is evicted, as during an outage. The automatic limit then holds back no copy. */
+START_TEST(a_step_that_relies_on_eviction_does_not_fill_the_disk)
+{
+	static const struct engine_eviction eviction = {.automatic = true, .begins = ignore_begin};
+
+	for (int i = FILES; i < 2 * FILES; i++)
+		(void)make(name_of(i));
+	ck_assert_int_eq(put(big, UINT32_MAX), -ENOSPC);
+	const uint64_t stored = census_stored(tree->gc);
+	for (uint64_t at = 0; at < stored; at += MIB)
+		punch(at, MIB / 4);
+	engine_set_eviction(engine, &eviction);
+	OK(tree_collect(tree, true));
+	ck_assert_uint_lt(census_stored(tree->gc), stored / 100 * 85);
+}
+END_TEST
+
 static bool listing_skips(void)
 {
 	atomic_store(&tree->index->skipped, 0);
@@ -358,6 +421,13 @@ int main(void)
 	tcase_add_test(large, a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space);
 	tcase_add_test(large, young_tombstones_go_without_a_rewrite);
 	suite_add_tcase(suite, large);
+	TCase *full = tcase_create("full");
+	tcase_set_timeout(full, 120);
+	tcase_add_checked_fixture(full, setup_small, teardown);
+	tcase_add_test(full, a_refused_writer_does_not_keep_a_smaller_one_from_the_garbage);
+	tcase_add_test(full, an_unmount_lets_a_waiting_writer_collect);
+	tcase_add_test(full, a_step_that_relies_on_eviction_does_not_fill_the_disk);
+	suite_add_tcase(suite, full);
 	tcase_set_timeout(samples, 120);
 	tcase_add_loop_test(samples, a_tally_in_ten_terabytes_is_close, 0, 2);
 	tcase_add_test(samples, claims_that_do_not_fit_are_sampled);
