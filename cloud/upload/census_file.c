@@ -70,6 +70,14 @@ void census_file_load(const char *directory, struct census_summary *ret, struct 
 	ret->counted_ns = load_le64(file.data + AT_COUNTED);
 }
 
+void census_file_remove(const char *directory)
+{
+	CLEANUP(fd_close) int dir = open_directory(directory);
+
+	if (dir >= 0 && unlinkat(dir, SUMMARY_FILE, 0) == 0)
+		(void)fsync(dir);
+}
+
 bool census_file_owes_sweep(const char *directory)
 {
 	CLEANUP(fd_close) int dir = open_directory(directory);

@@ -14,10 +14,11 @@ struct census_summary {
 	uint64_t counted_ns; /* when the ledger last began with a listing */
 };
 
-/* Both only spare a listing, so they report no error. Without a valid file, RET is zeroed. */
+/* A summary only spares a listing, so these report no error. Without a valid file, RET is zeroed. */
 void census_file_save(const char *directory, const struct census_summary *summary,
 		      struct slice ledger);
 void census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger);
+void census_file_remove(const char *directory);
 
 /* Whether a sweep (sweep.h) is owed. */
 bool census_file_owes_sweep(const char *directory);

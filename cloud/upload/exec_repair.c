@@ -269,13 +269,16 @@ int upload_scrub(struct upload_io *io, const struct upload_step *step, struct re
 	if (!upload_has_buffer(io, &result) || upload_read_lost(io->source, &m.lost) < 0)
 		return upload_explain(err, -ENOMEM);
 	(void)block_key_format(&key, text);
-	if (key.position >= step->full) {
+	if (key.position < step->full && is_needed(&m, &block))
+		result.r = is_corrupt(&m, text, &block);
+	/* Until the sweep, a short last block may be a wrong guess for deltas. */
+	const bool lacks_last = result.r == -ENOENT && block.last;
+	if (key.position >= step->full || lacks_last) {
+		result.r = 0;
 		const int r =
 			block_list_segment(io->store, &key.segment, text, scrub_delta, &m, err);
 		if (result.r == 0)
-			return r;
-	} else if (is_needed(&m, &block)) {
-		result.r = is_corrupt(&m, text, &block);
+			return r < 0 ? r : lacks_last && m.covered < block.to;
 	}
 	if (result.r == -ENOENT)
 		return 1;

@@ -33,8 +33,12 @@ void upload_usage_save(struct uploader *u)
 	CLEANUP(buf_done) struct buf ledger = {.max = LEDGER_PRINTED_MAX};
 	struct metering *metering = metering_find(u->io.store);
 
-	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan) ||
-	    upload_audit_unrepaired(plan, NULL) > 0)
+	/* Damage is not journaled, so the next session must find it again. */
+	if (upload_audit_unrepaired(plan, NULL) > 0) {
+		census_file_remove(u->io.directory);
+		return;
+	}
+	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan))
 		return;
 	pthread_mutex_lock(&metering->lock);
 	const int r = ledger_print(&metering->ledger, &ledger);

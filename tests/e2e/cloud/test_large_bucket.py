@@ -53,4 +53,5 @@ def test_a_take_over_leaves_the_listing_to_the_background():
             mnt.kill9()
             await_audit(mnt.start())
             check_errno(errno.EROFS, "a flush without the object", flush, mnt)
-            mnt.kill9()
+            mnt.umount()
+            check(not os.path.exists(store / "cloud.audit"), "an audit from before the damage is kept")

@@ -613,6 +613,24 @@ START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
 }
 END_TEST
 
+START_TEST(a_scrub_before_the_sweep_accepts_deltas_for_a_last_block)
+{
+	upload_first(0);
+	(void)make_large();
+	options.audit = false;
+	take_over_as(10);
+	flush();
+	stop();
+	take_over_as(11);
+	flush();
+	for (unsigned i = 1; i < source.count; i++) {
+		uint64_t offset = BLOCK;
+		ck_assert_int_eq(
+			uploader_scrub(uploader, &source.segments[i].info.uuid, &offset, NULL), 0);
+	}
+}
+END_TEST
+
 START_TEST(a_scrub_replaces_corrupt_objects)
 {
 	int found = 0;
@@ -648,6 +666,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_new_leader_restarts_a_broken_chain, 0, 2);
 	tcase_add_loop_test(tcase, a_new_leader_of_a_large_remote_repairs_and_sweeps_later, 0, 2);
 	tcase_add_loop_test(tcase, a_sweep_keeps_the_deltas_that_a_segment_ends_in, 0, 2);
+	tcase_add_test(tcase, a_scrub_before_the_sweep_accepts_deltas_for_a_last_block);
 	tcase_add_loop_test(tcase, a_scrub_replaces_corrupt_objects, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
