@@ -28,6 +28,7 @@ def use_test_library(b: Bench) -> None:
     """Its modules set up the process for tests, so only these groups import them."""
     mounts.use_test_library()
     os.environ.update(PROTOFS=str(b.protofs), TEST_PATIENCE="3600")
+    sys.setswitchinterval(0.0005)  # the server's threads share Python's global lock
 
 
 def row_of(name: str, what: str, cost: "Cost") -> report.Result:

@@ -15,6 +15,7 @@ import json
 import os
 import re
 import struct
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from typing import Any
 
 from computed_tree import CHUNK, DATA, ComputedTree, Segment, Shape
 from lib import xxh3, xxh3_64
-from s3_fault_server import FaultServer
+from s3_fault_server import FaultServer, Request
 
 BLOCK_SIZE, LIST_MAX, MERGE_EVERY, INTERVAL_S = 5 << 20, 32768, 64, 5
 BUCKET, PREFIX, ETAG = "computed", "fs/", "computed"
@@ -72,7 +73,7 @@ class ComputedBucket:
         self.folders = [(f"{PREFIX}wal/{name}/", segment.length) for name, segment in tree.segments.items()]
         self.changed: dict[str, Any] = {}  # an uploaded object, or None after a deletion
         self.uploaded: list[str] = []      # sorted
-        self.block = functools.lru_cache(16)(self._block)
+        self.block = functools.lru_cache(32)(self._block)
 
     def _block(self, segment: Segment, position: int) -> ComputedObject:
         found = with_checksums(segment.read(position, position + BLOCK_SIZE), self.start_s)
@@ -129,6 +130,14 @@ class ComputedServer(FaultServer):
         super().__init__(share=True)
         self.tree = ComputedTree(shape, os.getuid(), os.getgid())
         self.objects = self.buckets[BUCKET] = ComputedBucket(self.tree, manifests)
+        self.computing = threading.Lock()
+
+    def pick(self, request: Request) -> Any:
+        """Computes a block before the server takes its lock, so that a download does not delay all other requests."""
+        if request.kind == "GET" and request.key.startswith(f"{PREFIX}wal/") and request.key not in self.objects.changed:
+            with self.computing:
+                self.objects.get(request.key)
+        return super().pick(request)
 
     def entries(self, objects: ComputedBucket, prefix: str, after: str) -> Iterator[Entry]:
         return itertools.takewhile(lambda entry: entry[0].startswith(prefix), objects.entries_from(max(prefix, after + "\0")))
