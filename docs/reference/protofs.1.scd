@@ -689,7 +689,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	that a mount by URL has created, unless its bucket is on the same disk, and otherwise *off*.
 
 *cache_max*=_SIZE_
-	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB; with *auto*, at most a tenth of the disk).
+	Disk space for fetched blocks (a tenth of *disk_max*, or else of the disk up to 500 MB).
 
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the

@@ -118,7 +118,7 @@ const struct option_row option_table[] = {
 	{"disk_max", OPTION_LIMIT, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
 	 "Evict uploaded data above this disk usage; or auto (default if created by URL), or off"},
 	{"cache_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(cache_max), MIB, UINT64_MAX, "SIZE",
-	 "Disk space for downloaded blocks (default: a tenth of disk_max, else 500 MB)"},
+	 "Disk space for downloaded blocks (default: a tenth of disk_max, else up to 500 MB)"},
 	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
 	 "The S3 server (default: from AWS_ENDPOINT_URL or the profile, else AWS)"},
 	{"sts_endpoint", OPTION_ENDPOINT, 0, CLOUD(sts_endpoint), 0, 0, "URL",

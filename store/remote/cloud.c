@@ -45,25 +45,27 @@ static bool cache_is_temporary(const struct store_cloud *cloud)
 	return cloud->options.read_only || !cloud->options.store;
 }
 
-/* Eviction cannot shrink the cache, so it must not fill a small disk. */
-static uint64_t cache_max_auto(const struct store_cloud *cloud)
+/* The size of the store's filesystem, or UINT64_MAX if it is unknown. */
+static uint64_t disk_capacity(const struct store_cloud *cloud)
 {
 	struct statvfs disk;
 
 	if (!cloud->store || statvfs(cloud->store, &disk) < 0 || disk.f_blocks == 0)
-		return CACHE_MAX_DEFAULT;
-	const uint64_t share = (uint64_t)disk.f_blocks * disk.f_frsize / CACHE_PART;
-	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;
+		return UINT64_MAX;
+	return (uint64_t)disk.f_blocks * disk.f_frsize;
 }
 
 static uint64_t cache_max(const struct store_cloud *cloud)
 {
 	const struct settings *settings = cloud->options.settings;
+
 	if (settings->cache_max)
 		return settings->cache_max;
-	if (settings->disk_max == LIMIT_AUTO)
-		return cache_max_auto(cloud);
-	return settings_disk_size(settings) ? settings->disk_max / CACHE_PART : CACHE_MAX_DEFAULT;
+	if (settings_disk_size(settings))
+		return settings->disk_max / CACHE_PART;
+	/* Writers cannot shrink the cache, so it must not fill a small disk. */
+	const uint64_t share = disk_capacity(cloud) / CACHE_PART;
+	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;
 }
 
 /* Decrypted blocks never reach a disk outside the store. */
@@ -249,11 +251,12 @@ int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size
 
 	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
 		return 0;
-	return reterr_set(err, -EINVAL,
-			  "disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
-			  ", but with blocks of %" PRIu64 " at least %" PRIu64
-			  " must be left: open parts cannot be evicted",
-			  disk_max, settings->cache_max, block_size, parts_min);
+	return reterr_set(
+		err, -EINVAL,
+		"disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
+		", but with blocks of %" PRIu64 " at least %" PRIu64
+		" must be left: open parts cannot be evicted. Raise it, or use disk_max=auto",
+		disk_max, settings->cache_max, block_size, parts_min);
 }
 
 static void announce_eviction(void *arg)
@@ -294,6 +297,10 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 					 .throttle = backpressure_throttle};
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
+	if (!options->read_only && settings_disk_size(options->settings) > disk_capacity(cloud))
+		log_warning(
+			"disk_max exceeds the disk of '%s', which will fill up before anything is evicted: lower it, or use disk_max=auto",
+			store);
 	*ret = cloud;
 	return 0;
 }

@@ -86,6 +86,22 @@ def test_a_store_that_does_not_evict_names_the_option():
         os.unlink(f"{base}/disk/other")
 
 
+def test_reading_does_not_fill_a_small_disk():
+    with small_disk(64) as base:
+        with Store("--cloud", f"file://{base}/bucket", "--block-size", "1M") as first, first.mount() as mnt:
+            copy_in(mnt / "file", 72)
+            flush(mnt)
+        with mounted_by_url(base, "disk_max=off", "take_over") as mnt:
+            check_copy(f"{mnt}/file", 72)
+            copy_in(f"{mnt}/new", 8)
+
+
+def test_a_limit_above_the_size_of_the_disk_draws_a_warning():
+    with small_disk(64) as base, Store("--cloud", f"file://{base}/bucket", at=f"{base}/disk/store") as store:
+        with store.mount("disk_max=50G") as mnt:
+            check_in("disk_max exceeds the disk", mnt.output(), "the daemon's output")
+
+
 def test_a_bucket_on_the_same_disk_gets_no_eviction():
     with temporary_dir() as base:
         os.mkdir(f"{base}/disk")
