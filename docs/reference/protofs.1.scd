@@ -680,7 +680,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *bucket_keep*=_AGE_
 	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).
 
-*disk_max*=_SIZE_|*auto*|*off*
+*disk_max*=_SIZE_|auto|off
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
 	advance at the speed of the upload; while the bucket is unreachable they fail with ENOSPC. At least 320 MiB with the default block
 	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is

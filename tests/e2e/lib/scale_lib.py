@@ -31,14 +31,12 @@ class Cost:
     requests: int
     uploaded: int
     downloaded: int
-    read: int           # bytes, by the daemons, from their disks
+    read: int           # bytes, by the daemons, from their disks; one that holds a key tells only root
     memory: int         # the peak of the largest daemon
 
 
-def process_totals(pid: int) -> tuple[float, int]:
-    """CPU seconds, and bytes read."""
-    ticks = read_text(f"/proc/{pid}/stat").rpartition(")")[2].split()[11:13]
-    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"), int(read_text(f"/proc/{pid}/io").split()[1])
+def cpu_seconds(pid: int) -> float:
+    return sum(map(int, read_text(f"/proc/{pid}/stat").rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
 def has_work(pid: int) -> bool:
@@ -61,7 +59,10 @@ class Meter:
         return [mount.pid for mount in self.mounts if mount.daemon]
 
     def _cpu_seconds(self) -> float:
-        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) + sum(process_totals(pid)[0] for pid in self._pids())
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) + sum(map(cpu_seconds, self._pids()))
+
+    def _bytes_read(self) -> dict[int, int]:
+        return {pid: int(read_text(f"/proc/{pid}/io").split()[1]) for pid in self._pids() if os.access(f"/proc/{pid}/io", os.R_OK)}
 
     def settle(self) -> None:
         def is_quiet() -> bool:
@@ -76,7 +77,7 @@ class Meter:
 
     @contextlib.contextmanager
     def task(self, name: str, settle: bool = False) -> Iterator[None]:
-        read_before = {pid: process_totals(pid)[1] for pid in self._pids()}
+        read_before = self._bytes_read()
         for pid in read_before:
             write(f"/proc/{pid}/clear_refs", b"5")  # resets the peak
         mark, cpu, start = self.server.mark(), self._cpu_seconds(), time.monotonic()
@@ -87,7 +88,7 @@ class Meter:
         seen = self.server.seen[mark:]
         self.report(Cost(name, seconds, self._cpu_seconds() - cpu, len(seen), sum(one.received for one in seen),
                          sum(one.sent for one in seen if one.kind == "GET"),
-                         sum(process_totals(pid)[1] - read_before.get(pid, 0) for pid in self._pids()),
+                         sum(size - read_before.get(pid, 0) for pid, size in self._bytes_read().items()),
                          max((mount.daemon.memory()[1] for mount in self.mounts if mount.daemon), default=0)))
 
 
