@@ -373,7 +373,7 @@ const struct command command_scrub = {
 	.usage = "WHERE",
 	.doc = "Read all durable data from disk, and verify its checksums. The store may be "
 	       "mounted and in use. A mount repairs corrupt data from its bucket or cluster.\v"
-	       "The exit code is 1 if any data remains corrupt.",
+	       "Data that is only in the bucket is downloaded. The exit code is 1 if any data remains corrupt.",
 	.examples = {"scrub /srv/data", "scrub /srv/data --cloud --quick"},
 	.options = scrub_options,
 	.parser = parse_scrub,
