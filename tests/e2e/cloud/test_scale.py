@@ -73,7 +73,7 @@ def test_daily_tasks_cost_the_same_at_ten_times_the_size(files, size):
             life.count_garbage()
         for task in "take-over", "after-take-over", *DAILY:
             check(costs[task].uploaded < MIB, f"too much is uploaded: {costs[task]}")
-        check(run_size - 64 * MIB < costs["census"].read < 1.5 * run_size, f"not one scan, less the cache, of {run_size} bytes: {costs['census']}")
+        check(run_size - 64 * MIB < costs["census"].read < 1.5 * run_size, f"not one scan of {run_size} bytes: {costs['census']}")
         return costs
 
     small, large = costs_at(48), costs_at(480)  # runs of 7 and 70 MiB
