@@ -35,7 +35,8 @@ struct disk_usage {
 	pthread_mutex_t counting; /* held to count stale segments; precedes their locks */
 	pthread_mutex_t lock;     /* of all below; no lock is taken under it */
 	struct usage_bytes total;
-	LIST_HEAD(, engine_segment) stale, local;
+	LIST_HEAD(stale_segments, engine_segment) stale;
+	LIST_HEAD(local_segments, engine_segment) local;
 	size_t local_count;
 };
 

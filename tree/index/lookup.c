@@ -267,7 +267,8 @@ int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg
 
 int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg)
 {
-	return index_range(index, (struct key){.object = object}, KEY_LAST, fn, arg);
+	const struct key from = {.object = object};
+	return index_range(index, from, KEY_LAST, fn, arg);
 }
 
 struct all {
