@@ -129,7 +129,7 @@ def test_the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
             for thing in server.buckets["bucket"].values():
                 thing.headers.pop("x-amz-meta-chunks", None)
             check(0 < cost(mnt, PLACES[0])[1] <= 2 * CHUNK, "a read is expensive")
-            for thing in server.buckets["bucket"].values():
+            for _, thing in sorted(server.buckets["bucket"].items()):  # oldest first: the fillers have the same bytes
                 if len(thing.data) == MIB and DATA[PLACES[1]:PLACES[1] + 64] in thing.data:
                     intact = thing.data
                     damage(thing)
