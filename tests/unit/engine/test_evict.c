@@ -764,6 +764,14 @@ END_TEST
 
 /* ---- Removal, check, repair ---- */
 
+static void *count_evictable(void *arg)
+{
+	struct engine_part part;
+
+	*(uint64_t *)arg = engine_parts(e, &part, 1) == 1 ? engine_disk_evictable(e) : 0;
+	return NULL;
+}
+
 START_TEST(totals_follow_changes_without_visiting_evicted_segments)
 {
 	struct engine_segment *evicted = make_final();
@@ -773,11 +781,13 @@ START_TEST(totals_follow_changes_without_visiting_evicted_segments)
 		ck_assert_int_eq(engine_evict(e, part.segment, part.start, part.away, NULL), 0);
 	ck_assert_uint_eq(engine_disk_evictable(e), 0);
 	struct engine_segment *local = make_final();
+	uint64_t evictable = 0;
+	pthread_t counter;
 	segment_lock(evicted); /* a walk would block */
-	const uint64_t evictable = engine_disk_evictable(e);
-	ck_assert_uint_gt(evictable, 2 * PART);
-	ck_assert_uint_eq(engine_parts(e, &part, 1), 1);
+	ck_assert_int_eq(pthread_create(&counter, NULL, count_evictable, &evictable), 0);
+	ck_assert_int_eq(pthread_join(counter, NULL), 0);
 	segment_unlock(evicted);
+	ck_assert_uint_gt(evictable, 2 * PART);
 	engine_set_resident(local, true);
 	ck_assert_uint_eq(engine_disk_evictable(e), 0);
 	close_engine();
