@@ -100,6 +100,7 @@ class Filled:
         for pointer in self.json[:5]:
             publish(mnt, pointer)
         write(mnt / "space/space.config", b"[space]\n", sync=True)
+        protofs("gc", mnt)  # writes the checkpoint that would otherwise change wal/ after five minutes
 
 
 @pytest.fixture(scope="module", name="it")
