@@ -178,7 +178,7 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 	}
 	free(pieces);
 	free(window);
-	/* At a stop, the step ends with what it has, so that short mounts make progress too. */
+	/* At a stop, the step ends with what it has. An abandoned compaction discards the copies. */
 	return r == -ECANCELED && gc_is_interrupted(relocation->gc) ? 0 : r;
 }
 
