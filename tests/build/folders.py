@@ -17,7 +17,8 @@ TOP = Path(__file__).resolve().parent.parent.parent
 # Each layer is a regular expression for a folder or for files.
 LAYERS = """
     base
-    engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part engine engine/fsck
+    engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part
+    engine(/(segment|write|read|recovery|damage|remote|space))? engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/(settings|client|block_store|read|list|delete).[ch]
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/read cloud/usage cloud/upload cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h

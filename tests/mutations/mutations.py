@@ -8,7 +8,7 @@ The mutations are the tables of the *.toml files in this folder:
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
     case = "order"                      # optional for a unit test; an end-to-end case without its "test_"
     [[NAME.edits]]
-    file = "engine/roots.c"
+    file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
     new = 'if (a)'
 

@@ -2,7 +2,7 @@
 #include <check.h>
 #include <stdlib.h>
 
-#include "engine/frame_marks.h"
+#include "engine/read/frame_marks.h"
 
 static struct frame_marks marks;
 

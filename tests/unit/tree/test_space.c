@@ -8,8 +8,8 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
-#include "engine/reserve.h"
 #include "engine/resident.h"
+#include "engine/space/reserve.h"
 #include "tree/core.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)

@@ -1,6 +1,6 @@
 /* The damaged ranges of an open store (damage.h), as the engine's own files use them. */
-#ifndef PROTOFS_ENGINE_DAMAGE_TABLE_H
-#define PROTOFS_ENGINE_DAMAGE_TABLE_H
+#ifndef PROTOFS_ENGINE_DAMAGE_DAMAGE_TABLE_H
+#define PROTOFS_ENGINE_DAMAGE_DAMAGE_TABLE_H
 
 #include <pthread.h>
 #include <stdatomic.h>

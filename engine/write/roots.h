@@ -1,6 +1,6 @@
 /* Publication of roots. */
-#ifndef PROTOFS_ENGINE_ROOTS_H
-#define PROTOFS_ENGINE_ROOTS_H
+#ifndef PROTOFS_ENGINE_WRITE_ROOTS_H
+#define PROTOFS_ENGINE_WRITE_ROOTS_H
 
 #include <pthread.h>
 #include <stdatomic.h>

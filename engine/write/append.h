@@ -1,6 +1,6 @@
 /* The write path. */
-#ifndef PROTOFS_ENGINE_APPEND_H
-#define PROTOFS_ENGINE_APPEND_H
+#ifndef PROTOFS_ENGINE_WRITE_APPEND_H
+#define PROTOFS_ENGINE_WRITE_APPEND_H
 
 #include <pthread.h>
 #include <stdatomic.h>

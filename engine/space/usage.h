@@ -2,8 +2,8 @@
  * Running totals of the disk space that segments take. A change only marks its segment as stale,
  * and the next reader of the totals counts the stale segments again.
  */
-#ifndef PROTOFS_ENGINE_USAGE_H
-#define PROTOFS_ENGINE_USAGE_H
+#ifndef PROTOFS_ENGINE_SPACE_USAGE_H
+#define PROTOFS_ENGINE_SPACE_USAGE_H
 
 #include <pthread.h>
 #include <sys/queue.h>

@@ -1,6 +1,6 @@
 /* The LRU cache of the sealed parts whose files are open. */
-#ifndef PROTOFS_ENGINE_OPEN_FILES_H
-#define PROTOFS_ENGINE_OPEN_FILES_H
+#ifndef PROTOFS_ENGINE_SEGMENT_OPEN_FILES_H
+#define PROTOFS_ENGINE_SEGMENT_OPEN_FILES_H
 
 #include <pthread.h>
 

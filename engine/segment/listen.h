@@ -1,6 +1,6 @@
 /* Change notifications. */
-#ifndef PROTOFS_ENGINE_LISTEN_H
-#define PROTOFS_ENGINE_LISTEN_H
+#ifndef PROTOFS_ENGINE_SEGMENT_LISTEN_H
+#define PROTOFS_ENGINE_SEGMENT_LISTEN_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,5 +1,5 @@
 /* Sets and enforces the limit on disk usage; see limit.h. */
-#include "engine/limit.h"
+#include "engine/space/limit.h"
 
 #include <errno.h>
 #include <inttypes.h>

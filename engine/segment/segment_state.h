@@ -58,8 +58,8 @@
  *
  * All functions here need the segment's lock, unless the segment is not yet shared.
  */
-#ifndef PROTOFS_ENGINE_SEGMENT_STATE_H
-#define PROTOFS_ENGINE_SEGMENT_STATE_H
+#ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_STATE_H
+#define PROTOFS_ENGINE_SEGMENT_SEGMENT_STATE_H
 
 #include <stdbool.h>
 #include <stdint.h>

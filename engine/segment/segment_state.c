@@ -1,5 +1,5 @@
 /* State transitions, claims and the commit wait queue of a segment; see segment_state.h. */
-#include "engine/segment_state.h"
+#include "engine/segment/segment_state.h"
 
 #include <errno.h>
 

@@ -7,8 +7,8 @@
  *   automatic  0 until the disk is short;  appends go on until the disk is full
  *              then follows its free space
  */
-#ifndef PROTOFS_ENGINE_LIMIT_H
-#define PROTOFS_ENGINE_LIMIT_H
+#ifndef PROTOFS_ENGINE_SPACE_LIMIT_H
+#define PROTOFS_ENGINE_SPACE_LIMIT_H
 
 #include <stdatomic.h>
 

@@ -2,8 +2,8 @@
  * The recent changes of segments, and totals over all of them. Appends and commits record nothing:
  * they change only segments in the open list, which readers of the log visit too.
  */
-#ifndef PROTOFS_ENGINE_CHANGE_LOG_H
-#define PROTOFS_ENGINE_CHANGE_LOG_H
+#ifndef PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
+#define PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
 
 #include <pthread.h>
 

@@ -1,5 +1,5 @@
 /* Counts the disk space of segments; see usage.h. */
-#include "engine/usage.h"
+#include "engine/space/usage.h"
 
 #include <stdlib.h>
 

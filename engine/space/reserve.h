@@ -1,6 +1,6 @@
 /* Space that sealing, roots and removals fall back on when the disk is full. */
-#ifndef PROTOFS_ENGINE_RESERVE_H
-#define PROTOFS_ENGINE_RESERVE_H
+#ifndef PROTOFS_ENGINE_SPACE_RESERVE_H
+#define PROTOFS_ENGINE_SPACE_RESERVE_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -5,8 +5,8 @@
  * A direct-mapped cache for the whole engine, which covers 256 MiB. Marks never become wrong: while
  * the engine is open, no segment's bytes change, and no number is reused. Lock-free.
  */
-#ifndef PROTOFS_ENGINE_FRAME_MARKS_H
-#define PROTOFS_ENGINE_FRAME_MARKS_H
+#ifndef PROTOFS_ENGINE_READ_FRAME_MARKS_H
+#define PROTOFS_ENGINE_READ_FRAME_MARKS_H
 
 #include <stdatomic.h>
 #include <stdint.h>

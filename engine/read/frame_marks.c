@@ -1,5 +1,5 @@
 /* A slot holds a segment's number above the offset of the first known frame of one span. */
-#include "engine/frame_marks.h"
+#include "engine/read/frame_marks.h"
 
 enum { OFFSET_BITS = 39 }; /* a segment's number has 25 */
 

@@ -11,8 +11,8 @@
  * So a thread that has neither the lock nor a claim must expect a removed segment to lose its UUID,
  * class and lengths. Segments share locks, so no other code may hold two, and wakeups may be spurious.
  */
-#ifndef PROTOFS_ENGINE_SEGMENT_SLOTS_H
-#define PROTOFS_ENGINE_SEGMENT_SLOTS_H
+#ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_SLOTS_H
+#define PROTOFS_ENGINE_SEGMENT_SEGMENT_SLOTS_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* The flusher, sealer and writer threads. */
-#ifndef PROTOFS_ENGINE_BACKGROUND_H
-#define PROTOFS_ENGINE_BACKGROUND_H
+#ifndef PROTOFS_ENGINE_WRITE_BACKGROUND_H
+#define PROTOFS_ENGINE_WRITE_BACKGROUND_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* All segments, indexed by number and by UUID, and the list of those with unsealed parts. */
-#ifndef PROTOFS_ENGINE_SEGMENT_TABLE_H
-#define PROTOFS_ENGINE_SEGMENT_TABLE_H
+#ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_TABLE_H
+#define PROTOFS_ENGINE_SEGMENT_SEGMENT_TABLE_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* Bounds the files that evicted segments leave on the disk. Call these functions without a lock. */
-#ifndef PROTOFS_ENGINE_SHED_H
-#define PROTOFS_ENGINE_SHED_H
+#ifndef PROTOFS_ENGINE_REMOTE_SHED_H
+#define PROTOFS_ENGINE_REMOTE_SHED_H
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* Recovery points. Call these functions without a lock. */
-#ifndef PROTOFS_ENGINE_POINTS_H
-#define PROTOFS_ENGINE_POINTS_H
+#ifndef PROTOFS_ENGINE_RECOVERY_POINTS_H
+#define PROTOFS_ENGINE_RECOVERY_POINTS_H
 
 #include <pthread.h>
 #include <stdatomic.h>
