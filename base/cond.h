@@ -8,7 +8,7 @@
 
 /* Initializes COND for deadlines of cond_deadline(). */
 void cond_init_monotonic(pthread_cond_t *cond);
-/* The time WAIT_MS from now, for pthread_cond_timedwait(). */
+/* The time WAIT_MS from now, for cond_timedwait(). */
 struct timespec cond_deadline(uint64_t wait_ms);
 
 #endif

@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/lock.h"
 
 enum { READ_CHUNK_SIZE = 16384, DIRECT_ALIGNMENT = 4096, TREE_FDS = 16 };
 
@@ -55,6 +56,7 @@ int io_replace_file(int at, const char *name, const void *data, size_t size, mod
 	int r = fd_give_to_owner(fd, at);
 	if (r == 0)
 		r = fd_write(fd, data, size);
+	locks_assert_may_flush();
 	if (r == 0 && fsync(fd) < 0)
 		r = -errno;
 	if (r == 0 && renameat(at, temporary, at, name) < 0)
@@ -73,6 +75,7 @@ int io_sync_dir(int at)
 	if (fd < 0)
 		return -errno;
 	/* EINVAL: the filesystem does not sync directories. */
+	locks_assert_may_flush();
 	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
 }
 

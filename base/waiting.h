@@ -6,8 +6,9 @@
 #ifndef PROTOFS_BASE_WAITING_H
 #define PROTOFS_BASE_WAITING_H
 
-#include <pthread.h>
 #include <stdbool.h>
+
+#include "base/lock.h"
 
 /* Both functions run in the observed thread, which may hold locks. They must not block. */
 struct waiting_observer {
@@ -23,8 +24,8 @@ void waiting_begin(void);
 bool waiting_is_abandoned(void);
 
 /* These take a lock, and call waiting_begin() if it is not free soon. */
-void waiting_lock(pthread_mutex_t *lock);
-void waiting_rdlock(pthread_rwlock_t *lock);
-void waiting_wrlock(pthread_rwlock_t *lock);
+void waiting_lock(struct mutex *lock);
+void waiting_rdlock(struct rwlock *lock);
+void waiting_wrlock(struct rwlock *lock);
 
 #endif

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cloud/upload/evict_pass.h"
 
 enum {
@@ -30,7 +31,7 @@ struct evictor {
 	atomic_bool failing; /* the remote failed in the last pass */
 	atomic_bool stopping;
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t wake;
 	bool woken; /* under LOCK */
 
@@ -113,17 +114,17 @@ static bool pause_pass(struct evictor *evictor)
 	const uint64_t began_ms = clock_now_ms();
 	const uint64_t least_ms = atomic_load(&evictor->failing) ? IDLE_MS : PAUSE_MS;
 
-	(void)pthread_mutex_lock(&evictor->lock);
+	mutex_lock(&evictor->lock);
 	while (!atomic_load(&evictor->stopping)) {
 		const uint64_t pause_ms = evictor->woken ? least_ms : evictor->pause_ms;
 		const uint64_t waited_ms = clock_now_ms() - began_ms;
 		if (waited_ms >= pause_ms)
 			break;
 		const struct timespec until = cond_deadline(pause_ms - waited_ms);
-		(void)pthread_cond_timedwait(&evictor->wake, &evictor->lock, &until);
+		(void)cond_timedwait(&evictor->wake, &evictor->lock, &until);
 	}
 	evictor->woken = false;
-	(void)pthread_mutex_unlock(&evictor->lock);
+	mutex_unlock(&evictor->lock);
 	return !atomic_load(&evictor->stopping);
 }
 
@@ -136,17 +137,17 @@ static void *run(void *arg)
 
 bool evictor_wake(struct evictor *evictor)
 {
-	(void)pthread_mutex_lock(&evictor->lock);
+	mutex_lock(&evictor->lock);
 	evictor->woken = true;
 	(void)pthread_cond_signal(&evictor->wake);
-	(void)pthread_mutex_unlock(&evictor->lock);
+	mutex_unlock(&evictor->lock);
 	return !atomic_load(&evictor->failing);
 }
 
 static void destroy(struct evictor *evictor)
 {
 	(void)pthread_cond_destroy(&evictor->wake);
-	(void)pthread_mutex_destroy(&evictor->lock);
+	mutex_done(&evictor->lock);
 	free(evictor);
 }
 
@@ -161,7 +162,7 @@ int evictor_start(struct segment_source *source, struct block_store *store,
 	evictor->store = store;
 	evictor->options = *options;
 	evictor->pause_ms = PAUSE_MS;
-	(void)pthread_mutex_init(&evictor->lock, NULL);
+	mutex_init(&evictor->lock, "cloud.evictor");
 	cond_init_monotonic(&evictor->wake);
 	const int r = -pthread_create(&evictor->thread, NULL, run, evictor);
 	if (r < 0)

@@ -17,7 +17,7 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 		    struct segment_sink *sink)
 {
 	source->ops->listen(source, store_changed, cluster);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	cluster->source = source;
 	cluster->sink = role == CLUSTER_LEADER ? NULL : sink;
 	cluster->attached = true;
@@ -26,25 +26,25 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	cluster->notified = false;
 	core_attach(&cluster->core, source, role == CLUSTER_LEADER);
 	cluster_wake_all_clients(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 }
 
 void cluster_set_needs_room(struct cluster *cluster, bool needs_room)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	core_set_time(&cluster->core, clock_now_ms());
 	core_set_needs_room(&cluster->core, needs_room);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 }
 
 void cluster_serve(struct cluster *cluster, struct request_server *server)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	cluster->server = server;
 	atomic_store(&cluster->serves, server != NULL);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 /* Under LOCK. Shuts all links, so that a send to a stalled peer cannot pin the store. */
@@ -62,7 +62,7 @@ void cluster_detach(struct cluster *cluster)
 	enum { PATIENCE_MS = 500 };
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	struct segment_source *source = cluster->source;
 	cluster->source = NULL;
 	cluster->sink = NULL;
@@ -78,7 +78,7 @@ void cluster_detach(struct cluster *cluster)
 		cut_users(cluster);
 	while (cluster->users > 0)
 		wait_until(&cluster->idle, &cluster->lock, UINT64_MAX);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (source)
 		source->ops->listen(source, NULL, NULL);
 }

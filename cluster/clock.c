@@ -11,11 +11,11 @@
 
 static void wait_for_clock(struct cluster *cluster, uint64_t until_ms)
 {
-	(void)pthread_mutex_lock(&cluster->clock_lock);
+	mutex_lock(&cluster->clock_lock);
 	if (!cluster->clock_due)
 		wait_until(&cluster->clock_wake, &cluster->clock_lock, until_ms);
 	cluster->clock_due = false;
-	(void)pthread_mutex_unlock(&cluster->clock_lock);
+	mutex_unlock(&cluster->clock_lock);
 }
 
 static enum cluster_role role_of(const struct cluster *cluster)
@@ -25,9 +25,9 @@ static enum cluster_role role_of(const struct cluster *cluster)
 
 enum cluster_role cluster_role(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	enum cluster_role role = role_of(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return role;
 }
 
@@ -46,12 +46,12 @@ static void finish_catch_up(struct cluster *cluster)
 
 	if (!core_has_caught_up(&cluster->core))
 		return;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_pin_store(cluster, &store);
 	if (store.sink)
 		r = store.sink->ops->commit(store.sink, &err);
 	cluster_unpin_store(cluster, &store);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (r < 0 && core_is_catching_up(&cluster->core))
 		core_resign(&cluster->core, CORE_CANNOT_STORE);
 	else if (core_has_caught_up(&cluster->core))
@@ -80,7 +80,7 @@ void *cluster_clock_run(void *arg)
 {
 	struct cluster *cluster = arg;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		uint64_t due_ms;
 		cluster_release_points(cluster);
@@ -96,14 +96,14 @@ void *cluster_clock_run(void *arg)
 			due_ms = clock_now_ms() + 1; /* not at once, or catch-up would spin */
 		bool notifies = must_notify(cluster);
 		cluster->notified |= notifies;
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		if (notifies && cluster->options.role_changed)
 			cluster->options.role_changed(cluster->options.arg);
 		cluster_deliver_events(cluster);
 		wait_for_clock(cluster, due_ms);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return NULL;
 }
 
@@ -111,8 +111,8 @@ void cluster_clock_first_tick(struct cluster *cluster)
 {
 	uint64_t due_ms;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	core_tick(&cluster->core, clock_now_ms(), &due_ms);
 	finish_catch_up(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }

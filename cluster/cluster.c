@@ -45,11 +45,11 @@ static int save_state(void *arg, const struct member_state *state)
 
 static void init_threads(struct cluster *cluster)
 {
-	(void)pthread_mutex_init(&cluster->lock, NULL);
-	(void)pthread_mutex_init(&cluster->sink_lock, NULL);
-	(void)pthread_mutex_init(&cluster->machines_file_lock, NULL);
-	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
-	(void)pthread_mutex_init(&cluster->recorder.lock, NULL);
+	mutex_init(&cluster->lock, "cluster.core");
+	mutex_init(&cluster->sink_lock, "cluster.sink");
+	mutex_init(&cluster->machines_file_lock, "cluster.machines_file");
+	mutex_init(&cluster->clock_lock, "cluster.clock");
+	mutex_init(&cluster->recorder.lock, "cluster.recorder");
 	cond_init_monotonic(&cluster->recorder.thread.wake);
 	cond_init_monotonic(&cluster->idle);
 	cond_init_monotonic(&cluster->progress);
@@ -80,9 +80,9 @@ static int start_service(struct cluster *cluster, struct service_thread *thread,
 /* Requires CLOSING. */
 static void stop_service(struct cluster *cluster, struct service_thread *thread)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	(void)pthread_cond_signal(&thread->wake);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (thread->runs)
 		(void)pthread_join(thread->id, NULL);
 }
@@ -155,10 +155,10 @@ void cluster_close(struct cluster *cluster)
 {
 	if (!cluster)
 		return;
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	cluster->closing = true;
 	(void)pthread_cond_broadcast(&cluster->progress);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 	peer_servers_stop(cluster);
 	peer_clients_stop(cluster);
@@ -184,11 +184,11 @@ void cluster_close(struct cluster *cluster)
 	(void)pthread_cond_destroy(&cluster->watchdog.thread.wake);
 	(void)pthread_cond_destroy(&cluster->coordination.thread.wake);
 	(void)pthread_cond_destroy(&cluster->recorder.thread.wake);
-	(void)pthread_mutex_destroy(&cluster->recorder.lock);
-	(void)pthread_mutex_destroy(&cluster->clock_lock);
-	(void)pthread_mutex_destroy(&cluster->sink_lock);
-	(void)pthread_mutex_destroy(&cluster->machines_file_lock);
-	(void)pthread_mutex_destroy(&cluster->lock);
+	mutex_done(&cluster->recorder.lock);
+	mutex_done(&cluster->clock_lock);
+	mutex_done(&cluster->sink_lock);
+	mutex_done(&cluster->machines_file_lock);
+	mutex_done(&cluster->lock);
 	core_done(&cluster->core);
 	free(cluster);
 }

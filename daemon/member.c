@@ -641,7 +641,7 @@ int member_run(struct serve *serve)
 	struct self self = {.serve = serve,
 			    .stop = {.identity = &self.identity,
 				     .upload = &serve->upload,
-				     .lock = PTHREAD_MUTEX_INITIALIZER}};
+				     .lock = MUTEX_INITIALIZER("daemon.member")}};
 	struct reterr err = {0};
 
 	int code = serve_begin(serve);
@@ -666,10 +666,11 @@ int member_run(struct serve *serve)
 					   .take_over = serve->options->take_over ||
 							serve->options->take_back};
 	self.stop.cluster = self.cluster;
-	self.placement = (struct placement){.cluster = self.cluster,
-					    .node = self.identity.node,
-					    .mountpoint = serve->mountpoint,
-					    .renewing = PTHREAD_MUTEX_INITIALIZER};
+	self.placement =
+		(struct placement){.cluster = self.cluster,
+				   .node = self.identity.node,
+				   .mountpoint = serve->mountpoint,
+				   .renewing = MUTEX_INITIALIZER("daemon.member.renewing")};
 	warn_of_options(&self);
 	wait_for_role(&self);
 	code = serve_loop(serve, run_role, &self);

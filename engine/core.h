@@ -12,6 +12,7 @@
 
 #include "base/hash_table.h"
 #include "base/invariant.h"
+#include "base/lock.h"
 #include "engine/damage/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -178,7 +179,7 @@ struct space_flags {
 };
 
 struct quota_hook {
-	pthread_rwlock_t lock; /* shared during a call; precedes the tree's locks */
+	struct rwlock lock; /* shared during a call; precedes the tree's locks */
 	_Atomic(const struct engine_quota *) calls; /* may be NULL */
 };
 
@@ -235,12 +236,12 @@ struct engine {
 
 static inline void segment_lock(struct engine_segment *segment)
 {
-	(void)pthread_mutex_lock(&slot_lock_of(segment)->mutex);
+	mutex_lock(&slot_lock_of(segment)->mutex);
 }
 
 static inline void segment_unlock(struct engine_segment *segment)
 {
-	(void)pthread_mutex_unlock(&slot_lock_of(segment)->mutex);
+	mutex_unlock(&slot_lock_of(segment)->mutex);
 }
 
 /* Segment locked: wakes the callers of segment_wait(). */

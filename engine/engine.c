@@ -121,7 +121,7 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 static void init_locks(struct engine *e)
 {
 	current_segments_init(&e->current);
-	(void)pthread_rwlock_init(&e->quota.lock, NULL);
+	rwlock_init(&e->quota.lock, "engine.quota");
 	segment_slots_init(&e->slots);
 	segment_table_init(&e->table);
 	change_log_init(&e->changes);
@@ -153,7 +153,7 @@ static void destroy(struct engine *e)
 	page_cache_free(e->cache);
 	pool_free(e->pool);
 	current_segments_done(&e->current);
-	(void)pthread_rwlock_destroy(&e->quota.lock);
+	rwlock_done(&e->quota.lock);
 	change_log_done(&e->changes);
 	points_done(&e->points);
 	publisher_done(&e->publisher);

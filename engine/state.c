@@ -6,12 +6,12 @@
 
 void engine_state_init(struct engine_state *state)
 {
-	(void)pthread_mutex_init(&state->lock, NULL);
+	mutex_init(&state->lock, "engine.state");
 }
 
 void engine_state_done(struct engine_state *state)
 {
-	(void)pthread_mutex_destroy(&state->lock);
+	mutex_done(&state->lock);
 }
 
 void engine_state_open_read_only(struct engine_state *state, const struct reterr *reason)
@@ -22,11 +22,11 @@ void engine_state_open_read_only(struct engine_state *state, const struct reterr
 
 void engine_state_stats(struct engine_state *state, struct engine_stats *stats)
 {
-	(void)pthread_mutex_lock(&state->lock);
+	mutex_lock(&state->lock);
 	stats->damaged = state->damaged;
 	stats->read_only = atomic_load(&state->read_only);
 	memcpy(stats->read_only_reason, state->reason, sizeof(stats->read_only_reason));
-	(void)pthread_mutex_unlock(&state->lock);
+	mutex_unlock(&state->lock);
 }
 
 bool engine_is_read_only(const struct engine *e)
@@ -43,14 +43,14 @@ void engine_report(struct engine *e, const struct reterr *event)
 
 void engine_turn_read_only(struct engine *e, const struct reterr *reason)
 {
-	(void)pthread_mutex_lock(&e->state.lock);
+	mutex_lock(&e->state.lock);
 	bool first = !engine_is_read_only(e);
 	if (first) {
 		memcpy(e->state.reason, reason->text, sizeof(e->state.reason));
 		e->state.needs_space = reason->code == -ENOSPC;
 	}
 	atomic_store(&e->state.read_only, true);
-	(void)pthread_mutex_unlock(&e->state.lock);
+	mutex_unlock(&e->state.lock);
 	if (first)
 		engine_report(e, reason);
 }
@@ -70,7 +70,7 @@ void engine_note_damage(struct engine *e, const struct reterr *found)
 	struct reterr explained = *found;
 	const struct reterr *what = &explained;
 
-	(void)pthread_mutex_lock(&e->state.lock);
+	mutex_lock(&e->state.lock);
 	if (e->opened.moved && !e->state.damaged)
 		add_likely_cause(found, &explained);
 	bool notify = !e->state.damaged && engine_is_read_only(e);
@@ -78,7 +78,7 @@ void engine_note_damage(struct engine *e, const struct reterr *found)
 	if (notify && !e->opened.writable)
 		memcpy(e->state.reason, what->text, sizeof(e->state.reason));
 	e->state.damaged = true;
-	(void)pthread_mutex_unlock(&e->state.lock);
+	mutex_unlock(&e->state.lock);
 	if (notify)
 		engine_report(e, what);
 	else
@@ -92,9 +92,9 @@ void engine_fence(struct engine *e, const struct reterr *reason)
 
 bool engine_needs_room(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->state.lock);
+	mutex_lock(&e->state.lock);
 	const bool needs_space = e->state.needs_space && !e->state.damaged;
-	(void)pthread_mutex_unlock(&e->state.lock);
+	mutex_unlock(&e->state.lock);
 	return needs_space;
 }
 
@@ -117,8 +117,8 @@ int engine_check_running(struct engine *e, struct reterr *err)
 {
 	if (!engine_is_read_only(e))
 		return 0;
-	(void)pthread_mutex_lock(&e->state.lock);
+	mutex_lock(&e->state.lock);
 	int r = reterr_set(err, -EROFS, "the store is read-only: %s", e->state.reason);
-	(void)pthread_mutex_unlock(&e->state.lock);
+	mutex_unlock(&e->state.lock);
 	return r;
 }

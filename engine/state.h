@@ -2,13 +2,13 @@
 #ifndef PROTOFS_ENGINE_STATE_H
 #define PROTOFS_ENGINE_STATE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct engine_state {
-	pthread_mutex_t lock;  /* of all below */
+	struct mutex lock;     /* of all below */
 	atomic_bool read_only; /* also read without the lock */
 	char reason[RETERR_TEXT_SIZE];
 	bool needs_space; /* that reason is a full disk */

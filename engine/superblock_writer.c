@@ -7,14 +7,14 @@
 
 void superblock_writer_init(struct superblock_writer *writer)
 {
-	(void)pthread_mutex_init(&writer->lock, NULL);
+	mutex_init(&writer->lock, "engine.superblock_writer");
 	(void)pthread_cond_init(&writer->released, NULL);
 }
 
 void superblock_writer_done(struct superblock_writer *writer)
 {
 	(void)pthread_cond_destroy(&writer->released);
-	(void)pthread_mutex_destroy(&writer->lock);
+	mutex_done(&writer->lock);
 }
 
 int superblock_load(struct engine *e, struct reterr *err)
@@ -35,9 +35,9 @@ int superblock_heal(struct engine *e)
 
 uint64_t superblock_compat(struct superblock_writer *writer)
 {
-	(void)pthread_mutex_lock(&writer->lock);
+	mutex_lock(&writer->lock);
 	const uint64_t compat = writer->current.compat;
-	(void)pthread_mutex_unlock(&writer->lock);
+	mutex_unlock(&writer->lock);
 	return compat;
 }
 
@@ -45,12 +45,12 @@ void superblock_change_begin(struct engine *e, struct superblock *ret)
 {
 	struct superblock_writer *writer = &e->superblock_writer;
 
-	(void)pthread_mutex_lock(&writer->lock);
+	mutex_lock(&writer->lock);
 	while (writer->claimed)
-		(void)pthread_cond_wait(&writer->released, &writer->lock);
+		cond_wait(&writer->released, &writer->lock);
 	writer->claimed = true;
 	*ret = writer->current;
-	(void)pthread_mutex_unlock(&writer->lock);
+	mutex_unlock(&writer->lock);
 }
 
 int superblock_change_end(struct engine *e, const struct superblock *next, struct reterr *err)
@@ -62,12 +62,12 @@ int superblock_change_end(struct engine *e, const struct superblock *next, struc
 		    memcmp(&next->identity, &old->identity, sizeof(next->identity)) == 0;
 	int r = same ? 0 : superblock_write(e->disk, next, err);
 
-	(void)pthread_mutex_lock(&writer->lock);
+	mutex_lock(&writer->lock);
 	if (r == 0)
 		writer->current = *next;
 	writer->claimed = false;
 	(void)pthread_cond_broadcast(&writer->released);
-	(void)pthread_mutex_unlock(&writer->lock);
+	mutex_unlock(&writer->lock);
 	return r;
 }
 
@@ -111,9 +111,9 @@ bool engine_is_portable(struct engine *e)
 {
 	struct superblock_writer *writer = &e->superblock_writer;
 
-	(void)pthread_mutex_lock(&writer->lock);
+	mutex_lock(&writer->lock);
 	const bool portable = writer->current.incompat & SUPERBLOCK_INCOMPAT_PORTABLE;
-	(void)pthread_mutex_unlock(&writer->lock);
+	mutex_unlock(&writer->lock);
 	return portable;
 }
 

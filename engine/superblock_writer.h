@@ -4,11 +4,12 @@
 
 #include <pthread.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"
 
 struct superblock_writer {
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	pthread_cond_t released;
 	bool claimed;
 	struct superblock current; /* the owner of the claim may read it without the lock */

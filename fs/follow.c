@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 
@@ -16,7 +17,7 @@ enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
 struct follower {
 	struct fs *fs;
 	pthread_t thread;
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	pthread_cond_t wake;
 	bool needed;
 	bool ends;
@@ -42,7 +43,7 @@ static void pause_ms(struct follower *follower, uint64_t wait_ms)
 	const struct timespec until = cond_deadline(wait_ms);
 
 	while (!follower->ends &&
-	       pthread_cond_timedwait(&follower->wake, &follower->lock, &until) != ETIMEDOUT)
+	       cond_timedwait(&follower->wake, &follower->lock, &until) != ETIMEDOUT)
 		;
 }
 
@@ -50,24 +51,24 @@ static void *follower_run(void *arg)
 {
 	struct follower *follower = arg;
 
-	(void)pthread_mutex_lock(&follower->lock);
+	mutex_lock(&follower->lock);
 	while (!follower->ends) {
 		if (!follower->needed) {
-			(void)pthread_cond_wait(&follower->wake, &follower->lock);
+			cond_wait(&follower->wake, &follower->lock);
 			continue;
 		}
 		follower->needed = false;
-		(void)pthread_mutex_unlock(&follower->lock);
+		mutex_unlock(&follower->lock);
 		uint64_t start_ms = clock_now_ms();
 		bool done = update(follower->fs);
 		/* Use at most half of one CPU. */
 		uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
-		(void)pthread_mutex_lock(&follower->lock);
+		mutex_lock(&follower->lock);
 		if (!done)
 			follower->needed = true;
 		pause_ms(follower, wait_ms > PAUSE_MIN_MS ? wait_ms : PAUSE_MIN_MS);
 	}
-	(void)pthread_mutex_unlock(&follower->lock);
+	mutex_unlock(&follower->lock);
 	return NULL;
 }
 
@@ -78,7 +79,7 @@ int follower_new(struct fs *fs, struct follower **ret)
 		return -ENOMEM;
 	follower->fs = fs;
 	follower->needed = true; /* data may have arrived while the views started */
-	(void)pthread_mutex_init(&follower->lock, NULL);
+	mutex_init(&follower->lock, "fs.follow");
 	cond_init_monotonic(&follower->wake);
 	int r = -pthread_create(&follower->thread, NULL, follower_run, follower);
 	if (r == 0) {
@@ -86,7 +87,7 @@ int follower_new(struct fs *fs, struct follower **ret)
 		return 0;
 	}
 	(void)pthread_cond_destroy(&follower->wake);
-	(void)pthread_mutex_destroy(&follower->lock);
+	mutex_done(&follower->lock);
 	free(follower);
 	return r;
 }
@@ -95,10 +96,10 @@ void follower_end(struct follower *follower)
 {
 	if (!follower || follower->ends)
 		return;
-	(void)pthread_mutex_lock(&follower->lock);
+	mutex_lock(&follower->lock);
 	follower->ends = true;
 	(void)pthread_cond_signal(&follower->wake);
-	(void)pthread_mutex_unlock(&follower->lock);
+	mutex_unlock(&follower->lock);
 	(void)pthread_join(follower->thread, NULL);
 }
 
@@ -108,15 +109,15 @@ void follower_free(struct follower *follower)
 		return;
 	follower_end(follower);
 	(void)pthread_cond_destroy(&follower->wake);
-	(void)pthread_mutex_destroy(&follower->lock);
+	mutex_done(&follower->lock);
 	free(follower);
 }
 
 void follower_wake(struct follower *follower)
 {
-	(void)pthread_mutex_lock(&follower->lock);
+	mutex_lock(&follower->lock);
 	if (!follower->needed)
 		(void)pthread_cond_signal(&follower->wake);
 	follower->needed = true;
-	(void)pthread_mutex_unlock(&follower->lock);
+	mutex_unlock(&follower->lock);
 }

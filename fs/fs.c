@@ -248,8 +248,8 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	struct fs *fs = calloc(1, sizeof(*fs));
 	if (!fs)
 		return -ENOMEM;
-	pthread_mutex_init(&fs->atoms_lock, NULL);
-	pthread_mutex_init(&fs->unlinked.lock, NULL);
+	mutex_init(&fs->atoms_lock, "fs.atoms");
+	mutex_init(&fs->unlinked.lock, "fs.unlinked");
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
 	naming_init(&fs->naming);
 	mappings_init(&fs->mappings);
@@ -294,8 +294,8 @@ void fs_free(struct fs *fs)
 	flock_table_free(fs->flocks);
 	handle_list_free(fs->opens);
 	revoked_done(&fs->revoked);
-	pthread_mutex_destroy(&fs->atoms_lock);
-	pthread_mutex_destroy(&fs->unlinked.lock);
+	mutex_done(&fs->atoms_lock);
+	mutex_done(&fs->unlinked.lock);
 	naming_done(&fs->naming);
 	mappings_done(&fs->mappings);
 	programs_done(&fs->programs);

@@ -5,7 +5,6 @@
  * tree can therefore replace it while requests are served. The placeholder is freed when the role
  * ends, because requests in progress may still use it.
  */
-#include <pthread.h>
 
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
@@ -40,10 +39,10 @@ bool fs_reload_metadata(struct fs *fs)
 {
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);
 
-	(void)pthread_mutex_lock(&space->importing);
+	mutex_lock(&space->importing);
 	const bool done = reload_tree(fs) && space_import(space, NULL) == 0 &&
 			  !space_is_unreachable(space);
-	(void)pthread_mutex_unlock(&space->importing);
+	mutex_unlock(&space->importing);
 	if (done && atomic_load(&fs->lacks_properties))
 		view_tree_reconcile(fs, fs_state(fs, FS_MODULE_TREE));
 	return done && !atomic_load(&fs->lacks_properties);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -14,6 +13,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/lock.h"
+
 enum { LOG_LINE_SIZE = 2048 };
 
 static struct {
@@ -22,9 +23,9 @@ static struct {
 	char *path;      /* of log_open_file */
 	bool has_status; /* stderr ends with a line of log_status() */
 
-	pthread_mutex_t lock; /* a leaf */
-	int fd;               /* the open log file, or -1; under LOCK */
-} output = {.level = LOG_LEVEL_WARNING, .lock = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
+	struct mutex lock; /* a leaf */
+	int fd;            /* the open log file, or -1; under LOCK */
+} output = {.level = LOG_LEVEL_WARNING, .lock = MUTEX_INITIALIZER("process.log"), .fd = -1};
 
 void log_adjust(int step)
 {
@@ -148,10 +149,10 @@ static void write_file(const char *message)
 
 	if (!gmtime_r(&now, &utc) || !strftime(prefix, sizeof(prefix), "%FT%TZ ", &utc))
 		prefix[0] = '\0';
-	(void)pthread_mutex_lock(&output.lock);
+	mutex_lock(&output.lock);
 	follow_path();
 	write_line(output.fd, prefix, message);
-	(void)pthread_mutex_unlock(&output.lock);
+	mutex_unlock(&output.lock);
 }
 
 void log_status(const char *line, int width)

@@ -8,12 +8,12 @@
 void run_table_init(struct run_table *table)
 {
 	*table = (struct run_table){.count = 0};
-	pthread_mutex_init(&table->lock, NULL);
+	mutex_init(&table->lock, "process.run_table");
 }
 
 void run_table_done(struct run_table *table)
 {
-	pthread_mutex_destroy(&table->lock);
+	mutex_done(&table->lock);
 }
 
 /* ---- One command; all static functions need the lock ----------------------------------------- */
@@ -120,21 +120,21 @@ int run_table_hear(struct run_table *table, const char *report, uint64_t now_ms)
 
 	if (!name || !run_name_is_plain(name))
 		return -EINVAL;
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	struct run_command *command = find(table, name);
 	if (!command)
 		command = add(table, name, now_ms);
 	if (command)
 		apply(command, event, now_ms);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return command ? 0 : -ENOSPC;
 }
 
 void run_table_set_programs(struct run_table *table, unsigned count)
 {
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	table->programs = count;
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 static void rest(struct run_command *command, uint64_t now_ms)
@@ -146,7 +146,7 @@ static void rest(struct run_command *command, uint64_t now_ms)
 
 void run_table_next_role(struct run_table *table, bool leads, uint64_t now_ms)
 {
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	for (size_t i = 0; i < table->count; i++) {
 		struct run_command *command = &table->commands[i];
 		end_run(command, false, now_ms);
@@ -160,7 +160,7 @@ void run_table_next_role(struct run_table *table, bool leads, uint64_t now_ms)
 	table->programs = 0;
 	table->grace_until_ms = 0;
 	table->missing = (struct reterr){0};
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 /* ---- Placement ------------------------------------------------------------------------------- */
@@ -173,11 +173,11 @@ static const char *shown(const char *name)
 void run_table_offer(struct run_table *table, uint64_t now_ms, char ret[static RUN_OFFER_SIZE])
 {
 	*ret = '\0';
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	for (size_t i = 0; i < table->count; i++)
 		if (is_served(&table->commands[i], now_ms))
 			ret = stpcpy(stpcpy(ret, table->commands[i].name), "\n");
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 static bool take_name(const char **names, char ret[static RUN_NAME_SIZE])
@@ -245,7 +245,7 @@ unsigned run_table_place(struct run_table *table, const struct run_offer *offers
 	struct reterr missing = {0};
 	unsigned better = 0;
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	for (size_t i = 0; i < count && !has_unreported_program(table, now_ms); i++)
 		better |= (unsigned)is_better(table, &offers[i], now_ms, &missing) << i;
 	if (missing.code == 0)
@@ -254,7 +254,7 @@ unsigned run_table_place(struct run_table *table, const struct run_offer *offers
 		table->grace_until_ms = now_ms + RUN_GRACE_MS;
 	if (now_ms >= table->grace_until_ms)
 		table->missing = missing;
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return better;
 }
 
@@ -262,7 +262,7 @@ void run_table_problems(struct run_table *table, uint64_t now_ms, struct reterr 
 			struct reterr *ret_missing)
 {
 	*ret_failing = (struct reterr){0};
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	for (size_t i = 0; i < table->count; i++) {
 		const struct run_command *command = &table->commands[i];
 		if (!is_heard(command, now_ms) || !is_failing(command, now_ms))
@@ -276,5 +276,5 @@ void run_table_problems(struct run_table *table, uint64_t now_ms, struct reterr 
 					 shown(command->name));
 	}
 	*ret_missing = table->missing;
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }

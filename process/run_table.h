@@ -22,12 +22,12 @@
 #ifndef PROTOFS_PROCESS_RUN_TABLE_H
 #define PROTOFS_PROCESS_RUN_TABLE_H
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 #include "base/reterr.h"
 #include "process/run_order.h"
 
@@ -52,8 +52,8 @@ struct run_command {
 };
 
 struct run_table {
-	pthread_mutex_t lock; /* guards the rest */
-	unsigned programs;    /* that are registered in this role */
+	struct mutex lock; /* guards the rest */
+	unsigned programs; /* that are registered in this role */
 	size_t count;
 	struct run_command commands[RUN_COMMANDS_MAX];
 	uint64_t grace_until_ms; /* 0: no supervisor is absent that a follower has */

@@ -129,11 +129,11 @@ MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *fi
 
 int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count)
 {
-	(void)pthread_mutex_lock(&tree->gc->lock);
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->log->lock);
 	int r = adopt_all(tree, files, count);
-	(void)pthread_mutex_unlock(&tree->log->lock);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->gc->lock);
 	return r;
 }
 

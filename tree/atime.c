@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "tree/core.h"
 
 enum {
@@ -22,7 +23,7 @@ struct access {
 };
 
 struct atimes {
-	pthread_mutex_t lock; /* a leaf */
+	struct mutex lock; /* a leaf */
 	atomic_uint count;
 	atomic_ullong settled; /* log.seq after the last complete flush */
 	struct hash_table by_inode;
@@ -33,7 +34,7 @@ int atimes_new(struct atimes **ret)
 	struct atimes *atimes = calloc(1, sizeof(*atimes));
 	if (!atimes)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&atimes->lock, NULL);
+	mutex_init(&atimes->lock, "tree.atime");
 	*ret = atimes;
 	return 0;
 }
@@ -48,7 +49,7 @@ void atimes_free(struct atimes *atimes)
 		free(HASH_ENTRY(at, struct access, link));
 	}
 	hash_table_done(&atimes->by_inode);
-	(void)pthread_mutex_destroy(&atimes->lock);
+	mutex_done(&atimes->lock);
 	free(atimes);
 }
 
@@ -65,25 +66,25 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
 
 	if (atomic_load(&atimes->count) == 0)
 		return false;
-	(void)pthread_mutex_lock(&atimes->lock);
+	mutex_lock(&atimes->lock);
 	const struct access *access = find(atimes, inode);
 	if (access)
 		*ret = access->time_ns;
-	(void)pthread_mutex_unlock(&atimes->lock);
+	mutex_unlock(&atimes->lock);
 	return access != NULL;
 }
 
 /* Removes the entry of a logged access, unless the file has been read again since. */
 static void drop(struct atimes *atimes, const struct access *access)
 {
-	(void)pthread_mutex_lock(&atimes->lock);
+	mutex_lock(&atimes->lock);
 	struct access *existing = find(atimes, access->inode);
 	if (existing && existing->time_ns == access->time_ns) {
 		hash_table_remove(&atimes->by_inode, &existing->link);
 		free(existing);
 		atomic_fetch_sub(&atimes->count, 1);
 	}
-	(void)pthread_mutex_unlock(&atimes->lock);
+	mutex_unlock(&atimes->lock);
 }
 
 void atimes_forget(struct tree *tree, uint64_t inode)
@@ -100,11 +101,11 @@ static size_t take(struct atimes *atimes, struct access *ret)
 {
 	size_t count = 0;
 
-	(void)pthread_mutex_lock(&atimes->lock);
+	mutex_lock(&atimes->lock);
 	for (struct hash_link *at = NULL;
 	     count < WRITTEN_AT_ONCE && (at = hash_table_next(&atimes->by_inode, at));)
 		ret[count++] = *HASH_ENTRY(at, struct access, link);
-	(void)pthread_mutex_unlock(&atimes->lock);
+	mutex_unlock(&atimes->lock);
 	return count;
 }
 
@@ -131,7 +132,7 @@ MUST_CHECK static int write_all(struct tree *tree)
 		r = txn_finish(&txn, r);
 		for (size_t i = 0; r == 0 && i < count; i++)
 			drop(tree->atimes, &accesses[i]);
-		(void)pthread_mutex_unlock(&tree->log->lock);
+		mutex_unlock(&tree->log->lock);
 	}
 	return r;
 }
@@ -149,7 +150,7 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 	struct atimes *atimes = tree->atimes;
 
 	for (int tries = 0; tries < 2; tries++) {
-		(void)pthread_mutex_lock(&atimes->lock);
+		mutex_lock(&atimes->lock);
 		struct access *access = find(atimes, inode);
 		if (!access && atimes->by_inode.count < PENDING_MAX &&
 		    (access = malloc(sizeof(*access)))) {
@@ -160,7 +161,7 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 		}
 		if (access)
 			access->time_ns = inode_now_ns();
-		(void)pthread_mutex_unlock(&atimes->lock);
+		mutex_unlock(&atimes->lock);
 		if (access)
 			return;
 		/* A failure loses only this access time. */

@@ -109,7 +109,7 @@ int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, vo
 			waiting_wrlock(&file->lock);
 			/* If the caller was killed, the kernel may have let later writes pass. */
 			r = !is_first && waiting_is_abandoned() ? -EINTR : step(tree, file, arg);
-			(void)pthread_rwlock_unlock(&file->lock);
+			rwlock_unlock(&file->lock);
 		} while (fetches_retry(&fetches, &r));
 		if (r <= 0)
 			return r;

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "engine/resident.h"
 #include "tree/core.h"
 
@@ -17,7 +18,7 @@ struct flusher {
 	struct tree *tree;
 	pthread_t threads[3];
 	unsigned thread_count;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t wake;
 	bool stop;           /* protected by LOCK */
 	atomic_bool compact; /* a purge of tombstones was requested; set under LOCK */
@@ -127,7 +128,7 @@ static bool wait_for_round(struct flusher *flusher, uint64_t period_ms, bool com
 	const struct timespec until = cond_deadline(period_ms);
 	int r = 0;
 	while (!flusher->stop && !(compacts && is_requested(flusher)) && r != ETIMEDOUT)
-		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
+		r = cond_timedwait(&flusher->wake, &flusher->lock, &until);
 	return !flusher->stop;
 }
 
@@ -159,20 +160,20 @@ static void flush_round(struct flusher *flusher)
 
 void flusher_request_compaction(struct flusher *flusher)
 {
-	(void)pthread_mutex_lock(&flusher->lock);
+	mutex_lock(&flusher->lock);
 	atomic_store(&flusher->compact, true);
 	(void)pthread_cond_broadcast(&flusher->wake);
-	(void)pthread_mutex_unlock(&flusher->lock);
+	mutex_unlock(&flusher->lock);
 }
 
 static void flusher_wake(struct flusher *flusher)
 {
 	if (atomic_load(&flusher->woken))
 		return;
-	(void)pthread_mutex_lock(&flusher->lock);
+	mutex_lock(&flusher->lock);
 	atomic_store(&flusher->woken, true);
 	(void)pthread_cond_broadcast(&flusher->wake);
-	(void)pthread_mutex_unlock(&flusher->lock);
+	mutex_unlock(&flusher->lock);
 }
 
 void flusher_note_use(struct flusher *flusher)
@@ -261,7 +262,7 @@ MUST_CHECK static int protect(struct flusher *flusher)
 
 	if (log_is_inherited(gc->log) || engine_check_writable(gc->engine, NULL) < 0)
 		return 0;
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	if (flusher->repair_pause-- == 0) {
 		int repaired = checkpoint_if_damaged(gc);
 		if (repaired == -ECANCELED) /* by an unmount */
@@ -272,7 +273,7 @@ MUST_CHECK static int protect(struct flusher *flusher)
 		flusher->repair_pause = repaired != 0 ? PAUSE_S : 0;
 	}
 	int r = checkpoint_if_old(gc, clock_now_ms());
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 
@@ -324,21 +325,21 @@ static void update_accounts(struct flusher *flusher)
 	    (flusher->idle == 1 || flusher->idle == PAUSE_S ||
 	     atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
 	     atomic_load(&gc->promised_zeros) || quota_is_set(gc) || free_space_is_exhausted(gc))) {
-		(void)pthread_mutex_lock(&gc->lock);
+		mutex_lock(&gc->lock);
 		const uint64_t start_ms = clock_now_ms();
 		promises_recount(gc, true);
 		if (gc_is_large(gc)) /* it reads every extent map of the promised ranges */
 			flusher->promises_next_ms =
 				start_ms + PROMISE_SHARE * (clock_now_ms() - start_ms);
-		(void)pthread_mutex_unlock(&gc->lock);
+		mutex_unlock(&gc->lock);
 	}
 }
 
 void last_checkpoint(struct tree *tree)
 {
-	(void)pthread_mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->gc->lock);
 	const int r = checkpoint_for_stop(tree->gc);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->gc->lock);
 	if (r != -ECANCELED &&
 	    r != -EROFS) /* the stop has not waited for the bucket or a majority */
 		report_failure(tree->log, r, "cannot write a metadata checkpoint",
@@ -351,10 +352,10 @@ void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller)
 
 	if (!flusher)
 		return;
-	(void)pthread_mutex_lock(&flusher->lock);
+	mutex_lock(&flusher->lock);
 	atomic_store(&tree->gc->stop_wanted, true);
 	(void)pthread_cond_broadcast(&flusher->wake);
-	(void)pthread_mutex_unlock(&flusher->lock);
+	mutex_unlock(&flusher->lock);
 	while (atomic_load(&tree->gc->stop_wanted) && !caller->gone(caller->arg))
 		clock_sleep_ms(1);
 }
@@ -414,13 +415,13 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 static void *run(struct flusher *flusher, uint64_t period_ms,
 		 void (*round)(struct flusher *flusher))
 {
-	(void)pthread_mutex_lock(&flusher->lock);
+	mutex_lock(&flusher->lock);
 	while (wait_for_round(flusher, period_ms, round == gc_round)) {
-		(void)pthread_mutex_unlock(&flusher->lock);
+		mutex_unlock(&flusher->lock);
 		round(flusher);
-		(void)pthread_mutex_lock(&flusher->lock);
+		mutex_lock(&flusher->lock);
 	}
-	(void)pthread_mutex_unlock(&flusher->lock);
+	mutex_unlock(&flusher->lock);
 	return NULL;
 }
 
@@ -456,7 +457,7 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 		(void)localize_is_due(tree->gc);
 	if (may_localize(tree) && localize_lacks_runs(tree->gc))
 		atomic_store(&flusher->download, RUNS_DOWNLOADING);
-	(void)pthread_mutex_init(&flusher->lock, NULL);
+	mutex_init(&flusher->lock, "tree.background");
 	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {
 		unsigned i = flusher->thread_count;
@@ -474,13 +475,13 @@ void flusher_stop(struct flusher *flusher)
 {
 	if (!flusher)
 		return;
-	(void)pthread_mutex_lock(&flusher->lock);
+	mutex_lock(&flusher->lock);
 	flusher->stop = true;
 	(void)pthread_cond_broadcast(&flusher->wake);
-	(void)pthread_mutex_unlock(&flusher->lock);
+	mutex_unlock(&flusher->lock);
 	for (unsigned i = 0; i < flusher->thread_count; i++)
 		(void)pthread_join(flusher->threads[i], NULL);
 	(void)pthread_cond_destroy(&flusher->wake);
-	(void)pthread_mutex_destroy(&flusher->lock);
+	mutex_done(&flusher->lock);
 	free(flusher);
 }

@@ -44,8 +44,8 @@ static void unlock_both(const struct copy *copy)
 	struct file *other = other_file(copy);
 
 	if (other)
-		(void)pthread_rwlock_unlock(&other->lock);
-	(void)pthread_rwlock_unlock(&copy->to->lock);
+		rwlock_unlock(&other->lock);
+	rwlock_unlock(&copy->to->lock);
 }
 
 /* -ESTALE: the source is a deleted snapshot, whose versions may be gone. Stable under log.lock. */

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_TREE_CORE_H
 #define PROTOFS_TREE_CORE_H
 
+#include "base/lock.h"
 #include "tree/gc/collector.h"
 
 struct tree {
@@ -14,7 +15,7 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
-	pthread_rwlock_t snapshot_gate; /* see snapshot.c */
+	struct rwlock snapshot_gate; /* see snapshot.c */
 };
 
 /* tree.c. Creates an empty tree without reading the log. */

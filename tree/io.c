@@ -21,7 +21,7 @@ int tree_hold(struct tree *tree, uint64_t inode)
 	if (file_hold(tree->files, file)) {
 		/* An unlink has seen no holder. It has finished when it releases this lock. */
 		waiting_lock(&tree->log->lock);
-		(void)pthread_mutex_unlock(&tree->log->lock);
+		mutex_unlock(&tree->log->lock);
 	}
 	r = index_inode(tree->index, inode, &existing);
 	if (r < 0)
@@ -186,7 +186,7 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 			r = -EFBIG;
 		if (r == 0 && size > 0)
 			r = write_within_quota(tree, file, &inode, &range, data, flags);
-		(void)pthread_rwlock_unlock(&file->lock);
+		rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	if (r == 0)
 		r = drop_privileges(tree, file, flags & TREE_KEEP_SETID ? 0 : inode.mode);
@@ -323,7 +323,7 @@ MUST_CHECK static int seek_file(struct tree *tree, struct file *file, uint64_t o
 		r = index_each(tree->index,
 			       key_of(ITEM_MAP, file->inode, seeking->page / CHUNK_PAGES),
 			       seek_item, seeking);
-	(void)pthread_rwlock_unlock(&file->lock);
+	rwlock_unlock(&file->lock);
 	return r;
 }
 

@@ -21,7 +21,7 @@ int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
 {
 	int r = 0;
 
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->log->lock);
 	for (const struct tree_segment *segment = segment_after(tree->index, 0); r == 0 && segment;
 	     segment = segment_after(tree->index, segment->number)) {
 		const uint64_t length = stored_length(tree, segment);
@@ -30,7 +30,7 @@ int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
 			r = segment_ranges_add(ret, &(struct segment_range){segment->uuid, length,
 									    segment->runs_end});
 	}
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->log->lock);
 	return r;
 }
 

@@ -10,9 +10,9 @@ int tree_rewrite_damaged(struct tree *tree)
 {
 	if (tree_is_damaged(tree))
 		return 0;
-	(void)pthread_mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->gc->lock);
 	int r = checkpoint_if_damaged(tree->gc);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->gc->lock);
 	return r;
 }
 
@@ -91,8 +91,8 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	tree->log->previous = (struct uuid){0};
 	tree->log->previous_end = 0;
 	tree_skip_inodes(tree);
-	(void)pthread_mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->gc->lock);
 	r = checkpoint(tree->gc, COMPACT_REPAIR, NULL);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->gc->lock);
 	return r < 0 ? reterr_set(err, r, "cannot rewrite the metadata: %s", strerror(-r)) : 1;
 }

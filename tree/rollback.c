@@ -221,7 +221,7 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	int r = run_set_new(run, tree->index->run_set, 0, &set);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->log->lock);
 	memtable_free(index_install(tree->index, &set));
 	tree->log->seq = seq;
 	const struct totals totals = log_totals(tree->log);
@@ -231,7 +231,7 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	else
 		allocated_forget(tree->log);
 	atomic_fetch_add(&tree->index->changes, 1);
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->log->lock);
 	run_set_put(set);
 	r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
 	if (r < 0)
@@ -263,7 +263,7 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	if (r == 0)
 		r = exempt_hidden(&rollback, tree);
 	tree_free(past);
-	(void)pthread_mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->gc->lock);
 	if (r == 0)
 		r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
 	if (r == 0)
@@ -271,7 +271,7 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	atomic_fetch_add(&tree->log->garbage, rollback.freed);
 	if (r == 0 && run)
 		r = commit_run(tree, run, rollback.seq, rollback.change);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->gc->lock);
 	run_put(run);
 	free(rollback.exempt);
 	return r;

@@ -96,7 +96,7 @@ MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, bool sch
 void snapshot_pass_gate(struct tree *tree)
 {
 	waiting_rdlock(&tree->snapshot_gate);
-	(void)pthread_rwlock_unlock(&tree->snapshot_gate);
+	rwlock_unlock(&tree->snapshot_gate);
 }
 
 MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
@@ -113,7 +113,7 @@ MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
 	r = writeback_all(tree->files, false);
 	if (r == 0)
 		r = log_snapshot(tree, name, scheduled, ret);
-	(void)pthread_rwlock_unlock(&tree->snapshot_gate);
+	rwlock_unlock(&tree->snapshot_gate);
 	return r;
 }
 

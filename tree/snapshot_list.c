@@ -83,9 +83,9 @@ static uint64_t last_unrelated(struct tree_index *index, const struct claims *cl
 {
 	uint64_t seq = 0;
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	struct run_set *set = run_set_get(index->run_set);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	/* run.newest may be too high, but each block names a sequence number that it has. */
 	for (unsigned i = set->count; i-- > 0 && !may_share(set->runs[i], claims);) {
 		for (size_t j = 0; j < set->runs[i]->block_count; j++)

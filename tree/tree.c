@@ -18,7 +18,7 @@ void tree_free(struct tree *tree)
 	gc_free(tree->gc);
 	files_free(tree->files);
 	log_free(tree->log);
-	(void)pthread_rwlock_destroy(&tree->snapshot_gate);
+	rwlock_done(&tree->snapshot_gate);
 	free(tree);
 }
 
@@ -28,7 +28,7 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 
 	if (!tree)
 		return -ENOMEM;
-	(void)pthread_rwlock_init(&tree->snapshot_gate, NULL);
+	rwlock_init(&tree->snapshot_gate, "tree.snapshot_gate");
 	tree->engine = e;
 	tree->options = *options;
 	int r = log_new(e, &tree->options, &tree->log);
@@ -188,12 +188,12 @@ void tree_skip_inodes(struct tree *tree)
  */
 static void begin_as_leader(struct tree *tree)
 {
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->log->lock);
 	tree_skip_inodes(tree);
 	int r = !tree->log->read_only && !tree->log->segment && tree_has_own_log(tree)
 			? log_rotate(tree->log)
 			: 0;
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->log->lock);
 	report_failure(
 		tree->log, r, "the leader cannot start its metadata log",
 		"Until a file is changed, other members may show changes that were rolled back");
@@ -256,10 +256,10 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 		return r;
 	}
 	/* After tree_replace(), imported files must not reuse the number of an open file. */
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->log->lock);
 	if (restored->log->inode_last < tree->log->inode_last)
 		restored->log->inode_last = tree->log->inode_last;
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->log->lock);
 	*ret = restored;
 	return 0;
 }
@@ -283,17 +283,17 @@ static void take_restored(struct tree *tree, struct tree *restored)
 
 int tree_replace(struct tree *tree, struct tree *restored)
 {
-	(void)pthread_mutex_lock(&tree->gc->lock);
-	(void)pthread_mutex_lock(&tree->log->lock);
+	mutex_lock(&tree->gc->lock);
+	mutex_lock(&tree->log->lock);
 	bool busy = tree->log->read_only || tree_has_own_log(tree) || files_size(tree->files) > 0;
 	bool same = !busy && uuid_equal(&tree->log->uuid, &restored->log->uuid) &&
 		    tree->log->seq == restored->log->seq && tree->log->adopted_count == 0;
 	if (!busy && !same)
 		take_restored(tree, restored);
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	mutex_unlock(&tree->log->lock);
 	if (!busy && !same)
 		promises_recount(tree->gc, false);
-	(void)pthread_mutex_unlock(&tree->gc->lock);
+	mutex_unlock(&tree->gc->lock);
 	return busy ? -EBUSY : 0;
 }
 

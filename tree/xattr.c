@@ -347,9 +347,9 @@ MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *
 MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const char *name,
 				   struct buf *ret)
 {
-	(void)pthread_rwlock_rdlock(&log->present->apply_lock);
+	rwlock_rdlock(&log->present->apply_lock);
 	int r = get(log->index, inode, name, ret);
-	(void)pthread_rwlock_unlock(&log->present->apply_lock);
+	rwlock_unlock(&log->present->apply_lock);
 	if (r != -ENOENT && r != -EREMCHG)
 		return r;
 	r = log_follow(log->present, NULL);

@@ -6,12 +6,12 @@
 #include "admin/backup/backup_view.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/fd.h"
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "cloud/manifest/segment_checksum.h"
 #include "engine/damage.h"
 #include "process/log.h"
@@ -45,7 +45,7 @@ struct backup_view {
 	struct remote_reader reader;
 	const struct backup_dir *dir;
 	struct store store;
-	pthread_mutex_t lock; /* guards the rest */
+	struct mutex lock; /* guards the rest */
 	struct hash_table copies;
 	struct line lines[LINES_MAX];
 	uint64_t uses;
@@ -188,9 +188,9 @@ static int view_read(struct remote_reader *reader, const struct uuid *segment, v
 {
 	struct backup_view *view = (struct backup_view *)reader;
 
-	(void)pthread_mutex_lock(&view->lock);
+	mutex_lock(&view->lock);
 	const int r = read_locked(view, segment, data, size, offset, ret);
-	(void)pthread_mutex_unlock(&view->lock);
+	mutex_unlock(&view->lock);
 	if (r == -ENOENT || backup_dir_is_damage(r))
 		return reterr_set(err, -EBADMSG, "the backup has no intact copy of these bytes");
 	return r < 0 ? reterr_set(err, r, "the backup: %s", strerror(-r)) : 0;
@@ -268,7 +268,7 @@ int backup_view_open(const struct backup_dir *dir, struct backup_view **ret, str
 		return reterr_set(err, -ENOMEM, "out of memory");
 	view->reader.ops = &ops;
 	view->dir = dir;
-	(void)pthread_mutex_init(&view->lock, NULL);
+	mutex_init(&view->lock, "admin.backup_view");
 	int r = store_disk("mem:", STORE_MEMORY_SIZE_DEFAULT, err, &view->store);
 	if (r == 0)
 		r = store_open(&view->store, &(struct engine_options){.reader = &view->reader},
@@ -298,6 +298,6 @@ void backup_view_close(struct backup_view *view)
 	hash_table_done(&view->copies);
 	for (size_t i = 0; i < LINES_MAX; i++)
 		free(view->lines[i].data);
-	(void)pthread_mutex_destroy(&view->lock);
+	mutex_done(&view->lock);
 	free(view);
 }

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/lock.h"
+
 /* ---- From a call to the method of the store below ---- */
 
 static int emit(void *arg, const char *key, uint64_t size)
@@ -60,6 +62,7 @@ static struct block_wrapper *wrapper_of(struct block_store *base)
 
 static int around(struct block_store *base, struct block_call *call, struct reterr *err)
 {
+	locks_assert_may_request();
 	return wrapper_of(base)->ops->around(wrapper_of(base), call, err);
 }
 

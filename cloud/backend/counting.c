@@ -6,10 +6,10 @@
  * The counters are atomic; the lock guards the record of the last failure.
  */
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 
@@ -20,7 +20,7 @@ struct counting {
 	_Atomic uint64_t failures;
 	_Atomic uint64_t running;  /* calls in progress */
 	_Atomic uint64_t moved_ms; /* when a call last ended, or the first began */
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct reterr last_error;  /* guarded by LOCK */
 	uint64_t failing_since_ms; /* guarded by LOCK */
 	atomic_bool failed;        /* LAST_ERROR is set */
@@ -64,19 +64,19 @@ static void note_outcome(struct counting *counting, int r, const struct reterr *
 {
 	if (is_failure(r)) {
 		(void)atomic_fetch_add(&counting->failures, 1);
-		pthread_mutex_lock(&counting->lock);
+		mutex_lock(&counting->lock);
 		counting->last_error = *details;
 		counting->last_error.code = r;
 		if (counting->failing_since_ms == 0)
 			counting->failing_since_ms = since_ms;
 		atomic_store(&counting->failed, true);
-		pthread_mutex_unlock(&counting->lock);
+		mutex_unlock(&counting->lock);
 	} else if (r == 0 && atomic_load(&counting->failed)) {
-		pthread_mutex_lock(&counting->lock);
+		mutex_lock(&counting->lock);
 		counting->last_error = (struct reterr){0};
 		counting->failing_since_ms = 0;
 		atomic_store(&counting->failed, false);
-		pthread_mutex_unlock(&counting->lock);
+		mutex_unlock(&counting->lock);
 	}
 }
 
@@ -117,15 +117,15 @@ static void counting_status(struct block_wrapper *wrapper, struct block_store_st
 	status->moved_ms = atomic_load(&counting->running) == 0
 				   ? 0
 				   : greater(status->moved_ms, atomic_load(&counting->moved_ms));
-	pthread_mutex_lock(&counting->lock);
+	mutex_lock(&counting->lock);
 	status->last_error = counting->last_error;
 	status->failing_since_ms = counting->failing_since_ms;
-	pthread_mutex_unlock(&counting->lock);
+	mutex_unlock(&counting->lock);
 }
 
 static void counting_done(struct block_wrapper *wrapper)
 {
-	(void)pthread_mutex_destroy(&counting_of(wrapper)->lock);
+	mutex_done(&counting_of(wrapper)->lock);
 }
 
 int block_store_counting_new(struct block_store *below, struct block_store **ret)
@@ -135,7 +135,7 @@ int block_store_counting_new(struct block_store *below, struct block_store **ret
 	struct counting *counting = block_wrapper_new(sizeof(*counting), &ops, below);
 	if (!counting)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&counting->lock, NULL);
+	mutex_init(&counting->lock, "cloud.counting");
 	*ret = &counting->wrapper.base;
 	return 0;
 }

@@ -3,7 +3,6 @@
  * any time, so reads copy them while holding the lock.
  */
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +11,7 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/hash.h"
+#include "base/lock.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 
@@ -25,7 +25,7 @@ struct memory_store {
 	struct block_store base;
 	uint64_t size_max;
 	atomic_bool stopped;
-	pthread_mutex_t lock; /* guards the rest */
+	struct mutex lock; /* guards the rest */
 	struct entry *entries;
 	size_t count;
 	size_t capacity;
@@ -139,7 +139,7 @@ static int store_entry(struct memory_store *store, const char *key, const void *
 	r = entry_init(&entry, key, data, size, first_frame);
 	bool ours = true;
 	if (r == 0) {
-		pthread_mutex_lock(&store->lock);
+		mutex_lock(&store->lock);
 		struct entry *old = find(store, key);
 		if (old) {
 			r = replace ? swap(store, old, &entry) : -EEXIST;
@@ -147,7 +147,7 @@ static int store_entry(struct memory_store *store, const char *key, const void *
 			r = insert(store, &entry);
 			ours = r < 0;
 		}
-		pthread_mutex_unlock(&store->lock);
+		mutex_unlock(&store->lock);
 	}
 	if (ours)
 		entry_done(&entry);
@@ -180,14 +180,14 @@ static int memory_get(struct block_store *base, const char *key, void *data, siz
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	const struct entry *entry = find(store, key);
 	bool fits = entry && entry->head.size <= size_max;
 	if (fits) {
 		memcpy(data, entry->data, (size_t)entry->head.size);
 		*ret = entry->head;
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	if (!entry)
 		return no_block(err, key);
 	return fits ? 0 : reterr_set(err, -EFBIG, "%s has more than %zu bytes", key, size_max);
@@ -202,14 +202,14 @@ static int memory_get_range(struct block_store *base, const char *key, void *dat
 		return r;
 
 	size_t got = 0;
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	const struct entry *entry = find(store, key);
 	if (entry && offset < entry->head.size) {
 		uint64_t there = entry->head.size - offset;
 		got = size < there ? size : (size_t)there;
 		memcpy(data, (const uint8_t *)entry->data + offset, got);
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	if (!entry)
 		return no_block(err, key);
 	*ret = got;
@@ -224,11 +224,11 @@ static int memory_head(struct block_store *base, const char *key, struct block_h
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	const struct entry *entry = find(store, key);
 	if (entry)
 		*ret = entry->head;
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return entry ? 0 : no_block(err, key);
 }
 
@@ -236,7 +236,7 @@ static int memory_head(struct block_store *base, const char *key, struct block_h
 static bool next_key(struct memory_store *store, const char *from, bool behind,
 		     char key[static BLOCK_KEY_MAX + 1], uint64_t *ret_size)
 {
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	size_t i = lower_bound(store, from);
 	if (behind && i < store->count && strcmp(store->entries[i].key, from) == 0)
 		i++;
@@ -245,7 +245,7 @@ static bool next_key(struct memory_store *store, const char *from, bool behind,
 		(void)snprintf(key, BLOCK_KEY_MAX + 1, "%s", store->entries[i].key);
 		*ret_size = store->entries[i].head.size;
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return found;
 }
 
@@ -287,7 +287,7 @@ static int memory_delete(struct block_store *base, const char *key, struct reter
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	struct entry *entry = find(store, key);
 	if (entry) {
 		gone = *entry;
@@ -296,7 +296,7 @@ static int memory_delete(struct block_store *base, const char *key, struct reter
 		memmove(entry, entry + 1,
 			(size_t)(store->entries + store->count - entry) * sizeof(*entry));
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	entry_done(&gone);
 	return 0;
 }
@@ -318,7 +318,7 @@ static void memory_free(struct block_store *base)
 	for (size_t i = 0; i < store->count; i++)
 		entry_done(&store->entries[i]);
 	free(store->entries);
-	(void)pthread_mutex_destroy(&store->lock);
+	mutex_done(&store->lock);
 	free(store);
 }
 
@@ -343,7 +343,7 @@ int block_store_memory_new(uint64_t size_max, struct block_store **ret)
 		return -ENOMEM;
 	store->base.ops = &memory_ops;
 	store->size_max = size_max;
-	(void)pthread_mutex_init(&store->lock, NULL);
+	mutex_init(&store->lock, "cloud.memory");
 	*ret = &store->base;
 	return 0;
 }

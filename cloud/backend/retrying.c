@@ -19,6 +19,7 @@
 
 #include "base/cond.h"
 #include "base/hash.h"
+#include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 
@@ -42,8 +43,8 @@ struct retrying {
 	struct retry_options options;
 	atomic_bool stopped;
 	_Atomic uint64_t retries;
-	pthread_cond_t wake;  /* signalled on stop; CLOCK_MONOTONIC */
-	pthread_mutex_t lock; /* guards the rest */
+	pthread_cond_t wake; /* signalled on stop; CLOCK_MONOTONIC */
+	struct mutex lock;   /* guards the rest */
 	uint64_t random;
 	unsigned tokens;
 	struct sleeper *sleepers;
@@ -74,7 +75,7 @@ static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t 
 	if (range > most)
 		range = most;
 
-	pthread_mutex_lock(&retrying->lock);
+	mutex_lock(&retrying->lock);
 	uint64_t least = 0;
 	*ret_taken = retrying->tokens < TOKENS_RETRY ? 0 : TOKENS_RETRY;
 	retrying->tokens -= *ret_taken;
@@ -83,17 +84,17 @@ static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t 
 		range = most - least;
 	}
 	uint64_t jitter = least + next_random(retrying) % (range + 1);
-	pthread_mutex_unlock(&retrying->lock);
+	mutex_unlock(&retrying->lock);
 	return retry_after_ms > UINT64_MAX - jitter ? UINT64_MAX : retry_after_ms + jitter;
 }
 
 static void give_back(struct retrying *retrying, unsigned taken)
 {
-	pthread_mutex_lock(&retrying->lock);
+	mutex_lock(&retrying->lock);
 	retrying->tokens += taken ? taken : 1;
 	if (retrying->tokens > TOKENS_MAX)
 		retrying->tokens = TOKENS_MAX;
-	pthread_mutex_unlock(&retrying->lock);
+	mutex_unlock(&retrying->lock);
 }
 
 /* Sleeps for MS, or until stopped. The lock is held, and released while sleeping. */
@@ -102,19 +103,19 @@ static void wait_ms(struct retrying *retrying, uint64_t ms)
 	const struct timespec until = cond_deadline(ms);
 	int r = 0;
 	while (!atomic_load(&retrying->stopped) && r != ETIMEDOUT)
-		r = pthread_cond_timedwait(&retrying->wake, &retrying->lock, &until);
+		r = cond_timedwait(&retrying->wake, &retrying->lock, &until);
 }
 
 static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
 {
 	struct sleeper self = {.until_ms = now_ms + ms};
-	pthread_mutex_lock(&retrying->lock);
+	mutex_lock(&retrying->lock);
 	self.next = retrying->sleepers;
 	retrying->sleepers = &self;
 	if (retrying->options.sleep) {
-		pthread_mutex_unlock(&retrying->lock);
+		mutex_unlock(&retrying->lock);
 		retrying->options.sleep(retrying->options.sleep_arg, ms);
-		pthread_mutex_lock(&retrying->lock);
+		mutex_lock(&retrying->lock);
 	} else {
 		wait_ms(retrying, ms);
 	}
@@ -122,7 +123,7 @@ static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
 	while (*at != &self)
 		at = &(*at)->next;
 	*at = self.next;
-	pthread_mutex_unlock(&retrying->lock);
+	mutex_unlock(&retrying->lock);
 }
 
 /* ---- The loop ---- */
@@ -202,29 +203,29 @@ static void retrying_status(struct block_wrapper *wrapper, struct block_store_st
 {
 	struct retrying *retrying = retrying_of(wrapper);
 	status->retries += atomic_load(&retrying->retries);
-	pthread_mutex_lock(&retrying->lock);
+	mutex_lock(&retrying->lock);
 	for (const struct sleeper *s = retrying->sleepers; s; s = s->next) {
 		status->retrying++;
 		if (!status->next_retry_ms || s->until_ms < status->next_retry_ms)
 			status->next_retry_ms = s->until_ms;
 	}
-	pthread_mutex_unlock(&retrying->lock);
+	mutex_unlock(&retrying->lock);
 }
 
 static void retrying_stop(struct block_wrapper *wrapper)
 {
 	struct retrying *retrying = retrying_of(wrapper);
-	pthread_mutex_lock(&retrying->lock);
+	mutex_lock(&retrying->lock);
 	atomic_store(&retrying->stopped, true);
 	(void)pthread_cond_broadcast(&retrying->wake);
-	pthread_mutex_unlock(&retrying->lock);
+	mutex_unlock(&retrying->lock);
 }
 
 static void retrying_done(struct block_wrapper *wrapper)
 {
 	struct retrying *retrying = retrying_of(wrapper);
 	(void)pthread_cond_destroy(&retrying->wake);
-	(void)pthread_mutex_destroy(&retrying->lock);
+	mutex_done(&retrying->lock);
 }
 
 static uint64_t seed_of(const struct retry_options *options)
@@ -254,7 +255,7 @@ int block_store_retrying_new(struct block_store *below, const struct retry_optio
 		retrying->options.clock = clock_system();
 	retrying->random = seed_of(&retrying->options);
 	retrying->tokens = TOKENS_MAX;
-	(void)pthread_mutex_init(&retrying->lock, NULL);
+	mutex_init(&retrying->lock, "cloud.retrying");
 	cond_init_monotonic(&retrying->wake);
 	*ret = &retrying->wrapper.base;
 	return 0;

@@ -7,12 +7,12 @@
  * would delete it.
  */
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/lock.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/object.h"
@@ -42,7 +42,7 @@ struct codec_store {
 	struct codec_options options;
 	atomic_bool admitted;
 
-	pthread_mutex_t lock; /* of all below; a leaf */
+	struct mutex lock; /* of all below; a leaf */
 	struct workspace idle[IDLE_MAX];
 	size_t idle_count;
 	struct cached_header headers[HEADERS_MAX]; /* direct-mapped by the key's hash */
@@ -64,20 +64,20 @@ static void workspace_done(struct workspace *work)
 static int workspace_take(struct codec_store *store, struct workspace *ret)
 {
 	*ret = (struct workspace){0};
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	if (store->idle_count > 0)
 		*ret = store->idle[--store->idle_count];
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return ret->coder ? 0 : object_coder_new(&store->options, &ret->coder);
 }
 
 static void workspace_return(struct codec_store *store, struct workspace *work)
 {
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	const bool kept = store->idle_count < IDLE_MAX && work->capacity <= IDLE_BUFFER_MAX;
 	if (kept)
 		store->idle[store->idle_count++] = *work;
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	if (!kept)
 		workspace_done(work);
 }
@@ -104,11 +104,11 @@ static struct cached_header *slot_of(struct codec_store *store, const char *key)
 static bool recall(struct codec_store *store, const char *key, struct object_header *ret)
 {
 	const struct cached_header *slot = slot_of(store, key);
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	const bool found = strcmp(slot->key, key) == 0;
 	if (found)
 		*ret = slot->header;
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return found;
 }
 
@@ -122,10 +122,10 @@ static int open_header(struct codec_store *store, struct workspace *work, const 
 	/* A key record can precede the first manifest, which another filesystem may then put. */
 	if (strncmp(key, BLOCK_KEY_RECORDS, strlen(BLOCK_KEY_RECORDS)) != 0)
 		atomic_store(&store->admitted, true);
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	(void)snprintf(slot->key, sizeof(slot->key), "%s", key);
 	slot->header = *ret;
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return 0;
 }
 
@@ -479,7 +479,7 @@ static void codec_done(struct block_wrapper *wrapper)
 	struct codec_store *store = (struct codec_store *)wrapper;
 	for (size_t i = 0; i < store->idle_count; i++)
 		workspace_done(&store->idle[i]);
-	(void)pthread_mutex_destroy(&store->lock);
+	mutex_done(&store->lock);
 	explicit_bzero(store->options.key, sizeof(store->options.key));
 }
 
@@ -503,7 +503,7 @@ int block_store_codec_new(struct block_store *below, const struct codec_options 
 	if (!store)
 		return -ENOMEM;
 	store->options = *options;
-	(void)pthread_mutex_init(&store->lock, NULL);
+	mutex_init(&store->lock, "cloud.encoding");
 	*ret = &store->wrapper.base;
 	return 0;
 }

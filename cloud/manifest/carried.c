@@ -8,9 +8,9 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <string.h>
 
+#include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
@@ -102,7 +102,7 @@ int carried_refresh(struct block_store *store, struct reterr *err)
 
 struct carried_store {
 	struct block_wrapper wrapper;
-	pthread_mutex_t lock;   /* guards NEWEST; a leaf */
+	struct mutex lock;      /* guards NEWEST; a leaf */
 	struct manifest newest; /* only N and the deltas are used */
 };
 
@@ -118,13 +118,13 @@ static int note_manifest(struct carried_store *store, const struct block_call *c
 	if (object_carries_deltas(text) && manifest_parse(text, &seen, NULL) == -ENOMEM)
 		return reterr_set(err, -ENOMEM, "out of memory for %s", call->key);
 	seen.n = n;
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	if (!read || n >= store->newest.n) {
 		const struct manifest old = store->newest;
 		store->newest = seen;
 		seen = old;
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	return 0;
 }
 
@@ -157,13 +157,13 @@ static int stand_in(struct carried_store *store, const struct block_call *call, 
 	char key[BLOCK_KEY_MAX + 1];
 	int r = -ENOENT;
 
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	for (size_t i = 0; i < store->newest.carried_count; i++) {
 		const struct manifest_delta *delta = &store->newest.carried[i];
 		if (strcmp(block_key_format(&delta->key, key), call->key) == 0)
 			r = answer(delta, call, err);
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	if (r == 0 && err)
 		*err = (struct reterr){0};
 	return r;
@@ -198,14 +198,14 @@ static int list(struct carried_store *store, const struct block_call *call, stru
 {
 	struct merge m = {.call = call};
 
-	pthread_mutex_lock(&store->lock);
+	mutex_lock(&store->lock);
 	for (size_t i = 0; i < store->newest.carried_count; i++) {
 		const struct manifest_delta *delta = &store->newest.carried[i];
 		const char *key = block_key_format(&delta->key, m.keys[m.count]);
 		if (strncmp(key, call->key, strlen(call->key)) == 0 && strcmp(key, call->after) > 0)
 			m.sizes[m.count++] = manifest_delta_size(delta);
 	}
-	pthread_mutex_unlock(&store->lock);
+	mutex_unlock(&store->lock);
 	int r = block_store_list(store->wrapper.below, call->key, call->after, emit, &m, err);
 	return r < 0 ? r : emit(&m, NULL, 0);
 }
@@ -234,7 +234,7 @@ static void carried_done(struct block_wrapper *wrapper)
 	struct carried_store *store = (struct carried_store *)wrapper;
 
 	manifest_done(&store->newest);
-	(void)pthread_mutex_destroy(&store->lock);
+	mutex_done(&store->lock);
 }
 
 int block_store_carried_new(struct block_store *below, struct block_store **ret)
@@ -245,7 +245,7 @@ int block_store_carried_new(struct block_store *below, struct block_store **ret)
 	struct carried_store *store = block_wrapper_new(sizeof(*store), &ops, below);
 	if (!store)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&store->lock, NULL);
+	mutex_init(&store->lock, "cloud.carried");
 	*ret = &store->wrapper.base;
 	return 0;
 }

@@ -40,13 +40,13 @@ static bool is_damage(int r)
 static int verify(struct block_cache *cache, struct cache_entry *entry)
 {
 	entry->busy = true;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	if (!entry->sums) /* owned by the thread that set BUSY */
 		entry->sums = calloc(cache_file_pages(entry->file.head.size), sizeof(*entry->sums));
 	int r = entry->unnamed
 			? cache_file_verify_fd(entry->fd, &entry->file, entry->sums)
 			: cache_file_verify(cache_dir_of(cache, entry), &entry->file, entry->sums);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	entry->busy = false;
 	entry->verified = r == 0;
 	(void)pthread_cond_broadcast(&cache->changed);
@@ -62,7 +62,7 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 		      const struct request *request)
 {
 	if (entry->busy) {
-		(void)pthread_cond_wait(&cache->changed, &cache->lock);
+		cond_wait(&cache->changed, &cache->lock);
 		return -EAGAIN;
 	}
 	int r = entry->verified ? 0 : verify(cache, entry);
@@ -71,7 +71,7 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 
 	entry->pins++;
 	cache_table_touch(&cache->table, entry, request->size, cache->clock->now_ms(cache->clock));
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	struct block_head head = entry->file.head;
 	size_t got;
 	if (entry->unnamed)
@@ -80,7 +80,7 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 	else
 		r = cache_file_read(cache_dir_of(cache, entry), &entry->file, entry->sums,
 				    request->data, request->size, request->offset, &got);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	if (--entry->pins == 0)
 		(void)pthread_cond_broadcast(&cache->changed);
 	if (r == 0) {
@@ -129,13 +129,13 @@ static int join_fetch(struct block_cache *cache, struct fetch *fetch, const stru
 		cache_fetch_run(cache, fetch);
 	}
 	while (fetch->state != FETCH_DONE && !cache->stopped)
-		(void)pthread_cond_wait(&cache->changed, &cache->lock);
+		cond_wait(&cache->changed, &cache->lock);
 	int r;
 	if (fetch->state == FETCH_DONE) {
 		cache_fetch_touch(cache, fetch, request->offset, request->size);
-		pthread_mutex_unlock(&cache->lock);
+		mutex_unlock(&cache->lock);
 		r = read_fetch(fetch, request, err);
-		pthread_mutex_lock(&cache->lock);
+		mutex_lock(&cache->lock);
 	} else {
 		r = stopped(err);
 	}
@@ -186,10 +186,10 @@ static int serve(struct block_cache *cache, const struct request *request, struc
 {
 	int r = -EAGAIN;
 	bool again = true;
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	while (again)
 		r = attempt(cache, request, &again, err);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return r;
 }
 
@@ -238,21 +238,21 @@ int block_cache_peek(struct block_cache *cache, const char *key, void *data, siz
 					.ret = ret};
 	int r = -ENOENT;
 	bool again = true;
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	while (again) {
 		const struct fetch *fetch = cache_fetch_find(cache, &request.id);
 		again = fetch ? fetch->state == FETCH_DONE
 			      : cache_table_find(&cache->table, &request.id) != NULL;
 		r = again ? attempt(cache, &request, &again, NULL) : -ENOENT;
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return r;
 }
 
 static void want(struct block_cache *cache, const char *key, const struct cache_chunk *chunk)
 {
 	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool room = !cache->stopped && cache->threads_max > 0 &&
 		    cache->queue_count < CACHE_QUEUE_MAX && !cache_table_find(&cache->table, &id) &&
 		    !cache_fetch_find(cache, &id);
@@ -263,7 +263,7 @@ static void want(struct block_cache *cache, const char *key, const struct cache_
 		cache->queue[cache->queue_count++] = fetch;
 		cache_wake(cache);
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 void block_cache_want(struct block_cache *cache, const char *key)
@@ -282,16 +282,16 @@ void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk 
 bool block_cache_is_coming(struct block_cache *cache, const char *key)
 {
 	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool coming = cache_fetch_find(cache, &id) != NULL;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return coming;
 }
 
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {
 	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	const struct cache_entry *entry = cache_table_find(&cache->table, &id);
 	const struct fetch *fetch = entry ? NULL : cache_fetch_find(cache, &id);
 	bool landed = fetch && fetch->state == FETCH_DONE && fetch->r == 0;
@@ -299,7 +299,7 @@ bool block_cache_head(struct block_cache *cache, const char *key, struct block_h
 		*ret = entry->file.head;
 	else if (landed)
 		*ret = fetch->file.head;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return entry || landed;
 }
 
@@ -310,17 +310,17 @@ int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_
 	const struct cache_entry *entry = NULL;
 	int r = 0;
 
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	while (r == 0 && (entry = cache_table_next(&cache->table, entry)) != NULL)
 		if (strncmp(entry->file.key, prefix, length) == 0)
 			r = fn(arg, entry->file.key, entry->file.head.size);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return r;
 }
 
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	*ret = (struct block_cache_status){
 		.hits = cache->hits,
 		.misses = cache->misses,
@@ -332,14 +332,14 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 		.read_ahead = cache->read_ahead,
 		.from_peers = atomic_load(&cache->from_peers),
 	};
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 /* ---- Opening and closing ---- */
 
 static void conds_init(struct block_cache *cache)
 {
-	(void)pthread_mutex_init(&cache->lock, NULL);
+	mutex_init(&cache->lock, "cloud.block_cache");
 	(void)pthread_cond_init(&cache->changed, NULL);
 	cond_init_monotonic(&cache->work);
 }
@@ -349,7 +349,7 @@ static void cache_free(struct block_cache *cache)
 	cache_table_done(&cache->table);
 	(void)pthread_cond_destroy(&cache->work);
 	(void)pthread_cond_destroy(&cache->changed);
-	(void)pthread_mutex_destroy(&cache->lock);
+	mutex_done(&cache->lock);
 	fd_close(&cache->lent_fd);
 	fd_close(&cache->dir_fd);
 	free(cache);
@@ -398,11 +398,11 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 
 void block_cache_stop(struct block_cache *cache)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	cache->stopped = true;
 	(void)pthread_cond_broadcast(&cache->changed);
 	(void)pthread_cond_broadcast(&cache->work);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 int block_cache_close(struct block_cache *cache)

@@ -17,6 +17,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cloud/read/block_cache_file.h"
 #include "cloud/read/block_cache_table.h"
@@ -87,7 +88,7 @@ struct block_cache {
 	_Atomic(struct remote_reader *) peers; /* asked before BELOW; NULL: there are none */
 	atomic_uint_least64_t from_peers;      /* objects that they have supplied */
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t changed; /* a fetch, entry or buffer changed state, or the cache stopped */
 	pthread_cond_t work;    /* for the threads; CLOCK_MONOTONIC */
 	bool stopped, closing;

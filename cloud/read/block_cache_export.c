@@ -30,7 +30,7 @@ struct mappings {
 /* A copy, so that nothing is written under the lock. Manifests belong to no segment. */
 static int snapshot(struct block_cache *cache, struct mappings *ret)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	size_t count = cache->table.by_id.count;
 	struct mapping *mappings = count ? calloc(count, sizeof(*mappings)) : NULL;
 	size_t n = 0;
@@ -41,7 +41,7 @@ static int snapshot(struct block_cache *cache, struct mappings *ret)
 		n += block_key_parse(entry->file.key, &mapping->key) == 0 &&
 		     (mapping->key.kind == BLOCK_KEY_BLOCK || mapping->key.kind == BLOCK_KEY_DELTA);
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	if (count && !mappings)
 		return -ENOMEM;
 	*ret = (struct mappings){.mappings = mappings, .count = n};

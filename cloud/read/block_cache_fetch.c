@@ -38,7 +38,7 @@ static void *buffer_take(struct block_cache *cache)
 {
 	while (cache->buffers_used >= cache->buffers_max && !cache->stopped) {
 		if (!unpark(cache) && !keep_parked(cache, true))
-			(void)pthread_cond_wait(&cache->changed, &cache->lock);
+			cond_wait(&cache->changed, &cache->lock);
 	}
 	if (cache->stopped)
 		return NULL;
@@ -250,9 +250,9 @@ void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 	void *buffer = buffer_take(cache);
 	int r;
 	if (buffer) {
-		pthread_mutex_unlock(&cache->lock);
+		mutex_unlock(&cache->lock);
 		r = download(cache, fetch, buffer);
-		pthread_mutex_lock(&cache->lock);
+		mutex_lock(&cache->lock);
 		fetch->buffer = buffer;
 	} else {
 		r = reterr_set(&fetch->err, cache->stopped ? -ECANCELED : -ENOMEM,
@@ -286,9 +286,9 @@ static void export_now(struct block_cache *cache)
 {
 	cache->dirty = false;
 	cache->exporting = true;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	cache_export(cache);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	cache->exporting = false;
 	cache->exported_ms = clock_now_ms();
 }
@@ -298,11 +298,11 @@ static void wait_for_work(struct block_cache *cache, uint64_t due_ms)
 {
 	cache->threads_idle++;
 	if (due_ms == UINT64_MAX) {
-		(void)pthread_cond_wait(&cache->work, &cache->lock);
+		cond_wait(&cache->work, &cache->lock);
 	} else {
 		struct timespec due = {.tv_sec = (time_t)(due_ms / 1000),
 				       .tv_nsec = (long)(due_ms % 1000) * 1000000};
-		(void)pthread_cond_timedwait(&cache->work, &cache->lock, &due);
+		(void)cond_timedwait(&cache->work, &cache->lock, &due);
 	}
 	cache->threads_idle--;
 }
@@ -333,10 +333,10 @@ static void work_once(struct block_cache *cache)
 static void *work(void *arg)
 {
 	struct block_cache *cache = arg;
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	while (!cache->stopped && !cache->closing)
 		work_once(cache);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return NULL;
 }
 
@@ -359,15 +359,15 @@ void cache_wake(struct block_cache *cache)
 
 void cache_fetches_done(struct block_cache *cache)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	cache->closing = true;
 	unsigned count = cache->thread_count;
 	(void)pthread_cond_broadcast(&cache->work);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	for (unsigned i = 0; i < count; i++)
 		(void)pthread_join(cache->threads[i], NULL);
 
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	while (cache->queue_count > 0) {
 		struct fetch *fetch = cache->queue[0];
 		cache_fetch_take(cache, fetch);
@@ -382,5 +382,5 @@ void cache_fetches_done(struct block_cache *cache)
 	invariant(!cache->fetches && cache->buffers_used == 0);
 	while (cache->idle_count > 0)
 		buffer_unmap(cache, cache->idle[--cache->idle_count]);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }

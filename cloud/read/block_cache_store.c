@@ -39,12 +39,12 @@ static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, b
 {
 	char name[CACHE_FILE_NAME_SIZE];
 	(void)cache_file_name(entry->file.key, name);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	if (entry->unnamed)
 		fd_close(&entry->fd);
 	else if (!entry->lent)
 		(void)unlinkat(cache->dir_fd, name, 0);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	invariant(cache->used >= entry->disk);
 	cache->used -= entry->disk;
 	cache_table_remove(&cache->table, entry, remember);
@@ -57,7 +57,7 @@ void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 {
 	entry->busy = true;
 	while (entry->pins > 0)
-		(void)pthread_cond_wait(&cache->changed, &cache->lock);
+		cond_wait(&cache->changed, &cache->lock);
 	unlink_entry(cache, entry, false);
 }
 
@@ -129,9 +129,9 @@ static bool keep(struct block_cache *cache, const struct fetch *fetch)
 	if (!reserve_space(cache, entry->disk, fetch->warm))
 		return not_kept(cache, entry, -ENOSPC);
 	uint64_t number = cache->files++;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	int r = write_entry(cache, number, fetch->buffer, entry);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	cache->reserved -= entry->disk;
 	if (r < 0) /* a full disk, most likely */
 		return not_kept(cache, entry, r);
@@ -281,7 +281,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 {
 	if (findings->count)
 		qsort(findings->found, findings->count, sizeof(*findings->found), compare_age);
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	for (size_t i = 0; i < findings->count; i++) {
 		struct cache_entry *entry = findings->found[i].entry;
 		if (cache_table_find(&cache->table, &entry->id))
@@ -292,7 +292,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 	findings->count = 0;
 	(void)reserve_space(cache, 0, false);
 	cache->evictions = 0;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 /* Errors are ignored: what the second cache cannot supply is fetched. */

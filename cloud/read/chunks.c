@@ -62,9 +62,9 @@ static struct uuid *unsummed_slot(struct cloud_reader *reader, const struct uuid
 /* Saves later reads of the segment a useless request. */
 static void note_unsummed(const struct chunk_read *read)
 {
-	pthread_mutex_lock(&read->reader->lock);
+	mutex_lock(&read->reader->lock);
 	*unsummed_slot(read->reader, &read->object->segment) = read->object->segment;
-	pthread_mutex_unlock(&read->reader->lock);
+	mutex_unlock(&read->reader->lock);
 }
 
 /* Counts a fetch from the object, and returns whether it should be that of a chunk. */
@@ -77,14 +77,14 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 
 	if (block_cache_is_coming(reader->cache, read->key))
 		return false;
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	if (count->id != id)
 		*count = (struct chunk_count){.id = id};
 	const bool admitted = count->fetches < CHUNK_FETCHES_MAX &&
 			      (access == READ_CHUNK_UNVERIFIED ||
 			       !uuid_equal(unsummed_slot(reader, segment), segment));
 	count->fetches = admitted ? count->fetches + 1 : 0;
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	return admitted;
 }
 

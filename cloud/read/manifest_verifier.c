@@ -8,11 +8,11 @@
  * the corrupt one cannot be identified. Objects that have their metadata cost nothing here.
  */
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/lock.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
@@ -41,7 +41,7 @@ struct verifier {
 	manifest_verifier_fn *applies;
 	void *arg;
 	/* Guards the rest. Held during a scan, which concurrent readers would otherwise repeat. */
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct manifest_chain chain; /* read on first use */
 	struct scan *scans;          /* one for each segment of CHAIN */
 	uint64_t generation;         /* in which CHAIN was read */
@@ -207,9 +207,9 @@ static int verifier_around(struct block_wrapper *wrapper, struct block_call *cal
 	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA) ||
 	    !verifier->applies(verifier->arg, &key.segment, &length, &generation))
 		return r;
-	pthread_mutex_lock(&verifier->lock);
+	mutex_lock(&verifier->lock);
 	r = verify(verifier, call, &key, length, generation, err);
-	pthread_mutex_unlock(&verifier->lock);
+	mutex_unlock(&verifier->lock);
 	return r;
 }
 
@@ -218,7 +218,7 @@ static void verifier_done(struct block_wrapper *wrapper)
 	struct verifier *verifier = (struct verifier *)wrapper;
 
 	chain_done(verifier);
-	(void)pthread_mutex_destroy(&verifier->lock);
+	mutex_done(&verifier->lock);
 }
 
 int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies, void *arg,
@@ -232,7 +232,7 @@ int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *appli
 		return -ENOMEM;
 	verifier->applies = applies;
 	verifier->arg = arg;
-	(void)pthread_mutex_init(&verifier->lock, NULL);
+	mutex_init(&verifier->lock, "cloud.manifest_verifier");
 	*ret = &verifier->wrapper.base;
 	return 0;
 }

@@ -138,11 +138,11 @@ bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 	if (reader->ahead_max == 0)
 		return false;
 	uint64_t length = known_length(reader, segment);
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	struct stream *stream = stream_at(reader, segment, offset);
 	struct blocks blocks = advance(reader, stream, offset, size, end_block(reader, length));
 	const bool sequential = stream->window > 0;
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	for (uint64_t block = blocks.from; block < blocks.to; block++) {
 		char key[BLOCK_KEY_MAX + 1];
 		const struct location location = {.segment = segment,

@@ -305,7 +305,7 @@ int cloud_reader_new(struct block_cache *cache, struct block_store *store,
 	reader->chunks = options->chunks;
 	reader->length = options->length;
 	reader->length_arg = options->length_arg;
-	(void)pthread_mutex_init(&reader->lock, NULL);
+	mutex_init(&reader->lock, "cloud.reader");
 	*ret = &reader->base;
 	return 0;
 }
@@ -316,6 +316,6 @@ void cloud_reader_free(struct remote_reader *base)
 		return;
 	struct cloud_reader *reader = reader_of(base);
 	tail_forget_all(reader);
-	(void)pthread_mutex_destroy(&reader->lock);
+	mutex_done(&reader->lock);
 	free(reader);
 }

@@ -3,12 +3,12 @@
 #define PROTOFS_CLOUD_READ_READER_H
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/lock.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 
@@ -69,7 +69,7 @@ struct cloud_reader {
 	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
-	pthread_mutex_t lock; /* guards the rest */
+	struct mutex lock; /* guards the rest */
 	uint64_t uses;
 	struct stream streams[READER_STREAMS_MAX];
 	struct tail *tails[READER_TAILS_MAX];

@@ -33,22 +33,22 @@ static bool is_at(const struct tail *tail, const struct location *location)
 struct tail *tail_find(struct cloud_reader *reader, const struct location *location)
 {
 	struct tail *found = NULL;
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	for (size_t i = 0; i < READER_TAILS_MAX && !found; i++) {
 		if (reader->tails[i] && is_at(reader->tails[i], location))
 			found = reader->tails[i];
 	}
 	if (found)
 		found->refs++;
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	return found;
 }
 
 void tail_unref(struct cloud_reader *reader, struct tail *tail)
 {
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	bool last = --tail->refs == 0;
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	if (!last)
 		return;
 	free(tail->deltas);
@@ -58,14 +58,14 @@ void tail_unref(struct cloud_reader *reader, struct tail *tail)
 void tail_forget(struct cloud_reader *reader, const struct tail *tail)
 {
 	struct tail *forgotten = NULL;
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
 		if (reader->tails[i] == tail) {
 			forgotten = reader->tails[i];
 			reader->tails[i] = NULL;
 		}
 	}
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	if (forgotten)
 		tail_unref(reader, forgotten);
 }
@@ -82,7 +82,7 @@ void tail_forget_all(struct cloud_reader *reader)
 static void remember(struct cloud_reader *reader, struct tail *tail)
 {
 	const struct location location = {.segment = &tail->segment, .position = tail->position};
-	pthread_mutex_lock(&reader->lock);
+	mutex_lock(&reader->lock);
 	size_t at = READER_TAILS_MAX;
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
 		if (reader->tails[i] && is_at(reader->tails[i], &location))
@@ -93,7 +93,7 @@ static void remember(struct cloud_reader *reader, struct tail *tail)
 	struct tail *old = reader->tails[at];
 	reader->tails[at] = tail;
 	tail->refs++;
-	pthread_mutex_unlock(&reader->lock);
+	mutex_unlock(&reader->lock);
 	if (old)
 		tail_unref(reader, old);
 }

@@ -26,7 +26,7 @@ static int fetch_and_keep(struct block_cache *cache, const struct hash *id, cons
 	if (run)
 		cache_fetch_run(cache, fetch);
 	while ((fetch->state != FETCH_DONE || fetch->writing) && !cache->stopped)
-		(void)pthread_cond_wait(&cache->changed, &cache->lock);
+		cond_wait(&cache->changed, &cache->lock);
 	int r = cache->stopped ? reterr_set(err, -ECANCELED, "the cache was stopped") : fetch->r;
 	if (r < 0 && !cache->stopped && err)
 		*err = fetch->err;
@@ -43,10 +43,10 @@ static int warm_object(struct block_cache *cache, const char *key, struct reterr
 {
 	const struct hash id = hash_of(key, strlen(key));
 
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	struct cache_entry *entry = cache_table_find(&cache->table, &id);
 	while (entry && entry->busy) {
-		(void)pthread_cond_wait(&cache->changed, &cache->lock);
+		cond_wait(&cache->changed, &cache->lock);
 		entry = cache_table_find(&cache->table, &id);
 	}
 	int r = entry ? 0 : fetch_and_keep(cache, &id, key, err);
@@ -56,7 +56,7 @@ static int warm_object(struct block_cache *cache, const char *key, struct reterr
 	else if (r == 0)
 		r = reterr_set(err, -ENOSPC, "cannot cache %s: %s", key,
 			       strerror(cache->unwritten < 0 ? -cache->unwritten : ENOSPC));
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return r;
 }
 

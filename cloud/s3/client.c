@@ -45,15 +45,14 @@ struct attempt {
 int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 		   struct http_transport *transport, const struct clock *clock)
 {
-	if (pthread_mutex_init(&client->lock, NULL) != 0)
-		return -ENOMEM;
+	mutex_init(&client->lock, "cloud.s3_client");
 	client->settings = *settings;
 	int r = s3_chain_is_fetched(&settings->chain)
 			? s3_renewer_new(&client->settings.chain, settings->ca_bundle, clock,
 					 &client->renewer)
 			: 0;
 	if (r < 0) {
-		(void)pthread_mutex_destroy(&client->lock);
+		mutex_done(&client->lock);
 		return r;
 	}
 	*settings = (struct s3_settings){0};
@@ -67,7 +66,7 @@ void s3_client_done(struct s3_client *client)
 	s3_renewer_free(client->renewer);
 	client->transport->ops->free(client->transport);
 	s3_settings_done(&client->settings);
-	(void)pthread_mutex_destroy(&client->lock);
+	mutex_done(&client->lock);
 }
 
 static int64_t wall_s(const struct s3_client *client)
@@ -253,11 +252,11 @@ static int take_identity(struct s3_client *client, struct attempt *attempt, stru
 {
 	struct s3_renewer *renewer = client->renewer;
 	int r = renewer ? s3_renewer_get(renewer, err, &attempt->credentials) : 0;
-	pthread_mutex_lock(&client->lock);
+	mutex_lock(&client->lock);
 	memcpy(attempt->region, client->settings.region, sizeof(attempt->region));
 	if (!renewer)
 		attempt->credentials = s3_credentials_ref(client->settings.chain.keys);
-	pthread_mutex_unlock(&client->lock);
+	mutex_unlock(&client->lock);
 	attempt->time_s = wall_s(client) + atomic_load(&client->skew_s);
 	return r;
 }
@@ -342,9 +341,9 @@ static bool correct_region(const struct attempt *attempt, const struct s3_error 
 		       error->status == 403;
 	if (!refused || !error->region[0] || strcmp(error->region, attempt->region) == 0)
 		return false;
-	pthread_mutex_lock(&client->lock);
+	mutex_lock(&client->lock);
 	memcpy(client->settings.region, error->region, sizeof(client->settings.region));
-	pthread_mutex_unlock(&client->lock);
+	mutex_unlock(&client->lock);
 	return true;
 }
 
@@ -364,11 +363,11 @@ static bool credentials_refused(const struct s3_error *error)
 static bool reload_due(struct s3_client *client)
 {
 	uint64_t now_ms = client->clock->now_ms(client->clock);
-	pthread_mutex_lock(&client->lock);
+	mutex_lock(&client->lock);
 	bool due = now_ms >= client->reload_ms;
 	if (due)
 		client->reload_ms = now_ms + RELOAD_MS;
-	pthread_mutex_unlock(&client->lock);
+	mutex_unlock(&client->lock);
 	return due;
 }
 
@@ -386,7 +385,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 	if (reload_due(client) && s3_source_read(&client->settings.chain.source, NULL, &fresh) < 0)
 		fresh = NULL;
 
-	pthread_mutex_lock(&client->lock);
+	mutex_lock(&client->lock);
 	struct s3_credentials *old = NULL;
 	if (fresh && !s3_credentials_equal(fresh, client->settings.chain.keys)) {
 		old = client->settings.chain.keys;
@@ -395,7 +394,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 	}
 	/* Another thread may have reloaded them since this attempt began. */
 	bool changed = client->settings.chain.keys != attempt->credentials;
-	pthread_mutex_unlock(&client->lock);
+	mutex_unlock(&client->lock);
 	s3_credentials_unref(old);
 	s3_credentials_unref(fresh);
 	return changed;

@@ -8,7 +8,6 @@
 #ifndef PROTOFS_CLOUD_S3_CLIENT_H
 #define PROTOFS_CLOUD_S3_CLIENT_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdint.h>
 
@@ -16,6 +15,7 @@
 #include <protofs/clock.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 #include "base/reterr.h"
 #include "cloud/s3/error.h"
 #include "cloud/s3/headers.h"
@@ -36,7 +36,7 @@ struct s3_client {
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
 	atomic_bool needs_sha256; /* the server has refused UNSIGNED-PAYLOAD */
-	pthread_mutex_t lock;     /* guards settings.region, settings.chain.keys and the next */
+	struct mutex lock;        /* guards settings.region, settings.chain.keys and the next */
 	uint64_t reload_ms;       /* when the credentials may be read again */
 };
 

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "base/lock.h"
 #include "cloud/s3/http_pool.h"
 #include "cloud/s3/http_transport.h"
 
@@ -267,6 +268,7 @@ static int connection_run(struct http_curl *curl, struct http_connection *connec
 	if (curl_multi_add_handle(connection->multi, connection->easy) != CURLM_OK)
 		return -ENOMEM;
 	int running = 1, left;
+	locks_assert_may_request();
 	CURLMcode code = curl_multi_perform(connection->multi, &running);
 	while (code == CURLM_OK && running && !atomic_load(&curl->pool.stopped)) {
 		code = curl_multi_poll(connection->multi, NULL, 0, POLL_MS, NULL);

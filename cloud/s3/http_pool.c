@@ -49,9 +49,9 @@ static int connection_reserve(struct http_pool *pool, struct http_connection **r
 {
 	int r = 0;
 	*ret = NULL;
-	pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	while (!pool->idle && pool->count == pool->max && !atomic_load(&pool->stopped))
-		(void)pthread_cond_wait(&pool->given_back, &pool->lock);
+		cond_wait(&pool->given_back, &pool->lock);
 	if (atomic_load(&pool->stopped)) {
 		r = -ECANCELED;
 	} else if (pool->idle) {
@@ -61,7 +61,7 @@ static int connection_reserve(struct http_pool *pool, struct http_connection **r
 	} else {
 		pool->count++;
 	}
-	pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 	return r;
 }
 
@@ -72,28 +72,28 @@ int http_pool_take(struct http_pool *pool, struct http_connection **ret)
 		return r;
 
 	struct http_connection *connection = connection_new();
-	pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	if (connection) {
 		push_connection(&pool->busy, connection);
 	} else {
 		pool->count--;
 		(void)pthread_cond_signal(&pool->given_back);
 	}
-	pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 	*ret = connection;
 	return connection ? 0 : -ENOMEM;
 }
 
 void http_pool_release(struct http_pool *pool, struct http_connection *connection, bool reuse)
 {
-	pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	unlink_connection(&pool->busy, connection);
 	if (reuse)
 		push_connection(&pool->idle, connection);
 	else
 		pool->count--;
 	(void)pthread_cond_signal(&pool->given_back);
-	pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 	if (!reuse)
 		connection_free(connection);
 }
@@ -101,18 +101,18 @@ void http_pool_release(struct http_pool *pool, struct http_connection *connectio
 void http_pool_stop(struct http_pool *pool)
 {
 	atomic_store(&pool->stopped, true);
-	pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	for (struct http_connection *connection = pool->busy; connection;
 	     connection = connection->next)
 		(void)curl_multi_wakeup(connection->multi);
 	(void)pthread_cond_broadcast(&pool->given_back);
-	pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 }
 
 void http_pool_init(struct http_pool *pool, unsigned max)
 {
 	pool->max = max;
-	(void)pthread_mutex_init(&pool->lock, NULL);
+	mutex_init(&pool->lock, "cloud.http_pool");
 	(void)pthread_cond_init(&pool->given_back, NULL);
 }
 
@@ -125,5 +125,5 @@ void http_pool_done(struct http_pool *pool)
 		connection_free(connection);
 	}
 	(void)pthread_cond_destroy(&pool->given_back);
-	(void)pthread_mutex_destroy(&pool->lock);
+	mutex_done(&pool->lock);
 }

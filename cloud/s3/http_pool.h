@@ -15,6 +15,7 @@
 #include <curl/curl.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 
 struct http_connection {
 	struct http_connection *next;
@@ -26,7 +27,7 @@ struct http_connection {
 struct http_pool {
 	unsigned max;
 	atomic_bool stopped;
-	pthread_mutex_t lock; /* guards the rest */
+	struct mutex lock; /* guards the rest */
 	pthread_cond_t given_back;
 	struct http_connection *idle; /* most recently used first */
 	struct http_connection *busy;

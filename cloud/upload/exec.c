@@ -32,21 +32,21 @@ static void enter(struct upload_gate *gate)
 {
 	if (!gate)
 		return;
-	pthread_mutex_lock(&gate->lock);
+	mutex_lock(&gate->lock);
 	while (gate->free == 0)
-		(void)pthread_cond_wait(&gate->left, &gate->lock);
+		cond_wait(&gate->left, &gate->lock);
 	gate->free--;
-	pthread_mutex_unlock(&gate->lock);
+	mutex_unlock(&gate->lock);
 }
 
 static void leave(struct upload_gate *gate)
 {
 	if (!gate)
 		return;
-	pthread_mutex_lock(&gate->lock);
+	mutex_lock(&gate->lock);
 	gate->free++;
 	(void)pthread_cond_signal(&gate->left);
-	pthread_mutex_unlock(&gate->lock);
+	mutex_unlock(&gate->lock);
 }
 
 /*

@@ -9,11 +9,12 @@
 #include <protofs/block_store.h>
 #include <protofs/segment_source.h>
 
+#include "base/lock.h"
 #include "cloud/upload/source.h"
 
 /* A counting semaphore. */
 struct upload_gate {
-	pthread_mutex_t lock; /* guards FREE */
+	struct mutex lock; /* guards FREE */
 	pthread_cond_t left;
 	unsigned free;
 };

@@ -18,7 +18,7 @@ struct upload_pressure uploader_pressure(struct uploader *u)
 {
 	const struct upload_table *table = &u->plan.table;
 
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	struct upload_pressure pressure = {.activity = activity_of(&u->plan),
 					   .uploaded = u->plan.bytes_uploaded};
 	for (size_t i = 0; u->plan.phase != PHASE_RECOVER && i < table->active_count; i++) {
@@ -31,16 +31,16 @@ struct upload_pressure uploader_pressure(struct uploader *u)
 			pressure.backlog +=
 				(s->needed - covered) * (s->class == SOURCE_CLASS_TREE_LOG ? 2 : 1);
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return pressure;
 }
 
 void uploader_press(struct uploader *u)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const uint64_t now_ms = uploader_now_ms(u);
 	if (now_ms >= u->pressed_until_ms)
 		(void)pthread_cond_signal(&u->planner_work);
 	u->pressed_until_ms = now_ms + PRESSED_MS;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }

@@ -39,7 +39,7 @@ uint64_t uploader_now_ms(const struct uploader *u)
 void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 {
 	if (at_ms == UINT64_MAX) {
-		(void)pthread_cond_wait(cond, &u->lock);
+		cond_wait(cond, &u->lock);
 		return;
 	}
 	uint64_t now_ms = uploader_now_ms(u);
@@ -50,17 +50,17 @@ void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 	if (u->clock != clock_system() && wait_ms > FAKE_CLOCK_POLL_MS)
 		wait_ms = FAKE_CLOCK_POLL_MS;
 	const struct timespec until = cond_deadline(wait_ms);
-	(void)pthread_cond_timedwait(cond, &u->lock, &until);
+	(void)cond_timedwait(cond, &u->lock, &until);
 }
 
 /* ---- Threads -------------------------------------------------------------------------------- */
 
 static void report(struct uploader *u, const struct reterr *event)
 {
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	if (u->report)
 		u->report(u->report_arg, event);
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 }
 
 /* Reports each state change once. Temporarily releases the lock. */
@@ -73,12 +73,12 @@ static void report_news(struct uploader *u)
 	    !u->fence_reported) {
 		const bool superseded = plan->backoff.superseded;
 		event = plan->backoff.error;
-		pthread_mutex_unlock(&u->lock);
+		mutex_unlock(&u->lock);
 		if (plan->member.fence)
 			plan->member.fence(plan->member.fence_arg, &event, superseded);
 		else
 			u->io.source->ops->fence(u->io.source, &event);
-		pthread_mutex_lock(&u->lock);
+		mutex_lock(&u->lock);
 		u->fence_reported = true;
 	}
 	if (upload_take_notice(&plan->backoff, &event))
@@ -95,9 +95,9 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 		u->gather = (struct upload_gather){0};
 	if (step->kind == UPLOAD_SCAN)
 		atomic_store(&u->changed, false); /* before the scan, so that no change is missed */
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	upload_exec(io, &u->plan, step, &result);
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
 	upload_usage_follow(u, step, &result);
@@ -134,11 +134,11 @@ static void take_policy(struct uploader *u)
 
 void uploader_set_policy(struct uploader *u, const struct cloud_policy *policy)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	u->policy = *policy;
 	u->held = false;
 	(void)pthread_cond_signal(&u->planner_work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }
 
 static void *planner(void *arg)
@@ -146,7 +146,7 @@ static void *planner(void *arg)
 	struct uploader *u = arg;
 	struct upload_io io = u->io;
 	struct upload_step step;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	while (u->held && !u->stopping)
 		uploader_wait(u, &u->planner_work, UINT64_MAX);
 	while (!u->stopping) {
@@ -182,7 +182,7 @@ static void *planner(void *arg)
 			continue;
 		uploader_wait(u, &u->planner_work, upload_usage_wake_ms(u, now_ms, wake_ms));
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	upload_io_done(&io);
 	return NULL;
 }
@@ -216,22 +216,22 @@ static bool pace(void *arg, uint64_t size)
 {
 	struct uploader *u = arg;
 
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	wait_bandwidth(u, size);
 	const bool goes_on = !u->stopping && u->plan.backoff.state != UPLOADER_FENCED &&
 			     !u->plan.overtaken;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return goes_on;
 }
 
 void uploader_waive_pause(struct uploader *uploader)
 {
-	pthread_mutex_lock(&uploader->lock);
+	mutex_lock(&uploader->lock);
 	const uint64_t now_ms = bandwidth_now_ms(uploader);
 	if (uploader->owed_until_ms > now_ms)
 		uploader->waived_ms += uploader->owed_until_ms - now_ms;
 	(void)pthread_cond_broadcast(&uploader->throttle);
-	pthread_mutex_unlock(&uploader->lock);
+	mutex_unlock(&uploader->lock);
 }
 
 uint64_t uploader_bandwidth(const struct uploader *uploader)
@@ -246,9 +246,9 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
 	if (!u->stopping) {
-		pthread_mutex_unlock(&u->lock);
+		mutex_unlock(&u->lock);
 		upload_exec(io, &u->plan, step, &result);
-		pthread_mutex_lock(&u->lock);
+		mutex_lock(&u->lock);
 		/* Deletions are charged afterwards, and do not queue behind blocks. */
 		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);
 	}
@@ -275,7 +275,7 @@ static void *transferrer(void *arg)
 	 * On Linux the nice value is per thread, and raising it needs no privilege.
 	 */
 	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	while (!u->stopping) {
 		if (upload_usage_count(u))
 			continue;
@@ -284,7 +284,7 @@ static void *transferrer(void *arg)
 		else
 			await_work(u, &io);
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	upload_io_done(&io);
 	return NULL;
 }
@@ -295,10 +295,10 @@ static void source_changed(void *arg)
 	/* Called by every commit, so avoid contending for the lock. */
 	if (atomic_exchange(&u->changed, true))
 		return;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	upload_plan_changed(&u->plan, uploader_now_ms(u));
 	(void)pthread_cond_signal(&u->planner_work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }
 
 /* ---- Starting and stopping ------------------------------------------------------------------- */
@@ -332,21 +332,21 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 
 static void stop_threads(struct uploader *u)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	u->stopping = true;
 	(void)pthread_cond_broadcast(&u->work);
 	(void)pthread_cond_broadcast(&u->throttle);
 	(void)pthread_cond_broadcast(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->done);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	for (unsigned i = 0; i < u->thread_count; i++)
 		(void)pthread_join(u->threads[i], NULL);
 	u->thread_count = 0;
 	/* Wait for cancelled callers to return. */
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	while (u->waiting > 0)
-		(void)pthread_cond_wait(&u->left, &u->lock);
-	pthread_mutex_unlock(&u->lock);
+		cond_wait(&u->left, &u->lock);
+	mutex_unlock(&u->lock);
 }
 
 static int start_threads(struct uploader *u, unsigned transferrers)
@@ -362,7 +362,7 @@ static int start_threads(struct uploader *u, unsigned transferrers)
 
 static void init_gate(struct upload_gate *gate, unsigned free)
 {
-	(void)pthread_mutex_init(&gate->lock, NULL);
+	mutex_init(&gate->lock, "cloud.upload_gate");
 	(void)pthread_cond_init(&gate->left, NULL);
 	gate->free = free;
 }
@@ -370,12 +370,12 @@ static void init_gate(struct upload_gate *gate, unsigned free)
 static void destroy_gate(struct upload_gate *gate)
 {
 	(void)pthread_cond_destroy(&gate->left);
-	(void)pthread_mutex_destroy(&gate->lock);
+	mutex_done(&gate->lock);
 }
 
 static void init_sync(struct uploader *u, unsigned transfers)
 {
-	(void)pthread_mutex_init(&u->lock, NULL);
+	mutex_init(&u->lock, "cloud.uploader");
 	cond_init_monotonic(&u->work);
 	cond_init_monotonic(&u->throttle);
 	cond_init_monotonic(&u->planner_work);
@@ -396,7 +396,7 @@ static void destroy(struct uploader *u)
 	(void)pthread_cond_destroy(&u->planner_work);
 	(void)pthread_cond_destroy(&u->throttle);
 	(void)pthread_cond_destroy(&u->work);
-	(void)pthread_mutex_destroy(&u->lock);
+	mutex_done(&u->lock);
 	free(u);
 }
 

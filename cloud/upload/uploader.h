@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cloud/upload/exec.h"
 #include "cloud/upload/gather.h"
@@ -33,7 +34,7 @@ struct uploader {
 	/* A change awaits the next scan, so further notifications can skip the lock. */
 	atomic_bool changed;
 
-	pthread_mutex_t lock;        /* guards the rest */
+	struct mutex lock;           /* guards the rest */
 	pthread_cond_t work;         /* for idle transfer threads */
 	pthread_cond_t throttle;     /* for those that wait for bandwidth; signalled at the stop */
 	pthread_cond_t planner_work; /* for the planner */

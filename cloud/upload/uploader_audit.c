@@ -7,29 +7,29 @@
 
 struct uploader_audit_status uploader_audit_status(struct uploader *u)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	struct uploader_audit_status status = {.ended_ns = u->plan.audit.ended_ns,
 					       .problems = u->plan.audit.problems};
 	/* Another owner may have deleted what seems to be missing. */
 	if (u->plan.backoff.state != UPLOADER_FENCED)
 		status.unrepaired = upload_audit_unrepaired(&u->plan, &status.why);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return status;
 }
 
 void uploader_audit(struct uploader *u)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	upload_usage_audit(u);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }
 
 int uploader_note_corrupt(struct uploader *u, const struct segment_range *range, struct reterr *err)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const int r = upload_audit_note_corrupt(&u->plan, range);
 	(void)pthread_cond_signal(&u->planner_work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return r < 0 ? reterr_set(err, r, "this store has not uploaded that segment") : 0;
 }
 
@@ -39,7 +39,7 @@ static int find_confirmed(struct uploader *u, struct upload_step *step, struct r
 	const struct upload_plan *plan = &u->plan;
 	int r = 0;
 
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const struct upload_segment *s = upload_table_find(&plan->table, &step->segment);
 	if (plan->backoff.state == UPLOADER_FENCED) {
 		r = reterr_set(err, -EROFS, "%s", plan->backoff.error.text);
@@ -51,7 +51,7 @@ static int find_confirmed(struct uploader *u, struct upload_step *step, struct r
 		step->full = s->full;
 		step->to = upload_covered(s);
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return r;
 }
 

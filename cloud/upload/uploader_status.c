@@ -69,7 +69,7 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 {
 	int r;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	u->waiting++;
 	while ((r = judge(u, &w, err)) == -EAGAIN) {
 		/*
@@ -89,7 +89,7 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 	}
 	if (--u->waiting == 0)
 		(void)pthread_cond_broadcast(&u->left);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return r;
 }
 
@@ -105,9 +105,9 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 {
 	uint64_t now_ms = uploader_now_ms(u);
 	uint64_t until_ms = timeout_ms > UINT64_MAX - now_ms ? UINT64_MAX : now_ms + timeout_ms;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	upload_plan_reverify(&u->plan);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	const struct waiter waiter = {.safe = never_safe,
 				      .whole = true,
 				      .until_ms = until_ms,
@@ -118,61 +118,61 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 
 uint64_t uploader_hurry(struct uploader *u, bool retry)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const uint64_t now_ms = uploader_now_ms(u);
 	if (retry)
 		upload_retry_now(&u->plan.backoff, now_ms);
 	const uint64_t ticket = upload_plan_want(&u->plan, now_ms);
 	(void)pthread_cond_signal(&u->planner_work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return ticket;
 }
 
 bool uploader_round_ended(struct uploader *u, uint64_t ticket)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const bool ended = u->plan.round.ended >= ticket;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return ended;
 }
 
 int uploader_accept_empty(struct uploader *u, struct reterr *err)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	int r = upload_plan_accept_empty(&u->plan, uploader_now_ms(u));
 	(void)pthread_cond_signal(&u->planner_work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return r < 0 ? reterr_set(err, r, "the upload is not paused on an empty bucket") : 0;
 }
 
 int uploader_note_gaps(struct uploader *u, const struct uuid *segment, struct reterr *err)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	int r = upload_plan_note_gaps(&u->plan, segment);
 	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return r < 0 ? reterr_set(err, r, "this store has not uploaded that segment") : 0;
 }
 
 bool uploader_knows(struct uploader *u, const struct uuid *segment)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	bool known = upload_table_find(&u->plan.table, segment) != NULL;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return known;
 }
 
 uint64_t uploader_holds(struct uploader *u, const struct source_segment *segment)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const struct upload_segment *s = upload_table_find(&u->plan.table, &segment->uuid);
 	const bool same = u->plan.phase >= PHASE_CLAIM &&
 			  u->plan.backoff.state != UPLOADER_FENCED && s && s->here &&
 			  s->number == segment->number;
 	const bool intact = same && !s->lost && s->gone == GONE_NOT && s->gaps == GAPS_UNKNOWN;
 	const uint64_t length = intact && s->listed_n > 0 ? s->listed : 0;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return length;
 }
 
@@ -230,39 +230,39 @@ static int keeper_wait_root(struct remote_keeper *keeper, uint64_t seq,
 static void keeper_caller_left(struct remote_keeper *keeper)
 {
 	struct uploader *u = (struct uploader *)keeper;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	(void)pthread_cond_broadcast(&u->done);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }
 
 static uint64_t keeper_safe_length(struct remote_keeper *keeper, const struct uuid *segment)
 {
 	struct uploader *u = (struct uploader *)keeper;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const struct upload_segment *s = upload_table_find(&u->plan.table, segment);
 	uint64_t length = s ? upload_safe(s) : 0;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return length;
 }
 
 static uint64_t keeper_safe_root(struct remote_keeper *keeper)
 {
 	struct uploader *u = (struct uploader *)keeper;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	uint64_t seq = u->plan.chain.root.seq;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return seq;
 }
 
 static void keeper_stop(struct remote_keeper *keeper)
 {
 	struct uploader *u = (struct uploader *)keeper;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	u->keeper_stopped = true;
 	upload_disable_pins(&u->plan.source);
 	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->done);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 }
 
 static const struct remote_keeper_ops keeper_ops = {
@@ -337,11 +337,11 @@ static bool is_among(const struct behinds *behinds, const struct uuid *segment)
 static uint64_t behind_besides(struct uploader *u, const struct behinds *behinds,
 			       const struct source_segment *segment)
 {
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const struct upload_segment *s = upload_table_find(&u->plan.table, &segment->uuid);
 	const uint64_t listed = s ? upload_safe(s) : 0;
 	const bool seen = s && s->here, only_remembered = s && !s->here;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 
 	if (only_remembered || segment->durable <= listed ||
 	    (seen && is_among(behinds, &segment->uuid)))
@@ -383,7 +383,7 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 	const struct upload_plan *plan = &u->plan;
 	const struct upload_damage *damage = &plan->backoff.damage;
 	struct behinds behinds;
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
 	uint64_t changed_ms = plan->source.changed ? plan->source.changed_ms : 0;
 	*ret = (struct uploader_status){
@@ -414,7 +414,7 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		ret->state = UPLOADER_BUSY;
 		ret->error = (struct reterr){.code = 0};
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 
 	measure(u, &behinds, changed_ms, now_ms, ret);
 	if (ret->bytes_behind > 0 && ret->state == UPLOADER_IDLE)

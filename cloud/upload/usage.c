@@ -40,9 +40,9 @@ void upload_usage_save(struct uploader *u)
 	}
 	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan))
 		return;
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	const int r = ledger_print(&metering->ledger, &ledger);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 	if (r == 0)
 		census_file_save(u->io.directory, &summary, buf_slice(&ledger));
 }
@@ -150,9 +150,9 @@ static void follow_sweep(struct uploader *u)
 {
 	if (!upload_sweep_advance(&u->usage.sweep, &u->plan, uploader_now_ms(u)))
 		return;
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	(void)!census_file_set_sweep(u->io.directory, false, NULL);
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 }
 
 void upload_usage_follow(struct uploader *u, const struct upload_step *step,
@@ -164,7 +164,7 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 
 	if (!metering)
 		return;
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	/* Another writer has changed the remote, or it has lost its objects. */
 	if (step->kind == UPLOAD_RECOVER || result->fenced || result->empty ||
 	    result->r == -ENOMEDIUM) {
@@ -184,7 +184,7 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 	}
 	if (step->kind == UPLOAD_MANIFEST && result->r == 0)
 		follow_manifest(&u->plan, &metering->ledger);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 	follow_sweep(u);
 }
 
@@ -204,7 +204,7 @@ static int count_object(void *arg, const char *key, uint64_t size)
 	struct uploader *u = listing->uploader;
 	struct ledger *ledger = &listing->metering->ledger;
 
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	const bool wanted = !u->stopping && u->census.number == listing->number;
 	if (wanted) {
 		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", key);
@@ -216,12 +216,12 @@ static int count_object(void *arg, const char *key, uint64_t size)
 			u->census.awaited = AWAITED_NOT;
 			(void)pthread_cond_broadcast(&u->done);
 		}
-		pthread_mutex_lock(&listing->metering->lock);
+		mutex_lock(&listing->metering->lock);
 		if (ledger->state == LEDGER_COUNTING)
 			ledger_count(ledger, key, size);
-		pthread_mutex_unlock(&listing->metering->lock);
+		mutex_unlock(&listing->metering->lock);
 	}
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	return wanted ? 0 : -ECANCELED;
 }
 
@@ -306,9 +306,9 @@ bool upload_usage_count(struct uploader *u)
 	}
 	u->census.state = CENSUS_RUNNING;
 	(void)pthread_cond_signal(&u->work);
-	pthread_mutex_unlock(&u->lock);
+	mutex_unlock(&u->lock);
 	const int r = run_census(&listing, newest);
-	pthread_mutex_lock(&u->lock);
+	mutex_lock(&u->lock);
 	if (u->census.number != listing.number)
 		return true;
 	(void)pthread_cond_signal(&u->planner_work);
@@ -319,9 +319,9 @@ bool upload_usage_count(struct uploader *u)
 	}
 	if (r > 0 && full == upload_first_needed(plan))
 		upload_audit_note_broken(plan);
-	pthread_mutex_lock(&listing.metering->lock);
+	mutex_lock(&listing.metering->lock);
 	end_census(u, &listing.metering->ledger, r >= 0);
-	pthread_mutex_unlock(&listing.metering->lock);
+	mutex_unlock(&listing.metering->lock);
 	return true;
 }
 
@@ -360,10 +360,10 @@ int upload_usage_delete(struct block_store *store, const char *const *keys, cons
 
 	if (!metering)
 		return r;
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	for (size_t i = 0; i < count; i++)
 		ledger_after_delete(&metering->ledger, keys[i], sizes[i], r);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 	return r;
 }
 
@@ -373,7 +373,7 @@ void upload_usage_keep_claim(struct block_store *store, uint64_t n, uint64_t siz
 
 	if (!metering)
 		return;
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	ledger_keep_claim(&metering->ledger, n, size);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 }

@@ -7,17 +7,17 @@
 
 static int put(struct metering *metering, struct block_call *call, struct reterr *err)
 {
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	ledger_before_put(&metering->ledger, call->key);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 
 	const int r = block_wrapper_pass(&metering->wrapper, call, err);
 
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	ledger_after_put(&metering->ledger, call->key, call->size, r);
 	if (r == 0)
 		rate_add(&metering->rate, clock_now_ms(), call->size);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 	return r;
 }
 
@@ -30,9 +30,9 @@ static int metering_around(struct block_wrapper *wrapper, struct block_call *cal
 		return put(metering, call, err);
 	const int r = block_wrapper_pass(wrapper, call, err);
 	if (r == 0 && call->method == BLOCK_HEAD) {
-		pthread_mutex_lock(&metering->lock);
+		mutex_lock(&metering->lock);
 		ledger_found(&metering->ledger, call->key, call->ret_head->size);
-		pthread_mutex_unlock(&metering->lock);
+		mutex_unlock(&metering->lock);
 	}
 	return r;
 }
@@ -42,7 +42,7 @@ static void metering_done(struct block_wrapper *wrapper)
 	struct metering *metering = (struct metering *)wrapper;
 
 	ledger_close(&metering->ledger);
-	(void)pthread_mutex_destroy(&metering->lock);
+	mutex_done(&metering->lock);
 }
 
 static const struct block_wrapper_ops metering_ops = {.around = metering_around,
@@ -53,7 +53,7 @@ int metering_new(struct block_store *below, struct block_store **ret)
 	struct metering *metering = block_wrapper_new(sizeof(*metering), &metering_ops, below);
 	if (!metering)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&metering->lock, NULL);
+	mutex_init(&metering->lock, "cloud.metering");
 	metering->rate.began_ms = clock_now_ms();
 	*ret = &metering->wrapper.base;
 	return 0;
@@ -71,11 +71,11 @@ struct metering_status metering_status(struct block_store *store)
 
 	if (!metering)
 		return status;
-	pthread_mutex_lock(&metering->lock);
+	mutex_lock(&metering->lock);
 	status.counted = metering->ledger.state == LEDGER_COUNTED;
 	status.live = metering->ledger.live;
 	status.history = metering->ledger.history;
 	status.timed = rate_per_day(&metering->rate, clock_now_ms(), &status.per_day);
-	pthread_mutex_unlock(&metering->lock);
+	mutex_unlock(&metering->lock);
 	return status;
 }

@@ -5,15 +5,14 @@
 #ifndef PROTOFS_CLOUD_USAGE_METERING_H
 #define PROTOFS_CLOUD_USAGE_METERING_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/usage/ledger.h"
 #include "cloud/usage/rate.h"
 
 struct metering {
 	struct block_wrapper wrapper;
-	pthread_mutex_t lock; /* guards the rest; a leaf */
+	struct mutex lock; /* guards the rest; a leaf */
 	struct ledger ledger;
 	struct rate rate; /* by the system's clock */
 };

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +13,7 @@
 #include <protofs/clock.h>
 
 #include "base/hex.h"
+#include "base/lock.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
 
@@ -30,7 +30,7 @@ struct tokens {
 };
 
 /* Serializes access to the file. */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct mutex lock = MUTEX_INITIALIZER("cluster.join_token");
 
 static uint64_t now_s(void)
 {
@@ -108,13 +108,13 @@ static int keep_token(const struct identity *identity, const struct issued *issu
 {
 	struct tokens tokens;
 
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	int r = read_tokens(identity, &tokens, err);
 	if (r == 0) {
 		add_token(&tokens, issued);
 		r = write_tokens(identity, &tokens, err);
 	}
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	return r;
 }
 
@@ -151,7 +151,7 @@ int join_token_redeem(const struct identity *identity,
 	struct tokens tokens;
 	unsigned at = 0;
 
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	int r = read_tokens(identity, &tokens, err);
 	while (r == 0 && at < tokens.count &&
 	       CRYPTO_memcmp(tokens.issued[at].secret, secret, JOIN_SECRET_SIZE) != 0)
@@ -165,7 +165,7 @@ int join_token_redeem(const struct identity *identity,
 		tokens.issued[at] = tokens.issued[--tokens.count];
 		r = write_tokens(identity, &tokens, err);
 	}
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	return r;
 }
 
@@ -180,9 +180,9 @@ void join_token_restore(const struct identity *identity,
 
 int join_token_revoke_all(const struct identity *identity, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	int r = write_tokens(identity, &(struct tokens){.count = 0}, err);
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	return r;
 }
 

@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cluster/admin/changes.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/offers.h"
@@ -28,7 +29,7 @@ struct monitor {
 	uint64_t asked_ms, asked_term;
 	char offer[CLUSTER_OFFER_SIZE]; /* as last sent */
 	pthread_t thread;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t wake;
 	bool stops; /* under LOCK */
 };
@@ -38,11 +39,11 @@ static bool pause_for(struct monitor *monitor, uint64_t wait_ms)
 {
 	const struct timespec until = cond_deadline(wait_ms);
 
-	(void)pthread_mutex_lock(&monitor->lock);
+	mutex_lock(&monitor->lock);
 	if (!monitor->stops && wait_ms > 0)
-		(void)pthread_cond_timedwait(&monitor->wake, &monitor->lock, &until);
+		(void)cond_timedwait(&monitor->wake, &monitor->lock, &until);
 	const bool goes_on = !monitor->stops;
-	(void)pthread_mutex_unlock(&monitor->lock);
+	mutex_unlock(&monitor->lock);
 	return goes_on;
 }
 
@@ -119,7 +120,7 @@ void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
 static void destroy(struct monitor *monitor)
 {
 	(void)pthread_cond_destroy(&monitor->wake);
-	(void)pthread_mutex_destroy(&monitor->lock);
+	mutex_done(&monitor->lock);
 	free(monitor);
 }
 
@@ -134,7 +135,7 @@ int monitor_start(struct cluster *cluster, const struct identity *identity,
 	monitor->identity = identity;
 	monitor->changes =
 		(struct changes){.self = identity->node, .log = options->log, .arg = options->arg};
-	(void)pthread_mutex_init(&monitor->lock, NULL);
+	mutex_init(&monitor->lock, "cluster.monitor");
 	cond_init_monotonic(&monitor->wake);
 	int r = -pthread_create(&monitor->thread, NULL, run_monitor, monitor);
 	if (r < 0) {
@@ -149,10 +150,10 @@ void monitor_stop(struct monitor *monitor)
 {
 	if (!monitor)
 		return;
-	(void)pthread_mutex_lock(&monitor->lock);
+	mutex_lock(&monitor->lock);
 	monitor->stops = true;
 	(void)pthread_cond_signal(&monitor->wake);
-	(void)pthread_mutex_unlock(&monitor->lock);
+	mutex_unlock(&monitor->lock);
 }
 
 void monitor_free(struct monitor *monitor)

@@ -2,14 +2,14 @@
 #include "cluster/admin/rotation.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <string.h>
 
+#include "base/lock.h"
 #include "cluster/admin/control_message.h"
 #include "cluster/admin/membership.h"
 
 /* Serializes the steps. */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct mutex lock = MUTEX_INITIALIZER("cluster.rotation");
 
 /* ---- Encoding --------------------------------------------------------------------------------- */
 
@@ -163,14 +163,14 @@ bool rotation_serve(struct cluster *cluster, const struct identity *identity, st
 	int r = control_authorize(cluster, link, type, payload, &request, &err);
 	if (r == 0)
 		r = read_step(request.certificate, &step, &err);
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	if (r == 0 && type == CONTROL_TRUST)
 		r = trust(identity, step.ca, &answer, &err);
 	else if (r == 0 && type == CONTROL_ISSUE)
 		r = issue(identity, &step, &err);
 	else if (r == 0)
 		r = retire(cluster, identity, link, step.ca, &err);
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	answer.max = CONTROL_SIZE_MAX;
 	control_reply(cluster, link, r, &err, &answer);
 	return true;

@@ -21,12 +21,12 @@ static int send_with_tail(struct handler *handler, const struct message *message
 
 static void lock(const struct handler *handler)
 {
-	(void)pthread_mutex_lock(handler->lock);
+	mutex_lock(handler->lock);
 }
 
 static void unlock(const struct handler *handler)
 {
-	(void)pthread_mutex_unlock(handler->lock);
+	mutex_unlock(handler->lock);
 }
 
 /* Returns R, the result of a write. The next inventory reports a full disk. */

@@ -10,16 +10,16 @@
 
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
-#include <pthread.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 #include "base/reterr.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/replica.h"
 
 struct handler {
 	struct core *core;
-	pthread_mutex_t *lock; /* of the core */
+	struct mutex *lock; /* of the core */
 	uint32_t peer;
 	uint64_t version;    /* of the protocol */
 	uint64_t connection; /* server side: unique id of the connection */

@@ -71,10 +71,10 @@ static bool resize_chunk(struct core *core, uint32_t node, const struct core_ste
 
 static bool peer_adopts(struct handler *handler)
 {
-	(void)pthread_mutex_lock(handler->lock);
+	mutex_lock(handler->lock);
 	const struct peer *peer = core_peer(handler->core, handler->peer);
 	const bool adopts = peer && peer->adopts;
-	(void)pthread_mutex_unlock(handler->lock);
+	mutex_unlock(handler->lock);
 	return adopts;
 }
 
@@ -91,9 +91,9 @@ int parts_step(struct handler *handler, struct segment_source *source, struct co
 	const uint64_t end = look_up(source, &step->message.segment, &summary);
 	if (end == 0 || (summary.size == 0 && end >= offset + step->size))
 		return 0;
-	(void)pthread_mutex_lock(handler->lock);
+	mutex_lock(handler->lock);
 	const bool resized = resize_chunk(handler->core, handler->peer, step, end);
-	(void)pthread_mutex_unlock(handler->lock);
+	mutex_unlock(handler->lock);
 	if (resized && summary.size > 0)
 		return send_summary(handler, source, &step->message, buf_slice(&summary), err);
 	if (resized)
@@ -124,11 +124,11 @@ int parts_step_inherited(struct handler *handler, struct segment_source *source,
 {
 	struct source_segment segments[SINK_INHERIT_MAX];
 
-	(void)pthread_mutex_lock(handler->lock);
+	mutex_lock(handler->lock);
 	const struct peer *peer = core_peer(handler->core, handler->peer);
 	if (peer)
 		memcpy(segments, peer->inherited, sizeof(segments));
-	(void)pthread_mutex_unlock(handler->lock);
+	mutex_unlock(handler->lock);
 	return peer ? send_inherited(handler, source, segments, step->size, step->message.number,
 				     err)
 		    : -ESTALE;

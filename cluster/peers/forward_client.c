@@ -161,9 +161,9 @@ static int receive_answer(const struct forwarding *a, struct link *link, struct 
 	int r;
 
 	while ((r = link->ops->receive(link, POLL_MS, &type, &bytes, NULL)) == -ETIMEDOUT) {
-		(void)pthread_mutex_lock(&a->cluster->lock);
+		mutex_lock(&a->cluster->lock);
 		r = check_still(a);
-		(void)pthread_mutex_unlock(&a->cluster->lock);
+		mutex_unlock(&a->cluster->lock);
 		if (r < 0)
 			return r;
 	}
@@ -178,7 +178,7 @@ static int receive_answer(const struct forwarding *a, struct link *link, struct 
 static int exchange(const struct forwarding *a, struct pooled_link *connection,
 		    const struct request *request, struct answer *ret)
 {
-	(void)pthread_mutex_unlock(&a->cluster->lock);
+	mutex_unlock(&a->cluster->lock);
 	int r = ensure_connected(a, connection);
 	if (r == 0)
 		r = request_send(connection->link, request, NULL) < 0
@@ -187,7 +187,7 @@ static int exchange(const struct forwarding *a, struct pooled_link *connection,
 	if (r < 0)
 		pooled_link_close(connection);
 	connection->used_ms = clock_now_ms();
-	(void)pthread_mutex_lock(&a->cluster->lock);
+	mutex_lock(&a->cluster->lock);
 	if (r == 0 && ret->result.code == -EREMCHG)
 		return -EREMCHG;
 	return r < 0 ? r : wait_for_copy(a, request, ret);
@@ -219,12 +219,12 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 	struct answer answer = {.newest = 0};
 	int r;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	/* Retry: the leader may have just died, or may still be opening its store. */
 	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG &&
 	       clock_now_ms() < until_ms)
 		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r == -EREMCHG)
 		return reterr_set(
 			err, -EROFS,
@@ -265,11 +265,11 @@ int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller 
 	struct forwarding a = {.cluster = cluster, .caller = caller};
 	int r;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	do
 		r = lock_once(&a, wait);
 	while (r == -EAGAIN && wait);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }
 
@@ -278,9 +278,9 @@ void cluster_unlock(struct cluster *cluster)
 	const struct request request = {.kind = REQUEST_UNLOCK};
 	struct pooled_link *connection = &cluster->lock_connection;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	root_lock_release(cluster, &cluster->locker);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (connection->link && request_send(connection->link, &request, NULL) < 0)
 		pooled_link_close(connection);
 }

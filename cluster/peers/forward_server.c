@@ -35,11 +35,11 @@ static int serve_with_store(struct cluster *cluster, const struct request *reque
 					  request->at.length + request->data.size};
 
 	cluster->users++;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	int r = server->serve(server, request, &caller, &answer->published, &answer->result);
 	if (r == 0 && request->kind == REQUEST_APPEND && request->data.size > 0)
 		cluster->keeper.ops->expect(&cluster->keeper, &end, 1);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (--cluster->users == 0)
 		(void)pthread_cond_broadcast(&cluster->idle);
 	return r;
@@ -62,7 +62,7 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 {
 	struct answer answer = {.newest = 0};
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = check_forwarder(cluster, link->peer, &answer.result);
 	if (request->kind == REQUEST_UNLOCK)
 		root_lock_release(cluster, locker);
@@ -73,7 +73,7 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 		r = serve_with_store(cluster, request, &answer);
 	if (request->kind == REQUEST_PUBLISH || (r == 0 && request->kind >= REQUEST_LOCK))
 		answer.newest = send_newest_root(cluster, link->peer);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r == 0 || answer.result.code == 0)
 		answer.result.code = r;
 	return request->kind == REQUEST_UNLOCK ? 0 : answer_send(link, &answer, NULL);
@@ -81,9 +81,9 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 
 static bool holds(struct cluster *cluster, const struct locker *locker)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool is_first = cluster->lockers == locker;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return is_first;
 }
 
@@ -103,7 +103,7 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 		while (r == -ETIMEDOUT && holds(cluster, &locker));
 	}
 	atomic_fetch_sub(&cluster->forwarders, 1);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	root_lock_release(cluster, &locker);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }

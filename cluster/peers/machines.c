@@ -48,21 +48,21 @@ static int learn(struct cluster *cluster, const struct link *link, struct slice 
 /* Without LOCK. The copy is taken under MACHINES_FILE_LOCK, so no older one overwrites it. */
 static int save(struct cluster *cluster, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&cluster->machines_file_lock);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->machines_file_lock);
+	mutex_lock(&cluster->lock);
 	const struct machine_table table = cluster->machines;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	const int r = machine_table_save(&cluster->identity, &table, err);
-	(void)pthread_mutex_unlock(&cluster->machines_file_lock);
+	mutex_unlock(&cluster->machines_file_lock);
 	return r;
 }
 
 int machines_record(struct cluster *cluster, const struct link *link, struct slice table,
 		    struct reterr *err)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = learn(cluster, link, table, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	/* Even without a change: an earlier save may have failed, or may still be running. */
 	return r < 0 ? r : save(cluster, err);
 }
@@ -73,10 +73,10 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 	struct message message = {.type = MESSAGE_MACHINES};
 	struct reterr unsaved = {0};
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = machine_table_write(&cluster->machines, &bytes);
 	link->has_machines = true;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r == 0 && link->version >= MESSAGE_VERSION_MACHINES) {
 		r = frame_send(link, &message, buf_slice(&bytes), err);
 		if (r == 0)
@@ -87,9 +87,9 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 	if (message.type != MESSAGE_MACHINES)
 		return reterr_set(err, -EPROTO, "member %u has not reported its machine identity",
 				  link->peer);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	r = learn(cluster, link, message.tail, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	/* Safety rests on machines_record(), so a member with a full disk may still connect. */
 	if (r > 0 && save(cluster, &unsaved) < 0)
 		cluster_report(cluster, &unsaved);

@@ -48,19 +48,19 @@ static int handle_reply(struct receiver *receiver, const struct message *message
 	struct store_pin store = {0};
 
 	if (copies) {
-		(void)pthread_mutex_lock(&cluster->sink_lock);
+		mutex_lock(&cluster->sink_lock);
 		cluster_pin_store(cluster, &store);
 	}
 	int r = handler_reply(&handler, store.source, store.sink, message, clock_now_ms(), err);
 	if (copies) {
 		cluster_unpin_store(cluster, &store);
-		(void)pthread_mutex_unlock(&cluster->sink_lock);
+		mutex_unlock(&cluster->sink_lock);
 	}
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	struct sleeper *safe = waiters_take_finished(cluster);
 	cluster_wake_threads(cluster);
 	bool sends = message->type != MESSAGE_ACK || core_has_work(&cluster->core, receiver->node);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (sends)
 		(void)pthread_cond_signal(&receiver->client->wake);
 	sleepers_wake(safe);
@@ -82,10 +82,10 @@ static void *run_receiver(void *arg)
 	}
 	cluster_lost(receiver->client->cluster, receiver->link, r, &err);
 	receiver->link->ops->shut(receiver->link);
-	(void)pthread_mutex_lock(&receiver->client->cluster->lock);
+	mutex_lock(&receiver->client->cluster->lock);
 	receiver->client->lost = true;
 	(void)pthread_cond_signal(&receiver->client->wake);
-	(void)pthread_mutex_unlock(&receiver->client->cluster->lock);
+	mutex_unlock(&receiver->client->cluster->lock);
 	return NULL;
 }
 
@@ -99,7 +99,7 @@ static int do_step(struct peer_client *client, struct handler *handler, struct c
 	struct store_pin store = {0};
 	bool reads = step->action != CORE_SEND;
 
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (reads)
 		cluster_pin_store(cluster, &store);
 	int r = parts_step(handler, store.source, step, err);
@@ -107,7 +107,7 @@ static int do_step(struct peer_client *client, struct handler *handler, struct c
 		r = r == 0 ? handler_step(handler, store.source, step, tail, err) : 0;
 	if (reads)
 		cluster_unpin_store(cluster, &store);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	return r;
 }
 
@@ -145,17 +145,17 @@ static int dial(struct peer_client *client, const struct member *member)
 	struct reterr err = {0};
 	struct link *link;
 
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	int r = cluster->net.dial(cluster->net.arg, member, &link, &err);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (r == 0) {
 		client->link = link;
 		client->lost = false;
 		if (cluster->closing)
 			link->ops->shut(link);
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		r = machines_handshake(cluster, link, NULL, &err);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 	}
 	if (r == -EACCES || r == -EPROTO) /* plain unreachability shows in the status */
 		cluster_report(cluster, &err);
@@ -184,10 +184,10 @@ static int run_connection(struct peer_client *client, const struct member *membe
 		r = -pthread_create(&thread, NULL, run_receiver, &receiver);
 	if (r == 0) {
 		send_all(client, receiver.link, member->node);
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		receiver.link->ops->shut(receiver.link);
 		(void)pthread_join(thread, NULL);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 	}
 	disconnect(client);
 	return r;
@@ -217,7 +217,7 @@ static void *run_client(void *arg)
 	struct cluster *cluster = client->cluster;
 	uint64_t pause_ms = DIAL_PAUSE_MS;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		uint32_t node = cluster->core.peers[client->slot].node;
 		const struct member *found = cluster_config_find(&cluster->core.state.config, node);
@@ -229,7 +229,7 @@ static void *run_client(void *arg)
 			wait_until(&client->wake, &cluster->lock, UINT64_MAX);
 		}
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return NULL;
 }
 
@@ -258,7 +258,7 @@ void peer_clients_poll(struct cluster *cluster)
 
 void peer_clients_stop(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer_client *client = &cluster->clients[i];
 		if (client->link)
@@ -266,7 +266,7 @@ void peer_clients_stop(struct cluster *cluster)
 		(void)pthread_cond_broadcast(&client->wake);
 		(void)pthread_cond_broadcast(&client->pause);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (cluster->clients[i].runs)
 			(void)pthread_join(cluster->clients[i].thread, NULL);

@@ -79,14 +79,14 @@ static struct pooled_link *take_link(struct cluster *cluster, struct read_pool *
 {
 	struct pooled_link *found = NULL;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (pool->node != node)
 		pool->retry_ms = 0;
 	pool->node = node;
 	while (clock_now_ms() >= pool->retry_ms &&
 	       !(found = pooled_link_take(pool->links, READ_POOL_SIZE)))
-		(void)pthread_cond_wait(&cluster->read_pool_free, &cluster->lock);
-	(void)pthread_mutex_unlock(&cluster->lock);
+		cond_wait(&cluster->read_pool_free, &cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return found;
 }
 
@@ -106,12 +106,12 @@ static bool ask_pooled(struct cluster *cluster, struct read_pool *pool, const st
 		r = exchange(cluster, member, pooled, read, ret);
 	const uint64_t now_ms = pooled->used_ms = clock_now_ms();
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	pooled->taken = false;
 	if (r < 0)
 		pool->retry_ms = now_ms + SKIP_MIN_MS + SKIP_FACTOR * (now_ms - began_ms);
 	(void)pthread_cond_broadcast(&cluster->read_pool_free);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r == 0 && ret->size > 0;
 }
 

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cluster/format/request_message.h"
 #include "cluster/peers/forward_server.h"
 #include "cluster/peers/frames.h"
@@ -36,9 +37,9 @@ static int send_message(void *arg, const struct message *message, struct slice t
 {
 	struct peer_server *a = arg;
 
-	(void)pthread_mutex_lock(&a->sending);
+	mutex_lock(&a->sending);
 	int r = send_locked(a, message, tail, err);
-	(void)pthread_mutex_unlock(&a->sending);
+	mutex_unlock(&a->sending);
 	return r;
 }
 
@@ -73,22 +74,22 @@ static int flush(struct peer_server *a, uint64_t barrier)
 static void *flush_all(void *arg)
 {
 	struct peer_server *a = arg;
-	pthread_mutex_t *lock = &a->cluster->lock;
+	struct mutex *lock = &a->cluster->lock;
 	int r = 0;
 
-	(void)pthread_mutex_lock(lock);
+	mutex_lock(lock);
 	while (r == 0 && !a->ends) {
 		uint64_t barrier = a->barrier;
 		if (barrier == a->acked) {
 			wait_until(&a->wake, lock, UINT64_MAX);
 			continue;
 		}
-		(void)pthread_mutex_unlock(lock);
+		mutex_unlock(lock);
 		r = flush(a, barrier);
-		(void)pthread_mutex_lock(lock);
+		mutex_lock(lock);
 		a->acked = barrier;
 	}
-	(void)pthread_mutex_unlock(lock);
+	mutex_unlock(lock);
 	if (r < 0)
 		a->link->ops->shut(a->link);
 	return NULL;
@@ -98,14 +99,14 @@ static int set_barrier(struct peer_server *a, uint64_t barrier)
 {
 	int r = 0;
 
-	(void)pthread_mutex_lock(&a->cluster->lock);
+	mutex_lock(&a->cluster->lock);
 	if (!a->flushes) {
 		r = -pthread_create(&a->flusher, NULL, flush_all, a);
 		a->flushes = r == 0;
 	}
 	a->barrier = barrier;
 	(void)pthread_cond_signal(&a->wake);
-	(void)pthread_mutex_unlock(&a->cluster->lock);
+	mutex_unlock(&a->cluster->lock);
 	return r;
 }
 
@@ -118,29 +119,29 @@ static int keep_alive(struct peer_server *a)
 	const bool transfers = atomic_exchange(&a->link->progress_ms, 0) != 0;
 
 	/* A send that is stuck says nothing of the leader, and needs no reply behind it. */
-	if (pthread_mutex_trylock(&a->sending) != 0)
+	if (!mutex_trylock(&a->sending))
 		return handler_keep_alive(&handler, transfers, now_ms, now_ms, NULL);
 	const bool stores = began_ms != 0 && now_ms < began_ms + DISK_HANGS_MS;
 	handler.send = send_locked;
 	int r = handler_keep_alive(&handler, transfers || stores, a->sent_ms, now_ms, NULL);
-	(void)pthread_mutex_unlock(&a->sending);
+	mutex_unlock(&a->sending);
 	return r;
 }
 
 static void *run_keepalive(void *arg)
 {
 	struct peer_server *a = arg;
-	pthread_mutex_t *lock = &a->cluster->lock;
+	struct mutex *lock = &a->cluster->lock;
 	int r = 0;
 
-	(void)pthread_mutex_lock(lock);
+	mutex_lock(lock);
 	while (r == 0 && !a->ends) {
 		wait_until(&a->pause, lock, clock_now_ms() + CORE_PING_MS);
-		(void)pthread_mutex_unlock(lock);
+		mutex_unlock(lock);
 		r = keep_alive(a); /* the receiver notices a failed link too */
-		(void)pthread_mutex_lock(lock);
+		mutex_lock(lock);
 	}
-	(void)pthread_mutex_unlock(lock);
+	mutex_unlock(lock);
 	return NULL;
 }
 
@@ -171,12 +172,12 @@ static void note_commit(struct peer_server *a)
 {
 	struct cluster *cluster = a->cluster;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool advanced = cluster->core.commit.root != a->root;
 	a->root = cluster->core.commit.root;
 	if (advanced)
 		(void)pthread_cond_broadcast(&cluster->replicated);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (!advanced)
 		return;
 	atomic_store(&a->began_ms, clock_now_ms());
@@ -196,14 +197,14 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 		return peer_read_serve(cluster, a->link, message, err);
 	if (stores) {
 		atomic_store(&a->began_ms, clock_now_ms());
-		(void)pthread_mutex_lock(&cluster->sink_lock);
+		mutex_lock(&cluster->sink_lock);
 		cluster_pin_store(cluster, &store);
 	}
 	int r = handler_request(&handler, store.source, store.sink, message, clock_now_ms(),
 				&barrier, err);
 	if (stores) {
 		cluster_unpin_store(cluster, &store);
-		(void)pthread_mutex_unlock(&cluster->sink_lock);
+		mutex_unlock(&cluster->sink_lock);
 		atomic_store(&a->began_ms, 0);
 	}
 	if (r == 0 && barrier != 0)
@@ -213,17 +214,17 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	if (r == 0 && message->type == MESSAGE_DIVERGED)
 		cluster_wake_clock(cluster); /* to report it */
 	if (r == 0 && is_copy(message->type)) {
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		(void)pthread_cond_broadcast(&cluster->replicated);
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		if (cluster->options.replicated)
 			cluster->options.replicated(cluster->options.arg);
 	}
 	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD ||
 	    message->type == MESSAGE_TIMEOUT_NOW) {
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		cluster_wake_threads(cluster);
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 	}
 	return r;
 }
@@ -275,18 +276,18 @@ static void *run_server(void *arg)
 	}
 	cluster_lost(cluster, a->link, r, &err);
 	a->link->ops->shut(a->link);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	a->ends = true;
 	(void)pthread_cond_signal(&a->wake);
 	(void)pthread_cond_signal(&a->pause);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (a->keeps_alive)
 		(void)pthread_join(a->keepalive, NULL);
 	if (a->flushes)
 		(void)pthread_join(a->flusher, NULL);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	a->ended = true;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return NULL;
 }
 
@@ -295,7 +296,7 @@ static void *run_server(void *arg)
 static void free_server(struct peer_server *a)
 {
 	a->link->ops->free(a->link);
-	(void)pthread_mutex_destroy(&a->sending);
+	mutex_done(&a->sending);
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->pause);
 	free(a);
@@ -304,7 +305,7 @@ static void free_server(struct peer_server *a)
 /* Frees the finished servers. With ALL, also shuts down and frees the others. */
 static void reap(struct cluster *cluster, bool all)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	for (struct peer_server **next = &cluster->servers; *next;) {
 		struct peer_server *a = *next;
 		if (!all && !a->ended) {
@@ -314,13 +315,13 @@ static void reap(struct cluster *cluster, bool all)
 		*next = a->next;
 		cluster->server_count--;
 		a->link->ops->shut(a->link);
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		(void)pthread_join(a->thread, NULL);
 		free_server(a);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		next = &cluster->servers;
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 /* Takes ownership of LINK. */
@@ -334,10 +335,10 @@ static int add_server(struct cluster *cluster, struct link *link)
 	}
 	a->cluster = cluster;
 	a->link = link;
-	(void)pthread_mutex_init(&a->sending, NULL);
+	mutex_init(&a->sending, "cluster.peer_server.sending");
 	cond_init_monotonic(&a->wake);
 	cond_init_monotonic(&a->pause);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
 	int r = cluster->server_count < PEER_SERVERS_MAX && !cluster->closing
 			? -pthread_create(&a->thread, NULL, run_server, a)
@@ -347,7 +348,7 @@ static int add_server(struct cluster *cluster, struct link *link)
 		cluster->servers = a;
 		cluster->server_count++;
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r < 0)
 		free_server(a);
 	return r;

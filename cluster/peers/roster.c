@@ -13,7 +13,7 @@ void cluster_heard_status(struct cluster *cluster, const struct cluster_status *
 {
 	struct roster *roster = &cluster->roster;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (status->role == CLUSTER_LEADER) {
 		roster->view = *status;
 		roster->view_ms = clock_now_ms();
@@ -22,20 +22,20 @@ void cluster_heard_status(struct cluster *cluster, const struct cluster_status *
 	}
 	if (status->leader != 0 && status->term >= cluster->core.state.term)
 		roster->vouched = (struct vouched){.node = status->leader, .term = status->term};
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 bool cluster_leader_view(struct cluster *cluster, struct cluster_status *ret)
 {
 	const struct roster *roster = &cluster->roster;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool valid = roster->view.count > 0 &&
 			   roster->view.term == cluster->core.state.term &&
 			   clock_now_ms() < roster->view_ms + VIEW_VALID_MS;
 	if (valid)
 		*ret = roster->view;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return valid;
 }
 
@@ -64,14 +64,14 @@ bool roster_refuses(struct cluster *cluster, struct link *link, const struct mes
 	/* All other messages are accepted only on the connection of an accepted LEAD. */
 	if (message->type != MESSAGE_VOTE && message->type != MESSAGE_LEAD)
 		return false;
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool removed = is_removed(cluster, link->peer, message);
 	const bool outdated = cluster_config_compare(&claimed, &cluster->core.state.config) < 0;
 	const struct message reply = {.type = MESSAGE_VOTED,
 				      .flags = (message->flags & MESSAGE_PRE_VOTE) |
 					       MESSAGE_REMOVED,
 				      .term = message->term};
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (removed && outdated && message->type == MESSAGE_VOTE)
 		(void)!frame_send(link, &reply, (struct slice){0},
 				  NULL); /* so that it can say why */
@@ -80,9 +80,9 @@ bool roster_refuses(struct cluster *cluster, struct link *link, const struct mes
 
 void cluster_disconnect_peers(struct cluster *cluster, const struct link *except)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	for (struct peer_server *server = cluster->servers; server; server = server->next)
 		if (server->link != except)
 			server->link->ops->shut(server->link);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }

@@ -10,7 +10,7 @@ void cluster_report(struct cluster *cluster, const struct reterr *what)
 	uint64_t time_ms = clock_now_ms();
 	bool known = false;
 
-	(void)pthread_mutex_lock(&cluster->clock_lock);
+	mutex_lock(&cluster->clock_lock);
 	for (unsigned i = 0; i < EVENTS_MAX; i++) {
 		struct event *other = &cluster->events[i];
 		known |= strcmp(other->what.text, what->text) == 0 &&
@@ -23,7 +23,7 @@ void cluster_report(struct cluster *cluster, const struct reterr *what)
 		cluster->clock_due = true;
 		(void)pthread_cond_signal(&cluster->clock_wake);
 	}
-	(void)pthread_mutex_unlock(&cluster->clock_lock);
+	mutex_unlock(&cluster->clock_lock);
 }
 
 void cluster_lost(struct cluster *cluster, const struct link *link, int r, struct reterr *err)
@@ -39,10 +39,10 @@ void cluster_lost(struct cluster *cluster, const struct link *link, int r, struc
 void cluster_deliver_events(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < EVENTS_MAX; i++) {
-		(void)pthread_mutex_lock(&cluster->clock_lock);
+		mutex_lock(&cluster->clock_lock);
 		struct event event = cluster->events[i];
 		cluster->events[i].due = false;
-		(void)pthread_mutex_unlock(&cluster->clock_lock);
+		mutex_unlock(&cluster->clock_lock);
 		if (event.due && cluster->options.report)
 			cluster->options.report(cluster->options.arg, &event.what);
 	}

@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "cluster/cluster.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
@@ -71,7 +72,7 @@ struct peer_server {
 	bool keeps_alive;           /* owned by THREAD */
 	uint64_t root;              /* likewise: the committed root after the last COMMIT */
 	_Atomic(uint64_t) began_ms; /* of the request that uses the store; 0: none does */
-	pthread_mutex_t sending;    /* one thread sends at a time */
+	struct mutex sending;       /* one thread sends at a time */
 	uint64_t sent_ms;           /* under SENDING */
 	/* Under LOCK of the cluster: */
 	pthread_cond_t wake, pause; /* of the flusher, and of the keepalive */
@@ -144,7 +145,7 @@ struct coordination {
 
 struct recorder {
 	struct service_thread thread;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	/* Under this LOCK: */
 	struct commit_record saved;
 	bool dirty; /* SAVED is not flushed */
@@ -157,7 +158,7 @@ struct cluster {
 	struct identity identity;
 	struct net net;
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	/* Under LOCK, as all that follows: */
 	struct core core;
 	enum core_phase phase; /* PHASE and TERM as last announced to the threads */
@@ -192,8 +193,8 @@ struct cluster {
 	bool closing;
 	char fenced[RETERR_TEXT_SIZE]; /* as in struct cluster_status */
 
-	pthread_mutex_t sink_lock;          /* serializes writes to SINK */
-	pthread_mutex_t machines_file_lock; /* serializes saves of MACHINES */
+	struct mutex sink_lock;          /* serializes writes to SINK */
+	struct mutex machines_file_lock; /* serializes saves of MACHINES */
 	struct peer_client clients[MEMBERS_MAX];
 	pthread_t accepter, clock;
 	bool accepts, ticks;
@@ -201,7 +202,7 @@ struct cluster {
 	struct coordination coordination;
 	struct recorder recorder;
 
-	pthread_mutex_t clock_lock;
+	struct mutex clock_lock;
 	pthread_cond_t clock_wake;
 	bool clock_due; /* under CLOCK_LOCK, as EVENTS */
 	struct event events[EVENTS_MAX];

@@ -15,20 +15,20 @@ struct spent_point {
 
 void cluster_pin_store(struct cluster *cluster, struct store_pin *ret)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	*ret = (struct store_pin){.source = cluster->source, .sink = cluster->sink};
 	cluster->users += ret->source != NULL;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 void cluster_unpin_store(struct cluster *cluster, struct store_pin *use)
 {
 	if (!use->source)
 		return;
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (--cluster->users == 0)
 		(void)pthread_cond_broadcast(&cluster->idle);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	*use = (struct store_pin){0};
 }
 
@@ -53,10 +53,10 @@ void cluster_release_points(struct cluster *cluster)
 		struct spent_point *spent = cluster->spent;
 		struct store_pin store = {.source = spent->source};
 		cluster->spent = spent->next;
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		store.source->ops->point_release(store.source, &spent->point);
 		free(spent);
 		cluster_unpin_store(cluster, &store);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 	}
 }

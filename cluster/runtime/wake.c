@@ -1,25 +1,26 @@
 /* Signals the condition variables of a running member. */
 #include "cluster/runtime/wake.h"
 
+#include "base/lock.h"
 #include "cluster/runtime/waiters.h"
 
-void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
+void wait_until(pthread_cond_t *cond, struct mutex *lock, uint64_t until_ms)
 {
 	struct timespec until = {.tv_sec = (time_t)(until_ms / 1000),
 				 .tv_nsec = (long)(until_ms % 1000) * 1000000};
 
 	if (until_ms == UINT64_MAX)
-		(void)pthread_cond_wait(cond, lock);
+		cond_wait(cond, lock);
 	else
-		(void)pthread_cond_timedwait(cond, lock, &until);
+		(void)cond_timedwait(cond, lock, &until);
 }
 
 void cluster_wake_clock(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->clock_lock);
+	mutex_lock(&cluster->clock_lock);
 	cluster->clock_due = true;
 	(void)pthread_cond_signal(&cluster->clock_wake);
-	(void)pthread_mutex_unlock(&cluster->clock_lock);
+	mutex_unlock(&cluster->clock_lock);
 }
 
 void cluster_wake_clients(struct cluster *cluster)

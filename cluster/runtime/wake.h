@@ -2,10 +2,11 @@
 #ifndef PROTOFS_CLUSTER_RUNTIME_WAKE_H
 #define PROTOFS_CLUSTER_RUNTIME_WAKE_H
 
+#include "base/lock.h"
 #include "cluster/runtime/running.h"
 
 /* COND must come from cond_init_monotonic(). */
-void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms);
+void wait_until(pthread_cond_t *cond, struct mutex *lock, uint64_t until_ms);
 /* Any lock but CLOCK_LOCK may be held. */
 void cluster_wake_clock(struct cluster *cluster);
 

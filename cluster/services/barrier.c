@@ -81,9 +81,9 @@ static void leave(struct cluster *cluster, struct waiter *waiter)
 static void sleep_a_while(struct cluster *cluster, struct waiter *waiter)
 {
 	waiter->woken = false;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	bool woken = sleeper_sleep_for(&waiter->sleeper, ASK_CALLER_MS);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	/* A waker is already under way, without the lock. WAITER must outlive that call. */
 	if (waiter->woken && !woken)
 		sleeper_sleep(&waiter->sleeper);
@@ -113,12 +113,12 @@ int cluster_commit_point(struct cluster *cluster, const struct remote_caller *ca
 {
 	struct waiter waiter = {.caller = caller};
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (cluster_accepts_writes(cluster))
 		waiter.point = core_want_point(&cluster->core);
 	cluster_wake_clients(cluster);
 	int r = wait_for(cluster, &waiter, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }
 
@@ -128,12 +128,12 @@ static void expect(struct remote_keeper *keeper, const struct remote_length *len
 {
 	struct cluster *cluster = cluster_of(keeper);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	/* If memory is short, wait_bytes() sends the data instead. */
 	if (cluster_accepts_writes(cluster) &&
 	    core_want(&cluster->core, lengths, count, false) == 0)
 		cluster_wake_clients(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *lengths,
@@ -143,14 +143,14 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	struct waiter waiter = {.lengths = lengths, .count = count, .caller = caller};
 	int r = 0;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (cluster_accepts_writes(cluster))
 		r = core_want(&cluster->core, lengths, count, true);
 	if (r == 0) {
 		cluster_wake_clients(cluster);
 		r = wait_for(cluster, &waiter, err);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }
 
@@ -160,13 +160,13 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 	struct cluster *cluster = cluster_of(keeper);
 	struct waiter waiter = {.root = seq, .caller = caller};
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (cluster_accepts_writes(cluster))
 		core_want_root(&cluster->core);
 	cluster_wake_clients(cluster);
 	int r = wait_for(cluster, &waiter, err);
 	cluster_wake_clients(cluster); /* to send COMMIT */
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r == 0)
 		recorder_save(cluster, false); /* so that the root is still visible after a crash */
 	return r;
@@ -176,9 +176,9 @@ static void caller_left(struct remote_keeper *keeper)
 {
 	struct cluster *cluster = cluster_of(keeper);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	struct sleeper *woken = waiters_take_all(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	sleepers_wake(woken);
 }
 
@@ -186,11 +186,11 @@ static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *seg
 {
 	struct cluster *cluster = cluster_of(keeper);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	uint64_t length = cluster_accepts_writes(cluster)
 				  ? core_refresh_committed(&cluster->core, segment)
 				  : 0;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return length;
 }
 
@@ -198,13 +198,13 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 {
 	struct cluster *cluster = cluster_of(keeper);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	struct segment_source *source = cluster_accepts_writes(cluster) ? cluster->source : NULL;
 	if (source &&
 	    cluster_config_majority(&cluster->core.state.config) == 1) /* no peer triggers a scan */
 		source->ops->root(source, &cluster->core.root);
 	uint64_t seq = source ? core_committed_root(&cluster->core) : 0;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return seq;
 }
 
@@ -212,22 +212,22 @@ static void stop(struct remote_keeper *keeper)
 {
 	struct cluster *cluster = cluster_of(keeper);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	cluster->barrier_stopped = true;
 	waiters_wake_finished(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier)
 {
 	struct cluster *cluster = cluster_of(barrier);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const uint64_t now_ms = clock_now_ms();
 	const uint64_t silent_ms = now_ms - core_majority_followed_ms(&cluster->core, now_ms);
 	const bool isolated = cluster->core.phase != CORE_LEADER ||
 			      silent_ms >= cluster->core.election_ms;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return isolated ? silent_ms : 0;
 }
 
@@ -235,9 +235,9 @@ bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
 {
 	struct cluster *cluster = cluster_of(barrier);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool found = core_oldest_version(&cluster->core) < MESSAGE_VERSION_CARRIED;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return found;
 }
 
@@ -245,9 +245,9 @@ int cluster_barrier_check_portable(struct remote_keeper *barrier, struct reterr 
 {
 	struct cluster *cluster = cluster_of(barrier);
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const uint64_t oldest = core_oldest_version(&cluster->core);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (oldest >= MESSAGE_VERSION_PORTABLE)
 		return 0;
 	return reterr_set(err, -EPERM,

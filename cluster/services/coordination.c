@@ -19,9 +19,9 @@ static int call(struct cluster *cluster, struct etcd_client *client, struct rete
 {
 	struct coordination *c = &cluster->coordination;
 
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	int r = etcd_client_call(client, &c->request, &c->reply, err);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	return r;
 }
 
@@ -128,14 +128,14 @@ void *coordination_run(void *arg)
 {
 	struct cluster *cluster = arg;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		if (core_uses_etcd(&cluster->core))
 			use_etcd(cluster);
 		else
 			wait_until(&cluster->coordination.thread.wake, &cluster->lock, UINT64_MAX);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return NULL;
 }
 

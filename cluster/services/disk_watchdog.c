@@ -41,18 +41,18 @@ void *watchdog_run(void *arg)
 	struct cluster *cluster = arg;
 	struct watchdog *watchdog = &cluster->watchdog;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		wait_until(&watchdog->thread.wake, &cluster->lock, clock_now_ms() + PROBE_MS);
 		if (cluster->closing || !can_fail_over(cluster))
 			continue;
 		watchdog->began_ms = clock_now_ms();
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		flush_directory(cluster->identity.directory);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		watchdog->began_ms = 0;
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return NULL;
 }
 

@@ -55,7 +55,7 @@ void fence_set(struct cluster *cluster, const char *reason)
 
 void cluster_set_fenced(struct cluster *cluster, const char *reason)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	fence_set(cluster, reason);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }

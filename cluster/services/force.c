@@ -39,14 +39,14 @@ static int approve_force(struct cluster *cluster, uint64_t *term, bool elected, 
 
 	if (!options->approve_force)
 		return 0;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_pin_store(cluster, &pin);
 	const int r =
 		pin.source && elected == !pin.sink
 			? options->approve_force(options->arg, term, elected, err)
 			: reterr_set(err, -EAGAIN, "this member is changing its role. Try again");
 	cluster_unpin_store(cluster, &pin);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	return r;
 }
 
@@ -124,9 +124,9 @@ int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	if (atomic_exchange(&cluster->forcing, true))
 		return reterr_set(err, -EAGAIN, "another --force is in progress");
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = force(cluster, node, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	atomic_store(&cluster->forcing, false);
 	return r < 0 ? r : cluster_promote(cluster, node, err);
 }

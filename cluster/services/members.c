@@ -62,7 +62,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 
 	*ret = (struct cluster_status){
 		.version = {.program = PROTOFS_VERSION, .protocol = MESSAGE_VERSION}};
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADER ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
 	ret->catching_up = core->phase == CORE_CATCH_UP;
 	ret->joining = config->term == 0;
@@ -80,14 +80,14 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 		ret->members[i].member = config->members[i];
 		describe_member(cluster, time_ms, &ret->members[i]);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 void cluster_get_config(struct cluster *cluster, struct cluster_config *ret)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	*ret = cluster->core.state.config;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 /* ---- Changes --------------------------------------------------------------------------------- */
@@ -252,9 +252,9 @@ int cluster_add(struct cluster *cluster, const struct member *member, struct clu
 {
 	struct cluster_config config;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = add(cluster, member, &config, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	if (r == 0)
 		*ret = config;
 	return r;
@@ -326,9 +326,9 @@ static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *
 
 int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = remove_member(cluster, node, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }
 
@@ -352,13 +352,13 @@ static bool correct_address(struct core *core, uint32_t node, const char *addres
 
 void cluster_set_address(struct cluster *cluster, uint32_t node, const char *address)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (correct_address(&cluster->core, node, address) && wait_committed(cluster, NULL) == 0) {
 		const struct cluster_config config = cluster->core.state.config;
 		/* It changes no quorum, so it needs no coordinator. On failure the next one carries it. */
 		(void)finish_change(cluster, core_install_config(&cluster->core, &config), NULL);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 /* ---- The coordinator ------------------------------------------------------------------------- */
@@ -415,8 +415,8 @@ int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings 
 
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	r = set_coordinator(cluster, etcd, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }

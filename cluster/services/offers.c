@@ -19,7 +19,7 @@ static struct offer *slot_of(struct cluster *cluster, uint32_t node)
 
 void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	struct offer *offer = slot_of(cluster, node);
 	if (offer) {
 		*offer = (struct offer){.node = node,
@@ -28,7 +28,7 @@ void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text
 		if (text.size > 0 && text.size < sizeof(offer->text))
 			memcpy(offer->text, text.data, text.size);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 /* Under LOCK. NULL if there is none. */
@@ -45,11 +45,11 @@ static const char *current_offer(struct cluster *cluster, uint32_t node)
 void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE])
 {
 	ret[0] = '\0';
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const char *text = current_offer(cluster, node);
 	if (text)
 		memcpy(ret, text, CLUSTER_OFFER_SIZE);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }
 
 static bool has_line(const char *text, const char *line)
@@ -64,28 +64,28 @@ bool cluster_offers_more_than(struct cluster *cluster, uint32_t node)
 {
 	bool more = false;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const char *own = current_offer(cluster, cluster->core.node);
 	const char *other = current_offer(cluster, node);
 	if (cluster->core.phase == CORE_LEADER && own && other)
 		for (const char *end; (end = strchr(own, '\n')); own = end + 1)
 			more |= !has_line(other, own);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return more;
 }
 
 uint64_t cluster_election_ms(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const uint64_t election_ms = cluster->core.election_ms;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return election_ms;
 }
 
 bool cluster_was_handed_over(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const bool handed_over = cluster->core.handed_over;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return handed_over;
 }

@@ -33,11 +33,11 @@ void recorder_save(struct cluster *cluster, bool flush)
 	struct reterr err = {0};
 	int r = 0;
 
-	(void)pthread_mutex_lock(&recorder->lock);
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&recorder->lock);
+	mutex_lock(&cluster->lock);
 	core_update_commit(&cluster->core);
 	const struct commit_record record = cluster->core.commit;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	flush |= record.diverged;
 	if (differs_from_saved(recorder, &record) || (flush && recorder->dirty)) {
 		r = commit_file_write(&cluster->identity, &record, flush, &err);
@@ -46,12 +46,12 @@ void recorder_save(struct cluster *cluster, bool flush)
 			recorder->dirty = !flush;
 		}
 		if (r == 0 && flush) {
-			(void)pthread_mutex_lock(&cluster->lock);
+			mutex_lock(&cluster->lock);
 			core_commit_flushed(&cluster->core, &record);
-			(void)pthread_mutex_unlock(&cluster->lock);
+			mutex_unlock(&cluster->lock);
 		}
 	}
-	(void)pthread_mutex_unlock(&recorder->lock);
+	mutex_unlock(&recorder->lock);
 	if (r < 0)
 		cluster_report(cluster, &err);
 }
@@ -70,21 +70,21 @@ void *recorder_run(void *arg)
 	struct cluster *cluster = arg;
 	uint64_t flushed_ms = clock_now_ms();
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 		const bool flush = clock_now_ms() >= flushed_ms + FLUSH_MS;
 		recorder_save(cluster, flush);
 		if (flush)
 			flushed_ms = clock_now_ms();
 		const uint64_t space = measure_space(cluster);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		cluster->core.space = space;
 		if (!cluster->closing)
 			wait_until(&cluster->recorder.thread.wake, &cluster->lock,
 				   clock_now_ms() + CORE_PING_MS);
 	}
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	recorder_save(cluster, true);
 	return NULL;
 }
@@ -109,9 +109,9 @@ int recorder_load(struct cluster *cluster, struct reterr *err)
 
 uint64_t cluster_visible_root(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const uint64_t seq = core_visible_root(&cluster->core);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return seq;
 }
 
@@ -136,7 +136,7 @@ uint64_t recorder_await_root(struct cluster *cluster)
 
 void cluster_await_root(struct cluster *cluster)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	(void)recorder_await_root(cluster);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 }

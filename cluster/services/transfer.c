@@ -94,7 +94,7 @@ bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 	struct core *core = &cluster->core;
 	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + DRAIN_MS;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const uint32_t wanted = cluster->promoted;
 	core->now_ms = clock_now_ms();
 	if (core->phase == CORE_LEADER)
@@ -110,7 +110,7 @@ bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 	if (target != 0 && (leaves ? core_others_can_elect(core) : wanted != 0))
 		transfer(cluster, target);
 	cluster->promoted = 0;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return safe || !leads; /* a deposed leader has already failed its clients' calls */
 }
 
@@ -212,9 +212,9 @@ void transfer_if_full(struct cluster *cluster)
 
 int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	int r = promote(cluster, node, err);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	return r;
 }
 
@@ -223,10 +223,10 @@ uint32_t cluster_yield(struct cluster *cluster)
 	struct core *core = &cluster->core;
 	uint32_t target = 0;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	if (core->phase == CORE_LEADER && has_leader(cluster))
 		target = cluster->promoted = find_target(core, 0);
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 	return target;
 }
@@ -235,13 +235,13 @@ bool cluster_yield_to(struct cluster *cluster, uint32_t node)
 {
 	struct core *core = &cluster->core;
 
-	(void)pthread_mutex_lock(&cluster->lock);
+	mutex_lock(&cluster->lock);
 	const struct peer *peer = core_peer(core, node);
 	const bool begins = core->phase == CORE_LEADER && has_leader(cluster) && peer &&
 			    !obstacle(core, peer, 0);
 	if (begins)
 		cluster->promoted = node;
-	(void)pthread_mutex_unlock(&cluster->lock);
+	mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 	return begins;
 }

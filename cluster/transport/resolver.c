@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cluster/consensus/config.h"
 
 enum {
@@ -32,7 +33,7 @@ struct entry {
 	struct host_addresses known;
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct mutex lock = MUTEX_INITIALIZER("cluster.resolver");
 static pthread_cond_t answered;
 static struct entry entries[ENTRIES_MAX]; /* under LOCK */
 
@@ -46,7 +47,7 @@ static void lock_table(void)
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 	(void)pthread_once(&once, init_answered);
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 }
 
 int resolver_error(const char *host, int code, struct reterr *err)
@@ -104,7 +105,7 @@ static void *run_lookup(void *arg)
 	entry->error = code;
 	entry->resolving = false;
 	(void)pthread_cond_broadcast(&answered);
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	return NULL;
 }
 
@@ -175,7 +176,7 @@ static const struct entry *await(const char *host, unsigned wait_ms)
 	     entry && entry->known.count == 0 && entry->resolving && now_ms < until_ms;
 	     now_ms = clock_now_ms()) {
 		const struct timespec until = cond_deadline(until_ms - now_ms);
-		(void)pthread_cond_timedwait(&answered, &lock, &until);
+		(void)cond_timedwait(&answered, &lock, &until);
 		entry = find(host);
 	}
 	return entry;
@@ -197,7 +198,7 @@ int resolver_find(const char *host, unsigned wait_ms, struct host_addresses *ret
 		} else {
 			code = entry && !entry->resolving ? entry->error : EAI_AGAIN;
 		}
-		(void)pthread_mutex_unlock(&lock);
+		mutex_unlock(&lock);
 	}
 	return code == 0 ? 0 : resolver_error(host, code, err);
 }
@@ -211,7 +212,7 @@ void resolver_prefetch(const char *host)
 	lock_table();
 	const struct entry *entry = find(host);
 	(void)ask(host, entry && entry->known.count > 0 ? PREFETCH_MS : REFRESH_MS);
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 }
 
 void resolver_prefer(const char *host, const struct host_address *address)
@@ -220,5 +221,5 @@ void resolver_prefer(const char *host, const struct host_address *address)
 	struct entry *entry = *host ? find(host) : NULL;
 	if (entry)
 		move_to_front(&entry->known, address);
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 }

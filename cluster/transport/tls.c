@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -20,6 +19,7 @@
 #include "base/fd.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "base/lock.h"
 #include "cluster/transport/certificate.h"
 #include "cluster/transport/tls_socket.h"
 
@@ -38,7 +38,7 @@ struct tls_link {
 	size_t frame_max;    /* of a payload that is received */
 	atomic_uint *counts; /* decremented on free; may be NULL */
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	SSL *ssl; /* under LOCK */
 
 	/* Owned by the sender. */
@@ -132,13 +132,13 @@ static int broken(struct tls_link *link, int r)
 static int write_some(struct tls_link *link, const uint8_t *data, size_t size, bool more,
 		      size_t *ret, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&link->lock);
+	mutex_lock(&link->lock);
 	ERR_clear_error();
 	errno = 0;
 	link->socket.more = more || size > RECORD_SIZE;
 	int result = SSL_write_ex(link->ssl, data, size, ret);
 	int r = result == 1 ? 0 : translate_error(link, result, err);
-	(void)pthread_mutex_unlock(&link->lock);
+	mutex_unlock(&link->lock);
 	return r;
 }
 
@@ -171,10 +171,10 @@ static void renew_key(struct tls_link *link)
 {
 	if (link->key_bytes < KEY_BYTES_MAX)
 		return;
-	(void)pthread_mutex_lock(&link->lock);
+	mutex_lock(&link->lock);
 	/* A failure surfaces in the next write. */
 	(void)SSL_key_update(link->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
-	(void)pthread_mutex_unlock(&link->lock);
+	mutex_unlock(&link->lock);
 	link->key_bytes = 0;
 }
 
@@ -233,12 +233,12 @@ static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned
 	for (;;) {
 		if (atomic_load(&link->shut))
 			return gone(err);
-		(void)pthread_mutex_lock(&link->lock);
+		mutex_lock(&link->lock);
 		ERR_clear_error();
 		errno = 0;
 		int result = SSL_read_ex(link->ssl, data, size, ret);
 		int r = result == 1 ? 0 : translate_error(link, result, err);
-		(void)pthread_mutex_unlock(&link->lock);
+		mutex_unlock(&link->lock);
 		if (r == 0)
 			return 0;
 		if (r < 0)
@@ -333,7 +333,7 @@ static void link_free(struct link *public)
 	fd_close(&link->socket.fd);
 	if (link->counts)
 		(void)atomic_fetch_sub(link->counts, 1);
-	(void)pthread_mutex_destroy(&link->lock);
+	mutex_done(&link->lock);
 	buf_done(&link->payload);
 	free(link->first);
 	free(link);
@@ -357,7 +357,7 @@ int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr 
 	link->socket.fd = fd;
 	link->end_ms = UINT64_MAX;
 	link->frame_max = LINK_FRAME_MAX;
-	(void)pthread_mutex_init(&link->lock, NULL);
+	mutex_init(&link->lock, "cluster.tls");
 	link->first = malloc(RECORD_SIZE);
 	link->ssl = SSL_new(context);
 	BIO *bio = link->ssl ? tls_socket_new(&link->socket) : NULL;

@@ -1,11 +1,11 @@
 /* Configures OpenSSL contexts: TLS 1.3 only, the cluster's CA, and no session resumption. */
 #include <errno.h>
 #include <limits.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/lock.h"
 #include "cluster/transport/certificate.h"
 #include "cluster/transport/tls.h"
 
@@ -143,7 +143,7 @@ struct stamp {
 };
 
 /* One entry is enough, since a process runs one member. */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct mutex lock = MUTEX_INITIALIZER("cluster.tls_context");
 static SSL_CTX *shared;           /* under LOCK */
 static struct stamp shared_stamp; /* under LOCK */
 
@@ -167,12 +167,12 @@ static void take_stamp(const struct identity *identity, struct stamp *ret)
 
 static SSL_CTX *find_shared(const struct stamp *stamp)
 {
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	SSL_CTX *context = shared;
 	if (context &&
 	    (memcmp(stamp, &shared_stamp, sizeof(*stamp)) != 0 || SSL_CTX_up_ref(context) != 1))
 		context = NULL;
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 	return context;
 }
 
@@ -180,11 +180,11 @@ static void share(SSL_CTX *context, const struct stamp *stamp)
 {
 	if (SSL_CTX_up_ref(context) != 1)
 		return;
-	(void)pthread_mutex_lock(&lock);
+	mutex_lock(&lock);
 	SSL_CTX_free(shared);
 	shared = context;
 	shared_stamp = *stamp;
-	(void)pthread_mutex_unlock(&lock);
+	mutex_unlock(&lock);
 }
 
 int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err)

@@ -72,11 +72,11 @@ static void renew(struct placement *self, const struct cluster_status *status)
 	const uint64_t election_ms = status->count > 1 ? cluster_election_ms(self->cluster)
 						       : RUN_LEASE_FOREVER;
 
-	(void)pthread_mutex_lock(&self->renewing);
+	mutex_lock(&self->renewing);
 	self->election_ms = election_ms;
 	self->bridge_until_ms = is_replaceable(status, self->node) ? 0 : clock_now_ms() + BRIDGE_MS;
 	run_lease_renew(&self->lease, election_ms);
-	(void)pthread_mutex_unlock(&self->renewing);
+	mutex_unlock(&self->renewing);
 }
 
 /*
@@ -87,10 +87,10 @@ static bool bridge(void *arg)
 {
 	struct placement *self = arg;
 
-	(void)pthread_mutex_lock(&self->renewing);
+	mutex_lock(&self->renewing);
 	if (clock_now_ms() < self->bridge_until_ms)
 		run_lease_renew(&self->lease, self->election_ms);
-	(void)pthread_mutex_unlock(&self->renewing);
+	mutex_unlock(&self->renewing);
 	return false;
 }
 

@@ -6,6 +6,7 @@
 #ifndef PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 #define PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 
+#include "base/lock.h"
 #include "daemon/state/retry.h"
 #include "process/run_lease.h"
 
@@ -17,7 +18,7 @@ struct placement {
 	struct cluster *cluster;
 	uint32_t node;
 	const char *mountpoint;
-	pthread_mutex_t renewing; /* a leaf; serializes the renewals of LEASE */
+	struct mutex renewing; /* a leaf; serializes the renewals of LEASE */
 	/* Private, initially zero: */
 	struct fs *fs;
 	struct properties *properties;

@@ -2,11 +2,11 @@
 #include "daemon/http/timeline.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/clock.h"
 #include "base/json_writer.h"
+#include "base/lock.h"
 #include "daemon/state/retry.h"
 #include "fs/fs.h"
 #include "status/activity.h"
@@ -23,7 +23,7 @@ struct timeline {
 	struct fs *fs;            /* only the sampler uses it while it runs */
 	struct activity previous; /* likewise */
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct sample samples[SAMPLES_MAX]; /* sample n is at n % SAMPLES_MAX; under LOCK */
 	uint64_t count;                     /* taken so far; under LOCK */
 };
@@ -38,9 +38,9 @@ static bool take_sample(void *arg)
 	const struct sample sample = {.time_ms = now.time_ms,
 				      .rates = activity_rates(&timeline->previous, &now)};
 	timeline->previous = now;
-	pthread_mutex_lock(&timeline->lock);
+	mutex_lock(&timeline->lock);
 	timeline->samples[timeline->count++ % SAMPLES_MAX] = sample;
-	pthread_mutex_unlock(&timeline->lock);
+	mutex_unlock(&timeline->lock);
 	return false;
 }
 
@@ -53,7 +53,7 @@ int timeline_new(struct timeline **ret)
 					   .arg = timeline,
 					   .pause_ms = INTERVAL_MS,
 					   .pause_max_ms = INTERVAL_MS};
-	pthread_mutex_init(&timeline->lock, NULL);
+	mutex_init(&timeline->lock, "daemon.timeline");
 	*ret = timeline;
 	return 0;
 }
@@ -62,7 +62,7 @@ void timeline_free(struct timeline *timeline)
 {
 	if (!timeline)
 		return;
-	pthread_mutex_destroy(&timeline->lock);
+	mutex_done(&timeline->lock);
 	free(timeline);
 }
 
@@ -83,7 +83,7 @@ void timeline_as_json(struct timeline *timeline, struct json_writer *w)
 {
 	json_key(w, "timeline");
 	json_open(w, JSON_ARRAY);
-	pthread_mutex_lock(&timeline->lock);
+	mutex_lock(&timeline->lock);
 	const uint64_t now_ms = clock_now_ms();
 	const uint64_t first = timeline->count > SAMPLES_MAX ? timeline->count - SAMPLES_MAX : 0;
 	for (uint64_t n = first; n < timeline->count; n++) {
@@ -93,6 +93,6 @@ void timeline_as_json(struct timeline *timeline, struct json_writer *w)
 		activity_rates_as_json(&sample->rates, w);
 		json_close(w, JSON_MAP);
 	}
-	pthread_mutex_unlock(&timeline->lock);
+	mutex_unlock(&timeline->lock);
 	json_close(w, JSON_ARRAY);
 }

@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "daemon/state/lifecycle.h"
 #include "fs/fs.h"
 #include "process/log.h"
@@ -18,7 +19,7 @@
  * signals, and none does while the filesystem is suspended or freed.
  */
 static _Atomic(struct fs *) serving;
-static pthread_mutex_t reporting = PTHREAD_MUTEX_INITIALIZER;
+static struct mutex reporting = MUTEX_INITIALIZER("daemon.notify.reporting");
 
 /* Reports queued for the next filesystem's .ctl/errors. Under `reporting`. */
 static struct {
@@ -89,28 +90,28 @@ void notify_handle_signals(bool foreground)
 
 void notify_report(void *arg, const struct reterr *event)
 {
-	(void)pthread_mutex_lock(&reporting);
+	mutex_lock(&reporting);
 	struct fs *fs = atomic_load(&serving);
 	const bool kept = !fs && early.wanted && early.count < ARRAY_SIZE(early.events);
 	if (fs)
 		fs_report(fs, event);
 	if (kept)
 		early.events[early.count++] = *event;
-	(void)pthread_mutex_unlock(&reporting);
+	mutex_unlock(&reporting);
 	if (!fs && !kept)
 		log_event(arg, event);
 }
 
 void notify_queue_reports(void)
 {
-	(void)pthread_mutex_lock(&reporting);
+	mutex_lock(&reporting);
 	early.wanted = true;
-	(void)pthread_mutex_unlock(&reporting);
+	mutex_unlock(&reporting);
 }
 
 void notify_set_fs(struct fs *fs)
 {
-	(void)pthread_mutex_lock(&reporting);
+	mutex_lock(&reporting);
 	atomic_store(&serving, fs);
 	for (unsigned i = 0; i < early.count; i++)
 		if (fs)
@@ -122,18 +123,18 @@ void notify_set_fs(struct fs *fs)
 	/* Deliver a role change or a stop that was requested before FS existed. */
 	if (fs && lifecycle_state() >= LIFECYCLE_DRAINING)
 		fs_stop(fs);
-	(void)pthread_mutex_unlock(&reporting);
+	mutex_unlock(&reporting);
 }
 
 void notify_reopen(void *arg)
 {
 	(void)arg;
-	(void)pthread_mutex_lock(&reporting);
+	mutex_lock(&reporting);
 	(void)lifecycle_step(ON_REOPEN);
 	struct fs *fs = atomic_load(&serving);
 	if (fs)
 		fs_stop(fs);
-	(void)pthread_mutex_unlock(&reporting);
+	mutex_unlock(&reporting);
 }
 
 static void await_signal(uint64_t wait_ms)
@@ -168,9 +169,9 @@ bool notify_signalled_again(void)
 void notify_replicated(void *arg)
 {
 	(void)arg;
-	(void)pthread_mutex_lock(&reporting);
+	mutex_lock(&reporting);
 	struct fs *fs = atomic_load(&serving);
 	if (fs)
 		fs_replicated(fs);
-	(void)pthread_mutex_unlock(&reporting);
+	mutex_unlock(&reporting);
 }

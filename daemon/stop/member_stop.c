@@ -22,9 +22,9 @@ enum {
 
 void member_stop_set_leading(struct member_stop *stop, struct store *store)
 {
-	(void)pthread_mutex_lock(&stop->lock);
+	mutex_lock(&stop->lock);
 	stop->leading = store;
-	(void)pthread_mutex_unlock(&stop->lock);
+	mutex_unlock(&stop->lock);
 }
 
 /* A leader that is stopping decides itself when to give up. */
@@ -49,12 +49,12 @@ static void describe_upload(struct store *store, struct departure_answer *ret)
 void member_stop_answer(struct member_stop *stop, struct departure_answer *ret)
 {
 	*ret = (struct departure_answer){.stopping = lifecycle_state() == LIFECYCLE_STOPPING};
-	(void)pthread_mutex_lock(&stop->lock);
+	mutex_lock(&stop->lock);
 	if (atomic_load(&stop->state) == MEMBER_UPLOADED)
 		ret->upload = DEPARTURE_FINISHED;
 	else if (stop->leading)
 		describe_upload(stop->leading, ret);
-	(void)pthread_mutex_unlock(&stop->lock);
+	mutex_unlock(&stop->lock);
 }
 
 bool member_stop_is_needed(struct member_stop *stop)

@@ -10,9 +10,9 @@
 #ifndef PROTOFS_DAEMON_STOP_MEMBER_STOP_H
 #define PROTOFS_DAEMON_STOP_MEMBER_STOP_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "cluster/admin/departure.h"
 
 struct final_upload;
@@ -27,7 +27,7 @@ struct member_stop {
 		MEMBER_UPLOADED, /* as the last leader, it has done what it could */
 		MEMBER_LEFT,
 	} state;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct store *leading; /* under LOCK: the store, while it is open as the leader's */
 };
 

@@ -9,15 +9,15 @@
 
 void damage_table_init(struct damage_table *table)
 {
-	(void)pthread_mutex_init(&table->saving, NULL);
-	(void)pthread_mutex_init(&table->lock, NULL);
+	mutex_init(&table->saving, "engine.damage_table.saving");
+	mutex_init(&table->lock, "engine.damage_table");
 }
 
 void damage_table_done(struct damage_table *table)
 {
 	damage_file_done(&table->file);
-	(void)pthread_mutex_destroy(&table->lock);
-	(void)pthread_mutex_destroy(&table->saving);
+	mutex_done(&table->lock);
+	mutex_done(&table->saving);
 }
 
 static void changed_locked(struct damage_table *table)
@@ -68,9 +68,9 @@ static int save(struct engine *e, struct reterr *err)
 	struct damage_table *table = &e->damage;
 	CLEANUP(damage_file_done) struct damage_file copy = {0};
 
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (!table->unsaved || e->options.read_only) {
-		(void)pthread_mutex_unlock(&table->lock);
+		mutex_unlock(&table->lock);
 		return 0;
 	}
 	const uint64_t changes = atomic_load(&table->changes);
@@ -78,20 +78,20 @@ static int save(struct engine *e, struct reterr *err)
 	int r = segment_ranges_add_all(&copy.lost, &table->file.lost);
 	if (r == 0)
 		r = segment_ranges_add_all(&copy.corrupt, &table->file.corrupt);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 
 	r = r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : write_files(e, &copy, err);
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	table->unsaved = r < 0 || changes != atomic_load(&table->changes);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return r;
 }
 
 int damage_save(struct engine *e, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&e->damage.saving);
+	mutex_lock(&e->damage.saving);
 	const int r = save(e, err);
-	(void)pthread_mutex_unlock(&e->damage.saving);
+	mutex_unlock(&e->damage.saving);
 	return r;
 }
 
@@ -120,12 +120,12 @@ int engine_damage_list(struct engine *e, enum engine_damage kinds, struct segmen
 
 	if (!(atomic_load(&table->kinds) & kinds))
 		return 0;
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (kinds & ENGINE_DAMAGE_LOST)
 		r = segment_ranges_add_all(ret, &table->file.lost);
 	if (r == 0 && kinds & ENGINE_DAMAGE_CORRUPT)
 		r = segment_ranges_add_all(ret, &table->file.corrupt);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return r;
 }
 
@@ -137,14 +137,14 @@ bool engine_damage_find(struct engine *e, enum engine_damage kinds,
 
 	if (!(atomic_load(&table->kinds) & kinds))
 		return false;
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	bool found = kinds & ENGINE_DAMAGE_LOST &&
 		     segment_ranges_find(&table->file.lost, &rest, &first);
 	if (found)
 		rest.to = first.from;
 	if (kinds & ENGINE_DAMAGE_CORRUPT)
 		found |= segment_ranges_find(&table->file.corrupt, &rest, &first);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	if (found && ret)
 		*ret = first;
 	return found;
@@ -162,12 +162,12 @@ uint64_t engine_damage_bytes(struct engine *e, enum engine_damage kinds)
 	struct damage_table *table = &e->damage;
 	uint64_t bytes = 0;
 
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (kinds & ENGINE_DAMAGE_LOST)
 		bytes += segment_ranges_bytes(&table->file.lost);
 	if (kinds & ENGINE_DAMAGE_CORRUPT)
 		bytes += segment_ranges_bytes(&table->file.corrupt);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return bytes;
 }
 
@@ -184,13 +184,13 @@ void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t 
 
 	/* A read that races with a removal misses the files, which is no damage. */
 	segment_lock(segment);
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	const bool added = !segment_is_removed(segment) &&
 			   damage_file_add_corrupt(
 				   &table->file, &(struct segment_range){segment->uuid, from, to});
 	if (added)
 		changed_locked(table);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	segment_unlock(segment);
 	if (added)
 		background_dirty(segment_engine(segment));
@@ -203,10 +203,10 @@ void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t t
 
 	if (!damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, NULL))
 		return;
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (segment_ranges_remove(&table->file.corrupt, &range) == 0)
 		changed_locked(table);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	background_dirty(segment_engine(segment));
 }
 
@@ -236,20 +236,20 @@ int engine_damage_lose(struct engine *e, const struct segment_ranges *ranges, st
 
 	if (ranges->count == 0)
 		return 0;
-	(void)pthread_mutex_lock(&table->saving);
+	mutex_lock(&table->saving);
 	for (size_t i = 0; i < ranges->count; i++) {
 		pass_on_ranges(e, &ranges->items[i].segment);
 		known &= segment_ranges_cover(&table->file.lost, &ranges->items[i]);
 	}
 	if (!known) {
-		(void)pthread_mutex_lock(&table->lock);
+		mutex_lock(&table->lock);
 		r = damage_file_lose(&table->file, ranges, err);
 		changed_locked(table);
-		(void)pthread_mutex_unlock(&table->lock);
+		mutex_unlock(&table->lock);
 	}
 	if (r == 0)
 		r = save(e, err);
-	(void)pthread_mutex_unlock(&table->saving);
+	mutex_unlock(&table->saving);
 	return r;
 }
 
@@ -260,12 +260,12 @@ static int drop_ranges(struct engine *e, const struct uuid *uuid, struct reterr 
 	const struct segment_range all = {*uuid, 0, UINT64_MAX};
 
 	if (engine_damage_find(e, ENGINE_DAMAGE_ANY, &all, NULL)) {
-		(void)pthread_mutex_lock(&table->lock);
+		mutex_lock(&table->lock);
 		/* No range is split, so neither call can fail. */
 		(void)!segment_ranges_remove(&table->file.lost, &all);
 		(void)!segment_ranges_remove(&table->file.corrupt, &all);
 		changed_locked(table);
-		(void)pthread_mutex_unlock(&table->lock);
+		mutex_unlock(&table->lock);
 	}
 	return save(e, err);
 }
@@ -274,9 +274,9 @@ int damage_drop(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
 
-	(void)pthread_mutex_lock(&e->damage.saving);
+	mutex_lock(&e->damage.saving);
 	const int r = segment->ranges_passed_on ? 0 : drop_ranges(e, &segment->uuid, NULL);
-	(void)pthread_mutex_unlock(&e->damage.saving);
+	mutex_unlock(&e->damage.saving);
 	return r;
 }
 
@@ -284,11 +284,11 @@ int engine_damage_forget(struct engine *e, const struct uuid *segment, struct re
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	(void)pthread_mutex_lock(&e->damage.saving);
+	mutex_lock(&e->damage.saving);
 	const int r = engine_segment_find_readable(e, segment)
 			      ? reterr_set(err, -EEXIST, "segment %s already exists",
 					   uuid_format(segment, text))
 			      : drop_ranges(e, segment, err);
-	(void)pthread_mutex_unlock(&e->damage.saving);
+	mutex_unlock(&e->damage.saving);
 	return r;
 }

@@ -2,16 +2,16 @@
 #ifndef PROTOFS_ENGINE_DAMAGE_DAMAGE_TABLE_H
 #define PROTOFS_ENGINE_DAMAGE_DAMAGE_TABLE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/damage.h"
 #include "engine/meta/damage_file.h"
 
 struct damage_table {
 	/* Held while the files are written, and for each change of the lost ranges. */
-	pthread_mutex_t saving;
-	pthread_mutex_t lock; /* of all below; a leaf */
+	struct mutex saving;
+	struct mutex lock; /* of all below; a leaf */
 	struct damage_file file;
 	bool unsaved;
 	atomic_uint kinds; /* those of enum engine_damage that have a range */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/lock.h"
 #include "engine/disk/path.h"
 
 void disk_free(struct disk *disk)
@@ -119,6 +120,9 @@ bool disk_is_refused(const void *data, size_t size)
 
 int disk_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 {
+	for (size_t i = 0; i < count; i++)
+		if (!jobs[i].no_flush)
+			locks_assert_may_flush();
 	int r = count ? disk->ops->commit(disk, jobs, count) : 0;
 
 	for (size_t i = 0; r < 0 && i < count; i++)
@@ -152,6 +156,7 @@ int disk_write_flush(struct disk_file *file, const void *data, size_t size, uint
 
 int disk_flush(struct disk_file *file)
 {
+	locks_assert_may_flush();
 	return quota_is_space(file->disk->ops->flush(file));
 }
 
@@ -193,6 +198,7 @@ int disk_rename(struct disk *disk, const char *from, const char *to)
 
 int disk_sync_dir(struct disk *disk, const char *path)
 {
+	locks_assert_may_flush();
 	return quota_is_space(disk->ops->sync_dir(disk, path));
 }
 

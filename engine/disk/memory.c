@@ -9,12 +9,12 @@
  * its pages and size. The mutex is taken inside a file's lock, never the other way round.
  */
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
 #include "base/invariant.h"
+#include "base/lock.h"
 #include "base/slice.h"
 #include "engine/disk.h"
 #include "engine/disk/path.h"
@@ -33,7 +33,7 @@ struct node {
 	size_t child_count;
 	size_t child_capacity;
 
-	pthread_rwlock_t lock; /* guards the rest */
+	struct rwlock lock; /* guards the rest */
 	uint8_t **pages;
 	size_t page_count;
 	uint64_t size;
@@ -41,7 +41,7 @@ struct node {
 
 struct memory_disk {
 	struct disk base;
-	pthread_mutex_t mutex; /* guards the rest and every node's tree fields */
+	struct mutex mutex; /* guards the rest and every node's tree fields */
 	struct node *root;
 	uint64_t used;
 	uint64_t size_max;
@@ -71,20 +71,20 @@ static struct memory_file *file_of(struct disk_file *file)
 
 static int space_take(struct memory_disk *disk, uint64_t size)
 {
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = size > disk->size_max - disk->used ? -ENOSPC : 0;
 	if (r == 0)
 		disk->used += size;
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return r;
 }
 
 static void space_release(struct memory_disk *disk, uint64_t size)
 {
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	invariant(disk->used >= size);
 	disk->used -= size;
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 }
 
 /* ---- Nodes ---- */
@@ -93,11 +93,12 @@ static struct node *node_new(const char *name, size_t length, bool is_dir)
 {
 	struct node *node = calloc(1, sizeof(*node));
 	char *copy = strndup(name, length);
-	if (!node || !copy || pthread_rwlock_init(&node->lock, NULL) != 0) {
+	if (!node || !copy) {
 		free(copy);
 		free(node);
 		return NULL;
 	}
+	rwlock_init(&node->lock, "engine.memory.node");
 	node->name = copy;
 	node->is_dir = is_dir;
 	node->refs = 1;
@@ -123,7 +124,7 @@ static uint64_t pages_drop(struct node *node, size_t first)
 static void node_free(struct node *node)
 {
 	(void)pages_drop(node, 0);
-	(void)pthread_rwlock_destroy(&node->lock);
+	rwlock_done(&node->lock);
 	free(node->pages);
 	free((void *)node->children);
 	free(node->name);
@@ -244,7 +245,7 @@ static int remove_name(struct disk *base, const char *path, bool is_dir)
 	struct memory_disk *disk = disk_of(base);
 	struct lookup lookup;
 
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = lookup_find(disk, path, &lookup);
 	if (r == 0 && !lookup.node)
 		r = -ENOENT;
@@ -258,7 +259,7 @@ static int remove_name(struct disk *base, const char *path, bool is_dir)
 		child_remove(lookup.dir, lookup.index);
 		node_unref(disk, lookup.node);
 	}
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return r;
 }
 
@@ -277,11 +278,11 @@ static int memory_mkdir(struct disk *base, const char *path)
 	struct memory_disk *disk = disk_of(base);
 	struct lookup lookup;
 
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = lookup_find(disk, path, &lookup);
 	if (r == 0)
 		r = lookup.node ? -EEXIST : lookup_create(disk, &lookup, true);
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return r;
 }
 
@@ -325,9 +326,9 @@ static int rename_locked(struct memory_disk *disk, const char *from, const char 
 static int memory_rename(struct disk *base, const char *from, const char *to)
 {
 	struct memory_disk *disk = disk_of(base);
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = rename_locked(disk, from, to);
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return r;
 }
 
@@ -336,13 +337,13 @@ static int memory_sync_dir(struct disk *base, const char *path)
 	struct memory_disk *disk = disk_of(base);
 	struct lookup lookup;
 
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = lookup_find(disk, path, &lookup);
 	if (r == 0 && !lookup.node)
 		r = -ENOENT;
 	else if (r == 0 && !lookup.node->is_dir)
 		r = -ENOTDIR;
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return r;
 }
 
@@ -378,9 +379,9 @@ static int memory_list(struct disk *base, const char *path, disk_list_fn *fn, vo
 
 	for (;;) {
 		bool is_dir = false;
-		pthread_mutex_lock(&disk->mutex);
+		mutex_lock(&disk->mutex);
 		int r = list_next(disk, path, name, name, &is_dir);
-		pthread_mutex_unlock(&disk->mutex);
+		mutex_unlock(&disk->mutex);
 		if (r <= 0)
 			return r;
 		r = fn(arg, name, is_dir);
@@ -420,9 +421,9 @@ static int memory_open(struct disk *base, const char *path, unsigned flags, stru
 	struct memory_file *file = calloc(1, sizeof(*file));
 	if (!file)
 		return -ENOMEM;
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	int r = open_locked(disk, path, flags, &file->node);
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	if (r < 0) {
 		free(file);
 		return r;
@@ -441,9 +442,9 @@ static void memory_close(struct disk_file *base)
 	struct memory_disk *disk = disk_of(base->disk);
 	struct memory_file *file = file_of(base);
 
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	node_unref(disk, file->node);
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	free(file);
 }
 
@@ -456,7 +457,7 @@ static int memory_read(struct disk_file *base, void *data, size_t size, uint64_t
 	uint8_t *out = data;
 	size_t done = 0;
 
-	pthread_rwlock_rdlock(&node->lock);
+	rwlock_rdlock(&node->lock);
 	uint64_t left = offset < node->size ? node->size - offset : 0;
 	if (size > left)
 		size = (size_t)left;
@@ -474,7 +475,7 @@ static int memory_read(struct disk_file *base, void *data, size_t size, uint64_t
 			memset(out + done, 0, piece);
 		done += piece;
 	}
-	pthread_rwlock_unlock(&node->lock);
+	rwlock_unlock(&node->lock);
 	*ret = done;
 	return 0;
 }
@@ -546,13 +547,13 @@ static int write_one(struct memory_disk *disk, struct memory_file *file,
 		return -EINVAL;
 	uint64_t offset = write->offset;
 	int r = 0;
-	pthread_rwlock_wrlock(&file->node->lock);
+	rwlock_wrlock(&file->node->lock);
 	for (int i = 0; i < write->iov_count && r == 0; i++) {
 		const struct iovec *iov = &write->iov[i];
 		r = write_bytes(disk, file->node, iov->iov_base, iov->iov_len, offset);
 		offset += iov->iov_len;
 	}
-	pthread_rwlock_unlock(&file->node->lock);
+	rwlock_unlock(&file->node->lock);
 	return r;
 }
 
@@ -579,9 +580,9 @@ static int memory_flush(struct disk_file *file)
 static int memory_size(struct disk_file *base, uint64_t *ret)
 {
 	struct node *node = file_of(base)->node;
-	pthread_rwlock_rdlock(&node->lock);
+	rwlock_rdlock(&node->lock);
 	*ret = node->size;
-	pthread_rwlock_unlock(&node->lock);
+	rwlock_unlock(&node->lock);
 	return 0;
 }
 
@@ -594,7 +595,7 @@ static int memory_truncate(struct disk_file *base, uint64_t size)
 	if (size > FILE_SIZE_MAX)
 		return -EFBIG;
 
-	pthread_rwlock_wrlock(&node->lock);
+	rwlock_wrlock(&node->lock);
 	uint64_t pages = (size + PAGE_SIZE - 1) / PAGE_SIZE;
 	uint64_t freed = pages < node->page_count ? pages_drop(node, (size_t)pages) : 0;
 	/* The rest of the last page must read as zeros if the file grows again. */
@@ -605,7 +606,7 @@ static int memory_truncate(struct disk_file *base, uint64_t size)
 		memset(node->pages[index] + within, 0, PAGE_SIZE - within);
 	node->size = size;
 	space_release(disk_of(base->disk), freed);
-	pthread_rwlock_unlock(&node->lock);
+	rwlock_unlock(&node->lock);
 	return 0;
 }
 
@@ -620,12 +621,12 @@ static int memory_reserve(struct disk_file *base, uint64_t offset, uint64_t size
 
 	int r = 0;
 	uint64_t end = offset + size;
-	pthread_rwlock_wrlock(&node->lock);
+	rwlock_wrlock(&node->lock);
 	for (uint64_t at = offset / PAGE_SIZE; at * PAGE_SIZE < end && r == 0; at++)
 		r = page_reserve(disk_of(base->disk), node, (size_t)at);
 	if (r == 0 && end > node->size)
 		node->size = end;
-	pthread_rwlock_unlock(&node->lock);
+	rwlock_unlock(&node->lock);
 	return r;
 }
 
@@ -634,10 +635,10 @@ static int memory_reserve(struct disk_file *base, uint64_t offset, uint64_t size
 static int memory_space(struct disk *base, struct disk_space *ret)
 {
 	struct memory_disk *disk = disk_of(base);
-	pthread_mutex_lock(&disk->mutex);
+	mutex_lock(&disk->mutex);
 	*ret = (struct disk_space){.total = disk->size_max,
 				   .available = disk->size_max - disk->used};
-	pthread_mutex_unlock(&disk->mutex);
+	mutex_unlock(&disk->mutex);
 	return 0;
 }
 
@@ -668,7 +669,7 @@ static void memory_free(struct disk *base)
 {
 	struct memory_disk *disk = disk_of(base);
 	tree_free(disk->root);
-	(void)pthread_mutex_destroy(&disk->mutex);
+	mutex_done(&disk->mutex);
 	free(disk);
 }
 
@@ -698,12 +699,13 @@ int disk_memory_new(uint64_t size_max, struct disk **ret)
 {
 	struct memory_disk *disk = calloc(1, sizeof(*disk));
 	struct node *root = node_new("", 0, true);
-	if (!disk || !root || pthread_mutex_init(&disk->mutex, NULL) != 0) {
+	if (!disk || !root) {
 		if (root)
 			node_free(root);
 		free(disk);
 		return -ENOMEM;
 	}
+	mutex_init(&disk->mutex, "engine.memory");
 	disk->base.ops = &memory_ops;
 	disk->root = root;
 	disk->size_max = size_max;

@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +17,7 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "base/slice.h"
 
 struct contents {
@@ -41,7 +41,7 @@ struct entry {
 struct overlay {
 	struct disk base;
 	struct disk *lower;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct hash_table entries;
 	int scratch; /* opened by the first write */
 	uint32_t scratch_blocks;
@@ -57,14 +57,14 @@ static struct overlay *lock_disk(struct disk *disk)
 {
 	struct overlay *overlay = (struct overlay *)disk;
 
-	(void)pthread_mutex_lock(&overlay->lock);
+	mutex_lock(&overlay->lock);
 	return overlay;
 }
 
 /* Returns R. */
 static int unlock_disk(struct overlay *overlay, int r)
 {
-	(void)pthread_mutex_unlock(&overlay->lock);
+	mutex_unlock(&overlay->lock);
 	return r;
 }
 
@@ -486,7 +486,7 @@ static void overlay_free(struct disk *disk)
 	hash_table_done(&overlay->entries);
 	fd_close(&overlay->scratch);
 	disk_free(overlay->lower);
-	(void)pthread_mutex_destroy(&overlay->lock);
+	mutex_done(&overlay->lock);
 	free(overlay);
 }
 
@@ -518,7 +518,7 @@ int disk_overlay_new(struct disk *lower, struct disk **ret)
 	if (!overlay)
 		return -ENOMEM;
 	*overlay = (struct overlay){.base.ops = &ops, .lower = lower, .scratch = -1};
-	(void)pthread_mutex_init(&overlay->lock, NULL);
+	mutex_init(&overlay->lock, "engine.overlay");
 	*ret = &overlay->base;
 	return 0;
 }

@@ -10,6 +10,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
+#include "base/lock.h"
 #include "engine/disk/posix.h"
 
 enum { HELPERS_MAX = 4 };
@@ -24,7 +25,7 @@ struct task {
 };
 
 struct disk_workers {
-	pthread_mutex_t mutex;   /* guards the rest, and every task in the list */
+	struct mutex mutex;      /* guards the rest, and every task in the list */
 	pthread_cond_t wanted;   /* a task with parts to take, or stopping */
 	pthread_cond_t finished; /* a task's last part is done */
 	struct task *tasks;      /* that have parts to take, the oldest first */
@@ -51,9 +52,9 @@ static size_t part_take(struct disk_workers *workers, struct task *task)
 static void part_run(struct disk_workers *workers, struct task *task)
 {
 	size_t index = part_take(workers, task);
-	pthread_mutex_unlock(&workers->mutex);
+	mutex_unlock(&workers->mutex);
 	task->fn(task->arg, index);
-	pthread_mutex_lock(&workers->mutex);
+	mutex_lock(&workers->mutex);
 	if (++task->done == task->count)
 		pthread_cond_broadcast(&workers->finished);
 }
@@ -62,17 +63,17 @@ static void *worker_main(void *arg)
 {
 	struct disk_workers *workers = arg;
 
-	pthread_mutex_lock(&workers->mutex);
+	mutex_lock(&workers->mutex);
 	while (!workers->stopping) {
 		if (workers->tasks) {
 			part_run(workers, workers->tasks);
 			continue;
 		}
 		workers->idle++;
-		pthread_cond_wait(&workers->wanted, &workers->mutex);
+		cond_wait(&workers->wanted, &workers->mutex);
 		workers->idle--;
 	}
-	pthread_mutex_unlock(&workers->mutex);
+	mutex_unlock(&workers->mutex);
 	return NULL;
 }
 
@@ -98,7 +99,7 @@ void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg,
 	}
 	struct task task = {.fn = fn, .arg = arg, .count = count};
 
-	pthread_mutex_lock(&workers->mutex);
+	mutex_lock(&workers->mutex);
 	struct task **link = &workers->tasks;
 	while (*link)
 		link = &(*link)->later;
@@ -110,8 +111,8 @@ void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg,
 	while (task.next < task.count)
 		part_run(workers, &task);
 	while (task.done < task.count)
-		pthread_cond_wait(&workers->finished, &workers->mutex);
-	pthread_mutex_unlock(&workers->mutex);
+		cond_wait(&workers->finished, &workers->mutex);
+	mutex_unlock(&workers->mutex);
 }
 
 int disk_workers_new(struct disk_workers **ret)
@@ -119,12 +120,9 @@ int disk_workers_new(struct disk_workers **ret)
 	struct disk_workers *workers = calloc(1, sizeof(*workers));
 	if (!workers)
 		return -ENOMEM;
-	if (pthread_mutex_init(&workers->mutex, NULL) != 0 ||
-	    pthread_cond_init(&workers->wanted, NULL) != 0 ||
-	    pthread_cond_init(&workers->finished, NULL) != 0) {
-		free(workers);
-		return -ENOMEM;
-	}
+	mutex_init(&workers->mutex, "engine.disk_workers");
+	(void)pthread_cond_init(&workers->wanted, NULL);
+	(void)pthread_cond_init(&workers->finished, NULL);
 	*ret = workers;
 	return 0;
 }
@@ -133,14 +131,14 @@ void disk_workers_free(struct disk_workers *workers)
 {
 	if (!workers)
 		return;
-	pthread_mutex_lock(&workers->mutex);
+	mutex_lock(&workers->mutex);
 	workers->stopping = true;
 	pthread_cond_broadcast(&workers->wanted);
-	pthread_mutex_unlock(&workers->mutex);
+	mutex_unlock(&workers->mutex);
 	for (unsigned i = 0; i < workers->count; i++)
 		(void)pthread_join(workers->threads[i], NULL);
 	(void)pthread_cond_destroy(&workers->finished);
 	(void)pthread_cond_destroy(&workers->wanted);
-	(void)pthread_mutex_destroy(&workers->mutex);
+	mutex_done(&workers->mutex);
 	free(workers);
 }

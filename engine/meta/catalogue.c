@@ -23,6 +23,7 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/catalogue_mirror.h"
@@ -50,7 +51,7 @@ struct catalogue {
 	struct uuid store;
 	bool was_torn, was_restored;
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t finished; /* a leader has finished */
 	struct put *first, **last;
 	struct catalogue_table table;
@@ -299,17 +300,17 @@ static void lead(struct catalogue *c)
 	int r = catalogue_table_reserve(&c->table, count);
 
 	c->leading = true;
-	pthread_mutex_unlock(&c->lock);
+	mutex_unlock(&c->lock);
 	if (r == 0)
 		r = write_group(c, group, count);
-	pthread_mutex_lock(&c->lock);
+	mutex_lock(&c->lock);
 
 	finish_group(c, group, r);
 	pthread_cond_broadcast(&c->finished);
-	pthread_mutex_unlock(&c->lock);
+	mutex_unlock(&c->lock);
 	if (r == 0)
 		compact(c);
-	pthread_mutex_lock(&c->lock);
+	mutex_lock(&c->lock);
 	c->leading = false;
 	pthread_cond_broadcast(&c->finished);
 }
@@ -317,13 +318,13 @@ static void lead(struct catalogue *c)
 /* Commits the COUNT records of MINE in one group. */
 static int put(struct catalogue *c, struct put *mine, size_t count, struct reterr *err)
 {
-	pthread_mutex_lock(&c->lock);
+	mutex_lock(&c->lock);
 	for (size_t i = 0; i < count; i++) {
 		const struct catalogue_record *record = &mine[i].record;
 		const struct catalogue_record *other =
 			catalogue_table_find(&c->table, record->number);
 		if (other && !uuid_equal(&other->uuid, &record->uuid)) {
-			pthread_mutex_unlock(&c->lock);
+			mutex_unlock(&c->lock);
 			return reterr_set(err, -EINVAL,
 					  "number %" PRIu32 " belongs to another segment",
 					  record->number);
@@ -336,11 +337,11 @@ static int put(struct catalogue *c, struct put *mine, size_t count, struct reter
 	}
 	while (!mine->done) {
 		if (c->leading)
-			pthread_cond_wait(&c->finished, &c->lock);
+			cond_wait(&c->finished, &c->lock);
 		else
 			lead(c);
 	}
-	pthread_mutex_unlock(&c->lock);
+	mutex_unlock(&c->lock);
 	return mine->result < 0 ? log_file_error(&c->log, err, mine->result, "write") : 0;
 }
 
@@ -373,9 +374,9 @@ int catalogue_put(struct catalogue *c, const struct catalogue_record *record, st
 /* Takes the lock while there is no group leader, so that its state can be read. */
 static void lock_idle(struct catalogue *c)
 {
-	pthread_mutex_lock(&c->lock);
+	mutex_lock(&c->lock);
 	while (c->leading)
-		pthread_cond_wait(&c->finished, &c->lock);
+		cond_wait(&c->finished, &c->lock);
 }
 
 int catalogue_mark(struct catalogue *c, struct reterr *err)
@@ -386,7 +387,7 @@ int catalogue_mark(struct catalogue *c, struct reterr *err)
 
 	lock_idle(c);
 	bool needed = c->log.state == LOG_FILE_BROKEN || (!c->last_is_mark && slots_used(c) > 0);
-	pthread_mutex_unlock(&c->lock);
+	mutex_unlock(&c->lock);
 	struct put mark = {.record.state = CATALOGUE_MARK};
 	return needed ? put(c, &mark, 1, err) : 0;
 }
@@ -396,7 +397,7 @@ void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_
 	lock_idle(c);
 	*ret_records = slots_used(c);
 	*ret_live = c->table.count;
-	pthread_mutex_unlock(&c->lock);
+	mutex_unlock(&c->lock);
 }
 
 bool catalogue_was_torn(const struct catalogue *c)
@@ -558,7 +559,7 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 	c->log = (struct log_file){.disk = disk, .path = CATALOGUE_PATH, .read_only = read_only};
 	c->mirror = catalogue_mirror_of(disk, read_only);
 	c->last = &c->first;
-	(void)pthread_mutex_init(&c->lock, NULL);
+	mutex_init(&c->lock, "engine.catalogue");
 	(void)pthread_cond_init(&c->finished, NULL);
 
 	int r = log_file_open(&c->log);
@@ -586,7 +587,7 @@ void catalogue_close(struct catalogue *c)
 	disk_close(c->log.file);
 	disk_close(c->mirror.file);
 	catalogue_table_done(&c->table);
-	(void)pthread_mutex_destroy(&c->lock);
+	mutex_done(&c->lock);
 	(void)pthread_cond_destroy(&c->finished);
 	free(c);
 }

@@ -2,11 +2,11 @@
 #include "engine/part/page_cache.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/hash_table.h"
 #include "base/invariant.h"
+#include "base/lock.h"
 #include "engine/part/format.h"
 
 /* The clock hand evicts the first slot that is neither pinned nor recently used. */
@@ -19,7 +19,7 @@ struct slot {
 };
 
 struct page_cache {
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	struct slot *slots;
 	struct hash_table by_key;
 	uint32_t slot_count;
@@ -41,7 +41,7 @@ int page_cache_new(uint64_t size_max, struct page_cache **ret)
 		free(cache);
 		return -ENOMEM;
 	}
-	(void)pthread_mutex_init(&cache->lock, NULL);
+	mutex_init(&cache->lock, "engine.page_cache");
 	*ret = cache;
 	return 0;
 }
@@ -54,7 +54,7 @@ void page_cache_free(struct page_cache *cache)
 		invariant(cache->slots[i].pins == 0);
 		free(cache->slots[i].page.data);
 	}
-	(void)pthread_mutex_destroy(&cache->lock);
+	mutex_done(&cache->lock);
 	free(cache->slots);
 	hash_table_done(&cache->by_key);
 	free(cache);
@@ -67,7 +67,7 @@ static struct slot *find_locked(struct page_cache *cache, const struct page_key 
 
 const struct page *page_cache_find(struct page_cache *cache, const struct page_key *key)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	struct slot *slot = find_locked(cache, key);
 	if (slot) {
 		slot->pins++;
@@ -76,13 +76,13 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 	} else {
 		cache->misses++;
 	}
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return slot ? &slot->page : NULL;
 }
 
 bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool isolated = !find_locked(cache, key);
 	for (size_t i = 0; isolated && i < ARRAY_SIZE(cache->recent); i++) {
 		const struct page_key *recent = &cache->recent[i];
@@ -90,7 +90,7 @@ bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key
 			   (recent->index != key->index && recent->index + 1 != key->index);
 	}
 	cache->recent[cache->recent_next++ % ARRAY_SIZE(cache->recent)] = *key;
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return isolated;
 }
 
@@ -125,14 +125,14 @@ static struct slot *evict_locked(struct page_cache *cache)
 int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t *data, size_t size,
 		   const struct page **ret)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	struct slot *slot = find_locked(cache, key);
 	if (slot) {
 		free(data); /* another reader was faster */
 	} else {
 		slot = evict_locked(cache);
 		if (!slot) {
-			(void)pthread_mutex_unlock(&cache->lock);
+			mutex_unlock(&cache->lock);
 			free(data);
 			return -ENOMEM;
 		}
@@ -142,7 +142,7 @@ int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t
 	}
 	slot->pins++;
 	slot->used = true;
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	*ret = &slot->page;
 	return 0;
 }
@@ -155,17 +155,17 @@ static struct slot *slot_of(struct page_cache *cache, const struct page *page)
 
 void page_unpin(struct page_cache *cache, const struct page *page)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	struct slot *slot = slot_of(cache, page);
 	invariant(slot->pins > 0);
 	if (--slot->pins == 0 && slot->stale)
 		release_locked(cache, slot);
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 void page_cache_drop(struct page_cache *cache, uint32_t segment)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	for (uint32_t i = 0; i < cache->slot_count; i++) {
 		struct slot *slot = &cache->slots[i];
 		if (!slot->page.data || slot->stale ||
@@ -179,15 +179,15 @@ void page_cache_drop(struct page_cache *cache, uint32_t segment)
 		else
 			release_locked(cache, slot);
 	}
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 void page_cache_stats(struct page_cache *cache, uint64_t *ret_hits, uint64_t *ret_misses,
 		      uint64_t *ret_bytes)
 {
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	*ret_hits = cache->hits;
 	*ret_misses = cache->misses;
 	*ret_bytes = cache->bytes;
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }

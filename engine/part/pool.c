@@ -9,11 +9,12 @@
 #include "base/cond.h"
 #include "base/huge_buffers.h"
 #include "base/invariant.h"
+#include "base/lock.h"
 
 enum { PLAIN_CHUNKS = 8 }; /* small commits need no more, and no huge page */
 
 struct pool {
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	pthread_cond_t returned;
 	unsigned in_use;
 	struct huge_buffers *chunks; /* needs no lock */
@@ -27,7 +28,7 @@ int pool_new(struct pool **ret)
 		free(pool);
 		return -ENOMEM;
 	}
-	(void)pthread_mutex_init(&pool->lock, NULL);
+	mutex_init(&pool->lock, "engine.pool");
 	cond_init_monotonic(&pool->returned);
 	*ret = pool;
 	return 0;
@@ -39,26 +40,26 @@ void pool_free(struct pool *pool)
 		return;
 	invariant(pool->in_use == 0);
 	huge_buffers_free(pool->chunks);
-	(void)pthread_mutex_destroy(&pool->lock);
+	mutex_done(&pool->lock);
 	(void)pthread_cond_destroy(&pool->returned);
 	free(pool);
 }
 
 static int take(struct pool *pool, unsigned limit, uint8_t **ret)
 {
-	(void)pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	if (pool->in_use >= limit) {
-		(void)pthread_mutex_unlock(&pool->lock);
+		mutex_unlock(&pool->lock);
 		return -EAGAIN;
 	}
 	pool->in_use++;
-	(void)pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 
 	uint8_t *memory = huge_buffers_take(pool->chunks);
 	if (!memory) {
-		(void)pthread_mutex_lock(&pool->lock);
+		mutex_lock(&pool->lock);
 		pool->in_use--;
-		(void)pthread_mutex_unlock(&pool->lock);
+		mutex_unlock(&pool->lock);
 		return -ENOMEM;
 	}
 	*ret = memory;
@@ -80,21 +81,21 @@ void pool_give(struct pool *pool, uint8_t *chunk)
 	if (!chunk)
 		return;
 	huge_buffers_give(pool->chunks, chunk);
-	(void)pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	invariant(pool->in_use > 0);
 	pool->in_use--;
 	(void)pthread_cond_broadcast(&pool->returned);
-	(void)pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 }
 
 void pool_wait(struct pool *pool, unsigned timeout_ms)
 {
 	const struct timespec until = cond_deadline(timeout_ms);
 
-	(void)pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	if (pool->in_use >= POOL_CHUNKS_MAX)
-		(void)pthread_cond_timedwait(&pool->returned, &pool->lock, &until);
-	(void)pthread_mutex_unlock(&pool->lock);
+		(void)cond_timedwait(&pool->returned, &pool->lock, &until);
+	mutex_unlock(&pool->lock);
 }
 
 void pool_trim(struct pool *pool)
@@ -104,8 +105,8 @@ void pool_trim(struct pool *pool)
 
 uint64_t pool_bytes(struct pool *pool)
 {
-	(void)pthread_mutex_lock(&pool->lock);
+	mutex_lock(&pool->lock);
 	uint64_t bytes = (uint64_t)pool->in_use * POOL_CHUNK_SIZE;
-	(void)pthread_mutex_unlock(&pool->lock);
+	mutex_unlock(&pool->lock);
 	return bytes;
 }

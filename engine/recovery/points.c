@@ -30,24 +30,24 @@ struct point {
 
 void points_init(struct points *points)
 {
-	(void)pthread_mutex_init(&points->lock, NULL);
+	mutex_init(&points->lock, "engine.points");
 	cond_init_monotonic(&points->changed);
 }
 
 void points_done(struct points *points)
 {
 	(void)pthread_cond_destroy(&points->changed);
-	(void)pthread_mutex_destroy(&points->lock);
+	mutex_done(&points->lock);
 }
 
 static void points_lock(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->points.lock);
+	mutex_lock(&e->points.lock);
 }
 
 static void points_unlock(struct engine *e)
 {
-	(void)pthread_mutex_unlock(&e->points.lock);
+	mutex_unlock(&e->points.lock);
 }
 
 static bool contains(const struct point *point, const struct engine_segment *segment)
@@ -144,7 +144,7 @@ void points_free_uuid(struct engine *e, const struct uuid *uuid)
 			break_points_with(s);
 	purge_unpinned(e);
 	while (e->points.purging > 0)
-		(void)pthread_cond_wait(&e->points.changed, &e->points.lock);
+		cond_wait(&e->points.changed, &e->points.lock);
 	points_unlock(e);
 }
 
@@ -234,16 +234,16 @@ int engine_pins_reclaim(struct engine *e, uint64_t wait_ms)
 	while (r == 1 && frees == atomic_load(&e->points.frees)) {
 		const struct engine_segment *segment = reclaimable(e, &upload);
 		if (e->points.purging > 0) {
-			(void)pthread_cond_wait(&e->points.changed, &e->points.lock);
+			cond_wait(&e->points.changed, &e->points.lock);
 		} else if (e->points.closing > 0 && !overdue) {
-			overdue = pthread_cond_timedwait(&e->points.changed, &e->points.lock,
-							 &closed_by) != 0;
+			overdue = cond_timedwait(&e->points.changed, &e->points.lock, &closed_by) !=
+				  0;
 		} else if (segment) {
 			break_points_with(segment);
 			purge_unpinned(e);
 		} else if (!upload) {
 			r = 0;
-		} else if (pthread_cond_timedwait(&e->points.changed, &e->points.lock, &until)) {
+		} else if (cond_timedwait(&e->points.changed, &e->points.lock, &until)) {
 			r = -EAGAIN;
 		}
 	}

@@ -5,12 +5,13 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct part;
 
 struct points {
-	pthread_mutex_t lock;   /* of all below */
+	struct mutex lock;      /* of all below */
 	pthread_cond_t changed; /* a point was released, or space was freed */
 	struct point *newest;
 	struct engine_segment *retired; /* still pinned; newest first */

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/lock.h"
 #include "engine/changes.h"
 #include "engine/core.h"
 
@@ -62,6 +63,7 @@ static int wait_for(struct remote_keeper *keeper, const struct lengths *lengths,
 {
 	if (lengths->count == 0)
 		return 0;
+	locks_assert_may_request();
 	return keeper->ops->wait_bytes(keeper, lengths->items, lengths->count, caller, err);
 }
 

@@ -24,13 +24,13 @@ struct shed_entry {
 
 void shed_init(struct shed_queue *queue)
 {
-	(void)pthread_mutex_init(&queue->lock, NULL);
+	mutex_init(&queue->lock, "engine.shed");
 }
 
 void shed_done(struct shed_queue *queue)
 {
 	free(queue->items);
-	(void)pthread_mutex_destroy(&queue->lock);
+	mutex_done(&queue->lock);
 }
 
 /* ---- One segment ---------------------------------------------------------------------------- */
@@ -144,10 +144,10 @@ static bool enqueue(struct shed_queue *queue, struct engine_segment *segment)
 	segment_unlock(segment);
 	if (!wanted)
 		return false;
-	(void)pthread_mutex_lock(&queue->lock);
+	mutex_lock(&queue->lock);
 	if (array_reserve(&queue->items, &queue->capacity, queue->count + 1, sizeof(entry)) == 0)
 		queue->items[queue->count++] = entry;
-	(void)pthread_mutex_unlock(&queue->lock);
+	mutex_unlock(&queue->lock);
 	return true;
 }
 
@@ -182,12 +182,12 @@ bool shed_step(struct engine *e)
 	struct shed_queue *queue = &e->shed;
 	struct engine_segment *segment = NULL;
 
-	(void)pthread_mutex_lock(&queue->lock);
+	mutex_lock(&queue->lock);
 	if (is_over_budget(e)) {
 		segment = engine_segment_at(e, queue->items[0].number);
 		memmove(queue->items, queue->items + 1, --queue->count * sizeof(*queue->items));
 	}
-	(void)pthread_mutex_unlock(&queue->lock);
+	mutex_unlock(&queue->lock);
 	if (!segment)
 		return false;
 	/* After other failures the files stay, until its next eviction or the next mount. */

@@ -2,9 +2,9 @@
 #ifndef PROTOFS_ENGINE_REMOTE_SHED_H
 #define PROTOFS_ENGINE_REMOTE_SHED_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 enum {
@@ -14,7 +14,7 @@ enum {
 
 struct shed_queue {
 	atomic_bool enabled;
-	pthread_mutex_t lock;     /* of all below; precedes a segment's */
+	struct mutex lock;        /* of all below; precedes a segment's */
 	struct shed_entry *items; /* wholly evicted segments, oldest first */
 	size_t count, capacity;
 };

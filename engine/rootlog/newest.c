@@ -25,9 +25,9 @@ void root_log_copy_newest(struct root_log *log)
 	uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 	struct root_log_entry copy;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	const struct root_log_entry last = log->last;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (log->read_only || last.record.root.seq == 0 || hash_equal(&log->copied, &last.self))
 		return;
 	(void)root_log_encode(&last.record, &last.previous, bytes);

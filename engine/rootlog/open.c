@@ -489,7 +489,7 @@ static int root_log_new(struct disk *disk, bool read_only, struct root_log **ret
 		return -ENOMEM;
 	log->disk = disk;
 	log->read_only = read_only;
-	(void)pthread_mutex_init(&log->lock, NULL);
+	mutex_init(&log->lock, "engine.root_log");
 	(void)pthread_cond_init(&log->changed, NULL);
 	log->block = aligned_alloc(DISK_BLOCK_SIZE, DISK_BLOCK_SIZE);
 	if (!log->block) {
@@ -564,7 +564,7 @@ void root_log_close(struct root_log *log)
 	disk_close(log->file);
 	free(log->firsts);
 	free(log->block);
-	(void)pthread_mutex_destroy(&log->lock);
+	mutex_done(&log->lock);
 	(void)pthread_cond_destroy(&log->changed);
 	free(log);
 }

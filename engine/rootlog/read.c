@@ -59,9 +59,9 @@ static int read_from_file(struct root_log *log, uint64_t first, uint64_t seq,
 int root_log_read_record(struct root_log *log, uint64_t seq, struct root_log_entry *ret)
 {
 	uint64_t first, end;
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	bool found = root_log_find_file(log, seq, &first, &end);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return found ? read_from_file(log, first, seq, ret) : -ENOENT;
 }
 
@@ -72,11 +72,11 @@ bool root_log_newest_is_unreadable(const struct root_log *log)
 
 int root_log_last(struct root_log *log, struct root_record *ret)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	int r = log->last.record.root.seq ? 0 : -ENOENT;
 	if (r == 0)
 		*ret = log->last.record;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
@@ -86,7 +86,7 @@ static int get_from_memory(struct root_log *log, uint64_t seq, struct root_recor
 	uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 	bool in_block = false;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	uint64_t last = log->last.record.root.seq;
 	int r = seq == 0 || seq > last || seq < log->kept.first ? -ENOENT : 0;
 	if (r == 0 && seq == last) {
@@ -97,7 +97,7 @@ static int get_from_memory(struct root_log *log, uint64_t seq, struct root_recor
 		       sizeof(bytes));
 		in_block = true;
 	}
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (!in_block)
 		return r;
 
@@ -134,11 +134,11 @@ int root_log_get(struct root_log *log, uint64_t seq, struct root_record *ret)
 
 void root_log_range(struct root_log *log, uint64_t *ret_first, uint64_t *ret_last)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	bool any = log->last.record.root.seq >= log->kept.first;
 	*ret_last = any ? log->last.record.root.seq : 0;
 	*ret_first = any ? log->kept.first : 0;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 /* The first readable record in [FROM, END): 0, -ENOENT if there is none, or the disk's error. */
@@ -280,10 +280,10 @@ int root_log_check(struct root_log *log, bool deep, root_log_found_fn *found_fn,
 	root_log_range(log, &seq, &last);
 	while (r == 0 && last != 0 && seq <= last) {
 		uint64_t first, end;
-		pthread_mutex_lock(&log->lock);
+		mutex_lock(&log->lock);
 		bool known = root_log_find_file(log, seq, &first, &end);
 		uint64_t kept = log->kept.first;
-		pthread_mutex_unlock(&log->lock);
+		mutex_unlock(&log->lock);
 		if (kept > seq) { /* pruned meanwhile */
 			seq = kept;
 			continue;

@@ -41,10 +41,10 @@ static int prepare_slot(struct root_log *log, uint64_t seq)
 	if (r < 0 || index % ROOT_LOG_BLOCK_RECORDS != 0)
 		return r;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	memset(log->block, 0, DISK_BLOCK_SIZE);
 	log->block_seq = seq;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return 0;
 }
 
@@ -79,19 +79,19 @@ void root_log_done(struct root_log *log, int result)
 	invariant(log->prepared);
 	log->prepared = false;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	if (result == 0)
 		log->last = log->pending;
 	else
 		log->poisoned = true;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 void root_log_distrust_file(struct root_log *log)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->poisoned = true;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 int root_log_leave_failed(struct root_log *log)
@@ -201,10 +201,10 @@ static int begin(struct root_log *log, const struct root_record *record)
 	if (r < 0)
 		return r;
 	log->unsettled = false;
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->kept = next;
 	log->last = first;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return 0;
 }
 
@@ -262,9 +262,9 @@ static int cut_slot(struct root_log *log)
 {
 	uint64_t seq = log->last.record.root.seq;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	memset(slot_of(log, seq - log->first), 0, ROOT_LOG_RECORD_SIZE);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	int r = root_log_write_block(log, seq);
 	return r < 0 ? root_log_roll(log, seq) : 0;
 }
@@ -309,9 +309,9 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 	if (r < 0)
 		return reterr_set(err, r, "cannot discard root %" PRIu64 ": %s", seq, strerror(-r));
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->last = previous;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return !full ? 0
 		     : reterr_set(
 			       err, -ENOSPC,
@@ -325,10 +325,10 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 /* Computes the next `kept` for FIRST. Returns whether it differs. */
 static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept *ret)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	struct root_log_kept now = log->kept;
 	uint64_t last = log->last.record.root.seq;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 
 	*ret = now;
 	if (first > last)
@@ -348,22 +348,22 @@ static bool oldest_is_dropped(const struct root_log *log)
 
 static bool has_dropped(struct root_log *log)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	bool dropped = oldest_is_dropped(log);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return dropped;
 }
 
 /* Takes the oldest file from the list if nothing in it is kept. */
 static bool take_dropped(struct root_log *log, uint64_t *ret_first)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	bool dropped = oldest_is_dropped(log);
 	if (dropped) {
 		*ret_first = log->firsts[0];
 		memmove(log->firsts, log->firsts + 1, --log->file_count * sizeof(*log->firsts));
 	}
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return dropped;
 }
 
@@ -408,11 +408,11 @@ int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
 
 uint64_t root_log_disk_size(struct root_log *log)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	uint64_t size = log->ready;
 	for (size_t i = 0; i + 1 < log->file_count; i++)
 		size += (log->firsts[i + 1] - log->firsts[i]) * ROOT_LOG_RECORD_SIZE;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return size;
 }
 

@@ -70,27 +70,27 @@ int root_log_keep(struct root_log *log, const struct root_log_kept *next)
 	int r = root_log_write_kept(log->disk, next);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->kept = *next;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return 0;
 }
 
 void root_log_claim_kept(struct root_log *log)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	while (log->keeping)
-		pthread_cond_wait(&log->changed, &log->lock);
+		cond_wait(&log->changed, &log->lock);
 	log->keeping = true;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 void root_log_release_kept(struct root_log *log)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->keeping = false;
 	pthread_cond_broadcast(&log->changed);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 int root_log_add_file(struct root_log *log, uint64_t first)
@@ -128,25 +128,25 @@ static int make_file(struct disk *disk, const char *path, uint64_t size, bool ze
 static int spare_take(struct root_log *log, bool wait, enum root_log_spare *ret_was)
 {
 	int r = 0;
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	while (wait && log->spare == ROOT_LOG_SPARE_BUSY)
-		pthread_cond_wait(&log->changed, &log->lock);
+		cond_wait(&log->changed, &log->lock);
 	if (log->spare == ROOT_LOG_SPARE_BUSY) {
 		r = -EAGAIN;
 	} else {
 		*ret_was = log->spare;
 		log->spare = ROOT_LOG_SPARE_BUSY;
 	}
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
 static void spare_release(struct root_log *log, enum root_log_spare state)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->spare = state;
 	pthread_cond_broadcast(&log->changed);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 /* ---- A new current file ---- */
@@ -175,16 +175,16 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 	struct disk_file *file;
 	uint64_t ready;
 	/* Must precede the reuse of the file's name: see write_window. */
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->generation++;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	int r = name_spare(log, root_log_path(seq, path), &ready);
 	if (r >= 0)
 		r = disk_open(log->disk, path, DISK_WRITE | DISK_DIRECT, &file);
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	/* It is there already when the very first record of that file had failed. */
 	if (log->firsts[log->file_count - 1] != seq)
 		r = root_log_add_file(log, seq);
@@ -195,7 +195,7 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 		log->block_seq = seq;
 		memset(log->block, 0, DISK_BLOCK_SIZE);
 	}
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (r < 0) {
 		disk_close(file);
 		return r;
@@ -209,13 +209,13 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 int root_log_allocate(struct root_log *log, uint64_t size)
 {
 	invariant(size <= ROOT_LOG_FILE_SIZE);
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	while (size > log->ready && log->zeroing)
-		pthread_cond_wait(&log->changed, &log->lock);
+		cond_wait(&log->changed, &log->lock);
 	uint64_t ready = log->ready;
 	/* From here on prepare_ahead must not claim what we are about to use. */
 	log->zeroing |= size > ready;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (size <= ready)
 		return 0;
 
@@ -226,12 +226,12 @@ int root_log_allocate(struct root_log *log, uint64_t size)
 		to = ROOT_LOG_FILE_SIZE;
 	int r = disk_reserve(log->file, ready, to - ready);
 
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	if (r == 0)
 		log->ready = to;
 	log->zeroing = false;
 	pthread_cond_broadcast(&log->changed);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
@@ -246,7 +246,7 @@ struct window {
 
 static bool window_claim(struct root_log *log, struct window *ret)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	uint64_t first = log->firsts[log->file_count - 1];
 	uint64_t next = log->last.record.root.seq + 1;
 	uint64_t used = next > first ? (next - first) * ROOT_LOG_RECORD_SIZE : 0;
@@ -262,18 +262,18 @@ static bool window_claim(struct root_log *log, struct window *ret)
 		};
 		log->zeroing = true;
 	}
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return needed;
 }
 
 static void window_release(struct root_log *log, const struct window *window, bool done)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	if (done && log->generation == window->generation)
 		log->ready = window->to;
 	log->zeroing = false;
 	pthread_cond_broadcast(&log->changed);
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 /*
@@ -289,9 +289,9 @@ static int write_window(struct root_log *log, const struct window *window)
 	if (r < 0)
 		return r;
 	/* The name may by now refer to a new file, with records where the zeros would go. */
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	bool is_other = log->generation != window->generation;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (!is_other)
 		r = disk_reserve(file, window->from, window->to - window->from);
 	if (r == 0 && !is_other)

@@ -13,6 +13,7 @@
 #include <stdint.h>
 #include <sys/uio.h>
 
+#include "base/lock.h"
 #include "engine/disk.h"
 #include "engine/rootlog/format.h"
 #include "engine/rootlog/root_log.h"
@@ -33,7 +34,7 @@ struct root_log {
 
 	struct hash copied; /* of the record that root_log_copy_newest has last saved */
 
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t changed; /* signals zeroing, spare and keeping */
 
 	/* lock: */

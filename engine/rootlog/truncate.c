@@ -22,7 +22,7 @@
 /* Stops reading and pre-zeroing the files that start at FROM or later. */
 static void forget_files(struct root_log *log, uint64_t from)
 {
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	size_t count = log->file_count;
 	while (count > 0 && log->firsts[count - 1] >= from)
 		count--;
@@ -31,7 +31,7 @@ static void forget_files(struct root_log *log, uint64_t from)
 		log->firsts[count++] = from;
 	log->file_count = count;
 	log->poisoned = true;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 struct later_files {
@@ -131,9 +131,9 @@ static int cut(struct root_log *log, const struct root_log_entry *last)
 	log->unsettled = r < 0;
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->last = *last;
-	pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return clear(log);
 }
 

@@ -8,13 +8,13 @@
 
 void change_log_init(struct change_log *log)
 {
-	(void)pthread_mutex_init(&log->lock, NULL);
+	mutex_init(&log->lock, "engine.change_log");
 	log->next = 1;
 }
 
 void change_log_done(struct change_log *log)
 {
-	(void)pthread_mutex_destroy(&log->lock);
+	mutex_done(&log->lock);
 }
 
 /* ---- Totals --------------------------------------------------------------------------------- */
@@ -44,14 +44,14 @@ void change_log_count(struct engine_segment *segment)
 	const struct segment_totals now = totals_of(segment);
 
 	segment->totals = now;
-	(void)pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->totals.segments += now.segments - old.segments;
 	log->totals.segments_remote += now.segments_remote - old.segments_remote;
 	log->totals.other_segments += now.other_segments - old.other_segments;
 	log->totals.file_bytes += now.file_bytes - old.file_bytes;
 	log->totals.bytes += now.bytes - old.bytes;
 	log->totals.bytes_remote += now.bytes_remote - old.bytes_remote;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 static void count_open(void *arg, struct engine_segment *segment)
@@ -69,9 +69,9 @@ static void count_open(void *arg, struct engine_segment *segment)
 static struct segment_totals current_totals(struct engine *e, struct engine_stats *stats)
 {
 	segment_each_open(e, count_open, stats);
-	(void)pthread_mutex_lock(&e->changes.lock);
+	mutex_lock(&e->changes.lock);
 	const struct segment_totals totals = e->changes.totals;
-	(void)pthread_mutex_unlock(&e->changes.lock);
+	mutex_unlock(&e->changes.lock);
 	return totals;
 }
 
@@ -106,9 +106,9 @@ void change_log_note(struct engine_segment *segment)
 	struct change_log *log = &segment_engine(segment)->changes;
 
 	change_log_count(segment);
-	(void)pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	log->ring[log->next++ % CHANGE_LOG_SIZE] = change_of(segment);
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 }
 
 struct changes {
@@ -134,13 +134,13 @@ static void add_open(void *changes, struct engine_segment *segment)
 /* Returns the position after the last change. */
 static uint64_t add_logged(struct changes *changes, struct change_log *log, uint64_t from)
 {
-	(void)pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	const uint64_t next = log->next;
 	if (from == 0 || next - from > CHANGE_LOG_SIZE)
 		changes->result = -ESTALE;
 	for (; changes->result == 0 && from < next; from++)
 		add_change(changes, log->ring[from % CHANGE_LOG_SIZE]);
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return next;
 }
 

@@ -5,8 +5,7 @@
 #ifndef PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
 #define PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "engine/engine.h"
 
 enum { CHANGE_LOG_SIZE = 4096 };
@@ -24,8 +23,8 @@ struct segment_totals {
 };
 
 struct change_log {
-	pthread_mutex_t lock; /* of all below */
-	uint64_t next;        /* the position of the next change, from 1 */
+	struct mutex lock; /* of all below */
+	uint64_t next;     /* the position of the next change, from 1 */
 	struct segment_change ring[CHANGE_LOG_SIZE];
 	struct segment_totals totals;
 };

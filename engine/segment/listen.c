@@ -6,28 +6,28 @@
 
 void listeners_init(struct listeners *listeners)
 {
-	(void)pthread_mutex_init(&listeners->lock, NULL);
+	mutex_init(&listeners->lock, "engine.listen");
 	(void)pthread_cond_init(&listeners->idle, NULL);
 }
 
 void listeners_done(struct listeners *listeners)
 {
 	(void)pthread_cond_destroy(&listeners->idle);
-	(void)pthread_mutex_destroy(&listeners->lock);
+	mutex_done(&listeners->lock);
 }
 
 void engine_listen_as(struct engine *e, enum engine_listener who, engine_changed_fn *fn, void *arg)
 {
 	bool any = false;
 
-	(void)pthread_mutex_lock(&e->listeners.lock);
+	mutex_lock(&e->listeners.lock);
 	e->listeners.slots[who] = (struct listener){fn, arg};
 	for (size_t i = 0; i < ENGINE_LISTENERS; i++)
 		any |= e->listeners.slots[i].fn != NULL;
 	atomic_store(&e->listeners.any, any);
 	while (e->listeners.calls > 0)
-		(void)pthread_cond_wait(&e->listeners.idle, &e->listeners.lock);
-	(void)pthread_mutex_unlock(&e->listeners.lock);
+		cond_wait(&e->listeners.idle, &e->listeners.lock);
+	mutex_unlock(&e->listeners.lock);
 }
 
 void engine_listen(struct engine *e, engine_changed_fn *fn, void *arg)
@@ -41,17 +41,17 @@ void engine_changed(struct engine *e)
 
 	if (!atomic_load(&e->listeners.any))
 		return;
-	(void)pthread_mutex_lock(&e->listeners.lock);
+	mutex_lock(&e->listeners.lock);
 	memcpy(listeners, e->listeners.slots, sizeof(listeners));
 	e->listeners.calls++;
-	(void)pthread_mutex_unlock(&e->listeners.lock);
+	mutex_unlock(&e->listeners.lock);
 
 	for (size_t i = 0; i < ENGINE_LISTENERS; i++)
 		if (listeners[i].fn)
 			listeners[i].fn(listeners[i].arg);
 
-	(void)pthread_mutex_lock(&e->listeners.lock);
+	mutex_lock(&e->listeners.lock);
 	if (--e->listeners.calls == 0)
 		(void)pthread_cond_broadcast(&e->listeners.idle);
-	(void)pthread_mutex_unlock(&e->listeners.lock);
+	mutex_unlock(&e->listeners.lock);
 }

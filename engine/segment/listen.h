@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct listener {
@@ -13,8 +14,8 @@ struct listener {
 };
 
 struct listeners {
-	pthread_mutex_t lock; /* of all below */
-	pthread_cond_t idle;  /* CALLS became 0 */
+	struct mutex lock;   /* of all below */
+	pthread_cond_t idle; /* CALLS became 0 */
 	struct listener slots[ENGINE_LISTENERS];
 	unsigned calls;  /* in progress */
 	atomic_bool any; /* a slot is in use; also read without the lock */

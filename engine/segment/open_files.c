@@ -7,7 +7,7 @@
 
 void open_files_init(struct open_files *files)
 {
-	(void)pthread_mutex_init(&files->lock, NULL);
+	mutex_init(&files->lock, "engine.open_files");
 }
 
 void open_files_done(struct open_files *files)
@@ -18,7 +18,7 @@ void open_files_done(struct open_files *files)
 		part->sealed = NULL;
 		part_unref(part);
 	}
-	(void)pthread_mutex_destroy(&files->lock);
+	mutex_done(&files->lock);
 }
 
 /*
@@ -110,17 +110,17 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 	struct part *evicted_part = NULL;
 	struct sealed *evicted = NULL, *mine, *unused = NULL;
 
-	(void)pthread_mutex_lock(&e->files.lock);
+	mutex_lock(&e->files.lock);
 	bool open = use_locked(e, part, ret);
 	const struct sealed_header *verified = part->verified;
-	(void)pthread_mutex_unlock(&e->files.lock);
+	mutex_unlock(&e->files.lock);
 	if (open)
 		return 0;
 	int r = open_part_files(e, segment, part, verified, err, &mine);
 	if (r < 0)
 		return r;
 
-	(void)pthread_mutex_lock(&e->files.lock);
+	mutex_lock(&e->files.lock);
 	/* A descriptor opened just before the eviction would pin the part's space. */
 	bool outdated = mine->data && atomic_load(&part->remote);
 	if (!part->sealed && !part->removed && !outdated) {
@@ -137,7 +137,7 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 		unused = mine; /* another reader was faster */
 	else
 		*ret = mine; /* for this user alone, and closed by its release */
-	(void)pthread_mutex_unlock(&e->files.lock);
+	mutex_unlock(&e->files.lock);
 
 	sealed_close(unused);
 	sealed_close(evicted);
@@ -149,14 +149,14 @@ void part_release_sealed(struct engine *e, struct part *part, struct sealed *sea
 {
 	struct part *dropped = NULL;
 
-	(void)pthread_mutex_lock(&e->files.lock);
+	mutex_lock(&e->files.lock);
 	if (sealed == part->sealed) {
 		invariant(part->sealed_users > 0);
 		part->sealed_users--;
 		sealed = NULL;
 		dropped = drop_unwanted_locked(e, part, &sealed);
 	}
-	(void)pthread_mutex_unlock(&e->files.lock);
+	mutex_unlock(&e->files.lock);
 	sealed_close(sealed);
 	part_unref(dropped);
 }
@@ -165,10 +165,10 @@ void part_files_removed(struct engine *e, struct part *part)
 {
 	struct sealed *sealed = NULL;
 
-	(void)pthread_mutex_lock(&e->files.lock);
+	mutex_lock(&e->files.lock);
 	part->removed = true;
 	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
-	(void)pthread_mutex_unlock(&e->files.lock);
+	mutex_unlock(&e->files.lock);
 	sealed_close(sealed);
 	part_unref(dropped);
 }
@@ -177,11 +177,11 @@ void part_files_evicted(struct engine *e, struct part *part)
 {
 	struct sealed *sealed = NULL;
 
-	(void)pthread_mutex_lock(&e->files.lock);
+	mutex_lock(&e->files.lock);
 	atomic_store(&part->remote, true);
 	part->retiring = part->sealed != NULL;
 	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
-	(void)pthread_mutex_unlock(&e->files.lock);
+	mutex_unlock(&e->files.lock);
 	sealed_close(sealed);
 	part_unref(dropped);
 }

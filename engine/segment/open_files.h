@@ -2,15 +2,14 @@
 #ifndef PROTOFS_ENGINE_SEGMENT_OPEN_FILES_H
 #define PROTOFS_ENGINE_SEGMENT_OPEN_FILES_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "engine/part/sealed.h"
 
 enum { SEALED_OPEN_MAX = 128 };
 
 struct open_files {
-	pthread_mutex_t lock; /* of all below, and of the last fields of struct part */
+	struct mutex lock; /* of all below, and of the last fields of struct part */
 	struct part *parts[SEALED_OPEN_MAX]; /* referenced */
 	size_t count;
 	uint64_t tick;

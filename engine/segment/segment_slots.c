@@ -109,7 +109,7 @@ static void arena_free(struct slot_arena *arena)
 void segment_slots_init(struct segment_slots *slots)
 {
 	for (size_t i = 0; i < SLOT_LOCKS; i++) {
-		(void)pthread_mutex_init(&slots->locks[i].mutex, NULL);
+		mutex_init(&slots->locks[i].mutex, "engine.segment");
 		(void)pthread_cond_init(&slots->locks[i].changed, NULL);
 	}
 }
@@ -119,7 +119,7 @@ void segment_slots_done(struct segment_slots *slots)
 	for (size_t i = 0; i < SLOT_ARENAS; i++)
 		arena_free(atomic_load(&slots->arenas[i]));
 	for (size_t i = 0; i < SLOT_LOCKS; i++) {
-		(void)pthread_mutex_destroy(&slots->locks[i].mutex);
+		mutex_done(&slots->locks[i].mutex);
 		(void)pthread_cond_destroy(&slots->locks[i].changed);
 	}
 }

@@ -17,6 +17,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 enum {
@@ -26,7 +27,7 @@ enum {
 };
 
 struct slot_lock {
-	pthread_mutex_t mutex;
+	struct mutex mutex;
 	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
 	char padding[64];       /* against false sharing */
 };

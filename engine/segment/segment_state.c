@@ -157,7 +157,7 @@ void segment_wait(struct engine_segment *segment)
 {
 	struct slot_lock *lock = slot_lock_of(segment);
 
-	(void)pthread_cond_wait(&lock->changed, &lock->mutex);
+	cond_wait(&lock->changed, &lock->mutex);
 }
 
 void segment_await(struct engine_segment *segment, unsigned claims)

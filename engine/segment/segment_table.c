@@ -60,7 +60,7 @@ static void segment_done(struct engine_segment *segment)
 
 void segment_table_init(struct segment_table *table)
 {
-	(void)pthread_mutex_init(&table->lock, NULL);
+	mutex_init(&table->lock, "engine.segment_table");
 }
 
 void segment_table_done(struct engine *e)
@@ -69,7 +69,7 @@ void segment_table_done(struct engine *e)
 	     segment = slot_next(e, SLOTS_USED, engine_segment_number(segment)))
 		segment_done(segment);
 	hash_table_done(&e->table.by_uuid);
-	(void)pthread_mutex_destroy(&e->table.lock);
+	mutex_done(&e->table.lock);
 }
 
 static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number,
@@ -103,9 +103,9 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum engine_class class,
 		struct engine_segment **ret)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	int r = add_locked(e, uuid, number, class, ret);
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return r;
 }
 
@@ -133,7 +133,7 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 {
 	struct engine_segment *segment;
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	int r = add_locked(e, &inherited->uuid, 0, inherited->class, &segment);
 	if (r == 0) {
 		segment_lock(segment);
@@ -147,7 +147,7 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 		segment_unlock(segment);
 		*ret = segment;
 	}
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return r;
 }
 
@@ -155,9 +155,9 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 
 void engine_free_removed(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	e->table.frees_removed = true;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 }
 
 static void push_discarded(struct segment_table *table, struct engine_segment *segment)
@@ -193,13 +193,13 @@ void segment_discard(struct engine_segment *segment)
 {
 	struct segment_table *table = &segment_engine(segment)->table;
 
-	(void)pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (table->frees_removed)
 		push_discarded(table, segment);
 	/* Two for one, so that the queue shrinks again. */
 	for (int i = 0; i < 2 && table->discarded_count > DISCARDED_KEPT; i++)
 		free_oldest_discarded(table);
-	(void)pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 /* ---- Segments with unsealed parts ----------------------------------------------------------- */
@@ -208,7 +208,7 @@ void segment_list_open(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	if (!segment->open_prev && e->table.open_list != segment) {
 		segment->open_next = e->table.open_list;
 		if (e->table.open_list)
@@ -216,14 +216,14 @@ void segment_list_open(struct engine_segment *segment)
 		e->table.open_list = segment;
 		e->table.open_count++;
 	}
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 }
 
 void segment_unlist_open(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	if (segment->open_prev || e->table.open_list == segment) {
 		if (segment->open_prev)
 			segment->open_prev->open_next = segment->open_next;
@@ -234,38 +234,38 @@ void segment_unlist_open(struct engine_segment *segment)
 		segment->open_prev = NULL;
 		e->table.open_count--;
 	}
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 }
 
 unsigned segment_open_count(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	const unsigned count = e->table.open_count;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return count;
 }
 
 void segment_each_open(struct engine *e, segment_visit_fn *visit, void *arg)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	for (struct engine_segment *s = e->table.open_list; s; s = s->open_next) {
 		segment_lock(s);
 		visit(arg, s);
 		segment_unlock(s);
 	}
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 }
 
 size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
 {
 	size_t n = 0;
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	struct engine_segment **list =
 		malloc((e->table.open_count + 1) * sizeof(struct engine_segment *));
 	for (struct engine_segment *s = e->table.open_list; s && list; s = s->open_next)
 		list[n++] = s;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	*ret = list;
 	return n;
 }
@@ -274,9 +274,9 @@ size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
 
 struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	struct engine_segment *segment = find_locked(e, uuid);
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return segment && is_visible(segment) ? segment : NULL;
 }
 
@@ -285,20 +285,20 @@ struct engine_segment *engine_segment_find_readable(struct engine *e, const stru
 	struct engine_segment *oldest = NULL;
 
 	/* A successor with the same UUID is empty for as long as the retired segment exists. */
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
 		if ((!oldest || engine_segment_number(s) < engine_segment_number(oldest)) &&
 		    is_readable(s))
 			oldest = s;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return oldest;
 }
 
 bool segment_is_known(struct engine *e, const struct uuid *uuid)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	bool known = find_locked(e, uuid) != NULL;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return known;
 }
 
@@ -329,10 +329,10 @@ uint32_t engine_number_last(const struct engine *e)
 
 void engine_skip_numbers(struct engine *e, uint32_t last)
 {
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	if (last > atomic_load(&e->table.number_last))
 		atomic_store(&e->table.number_last, last);
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 }
 
 struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid *uuid,
@@ -340,14 +340,14 @@ struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid
 {
 	struct engine_segment *s;
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	for (s = NULL; (s = with_uuid(e, uuid, s));) {
 		segment_lock(s);
 		if (matches(s))
 			break;
 		segment_unlock(s);
 	}
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return s;
 }
 
@@ -356,9 +356,9 @@ bool segment_uuid_is_reused(struct engine_segment *segment)
 	struct engine *e = segment_engine(segment);
 	bool found = false;
 
-	(void)pthread_mutex_lock(&e->table.lock);
+	mutex_lock(&e->table.lock);
 	for (struct engine_segment *s = NULL; !found && (s = with_uuid(e, &segment->uuid, s));)
 		found = s != segment;
-	(void)pthread_mutex_unlock(&e->table.lock);
+	mutex_unlock(&e->table.lock);
 	return found;
 }

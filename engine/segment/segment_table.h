@@ -2,17 +2,17 @@
 #ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_TABLE_H
 #define PROTOFS_ENGINE_SEGMENT_SEGMENT_TABLE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "engine/engine.h"
 
 /* The most recently removed segments keep their fields, for the calls that are still using them. */
 enum { DISCARDED_KEPT = 256 };
 
 struct segment_table {
-	pthread_mutex_t lock; /* of all below; the atomic fields may be read without it */
+	struct mutex lock; /* of all below; the atomic fields may be read without it */
 	atomic_uint number_last;
 	struct hash_table by_uuid;
 	struct engine_segment *open_list;

@@ -5,9 +5,9 @@
 
 void engine_set_quota(struct engine *e, const struct engine_quota *quota)
 {
-	(void)pthread_rwlock_wrlock(&e->quota.lock);
+	rwlock_wrlock(&e->quota.lock);
 	atomic_store(&e->quota.calls, quota);
-	(void)pthread_rwlock_unlock(&e->quota.lock);
+	rwlock_unlock(&e->quota.lock);
 }
 
 int quota_begin_append(struct engine *e, uint64_t size, uint64_t *ret_taken)
@@ -15,10 +15,10 @@ int quota_begin_append(struct engine *e, uint64_t size, uint64_t *ret_taken)
 	*ret_taken = 0;
 	if (!atomic_load(&e->quota.calls))
 		return 0;
-	(void)pthread_rwlock_rdlock(&e->quota.lock);
+	rwlock_rdlock(&e->quota.lock);
 	const struct engine_quota *quota = atomic_load(&e->quota.calls);
 	int r = quota ? quota->begin(quota->arg, size) : 0;
-	(void)pthread_rwlock_unlock(&e->quota.lock);
+	rwlock_unlock(&e->quota.lock);
 	if (quota && r == 0)
 		*ret_taken = size;
 	return r;
@@ -28,9 +28,9 @@ void quota_end_append(struct engine *e, uint64_t taken)
 {
 	if (taken == 0)
 		return;
-	(void)pthread_rwlock_rdlock(&e->quota.lock);
+	rwlock_rdlock(&e->quota.lock);
 	const struct engine_quota *quota = atomic_load(&e->quota.calls);
 	if (quota)
 		quota->end(quota->arg, taken);
-	(void)pthread_rwlock_unlock(&e->quota.lock);
+	rwlock_unlock(&e->quota.lock);
 }

@@ -11,13 +11,13 @@
 
 void reserve_init(struct reserve *reserve)
 {
-	(void)pthread_mutex_init(&reserve->lock, NULL);
+	mutex_init(&reserve->lock, "engine.reserve");
 }
 
 void reserve_done(struct reserve *reserve)
 {
 	disk_close(reserve->file);
-	(void)pthread_mutex_destroy(&reserve->lock);
+	mutex_done(&reserve->lock);
 }
 
 void reserve_open(struct engine *e)
@@ -32,13 +32,13 @@ void reserve_open(struct engine *e)
 /* On a full disk the file may hold more than reserve.size, so it is always truncated. */
 static bool shrink(struct engine *e, uint64_t size)
 {
-	(void)pthread_mutex_lock(&e->reserve.lock);
+	mutex_lock(&e->reserve.lock);
 	if (size == 0)
 		atomic_fetch_add(&e->reserve.released, atomic_load(&e->reserve.size));
 	if (size < atomic_load(&e->reserve.size))
 		atomic_store(&e->reserve.size, size);
 	int r = disk_truncate(e->reserve.file, atomic_load(&e->reserve.size));
-	(void)pthread_mutex_unlock(&e->reserve.lock);
+	mutex_unlock(&e->reserve.lock);
 	return r == 0;
 }
 
@@ -53,7 +53,7 @@ void reserve_restore(struct engine *e)
 
 	if (!e->reserve.file || atomic_load(&e->reserve.size) >= wanted)
 		return;
-	(void)pthread_mutex_lock(&e->reserve.lock);
+	mutex_lock(&e->reserve.lock);
 	uint64_t size = atomic_load(&e->reserve.size);
 	/* On a full disk, take what is left in ever smaller pieces. */
 	for (uint64_t piece = wanted - size; size < wanted && piece > 0;
@@ -63,7 +63,7 @@ void reserve_restore(struct engine *e)
 	}
 	atomic_store(&e->reserve.size, size);
 	atomic_store(&e->reserve.restored, atomic_load(&e->reserve.released));
-	(void)pthread_mutex_unlock(&e->reserve.lock);
+	mutex_unlock(&e->reserve.lock);
 }
 
 uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)

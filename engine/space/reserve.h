@@ -2,14 +2,14 @@
 #ifndef PROTOFS_ENGINE_SPACE_RESERVE_H
 #define PROTOFS_ENGINE_SPACE_RESERVE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 
 struct reserve {
-	pthread_mutex_t lock;   /* held while the file is resized */
+	struct mutex lock;      /* held while the file is resized */
 	struct disk_file *file; /* set during the open; may be NULL */
 	atomic_ullong size;     /* changes under the lock */
 	atomic_ullong wanted;

@@ -9,14 +9,14 @@
 
 void disk_usage_init(struct disk_usage *usage)
 {
-	(void)pthread_mutex_init(&usage->counting, NULL);
-	(void)pthread_mutex_init(&usage->lock, NULL);
+	mutex_init(&usage->counting, "engine.usage.counting");
+	mutex_init(&usage->lock, "engine.usage");
 }
 
 void disk_usage_done(struct disk_usage *usage)
 {
-	(void)pthread_mutex_destroy(&usage->counting);
-	(void)pthread_mutex_destroy(&usage->lock);
+	mutex_done(&usage->counting);
+	mutex_done(&usage->lock);
 }
 
 void engine_set_resident(struct engine_segment *segment, bool resident)
@@ -160,24 +160,24 @@ void disk_usage_touch(struct engine_segment *segment)
 
 	if (segment->inherited && !download_may_exist(segment))
 		return;
-	(void)pthread_mutex_lock(&usage->lock);
+	mutex_lock(&usage->lock);
 	if (segment->usage.state == USAGE_COUNTED) {
 		segment->usage.state = USAGE_STALE;
 		LIST_INSERT_HEAD(&usage->stale, segment, usage.stale);
 	}
-	(void)pthread_mutex_unlock(&usage->lock);
+	mutex_unlock(&usage->lock);
 }
 
 void disk_usage_forget(struct engine_segment *segment)
 {
 	struct disk_usage *usage = &segment_engine(segment)->usage;
 
-	(void)pthread_mutex_lock(&usage->lock);
+	mutex_lock(&usage->lock);
 	if (segment->usage.state == USAGE_STALE)
 		LIST_REMOVE(segment, usage.stale);
 	segment->usage.state = USAGE_FORGOTTEN;
 	set_share(usage, segment, &(struct usage_bytes){0});
-	(void)pthread_mutex_unlock(&usage->lock);
+	mutex_unlock(&usage->lock);
 }
 
 /* Counts the stale segments, and returns with usage.lock held. */
@@ -185,25 +185,25 @@ static void count_and_lock(struct disk_usage *usage)
 {
 	struct engine_segment *segment;
 
-	(void)pthread_mutex_lock(&usage->counting);
-	(void)pthread_mutex_lock(&usage->lock);
+	mutex_lock(&usage->counting);
+	mutex_lock(&usage->lock);
 	while ((segment = LIST_FIRST(&usage->stale))) {
 		LIST_REMOVE(segment, usage.stale);
 		segment->usage.state = USAGE_COUNTED;
-		(void)pthread_mutex_unlock(&usage->lock);
+		mutex_unlock(&usage->lock);
 		const struct usage_bytes bytes = count_segment(segment);
-		(void)pthread_mutex_lock(&usage->lock);
+		mutex_lock(&usage->lock);
 		if (segment->usage.state != USAGE_FORGOTTEN)
 			set_share(usage, segment, &bytes);
 	}
-	(void)pthread_mutex_unlock(&usage->counting);
+	mutex_unlock(&usage->counting);
 }
 
 struct usage_bytes disk_usage_totals(struct engine *e)
 {
 	count_and_lock(&e->usage);
 	struct usage_bytes total = e->usage.total;
-	(void)pthread_mutex_unlock(&e->usage.lock);
+	mutex_unlock(&e->usage.lock);
 
 	total.of[USAGE_METADATA] += root_log_disk_size(e->root_log) + journal_size(e->journal) +
 				    2 * file_size(e, CATALOGUE_PATH); /* with its mirror */
@@ -219,7 +219,7 @@ size_t disk_usage_local(struct engine *e, struct engine_segment ***ret)
 	for (struct engine_segment *segment = LIST_FIRST(&e->usage.local); list && segment;
 	     segment = LIST_NEXT(segment, usage.local))
 		list[count++] = segment;
-	(void)pthread_mutex_unlock(&e->usage.lock);
+	mutex_unlock(&e->usage.lock);
 	*ret = list;
 	return count;
 }

@@ -5,9 +5,9 @@
 #ifndef PROTOFS_ENGINE_SPACE_USAGE_H
 #define PROTOFS_ENGINE_SPACE_USAGE_H
 
-#include <pthread.h>
 #include <sys/queue.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct part;
@@ -32,8 +32,8 @@ struct segment_usage {
 };
 
 struct disk_usage {
-	pthread_mutex_t counting; /* held to count stale segments; precedes their locks */
-	pthread_mutex_t lock;     /* of all below; no lock is taken under it */
+	struct mutex counting; /* held to count stale segments; precedes their locks */
+	struct mutex lock;     /* of all below; no lock is taken under it */
 	struct usage_bytes total;
 	LIST_HEAD(stale_segments, engine_segment) stale;
 	LIST_HEAD(local_segments, engine_segment) local;

@@ -470,12 +470,12 @@ int segment_append_owned(struct engine_segment *segment, const void *data, size_
 
 void current_segments_init(struct current_segments *current)
 {
-	(void)pthread_mutex_init(&current->lock, NULL);
+	mutex_init(&current->lock, "engine.append");
 }
 
 void current_segments_done(struct current_segments *current)
 {
-	(void)pthread_mutex_destroy(&current->lock);
+	mutex_done(&current->lock);
 }
 
 static int new_own_segment(struct engine *e, enum engine_class class, struct engine_segment **ret)
@@ -495,14 +495,14 @@ static int current_segment(struct engine *e, enum engine_class class, struct eng
 	struct engine_segment *segment = atomic_load(&e->current.by_class[class]);
 
 	if (!segment || segment == old) {
-		(void)pthread_mutex_lock(&e->current.lock);
+		mutex_lock(&e->current.lock);
 		segment = atomic_load(&e->current.by_class[class]);
 		if (!segment || segment == old) {
 			r = new_own_segment(e, class, &segment);
 			if (r == 0)
 				atomic_store(&e->current.by_class[class], segment);
 		}
-		(void)pthread_mutex_unlock(&e->current.lock);
+		mutex_unlock(&e->current.lock);
 	}
 	*ret = segment;
 	return r;

@@ -2,16 +2,16 @@
 #ifndef PROTOFS_ENGINE_WRITE_APPEND_H
 #define PROTOFS_ENGINE_WRITE_APPEND_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 enum { OWN_CLASSES = 2 };
 
 /* The segments that engine_append() writes to. */
 struct current_segments {
-	pthread_mutex_t lock; /* serializes rollovers; readers do not take it */
+	struct mutex lock; /* serializes rollovers; readers do not take it */
 	_Atomic(struct engine_segment *) by_class[OWN_CLASSES];
 };
 

@@ -22,12 +22,12 @@ enum { SEALER_TICK_MS = 1000, ROOT_COPY_MS = 10000 };
 
 static void wake(struct engine *e, bool *flag, pthread_cond_t *thread)
 {
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	if (!*flag) {
 		*flag = true;
 		(void)pthread_cond_signal(thread);
 	}
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 }
 
 void background_flush(struct engine *e)
@@ -47,21 +47,21 @@ void background_write(struct engine *e)
 
 void background_dirty(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	if (!atomic_exchange(&e->background.dirty, true))
 		(void)pthread_cond_signal(&e->background.flusher_wake);
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 }
 
 /* Holds background.lock. A TIMEOUT_MS of 0 waits indefinitely. */
 static void sleep_locked(struct engine *e, pthread_cond_t *thread, uint64_t timeout_ms)
 {
 	if (timeout_ms == 0) {
-		(void)pthread_cond_wait(thread, &e->background.lock);
+		cond_wait(thread, &e->background.lock);
 		return;
 	}
 	const struct timespec until = cond_deadline(timeout_ms);
-	(void)pthread_cond_timedwait(thread, &e->background.lock, &until);
+	(void)cond_timedwait(thread, &e->background.lock, &until);
 }
 
 /* ---- Flusher -------------------------------------------------------------------------------- */
@@ -110,7 +110,7 @@ static void *flusher_main(void *arg)
 	struct engine *e = arg;
 	bool quiet = true;
 
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	while (!e->background.stop) {
 		bool dirty = atomic_load(&e->background.dirty);
 		if (!e->background.flush_now && !dirty) {
@@ -120,10 +120,10 @@ static void *flusher_main(void *arg)
 			if (!quiet && !e->background.flush_now &&
 			    !atomic_load(&e->background.dirty)) {
 				quiet = true;
-				(void)pthread_mutex_unlock(&e->background.lock);
+				mutex_unlock(&e->background.lock);
 				shrink_idle(e);
 				pool_trim(e->pool);
-				(void)pthread_mutex_lock(&e->background.lock);
+				mutex_lock(&e->background.lock);
 			}
 			continue;
 		}
@@ -135,14 +135,14 @@ static void *flusher_main(void *arg)
 		e->background.flush_now = false;
 		atomic_store(&e->background.dirty, false);
 		quiet = false;
-		(void)pthread_mutex_unlock(&e->background.lock);
+		mutex_unlock(&e->background.lock);
 		flush_all(e);
 		if (pool_bytes(e->pool) > (uint64_t)POOL_CHUNKS_MAX * POOL_CHUNK_SIZE * 3 / 4)
 			shrink_idle(e);
 		engine_root_try_dangling(e);
-		(void)pthread_mutex_lock(&e->background.lock);
+		mutex_lock(&e->background.lock);
 	}
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
@@ -178,14 +178,14 @@ static void *writer_main(void *arg)
 {
 	struct engine *e = arg;
 
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	while (!e->background.stop) {
 		if (!e->background.write_now) {
 			sleep_locked(e, &e->background.writer_wake, 0);
 			continue;
 		}
 		e->background.write_now = false;
-		(void)pthread_mutex_unlock(&e->background.lock);
+		mutex_unlock(&e->background.lock);
 		bool more = false;
 		struct engine_segment **list;
 		size_t count = segment_open_list(e, &list);
@@ -194,10 +194,10 @@ static void *writer_main(void *arg)
 		free(list);
 		/* What cannot be prepared now is prepared when it is needed. */
 		(void)!root_log_prepare_ahead(e->root_log);
-		(void)pthread_mutex_lock(&e->background.lock);
+		mutex_lock(&e->background.lock);
 		e->background.write_now |= more;
 	}
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
@@ -348,9 +348,9 @@ static void *sealer_main(void *arg)
 	struct engine *e = arg;
 	uint64_t copied_ms = clock_now_ms();
 
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	while (!e->background.stop) {
-		(void)pthread_mutex_unlock(&e->background.lock);
+		mutex_unlock(&e->background.lock);
 		const bool any_open = segment_open_count(e) > 0;
 		if (any_open && !engine_is_read_only(e))
 			seal_round(e);
@@ -360,12 +360,12 @@ static void *sealer_main(void *arg)
 			root_log_copy_newest(e->root_log);
 			copied_ms = clock_now_ms();
 		}
-		(void)pthread_mutex_lock(&e->background.lock);
+		mutex_lock(&e->background.lock);
 		if (!e->background.stop && !e->background.seal_now)
 			sleep_locked(e, &e->background.sealer_wake, any_open ? SEALER_TICK_MS : 0);
 		e->background.seal_now = false;
 	}
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 	return NULL;
 }
 
@@ -373,7 +373,7 @@ static void *sealer_main(void *arg)
 
 void background_init(struct background *background)
 {
-	(void)pthread_mutex_init(&background->lock, NULL);
+	mutex_init(&background->lock, "engine.background");
 	cond_init_monotonic(&background->flusher_wake);
 	cond_init_monotonic(&background->sealer_wake);
 	cond_init_monotonic(&background->writer_wake);
@@ -384,17 +384,17 @@ void background_done(struct background *background)
 	(void)pthread_cond_destroy(&background->flusher_wake);
 	(void)pthread_cond_destroy(&background->sealer_wake);
 	(void)pthread_cond_destroy(&background->writer_wake);
-	(void)pthread_mutex_destroy(&background->lock);
+	mutex_done(&background->lock);
 }
 
 void background_stop(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->background.lock);
+	mutex_lock(&e->background.lock);
 	e->background.stop = true;
 	(void)pthread_cond_signal(&e->background.flusher_wake);
 	(void)pthread_cond_signal(&e->background.sealer_wake);
 	(void)pthread_cond_signal(&e->background.writer_wake);
-	(void)pthread_mutex_unlock(&e->background.lock);
+	mutex_unlock(&e->background.lock);
 	for (unsigned i = 0; i < e->background.thread_count; i++)
 		(void)pthread_join(e->background.threads[i], NULL);
 	e->background.thread_count = 0;

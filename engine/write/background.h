@@ -5,10 +5,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct background {
-	pthread_mutex_t lock; /* of all but the threads */
+	struct mutex lock; /* of all but the threads */
 	pthread_cond_t flusher_wake, sealer_wake, writer_wake;
 	bool stop;
 	bool flush_now; /* much is pending, or the pool is empty */

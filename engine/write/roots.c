@@ -17,39 +17,39 @@
 
 void publisher_init(struct publisher *publisher)
 {
-	(void)pthread_mutex_init(&publisher->lock, NULL);
+	mutex_init(&publisher->lock, "engine.roots");
 	(void)pthread_cond_init(&publisher->changed, NULL);
 }
 
 void publisher_done(struct publisher *publisher)
 {
 	(void)pthread_cond_destroy(&publisher->changed);
-	(void)pthread_mutex_destroy(&publisher->lock);
+	mutex_done(&publisher->lock);
 }
 
 void publisher_stats(struct publisher *publisher, struct engine_stats *stats)
 {
-	(void)pthread_mutex_lock(&publisher->lock);
+	mutex_lock(&publisher->lock);
 	stats->roots_dropped = publisher->dropped_count;
 	stats->root_dropped = publisher->dropped_last;
-	(void)pthread_mutex_unlock(&publisher->lock);
+	mutex_unlock(&publisher->lock);
 }
 
 static void take_publishing(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	while (e->publisher.publishing)
-		(void)pthread_cond_wait(&e->publisher.changed, &e->publisher.lock);
+		cond_wait(&e->publisher.changed, &e->publisher.lock);
 	e->publisher.publishing = true;
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 static void release_publishing(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	e->publisher.publishing = false;
 	(void)pthread_cond_broadcast(&e->publisher.changed);
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 void roots_await_publisher(struct engine *e)
@@ -60,10 +60,10 @@ void roots_await_publisher(struct engine *e)
 
 static void count_unlink(struct engine *e, int change)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	e->publisher.unlinks += change;
 	(void)pthread_cond_broadcast(&e->publisher.changed);
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 /*
@@ -72,10 +72,10 @@ static void count_unlink(struct engine *e, int change)
  */
 static void await_unlinks(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	while (e->publisher.unlinks > 0)
-		(void)pthread_cond_wait(&e->publisher.changed, &e->publisher.lock);
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+		cond_wait(&e->publisher.changed, &e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 /* The segment of POINTER, unless it is being removed. */
@@ -114,18 +114,18 @@ static int check_pointer(struct engine *e, const struct engine_pointer *pointer,
 
 static void hold(struct engine *e, const struct engine_root *root, uint64_t base)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	e->publisher.dangling = *root;
 	e->publisher.dangling_base = base;
 	atomic_store(&e->publisher.has_dangling, true);
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 static void drop_dangling(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	atomic_store(&e->publisher.has_dangling, false);
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 }
 
 /* The newest root; a zeroed one if there is none. */
@@ -143,11 +143,11 @@ static void abandon_dangling(struct engine *e)
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	const struct engine_pointer pointer = e->publisher.dangling.pointer;
 	e->publisher.dropped_count++;
 	e->publisher.dropped_last = pointer;
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 	drop_dangling(e);
 	(void)reterr_set(
 		&event, -ENODATA,
@@ -280,11 +280,11 @@ static int publish_validated(struct engine *e, struct engine_root *root, struct 
 /* Publishes the dangling root. 1: there is none, or it is still incomplete. */
 static int try_held(struct engine *e, struct reterr *err)
 {
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	bool held = atomic_load(&e->publisher.has_dangling);
 	struct engine_root root = e->publisher.dangling;
 	uint64_t base = e->publisher.dangling_base;
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 
 	int r = held ? check_pointer(e, &root.pointer, err) : 1;
 	if (r == 0)
@@ -600,11 +600,11 @@ int engine_root_dangling(struct engine *e, struct engine_root *ret)
 {
 	if (!atomic_load(&e->publisher.has_dangling))
 		return -ENOENT;
-	(void)pthread_mutex_lock(&e->publisher.lock);
+	mutex_lock(&e->publisher.lock);
 	int r = atomic_load(&e->publisher.has_dangling) ? 0 : -ENOENT;
 	if (r == 0)
 		*ret = e->publisher.dangling;
-	(void)pthread_mutex_unlock(&e->publisher.lock);
+	mutex_unlock(&e->publisher.lock);
 	return r;
 }
 

@@ -5,10 +5,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct publisher {
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	pthread_cond_t changed;
 	bool publishing;          /* the claim on the root log, held across I/O */
 	int unlinks;              /* removals under way in engine_segment_remove_unneeded() */

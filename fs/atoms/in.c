@@ -277,7 +277,7 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		free(in);
 		return reterr_set(err, r, "cannot create atoms/in");
 	}
-	pthread_mutex_init(&in->lock, NULL);
+	mutex_init(&in->lock, "fs.atoms_in");
 	*ret_state = in;
 	return 0;
 }
@@ -294,7 +294,7 @@ static void module_atoms_in_stop(struct fs *fs, void *state)
 
 	(void)fs;
 	staging_free(in->staging);
-	pthread_mutex_destroy(&in->lock);
+	mutex_done(&in->lock);
 	free(in);
 }
 

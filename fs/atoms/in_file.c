@@ -180,12 +180,12 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	struct staging_file *file = staging_file_of(request->node);
 	(void)handle;
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	int r = settle(request, file);
 	bool has_pointer = file->has_pointer;
 	struct engine_pointer pointer = file->pointer;
 	uint64_t end = pointer.offset + ENGINE_FRAME_HEADER_SIZE + atomic_load(&file->size);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	if (r < 0 || !has_pointer)
 		return r;
 
@@ -216,12 +216,12 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	if (!inherited && staging_file_is_synchronous(file))
 		return file_fsync(request, handle);
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	if (inherited)
 		file->inherited = file->changes;
 	else
 		r = settle(request, file);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	return r;
 }
 
@@ -250,7 +250,7 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	staging_file_release(file, flags);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	/* RELEASE cannot return an error. */
 	if (r < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
@@ -284,9 +284,9 @@ int in_file_finish_all(struct fs *fs, struct reterr *err)
 
 	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != NULL) {
 		node_ref(&file->node, 1);
-		pthread_mutex_lock(&file->content_lock);
+		mutex_lock(&file->content_lock);
 		int r = settle(&request, file);
-		pthread_mutex_unlock(&file->content_lock);
+		mutex_unlock(&file->content_lock);
 		node_unref(fs_nodes(fs), &file->node, 1);
 		if (r < 0 && result == 0)
 			result = reterr_set(err, r, "%s",

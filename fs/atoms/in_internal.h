@@ -2,6 +2,7 @@
 #ifndef PROTOFS_FS_ATOMS_IN_INTERNAL_H
 #define PROTOFS_FS_ATOMS_IN_INTERNAL_H
 
+#include "base/lock.h"
 #include "base/waiting.h"
 #include "fs/atoms/names.h"
 #include "fs/staging/staging.h"
@@ -12,7 +13,7 @@ struct atoms_in {
 	 * Serializes the changes that span the staged and the stored names. It nests inside a file's
 	 * content_lock, and is held across calls of the tree.
 	 */
-	pthread_mutex_t lock;
+	struct mutex lock;
 };
 
 static inline struct atoms_in *in_of(const struct fs *fs)
@@ -27,7 +28,7 @@ static inline void in_lock(const struct fs *fs)
 
 static inline void in_unlock(const struct fs *fs)
 {
-	pthread_mutex_unlock(&in_of(fs)->lock);
+	mutex_unlock(&in_of(fs)->lock);
 	names_changed(fs);
 }
 

@@ -108,12 +108,12 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	struct rename rename = {.from = from, .to = to, .flags = flags, .file = file};
 
 	if (file)
-		pthread_mutex_lock(&file->content_lock);
+		mutex_lock(&file->content_lock);
 	in_lock(request->fs);
 	int r = rename_locked(request, &rename);
 	in_unlock(request->fs);
 	if (file)
-		pthread_mutex_unlock(&file->content_lock);
+		mutex_unlock(&file->content_lock);
 	if (node)
 		node_unref(fs_nodes(request->fs), node, 1);
 	if (r == 0 && rename.has_atom)

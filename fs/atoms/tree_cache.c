@@ -2,10 +2,11 @@
 #include "fs/atoms/tree_cache.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdlib.h>
+
+#include "base/lock.h"
 
 enum { SLOTS = 32 };
 
@@ -21,7 +22,7 @@ struct kept {
 };
 
 struct tree_cache {
-	pthread_mutex_t lock; /* leaf lock; protects the fields below */
+	struct mutex lock; /* leaf lock; protects the fields below */
 	struct kept *slots[SLOTS];
 	size_t size;
 	uint64_t tick;
@@ -32,7 +33,7 @@ int tree_cache_new(struct tree_cache **ret)
 	struct tree_cache *cache = calloc(1, sizeof(*cache));
 	if (!cache)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&cache->lock, NULL);
+	mutex_init(&cache->lock, "fs.tree_cache");
 	*ret = cache;
 	return 0;
 }
@@ -51,7 +52,7 @@ void tree_cache_free(struct tree_cache *cache)
 		if (cache->slots[i])
 			kept_free(cache->slots[i]);
 	}
-	(void)pthread_mutex_destroy(&cache->lock);
+	mutex_done(&cache->lock);
 	free(cache);
 }
 
@@ -89,7 +90,7 @@ const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segm
 {
 	struct kept *found = NULL;
 
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	for (size_t i = 0; i < SLOTS && !found; i++) {
 		struct kept *kept = cache->slots[i];
 		if (kept && kept->shown.segment == segment && address >= kept->shown.begin &&
@@ -100,7 +101,7 @@ const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segm
 		found->users++;
 		found->used = ++cache->tick;
 	}
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return found ? &found->shown : NULL;
 }
 
@@ -117,14 +118,14 @@ int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,
 		.size = atom_tree_size(wanted->tree),
 		.users = 1,
 	};
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	kept->used = ++cache->tick;
 	if (kept->size <= IDLE_SIZE_MAX) {
 		*slot_make(cache, kept->size) = kept;
 		kept->listed = true;
 		cache->size += kept->size;
 	}
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	*ret = &kept->shown;
 	return 0;
 }
@@ -134,9 +135,9 @@ void tree_cache_put(struct tree_cache *cache, const struct cached_tree *tree)
 	if (!tree)
 		return;
 	struct kept *kept = (struct kept *)(uintptr_t)tree;
-	(void)pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool last = --kept->users == 0 && !kept->listed;
-	(void)pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	if (last)
 		kept_free(kept);
 }

@@ -17,13 +17,14 @@
 #include <pthread.h>
 
 #include "base/buf.h"
+#include "base/lock.h"
 
 struct engine_pointer;
 
 enum naming_state { NAMING_IDLE, NAMING_WATCHED, NAMING_DRAINING, NAMING_FROZEN };
 
 struct naming {
-	pthread_mutex_t lock; /* a leaf; guards all below */
+	struct mutex lock; /* a leaf; guards all below */
 	pthread_cond_t moved;
 	enum naming_state state;
 	unsigned changes; /* in progress */

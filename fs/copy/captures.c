@@ -2,10 +2,10 @@
 #include "fs/copy/captures.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "base/lock.h"
 #include "fs/core/node/node.h"
 #include "tree/capture.h"
 
@@ -20,7 +20,7 @@ struct row {
 TAILQ_HEAD(rows, row);
 
 struct captures {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct rows rows; /* most recently used first */
 };
 
@@ -30,7 +30,7 @@ int captures_new(struct captures **ret)
 
 	if (!captures)
 		return -ENOMEM;
-	pthread_mutex_init(&captures->lock, NULL);
+	mutex_init(&captures->lock, "fs.captures");
 	TAILQ_INIT(&captures->rows);
 	*ret = captures;
 	return 0;
@@ -63,7 +63,7 @@ void captures_free(struct captures *captures)
 	if (!captures)
 		return;
 	rows_put(&captures->rows);
-	pthread_mutex_destroy(&captures->lock);
+	mutex_done(&captures->lock);
 	free(captures);
 }
 
@@ -132,14 +132,14 @@ int captures_take(struct captures *captures, struct tree *tree, uint64_t lease, 
 		free(row);
 		return r;
 	}
-	pthread_mutex_lock(&captures->lock);
+	mutex_lock(&captures->lock);
 	evict(captures, &ended);
 	do
 		row->capture.serial = atomic_fetch_add(&taken, 1);
 	while (row_of_node(captures, node_of_captured(row->capture.serial, directory)));
 	struct rows *rows = row_of_lease(captures, lease, directory) ? &ended : &captures->rows;
 	TAILQ_INSERT_HEAD(rows, row, link);
-	pthread_mutex_unlock(&captures->lock);
+	mutex_unlock(&captures->lock);
 	rows_put(&ended);
 	return 0;
 }
@@ -148,28 +148,28 @@ void captures_end(struct captures *captures, uint64_t lease)
 {
 	struct rows ended = TAILQ_HEAD_INITIALIZER(ended);
 
-	pthread_mutex_lock(&captures->lock);
+	mutex_lock(&captures->lock);
 	for (struct row *row = TAILQ_FIRST(&captures->rows), *next; row; row = next) {
 		next = TAILQ_NEXT(row, link);
 		if (row->capture.lease == lease)
 			move_to(captures, row, &ended);
 	}
-	pthread_mutex_unlock(&captures->lock);
+	mutex_unlock(&captures->lock);
 	rows_put(&ended);
 }
 
 struct capture *captures_find(struct captures *captures, uint64_t lease, uint64_t directory)
 {
-	pthread_mutex_lock(&captures->lock);
+	mutex_lock(&captures->lock);
 	struct capture *capture = use(captures, row_of_lease(captures, lease, directory));
-	pthread_mutex_unlock(&captures->lock);
+	mutex_unlock(&captures->lock);
 	return capture;
 }
 
 struct capture *captures_of_node(struct captures *captures, uint64_t id)
 {
-	pthread_mutex_lock(&captures->lock);
+	mutex_lock(&captures->lock);
 	struct capture *capture = use(captures, row_of_node(captures, id));
-	pthread_mutex_unlock(&captures->lock);
+	mutex_unlock(&captures->lock);
 	return capture;
 }

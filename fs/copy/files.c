@@ -99,10 +99,10 @@ static void whiteout_add(const struct fs_request *request, uint64_t id)
 	enum { TIMEOUT_MS = 60000 };
 	struct copy_state *copy = copy_state_of(request);
 
-	pthread_mutex_lock(&copy->lock);
+	mutex_lock(&copy->lock);
 	copy->whiteouts[copy->next_whiteout++ % COPY_WHITEOUTS_MAX] =
 		(struct whiteout){id, clock_now_ms() + TIMEOUT_MS, request->pid};
-	pthread_mutex_unlock(&copy->lock);
+	mutex_unlock(&copy->lock);
 }
 
 /* Whether ID is hidden from the caller. With END, it is visible afterwards. */
@@ -111,7 +111,7 @@ static bool whiteout_find(const struct fs_request *request, uint64_t id, bool en
 	struct copy_state *copy = copy_state_of(request);
 	bool found = false;
 
-	pthread_mutex_lock(&copy->lock);
+	mutex_lock(&copy->lock);
 	for (size_t i = 0; i < COPY_WHITEOUTS_MAX; i++) {
 		struct whiteout *whiteout = &copy->whiteouts[i];
 		if (whiteout->id != id)
@@ -120,7 +120,7 @@ static bool whiteout_find(const struct fs_request *request, uint64_t id, bool en
 		if (end)
 			whiteout->id = 0;
 	}
-	pthread_mutex_unlock(&copy->lock);
+	mutex_unlock(&copy->lock);
 	return found;
 }
 

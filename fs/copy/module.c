@@ -126,7 +126,7 @@ static void copy_stop(struct fs *fs, void *state)
 	leases_free(copy->leases);
 	captures_free(copy->captures);
 	import_free(copy->import);
-	pthread_mutex_destroy(&copy->lock);
+	mutex_done(&copy->lock);
 	free(copy->contents);
 	free(copy);
 }
@@ -145,7 +145,7 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct copy_state *copy = calloc(1, sizeof(*copy));
 	if (!copy)
 		return -ENOMEM;
-	pthread_mutex_init(&copy->lock, NULL);
+	mutex_init(&copy->lock, "fs.copy");
 	int r = leases_new(fs, &options, &copy->leases);
 	if (r == 0)
 		r = captures_new(&copy->captures);

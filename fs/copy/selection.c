@@ -20,10 +20,10 @@ static enum content content_of(struct fs *fs, const struct engine_segment_info *
 		return CONTENT_FILES;
 	if (!segment_file_holds_tree(info))
 		return CONTENT_ATOMS;
-	pthread_mutex_lock(&copy->lock);
+	mutex_lock(&copy->lock);
 	const uint8_t content =
 		info->number < copy->contents_capacity ? copy->contents[info->number] : 0;
-	pthread_mutex_unlock(&copy->lock);
+	mutex_unlock(&copy->lock);
 	return (enum content)content;
 }
 
@@ -51,12 +51,12 @@ static int inspect(struct fs_request *request, struct engine_segment *segment)
 	}
 	const bool of_client = class_by_first_frame(engine_segment_uuid(segment), header) ==
 			       ENGINE_CLASS_FOREIGN;
-	pthread_mutex_lock(&copy->lock);
+	mutex_lock(&copy->lock);
 	r = array_reserve_zeroed((void *)&copy->contents, &copy->contents_capacity,
 				 (size_t)number + 1, 1);
 	if (r == 0)
 		copy->contents[number] = of_client ? CONTENT_ATOMS : CONTENT_FILES;
-	pthread_mutex_unlock(&copy->lock);
+	mutex_unlock(&copy->lock);
 	return r;
 }
 

@@ -2,8 +2,7 @@
 #ifndef PROTOFS_FS_COPY_STATE_H
 #define PROTOFS_FS_COPY_STATE_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "fs/copy/captures.h"
 #include "fs/pack/import.h"
 #include "fs/pack/piece.h"
@@ -16,8 +15,8 @@ struct copy_state {
 	struct captures *captures;
 	struct import *import;
 
-	pthread_mutex_t lock; /* a leaf; protects the fields below */
-	uint8_t *contents;    /* by segment number: what selection.c has found */
+	struct mutex lock; /* a leaf; protects the fields below */
+	uint8_t *contents; /* by segment number: what selection.c has found */
 	size_t contents_capacity;
 	struct whiteout {
 		uint64_t id, until_ms;

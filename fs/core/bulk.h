@@ -5,13 +5,13 @@
 #ifndef PROTOFS_FS_CORE_BULK_H
 #define PROTOFS_FS_CORE_BULK_H
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 #include <sys/types.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 
 #define BULK_BEGIN _IO(0xb7, 0x72)
 
@@ -24,7 +24,7 @@ struct bulk_thread {
 };
 
 struct bulk {
-	pthread_mutex_t lock; /* a leaf; protects the rest */
+	struct mutex lock; /* a leaf; protects the rest */
 	struct bulk_thread threads[BULK_THREADS_MAX];
 	size_t count;
 };

@@ -2,10 +2,10 @@
 #ifndef PROTOFS_FS_CORE_CORE_H
 #define PROTOFS_FS_CORE_CORE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <sys/types.h>
 
+#include "base/lock.h"
 #include "fs/collect/naming.h"
 #include "fs/core/bulk.h"
 #include "fs/core/mappings.h"
@@ -44,7 +44,7 @@ struct fs {
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */
-	pthread_mutex_t atoms_lock;
+	struct mutex atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 
 	struct tree *placeholder;     /* the role began with this empty tree (reload.c), or NULL */

@@ -2,12 +2,12 @@
 #include "fs/core/errors.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/lock.h"
 #include "base/utc.h"
 
 struct error_event {
@@ -18,7 +18,7 @@ struct error_event {
 };
 
 struct error_ring {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct error_event events[FS_ERRORS_MAX]; /* the newest last. lock */
 	size_t count;                             /* of them. lock */
 	uint64_t total;                           /* of events that were added. lock */
@@ -29,7 +29,7 @@ int error_ring_new(struct error_ring **ret)
 	struct error_ring *ring = calloc(1, sizeof(*ring));
 	if (!ring)
 		return -ENOMEM;
-	pthread_mutex_init(&ring->lock, NULL);
+	mutex_init(&ring->lock, "fs.errors");
 	*ret = ring;
 	return 0;
 }
@@ -38,7 +38,7 @@ void error_ring_free(struct error_ring *ring)
 {
 	if (!ring)
 		return;
-	pthread_mutex_destroy(&ring->lock);
+	mutex_done(&ring->lock);
 	free(ring);
 }
 
@@ -110,7 +110,7 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 		.what = *event, .kind = event_kind(event), .time_ns = time_ns, .count = 1};
 	bool should_log = true;
 
-	pthread_mutex_lock(&ring->lock);
+	mutex_lock(&ring->lock);
 	ring->total++;
 	size_t known = find_event(ring, event);
 	if (known < ring->count) {
@@ -124,15 +124,15 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 		forget_event(ring, find_victim(ring));
 	}
 	ring->events[ring->count++] = added;
-	pthread_mutex_unlock(&ring->lock);
+	mutex_unlock(&ring->lock);
 	return should_log;
 }
 
 uint64_t error_ring_total(struct error_ring *ring)
 {
-	pthread_mutex_lock(&ring->lock);
+	mutex_lock(&ring->lock);
 	uint64_t total = ring->total;
-	pthread_mutex_unlock(&ring->lock);
+	mutex_unlock(&ring->lock);
 	return total;
 }
 
@@ -159,10 +159,10 @@ int error_ring_text(struct error_ring *ring, struct buf *out)
 	struct error_event *events = malloc(sizeof(ring->events));
 	if (!events)
 		return -ENOMEM;
-	pthread_mutex_lock(&ring->lock);
+	mutex_lock(&ring->lock);
 	memcpy(events, ring->events, sizeof(ring->events));
 	size_t count = ring->count;
-	pthread_mutex_unlock(&ring->lock);
+	mutex_unlock(&ring->lock);
 
 	int r = 0;
 	for (size_t i = 0; i < count && r == 0; i++)

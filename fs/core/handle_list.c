@@ -10,7 +10,7 @@ int handle_list_new(void (*free_link)(struct handle_link *link), struct handle_l
 	if (!list)
 		return -ENOMEM;
 	list->free = free_link;
-	pthread_mutex_init(&list->lock, NULL);
+	mutex_init(&list->lock, "fs.handle_list");
 	*ret = list;
 	return 0;
 }
@@ -23,29 +23,29 @@ void handle_list_free(struct handle_list *list)
 		next = link->next;
 		list->free(link);
 	}
-	pthread_mutex_destroy(&list->lock);
+	mutex_done(&list->lock);
 	free(list);
 }
 
 void handle_list_add(struct handle_list *list, struct handle_link *link)
 {
-	pthread_mutex_lock(&list->lock);
+	mutex_lock(&list->lock);
 	link->next = list->first;
 	link->from = &list->first;
 	if (link->next)
 		link->next->from = &link->next;
 	list->first = link;
 	list->count++;
-	pthread_mutex_unlock(&list->lock);
+	mutex_unlock(&list->lock);
 }
 
 void handle_list_drop(struct handle_list *list, struct handle_link *link)
 {
-	pthread_mutex_lock(&list->lock);
+	mutex_lock(&list->lock);
 	*link->from = link->next;
 	if (link->next)
 		link->next->from = link->from;
 	list->count--;
-	pthread_mutex_unlock(&list->lock);
+	mutex_unlock(&list->lock);
 	list->free(link);
 }

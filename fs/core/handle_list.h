@@ -7,10 +7,10 @@
 #ifndef PROTOFS_FS_CORE_HANDLE_LIST_H
 #define PROTOFS_FS_CORE_HANDLE_LIST_H
 
-#include <pthread.h>
 #include <stddef.h>
 
 #include "base/attr.h"
+#include "base/lock.h"
 
 /* The first member of each element. */
 struct handle_link {
@@ -19,7 +19,7 @@ struct handle_link {
 
 struct handle_list {
 	void (*free)(struct handle_link *link);
-	pthread_mutex_t lock; /* protects the fields below */
+	struct mutex lock; /* protects the fields below */
 	struct handle_link *first;
 	size_t count;
 };

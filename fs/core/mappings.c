@@ -13,13 +13,13 @@
 void mappings_init(struct mappings *mappings)
 {
 	*mappings = (struct mappings){.count = 0};
-	pthread_mutex_init(&mappings->lock, NULL);
+	mutex_init(&mappings->lock, "fs.mappings");
 }
 
 void mappings_done(struct mappings *mappings)
 {
 	free(mappings->ids);
-	pthread_mutex_destroy(&mappings->lock);
+	mutex_done(&mappings->lock);
 }
 
 /* Lock held. Searches from the end, because most files are open only briefly. */
@@ -35,11 +35,11 @@ int mappings_track(struct mappings *mappings, uint64_t id, int flags)
 {
 	if ((flags & O_ACCMODE) != O_RDWR)
 		return 0;
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	int r = array_reserve(&mappings->ids, &mappings->capacity, mappings->count + 1, sizeof(id));
 	if (r == 0)
 		mappings->ids[mappings->count++] = id;
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 	return r;
 }
 
@@ -47,47 +47,47 @@ void mappings_untrack(struct mappings *mappings, uint64_t id, int flags)
 {
 	if ((flags & O_ACCMODE) != O_RDWR)
 		return;
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	uint64_t *slot = find(mappings, id);
 	if (slot)
 		*slot = mappings->ids[--mappings->count];
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 }
 
 void mappings_reset(struct mappings *mappings)
 {
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	mappings->count = 0;
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 }
 
 bool mappings_is_tracked(struct mappings *mappings, uint64_t id)
 {
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	const bool tracked = find(mappings, id) != NULL;
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 	return tracked;
 }
 
 void mappings_write_failed(struct mappings *mappings, int error)
 {
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	mappings->failures++;
 	mappings->error = error;
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 }
 
 MUST_CHECK static int invalidate_tracked(struct fs *fs)
 {
 	struct mappings *mappings = &fs->mappings;
 
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	const uint64_t failures = mappings->failures;
 	const size_t count = mappings->count;
 	uint64_t *ids = count ? calloc(count, sizeof(*ids)) : NULL;
 	if (ids)
 		memcpy(ids, mappings->ids, count * sizeof(*ids));
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 	if (!ids)
 		return count ? -ENOMEM : 0;
 
@@ -96,9 +96,9 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs)
 		(void)fuse_lowlevel_notify_inval_inode(fs->session, ids[i], 0, 0);
 	free(ids);
 
-	pthread_mutex_lock(&mappings->lock);
+	mutex_lock(&mappings->lock);
 	int r = mappings->failures == failures ? 0 : mappings->error;
-	pthread_mutex_unlock(&mappings->lock);
+	mutex_unlock(&mappings->lock);
 	return r;
 }
 

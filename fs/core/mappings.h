@@ -10,12 +10,11 @@
 #ifndef PROTOFS_FS_CORE_MAPPINGS_H
 #define PROTOFS_FS_CORE_MAPPINGS_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "fs/core/view.h"
 
 struct mappings {
-	pthread_mutex_t lock; /* protects all fields */
+	struct mutex lock; /* protects all fields */
 	uint64_t *ids; /* one node id for each open file, so bounded by the kernel's file table */
 	size_t count, capacity;
 	uint64_t failures; /* page writes that have failed */

@@ -4,16 +4,16 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/fd.h"
+#include "base/lock.h"
 #include "process/mountinfo.h"
 
 struct mount_flags {
 	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
 	unsigned long unlisted; /* see mount_flags_add() */
-	pthread_mutex_t lock;   /* a leaf; protects the fields below */
+	struct mutex lock;      /* a leaf; protects the fields below */
 	bool current;
 	unsigned long value;
 };
@@ -23,7 +23,7 @@ int mount_flags_new(const char *options, struct mount_flags **ret)
 	struct mount_flags *flags = calloc(1, sizeof(*flags));
 	if (!flags)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&flags->lock, NULL);
+	mutex_init(&flags->lock, "fs.mount_flags");
 	flags->mounts = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
 	flags->value = mountinfo_flags_of(options) | MS_NOATIME;
 	*ret = flags;
@@ -35,7 +35,7 @@ void mount_flags_free(struct mount_flags *flags)
 	if (!flags)
 		return;
 	fd_close(&flags->mounts);
-	(void)pthread_mutex_destroy(&flags->lock);
+	mutex_done(&flags->lock);
 	free(flags);
 }
 
@@ -63,10 +63,10 @@ unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
 {
 	struct pollfd changed = {.fd = flags->mounts, .events = POLLPRI};
 
-	(void)pthread_mutex_lock(&flags->lock);
+	mutex_lock(&flags->lock);
 	if (flags->mounts >= 0 && device != 0 && (!flags->current || poll(&changed, 1, 0) != 0))
 		reread(flags, device);
 	const unsigned long value = flags->value;
-	(void)pthread_mutex_unlock(&flags->lock);
+	mutex_unlock(&flags->lock);
 	return value | flags->unlisted;
 }

@@ -26,26 +26,26 @@ static bool may_be_locked(const char *mountpoint)
 void programs_init(struct programs *programs, const char *mountpoint)
 {
 	*programs = (struct programs){.role = 1, .may_inherit = may_be_locked(mountpoint)};
-	pthread_mutex_init(&programs->lock, NULL);
+	mutex_init(&programs->lock, "fs.programs");
 	run_table_init(&programs->supervisors);
 }
 
 void programs_done(struct programs *programs)
 {
 	run_table_done(&programs->supervisors);
-	pthread_mutex_destroy(&programs->lock);
+	mutex_done(&programs->lock);
 }
 
 void programs_next_role(struct programs *programs, bool leads)
 {
 	programs_trip(programs);
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	programs->role++;
 	programs->earlier += programs->current;
 	programs->current = 0;
 	programs->stop_until_ms = 0;
 	run_table_next_role(&programs->supervisors, leads, clock_now_ms());
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 }
 
 struct run_table *fs_supervisors(struct fs *fs)
@@ -57,17 +57,17 @@ int programs_hear(struct programs *programs, const char *report)
 {
 	if (!export_is_report(report))
 		return run_table_hear(&programs->supervisors, report, clock_now_ms());
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	const int r = export_hear(&programs->export, report, clock_now_ms());
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 	return r;
 }
 
 void programs_export(struct programs *programs, struct export_status *ret)
 {
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	*ret = export_at(&programs->export, clock_now_ms());
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 }
 
 void fs_set_lease(struct fs *fs, const struct run_lease *lease)
@@ -153,23 +153,23 @@ int programs_add(struct fs *fs, uint64_t *ret)
 
 	if (!programs_may_start(fs))
 		return -EAGAIN;
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	programs->current++;
 	run_table_set_programs(&programs->supervisors, programs->current);
 	*ret = programs->role;
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 	return 0;
 }
 
 void programs_remove(struct programs *programs, uint64_t ticket)
 {
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	if (ticket == programs->role)
 		programs->current--;
 	else
 		programs->earlier--;
 	run_table_set_programs(&programs->supervisors, programs->current);
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 }
 
 static enum run_order order_of_role(struct fs *fs)
@@ -183,9 +183,9 @@ static enum run_order order_of_role(struct fs *fs)
 
 enum run_order programs_order(struct fs *fs, uint64_t ticket)
 {
-	pthread_mutex_lock(&fs->programs.lock);
+	mutex_lock(&fs->programs.lock);
 	const bool is_current = ticket == fs->programs.role;
-	pthread_mutex_unlock(&fs->programs.lock);
+	mutex_unlock(&fs->programs.lock);
 	return is_current ? order_of_role(fs) : RUN_ORDER_KILL;
 }
 
@@ -194,11 +194,11 @@ bool programs_delay_stop(struct fs *fs)
 	struct programs *programs = &fs->programs;
 	const uint64_t now_ms = clock_now_ms();
 
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	if (programs->stop_until_ms == 0)
 		programs->stop_until_ms = now_ms + RUN_STOP_WAIT_MS;
 	const bool waits = programs->current > 0 && now_ms < programs->stop_until_ms;
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 	return waits && can_stop_cleanly(fs);
 }
 
@@ -213,7 +213,7 @@ int programs_add_tripwire(struct fs *fs, struct slice request)
 
 	if (anchor < 0)
 		return anchor;
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	for (unsigned i = 0; i < programs->tripwire_count; i++) {
 		if (tripwire_is_cut(programs->tripwires[i])) /* its program has ended */
 			close(programs->tripwires[i]);
@@ -226,21 +226,21 @@ int programs_add_tripwire(struct fs *fs, struct slice request)
 	else
 		close(anchor);
 	programs->tripwire_count = count;
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 	return fits ? 0 : -EUSERS;
 }
 
 /* The count falls last, so that no other worker replies before the signals are sent. */
 void programs_trip(struct programs *programs)
 {
-	pthread_mutex_lock(&programs->lock);
+	mutex_lock(&programs->lock);
 	for (unsigned i = 0; i < programs->tripwire_count; i++) {
 		/* A child that is being spawned has a copy, so closing is not enough. */
 		(void)shutdown(programs->tripwires[i], SHUT_RDWR);
 		close(programs->tripwires[i]);
 	}
 	programs->tripwire_count = 0;
-	pthread_mutex_unlock(&programs->lock);
+	mutex_unlock(&programs->lock);
 }
 
 /* Such a leader is about to step down. */

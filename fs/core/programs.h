@@ -23,16 +23,16 @@
 #ifndef PROTOFS_FS_CORE_PROGRAMS_H
 #define PROTOFS_FS_CORE_PROGRAMS_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "fs/core/view.h"
 #include "process/run_order.h"
 #include "process/run_table.h"
 #include "status/export.h"
 
 struct programs {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	uint64_t role;           /* counts the roles from 1; under LOCK */
 	unsigned current;        /* programs of this role; under LOCK */
 	uint64_t stop_until_ms;  /* 0 before STOP; under LOCK */

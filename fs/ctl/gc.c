@@ -41,11 +41,11 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 	int r = collect_command_parse(text, &run.options);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	const bool busy = gc->running != NULL;
 	if (!busy)
 		gc->running = &run;
-	pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	if (busy)
 		return reterr_set(&request->err, -EBUSY, "another collection is running");
 
@@ -53,12 +53,12 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 	(void)!view_tree_flush(request->fs);
 	r = collect_run(&run, &err);
 
-	pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	gc->running = NULL;
 	gc->has_run = true;
 	gc->last.result = run.result;
 	memcpy(gc->last.error, err.text, sizeof(gc->last.error));
-	pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	if (r == 0 || r == -ECANCELED)
 		return r;
 	return reterr_set(&request->err, r, "garbage collection failed: %.450s", err.text);
@@ -66,11 +66,11 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 
 int ctl_gc_describe(struct ctl_gc *gc, struct buf *out)
 {
-	pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	const bool any = gc->running || gc->has_run;
 	const struct collect_report report =
 		gc->running ? (struct collect_report){.progress = collect_progress(gc->running)}
 			    : gc->last;
-	pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return any ? collect_report_print(&report, out) : 0;
 }

@@ -2,13 +2,12 @@
 #ifndef PROTOFS_FS_CTL_GC_H
 #define PROTOFS_FS_CTL_GC_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "fs/collect/report.h"
 #include "fs/core/view.h"
 
 struct ctl_gc {
-	pthread_mutex_t lock; /* a leaf lock; protects the fields below */
+	struct mutex lock; /* a leaf lock; protects the fields below */
 	const struct collection *running;
 	bool has_run;
 	struct collect_report last;

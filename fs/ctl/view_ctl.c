@@ -21,11 +21,11 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "fs/core/files/text.h"
 #include "fs/core/portable.h"
@@ -46,7 +46,7 @@
 #include "tree/owners.h"
 
 struct ctl {
-	pthread_mutex_t lock;          /* a leaf lock */
+	struct mutex lock;             /* a leaf lock */
 	struct status_history history; /* guarded by lock */
 	struct ctl_gc gc;
 	struct scrubber *scrubber;
@@ -67,10 +67,10 @@ static struct status_report report_now(struct fs *fs)
 
 	ctl_report(fs, &report);
 	scrubber_status(ctl->scrubber, &report.scrub);
-	pthread_mutex_lock(&ctl->lock);
+	mutex_lock(&ctl->lock);
 	status_sample(&ctl->history, now_ms, report.stats.bytes_stored);
 	report.growth = status_growth(&ctl->history, now_ms, report.stats.bytes_stored);
-	pthread_mutex_unlock(&ctl->lock);
+	mutex_unlock(&ctl->lock);
 	return report;
 }
 
@@ -544,8 +544,8 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 		free(ctl);
 		return reterr_set(err, r, "cannot start the scrub: %s", strerror(-r));
 	}
-	pthread_mutex_init(&ctl->lock, NULL);
-	pthread_mutex_init(&ctl->gc.lock, NULL);
+	mutex_init(&ctl->lock, "fs.ctl");
+	mutex_init(&ctl->gc.lock, "fs.ctl.gc");
 	engine_stats(fs_engine(fs), &stats);
 	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
@@ -569,8 +569,8 @@ static void module_ctl_stop(struct fs *fs, void *state)
 	struct ctl *ctl = state;
 	(void)fs;
 	scrubber_free(ctl->scrubber);
-	pthread_mutex_destroy(&ctl->gc.lock);
-	pthread_mutex_destroy(&ctl->lock);
+	mutex_done(&ctl->gc.lock);
+	mutex_done(&ctl->lock);
 	free(ctl);
 }
 

@@ -10,12 +10,13 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "fs/fuse/process.h"
 #include "fs/fuse/version.h"
 
 struct interrupt_watch {
 	struct interrupt_watch_options options;
-	pthread_mutex_t lock;         /* a leaf; held while /proc is read */
+	struct mutex lock;            /* a leaf; held while /proc is read */
 	struct interrupt_wait *first; /* lock */
 	pthread_cond_t removed;       /* signalled when an answered wait leaves the list */
 };
@@ -26,7 +27,7 @@ int interrupt_watch_new(const struct interrupt_watch_options *options, struct in
 	if (!watch)
 		return -ENOMEM;
 	watch->options = *options;
-	pthread_mutex_init(&watch->lock, NULL);
+	mutex_init(&watch->lock, "fs.interrupt");
 	pthread_cond_init(&watch->removed, NULL);
 	*ret = watch;
 	return 0;
@@ -37,7 +38,7 @@ void interrupt_watch_free(struct interrupt_watch *watch)
 	if (!watch)
 		return;
 	pthread_cond_destroy(&watch->removed);
-	pthread_mutex_destroy(&watch->lock);
+	mutex_done(&watch->lock);
 	free(watch);
 }
 
@@ -68,14 +69,14 @@ static bool should_interrupt(const struct interrupt_wait *wait, uint64_t waited_
 static void watch_add(struct interrupt_watch *watch, struct interrupt_wait *wait)
 {
 	wait->signalled_ms = clock_now_ms();
-	pthread_mutex_lock(&watch->lock);
+	mutex_lock(&watch->lock);
 	bool is_first = watch->first == NULL;
 	wait->next = watch->first;
 	wait->link = &watch->first;
 	if (wait->next)
 		wait->next->link = &wait->next;
 	watch->first = wait;
-	pthread_mutex_unlock(&watch->lock);
+	mutex_unlock(&watch->lock);
 	if (is_first)
 		watch->options.begin(watch->options.arg);
 }
@@ -95,24 +96,24 @@ bool interrupt_poll(struct interrupt_watch *watch)
 	struct interrupt_wait *next;
 	bool any = false;
 
-	pthread_mutex_lock(&watch->lock);
+	mutex_lock(&watch->lock);
 	for (struct interrupt_wait *wait = watch->first; wait; wait = next) {
 		next = wait->next;
 		if (!should_interrupt(wait, now - wait->signalled_ms) ||
 		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
 		/* WAIT stays valid: interrupt_claim() blocks until it has left the list. */
-		pthread_mutex_unlock(&watch->lock);
+		mutex_unlock(&watch->lock);
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 		(void)fuse_reply_err(wait->req, EINTR);
-		pthread_mutex_lock(&watch->lock);
+		mutex_lock(&watch->lock);
 		next = wait->next;
 		watch_remove(wait);
 		pthread_cond_broadcast(&watch->removed);
 		any = true;
 	}
 	bool again = watch->first != NULL;
-	pthread_mutex_unlock(&watch->lock);
+	mutex_unlock(&watch->lock);
 	if (any)
 		watch->options.answered(watch->options.arg);
 	return again;
@@ -171,12 +172,12 @@ bool interrupt_claim(struct interrupt_wait *wait)
 	if (ours)
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 	if (atomic_load(&wait->signalled)) {
-		pthread_mutex_lock(&wait->watch->lock);
+		mutex_lock(&wait->watch->lock);
 		if (ours)
 			watch_remove(wait);
 		while (wait->link)
-			pthread_cond_wait(&wait->watch->removed, &wait->watch->lock);
-		pthread_mutex_unlock(&wait->watch->lock);
+			cond_wait(&wait->watch->removed, &wait->watch->lock);
+		mutex_unlock(&wait->watch->lock);
 	}
 	return ours;
 }

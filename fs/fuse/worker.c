@@ -45,11 +45,11 @@ void workers_dismiss(struct workers *workers)
 
 static void workers_end(struct workers *workers, int result)
 {
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	if (!workers->ending)
 		workers->result = result;
 	workers_dismiss(workers);
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	workers_stop(workers);
 }
 
@@ -74,9 +74,9 @@ static void worker_idle(struct worker *worker, bool keeps)
 	while ((r = sem_clockwait(&worker->wake, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
 	if (keeps) {
-		pthread_mutex_lock(&worker->workers->lock);
+		mutex_lock(&worker->workers->lock);
 		worker->workers->idle_keeping--;
-		pthread_mutex_unlock(&worker->workers->lock);
+		mutex_unlock(&worker->workers->lock);
 	}
 	if (r == 0)
 		return;
@@ -114,7 +114,7 @@ static bool worker_join(struct worker *worker)
 {
 	struct workers *workers = worker->workers;
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	bool ending = workers->ending;
 	bool vacant = workers->listening < workers->options.listeners;
 	bool keeps = !ending && !vacant && workers->idle_keeping < WORKERS_IDLE_KEEP_MAX;
@@ -133,13 +133,13 @@ static bool worker_join(struct worker *worker)
 		*at = worker;
 		workers->idle_keeping += keeps;
 	}
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	if (!ending && !vacant) {
 		/* The thread that wakes this worker counts it as a listener. */
 		worker_idle(worker, keeps);
-		pthread_mutex_lock(&workers->lock);
+		mutex_lock(&workers->lock);
 		ending = workers->ending;
-		pthread_mutex_unlock(&workers->lock);
+		mutex_unlock(&workers->lock);
 	}
 	worker->listening = !ending;
 	return !ending;
@@ -164,13 +164,13 @@ static bool worker_repeat(struct worker *worker)
 {
 	struct workers *workers = worker->workers;
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	struct postponed *request = atomic_load(&workers->ended) ? NULL : workers->postponed;
 	if (request)
 		workers->postponed = request->next;
 	else
 		atomic_store(&workers->repeats, false);
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	if (!request)
 		return false;
 	const struct fuse_buf buf = {.mem = request->bytes, .size = request->size};
@@ -260,7 +260,7 @@ static void workers_replace_and_unlock(struct workers *workers)
 			(void)workers_add(workers);
 		}
 	}
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	if (wake)
 		(void)sem_post(&wake->wake);
 }
@@ -269,7 +269,7 @@ void workers_on_unread_request(void *arg)
 {
 	struct workers *workers = arg;
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	workers->eager = WORKERS_EAGER_COUNT;
 	workers_replace_and_unlock(workers);
 }
@@ -295,11 +295,11 @@ void workers_block(void)
 		return;
 
 	struct workers *workers = worker->workers;
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	const bool counts = worker->is_large && !worker->is_waiting;
 	if (counts && workers->large_blocked >= WORKERS_LARGE_MAX) {
 		/* Block without a replacement, so that further requests stay in the kernel. */
-		pthread_mutex_unlock(&workers->lock);
+		mutex_unlock(&workers->lock);
 		return;
 	}
 	worker->is_large_blocked = counts;
@@ -307,7 +307,7 @@ void workers_block(void)
 	worker->listening = false;
 	workers->listening--;
 	if (workers_defer_replacement(workers))
-		pthread_mutex_unlock(&workers->lock);
+		mutex_unlock(&workers->lock);
 	else
 		workers_replace_and_unlock(workers);
 }
@@ -322,13 +322,13 @@ void workers_unblock(void)
 		return;
 
 	struct workers *workers = worker->workers;
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	if (workers->is_standby_armed && !workers->ending) {
 		worker_leave_large(worker);
 		workers_count_listener(workers);
 		worker->listening = true;
 	}
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 }
 
 void workers_wait_long(void)
@@ -338,14 +338,14 @@ void workers_wait_long(void)
 		return;
 
 	struct workers *workers = worker->workers;
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	/* Only a write counts. The buffer of a read takes no memory until the bytes arrive. */
 	worker->is_waiting = workers->waiting_size + worker->large_size <= WORKERS_WAITING_SIZE_MAX;
 	if (worker->is_waiting) {
 		workers->waiting_size += worker->large_size;
 		worker_leave_large(worker);
 	}
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	workers_block();
 }
 
@@ -374,13 +374,13 @@ void workers_drop_buffers(void)
 	if (!worker || !worker->is_large)
 		return;
 	worker_free_buffers(worker);
-	pthread_mutex_lock(&worker->workers->lock);
+	mutex_lock(&worker->workers->lock);
 	if (worker->is_large_blocked)
 		worker->workers->large_blocked--;
 	worker->is_large_blocked = false;
 	if (worker->is_waiting)
 		worker->workers->waiting_size -= worker->large_size;
-	pthread_mutex_unlock(&worker->workers->lock);
+	mutex_unlock(&worker->workers->lock);
 	worker->large_size = 0;
 	worker->is_large = false;
 }
@@ -391,12 +391,12 @@ static void worker_enter_large(struct worker *worker)
 	struct workers *workers = worker->workers;
 	if (worker->is_large_late || worker->is_large_blocked)
 		return;
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	while (workers->large_late >= WORKERS_LARGE_MAX && !workers->ending)
-		pthread_cond_wait(&workers->large_freed, &workers->lock);
+		cond_wait(&workers->large_freed, &workers->lock);
 	workers->large_late++;
 	worker->is_large_late = true;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 }
 
 void *workers_scratch(size_t size)

@@ -6,6 +6,7 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/spin.h"
 #include "fs/fuse/worker_pool.h"
@@ -45,7 +46,7 @@ struct workers {
 	atomic_bool is_ready;
 	atomic_bool repeats; /* requests of the last run are left */
 
-	pthread_mutex_t lock;  /* a leaf */
+	struct mutex lock;     /* a leaf */
 	struct worker *all;    /* all that were started; lock */
 	struct worker *idle;   /* those with buffers first, the most recently used in front; lock */
 	unsigned idle_keeping; /* idle workers with buffers; lock */

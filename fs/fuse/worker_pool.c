@@ -26,9 +26,9 @@ int workers_new(const struct workers_options *options, struct workers **ret)
 		return -ENOMEM;
 	workers->options = *options;
 	workers->spin.limit_ns = (int64_t)options->spin_us * 1000;
-	pthread_mutex_init(&workers->lock, NULL);
+	mutex_init(&workers->lock, "fs.worker_pool");
 	pthread_cond_init(&workers->large_freed, NULL);
-	pthread_cond_init(&workers->notified, NULL);
+	cond_init_monotonic(&workers->notified);
 	sem_init(&workers->wake, 0, 0);
 	*ret = workers;
 	return 0;
@@ -46,7 +46,7 @@ void workers_free(struct workers *workers)
 	sem_destroy(&workers->wake);
 	pthread_cond_destroy(&workers->large_freed);
 	pthread_cond_destroy(&workers->notified);
-	pthread_mutex_destroy(&workers->lock);
+	mutex_done(&workers->lock);
 	free(workers);
 }
 
@@ -57,10 +57,10 @@ bool workers_are_stopping(const struct workers *workers)
 
 void workers_resume(struct workers *workers)
 {
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	workers->quiescing = workers->ending = false;
 	atomic_store(&workers->repeats, workers->postponed != NULL);
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	atomic_store(&workers->ended, false);
 	atomic_store(&workers->is_ready, false);
 	atomic_store(&workers->spin.active, false);
@@ -73,19 +73,19 @@ void workers_poll(struct workers *workers)
 
 bool workers_notify(struct workers *workers)
 {
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	bool may = !workers->quiescing;
 	workers->notifying += may ? 1 : 0;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	return may;
 }
 
 void workers_notified(struct workers *workers)
 {
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	if (--workers->notifying == 0)
 		(void)pthread_cond_broadcast(&workers->notified);
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 }
 
 /* Waits for all notifications to return. Returns false on timeout. */
@@ -94,12 +94,11 @@ static bool await_notifications(struct workers *workers, unsigned seconds)
 	const struct timespec until = cond_deadline((uint64_t)seconds * 1000);
 	int r = 0;
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	while (workers->notifying > 0 && r == 0)
-		r = pthread_cond_clockwait(&workers->notified, &workers->lock, CLOCK_MONOTONIC,
-					   &until);
+		r = cond_timedwait(&workers->notified, &workers->lock, &until);
 	bool done = workers->notifying == 0;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	return done;
 }
 
@@ -109,9 +108,9 @@ bool workers_can_postpone(void)
 
 	if (!worker || !worker->served || protocol_repeatable(worker->served) == 0)
 		return false;
-	pthread_mutex_lock(&worker->workers->lock);
+	mutex_lock(&worker->workers->lock);
 	const bool quiescing = worker->workers->quiescing;
-	pthread_mutex_unlock(&worker->workers->lock);
+	mutex_unlock(&worker->workers->lock);
 	/*
 	 * A pending notification may be waiting for a page or directory that this request has
 	 * locked.
@@ -130,10 +129,10 @@ int workers_postpone(void)
 		return -ENOMEM;
 	request->size = size;
 	memcpy(request->bytes, worker->served, size);
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	request->next = workers->postponed;
 	workers->postponed = request;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	return 0;
 }
 
@@ -155,9 +154,9 @@ static void workers_watch(struct workers *workers)
 
 static bool workers_are_connected(struct workers *workers)
 {
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	const bool connected = !workers->ending;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	return connected;
 }
 
@@ -186,11 +185,11 @@ static void workers_quiesce(struct workers *workers)
 {
 	pthread_t drain;
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	workers->quiescing = true;
 	bool draining = !workers->ending; /* otherwise the connection is gone */
 	workers->notifying += draining ? 1 : 0;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 	if (draining && pthread_create(&drain, NULL, drain_run, workers) != 0) {
 		draining = false;
 		(void)drain_run(workers);
@@ -211,12 +210,12 @@ static void workers_wait(struct workers *workers)
 	workers_delay_stop(workers);
 	workers_quiesce(workers);
 
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	workers_dismiss(workers);
 	/* No thread starts once it is ending, so the list is complete. */
 	struct worker *all = workers->all;
 	workers->all = NULL;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 
 	for (struct worker *worker = all; worker; worker = worker->next)
 		pthread_cancel(worker->thread);
@@ -246,11 +245,11 @@ int workers_run(struct workers *workers, const struct connection *connection)
 			      workers, &workers->standby);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&workers->lock);
+	mutex_lock(&workers->lock);
 	for (unsigned i = 0; i < workers->options.listeners && r == 0; i++)
 		r = workers_add(workers);
 	bool started = workers->listening > 0;
-	pthread_mutex_unlock(&workers->lock);
+	mutex_unlock(&workers->lock);
 
 	if (!started) {
 		standby_stop(workers->standby);

@@ -6,11 +6,11 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "base/decimal.h"
+#include "base/lock.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
 #include "fs/pack/record.h"
@@ -36,26 +36,26 @@ struct import {
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
 
-	pthread_mutex_t lock; /* serializes imports, and so is held across I/O */
+	struct mutex lock;    /* serializes imports, and so is held across I/O */
 	struct points points; /* lock */
 	bool published;       /* lock: by the current call */
 
-	pthread_mutex_t problem_lock; /* a leaf */
+	struct mutex problem_lock; /* a leaf */
 	struct reterr problem;
 };
 
 static void set_problem(struct import *import, const struct reterr *problem)
 {
-	pthread_mutex_lock(&import->problem_lock);
+	mutex_lock(&import->problem_lock);
 	import->problem = *problem;
-	pthread_mutex_unlock(&import->problem_lock);
+	mutex_unlock(&import->problem_lock);
 }
 
 void import_problem(struct import *import, struct reterr *ret)
 {
-	pthread_mutex_lock(&import->problem_lock);
+	mutex_lock(&import->problem_lock);
 	*ret = import->problem;
-	pthread_mutex_unlock(&import->problem_lock);
+	mutex_unlock(&import->problem_lock);
 }
 
 /* ---- Point files ---------------------------------------------------------------------------- */
@@ -295,7 +295,7 @@ static int review(struct import *import, const struct import_target *target, str
 
 static void begin(struct import *import)
 {
-	pthread_mutex_lock(&import->lock);
+	mutex_lock(&import->lock);
 	import->published = false;
 }
 
@@ -303,7 +303,7 @@ static int end(struct import *import, int r)
 {
 	const bool published = import->published;
 
-	pthread_mutex_unlock(&import->lock);
+	mutex_unlock(&import->lock);
 	return r < 0 ? r : published;
 }
 
@@ -363,10 +363,10 @@ int import_name_added(struct import *import, const struct import_target *target,
 
 void import_name_removing(struct import *import)
 {
-	pthread_mutex_lock(&import->lock);
+	mutex_lock(&import->lock);
 	for (size_t i = 0; i < import->points.count; i++)
 		import->points.items[i].names_missing++;
-	pthread_mutex_unlock(&import->lock);
+	mutex_unlock(&import->lock);
 }
 
 /* 1, 0 or -errno. */
@@ -494,8 +494,8 @@ int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
 		return -ENOMEM;
 	import->report = report;
 	import->arg = arg;
-	pthread_mutex_init(&import->lock, NULL);
-	pthread_mutex_init(&import->problem_lock, NULL);
+	mutex_init(&import->lock, "fs.pack_import");
+	mutex_init(&import->problem_lock, "fs.pack_import.problem");
 	*ret = import;
 	return 0;
 }
@@ -504,7 +504,7 @@ void import_free(struct import *import)
 {
 	if (!import)
 		return;
-	pthread_mutex_destroy(&import->lock);
-	pthread_mutex_destroy(&import->problem_lock);
+	mutex_done(&import->lock);
+	mutex_done(&import->problem_lock);
 	free(import);
 }

@@ -2,10 +2,10 @@
 #include "fs/posix/snap_handles.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "base/lock.h"
 #include "fs/core/node/node.h"
 
 enum {
@@ -25,7 +25,7 @@ struct slot {
 
 struct snap_handles {
 	atomic_bool assigned; /* assign_slots() has succeeded */
-	pthread_mutex_t lock; /* protects the fields below, and all slots */
+	struct mutex lock;    /* protects the fields below, and all slots */
 	struct hash_table by_slot, by_number;
 	TAILQ_HEAD(idle_slots, slot) idle; /* least recently used first */
 	unsigned idle_count;
@@ -40,7 +40,7 @@ int snap_handles_new(struct snap_handles **ret)
 
 	if (!handles)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&handles->lock, NULL);
+	mutex_init(&handles->lock, "fs.snap_handles");
 	TAILQ_INIT(&handles->idle);
 	*ret = handles;
 	return 0;
@@ -164,9 +164,9 @@ static bool assign_slot(void *arg, const struct tree_snapshot *snapshot)
 	struct assignment *assignment = arg;
 	struct slot *slot;
 
-	(void)pthread_mutex_lock(&assignment->handles->lock);
+	mutex_lock(&assignment->handles->lock);
 	assignment->result = slot_of(assignment->handles, snapshot, &slot);
-	(void)pthread_mutex_unlock(&assignment->handles->lock);
+	mutex_unlock(&assignment->handles->lock);
 	return assignment->result == 0;
 }
 
@@ -198,12 +198,12 @@ int snap_handle_of(struct snap_handles *handles, struct tree *live,
 	int r = assign_slots(handles, live);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&handles->lock);
+	mutex_lock(&handles->lock);
 	free_deleted(handles, live);
 	r = slot_of(handles, snapshot, &slot);
 	if (r == 0)
 		r = slot_use(handles, live, slot, ret);
-	(void)pthread_mutex_unlock(&handles->lock);
+	mutex_unlock(&handles->lock);
 	return r;
 }
 
@@ -213,10 +213,10 @@ int snap_handle_of_slot(struct snap_handles *handles, struct tree *live, uint32_
 	int r = assign_slots(handles, live);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&handles->lock);
+	mutex_lock(&handles->lock);
 	struct slot *found = slot_find(handles, slot);
 	r = found ? slot_use(handles, live, found, ret) : -ESTALE;
-	(void)pthread_mutex_unlock(&handles->lock);
+	mutex_unlock(&handles->lock);
 	return r;
 }
 
@@ -226,33 +226,33 @@ int snap_handle_put(struct snap_handles *handles, struct tree *live, struct snap
 	struct slot *slot = (struct slot *)handle;
 	const int exists = tree_snapshot_check(live, &handle->snapshot);
 
-	(void)pthread_mutex_lock(&handles->lock);
+	mutex_lock(&handles->lock);
 	if (--slot->users == 0) {
 		TAILQ_INSERT_TAIL(&handles->idle, slot, idle);
 		if (++handles->idle_count > IDLE_MAX)
 			close_idle(handles, TAILQ_FIRST(&handles->idle));
 	}
-	(void)pthread_mutex_unlock(&handles->lock);
+	mutex_unlock(&handles->lock);
 	return exists < 0 ? exists : r;
 }
 
 int snap_slot_pin(struct snap_handles *handles, uint32_t slot)
 {
-	(void)pthread_mutex_lock(&handles->lock);
+	mutex_lock(&handles->lock);
 	struct slot *found = slot_find(handles, slot);
 	if (found)
 		found->pins++;
-	(void)pthread_mutex_unlock(&handles->lock);
+	mutex_unlock(&handles->lock);
 	return found ? 0 : -ESTALE;
 }
 
 void snap_slot_unpin(struct snap_handles *handles, uint32_t slot)
 {
-	(void)pthread_mutex_lock(&handles->lock);
+	mutex_lock(&handles->lock);
 	struct slot *found = slot_find(handles, slot);
 	if (found)
 		found->pins--;
-	(void)pthread_mutex_unlock(&handles->lock);
+	mutex_unlock(&handles->lock);
 }
 
 void snap_handles_suspend(struct snap_handles *handles)
@@ -271,6 +271,6 @@ void snap_handles_free(struct snap_handles *handles)
 	}
 	hash_table_done(&handles->by_slot);
 	hash_table_done(&handles->by_number);
-	(void)pthread_mutex_destroy(&handles->lock);
+	mutex_done(&handles->lock);
 	free(handles);
 }

@@ -2,13 +2,13 @@
 #include "fs/roots/pending.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/decimal.h"
+#include "base/lock.h"
 
 enum { TARGET_SIZE = 64 /* "../atoms/", a UUID, "/", 11 digits */ };
 
@@ -24,7 +24,7 @@ struct pending {
 
 struct pending_table {
 	struct fs *fs;
-	pthread_mutex_t lock;              /* only the node table's lock nests inside */
+	struct mutex lock;                 /* only the node table's lock nests inside */
 	struct pending *list[PENDING_MAX]; /* sorted by position; lock */
 	size_t count;                      /* lock */
 	uint64_t made;                     /* links created so far; lock */
@@ -58,7 +58,7 @@ int pending_table_new(struct fs *fs, struct pending_table **ret)
 	if (!pending_table)
 		return -ENOMEM;
 	pending_table->fs = fs;
-	pthread_mutex_init(&pending_table->lock, NULL);
+	mutex_init(&pending_table->lock, "fs.pending");
 	*ret = pending_table;
 	return 0;
 }
@@ -148,11 +148,11 @@ static void take_out(struct pending_table *pending_table, struct pending *pendin
 
 struct pending *pending_get(struct pending_table *pending_table, const char *name)
 {
-	pthread_mutex_lock(&pending_table->lock);
+	mutex_lock(&pending_table->lock);
 	struct pending *pending = find(pending_table, name);
 	if (pending)
 		node_ref(&pending->node, 1);
-	pthread_mutex_unlock(&pending_table->lock);
+	mutex_unlock(&pending_table->lock);
 	return pending;
 }
 
@@ -163,11 +163,11 @@ void pending_put(struct pending_table *pending_table, struct pending *pending)
 
 void pending_drop(struct pending_table *pending_table, struct pending *pending)
 {
-	pthread_mutex_lock(&pending_table->lock);
+	mutex_lock(&pending_table->lock);
 	bool listed = find(pending_table, pending->name) == pending;
 	if (listed)
 		take_out(pending_table, pending);
-	pthread_mutex_unlock(&pending_table->lock);
+	mutex_unlock(&pending_table->lock);
 	if (listed)
 		pending_put(pending_table, pending);
 }
@@ -190,7 +190,7 @@ int pending_make(struct fs_request *request, struct pending_table *pending_table
 		return r;
 	}
 
-	pthread_mutex_lock(&pending_table->lock);
+	mutex_lock(&pending_table->lock);
 	if (find(pending_table, name)) {
 		r = -EEXIST;
 	} else if (pending_table->count == PENDING_MAX) {
@@ -203,7 +203,7 @@ int pending_make(struct fs_request *request, struct pending_table *pending_table
 		node_ref(&pending->node, 1); /* the list's */
 		pending_table_changed(pending_table);
 	}
-	pthread_mutex_unlock(&pending_table->lock);
+	mutex_unlock(&pending_table->lock);
 	if (r == 0)
 		r = pending_entry(request, pending, ret);
 	pending_put(pending_table, pending);
@@ -213,7 +213,7 @@ int pending_make(struct fs_request *request, struct pending_table *pending_table
 int pending_rename(struct pending_table *pending_table, struct pending *pending, const char *to,
 		   bool stay)
 {
-	pthread_mutex_lock(&pending_table->lock);
+	mutex_lock(&pending_table->lock);
 	struct pending *there = find(pending_table, to);
 	if (there == pending)
 		there = NULL;
@@ -224,7 +224,7 @@ int pending_rename(struct pending_table *pending_table, struct pending *pending,
 		(void)snprintf(pending->name, sizeof(pending->name), "%s", to);
 		pending_table_changed(pending_table);
 	}
-	pthread_mutex_unlock(&pending_table->lock);
+	mutex_unlock(&pending_table->lock);
 	if (r == 0 && there)
 		pending_put(pending_table, there);
 	return r;
@@ -238,7 +238,7 @@ void pending_list(struct fs_request *request, struct pending_table *pending_tabl
 	size_t count = 0;
 	bool fits = true;
 
-	pthread_mutex_lock(&pending_table->lock);
+	mutex_lock(&pending_table->lock);
 	for (size_t i = 0; i < pending_table->count; i++) {
 		struct pending *pending = pending_table->list[i];
 		if (pending->position <= offset)
@@ -247,7 +247,7 @@ void pending_list(struct fs_request *request, struct pending_table *pending_tabl
 		all[count++] = pending;
 		node_ref(&pending->node, 1);
 	}
-	pthread_mutex_unlock(&pending_table->lock);
+	mutex_unlock(&pending_table->lock);
 
 	for (size_t i = 0; i < count; i++) {
 		struct entry entry = {0};
@@ -263,6 +263,6 @@ void pending_table_free(struct pending_table *pending_table)
 		return;
 	for (size_t i = 0; i < pending_table->count; i++)
 		pending_put(pending_table, pending_table->list[i]);
-	pthread_mutex_destroy(&pending_table->lock);
+	mutex_done(&pending_table->lock);
 	free(pending_table);
 }

@@ -19,6 +19,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "engine/age.h"
 #include "engine/damage.h"
 #include "fs/scrub/record.h"
@@ -45,8 +46,8 @@ struct scrubber {
 	uint64_t heal_ms, heal_pause_ms; /* the next attempt, and its backoff */
 	unsigned failures;               /* of consecutive steps in the bucket */
 
-	pthread_mutex_t saving; /* serializes writes of the file; before LOCK */
-	pthread_mutex_t lock;   /* guards the rest */
+	struct mutex saving; /* serializes writes of the file; before LOCK */
+	struct mutex lock;   /* guards the rest */
 	pthread_cond_t changed;
 	bool stopping, woken;
 	struct scrub_record record; /* only the thread changes its pass */
@@ -54,9 +55,9 @@ struct scrubber {
 
 static struct scrub_record record_now(struct scrubber *scrubber)
 {
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	const struct scrub_record record = scrubber->record;
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	return record;
 }
 
@@ -83,10 +84,10 @@ static uint64_t due_ns(const struct scrubber *scrubber, const struct scrub_recor
 
 MUST_CHECK static int save(struct scrubber *scrubber, struct reterr *err)
 {
-	pthread_mutex_lock(&scrubber->saving);
+	mutex_lock(&scrubber->saving);
 	const struct scrub_record record = record_now(scrubber);
 	int r = scrub_record_save(scrubber->options.store, &record, err);
-	pthread_mutex_unlock(&scrubber->saving);
+	mutex_unlock(&scrubber->saving);
 	return r;
 }
 
@@ -190,13 +191,13 @@ static void end_pass(struct scrubber *scrubber, const struct scrub_pass *pass)
 	struct scrub_record *record = &scrubber->record;
 	struct reterr event;
 
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	record->ended_ns = clock_wall_ns();
 	if (pass->phase == SCRUB_BUCKET)
 		record->bucket_ended_ns = record->ended_ns;
 	record->last = pass->result;
 	record->pass = (struct scrub_pass){.phase = SCRUB_IDLE};
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	if (save(scrubber, &event) < 0)
 		scrubber->options.report(scrubber->options.arg, &event);
 	if (pass->result.corrupt > 0) {
@@ -234,9 +235,9 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 		end_pass(scrubber, &pass);
 		return 0;
 	}
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	scrubber->record.pass = pass;
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	if (began_ms - scrubber->saved_ms >= MINUTE_MS) {
 		(void)!save(scrubber, NULL); /* the end of the pass reports a lasting failure */
 		scrubber->saved_ms = began_ms;
@@ -278,13 +279,12 @@ static bool sleep_for(struct scrubber *scrubber, uint64_t wait_ms)
 	const struct timespec deadline = cond_deadline(wait_ms < MINUTE_MS ? wait_ms : MINUTE_MS);
 	bool elapsed = wait_ms == 0;
 
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	while (!elapsed && !scrubber->stopping && !scrubber->woken)
-		elapsed = pthread_cond_timedwait(&scrubber->changed, &scrubber->lock, &deadline) !=
-			  0;
+		elapsed = cond_timedwait(&scrubber->changed, &scrubber->lock, &deadline) != 0;
 	scrubber->woken = false;
 	const bool stopping = scrubber->stopping;
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	return !stopping;
 }
 
@@ -363,8 +363,8 @@ int scrubber_new(const struct scrubber_options *options, struct scrubber **ret)
 	if (scrubber->record.pass.segment_last >
 	    engine_number_last(options->engine) + (uint64_t)ENGINE_RENUMBER_ABOVE / 2)
 		scrubber->record.pass = (struct scrub_pass){.phase = SCRUB_IDLE};
-	pthread_mutex_init(&scrubber->saving, NULL);
-	pthread_mutex_init(&scrubber->lock, NULL);
+	mutex_init(&scrubber->saving, "fs.scrubber.saving");
+	mutex_init(&scrubber->lock, "fs.scrubber");
 	cond_init_monotonic(&scrubber->changed);
 	int r = options->properties ? -pthread_create(&scrubber->thread, NULL, run, scrubber) : 0;
 	if (r < 0) {
@@ -387,10 +387,10 @@ void scrubber_status(struct scrubber *scrubber, struct scrub_status *ret)
 
 void scrubber_wake(struct scrubber *scrubber)
 {
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	scrubber->woken = true;
 	pthread_cond_signal(&scrubber->changed);
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 }
 
 int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t repaired,
@@ -401,10 +401,10 @@ int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t
 	if (!scrubber->options.properties)
 		return -EROFS;
 	scrub_record_command(&ended, scrubber->options.engine, verified, repaired);
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	scrubber->record.ended_ns = ended.ended_ns;
 	scrubber->record.last = ended.last;
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	return save(scrubber, err);
 }
 
@@ -412,10 +412,10 @@ void scrubber_stop(struct scrubber *scrubber)
 {
 	if (!scrubber->has_thread)
 		return;
-	pthread_mutex_lock(&scrubber->lock);
+	mutex_lock(&scrubber->lock);
 	scrubber->stopping = true;
 	pthread_cond_signal(&scrubber->changed);
-	pthread_mutex_unlock(&scrubber->lock);
+	mutex_unlock(&scrubber->lock);
 	(void)pthread_join(scrubber->thread, NULL);
 	scrubber->has_thread = false;
 }
@@ -426,7 +426,7 @@ void scrubber_free(struct scrubber *scrubber)
 		return;
 	scrubber_stop(scrubber);
 	pthread_cond_destroy(&scrubber->changed);
-	pthread_mutex_destroy(&scrubber->lock);
-	pthread_mutex_destroy(&scrubber->saving);
+	mutex_done(&scrubber->lock);
+	mutex_done(&scrubber->saving);
 	free(scrubber);
 }

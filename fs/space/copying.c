@@ -47,11 +47,11 @@ bool space_copying_begin(struct space *space, const char *name, struct uuid *ret
 
 	if (!copying_parse(name, &copying))
 		return false;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	/* A full ring overwrites its oldest name, which a killed process has left. */
 	if (!copying_find(space, &copying))
 		space->copying[space->copied++ % SPACE_COPYING_MAX] = copying;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	*ret = copying.segment;
 	return true;
 }
@@ -62,9 +62,9 @@ bool space_copying_get(struct space *space, const char *name, struct uuid *ret)
 
 	if (!copying_parse(name, &copying))
 		return false;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	bool found = copying_find(space, &copying) != NULL;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	*ret = copying.segment;
 	return found;
 }
@@ -75,9 +75,9 @@ void space_copying_end(struct space *space, const char *name)
 
 	if (!copying_parse(name, &copying))
 		return;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_copying *found = copying_find(space, &copying);
 	if (found)
 		*found = (struct space_copying){.suffix = {0}};
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }

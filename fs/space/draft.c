@@ -12,11 +12,12 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/lock.h"
 #include "codec/root_json.h"
 #include "fs/space/space.h"
 
 struct space_draft {
-	pthread_mutex_t lock; /* leaf lock; protects TEXT and WRITTEN */
+	struct mutex lock; /* leaf lock; protects TEXT and WRITTEN */
 	struct buf text;
 	bool written;  /* since the last attempt to publish */
 	pid_t process; /* that opened it; 0: unknown */
@@ -29,7 +30,7 @@ static struct space_draft *draft_of(uint64_t handle)
 
 static void draft_free(struct space_draft *draft)
 {
-	pthread_mutex_destroy(&draft->lock);
+	mutex_done(&draft->lock);
 	buf_done(&draft->text);
 	free(draft);
 }
@@ -43,7 +44,7 @@ int space_draft_open(struct fs_request *request, struct space_text *before, int 
 
 	if (!draft)
 		return -ENOMEM;
-	pthread_mutex_init(&draft->lock, NULL);
+	mutex_init(&draft->lock, "fs.draft");
 	draft->text.max = sizeof(text);
 	if (before && !(flags & O_TRUNC))
 		size = space_text_read(before, text, sizeof(text), 0);
@@ -68,9 +69,9 @@ static int draft_getattr(struct fs_request *request, const uint64_t *handle, str
 
 	if (handle && *handle) {
 		struct space_draft *draft = draft_of(*handle);
-		pthread_mutex_lock(&draft->lock);
+		mutex_lock(&draft->lock);
 		size = draft->text.size;
-		pthread_mutex_unlock(&draft->lock);
+		mutex_unlock(&draft->lock);
 	}
 	attr_file(request->fs, &ret->attr, request->id, 0644, size, clock_wall_ns());
 	return 0;
@@ -104,10 +105,10 @@ static int draft_setattr(struct fs_request *request, const uint64_t *handle,
 		r = -EPERM;
 	if (r == 0 && (setting->valid & SET_SIZE)) {
 		struct space_draft *draft = draft_of(*handle);
-		pthread_mutex_lock(&draft->lock);
+		mutex_lock(&draft->lock);
 		r = draft_resize(draft, (uint64_t)setting->attr.st_size);
 		draft->written = true;
-		pthread_mutex_unlock(&draft->lock);
+		mutex_unlock(&draft->lock);
 	}
 	return r < 0 ? explain_size(request, r) : draft_getattr(request, handle, ret);
 }
@@ -119,9 +120,9 @@ static int draft_read(struct fs_request *request, uint64_t handle, int flags, vo
 
 	(void)request;
 	(void)flags;
-	pthread_mutex_lock(&draft->lock);
+	mutex_lock(&draft->lock);
 	size = buf_read(&draft->text, data, size, offset);
-	pthread_mutex_unlock(&draft->lock);
+	mutex_unlock(&draft->lock);
 	*ret = (struct slice){.data = data, .size = size};
 	return 0;
 }
@@ -132,7 +133,7 @@ static int draft_write(struct fs_request *request, uint64_t handle, int flags, c
 	struct space_draft *draft = draft_of(handle);
 	int r = 0;
 
-	pthread_mutex_lock(&draft->lock);
+	mutex_lock(&draft->lock);
 	if (flags & O_APPEND)
 		offset = draft->text.size;
 	if (offset > draft->text.max || size > draft->text.max - offset)
@@ -143,17 +144,17 @@ static int draft_write(struct fs_request *request, uint64_t handle, int flags, c
 		memcpy(draft->text.data + offset, data, size);
 		draft->written = true;
 	}
-	pthread_mutex_unlock(&draft->lock);
+	mutex_unlock(&draft->lock);
 	return explain_size(request, r);
 }
 
 /* Copies the draft to RET. Returns 1 if it is unchanged, so that an error is reported only once. */
 static int draft_take(struct space_draft *draft, struct buf *ret)
 {
-	pthread_mutex_lock(&draft->lock);
+	mutex_lock(&draft->lock);
 	int r = draft->written ? buf_append(ret, draft->text.data, draft->text.size) : 1;
 	draft->written = false;
-	pthread_mutex_unlock(&draft->lock);
+	mutex_unlock(&draft->lock);
 	return r;
 }
 

@@ -62,14 +62,14 @@ void space_held_begin(struct fs_request *request, const struct engine_pointer *p
 	struct space *space = space_of(request);
 	struct space_held *held = &space->held;
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	/* Reuse the pidfd if the same thread publishes again. */
 	bool known = held->publisher > 0 && held->thread == request->pid &&
 		     !publisher_is_gone(held);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	int publisher = known ? 0 : publisher_open(request);
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	if (!known) {
 		publisher_forget(held);
 		held->publisher = publisher;
@@ -79,18 +79,18 @@ void space_held_begin(struct fs_request *request, const struct engine_pointer *p
 	held->state = hidden ? HELD_HIDDEN : HELD_SHOWN;
 	held->closing = false;
 	watch(held);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }
 
 void space_held_closing(struct fs_request *request, const struct uuid *segment)
 {
 	struct space *space = space_of(request);
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	const bool is_its = uuid_equal(&space->held.pointer.segment, segment);
 	const bool hidden = is_its && space->held.state == HELD_HIDDEN;
 	space->held.closing |= is_its;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	/*
 	 * Otherwise a program started after the copy would find no database, and might create one.
 	 */
@@ -104,14 +104,14 @@ void space_held_closed(struct space *space, const struct uuid *segment)
 {
 	struct space_held *held = &space->held;
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	/* RELEASE is asynchronous: ignore one whose close preceded the root. */
 	if (held->state == HELD_SHOWN && held->closing &&
 	    uuid_equal(&held->pointer.segment, segment)) {
 		held->state = HELD_LEFT;
 		watch(held);
 	}
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }
 
 /* The state of the dangling ROOT as THREAD sees it. 0 stands for any other thread. */
@@ -122,7 +122,7 @@ static enum held_state held_state(struct space *space, const struct engine_root 
 
 	if (segment)
 		engine_segment_info(space->engine, segment, &info);
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	const struct space_held *held = &space->held;
 	enum held_state state = HELD_SHOWN;
 	if (pointer_equal(&held->pointer, &root->pointer))
@@ -132,7 +132,7 @@ static enum held_state held_state(struct space *space, const struct engine_root 
 		state = HELD_LEFT;
 	else if (state == HELD_HIDDEN && thread > 0 && held->thread == thread && !is_gone)
 		state = HELD_SHOWN;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return state;
 }
 
@@ -164,12 +164,12 @@ static void look(struct space *space)
 		engine_root_drop_dangling(space->engine, &root.pointer);
 		waits = engine_root_dangling(space->engine, &root) == 0;
 	}
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	if (waits)
 		space->held.watcher_needed = true;
 	else
 		publisher_forget(&space->held);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }
 
 /* Under space.lock: waits for a dangling root, then one second. Returns false at shutdown. */
@@ -179,10 +179,10 @@ static bool sleep_until_needed(struct space *space)
 	int r = 0;
 
 	while (!held->watcher_needed && !held->watcher_ends)
-		pthread_cond_wait(&held->watcher_wake, &space->lock);
+		cond_wait(&held->watcher_wake, &space->lock);
 	const struct timespec until = cond_deadline(1000);
 	while (!held->watcher_ends && r != ETIMEDOUT)
-		r = pthread_cond_timedwait(&held->watcher_wake, &space->lock, &until);
+		r = cond_timedwait(&held->watcher_wake, &space->lock, &until);
 	held->watcher_needed = false;
 	return !held->watcher_ends;
 }
@@ -191,13 +191,13 @@ static void *run(void *arg)
 {
 	struct space *space = arg;
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	while (sleep_until_needed(space)) {
-		pthread_mutex_unlock(&space->lock);
+		mutex_unlock(&space->lock);
 		look(space);
-		pthread_mutex_lock(&space->lock);
+		mutex_lock(&space->lock);
 	}
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return NULL;
 }
 
@@ -212,10 +212,10 @@ void space_held_stop(struct space *space)
 {
 	struct space_held *held = &space->held;
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	held->watcher_ends = true;
 	pthread_cond_signal(&held->watcher_wake);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	if (held->watcher_runs)
 		pthread_join(held->watcher, NULL);
 	held->watcher_runs = false;

@@ -297,7 +297,7 @@ int space_accept_loss(struct fs_request *request)
 	int r = 0;
 
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&space->importing);
+	mutex_lock(&space->importing);
 	enum space_import import = atomic_load(&space->import);
 	if (import == SPACE_COMPLETE)
 		r = reterr_set(&request->err, -EINVAL, "no auxiliary file of space/ has lost data");
@@ -311,7 +311,7 @@ int space_accept_loss(struct fs_request *request)
 		r = run_for_mount(space, true, &request->err);
 	if (r == 0)
 		r = tree_log_adopted(space_tree(space));
-	pthread_mutex_unlock(&space->importing);
+	mutex_unlock(&space->importing);
 	if (r < 0)
 		return r;
 	space_note_change(request);

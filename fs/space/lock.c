@@ -48,17 +48,17 @@ static int lock_open(struct fs_request *request, int flags, struct opened *ret)
 
 bool space_lock_is_removed(struct space *space)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	bool removed = space->lock_removed;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return removed;
 }
 
 void space_lock_set_removed(struct space *space, bool removed)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	space->lock_removed = removed;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }
 
 const struct view view_space_lock = {

@@ -195,14 +195,14 @@ int space_restore(struct fs_request *request, const struct uuid *uuid, struct en
 
 	if (first_format < ENGINE_FORMAT_OURS_MIN)
 		return engine_import(request->engine, uuid, stage, &request->err);
-	pthread_mutex_lock(&space->importing);
+	mutex_lock(&space->importing);
 	int r = claim_adopted(request);
 	if (r == 0 && tree_has_own_log(space_tree(space)))
 		r = open_restored(space, &before, &request->err);
 	if (r == 0)
 		r = engine_import(request->engine, uuid, stage, &request->err);
 	int shown = r < 0 ? 0 : show(request, before);
-	pthread_mutex_unlock(&space->importing);
+	mutex_unlock(&space->importing);
 	(void)!tree_close(before, NULL);
 	/* The segment is restored even if its files cannot be shown. */
 	if (shown < 0) {

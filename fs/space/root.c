@@ -56,26 +56,26 @@ static int root_text(struct fs_request *request, struct buf *ret, uint64_t *ret_
 /* Makes FILE the current space_root. */
 static void root_show(struct space *space, struct space_text *file)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *old = space->root;
 	node_ref(&file->node, 1);
 	file->frozen = true;
 	space->root = file;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	space_text_put(space, old);
 }
 
 /* The shown root with a new reference, if it holds exactly TEXT. */
 static struct space_text *root_get(struct space *space, const struct buf *text)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *file = space->root;
 	if (file && (file->bytes.size != text->size ||
 		     memcmp(file->bytes.data, text->data, text->size) != 0))
 		file = NULL;
 	if (file)
 		node_ref(&file->node, 1);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return file;
 }
 
@@ -86,10 +86,10 @@ static int root_file_new(struct space *space, const struct buf *text, uint64_t t
 	int r = space_text_new(space, 0644, &file);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	r = buf_append(&file->bytes, text->data, text->size);
 	file->mtime_ns = (int64_t)time_ns;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	if (r < 0) {
 		space_text_put(space, file);
 		return r;
@@ -188,9 +188,9 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 
 static bool root_is_shown(struct space_text *file)
 {
-	pthread_mutex_lock(&file->space->lock);
+	mutex_lock(&file->space->lock);
 	bool shown = file->space->root == file;
-	pthread_mutex_unlock(&file->space->lock);
+	mutex_unlock(&file->space->lock);
 	return shown;
 }
 

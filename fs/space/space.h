@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "fs/core/view.h"
 #include "tree/tree.h"
@@ -75,9 +76,9 @@ struct space {
 	atomic_ullong changes;
 	atomic_ullong durable;
 	_Atomic enum space_import import;
-	pthread_mutex_t importing; /* serializes imports and restores; taken before LOCK */
+	struct mutex importing; /* serializes imports and restores; taken before LOCK */
 
-	pthread_mutex_t lock; /* leaf lock; protects the fields below */
+	struct mutex lock; /* leaf lock; protects the fields below */
 	struct space_text *texts;
 	uint64_t next_order;
 	uint64_t changed_ns;     /* the directory's mtime */

@@ -22,12 +22,12 @@ static void text_free(struct node *node)
 	struct space *space = text->space;
 
 	if (space) {
-		pthread_mutex_lock(&space->lock);
+		mutex_lock(&space->lock);
 		struct space_text **link = &space->texts;
 		while (*link != text)
 			link = &(*link)->next;
 		*link = text->next;
-		pthread_mutex_unlock(&space->lock);
+		mutex_unlock(&space->lock);
 	}
 	buf_done(&text->bytes);
 	free(text);
@@ -47,13 +47,13 @@ int space_text_new(struct space *space, uint32_t mode, struct space_text **ret)
 		free(text);
 		return r;
 	}
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	text->order = space->next_order++;
 	struct space_text **end = &space->texts;
 	while (*end)
 		end = &(*end)->next;
 	*end = text;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	*ret = text;
 	return 0;
 }
@@ -75,18 +75,18 @@ static struct space_text *find(const struct space *space, const char *name)
 
 struct space_text *space_text_get(struct space *space, const char *name)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *text = find(space, name);
 	if (text)
 		node_ref(&text->node, 1);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return text;
 }
 
 struct space_text *space_text_from(struct space *space, uint64_t order,
 				   char name[static TREE_NAME_MAX + 1])
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *text = space->texts;
 	while (text && !(text->linked && text->order >= order))
 		text = text->next;
@@ -94,7 +94,7 @@ struct space_text *space_text_from(struct space *space, uint64_t order,
 		strcpy(name, text->name);
 		node_ref(&text->node, 1);
 	}
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return text;
 }
 
@@ -157,9 +157,9 @@ int space_text_create(struct fs_request *request, const char *name, mode_t mode,
 	int r = space_text_new(space, mode, &text);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	r = link_text(space, text, name, &request->err);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	if (r == 0) {
 		space_text_entry(request, text, ret);
 		/*
@@ -180,11 +180,11 @@ int space_text_create(struct fs_request *request, const char *name, mode_t mode,
 
 int space_text_unlink(struct space *space, const char *name)
 {
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *text = find(space, name);
 	if (text)
 		text->linked = false;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	space_text_put(space, text);
 	return text ? 0 : -ENOENT;
 }
@@ -194,7 +194,7 @@ int space_text_rename(struct space *space, const char *from, const char *to, uns
 	struct space_text *replaced = NULL;
 	int r = 0;
 
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	struct space_text *text = find(space, from), *target = find(space, to);
 	if (!text)
 		r = -ENOENT;
@@ -206,7 +206,7 @@ int space_text_rename(struct space *space, const char *from, const char *to, uns
 			target->linked = false;
 		strcpy(text->name, to);
 	}
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	space_text_put(space, replaced);
 	return r;
 }
@@ -224,13 +224,13 @@ int space_text_to_file(struct fs_request *request, const char *from, const char 
 
 	if (!text)
 		return -ENOENT;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	const struct tree_attr attr = {.mode = text->mode, .mtime_ns = text->mtime_ns};
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	int r = space_file_put(request, to, &attr, read_text, text);
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	text->moved = r == 0;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	space_text_put(space, text);
 	return r < 0 ? r : space_text_unlink(space, from);
 }
@@ -254,12 +254,12 @@ int space_text_copy_file(struct fs_request *request, const char *name, struct sp
 		r = space_text_new(space, entry.attr.st_mode, ret);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	r = resize(request, *ret, bytes.size);
 	if (r == 0 && bytes.size > 0)
 		memcpy((*ret)->bytes.data, bytes.data, bytes.size);
 	(*ret)->mtime_ns = (int64_t)attr_ns_of(&entry.attr.st_mtim);
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	return r;
 }
 
@@ -274,9 +274,9 @@ int space_text_of_file(struct fs_request *request, const char *from, const char 
 	r = space_text_copy_file(request, from, &text);
 	if (r == 0) {
 		(void)!space_text_unlink(space, to); /* usually absent */
-		pthread_mutex_lock(&space->lock);
+		mutex_lock(&space->lock);
 		r = link_text(space, text, to, &request->err);
-		pthread_mutex_unlock(&space->lock);
+		mutex_unlock(&space->lock);
 	}
 	space_text_put(space, text);
 	return r < 0 ? r : space_file_unlink(request, from);
@@ -294,19 +294,19 @@ void space_text_entry(const struct fs_request *request, struct space_text *text,
 {
 	/* No entry_timeout: a name can change its root without a request. */
 	*ret = (struct entry){.id = text->node.id, .attr_timeout = FS_FOREVER};
-	pthread_mutex_lock(&text->space->lock);
+	mutex_lock(&text->space->lock);
 	attr_file(request->fs, &ret->attr, text->node.id, text->mode, text->bytes.size,
 		  (uint64_t)text->mtime_ns);
 	if (!text->linked && !text->frozen)
 		ret->attr.st_nlink = 0;
-	pthread_mutex_unlock(&text->space->lock);
+	mutex_unlock(&text->space->lock);
 }
 
 size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_t offset)
 {
-	pthread_mutex_lock(&text->space->lock);
+	mutex_lock(&text->space->lock);
 	size = buf_read(&text->bytes, data, size, offset);
-	pthread_mutex_unlock(&text->space->lock);
+	mutex_unlock(&text->space->lock);
 	return size;
 }
 
@@ -326,7 +326,7 @@ static int text_setattr(struct fs_request *request, const uint64_t *handle,
 
 	if (handle && *handle)
 		return view_space_draft.setattr(request, handle, setting, ret);
-	pthread_mutex_lock(&text->space->lock);
+	mutex_lock(&text->space->lock);
 	if (text->moved)
 		r = -ESTALE;
 	if (r == 0 && (setting->valid & SET_SIZE)) {
@@ -338,7 +338,7 @@ static int text_setattr(struct fs_request *request, const uint64_t *handle,
 		text->mode = setting->attr.st_mode & 0777;
 	if (r == 0 && (setting->valid & SET_MTIME))
 		text->mtime_ns = (int64_t)attr_ns_of(&setting->attr.st_mtim);
-	pthread_mutex_unlock(&text->space->lock);
+	mutex_unlock(&text->space->lock);
 	if (r == 0)
 		space_text_entry(request, text, ret);
 	return r;
@@ -352,13 +352,13 @@ static int text_open(struct fs_request *request, int flags, struct opened *ret)
 
 	if (writes)
 		r = change_check(request);
-	pthread_mutex_lock(&text->space->lock);
+	mutex_lock(&text->space->lock);
 	bool frozen = text->frozen;
 	if (text->moved)
 		r = -ESTALE;
 	if (r == 0 && !frozen && (flags & O_TRUNC))
 		r = resize(request, text, 0);
-	pthread_mutex_unlock(&text->space->lock);
+	mutex_unlock(&text->space->lock);
 	if (r == 0 && frozen && writes)
 		return space_draft_open(request, text, flags, ret);
 	ret->keep_cache = !(flags & O_TRUNC);
@@ -383,7 +383,7 @@ static int text_write(struct fs_request *request, uint64_t handle, int flags, co
 
 	if (handle)
 		return view_space_draft.write(request, handle, flags, data, size, offset);
-	pthread_mutex_lock(&text->space->lock);
+	mutex_lock(&text->space->lock);
 	if (flags & O_APPEND)
 		offset = text->bytes.size;
 	uint64_t end = offset > SPACE_TEXT_SIZE_MAX ? offset : offset + size;
@@ -392,7 +392,7 @@ static int text_write(struct fs_request *request, uint64_t handle, int flags, co
 		memcpy(text->bytes.data + offset, data, size);
 		text->mtime_ns = (int64_t)clock_wall_ns();
 	}
-	pthread_mutex_unlock(&text->space->lock);
+	mutex_unlock(&text->space->lock);
 	return r;
 }
 

@@ -64,9 +64,9 @@ static int space_getattr(struct fs_request *request, const uint64_t *handle, str
 	struct space *space = space_of(request);
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_SPACE, SPACE_MODE), 0);
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	uint64_t changed_ns = space->changed_ns;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 	attr_set_time(&ret->attr, changed_ns);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
@@ -79,9 +79,9 @@ static int space_setattr(struct fs_request *request, const uint64_t *handle,
 	struct space *space = space_of(request);
 
 	if (setting->valid & SET_MTIME) {
-		pthread_mutex_lock(&space->lock);
+		mutex_lock(&space->lock);
 		space->changed_ns = attr_ns_of(&setting->attr.st_mtim);
-		pthread_mutex_unlock(&space->lock);
+		mutex_unlock(&space->lock);
 	}
 	return space_getattr(request, handle, ret);
 }
@@ -143,9 +143,9 @@ static int space_lookup(struct fs_request *request, const char *name, struct ent
 void space_touch(struct space *space)
 {
 	uint64_t now_ns = clock_wall_ns();
-	pthread_mutex_lock(&space->lock);
+	mutex_lock(&space->lock);
 	space->changed_ns = now_ns;
-	pthread_mutex_unlock(&space->lock);
+	mutex_unlock(&space->lock);
 }
 
 /* Updates the directory's mtime if R is 0. Returns R. */
@@ -376,8 +376,8 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 		return -ENOMEM;
 	space->fs = fs;
 	space->engine = fs_engine(fs);
-	pthread_mutex_init(&space->importing, NULL);
-	pthread_mutex_init(&space->lock, NULL);
+	mutex_init(&space->importing, "fs.space.importing");
+	mutex_init(&space->lock, "fs.space");
 	cond_init_monotonic(&space->held.watcher_wake);
 	/* From here on space_stop() cleans up. */
 	*ret_state = space;
@@ -413,8 +413,8 @@ static void space_stop(struct fs *fs, void *state)
 	for (struct space_text *text = space->texts; text; text = text->next)
 		text->space = NULL;
 	pthread_cond_destroy(&space->held.watcher_wake);
-	pthread_mutex_destroy(&space->lock);
-	pthread_mutex_destroy(&space->importing);
+	mutex_done(&space->lock);
+	mutex_done(&space->importing);
 	free(space);
 }
 

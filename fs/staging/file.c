@@ -33,7 +33,7 @@ void staging_unref(struct staging *dir)
 {
 	if (atomic_fetch_sub(&dir->refs, 1) > 1)
 		return;
-	pthread_mutex_destroy(&dir->lock);
+	mutex_done(&dir->lock);
 	free(dir);
 }
 
@@ -41,12 +41,12 @@ void staging_unref(struct staging *dir)
 static void file_free(struct node *node)
 {
 	struct staging_file *file = staging_file_of(node);
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	if (file->name)
 		staging_name_set_file(file->name, NULL);
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	blob_done(&file->content);
-	pthread_mutex_destroy(&file->content_lock);
+	mutex_done(&file->content_lock);
 	staging_unref(file->dir);
 	free(file);
 }
@@ -64,10 +64,10 @@ int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mod
 	file->uid = request->uid;
 	file->gid = request->gid;
 	file->mtime_ns = clock_wall_ns();
-	pthread_mutex_init(&file->content_lock, NULL);
+	mutex_init(&file->content_lock, "fs.staging.content");
 	int r = node_add(fs_nodes(request->fs), &file->node, dir->options.file, file_free);
 	if (r < 0) {
-		pthread_mutex_destroy(&file->content_lock);
+		mutex_done(&file->content_lock);
 		free(file);
 		return r;
 	}
@@ -90,18 +90,18 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 		ret->handle = request_process(request, &process) == 0 ? (uint64_t)process : 0;
 
 	const bool synchronous = writes(flags) && fs_writes_synchronously(request->fs, flags);
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	file->opens++;
 	if (writes(flags)) {
 		file->writers++;
 		file->synchronous |= synchronous;
 	}
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 }
 
 void staging_file_release(struct staging_file *file, int flags)
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	invariant(file->opens > 0);
 	unsigned left = --file->opens;
 	if (writes(flags))
@@ -109,7 +109,7 @@ void staging_file_release(struct staging_file *file, int flags)
 	struct node *dropped = left == 0 && file->name && file->name->hidden
 				       ? staging_take_out(file->dir, file->name)
 				       : NULL;
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(file->dir->fs), dropped, 1);
 	node_unref(fs_nodes(file->dir->fs), &file->node, 1); /* the request holds another */
@@ -117,46 +117,46 @@ void staging_file_release(struct staging_file *file, int flags)
 
 void staging_file_attr(struct staging_file *file, struct stat *ret)
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	attr_file(file->dir->fs, ret, file->node.id, file->mode, atomic_load(&file->size),
 		  file->mtime_ns);
 	ret->st_uid = file->uid;
 	ret->st_gid = file->gid;
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	ret->st_blksize = 1 << 20; /* Python and cp use it as their write size */
 }
 
 int staging_file_name(struct staging_file *file, char text[static STAGING_NAME_SIZE])
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	bool named = file->name != NULL;
 	if (named)
 		memcpy(text, file->name->text, STAGING_NAME_SIZE);
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	return named ? 0 : -ENOENT;
 }
 
 bool staging_file_shown(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	bool shown = file->name && !file->name->hidden && file->name->node == &file->node;
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	return shown;
 }
 
 unsigned staging_file_writers(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	unsigned writers = file->writers;
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	return writers;
 }
 
 bool staging_file_is_synchronous(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	bool synchronous = file->synchronous;
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	return synchronous;
 }
 
@@ -203,7 +203,7 @@ MUST_CHECK static int resize(struct fs_request *request, struct staging_file *fi
 	if (size == 0)
 		move_copy(file, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED);
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
 		file->changes++;
@@ -211,7 +211,7 @@ MUST_CHECK static int resize(struct fs_request *request, struct staging_file *fi
 			file->gap = (struct staging_gap){0};
 		atomic_store(&file->size, size);
 	}
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	return r;
 }
 
@@ -228,7 +228,7 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 			return r;
 	}
 	/* The kernel has checked the caller's permission (default_permissions). */
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	if (setting->valid & SET_MODE)
 		file->mode = setting->attr.st_mode & 0777;
 	if (setting->valid & SET_UID)
@@ -239,7 +239,7 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 		file->mtime_ns = attr_ns_of(&setting->attr.st_mtim);
 	else if (setting->valid & SET_SIZE)
 		file->mtime_ns = clock_wall_ns();
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	return staging_file_getattr(request, handle, ret);
 }
 
@@ -271,9 +271,9 @@ int staging_file_read(struct fs_request *request, uint64_t handle, int flags, vo
 	(void)handle;
 	(void)flags;
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	int r = blob_read(&file->content, data, size, offset, &n);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	*ret = (struct slice){.data = data, .size = n};
 	return r;
 }
@@ -311,11 +311,11 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	file->changes++;
 	update_gap(&file->gap, offset, offset + size, r);
 	atomic_store(&file->size, file->content.size);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 
-	pthread_mutex_lock(&file->dir->lock);
+	mutex_lock(&file->dir->lock);
 	file->mtime_ns = clock_wall_ns();
-	pthread_mutex_unlock(&file->dir->lock);
+	mutex_unlock(&file->dir->lock);
 	if (r == -EFBIG)
 		reterr_set(&request->err, r, "the file exceeds the limit of %llu bytes",
 			   (unsigned long long)file->content.size_max);

@@ -3,6 +3,7 @@
 #define PROTOFS_FS_STAGING_INTERNAL_H
 
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "fs/staging/staging.h"
 
 /* A directory entry. Protected by the directory's lock. */
@@ -25,7 +26,7 @@ struct staging {
 	atomic_uint mode;
 	atomic_uint_least64_t mtime_ns;
 
-	pthread_mutex_t lock; /* only the node table's lock nests inside */
+	struct mutex lock; /* only the node table's lock nests inside */
 	struct hash_table by_text;
 	struct staging_name *first, *last;
 	struct staging_name *listed; /* readdir cursor: the next search starts here */

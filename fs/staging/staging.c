@@ -73,7 +73,7 @@ int staging_new(struct fs *fs, const struct staging_options *options, struct sta
 	dir->options = *options;
 	dir->mode = options->mode;
 	dir->mtime_ns = fs_started_ns(fs);
-	pthread_mutex_init(&dir->lock, NULL);
+	mutex_init(&dir->lock, "fs.staging");
 	node_add_fixed(fs_nodes(fs), options->id, &dir->node, options->directory);
 	*ret = dir;
 	return 0;
@@ -84,15 +84,15 @@ void staging_free(struct staging *dir)
 	struct staging_name *name;
 	if (!dir)
 		return;
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	while ((name = dir->first)) {
 		struct node *node = staging_take_out(dir, name);
-		pthread_mutex_unlock(&dir->lock);
+		mutex_unlock(&dir->lock);
 		node_unref(fs_nodes(dir->fs), node, 1);
-		pthread_mutex_lock(&dir->lock);
+		mutex_lock(&dir->lock);
 	}
 	hash_table_done(&dir->by_text);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	staging_unref(dir);
 }
 
@@ -100,12 +100,12 @@ void staging_free(struct staging *dir)
 
 struct node *staging_find(struct staging *dir, const char *text)
 {
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	struct node *node = name && !name->hidden ? name->node : NULL;
 	if (node)
 		node_ref(node, 1);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	return node;
 }
 
@@ -114,14 +114,14 @@ bool staging_replace(struct staging_file *file, struct node *node)
 	struct staging *dir = file->dir;
 	struct node *old = NULL;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	if (file->name) {
 		dir->done += is_done(file->name) ? 0 : 1;
 		old = file->name->node;
 		file->name->node = node;
 		file->name->hidden = false;
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (old)
 		node_unref(fs_nodes(dir->fs), old, 1);
 	return old != NULL;
@@ -131,12 +131,12 @@ void staging_drop(struct staging *dir, const char *text, const struct node *node
 {
 	struct node *dropped = NULL;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	if (name && name->node == node) {
 		dropped = staging_take_out(dir, name);
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
 }
@@ -145,7 +145,7 @@ bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]
 {
 	struct node *dropped = NULL;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = dir->done > dir->options.done_max ? dir->first : NULL;
 	while (name && !(is_done(name) && !(name->file && name->file->opens > 0)))
 		name = name->next;
@@ -153,7 +153,7 @@ bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]
 		memcpy(ret, name->text, STAGING_NAME_SIZE);
 		dropped = staging_take_out(dir, name);
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
 	return dropped != NULL;
@@ -161,22 +161,22 @@ bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]
 
 size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 {
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	size_t count = dir->count;
 	if (dir->first)
 		memcpy(ret, dir->first->text, STAGING_NAME_SIZE);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	return count;
 }
 
 enum staging_presence staging_presence(struct staging *dir, const char *text)
 {
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	const struct staging_name *name = find(dir, text);
 	const enum staging_presence presence = !name          ? STAGING_ABSENT
 					       : name->hidden ? STAGING_HIDDEN
 							      : STAGING_SHOWN;
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	return presence;
 }
 
@@ -184,13 +184,13 @@ void staging_hide(struct staging *dir, const char *text)
 {
 	struct node *dropped = NULL;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	if (name && name->file && name->file->opens > 0)
 		name->hidden = true;
 	else if (name)
 		dropped = staging_take_out(dir, name);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
 }
@@ -198,12 +198,12 @@ void staging_hide(struct staging *dir, const char *text)
 struct staging_file *staging_any_file(struct staging *dir,
 				      bool (*match)(const struct staging_file *file))
 {
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = dir->first;
 	while (name && !(name->file && match(name->file)))
 		name = name->next;
 	struct staging_file *file = name ? name->file : NULL;
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	return file;
 }
 
@@ -269,7 +269,7 @@ static size_t names_after(struct staging *dir, uint64_t after, struct listed *li
 {
 	size_t n = 0;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = dir->listed ? dir->listed : dir->first;
 	while (name && name->prev && name->position > after)
 		name = name->prev;
@@ -283,7 +283,7 @@ static size_t names_after(struct staging *dir, uint64_t after, struct listed *li
 		node_ref(name->node, 1);
 		n++;
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	return n;
 }
 
@@ -339,7 +339,7 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
 	name->node = &file->node;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *there = find(dir, text);
 	struct node *dropped = NULL;
 	if (there && there->hidden) { /* the lookup has found its result gone */
@@ -358,7 +358,7 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 		node_ref(&file->node, 1); /* the name's */
 		name = NULL;
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
 	free(name);
@@ -425,11 +425,11 @@ int staging_unlink(struct fs_request *request, const char *text)
 	struct staging *dir = dir_of(request);
 	struct node *node = NULL;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
 	if (name)
 		node = staging_take_out(dir, name);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (!node)
 		return -ENOENT;
 	node_unref(fs_nodes(request->fs), node, 1);
@@ -480,9 +480,9 @@ static struct node *move(struct staging *dir, const char *from, const char *to, 
 
 void staging_follow_rename(struct staging *dir, const char *from, const char *to, bool exchange)
 {
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct node *dropped = move(dir, from, to, exchange);
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
 }
@@ -500,7 +500,7 @@ int staging_rename(struct fs_request *request, const char *from, const char *to,
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&dir->lock);
+	mutex_lock(&dir->lock);
 	struct staging_name *source = find(dir, from), *target = find(dir, to);
 	if (!source || (!target && flags & RENAME_EXCHANGE)) {
 		r = -ENOENT;
@@ -509,7 +509,7 @@ int staging_rename(struct fs_request *request, const char *from, const char *to,
 	} else {
 		dropped = move(dir, from, to, flags & RENAME_EXCHANGE);
 	}
-	pthread_mutex_unlock(&dir->lock);
+	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(request->fs), dropped, 1);
 	return r;

@@ -14,9 +14,9 @@
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/lock.h"
 #include "engine/engine.h"
 #include "fs/core/view.h"
 #include "fs/staging/blob.h"
@@ -50,7 +50,7 @@ struct staging_file {
 	_Atomic pid_t last_writer; /* atoms/in: a process, or 0 if unknown */
 
 	/* Protects the fields up to ENTERED. */
-	pthread_mutex_t content_lock;
+	struct mutex content_lock;
 	struct blob content;
 	uint64_t changes; /* how often the content was changed */
 	uint64_t settled; /* the value of CHANGES when the view last processed the content */

@@ -6,9 +6,9 @@
 #include "fs/wal/checksums.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 
+#include "base/lock.h"
 #include "codec/checksum_file.h"
 #include "fs/wal/state.h"
 
@@ -23,7 +23,7 @@ struct checksum_text {
 };
 
 struct wal_checksums {
-	pthread_mutex_t lock;       /* leaf lock */
+	struct mutex lock;          /* leaf lock */
 	struct checksum_text *open; /* lock */
 	unsigned count;             /* lock */
 };
@@ -33,7 +33,7 @@ int wal_checksums_new(struct wal_checksums **ret)
 	struct wal_checksums *sums = calloc(1, sizeof(*sums));
 	if (!sums)
 		return -ENOMEM;
-	pthread_mutex_init(&sums->lock, NULL);
+	mutex_init(&sums->lock, "fs.checksums");
 	*ret = sums;
 	return 0;
 }
@@ -55,7 +55,7 @@ void wal_checksums_free(struct wal_checksums *sums)
 		sums->open = text->next;
 		checksum_text_free(text);
 	}
-	pthread_mutex_destroy(&sums->lock);
+	mutex_done(&sums->lock);
 	free(sums);
 }
 
@@ -98,11 +98,11 @@ void wal_checksums_attr(struct fs_request *request, const struct engine_segment_
 	uint64_t size = checksum_file_size_of(request->engine, &info->uuid, covered(request, info));
 
 	if (!final) {
-		pthread_mutex_lock(&sums->lock);
+		mutex_lock(&sums->lock);
 		const struct checksum_text *text = sums_find(sums, info->number);
 		if (text)
 			size = text->text.size;
-		pthread_mutex_unlock(&sums->lock);
+		mutex_unlock(&sums->lock);
 	}
 	/* As private as the segment: a checksum can confirm a guess at its contents. */
 	attr_file(request->fs, &entry->attr, entry->id,
@@ -162,11 +162,11 @@ static int checksum_text_new(struct fs_request *request, struct checksum_text **
 /* The text that is open already, with one more user. */
 static struct checksum_text *sums_share(struct wal_checksums *sums, uint32_t number)
 {
-	pthread_mutex_lock(&sums->lock);
+	mutex_lock(&sums->lock);
 	struct checksum_text *text = sums_find(sums, number);
 	if (text)
 		text->users++;
-	pthread_mutex_unlock(&sums->lock);
+	mutex_unlock(&sums->lock);
 	return text;
 }
 
@@ -184,7 +184,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 			return r;
 		/* If a concurrent open has won the race, use its text. */
 		struct checksum_text *unused = NULL;
-		pthread_mutex_lock(&sums->lock);
+		mutex_lock(&sums->lock);
 		struct checksum_text *theirs = sums_find(sums, text->number);
 		if (theirs) {
 			theirs->users++;
@@ -198,7 +198,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 			unused = text;
 			text = NULL;
 		}
-		pthread_mutex_unlock(&sums->lock);
+		mutex_unlock(&sums->lock);
 		checksum_text_free(unused);
 	}
 	if (!text)
@@ -228,7 +228,7 @@ static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 	struct wal_checksums *sums = sums_of(request);
 	struct checksum_text *text = (struct checksum_text *)(uintptr_t)handle;
 
-	pthread_mutex_lock(&sums->lock);
+	mutex_lock(&sums->lock);
 	bool last = --text->users == 0;
 	if (last) {
 		struct checksum_text **link = &sums->open;
@@ -237,7 +237,7 @@ static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 		*link = text->next;
 		sums->count--;
 	}
-	pthread_mutex_unlock(&sums->lock);
+	mutex_unlock(&sums->lock);
 	if (last)
 		checksum_text_free(text);
 }

@@ -19,12 +19,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/lock.h"
 #include "codec/checksum_file.h"
 #include "codec/point_file.h"
 #include "engine/damage.h"
@@ -40,7 +40,7 @@ static const char sum_suffix[] = ".sum";
 
 struct wal_in {
 	struct staging *dir;
-	pthread_mutex_t import_lock; /* serializes imports; held across engine calls */
+	struct mutex import_lock; /* serializes imports; held across engine calls */
 	/* The last discarded point file, with a reference, and its time. Under import_lock. */
 	struct staging_file *point;
 	uint64_t point_ns;
@@ -319,13 +319,13 @@ static void put(struct fs_request *request, struct staging_file *file)
 static void lock_content(struct staging_file *file)
 {
 	if (file)
-		pthread_mutex_lock(&file->content_lock);
+		mutex_lock(&file->content_lock);
 }
 
 static void unlock_content(struct staging_file *file)
 {
 	if (file)
-		pthread_mutex_unlock(&file->content_lock);
+		mutex_unlock(&file->content_lock);
 }
 
 /* Imports the segment UUID if its copy and its .sum are complete. Returns 0 if they are not. */
@@ -336,7 +336,7 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 	int r = accept ? -ENOENT : 0;
 
 	request_block(request);
-	pthread_mutex_lock(&in->import_lock);
+	mutex_lock(&in->import_lock);
 	struct pair pair = {
 		.uuid = *uuid,
 		.segment = find(request, uuid_format(uuid, name)),
@@ -351,7 +351,7 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 		drop(request, pair.segment);
 		drop(request, pair.sum);
 	}
-	pthread_mutex_unlock(&in->import_lock);
+	mutex_unlock(&in->import_lock);
 	put(request, pair.segment);
 	put(request, pair.sum);
 	return r;
@@ -388,11 +388,11 @@ static void discard_point(struct fs_request *request, struct staging_file *file,
 	struct wal_in *in = wal_in_of(request->fs);
 
 	node_ref(&file->node, 1);
-	pthread_mutex_lock(&in->import_lock);
+	mutex_lock(&in->import_lock);
 	struct staging_file *previous = in->point;
 	in->point = file;
 	in->point_ns = time_ns;
-	pthread_mutex_unlock(&in->import_lock);
+	mutex_unlock(&in->import_lock);
 	staging_drop(in->dir, name, &file->node);
 	put(request, previous);
 }
@@ -402,9 +402,9 @@ static int lookup_point(struct fs_request *request, uint64_t time_ns, struct ent
 	struct wal_in *in = wal_in_of(request->fs);
 
 	request_block(request);
-	pthread_mutex_lock(&in->import_lock);
+	mutex_lock(&in->import_lock);
 	const uint64_t id = in->point && in->point_ns == time_ns ? in->point->node.id : 0;
-	pthread_mutex_unlock(&in->import_lock);
+	mutex_unlock(&in->import_lock);
 	int r = id ? fs_entry_of(request, id, ret) : -ENOENT;
 	ret->entry_timeout = FS_NEVER;
 	return r;
@@ -429,11 +429,11 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 
 	/* A bad .sum is refused at its own close, not at the segment's. */
 	struct checksum_file sums = {0};
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	int r = file->content.size > 0 && !file->entered
 			? read_sums(request, &uuid, &file->content, &sums)
 			: 1;
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	if (r == 0) {
 		checksum_file_done(&sums);
 		r = enter(request, &uuid, false);
@@ -459,9 +459,9 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	    staging_file_is_inherited(request, handle))
 		return 0;
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	bool complete = settle(file);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	return complete ? named(request, file) : 0;
 }
 
@@ -483,9 +483,9 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	if (handle != STAGING_READER)
 		return 0;
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	bool entered = file->entered;
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	if (entered || staging_file_name(file, name) < 0)
 		return 0;
 	return reterr_set(&request->err, -EINVAL,
@@ -503,10 +503,10 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	if (staging_file_writers(file) > 0)
 		return;
 	request_block(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	/* The caller's close has long returned, so the changes may be those of a new writer. */
 	bool complete = staging_file_writers(file) == 0 && settle(file);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	/* RELEASE cannot return an error. */
 	if (complete && named(request, file) < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
@@ -544,9 +544,9 @@ static int in_rename(struct fs_request *request, const char *from, const char *t
 	if (!file)
 		return r;
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->content_lock);
+	mutex_lock(&file->content_lock);
 	bool complete = is_complete(file);
-	pthread_mutex_unlock(&file->content_lock);
+	mutex_unlock(&file->content_lock);
 	if (complete)
 		r = named(request, file);
 	put(request, file);
@@ -583,7 +583,7 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 		free(in);
 		return reterr_set(err, r, "cannot create wal/in");
 	}
-	pthread_mutex_init(&in->import_lock, NULL);
+	mutex_init(&in->import_lock, "fs.wal_in.import");
 	wal_entered_start(fs);
 	*ret_state = in;
 	return 0;
@@ -615,7 +615,7 @@ static void module_wal_in_stop(struct fs *fs, void *state)
 	if (in->point)
 		node_unref(fs_nodes(fs), &in->point->node, 1);
 	staging_free(in->dir);
-	pthread_mutex_destroy(&in->import_lock);
+	mutex_done(&in->import_lock);
 	free(in);
 }
 

@@ -19,6 +19,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 
 enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
 
@@ -52,7 +53,7 @@ struct lease {
 struct leases {
 	struct fs *fs;
 	struct leases_options options;
-	pthread_mutex_t lock; /* protects all below */
+	struct mutex lock; /* protects all below */
 	pthread_cond_t changed;
 	struct lease all[LEASES_MAX]; /* oldest first */
 	atomic_size_t count;          /* also read without the lock */
@@ -84,14 +85,14 @@ static void end_lease(struct leases *leases, size_t index)
 
 	memmove(lease, lease + 1, (--leases->count - index) * sizeof(*lease));
 	const bool is_last = --pin->leases == 0;
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	if (leases->options.ended)
 		leases->options.ended(leases->fs, number);
 	if (is_last) {
 		engine_point_release(pin->point);
 		node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
 	}
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 }
 
 static bool has_exited(pid_t process)
@@ -120,18 +121,18 @@ static void *reap(void *arg)
 {
 	struct leases *leases = arg;
 
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	while (leases->count > 0 || !leases->finished) {
 		const struct timespec tick = cond_deadline(TICK_MS);
 		const size_t first = first_to_expire(leases);
 		if (leases->count == 0)
-			pthread_cond_wait(&leases->changed, &leases->lock);
+			cond_wait(&leases->changed, &leases->lock);
 		else if (leases->finished || deadline_ms(&leases->all[first]) <= clock_now_ms())
 			end_lease(leases, first);
 		else
-			(void)pthread_cond_timedwait(&leases->changed, &leases->lock, &tick);
+			(void)cond_timedwait(&leases->changed, &leases->lock, &tick);
 	}
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return NULL;
 }
 
@@ -243,7 +244,7 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 {
 	struct leased_point *point = NULL;
 
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	struct lease *lease = lease_of(leases, process);
 	if (lease && lease->walk == LEASE_WALK_RUNNING &&
 	    lease->used_ms + WALK_IDLE_MS > clock_now_ms() &&
@@ -252,7 +253,7 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 		point = &lease->pin->file;
 		node_ref(&point->node, 1);
 	}
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return point;
 }
 
@@ -263,7 +264,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease, uint64_t n
 	struct engine_point *point = NULL;
 	struct pin *pin = NULL;
 
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	int r = leases->has_reaper ? 0 : -pthread_create(&leases->reaper, NULL, reap, leases);
 	leases->has_reaper = r == 0;
 	while (leases->count == LEASES_MAX)
@@ -276,7 +277,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease, uint64_t n
 		add_lease(leases, lease, process, pin);
 		node_ref(&pin->file.node, 1);
 	}
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	engine_point_release(point);
 	*ret = pin ? &pin->file : NULL;
 	return r;
@@ -342,13 +343,13 @@ static uint64_t advance(struct leases *leases, pid_t process, enum lease_state s
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns)
 {
 	const pid_t process = process_of(request);
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	const struct pin *pin = pin_named(leases, time_ns);
 	const uint64_t id = pin ? pin->file.node.id : 0;
 
 	if (pin)
 		(void)advance(leases, process, LEASE_QUEUED);
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return id;
 }
 
@@ -356,7 +357,7 @@ void leases_choose(struct leases *leases, struct fs_request *request, const stru
 {
 	const pid_t process = process_of(request);
 
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	struct lease *own = lease_of(leases, process);
 	for (size_t i = leases->count; i-- > 0 && !(own && &own->pin->file.node == node);) {
 		struct lease *lease = &leases->all[i];
@@ -373,27 +374,27 @@ void leases_choose(struct leases *leases, struct fs_request *request, const stru
 			own->state = LEASE_COPYING;
 		}
 	}
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 }
 
 uint64_t leases_opened(struct leases *leases, struct fs_request *request)
 {
 	const pid_t process = process_of(request);
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	const uint64_t lease = advance(leases, process, LEASE_COPYING);
 
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return lease;
 }
 
 void leases_renew(struct leases *leases, uint64_t lease)
 {
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	struct lease *found = lease_numbered(leases, lease);
 
 	if (found)
 		found->used_ms = clock_now_ms();
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 }
 
 uint64_t leases_own(struct leases *leases, struct fs_request *request, enum lease_walk walk)
@@ -403,14 +404,14 @@ uint64_t leases_own(struct leases *leases, struct fs_request *request, enum leas
 	if (leases->count == 0)
 		return 0;
 	const pid_t process = process_of(request);
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	struct lease *lease = lease_of(leases, process);
 	if (lease) {
 		lease->used_ms = clock_now_ms();
 		lease->walk = walk > lease->walk ? walk : lease->walk;
 		number = lease->walk == LEASE_WALK_WRITING ? 0 : lease->number;
 	}
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return number;
 }
 
@@ -418,37 +419,37 @@ uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engin
 {
 	struct engine_position at;
 
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	const struct lease *found = lease_numbered(leases, lease);
 	if (!found || !segment ||
 	    !engine_point_at(found->pin->point, engine_segment_number(segment), &at))
 		at.length = found ? 0 : UINT64_MAX;
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return at.length;
 }
 
 int leases_describe(struct leases *leases, const struct node *node, struct point_file *ret)
 {
 	const struct pin *pin = (const struct pin *)node;
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
 	ret->portable = pin->portable;
 	ret->names = pin->names;
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return r;
 }
 
 bool leases_next(struct leases *leases, uint64_t lease, uint32_t after, struct engine_segment **ret)
 {
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	const struct lease *found = lease_numbered(leases, lease);
 	struct engine_position at;
 
 	*ret = found && engine_point_next(found->pin->point, after, &at) ? at.segment : NULL;
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	return found != NULL;
 }
 
@@ -458,12 +459,12 @@ struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
 	struct engine_segment *segment = engine_segment_at(fs_engine(leases->fs), number);
 
 	if (!segment) {
-		pthread_mutex_lock(&leases->lock);
+		mutex_lock(&leases->lock);
 		struct engine_position at;
 		for (size_t i = 0; !segment && i < leases->count; i++)
 			if (engine_point_at(leases->all[i].pin->point, number, &at))
 				segment = at.segment;
-		pthread_mutex_unlock(&leases->lock);
+		mutex_unlock(&leases->lock);
 	}
 	if (!segment)
 		return NULL;
@@ -480,7 +481,7 @@ int leases_new(struct fs *fs, const struct leases_options *options, struct lease
 		return -ENOMEM;
 	leases->fs = fs;
 	leases->options = *options;
-	pthread_mutex_init(&leases->lock, NULL);
+	mutex_init(&leases->lock, "fs.leases");
 	cond_init_monotonic(&leases->changed);
 	*ret = leases;
 	return 0;
@@ -488,12 +489,12 @@ int leases_new(struct fs *fs, const struct leases_options *options, struct lease
 
 void leases_finish(struct leases *leases)
 {
-	pthread_mutex_lock(&leases->lock);
+	mutex_lock(&leases->lock);
 	const bool running = leases->has_reaper;
 	leases->has_reaper = false;
 	leases->finished = true;
 	pthread_cond_signal(&leases->changed);
-	pthread_mutex_unlock(&leases->lock);
+	mutex_unlock(&leases->lock);
 	if (running)
 		pthread_join(leases->reaper, NULL);
 }
@@ -504,6 +505,6 @@ void leases_free(struct leases *leases)
 		return;
 	leases_finish(leases);
 	pthread_cond_destroy(&leases->changed);
-	pthread_mutex_destroy(&leases->lock);
+	mutex_done(&leases->lock);
 	free(leases);
 }

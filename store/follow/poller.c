@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/lock.h"
 #include "status/cloud.h"
 #include "store/follow/catch_up.h"
 #include "store/store.h"
@@ -34,7 +35,7 @@ struct poller {
 	struct catch_up clone; /* the thread's */
 	pthread_t thread;
 
-	pthread_mutex_t lock; /* of all below */
+	struct mutex lock; /* of all below */
 	pthread_cond_t changed;
 	enum poller_state state;
 	bool ends;
@@ -57,7 +58,7 @@ static uint64_t pause_for(const struct cloud_policy *policy)
 static enum poller_state record(struct poller *poller, int r, const struct reterr *why,
 				uint64_t start_ms)
 {
-	(void)pthread_mutex_lock(&poller->lock);
+	mutex_lock(&poller->lock);
 	const enum poller_state before = poller->state;
 	poller->state = r < 0 ? POLLER_FAILING : POLLER_CURRENT;
 	poller->error = (struct reterr){0};
@@ -70,7 +71,7 @@ static enum poller_state record(struct poller *poller, int r, const struct reter
 		poller->root_seq = poller->clone.newest.root.seq;
 	}
 	(void)pthread_cond_broadcast(&poller->changed);
-	(void)pthread_mutex_unlock(&poller->lock);
+	mutex_unlock(&poller->lock);
 	return before;
 }
 
@@ -100,14 +101,14 @@ static void poll_once(struct poller *poller)
 /* Sleeps until the next poll. False: the thread ends. */
 static bool await_poll(struct poller *poller)
 {
-	(void)pthread_mutex_lock(&poller->lock);
+	mutex_lock(&poller->lock);
 	const bool slow = poller->state != POLLER_CURRENT && poller->pause_ms < PAUSE_FAILED_MS;
 	const struct timespec until = cond_deadline(slow ? PAUSE_FAILED_MS : poller->pause_ms);
 	while (!poller->ends &&
-	       pthread_cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
+	       cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
 		;
 	const bool ends = poller->ends;
-	(void)pthread_mutex_unlock(&poller->lock);
+	mutex_unlock(&poller->lock);
 	return !ends;
 }
 
@@ -123,17 +124,17 @@ static void await_first_poll(struct poller *poller)
 {
 	const struct timespec until = cond_deadline(FIRST_POLL_WAIT_MS);
 
-	(void)pthread_mutex_lock(&poller->lock);
+	mutex_lock(&poller->lock);
 	while (poller->state == POLLER_STARTING &&
-	       pthread_cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
+	       cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
 		;
-	(void)pthread_mutex_unlock(&poller->lock);
+	mutex_unlock(&poller->lock);
 }
 
 static void destroy(struct poller *poller)
 {
 	(void)pthread_cond_destroy(&poller->changed);
-	(void)pthread_mutex_destroy(&poller->lock);
+	mutex_done(&poller->lock);
 	free(poller);
 }
 
@@ -150,7 +151,7 @@ int poller_start(const struct poller_options *options, struct poller **ret)
 					  .intent = ATTACH_READ};
 	poller->current_ms = clock_now_ms();
 	poller->pause_ms = PAUSE_FAILED_MS;
-	(void)pthread_mutex_init(&poller->lock, NULL);
+	mutex_init(&poller->lock, "store.poller");
 	cond_init_monotonic(&poller->changed);
 	int r = -pthread_create(&poller->thread, NULL, run, poller);
 	if (r < 0) {
@@ -166,17 +167,17 @@ void poller_free(struct poller *poller)
 {
 	if (!poller)
 		return;
-	(void)pthread_mutex_lock(&poller->lock);
+	mutex_lock(&poller->lock);
 	poller->ends = true;
 	(void)pthread_cond_broadcast(&poller->changed);
-	(void)pthread_mutex_unlock(&poller->lock);
+	mutex_unlock(&poller->lock);
 	(void)pthread_join(poller->thread, NULL);
 	destroy(poller);
 }
 
 void poller_status(struct poller *poller, struct cloud_status *ret)
 {
-	(void)pthread_mutex_lock(&poller->lock);
+	mutex_lock(&poller->lock);
 	ret->state = CLOUD_FOLLOWING;
 	ret->ms_behind = clock_now_ms() - poller->current_ms;
 	ret->stale = poller->state != POLLER_CURRENT ||
@@ -184,5 +185,5 @@ void poller_status(struct poller *poller, struct cloud_status *ret)
 	ret->manifest = poller->manifest;
 	ret->root_seq = poller->root_seq;
 	ret->error = poller->error;
-	(void)pthread_mutex_unlock(&poller->lock);
+	mutex_unlock(&poller->lock);
 }

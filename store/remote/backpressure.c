@@ -40,24 +40,24 @@ void backpressure_throttle(void *arg, uint64_t size)
 	struct store_cloud *cloud = arg;
 	struct backpressure *b = &cloud->backpressure;
 
-	(void)pthread_mutex_lock(&b->lock);
+	mutex_lock(&b->lock);
 	const uint64_t ticket = throttle_ask(&b->throttle, size);
 	for (;;) {
 		const uint64_t now_ms = clock_now_ms();
 		sample(cloud, now_ms);
 		if (throttle_admits(&b->throttle, ticket, b->rate, now_ms))
 			break;
-		(void)pthread_mutex_unlock(&b->lock);
+		mutex_unlock(&b->lock);
 		waiting_begin();
 		clock_sleep_ms(POLL_MS);
 		const bool left = waiting_is_abandoned() || atomic_load(&cloud->stopping);
-		(void)pthread_mutex_lock(&b->lock);
+		mutex_lock(&b->lock);
 		if (left) {
 			throttle_cancel(&b->throttle, size);
 			break;
 		}
 	}
-	(void)pthread_mutex_unlock(&b->lock);
+	mutex_unlock(&b->lock);
 }
 
 /* Under the lock: asks for eviction, and returns whether a wait that BEGAN_MS may still succeed. */
@@ -88,9 +88,9 @@ int backpressure_await_room(void *arg)
 
 	waiting_begin();
 	do {
-		(void)pthread_mutex_lock(&cloud->backpressure.lock);
+		mutex_lock(&cloud->backpressure.lock);
 		const bool expected = engine && expects_room(cloud, began_ms);
-		(void)pthread_mutex_unlock(&cloud->backpressure.lock);
+		mutex_unlock(&cloud->backpressure.lock);
 		if (!expected)
 			return -ENOSPC;
 		clock_sleep_ms(POLL_MS);

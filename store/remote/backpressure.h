@@ -5,14 +5,13 @@
 #ifndef PROTOFS_STORE_REMOTE_BACKPRESSURE_H
 #define PROTOFS_STORE_REMOTE_BACKPRESSURE_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "cloud/upload/pressure.h"
 #include "store/remote/throttle.h"
 
 struct backpressure {
 	/* Of all below. Precedes the uploader's lock, and keeps the uploader and the evictor alive. */
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct throttle throttle;
 	uint64_t sampled_ms; /* when the next two were read */
 	struct upload_pressure upload;

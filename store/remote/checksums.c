@@ -11,7 +11,7 @@ enum { RETRY_MS = 60000 };
 void cloud_checksums_init(struct cloud_checksums *checksums)
 {
 	*checksums = (struct cloud_checksums){0};
-	(void)pthread_mutex_init(&checksums->lock, NULL);
+	mutex_init(&checksums->lock, "store.checksums");
 }
 
 static void free_chain(struct manifest_chain *chain)
@@ -24,16 +24,16 @@ static void free_chain(struct manifest_chain *chain)
 void cloud_checksums_done(struct cloud_checksums *checksums)
 {
 	free_chain(checksums->chain);
-	(void)pthread_mutex_destroy(&checksums->lock);
+	mutex_done(&checksums->lock);
 }
 
 /* Whether the chain is absent or older than GENERATION, and no backoff is in effect. */
 static bool is_due(struct cloud_checksums *checksums, uint64_t generation, uint64_t now_ms)
 {
-	(void)pthread_mutex_lock(&checksums->lock);
+	mutex_lock(&checksums->lock);
 	bool due = (!checksums->chain || checksums->generation < generation) &&
 		   now_ms >= checksums->retry_ms;
-	(void)pthread_mutex_unlock(&checksums->lock);
+	mutex_unlock(&checksums->lock);
 	return due;
 }
 
@@ -44,7 +44,7 @@ static void load(struct cloud_checksums *checksums, struct block_store *remote, 
 		return;
 	struct manifest_chain *chain = calloc(1, sizeof(*chain));
 	bool read = chain && manifest_chain_read(remote, NULL, chain) == 0;
-	(void)pthread_mutex_lock(&checksums->lock);
+	mutex_lock(&checksums->lock);
 	if (read && generation >= checksums->generation) {
 		struct manifest_chain *old = checksums->chain;
 		checksums->chain = chain;
@@ -52,20 +52,20 @@ static void load(struct cloud_checksums *checksums, struct block_store *remote, 
 		chain = old;
 	}
 	checksums->retry_ms = read ? 0 : clock_now_ms() + RETRY_MS;
-	(void)pthread_mutex_unlock(&checksums->lock);
+	mutex_unlock(&checksums->lock);
 	free_chain(chain);
 }
 
 static bool look_up(struct cloud_checksums *checksums, const struct uuid *segment, uint64_t length,
 		    struct hash *ret)
 {
-	(void)pthread_mutex_lock(&checksums->lock);
+	mutex_lock(&checksums->lock);
 	const struct chain_segment *found =
 		checksums->chain ? manifest_chain_find(checksums->chain, segment) : NULL;
 	bool known = found && found->segment.summed && found->segment.length == length;
 	if (known)
 		*ret = found->segment.sum;
-	(void)pthread_mutex_unlock(&checksums->lock);
+	mutex_unlock(&checksums->lock);
 	return known;
 }
 

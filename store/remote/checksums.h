@@ -5,18 +5,18 @@
 #ifndef PROTOFS_STORE_REMOTE_CHECKSUMS_H
 #define PROTOFS_STORE_REMOTE_CHECKSUMS_H
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"
+#include "base/lock.h"
 #include "base/uuid.h"
 
 struct block_store;
 struct manifest_chain;
 
 struct cloud_checksums {
-	pthread_mutex_t lock;         /* a leaf lock; guards the rest */
+	struct mutex lock;            /* a leaf lock; guards the rest */
 	struct manifest_chain *chain; /* NULL: not loaded yet */
 	uint64_t generation;          /* in which CHAIN was read */
 	uint64_t retry_ms;            /* earliest next attempt after a failed load */

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -112,12 +111,12 @@ static int disconnect(struct store_cloud *cloud)
 static bool find_segment(struct store_cloud *cloud, const struct uuid *uuid,
 			 struct engine_segment_info *ret)
 {
-	(void)pthread_mutex_lock(&cloud->engine_lock);
+	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
 	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
 	if (segment)
 		engine_segment_info(engine, segment, ret);
-	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	mutex_unlock(&cloud->engine_lock);
 	return segment != NULL;
 }
 
@@ -130,10 +129,10 @@ static uint64_t segment_length(void *arg, const struct uuid *uuid)
 
 static bool has_lost(struct store_cloud *cloud, const struct segment_range *range)
 {
-	(void)pthread_mutex_lock(&cloud->engine_lock);
+	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
 	const bool lost = engine && engine_damage_find(engine, ENGINE_DAMAGE_LOST, range, NULL);
-	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	mutex_unlock(&cloud->engine_lock);
 	return lost;
 }
 
@@ -141,11 +140,11 @@ uint64_t store_cloud_generation(struct store_cloud *cloud)
 {
 	struct engine_stats stats = {0};
 
-	(void)pthread_mutex_lock(&cloud->engine_lock);
+	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
 	if (engine)
 		engine_stats(engine, &stats);
-	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	mutex_unlock(&cloud->engine_lock);
 	return stats.parts_evicted;
 }
 
@@ -167,9 +166,9 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 {
-	(void)pthread_mutex_lock(&cloud->engine_lock);
+	mutex_lock(&cloud->engine_lock);
 	atomic_store(&cloud->engine, engine);
-	(void)pthread_mutex_unlock(&cloud->engine_lock);
+	mutex_unlock(&cloud->engine_lock);
 }
 
 static int connect_parts(struct store_cloud *cloud, struct reterr *err)
@@ -218,14 +217,14 @@ int store_cloud_connect(struct store_cloud *cloud, struct reterr *err)
 
 	if (atomic_load(&cloud->connected))
 		return 0;
-	(void)pthread_mutex_lock(&cloud->connecting);
+	mutex_lock(&cloud->connecting);
 	if (!atomic_load(&cloud->connected)) {
 		r = atomic_load(&cloud->stopping)
 			    ? reterr_set(err, -ECANCELED, "it is being closed")
 			    : connect_parts(cloud, err);
 		atomic_store(&cloud->connected, r == 0);
 	}
-	(void)pthread_mutex_unlock(&cloud->connecting);
+	mutex_unlock(&cloud->connecting);
 	return r;
 }
 
@@ -288,9 +287,9 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	cloud->options.store = cloud->store = store;
 	cloud->reader.ops = &store_cloud_reader_ops;
 	store_cloud_init_fs(cloud);
-	(void)pthread_mutex_init(&cloud->connecting, NULL);
-	(void)pthread_mutex_init(&cloud->engine_lock, NULL);
-	(void)pthread_mutex_init(&cloud->backpressure.lock, NULL);
+	mutex_init(&cloud->connecting, "store.cloud.connecting");
+	mutex_init(&cloud->engine_lock, "store.cloud.engine");
+	mutex_init(&cloud->backpressure.lock, "store.cloud.backpressure");
 	cloud->eviction =
 		(struct engine_eviction){.automatic = options->settings->disk_max == LIMIT_AUTO,
 					 .begins = announce_eviction,
@@ -439,10 +438,10 @@ uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segmen
 
 void store_cloud_end_upload(struct store_cloud *cloud)
 {
-	(void)pthread_mutex_lock(&cloud->backpressure.lock);
+	mutex_lock(&cloud->backpressure.lock);
 	struct evictor *evictor = atomic_exchange(&cloud->evictor, NULL);
 	struct uploader *uploader = atomic_exchange(&cloud->uploader, NULL);
-	(void)pthread_mutex_unlock(&cloud->backpressure.lock);
+	mutex_unlock(&cloud->backpressure.lock);
 
 	evictor_free(evictor);
 	if (!uploader)
@@ -468,9 +467,9 @@ int store_cloud_free(struct store_cloud *cloud)
 		return 0;
 	int r = disconnect(cloud);
 	cloud_checksums_done(&cloud->checksums);
-	(void)pthread_mutex_destroy(&cloud->connecting);
-	(void)pthread_mutex_destroy(&cloud->engine_lock);
-	(void)pthread_mutex_destroy(&cloud->backpressure.lock);
+	mutex_done(&cloud->connecting);
+	mutex_done(&cloud->engine_lock);
+	mutex_done(&cloud->backpressure.lock);
 	corruption_done(&cloud->corruption);
 	free(cloud->store);
 	free(cloud);

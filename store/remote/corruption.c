@@ -6,18 +6,18 @@
 void corruption_init(struct corruption *corruption)
 {
 	*corruption = (struct corruption){.offset = 0};
-	(void)pthread_mutex_init(&corruption->lock, NULL);
+	mutex_init(&corruption->lock, "store.corruption");
 }
 
 void corruption_done(struct corruption *corruption)
 {
-	(void)pthread_mutex_destroy(&corruption->lock);
+	mutex_done(&corruption->lock);
 }
 
 void corruption_note(struct corruption *corruption, const struct uuid *segment, uint64_t offset,
 		     uint64_t size, int r, const struct reterr *err)
 {
-	pthread_mutex_lock(&corruption->lock);
+	mutex_lock(&corruption->lock);
 	if (r == -EBADMSG) {
 		corruption->error = err ? *err : (struct reterr){0};
 		corruption->error.code = r;
@@ -27,14 +27,14 @@ void corruption_note(struct corruption *corruption, const struct uuid *segment, 
 		   offset <= corruption->offset && corruption->offset - offset < size) {
 		corruption->error = (struct reterr){0};
 	}
-	pthread_mutex_unlock(&corruption->lock);
+	mutex_unlock(&corruption->lock);
 }
 
 struct uuid corruption_get(struct corruption *corruption, struct reterr *ret)
 {
-	pthread_mutex_lock(&corruption->lock);
+	mutex_lock(&corruption->lock);
 	*ret = corruption->error;
 	const struct uuid segment = corruption->segment;
-	pthread_mutex_unlock(&corruption->lock);
+	mutex_unlock(&corruption->lock);
 	return segment;
 }

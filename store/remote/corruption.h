@@ -2,15 +2,15 @@
 #ifndef PROTOFS_STORE_REMOTE_CORRUPTION_H
 #define PROTOFS_STORE_REMOTE_CORRUPTION_H
 
-#include <pthread.h>
 #include <stdint.h>
 
+#include "base/lock.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 
 struct corruption {
-	pthread_mutex_t lock; /* of all below; a leaf */
-	struct reterr error;  /* code 0: none */
+	struct mutex lock;   /* of all below; a leaf */
+	struct reterr error; /* code 0: none */
 	struct uuid segment;
 	uint64_t offset;
 };

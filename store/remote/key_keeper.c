@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/keys/key_audit.h"
@@ -33,7 +34,7 @@ struct keeper {
 	bool has_thread;
 	atomic_bool repair_due;
 
-	pthread_mutex_t lock; /* of all below; a leaf */
+	struct mutex lock; /* of all below; a leaf */
 	pthread_cond_t changed;
 	bool ends;
 	struct key_record record;
@@ -47,11 +48,11 @@ enum { AFTER_REPAIR = 0 };
 static uint64_t recall(struct keeper *keeper, struct key_record *ret)
 {
 	key_files_load(keeper->store, &keeper->id, ret);
-	(void)pthread_mutex_lock(&keeper->lock);
+	mutex_lock(&keeper->lock);
 	if (!key_record_supersedes(ret, &keeper->record))
 		*ret = keeper->record;
 	const uint64_t ticket = keeper->repairs + 1;
-	(void)pthread_mutex_unlock(&keeper->lock);
+	mutex_unlock(&keeper->lock);
 	return ticket;
 }
 
@@ -63,7 +64,7 @@ static void publish(struct keeper *keeper, uint64_t ticket, const struct key_aud
 	if (!keeper->read_only && key_files_save(keeper->store, &audit->record, &unsaved) < 0 &&
 	    problem.code == 0)
 		problem = unsaved;
-	(void)pthread_mutex_lock(&keeper->lock);
+	mutex_lock(&keeper->lock);
 	if (ticket == AFTER_REPAIR || ticket > keeper->repairs) {
 		keeper->record = audit->record;
 		keeper->problem = problem;
@@ -71,7 +72,7 @@ static void publish(struct keeper *keeper, uint64_t ticket, const struct key_aud
 		if (ticket != AFTER_REPAIR && key_audit_can_repair(audit))
 			atomic_store(&keeper->repair_due, true);
 	}
-	(void)pthread_mutex_unlock(&keeper->lock);
+	mutex_unlock(&keeper->lock);
 }
 
 /* ---- The thread ------------------------------------------------------------------------------- */
@@ -99,12 +100,12 @@ static void *run(void *arg)
 
 	for (bool ends = false; !ends;) {
 		const struct timespec until = cond_deadline(check(keeper));
-		(void)pthread_mutex_lock(&keeper->lock);
+		mutex_lock(&keeper->lock);
 		while (!keeper->ends &&
-		       pthread_cond_timedwait(&keeper->changed, &keeper->lock, &until) != ETIMEDOUT)
+		       cond_timedwait(&keeper->changed, &keeper->lock, &until) != ETIMEDOUT)
 			continue;
 		ends = keeper->ends;
-		(void)pthread_mutex_unlock(&keeper->lock);
+		mutex_unlock(&keeper->lock);
 	}
 	return NULL;
 }
@@ -219,24 +220,24 @@ static void keeper_status(struct block_wrapper *wrapper, struct block_store_stat
 {
 	struct keeper *keeper = (struct keeper *)wrapper;
 
-	(void)pthread_mutex_lock(&keeper->lock);
+	mutex_lock(&keeper->lock);
 	status->key_error = keeper->problem;
-	(void)pthread_mutex_unlock(&keeper->lock);
+	mutex_unlock(&keeper->lock);
 }
 
 static void keeper_done(struct block_wrapper *wrapper)
 {
 	struct keeper *keeper = (struct keeper *)wrapper;
 
-	(void)pthread_mutex_lock(&keeper->lock);
+	mutex_lock(&keeper->lock);
 	keeper->ends = true;
 	(void)pthread_cond_broadcast(&keeper->changed);
-	(void)pthread_mutex_unlock(&keeper->lock);
+	mutex_unlock(&keeper->lock);
 	block_store_stop(wrapper->below);
 	if (keeper->has_thread)
 		(void)pthread_join(keeper->thread, NULL);
 	(void)pthread_cond_destroy(&keeper->changed);
-	(void)pthread_mutex_destroy(&keeper->lock);
+	mutex_done(&keeper->lock);
 }
 
 int key_keeper_new(struct block_store *below, const char *store, bool read_only,
@@ -253,7 +254,7 @@ int key_keeper_new(struct block_store *below, const char *store, bool read_only,
 	keeper->id = format->id;
 	keeper->record = format->record;
 	atomic_init(&keeper->repair_due, true);
-	(void)pthread_mutex_init(&keeper->lock, NULL);
+	mutex_init(&keeper->lock, "store.key_keeper");
 	cond_init_monotonic(&keeper->changed);
 	const int r = start(keeper);
 	if (r < 0)

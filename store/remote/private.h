@@ -2,11 +2,11 @@
 #ifndef PROTOFS_STORE_REMOTE_PRIVATE_H
 #define PROTOFS_STORE_REMOTE_PRIVATE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include <protofs/remote.h>
 
+#include "base/lock.h"
 #include "cloud/cloud.h"
 #include "engine/resident.h"
 #include "fs/fs.h"
@@ -23,7 +23,7 @@ struct store_cloud {
 	char *store; /* an owned copy of options.store */
 	bool skips_audit;
 
-	pthread_mutex_t connecting; /* serializes connecting, which sends no request */
+	struct mutex connecting; /* serializes connecting, which sends no request */
 	atomic_bool connected;
 	atomic_bool stopping;
 	/* Set once, before `connected`. */
@@ -40,7 +40,7 @@ struct store_cloud {
 	struct engine_eviction eviction;
 
 	_Atomic(struct engine *) engine; /* from store_cloud_set_engine() to store_cloud_stop() */
-	pthread_mutex_t engine_lock;     /* held to set it, and by threads that outlive it */
+	struct mutex engine_lock;        /* held to set it, and by threads that outlive it */
 
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;

@@ -2,7 +2,6 @@
 #include "store/remote/properties.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/layout.h"
+#include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
 #include "cluster/transport/identity.h"
@@ -34,14 +34,14 @@ struct properties {
 	atomic_bool portable;
 	struct engine *opened; /* for its superblock */
 
-	pthread_mutex_t changing;  /* serializes changes, and guards the next five */
+	struct mutex changing;     /* serializes changes, and guards the next five */
 	struct property_file file; /* as last saved */
 	struct engine *engine;
 	struct remote_keeper *majority;
 	struct uploader *uploader;
 	struct barrier_chain both;
 
-	pthread_mutex_t lock;       /* a leaf */
+	struct mutex lock;          /* a leaf */
 	struct property_set values; /* written under both locks */
 };
 
@@ -49,9 +49,9 @@ struct properties {
 
 static struct property_set values_now(struct properties *p)
 {
-	pthread_mutex_lock(&p->lock);
+	mutex_lock(&p->lock);
 	const struct property_set values = p->values;
-	pthread_mutex_unlock(&p->lock);
+	mutex_unlock(&p->lock);
 	return values;
 }
 
@@ -115,23 +115,23 @@ void properties_attach_majority(struct properties *p, struct engine *engine,
 	/* Forwarded requests arrive before the mount has read the tree. */
 	if (properties_durability(p) == DURABILITY_LOCAL)
 		(void)!properties_learn(p, engine, NULL); /* without a bucket, the tree is local */
-	pthread_mutex_lock(&p->changing);
+	mutex_lock(&p->changing);
 	p->engine = engine;
 	p->majority = majority;
 	apply(p);
-	pthread_mutex_unlock(&p->changing);
+	mutex_unlock(&p->changing);
 }
 
 void properties_attach_uploader(struct properties *p, struct engine *engine,
 				struct uploader *uploader)
 {
-	pthread_mutex_lock(&p->changing);
+	mutex_lock(&p->changing);
 	p->engine = engine;
 	p->uploader = uploader;
 	if (uploader)
 		barrier_chain_init(&p->both, p->majority, uploader_keeper(uploader));
 	apply(p);
-	pthread_mutex_unlock(&p->changing);
+	mutex_unlock(&p->changing);
 }
 
 /* ---- The copies ------------------------------------------------------------------------------ */
@@ -169,9 +169,9 @@ static int save_file(struct properties *p, struct reterr *err)
 
 static void take_values(struct properties *p, const struct property_set *values)
 {
-	pthread_mutex_lock(&p->lock);
+	mutex_lock(&p->lock);
 	p->values = *values;
-	pthread_mutex_unlock(&p->lock);
+	mutex_unlock(&p->lock);
 	atomic_store(&p->known, true);
 	apply(p);
 }
@@ -258,7 +258,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	int r = read_tree(tree, &stored, err);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&p->changing);
+	mutex_lock(&p->changing);
 	struct property_set values = p->values;
 	property_set_merge(&values, &stored);
 	if (writes)
@@ -273,7 +273,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		log_info("%s", why.text);
 	if (writes && !property_set_equal(&values, &stored))
 		r = write_tree(tree, &values, may_defer(tree, &values, &stored));
-	pthread_mutex_unlock(&p->changing);
+	mutex_unlock(&p->changing);
 	if (r < 0 && r != -EROFS)
 		log_warning("changed settings apply only on this machine until its next mount: %s",
 			    strerror(-r));
@@ -308,12 +308,12 @@ int properties_inherit(struct properties *p, struct engine *engine,
 		r = properties_learn(p, engine, err);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&p->changing);
+	mutex_lock(&p->changing);
 	struct property_set values = p->values;
 	property_set_fill(&values, &inherited);
 	take_values(p, &values);
 	r = save_file(p, err);
-	pthread_mutex_unlock(&p->changing);
+	mutex_unlock(&p->changing);
 	return r;
 }
 
@@ -399,11 +399,11 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 		r = reconcile(p, tree, false, err);
 	if (r < 0)
 		return r;
-	pthread_mutex_lock(&p->changing);
+	mutex_lock(&p->changing);
 	r = check_portable(p, tree, &changes, err);
 	if (r == 0)
 		r = change_locked(p, tree, &changes, err);
-	pthread_mutex_unlock(&p->changing);
+	mutex_unlock(&p->changing);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
 		if (changes.of[id].stamp)
 			log_info("%s is set to %s", property_name(id),
@@ -484,8 +484,8 @@ int properties_new(const char *store, const struct settings *settings,
 	property_set_merge(&p->values, &p->file.values);
 	atomic_init(&p->known,
 		    p->file.exists && !p->is_member && !p->follows && !options->take_over);
-	pthread_mutex_init(&p->changing, NULL);
-	pthread_mutex_init(&p->lock, NULL);
+	mutex_init(&p->changing, "store.properties.changing");
+	mutex_init(&p->lock, "store.properties");
 	apply(p);
 	*ret = p;
 	return 0;
@@ -495,8 +495,8 @@ void properties_free(struct properties *p)
 {
 	if (!p)
 		return;
-	pthread_mutex_destroy(&p->lock);
-	pthread_mutex_destroy(&p->changing);
+	mutex_done(&p->lock);
+	mutex_done(&p->changing);
 	free(p->store);
 	free(p);
 }

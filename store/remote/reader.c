@@ -66,9 +66,9 @@ static void reader_stop(struct remote_reader *reader)
 	struct store_cloud *cloud = cloud_of(reader);
 
 	atomic_store(&cloud->stopping, true);
-	(void)pthread_mutex_lock(&cloud->connecting);
+	mutex_lock(&cloud->connecting);
 	bool connected = atomic_load(&cloud->connected);
-	(void)pthread_mutex_unlock(&cloud->connecting);
+	mutex_unlock(&cloud->connecting);
 	if (!connected)
 		return;
 	block_store_stop(cloud->remote);

@@ -11,6 +11,7 @@
 #include <ucontext.h>
 
 #include "base/invariant.h"
+#include "base/lock_check.h"
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/sim_disk_internal.h"
 
@@ -110,7 +111,10 @@ static void switch_thread(void)
 	invariant(locals != NULL);
 	memcpy(saved, locals, locals_size);
 	memset(locals, 0, locals_size);
+	const struct held_locks held = *held_locks();
+	held_locks()->count = 0;
 	(void)swapcontext(&contexts[previous], &contexts[current]);
+	*held_locks() = held;
 	memcpy(locals, saved, locals_size);
 }
 

@@ -15,6 +15,7 @@
 #include <sys/queue.h>
 
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "tree/files/recent.h"
 #include "tree/log/log.h"
 
@@ -58,8 +59,8 @@ struct file {
 	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
 	uint64_t written_ms;            /* when it was set */
 
-	pthread_rwlock_t lock; /* protects the rest; held during local I/O */
-	bool written;          /* SIZE and the times are valid, and not logged yet */
+	struct rwlock lock; /* protects the rest; held during local I/O */
+	bool written;       /* SIZE and the times are valid, and not logged yet */
 	uint64_t size;
 	int64_t mtime_ns;
 	atomic_int_least64_t ctime_ns; /* files_touch() reads it without the lock */
@@ -78,10 +79,10 @@ struct file_table {
 	atomic_size_t size;   /* memory used by pages and chunks */
 	atomic_ullong growth; /* bytes that the quota has admitted, and that are not logged yet */
 	/* Held from dequeuing a file until it is logged, so that a flush cannot miss the file. */
-	pthread_mutex_t writeback_lock;
+	struct mutex writeback_lock;
 	struct recent_pages recent;
 
-	pthread_mutex_t lock; /* protects the rest; a leaf */
+	struct mutex lock; /* protects the rest; a leaf */
 	struct hash_table by_inode;
 	uint64_t serial_last;
 	uint64_t unheld;                 /* the last inode for which file_is_held() was false */

@@ -250,8 +250,8 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 			fetches_set_output(&fetches, data, size);
 		r = read_file(files, file, data, size, offset, ret);
 		if (follows)
-			(void)pthread_rwlock_unlock(&files->log->present->apply_lock);
-		(void)pthread_rwlock_unlock(&file->lock);
+			rwlock_unlock(&files->log->present->apply_lock);
+		rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	return r;
 }

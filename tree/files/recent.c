@@ -15,14 +15,14 @@ struct recent_page {
 void recent_init(struct recent_pages *recent)
 {
 	memset(recent, 0, sizeof(*recent));
-	(void)pthread_mutex_init(&recent->lock, NULL);
+	mutex_init(&recent->lock, "tree.recent");
 }
 
 void recent_done(struct recent_pages *recent)
 {
 	for (size_t i = 0; i < RECENT_SLOTS; i++)
 		free(recent->slots[i]);
-	(void)pthread_mutex_destroy(&recent->lock);
+	mutex_done(&recent->lock);
 }
 
 static size_t slot_of(const struct recent_key *key)
@@ -45,32 +45,32 @@ void recent_put(struct recent_pages *recent, const struct recent_key *key, const
 {
 	struct recent_page **slot = &recent->slots[slot_of(key)];
 
-	(void)pthread_mutex_lock(&recent->lock);
+	mutex_lock(&recent->lock);
 	if (!*slot)
 		*slot = malloc(sizeof(**slot));
 	if (*slot) {
 		(*slot)->key = *key;
 		memcpy((*slot)->bytes, bytes, PAGE_SIZE_);
 	}
-	(void)pthread_mutex_unlock(&recent->lock);
+	mutex_unlock(&recent->lock);
 }
 
 bool recent_get(struct recent_pages *recent, const struct recent_key *key, uint8_t *ret_bytes)
 {
-	(void)pthread_mutex_lock(&recent->lock);
+	mutex_lock(&recent->lock);
 	const uint8_t *copy = find(recent, key);
 	const bool found = copy != NULL;
 	if (found)
 		memcpy(ret_bytes, copy, PAGE_SIZE_);
-	(void)pthread_mutex_unlock(&recent->lock);
+	mutex_unlock(&recent->lock);
 	return found;
 }
 
 bool recent_equals(struct recent_pages *recent, const struct recent_key *key, const uint8_t *bytes)
 {
-	(void)pthread_mutex_lock(&recent->lock);
+	mutex_lock(&recent->lock);
 	const uint8_t *copy = find(recent, key);
 	const bool equal = copy && memcmp(copy, bytes, PAGE_SIZE_) == 0;
-	(void)pthread_mutex_unlock(&recent->lock);
+	mutex_unlock(&recent->lock);
 	return equal;
 }

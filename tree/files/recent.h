@@ -8,15 +8,15 @@
 #ifndef PROTOFS_TREE_FILES_RECENT_H
 #define PROTOFS_TREE_FILES_RECENT_H
 
-#include <pthread.h>
 #include <stdbool.h>
 
+#include "base/lock.h"
 #include "tree/lsm/extent_map.h"
 
 enum { RECENT_SLOTS = 2048 };
 
 struct recent_pages {
-	pthread_mutex_t lock; /* a leaf */
+	struct mutex lock; /* a leaf */
 	struct recent_page *slots[RECENT_SLOTS];
 };
 

@@ -16,8 +16,8 @@ int files_new(struct tree_log *log, struct file_table **ret)
 		return -ENOMEM;
 	files->log = log;
 	files->index = log->index;
-	(void)pthread_mutex_init(&files->lock, NULL);
-	(void)pthread_mutex_init(&files->writeback_lock, NULL);
+	mutex_init(&files->lock, "tree.files");
+	mutex_init(&files->writeback_lock, "tree.files.writeback");
 	files->dirty_end = &files->dirty;
 	TAILQ_INIT(&files->written);
 	recent_init(&files->recent);
@@ -37,7 +37,7 @@ static void file_free(struct file *file)
 	for (size_t i = 0; i < file->chunk_count; i++)
 		chunk_free(file->chunks[i]);
 	free(file->chunks);
-	(void)pthread_rwlock_destroy(&file->lock);
+	rwlock_done(&file->lock);
 	free(file);
 }
 
@@ -51,8 +51,8 @@ void files_free(struct file_table *files)
 	}
 	hash_table_done(&files->by_inode);
 	recent_done(&files->recent);
-	(void)pthread_mutex_destroy(&files->lock);
-	(void)pthread_mutex_destroy(&files->writeback_lock);
+	mutex_done(&files->lock);
+	mutex_done(&files->writeback_lock);
 	free(files);
 }
 
@@ -72,11 +72,11 @@ static struct file *find(struct file_table *files, uint64_t inode)
 
 struct file *file_find(struct file_table *files, uint64_t inode)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	struct file *file = find(files, inode);
 	if (file)
 		file->users++;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return file;
 }
 
@@ -89,8 +89,8 @@ int file_get(struct file_table *files, uint64_t inode, struct file **ret)
 		if (!made)
 			return -ENOMEM;
 		made->inode = inode;
-		(void)pthread_rwlock_init(&made->lock, NULL);
-		(void)pthread_mutex_lock(&files->lock);
+		rwlock_init(&made->lock, "tree.file");
+		mutex_lock(&files->lock);
 		file = find(files, inode);
 		if (!file) {
 			hash_table_insert(&files->by_inode, &made->link, &made->inode,
@@ -100,7 +100,7 @@ int file_get(struct file_table *files, uint64_t inode, struct file **ret)
 			made = NULL;
 		}
 		file->users++;
-		(void)pthread_mutex_unlock(&files->lock);
+		mutex_unlock(&files->lock);
 		if (made)
 			file_free(made);
 	}
@@ -114,51 +114,51 @@ void file_put(struct file_table *files, struct file *file)
 
 	if (!file)
 		return;
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	last = --file->users == 0 && file->holders == 0 && !file->dirty;
 	if (last)
 		hash_table_remove(&files->by_inode, &file->link);
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	if (last)
 		file_free(file);
 }
 
 bool file_hold(struct file_table *files, struct file *file)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	file->holders++;
 	const bool is_late = files->unheld == file->inode;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return is_late;
 }
 
 bool file_unhold(struct file_table *files, struct file *file)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	invariant(file->holders > 0);
 	const bool last = --file->holders == 0;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return last;
 }
 
 bool file_is_held(struct file_table *files, uint64_t inode)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	const struct file *file = find(files, inode);
 	bool held = file && file->holders > 0;
 	if (!held)
 		files->unheld = inode;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return held;
 }
 
 void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	const struct file *file = find(files, number);
 	if (file && file->ctime_ns > inode->ctime_ns)
 		inode->ctime_ns = file->ctime_ns;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	inode->ctime_ns = index_next_ctime(files->index, inode, inode_now_ns());
 }
 
@@ -166,7 +166,7 @@ void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
 
 void file_note_dirty(struct file_table *files, struct file *file)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	if (!file->dirty) {
 		file->dirty = true;
 		file->dirty_next = NULL;
@@ -174,12 +174,12 @@ void file_note_dirty(struct file_table *files, struct file *file)
 		files->dirty_end = &file->dirty_next;
 		files->dirty_count++;
 	}
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 }
 
 struct file *files_oldest(struct file_table *files)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	struct file *file = files->dirty;
 	if (file) {
 		files->dirty = file->dirty_next;
@@ -189,15 +189,15 @@ struct file *files_oldest(struct file_table *files)
 		file->dirty = false;
 		file->users++;
 	}
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return file;
 }
 
 size_t files_dirty(struct file_table *files)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	size_t count = files->dirty_count;
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 	return count;
 }
 
@@ -210,7 +210,7 @@ void file_set_written(struct file_table *files, struct file *file, bool written)
 		atomic_fetch_sub(&files->growth, file->growth);
 		file->growth = 0;
 	}
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	if (written) {
 		file->written_ms = clock_now_ms();
 		TAILQ_INSERT_TAIL(&files->written, file, written_link);
@@ -219,19 +219,19 @@ void file_set_written(struct file_table *files, struct file *file, bool written)
 		TAILQ_REMOVE(&files->written, file, written_link);
 		files->written_count--;
 	}
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 }
 
 void files_account(struct file_table *files, struct tree_dirty *ret)
 {
-	(void)pthread_mutex_lock(&files->lock);
+	mutex_lock(&files->lock);
 	const struct file *oldest = TAILQ_FIRST(&files->written);
 	*ret = (struct tree_dirty){
 		.files = files->written_count,
 		.bytes = oldest ? (uint64_t)atomic_load(&files->pages) * PAGE_SIZE_ : 0,
 		.age_ms = oldest ? clock_now_ms() - oldest->written_ms : 0,
 	};
-	(void)pthread_mutex_unlock(&files->lock);
+	mutex_unlock(&files->lock);
 }
 
 /* ---- Dirty pages, under file.lock ------------------------------------------------------------ */

@@ -44,7 +44,7 @@ MUST_CHECK static int open_attr(struct file_table *files, struct file *file, str
 		if (*ret_settled)
 			ret->stored = ret->size;
 	}
-	(void)pthread_rwlock_unlock(&file->lock);
+	rwlock_unlock(&file->lock);
 	return r;
 }
 
@@ -379,7 +379,7 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	do {
 		waiting_wrlock(&file->lock);
 		r = writeback_file(files, file);
-		(void)pthread_rwlock_unlock(&file->lock);
+		rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	file_put(files, file);
 	return r;
@@ -396,7 +396,7 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
 		data_commit_local(files->log);
 	int r = writeback_file(files, file);
-	(void)pthread_rwlock_unlock(&file->lock);
+	rwlock_unlock(&file->lock);
 	if (r < 0)
 		file_note_dirty(files, file);
 	file_put(files, file);
@@ -407,7 +407,7 @@ int writeback_oldest(struct file_table *files, bool background)
 {
 	waiting_lock(&files->writeback_lock);
 	int r = flush_oldest(files, background);
-	(void)pthread_mutex_unlock(&files->writeback_lock);
+	mutex_unlock(&files->writeback_lock);
 	return r;
 }
 
@@ -417,7 +417,7 @@ int writeback_all(struct file_table *files, bool background)
 
 	waiting_lock(&files->writeback_lock);
 	size_t left = files_dirty(files);
-	(void)pthread_mutex_unlock(&files->writeback_lock);
+	mutex_unlock(&files->writeback_lock);
 	for (; left > 0; left--) {
 		int r = writeback_oldest(files, background);
 		result = r < 0 ? r : result;

@@ -24,9 +24,9 @@ static void seal_ended(struct collector *gc)
 {
 	for (const struct tree_segment *segment = segment_after(gc->index, 0); segment;
 	     segment = segment_after(gc->index, segment->number)) {
-		(void)pthread_mutex_lock(&gc->log->lock);
+		mutex_lock(&gc->log->lock);
 		const bool ended = segment != gc->log->data && segment != gc->log->segment;
-		(void)pthread_mutex_unlock(&gc->log->lock);
+		mutex_unlock(&gc->log->lock);
 		if (ended && segment->engine)
 			(void)!engine_seal(gc->engine, segment->engine, NULL);
 	}
@@ -108,7 +108,7 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 				return -EINTR;
 			continue;
 		}
-		if (pthread_mutex_trylock(&gc->lock) != 0) {
+		if (!mutex_trylock(&gc->lock)) {
 			if (gc->log->options->never_waits)
 				return free_space_check(gc, use, size);
 			clock_sleep_ms(POLL_MS);
@@ -117,7 +117,7 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 		atomic_store(&gc->writer_collects, true);
 		int r = make_space(gc, use, size_max(size, 1));
 		atomic_store(&gc->writer_collects, false);
-		(void)pthread_mutex_unlock(&gc->lock);
+		mutex_unlock(&gc->lock);
 		return r;
 	}
 	return 0;

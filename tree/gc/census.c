@@ -199,11 +199,11 @@ static uint64_t sum_dead(struct scan *scan, const struct run_set *set)
 static void save(struct collector *gc, const struct census_record *record, uint64_t changes)
 {
 	log_set_census(gc->log, *record);
-	if (gc->log->read_only || pthread_mutex_trylock(&gc->log->lock) != 0)
+	if (gc->log->read_only || !mutex_trylock(&gc->log->lock))
 		return;
 	if (changes == atomic_load(&gc->index->changes))
 		log_set_totals(gc->log, record->totals);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 }
 
 int census_take(struct collector *gc, const struct census_request *request, struct census *ret)
@@ -215,10 +215,10 @@ int census_take(struct collector *gc, const struct census_request *request, stru
 	atomic_fetch_add(&gc->censuses, 1);
 	record->time_s = size_max(1, (uint64_t)inode_now_ns() / 1000000000);
 	record->freed = atomic_load(&gc->log->garbage);
-	(void)pthread_rwlock_rdlock(&gc->index->lock);
+	rwlock_rdlock(&gc->index->lock);
 	record->newest_snapshot = gc->index->snapshot_count ? gc->index->snapshots[0] : 0;
 	struct run_set *set = run_set_get(gc->index->run_set);
-	(void)pthread_rwlock_unlock(&gc->index->lock);
+	rwlock_unlock(&gc->index->lock);
 	tallies_init(&scan.tallies, stored);
 	int r = tally_all(&scan);
 	if (r == 0 && (request->exact || estimate_metadata(gc->index).runs < gc->large_size))

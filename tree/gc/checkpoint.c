@@ -153,7 +153,7 @@ MUST_CHECK static int begin(struct collector *gc)
 	int r = memtable_new(&fresh);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	r = log_append_adopted(gc->log);
 	/* A damaged tree comes here only from tree_accept_loss(). */
 	bool has_log = gc->log->segment || !uuid_is_zero(&gc->log->previous) ||
@@ -165,7 +165,7 @@ MUST_CHECK static int begin(struct collector *gc)
 		r = leave_log_segment(gc);
 	if (r == 0 && has_log)
 		r = freeze(gc, fresh);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	if (r < 0 || !has_log)
 		memtable_free(fresh);
 	return r < 0 ? r : has_log;
@@ -328,7 +328,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 		r = run_set_new(run, gc->index->run_set, count, &set);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	r = log_commit_local(gc->log);
 	if (r == 0) {
 		frozen = index_install(gc->index, &set);
@@ -339,7 +339,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	int second = r == 0 ? log_commit_local(gc->log) : 0;
 	if (r == 0 && second == 0)
 		second = log_rotate(gc->log);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	for (unsigned i = 0; frozen && i < count; i++)
 		block_cache_drop(gc->index->blocks, engine_segment_number(set->runs[i]->segment),
 				 set->runs[i]->block_count);
@@ -439,19 +439,19 @@ static bool is_live(const struct collector *gc, const struct engine_segment_info
 static bool detach_if_dead(struct collector *gc, const struct engine_segment_info *info,
 			   struct tree_segment *known)
 {
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	bool live = is_live(gc, info, known);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	if (live) /* the common case, which must not block appends */
 		return false;
 	/* A data segment that is being created becomes log.data before data_lock is released. */
-	(void)pthread_mutex_lock(&gc->log->data_lock);
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->data_lock);
+	mutex_lock(&gc->log->lock);
 	live = is_live(gc, info, known);
 	if (!live && known)
 		segment_detach(gc->index, known);
-	(void)pthread_mutex_unlock(&gc->log->lock);
-	(void)pthread_mutex_unlock(&gc->log->data_lock);
+	mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->data_lock);
 	return !live;
 }
 
@@ -516,7 +516,7 @@ static bool lock_if_due(struct collector *gc)
 	enum { POLL_MS = 2 };
 
 	while (checkpoint_is_due(gc)) {
-		if (pthread_mutex_trylock(&gc->lock) == 0)
+		if (mutex_trylock(&gc->lock))
 			return true;
 		waiting_begin();
 		clock_sleep_ms(POLL_MS);
@@ -536,7 +536,7 @@ int checkpoint_run(struct collector *gc, bool always)
 	if (r == -ECANCELED && !always && gc_is_interrupted(gc)) /* the stop writes a smaller one */
 		r = 0;
 	segments_free_retired(gc->index);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 
@@ -545,7 +545,7 @@ int checkpoint_purge(struct collector *gc)
 {
 	enum { GROWTH = 4 };
 
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	const bool all = atomic_load(&gc->runs_size) <= purge_size(gc);
 	gc->purged = 0;
 	int r = checkpoint(gc, all ? COMPACT_ALL : COMPACT_PURGE, NULL);
@@ -553,7 +553,7 @@ int checkpoint_purge(struct collector *gc)
 	atomic_store(&gc->purge_size, is_futile ? GROWTH * purge_size(gc) : 0);
 	if (!all) /* the older runs may have more */
 		atomic_fetch_add(&gc->index->deletions, TOMBSTONES_MANY);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 

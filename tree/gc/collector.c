@@ -44,11 +44,11 @@ int gc_new(struct file_table *files, struct collector **ret)
 	gc->garbage_min = gc->log->options->garbage_min ? gc->log->options->garbage_min
 							: GARBAGE_MIN;
 	gc->large_size = LARGE_SIZE;
-	(void)pthread_mutex_init(&gc->lock, NULL);
-	(void)pthread_mutex_init(&gc->usage_lock, NULL);
-	(void)pthread_mutex_init(&gc->room_lock, NULL);
-	(void)pthread_mutex_init(&gc->promise_lock, NULL);
-	(void)pthread_mutex_init(&gc->quota.lock, NULL);
+	mutex_init(&gc->lock, "tree.gc");
+	mutex_init(&gc->usage_lock, "tree.gc.usage");
+	mutex_init(&gc->room_lock, "tree.gc.room");
+	mutex_init(&gc->promise_lock, "tree.gc.promise");
+	mutex_init(&gc->quota.lock, "tree.gc.quota");
 	return 0;
 }
 
@@ -57,11 +57,11 @@ void gc_free(struct collector *gc)
 	if (!gc)
 		return;
 	free(gc->read_points);
-	(void)pthread_mutex_destroy(&gc->lock);
-	(void)pthread_mutex_destroy(&gc->usage_lock);
-	(void)pthread_mutex_destroy(&gc->room_lock);
-	(void)pthread_mutex_destroy(&gc->promise_lock);
-	(void)pthread_mutex_destroy(&gc->quota.lock);
+	mutex_done(&gc->lock);
+	mutex_done(&gc->usage_lock);
+	mutex_done(&gc->room_lock);
+	mutex_done(&gc->promise_lock);
+	mutex_done(&gc->quota.lock);
 	free(gc);
 }
 
@@ -390,7 +390,7 @@ int gc_run(struct collector *gc, bool always)
 
 	if (gc->log->read_only)
 		return -EROFS;
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	if (always || census_stored(gc) > gc->garbage_min) {
 		r = gc_collect(gc, &goal);
 	} else {
@@ -398,7 +398,7 @@ int gc_run(struct collector *gc, bool always)
 		atomic_store(&gc->deferred, 0);
 		gc->idle_recount_at = 0;
 	}
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 
@@ -413,9 +413,9 @@ int gc_run_all(struct collector *gc)
 			r = writeback_all(gc->files, false);
 		if (r < 0)
 			return r;
-		(void)pthread_mutex_lock(&gc->lock);
+		mutex_lock(&gc->lock);
 		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_ALL, .forced = true});
-		(void)pthread_mutex_unlock(&gc->lock);
+		mutex_unlock(&gc->lock);
 	}
 	return r;
 }
@@ -425,9 +425,9 @@ int gc_run_short(struct collector *gc)
 	const struct goal goal = {
 		.percent = LIVE_PERCENT_IDLE, .use = USE_GROWTH, .size = FULL_SIZE};
 
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	int r = gc_collect(gc, &goal);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 
@@ -476,9 +476,9 @@ MUST_CHECK static int collect_idle_large(struct collector *gc)
 
 int gc_run_idle(struct collector *gc)
 {
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	int r = gc_is_large(gc) ? collect_idle_large(gc) : collect_idle(gc);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }
 

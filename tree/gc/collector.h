@@ -2,6 +2,7 @@
 #ifndef PROTOFS_TREE_GC_COLLECTOR_H
 #define PROTOFS_TREE_GC_COLLECTOR_H
 
+#include "base/lock.h"
 #include "engine/quota.h"
 #include "tree/files/files.h"
 #include "tree/lsm/span_set.h"
@@ -60,7 +61,7 @@ struct quota {
 	atomic_ullong limit; /* 0: none */
 	atomic_bool counted; /* the usage was recounted after the quota was turned on */
 	atomic_ullong atoms_base, atoms_appended; /* only their sum, modulo 2^64, has a meaning */
-	pthread_mutex_t lock;                     /* serializes admissions; a leaf */
+	struct mutex lock;                        /* serializes admissions; a leaf */
 	uint64_t provisional; /* stands in for log.allocated until that is known, or 0; LOCK */
 	struct engine_quota appends; /* zero until the engine has it */
 };
@@ -89,23 +90,23 @@ struct collector {
 	atomic_ullong deferred;     /* of that, what it left only because the disk had room */
 	atomic_ullong counted;      /* the live bytes that it found */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
-	pthread_mutex_t room_lock;
+	struct mutex room_lock;
 	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
 	_Atomic(uint64_t) room_taken; /* by writes in progress */
 	atomic_bool writer_collects;  /* the holder of LOCK is a writer that lacks space */
 
-	pthread_mutex_t promise_lock; /* serializes promises_recount() */
+	struct mutex promise_lock; /* serializes promises_recount() */
 	struct quota quota;
 
 	atomic_bool running; /* see struct tree_progress */
 	atomic_ullong copied, to_copy, collections, freed;
 
-	pthread_mutex_t usage_lock; /* protects USAGE; a leaf */
+	struct mutex usage_lock; /* protects USAGE; a leaf */
 	struct usage usage;
 	atomic_ullong censuses;   /* begun since the open */
 	atomic_ullong purge_size; /* see checkpoint_purge() */
 
-	pthread_mutex_t lock; /* serializes checkpoints and collections, and protects the rest */
+	struct mutex lock; /* serializes checkpoints and collections, and protects the rest */
 	struct replay_point frozen_at; /* end of the last transaction in the frozen memtable */
 	uint64_t *read_points;         /* as of that moment: see struct filter */
 	size_t read_point_count;

@@ -73,8 +73,8 @@ int gc_run_damaged(struct collector *gc)
 	if (engine_damage_bytes(gc->engine, ENGINE_DAMAGE_ANY) == 0 || gc->log->read_only ||
 	    atomic_load(&gc->locality) != METADATA_LOCAL || index_is_remote(gc->index))
 		return 0;
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	int r = collect_if_due(gc);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }

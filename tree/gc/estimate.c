@@ -17,12 +17,12 @@ static uint64_t size_of_runs(const struct run_set *set)
 
 struct metadata_size estimate_metadata(struct tree_index *index)
 {
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	const struct metadata_size size = {
 		.runs = size_of_runs(index->run_set),
 		.memtables = (index->memtable ? memtable_size(index->memtable) : 0) +
 			     (index->frozen ? memtable_size(index->frozen) : 0)};
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return size;
 }
 
@@ -55,9 +55,9 @@ static struct census_record guess_from_runs(struct tree_index *index)
 {
 	uint64_t seen = TREE_TOP;
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	struct run_set *set = run_set_get(index->run_set);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	struct census_record guess = {.metadata = size_of_runs(set)};
 	for (unsigned i = set->count; i-- > 0;) {
 		const struct run *run = set->runs[i];

@@ -22,9 +22,9 @@ static size_t remote_copies(struct collector *gc, struct engine_segment *ret[sta
 {
 	size_t count = 0;
 
-	(void)pthread_rwlock_rdlock(&gc->index->lock);
+	rwlock_rdlock(&gc->index->lock);
 	struct run_set *set = run_set_get(gc->index->run_set);
-	(void)pthread_rwlock_unlock(&gc->index->lock);
+	rwlock_unlock(&gc->index->lock);
 	for (unsigned i = 0; i < 2 * set->count; i++) {
 		struct engine_segment *copy =
 			i < set->count ? set->runs[i]->segment
@@ -96,10 +96,10 @@ static bool is_used(struct collector *gc)
 
 int localize_log(struct collector *gc)
 {
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	if (atomic_load(&gc->locality) == METADATA_REMOTE && !is_used(gc))
 		atomic_store(&gc->locality, METADATA_CACHED);
 	const int r = is_used(gc) ? rewrite(gc) : 0;
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r;
 }

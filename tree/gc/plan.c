@@ -23,7 +23,7 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 	engine_segment_info(gc->engine, segment->engine, &info);
 	if (!gc_owns(gc, segment->engine, &info, segment))
 		return;
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	*ret = (struct candidate){
 		.segment = segment,
 		.length = info.length,
@@ -32,7 +32,7 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 		.open = segment == gc->log->data,
 		.replayed = log_is_replayed(gc->log, info.class, &info.uuid),
 	};
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	const struct segment_range all = {.segment = info.uuid, .to = UINT64_MAX};
 	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, NULL))
 		ret->damage = DAMAGE_DEAD; /* until the census finds otherwise */
@@ -196,9 +196,9 @@ int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *
 
 	if (gc->log->options->follows || log_is_damaged(gc->log))
 		return -EROFS;
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	int r = plan_make(gc, percent, &plan);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	if (r == 0)
 		*ret = (struct tree_estimate){.live = plan.census.live,
 					      .garbage = plan.census.garbage,

@@ -360,14 +360,14 @@ void promises_recount(struct collector *gc, bool prune)
 {
 	struct recount recount = {.gc = gc, .prune = prune && atomic_load(&gc->log->owned)};
 
-	(void)pthread_mutex_lock(&gc->promise_lock);
+	mutex_lock(&gc->promise_lock);
 	/* The scan sees every promise that BEFORE includes. Later ones may count twice. */
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	const uint64_t before = atomic_load(&gc->promised);
 	atomic_store(&gc->promised_zeros, false);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	if (index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount) == 0 &&
 	    recount.result == 0)
 		atomic_fetch_add(&gc->promised, recount.sum - before);
-	(void)pthread_mutex_unlock(&gc->promise_lock);
+	mutex_unlock(&gc->promise_lock);
 }

@@ -27,9 +27,9 @@ MUST_CHECK static int find_damage(struct collector *gc)
 		if (!segment)
 			continue;
 		engine_segment_info(gc->engine, segment, &info);
-		(void)pthread_mutex_lock(&gc->log->lock);
+		mutex_lock(&gc->log->lock);
 		r = log_is_replayed(gc->log, info.class, &info.uuid);
-		(void)pthread_mutex_unlock(&gc->log->lock);
+		mutex_unlock(&gc->log->lock);
 	}
 	return r;
 }
@@ -93,9 +93,9 @@ int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 
 int checkpoint_for_stop(struct collector *gc)
 {
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	const bool has_logged = gc->log->segment != NULL;
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	if (!has_logged || !checkpoint_has_changes(gc) || !checkpoint_is_possible(gc) ||
 	    index_is_remote(gc->index))
 		return 0;

@@ -61,13 +61,13 @@ int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode)
 {
 	if (size == 0)
 		return 0;
-	(void)pthread_mutex_lock(&gc->quota.lock);
+	mutex_lock(&gc->quota.lock);
 	const bool granted = mode == QUOTA_FORCE || fits(gc, size);
 	if (granted)
 		atomic_fetch_add(&gc->files->growth, size);
 	if (granted && gc->quota.provisional > 0)
 		gc->quota.provisional += size;
-	(void)pthread_mutex_unlock(&gc->quota.lock);
+	mutex_unlock(&gc->quota.lock);
 	return granted ? 0 : -EDQUOT;
 }
 
@@ -85,7 +85,7 @@ int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth
 		return txn_end(txn, r);
 	r = txn_finish(txn, 0);
 	quota_release(gc, growth);
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	return r;
 }
 
@@ -113,9 +113,9 @@ static void set_provisional(struct collector *gc)
 	const uint64_t stored = census_stored(gc);
 	const struct totals totals = estimate_census(gc, stored).totals;
 
-	(void)pthread_mutex_lock(&gc->quota.lock);
+	mutex_lock(&gc->quota.lock);
 	gc->quota.provisional = size_max(stored, totals.allocated) + totals.files * PAGE_SIZE_;
-	(void)pthread_mutex_unlock(&gc->quota.lock);
+	mutex_unlock(&gc->quota.lock);
 }
 
 MUST_CHECK static int recount(struct collector *gc, bool exactly)
@@ -229,9 +229,9 @@ int quota_check(struct collector *gc, uint64_t size)
 			       ? refuse(gc)
 			       : 0;
 	do {
-		(void)pthread_mutex_lock(&gc->quota.lock);
+		mutex_lock(&gc->quota.lock);
 		r = fits(gc, size) ? 0 : -EDQUOT;
-		(void)pthread_mutex_unlock(&gc->quota.lock);
+		mutex_unlock(&gc->quota.lock);
 	} while (quota_retry(gc, &retried, &r));
 	return r;
 }

@@ -17,7 +17,7 @@ enum {
 /* Reads the counters in the order in which bytes pass through them, so that none is missed. */
 static bool try_take(struct collector *gc, uint64_t size)
 {
-	(void)pthread_mutex_lock(&gc->room_lock);
+	mutex_lock(&gc->room_lock);
 	if (gc->room_credit < size) {
 		uint64_t pending = atomic_load(&gc->room_taken);
 		pending += files_size(gc->files);
@@ -32,7 +32,7 @@ static bool try_take(struct collector *gc, uint64_t size)
 		gc->room_credit -= size;
 		(void)atomic_fetch_add(&gc->room_taken, size);
 	}
-	(void)pthread_mutex_unlock(&gc->room_lock);
+	mutex_unlock(&gc->room_lock);
 	return granted;
 }
 

@@ -31,9 +31,9 @@ static uint64_t generation(struct collector *gc)
 
 static struct usage last_count(struct collector *gc)
 {
-	(void)pthread_mutex_lock(&gc->usage_lock);
+	mutex_lock(&gc->usage_lock);
 	const struct usage usage = gc->usage;
-	(void)pthread_mutex_unlock(&gc->usage_lock);
+	mutex_unlock(&gc->usage_lock);
 	return usage;
 }
 
@@ -50,12 +50,12 @@ MUST_CHECK static int recount(struct collector *gc, int (*pause)(struct collecto
 
 	const int r = census_take(gc, &(struct census_request){.pause = pause}, ret);
 	const struct census_record result = log_census(gc->log);
-	(void)pthread_mutex_lock(&gc->usage_lock);
+	mutex_lock(&gc->usage_lock);
 	gc->usage.generation = r == 0 ? before : 0;
 	gc->usage.result = result;
 	gc->usage.collections = collections;
 	gc->usage.next_ms = next_after(start_ms) + (r < 0 ? RETRY_MS : 0);
-	(void)pthread_mutex_unlock(&gc->usage_lock);
+	mutex_unlock(&gc->usage_lock);
 	return r;
 }
 
@@ -120,10 +120,10 @@ MUST_CHECK static int refresh_promised(struct collector *gc)
 	int r = promises_sum(gc, &promised);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&gc->usage_lock);
+	mutex_lock(&gc->usage_lock);
 	gc->usage.promised = promised;
 	gc->usage.promised_next_ms = next_after(start_ms);
-	(void)pthread_mutex_unlock(&gc->usage_lock);
+	mutex_unlock(&gc->usage_lock);
 	return 0;
 }
 
@@ -168,10 +168,10 @@ static bool census_is_due(struct collector *gc, uint64_t size)
 /* A thread that holds gc.lock writes the checkpoints itself. */
 static int keep_up(struct collector *gc)
 {
-	if (pthread_mutex_trylock(&gc->lock) != 0)
+	if (!mutex_trylock(&gc->lock))
 		return gc_is_interrupted(gc) ? -ECANCELED : 0;
 	const int r = gc_keep_up(gc);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	/* A new owner's first flush waits for this checkpoint. */
 	return r == 0 && atomic_load(&gc->locality) == METADATA_REMOTE ? localize_log(gc) : r;
 }
@@ -197,13 +197,13 @@ int usage_save(struct collector *gc)
 
 	if (!gc_is_large(gc) || !checkpoint_is_ours(gc))
 		return 0;
-	(void)pthread_mutex_lock(&gc->log->lock);
+	mutex_lock(&gc->log->lock);
 	if (!gc->log->segment || !checkpoint_has_changes(gc)) {
 		r = log_commit_local(gc->log);
 		r = r < 0 ? r : log_rotate(gc->log);
 		r = r < 0 ? r : log_commit_local(gc->log);
 	}
-	(void)pthread_mutex_unlock(&gc->log->lock);
+	mutex_unlock(&gc->log->lock);
 	return r;
 }
 
@@ -220,8 +220,8 @@ int usage_update(struct collector *gc, struct census *ret)
 		r = count_totals(gc);
 	if (r < 0)
 		return r;
-	(void)pthread_mutex_lock(&gc->lock);
+	mutex_lock(&gc->lock);
 	r = usage_save(gc);
-	(void)pthread_mutex_unlock(&gc->lock);
+	mutex_unlock(&gc->lock);
 	return r < 0 ? r : 1;
 }

@@ -23,14 +23,14 @@ int index_capture(struct tree_index *capture)
 	struct tree_index *present = capture->present;
 
 	/* A writer removes a segment only after the index has ceased to refer to it. */
-	(void)pthread_rwlock_rdlock(&present->lock);
+	rwlock_rdlock(&present->lock);
 	atomic_store(&capture->seed, atomic_load(&present->seed));
 	int r = engine_point_take(present->engine, ENGINE_PIN_BREAKABLE, &capture->pin);
 	if (r == 0)
 		r = share_tables(capture);
 	if (r == 0)
 		r = segments_copy(capture, present);
-	(void)pthread_rwlock_unlock(&present->lock);
+	rwlock_unlock(&present->lock);
 	return r;
 }
 
@@ -54,10 +54,10 @@ size_t index_capture_size(const struct tree_index *capture)
 {
 	struct tree_index *present = capture->present;
 
-	(void)pthread_rwlock_rdlock(&present->lock);
+	rwlock_rdlock(&present->lock);
 	const size_t size =
 		share_of(present, capture->memtable) + share_of(present, capture->frozen);
-	(void)pthread_rwlock_unlock(&present->lock);
+	rwlock_unlock(&present->lock);
 	return size + capture->attached_capacity * sizeof(struct tree_segment *) +
 	       capture->attached_count * sizeof(struct tree_segment);
 }

@@ -41,8 +41,8 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	index->options = options;
 	index->opened_ns = inode_now_ns();
 	index->jitter_ns = jitter_ns();
-	(void)pthread_rwlock_init(&index->lock, NULL);
-	(void)pthread_mutex_init(&index->segments_lock, NULL);
+	rwlock_init(&index->lock, "tree.index");
+	mutex_init(&index->segments_lock, "tree.index.segments");
 	int r = run_set_new(NULL, NULL, 0, &index->run_set);
 	if (r < 0 || options->is_snapshot)
 		return r;
@@ -61,16 +61,16 @@ void index_free(struct tree_index *index)
 	snapshots_free(index);
 	segments_free(index);
 	engine_point_release(index->pin);
-	(void)pthread_rwlock_destroy(&index->lock);
-	(void)pthread_mutex_destroy(&index->segments_lock);
+	rwlock_done(&index->lock);
+	mutex_done(&index->segments_lock);
 	free(index);
 }
 
 int index_reserve(struct tree_index *index, size_t count, size_t size)
 {
-	(void)pthread_rwlock_wrlock(&index->lock);
+	rwlock_wrlock(&index->lock);
 	int r = memtable_reserve(index->memtable, count, size);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return r;
 }
 
@@ -78,7 +78,7 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 {
 	struct item item;
 
-	(void)pthread_rwlock_wrlock(&index->lock);
+	rwlock_wrlock(&index->lock);
 	int r = memtable_reserve(index->memtable, count, items.size);
 	while (r == 0 && items.size > 0 && (r = item_take(&items, &item)) == 0) {
 		memtable_put(index->memtable, &item, seq,
@@ -90,17 +90,17 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 	}
 	atomic_store(&index->memtable_size, memtable_size(index->memtable));
 	atomic_fetch_add(&index->changes, 1);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return r;
 }
 
 void index_freeze(struct tree_index *index, struct memtable *fresh)
 {
-	(void)pthread_rwlock_wrlock(&index->lock);
+	rwlock_wrlock(&index->lock);
 	index->frozen = index->memtable;
 	index->memtable = fresh;
 	atomic_store(&index->memtable_size, 0);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 }
 
 struct memtable *index_install(struct tree_index *index, struct run_set **set)
@@ -108,10 +108,10 @@ struct memtable *index_install(struct tree_index *index, struct run_set **set)
 	struct memtable *frozen = index->frozen;
 	struct run_set *old = index->run_set;
 
-	(void)pthread_rwlock_wrlock(&index->lock);
+	rwlock_wrlock(&index->lock);
 	index->run_set = *set;
 	index->frozen = NULL;
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	*set = old;
 	return frozen;
 }
@@ -120,8 +120,8 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 {
 	const struct tree_index new_ = *fresh;
 
-	(void)pthread_rwlock_wrlock(&index->lock);
-	(void)pthread_mutex_lock(&index->segments_lock);
+	rwlock_wrlock(&index->lock);
+	mutex_lock(&index->segments_lock);
 	fresh->memtable = index->memtable;
 	fresh->run_set = index->run_set;
 	fresh->snapshots = index->snapshots;
@@ -142,7 +142,7 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	index->attached_capacity = new_.attached_capacity;
 	index->uuid_last = new_.uuid_last;
 	atomic_store(&index->seed, atomic_load(&fresh->seed));
-	(void)pthread_mutex_unlock(&index->segments_lock);
-	(void)pthread_rwlock_unlock(&index->lock);
+	mutex_unlock(&index->segments_lock);
+	rwlock_unlock(&index->lock);
 	atomic_fetch_add(&index->changes, 1);
 }

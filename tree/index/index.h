@@ -5,9 +5,8 @@
 #ifndef PROTOFS_TREE_INDEX_INDEX_H
 #define PROTOFS_TREE_INDEX_INDEX_H
 
-#include <pthread.h>
-
 #include "base/hash_table.h"
+#include "base/lock.h"
 #include "tree/hidden.h"
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
@@ -62,7 +61,7 @@ struct tree_index {
 	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */
 	atomic_ullong deletions; /* of directory entries, since such a compaction */
 
-	pthread_rwlock_t lock; /* protects this group */
+	struct rwlock lock; /* protects this group */
 	struct memtable *memtable;
 	struct memtable *frozen; /* being written by a checkpoint, or NULL */
 	struct run_set *run_set;
@@ -70,7 +69,7 @@ struct tree_index {
 	size_t snapshot_count;
 	struct hash_table snapshot_names, snapshot_numbers; /* see snapshots.c */
 
-	pthread_mutex_t segments_lock;  /* protects this group */
+	struct mutex segments_lock;     /* protects this group */
 	size_t segment_count;           /* exceeds every number so far */
 	struct tree_segment **attached; /* those not detached, sorted by number */
 	size_t attached_count, attached_capacity;

@@ -93,14 +93,14 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 
 	do {
 		struct run_set *set = NULL;
-		(void)pthread_rwlock_rdlock(&index->lock);
+		rwlock_rdlock(&index->lock);
 		if (get_from_memtables(contents, key, at, &version))
 			r = copy_item(&version, ret);
 		else if (contents->run_set->count == 0)
 			r = -ENOENT;
 		else
 			set = run_set_get(contents->run_set);
-		(void)pthread_rwlock_unlock(&index->lock);
+		rwlock_unlock(&index->lock);
 		if (set)
 			r = get_from_runs(index, set, key, at, ret);
 		run_set_put(set);
@@ -150,12 +150,12 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 
 	buf_clear(&batch->items);
 	buf_clear(&batch->frozen);
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	int r = copy_range(batch, contents->memtable, &batch->items);
 	if (r == 0 && contents->frozen)
 		r = copy_range(batch, contents->frozen, &batch->frozen);
 	batch->set = run_set_get(contents->run_set);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return r;
 }
 
@@ -334,12 +334,12 @@ int index_retained(struct tree_index *index, retained_fn *fn, void *arg)
 {
 	struct retained retained = {.fn = fn, .arg = arg};
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	const size_t count = index->snapshot_count + 1;
 	uint64_t *read_points = malloc(count * sizeof(*read_points));
 	for (size_t i = 0; read_points && i < count; i++)
 		read_points[i] = i ? index->snapshots[i - 1] : UINT64_MAX;
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	int r = read_points ? filter_start(&retained.filter, read_points, count, true) : -ENOMEM;
 	if (r == 0) {
 		r = index_versions(index, visit_if_retained, &retained);
@@ -390,9 +390,9 @@ bool index_is_remote(struct tree_index *index)
 {
 	bool remote = false;
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	struct run_set *set = run_set_get(index->run_set);
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	for (unsigned i = 0; i < set->count && !remote; i++)
 		remote = engine_needs_remote(index->engine, set->runs[i]->segment);
 	run_set_put(set);
@@ -443,13 +443,13 @@ size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, 
 	struct extent_map map;
 	size_t count = 0;
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	memtable_seek(index->memtable, from, &cursor);
 	while (count < max && memtable_next(&cursor, &version)) {
 		bool again = count > 0 && key_compare(ret[count - 1], version.item.key) == 0;
 		if (!again && item_map(&version.item, &map) && map.count > 0)
 			ret[count++] = version.item.key;
 	}
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return count;
 }

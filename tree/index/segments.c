@@ -58,7 +58,7 @@ int segment_begin(struct tree_index *index, enum engine_class class, struct tree
 		return -ENOMEM;
 	segment->class = class;
 
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	int r = uuid_after(&index->uuid_last, (uint64_t)inode_now_ns() / 1000000, &segment->uuid);
 	segment->number = index->segment_count ? (uint32_t)index->segment_count : 1;
 	if (segment->number > TREE_SEGMENT_NUMBER_MAX)
@@ -69,7 +69,7 @@ int segment_begin(struct tree_index *index, enum engine_class class, struct tree
 		segment->engine = engine;
 		r = enter(index, segment);
 	}
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	if (r < 0)
 		free(segment);
 	else
@@ -79,13 +79,13 @@ int segment_begin(struct tree_index *index, enum engine_class class, struct tree
 
 int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid, struct engine_segment **ret)
 {
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	int r = uuid_after(&index->uuid_last, (uint64_t)inode_now_ns() / 1000000, ret_uuid);
 	if (r == 0)
 		r = engine_segment_begin(index->engine, ENGINE_CLASS_TREE_RUN, ret_uuid, ret);
 	if (r == 0)
 		index->uuid_last = *ret_uuid;
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return r;
 }
 
@@ -108,9 +108,9 @@ int segment_register(struct tree_index *index, uint32_t number, const struct uui
 		.engine = engine_segment_find(index->engine, uuid),
 		.declared = true,
 	};
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	int r = enter(index, segment);
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	if (r < 0)
 		free(segment);
 	return r;
@@ -119,9 +119,9 @@ int segment_register(struct tree_index *index, uint32_t number, const struct uui
 struct tree_segment *segment_by_number(struct tree_index *of, uint32_t number)
 {
 	struct tree_index *index = index_contents(of);
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	struct tree_segment *segment = find(index, number);
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return segment;
 }
 
@@ -130,35 +130,35 @@ struct engine_segment *segment_of_pointer(struct tree_index *of, uint64_t pointe
 {
 	struct tree_index *index = index_contents(of);
 
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	const struct tree_segment *segment = find(index, pointer_segment(pointer));
 	struct engine_segment *engine = segment ? segment->engine : NULL;
 	if (ret_uuid)
 		*ret_uuid = segment ? segment->uuid : (struct uuid){0};
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return engine;
 }
 
 size_t segments_after(struct tree_index *index, uint32_t number)
 {
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	const size_t count = index->attached_count - rank_of(index, number);
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return count;
 }
 
 struct tree_segment *segment_after(struct tree_index *index, uint32_t number)
 {
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	const size_t at = rank_of(index, number);
 	struct tree_segment *segment = at < index->attached_count ? index->attached[at] : NULL;
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return segment;
 }
 
 void segment_detach(struct tree_index *index, struct tree_segment *segment)
 {
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	const size_t next = rank_of(index, segment->number);
 	invariant(next > 0 && index->attached[next - 1] == segment);
 	memmove(&index->attached[next - 1], &index->attached[next],
@@ -166,14 +166,14 @@ void segment_detach(struct tree_index *index, struct tree_segment *segment)
 	segment->engine = NULL;
 	segment->next_retired = index->retired;
 	index->retired = segment;
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 }
 
 uint32_t segments_count(struct tree_index *index)
 {
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	size_t count = index->segment_count;
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	return (uint32_t)count;
 }
 
@@ -182,14 +182,14 @@ struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid
 {
 	struct tree_segment *found = NULL;
 
-	(void)pthread_mutex_lock(&index->segments_lock);
+	mutex_lock(&index->segments_lock);
 	const size_t first = rank_of(index, *at), count = index->attached_count;
 	for (size_t i = 0; i < count && !found; i++) {
 		struct tree_segment *segment = index->attached[(first + i) % count];
 		if (uuid_equal(&segment->uuid, uuid))
 			found = segment;
 	}
-	(void)pthread_mutex_unlock(&index->segments_lock);
+	mutex_unlock(&index->segments_lock);
 	if (found)
 		*at = found->number;
 	return found;
@@ -199,7 +199,7 @@ int segments_copy(struct tree_index *index, struct tree_index *from)
 {
 	int r = 0;
 
-	(void)pthread_mutex_lock(&from->segments_lock);
+	mutex_lock(&from->segments_lock);
 	for (size_t i = 0; r == 0 && i < from->attached_count; i++) {
 		const struct tree_segment *original = from->attached[i];
 		struct tree_segment *copy = malloc(sizeof(*copy));
@@ -212,7 +212,7 @@ int segments_copy(struct tree_index *index, struct tree_index *from)
 		if (r < 0)
 			free(copy);
 	}
-	(void)pthread_mutex_unlock(&from->segments_lock);
+	mutex_unlock(&from->segments_lock);
 	return r;
 }
 

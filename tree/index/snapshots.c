@@ -105,35 +105,35 @@ void snapshots_free(struct tree_index *index)
 
 bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret)
 {
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	const struct snapshot_entry *entry =
 		HASH_ENTRY(hash_table_find(&index->snapshot_names, name, strlen(name)),
 			   struct snapshot_entry, by_name);
 	const bool found = entry != NULL;
 	if (found)
 		*ret = entry->snapshot;
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return found;
 }
 
 bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret)
 {
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	const struct snapshot_entry *entry = entry_of(index, number);
 	const bool found = entry != NULL;
 	if (found)
 		*ret = entry->snapshot;
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return found;
 }
 
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns)
 {
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	const size_t count = index->snapshot_count;
 	const struct snapshot_entry *newest = count ? entry_of(index, index->snapshots[0]) : NULL;
 	*ret_newest_ns = newest ? newest->snapshot.time_ns : 0;
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return count;
 }
 
@@ -141,12 +141,12 @@ size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, siz
 {
 	size_t count = 0;
 
-	(void)pthread_rwlock_rdlock(&index->lock);
+	rwlock_rdlock(&index->lock);
 	for (size_t i = 0; i < index->snapshot_count && count < max; i++) {
 		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
 		if (entry)
 			ret[count++] = entry->snapshot;
 	}
-	(void)pthread_rwlock_unlock(&index->lock);
+	rwlock_unlock(&index->lock);
 	return count;
 }

@@ -39,7 +39,7 @@ MUST_CHECK static int count_step(struct tree_log *log)
 		atomic_fetch_add(&log->allocated, step.allocated);
 		atomic_store(&log->allocated_end, step.end);
 	}
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
@@ -97,17 +97,17 @@ void log_set_totals(struct tree_log *log, struct totals totals)
 
 struct census_record log_census(struct tree_log *log)
 {
-	(void)pthread_mutex_lock(&log->census_lock);
+	mutex_lock(&log->census_lock);
 	const struct census_record census = log->census;
-	(void)pthread_mutex_unlock(&log->census_lock);
+	mutex_unlock(&log->census_lock);
 	return census;
 }
 
 void log_set_census(struct tree_log *log, struct census_record census)
 {
-	(void)pthread_mutex_lock(&log->census_lock);
+	mutex_lock(&log->census_lock);
 	log->census = census;
-	(void)pthread_mutex_unlock(&log->census_lock);
+	mutex_unlock(&log->census_lock);
 }
 
 void log_usage_from_header(struct tree_log *log, const struct log_header *header)

@@ -9,14 +9,14 @@
 void candidates_init(struct candidates *candidates)
 {
 	*candidates = (struct candidates){.number_last = 0};
-	(void)pthread_mutex_init(&candidates->lock, NULL);
+	mutex_init(&candidates->lock, "tree.candidates");
 }
 
 void candidates_done(struct candidates *candidates)
 {
 	free(candidates->own.uuids);
 	free(candidates->restored.uuids);
-	(void)pthread_mutex_destroy(&candidates->lock);
+	mutex_done(&candidates->lock);
 }
 
 static size_t count_below(const struct candidate_list *list, const struct uuid *uuid)
@@ -84,7 +84,7 @@ int candidates_before(struct candidates *candidates, struct engine *e, bool rest
 	const struct candidate_list *list = restored ? &candidates->restored : &candidates->own;
 	struct engine_segment_info info;
 
-	(void)pthread_mutex_lock(&candidates->lock);
+	mutex_lock(&candidates->lock);
 	int r = add_new(candidates, e);
 	for (size_t i = below ? count_below(list, below) : list->count; r == 0 && i > 0; i--) {
 		candidates->visited++;
@@ -94,6 +94,6 @@ int candidates_before(struct candidates *candidates, struct engine *e, bool rest
 		engine_segment_info(e, *ret, &info);
 		r = may_be_log(&info, restored); /* the UUID may have been reused */
 	}
-	(void)pthread_mutex_unlock(&candidates->lock);
+	mutex_unlock(&candidates->lock);
 	return r;
 }

@@ -5,8 +5,7 @@
 #ifndef PROTOFS_TREE_LOG_CANDIDATES_H
 #define PROTOFS_TREE_LOG_CANDIDATES_H
 
-#include <pthread.h>
-
+#include "base/lock.h"
 #include "engine/engine.h"
 
 struct candidate_list {
@@ -15,7 +14,7 @@ struct candidate_list {
 };
 
 struct candidates {
-	pthread_mutex_t lock; /* of all below; precedes only the engine's locks */
+	struct mutex lock;    /* of all below; precedes only the engine's locks */
 	uint32_t number_last; /* the lists cover the engine's segments up to this one */
 	struct candidate_list own, restored;
 	uint64_t visited; /* segments examined so far */

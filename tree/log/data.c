@@ -16,7 +16,7 @@ MUST_CHECK static int end_segment(struct tree_log *log)
 	log_note_ended(log, log->data->number);
 	log->data = NULL;
 	log->data_referenced = 0;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return 0;
 }
 
@@ -24,7 +24,7 @@ int data_segment_end(struct tree_log *log)
 {
 	waiting_lock(&log->data_lock);
 	int r = end_segment(log);
-	(void)pthread_mutex_unlock(&log->data_lock);
+	mutex_unlock(&log->data_lock);
 	return r;
 }
 
@@ -50,7 +50,7 @@ MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct t
 	log->data = *ret;
 	log->data_max = log->options->data_size ? log->options->data_size : size_max;
 	log->data_referenced = 0;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return 0;
 }
 
@@ -70,7 +70,7 @@ MUST_CHECK static int stage(struct tree_log *log, engine_atom_fn *append, const 
 		atomic_fetch_add(&segment->staged, pages);
 		*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
 	}
-	(void)pthread_mutex_unlock(&log->data_lock);
+	mutex_unlock(&log->data_lock);
 	return r;
 }
 
@@ -96,7 +96,7 @@ void data_commit_local(struct tree_log *log)
 	waiting_lock(&log->lock);
 	const struct engine_position all = {.segment = log->data ? log->data->engine : NULL,
 					    .length = UINT64_MAX};
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (all.segment)
 		(void)!engine_commit_here(log->engine, &all, 1, NULL);
 }

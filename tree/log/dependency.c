@@ -50,7 +50,7 @@ MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_p
 		log->atoms = (struct engine_position){.segment = atoms->segment};
 		r = append(log, atoms);
 	}
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
@@ -63,7 +63,7 @@ int dependency_add(struct tree_log *log, const struct engine_position *atoms,
 	const struct engine_position previous = log->atoms;
 	const bool is_current = previous.segment == atoms->segment;
 	int r = is_current ? append(log, atoms) : 0;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return is_current ? r : switch_segment(log, &previous, atoms, caller, err);
 }
 
@@ -99,6 +99,6 @@ int dependency_drop_held_back(struct tree_log *log)
 			r = log_commit_local(log);
 		log->is_held_back = r < 0;
 	}
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }

@@ -61,7 +61,7 @@ static uint64_t complete_from(const struct chain *chain)
 
 void log_swap(struct tree_log *log, struct tree_log *fresh)
 {
-	(void)pthread_rwlock_wrlock(&log->apply_lock);
+	rwlock_wrlock(&log->apply_lock);
 	index_swap(log->index, fresh->index);
 	log->uuid = fresh->uuid;
 	log->seq = fresh->seq;
@@ -72,7 +72,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	log->previous_end = fresh->previous_end;
 	log->replay = fresh->replay;
 	log->is_held_back = fresh->is_held_back;
-	(void)pthread_rwlock_unlock(&log->apply_lock);
+	rwlock_unlock(&log->apply_lock);
 	log_mark_resident(log);
 }
 
@@ -220,11 +220,11 @@ int log_follow(struct tree_log *log, struct reterr *err)
 
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)
 		return -EINVAL;
-	(void)pthread_mutex_lock(&log->follow_lock);
+	mutex_lock(&log->follow_lock);
 	struct engine_point *old = renew_pin(log);
 	while ((r = follow(log, &why)) == 1)
 		any = true;
-	(void)pthread_mutex_unlock(&log->follow_lock);
+	mutex_unlock(&log->follow_lock);
 	engine_point_release(old);
 	if (r < 0)
 		return reterr_set(err, r, "%s",
@@ -280,8 +280,8 @@ bool log_is_between_points(struct tree_log *log)
 
 	if (options->replica && options->replica(options->arg) == TREE_REPLICA_IN_SYNC)
 		return false;
-	(void)pthread_mutex_lock(&log->follow_lock);
+	mutex_lock(&log->follow_lock);
 	const bool has = has_shown_state(log);
-	(void)pthread_mutex_unlock(&log->follow_lock);
+	mutex_unlock(&log->follow_lock);
 	return !has || log_check_whole(log) < 0;
 }

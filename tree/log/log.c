@@ -15,8 +15,6 @@
 int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret)
 {
 	struct tree_log *log = *ret = calloc(1, sizeof(*log));
-	pthread_rwlockattr_t attr;
-
 	if (!log)
 		return -ENOMEM;
 	log->present = log;
@@ -25,16 +23,13 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	log->inode_last = TREE_TOP;
 	log->adopted.max = SIZE_MAX;
 	log_set_totals(log, (struct totals){0});
-	(void)pthread_mutex_init(&log->lock, NULL);
-	(void)pthread_mutex_init(&log->census_lock, NULL);
-	(void)pthread_mutex_init(&log->data_lock, NULL);
-	(void)pthread_mutex_init(&log->follow_lock, NULL);
+	mutex_init(&log->lock, "tree.log");
+	mutex_init(&log->census_lock, "tree.log.census");
+	mutex_init(&log->data_lock, "tree.log.data");
+	mutex_init(&log->follow_lock, "tree.log.follow");
 	candidates_init(&log->candidates);
 	/* A steady stream of readers must not starve a follower's replay. */
-	(void)pthread_rwlockattr_init(&attr);
-	(void)pthread_rwlockattr_setkind_np(&attr, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
-	(void)pthread_rwlock_init(&log->apply_lock, &attr);
-	(void)pthread_rwlockattr_destroy(&attr);
+	rwlock_init_prefer_writers(&log->apply_lock, "tree.log.apply");
 	int r = index_new(e, options, &log->index);
 	if (r == 0)
 		r = uuid_random(&log->uuid);
@@ -52,11 +47,11 @@ void log_free(struct tree_log *log)
 	buf_done(&log->adopted);
 	engine_point_release(log->shown);
 	huge_buffers_free(atomic_load(&log->span_buffers));
-	(void)pthread_mutex_destroy(&log->lock);
-	(void)pthread_mutex_destroy(&log->census_lock);
-	(void)pthread_mutex_destroy(&log->data_lock);
-	(void)pthread_mutex_destroy(&log->follow_lock);
-	(void)pthread_rwlock_destroy(&log->apply_lock);
+	mutex_done(&log->lock);
+	mutex_done(&log->census_lock);
+	mutex_done(&log->data_lock);
+	mutex_done(&log->follow_lock);
+	rwlock_done(&log->apply_lock);
 	free(log);
 }
 
@@ -315,7 +310,7 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 				       positions);
 		count += ended_positions(log, ended, positions + count);
 	}
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	if (!positions)
 		return -ENOMEM;
 	int r = count ? engine_commit_for(log->engine, positions, count, caller, err) : 0;
@@ -325,7 +320,7 @@ int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *
 	waiting_lock(&log->lock);
 	if (r == 0 && log->ended_count == ended_count)
 		log->unconfirmed_first = 0;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return r;
 }
 
@@ -333,7 +328,7 @@ uint64_t log_last_seq(struct tree_log *log)
 {
 	waiting_lock(&log->lock);
 	uint64_t seq = log->seq;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	return seq;
 }
 

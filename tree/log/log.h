@@ -6,6 +6,7 @@
 #define PROTOFS_TREE_LOG_LOG_H
 
 #include "base/huge_buffers.h"
+#include "base/lock.h"
 #include "tree/index/index.h"
 #include "tree/log/candidates.h"
 
@@ -33,21 +34,21 @@ struct tree_log {
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
 	/* The totals of the inodes below ALLOCATED_END. All change under LOCK, or by replay. */
 	atomic_ullong files, allocated, allocated_end;
-	pthread_mutex_t census_lock; /* protects CENSUS; a leaf */
+	struct mutex census_lock; /* protects CENSUS; a leaf */
 	struct census_record census;
 	_Atomic(struct huge_buffers *)
 		span_buffers; /* made on demand, for long reads of data segments */
 	struct candidates candidates;
 
-	pthread_mutex_t follow_lock; /* serializes log_follow() */
-	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */
-	atomic_bool whole;           /* a follower shows a state that its leader once had */
-	struct engine_point *shown;  /* pins that state until a newer one is loaded; may be NULL */
-	uint64_t shown_removals;     /* the engine's counter before SHOWN was taken */
+	struct mutex follow_lock;   /* serializes log_follow() */
+	struct rwlock apply_lock;   /* shared by a follower's file reads; exclusive for replay */
+	atomic_bool whole;          /* a follower shows a state that its leader once had */
+	struct engine_point *shown; /* pins that state until a newer one is loaded; may be NULL */
+	uint64_t shown_removals;    /* the engine's counter before SHOWN was taken */
 
-	pthread_mutex_t lock; /* serializes transactions, and protects this group */
-	struct uuid uuid;     /* identifies the tree */
-	uint64_t seq;         /* sequence number of the last transaction */
+	struct mutex lock; /* serializes transactions, and protects this group */
+	struct uuid uuid;  /* identifies the tree */
+	uint64_t seq;      /* sequence number of the last transaction */
 	uint64_t inode_last;
 	struct tree_segment *segment; /* the open log segment; NULL until one is needed */
 	uint64_t end;                 /* of its last transaction */
@@ -64,7 +65,7 @@ struct tree_log {
 	struct engine_position atoms; /* the newest dependency, or zero */
 	bool is_held_back; /* replay has stopped at a dependency, and no durable header says so */
 
-	pthread_mutex_t data_lock; /* serializes appends to DATA */
+	struct mutex data_lock;    /* serializes appends to DATA */
 	struct tree_segment *data; /* the open data segment; changed under both locks */
 	uint64_t data_max;         /* its size limit */
 };

@@ -294,10 +294,10 @@ MUST_CHECK static int replay_transaction(struct reader *reader, const struct log
 		return 0;
 	if (r == 1)
 		r = buf_append(&items, payload.data, payload.size);
-	(void)pthread_rwlock_wrlock(&log->apply_lock);
+	rwlock_wrlock(&log->apply_lock);
 	if (r == 0)
 		r = txn_apply(log, &items, seq, header->number, reader->at);
-	(void)pthread_rwlock_unlock(&log->apply_lock);
+	rwlock_unlock(&log->apply_lock);
 	if (r == 0)
 		log_account(log, payload.size + data.size, prefix.data);
 	if (r < 0)

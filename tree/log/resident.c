@@ -37,9 +37,9 @@ bool log_is_inherited(struct tree_log *log)
 {
 	struct engine_segment_info info = {.inherited = false};
 
-	(void)pthread_mutex_lock(&log->lock);
+	mutex_lock(&log->lock);
 	const struct uuid last = log->segment ? log->segment->uuid : log->previous;
-	(void)pthread_mutex_unlock(&log->lock);
+	mutex_unlock(&log->lock);
 	struct engine_segment *segment = engine_segment_find(log->engine, &last);
 	if (segment)
 		engine_segment_info(log->engine, segment, &info);

@@ -311,6 +311,6 @@ int txn_finish(struct transaction *txn, int r)
 int txn_end(struct transaction *txn, int r)
 {
 	r = txn_finish(txn, r);
-	(void)pthread_mutex_unlock(&txn->log->lock);
+	mutex_unlock(&txn->log->lock);
 	return r;
 }

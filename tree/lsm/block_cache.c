@@ -3,14 +3,15 @@
 
 #include <errno.h>
 #include <malloc.h>
-#include <pthread.h>
 #include <stdlib.h>
+
+#include "base/lock.h"
 
 /* 4096 blocks of 16 KiB: 64 MiB. */
 enum { SETS = 1024, WAYS = 4 };
 
 struct set {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	struct block *blocks[WAYS]; /* most recently used first */
 };
 
@@ -24,7 +25,7 @@ int block_cache_new(struct block_cache **ret)
 	if (!cache)
 		return -ENOMEM;
 	for (unsigned i = 0; i < SETS; i++)
-		(void)pthread_mutex_init(&cache->sets[i].lock, NULL);
+		mutex_init(&cache->sets[i].lock, "tree.block_cache");
 	*ret = cache;
 	return 0;
 }
@@ -42,7 +43,7 @@ void block_cache_free(struct block_cache *cache)
 	for (unsigned i = 0; i < SETS; i++) {
 		for (unsigned j = 0; j < WAYS; j++)
 			block_put(cache->sets[i].blocks[j]);
-		(void)pthread_mutex_destroy(&cache->sets[i].lock);
+		mutex_done(&cache->sets[i].lock);
 	}
 	free(cache);
 }
@@ -66,7 +67,7 @@ struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t 
 	struct set *set = set_of(cache, run, number);
 	struct block *found = NULL;
 
-	(void)pthread_mutex_lock(&set->lock);
+	mutex_lock(&set->lock);
 	for (unsigned i = 0; i < WAYS && !found; i++) {
 		struct block *block = set->blocks[i];
 		if (!block || block->run != run || block->number != number)
@@ -75,17 +76,17 @@ struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t 
 		atomic_fetch_add(&found->users, 1);
 		to_front(set, i, found);
 	}
-	(void)pthread_mutex_unlock(&set->lock);
+	mutex_unlock(&set->lock);
 	return found;
 }
 
 /* Evicts the last block of a full set, and returns it unless a reader has it. */
 static struct block *take_victim(struct set *set)
 {
-	(void)pthread_mutex_lock(&set->lock);
+	mutex_lock(&set->lock);
 	struct block *victim = set->blocks[WAYS - 1];
 	set->blocks[WAYS - 1] = NULL;
-	(void)pthread_mutex_unlock(&set->lock);
+	mutex_unlock(&set->lock);
 	return victim && atomic_fetch_sub(&victim->users, 1) == 1 ? victim : NULL;
 }
 
@@ -115,10 +116,10 @@ void block_cache_add(struct block_cache *cache, struct block *block)
 	struct set *set = set_of(cache, block->run, block->number);
 
 	atomic_fetch_add(&block->users, 1);
-	(void)pthread_mutex_lock(&set->lock);
+	mutex_lock(&set->lock);
 	struct block *last = set->blocks[WAYS - 1];
 	to_front(set, WAYS - 1, block);
-	(void)pthread_mutex_unlock(&set->lock);
+	mutex_unlock(&set->lock);
 	block_put(last);
 }
 
@@ -127,7 +128,7 @@ void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_coun
 	for (uint32_t number = 0; number < block_count && number < SETS; number++) {
 		struct set *set = set_of(cache, run, number);
 		unsigned kept = 0;
-		(void)pthread_mutex_lock(&set->lock);
+		mutex_lock(&set->lock);
 		for (unsigned i = 0; i < WAYS; i++) {
 			struct block *block = set->blocks[i];
 			set->blocks[i] = NULL;
@@ -136,7 +137,7 @@ void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_coun
 			else
 				set->blocks[kept++] = block;
 		}
-		(void)pthread_mutex_unlock(&set->lock);
+		mutex_unlock(&set->lock);
 	}
 	if (block_count >= SETS / 2) /* other arenas may hold the next blocks */
 		(void)malloc_trim(0);

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/cond.h"
+#include "base/lock.h"
 #include "cloud/s3/providers/provider.h"
 
 enum {
@@ -37,7 +38,7 @@ enum renewer_state { UNSTARTED, FETCHING, RESTING };
 struct s3_renewer {
 	struct s3_fetch fetch;
 	pthread_t thread;
-	pthread_mutex_t lock; /* guards the rest */
+	struct mutex lock; /* guards the rest */
 	pthread_cond_t changed;
 	enum renewer_state state;
 	uint64_t attempts;                    /* that have ended */
@@ -105,19 +106,19 @@ static void note_failure(struct s3_renewer *renewer, int r, const struct reterr 
 static void *renew_forever(void *arg)
 {
 	struct s3_renewer *renewer = arg;
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	while (!is_stopped(renewer)) {
 		if (renewer->state == RESTING && !is_due(renewer)) {
 			const struct timespec deadline = cond_deadline(TICK_MS);
-			(void)pthread_cond_timedwait(&renewer->changed, &renewer->lock, &deadline);
+			(void)cond_timedwait(&renewer->changed, &renewer->lock, &deadline);
 			continue;
 		}
 		struct s3_credentials *fresh = NULL;
 		struct reterr cause = {0};
 		renewer->state = FETCHING;
-		pthread_mutex_unlock(&renewer->lock);
+		mutex_unlock(&renewer->lock);
 		int r = s3_fetch_credentials(&renewer->fetch, &cause, &fresh);
-		pthread_mutex_lock(&renewer->lock);
+		mutex_lock(&renewer->lock);
 		if (r < 0)
 			note_failure(renewer, r, &cause);
 		else
@@ -126,7 +127,7 @@ static void *renew_forever(void *arg)
 		renewer->attempts++;
 		pthread_cond_broadcast(&renewer->changed);
 	}
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 	return NULL;
 }
 
@@ -155,13 +156,13 @@ static void await_attempt(struct s3_renewer *renewer)
 	renewer->state = FETCHING;
 	pthread_cond_broadcast(&renewer->changed);
 	while (renewer->attempts == attempts && !is_stopped(renewer))
-		pthread_cond_wait(&renewer->changed, &renewer->lock);
+		cond_wait(&renewer->changed, &renewer->lock);
 }
 
 int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err, struct s3_credentials **ret)
 {
 	int r = 0;
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	if (!is_valid(renewer))
 		await_attempt(renewer);
 	if (is_stopped(renewer))
@@ -170,27 +171,27 @@ int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err, struct s3_cre
 		r = reterr_set(err, renewer->error.code, "no credentials: %s", renewer->error.text);
 	else
 		*ret = s3_credentials_ref(renewer->held);
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 	return r;
 }
 
 bool s3_renewer_replace(struct s3_renewer *renewer, const struct s3_credentials *used)
 {
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	if (renewer->held == used && now_ms(renewer) >= renewer->replace_ms) {
 		await_attempt(renewer);
 		renewer->replace_ms = now_ms(renewer) + REPLACE_MS;
 	}
 	const bool replaced = !s3_credentials_equal(renewer->held, used);
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 	return replaced;
 }
 
 void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret)
 {
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	*ret = renewer->error;
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 }
 
 static int open_transport(const char *ca_bundle, bool no_proxy, uint64_t timeout_ms,
@@ -216,7 +217,7 @@ int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const st
 	renewer->fetch.chain = chain;
 	renewer->fetch.clock = clock;
 	renewer->fetch.process_timeout_ms = PROCESS_TIMEOUT_MS;
-	(void)pthread_mutex_init(&renewer->lock, NULL);
+	mutex_init(&renewer->lock, "cloud.renewer");
 	cond_init_monotonic(&renewer->changed);
 	int r = open_transport(ca_bundle, chain->sts.loopback, STS_TIMEOUT_MS, &renewer->fetch.sts);
 	/* A proxy would see the credentials, or answer with its own machine's. */
@@ -232,10 +233,10 @@ int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const st
 
 void s3_renewer_stop(struct s3_renewer *renewer)
 {
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	atomic_store(&renewer->fetch.stopped, true);
 	pthread_cond_broadcast(&renewer->changed);
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 	renewer->fetch.sts->ops->stop(renewer->fetch.sts);
 	renewer->fetch.metadata->ops->stop(renewer->fetch.metadata);
 }
@@ -244,9 +245,9 @@ void s3_renewer_free(struct s3_renewer *renewer)
 {
 	if (!renewer)
 		return;
-	pthread_mutex_lock(&renewer->lock);
+	mutex_lock(&renewer->lock);
 	const bool started = renewer->state != UNSTARTED;
-	pthread_mutex_unlock(&renewer->lock);
+	mutex_unlock(&renewer->lock);
 	if (started) {
 		s3_renewer_stop(renewer);
 		(void)pthread_join(renewer->thread, NULL);
@@ -257,6 +258,6 @@ void s3_renewer_free(struct s3_renewer *renewer)
 		renewer->fetch.metadata->ops->free(renewer->fetch.metadata);
 	s3_credentials_unref(renewer->held);
 	(void)pthread_cond_destroy(&renewer->changed);
-	(void)pthread_mutex_destroy(&renewer->lock);
+	mutex_done(&renewer->lock);
 	free(renewer);
 }

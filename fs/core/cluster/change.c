@@ -163,7 +163,7 @@ int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size
 
 	if (!follows(request))
 		return append_here(request->engine, format, size, read, arg, ret);
-	pthread_mutex_lock(&request->fs->atoms_lock);
+	mutex_lock(&request->fs->atoms_lock);
 	int r = choose_segment(request, end);
 	const struct engine_pointer pointer = {end->segment, end->length};
 	if (r == 0)
@@ -172,7 +172,7 @@ int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size
 		*ret = pointer;
 	else
 		end->length = 0; /* nothing may follow a partial atom */
-	pthread_mutex_unlock(&request->fs->atoms_lock);
+	mutex_unlock(&request->fs->atoms_lock);
 	return r;
 }
 

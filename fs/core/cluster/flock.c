@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "base/cond.h"
+#include "base/lock.h"
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/core/core.h"
 
@@ -28,7 +29,7 @@ struct flock_entry {
 };
 
 struct flock_table {
-	pthread_mutex_t lock; /* protects the fields below */
+	struct mutex lock; /* protects the fields below */
 	pthread_cond_t changed;
 	struct flock_entry *first; /* in the order of their arrival */
 	unsigned count, waiters;
@@ -41,8 +42,8 @@ int flock_table_new(struct flock_table **ret)
 	*ret = calloc(1, sizeof(**ret));
 	if (!*ret)
 		return -ENOMEM;
-	pthread_mutex_init(&(*ret)->lock, NULL);
-	pthread_cond_init(&(*ret)->changed, NULL);
+	mutex_init(&(*ret)->lock, "fs.flock");
+	cond_init_monotonic(&(*ret)->changed);
 	return 0;
 }
 
@@ -55,16 +56,16 @@ void flock_table_free(struct flock_table *table)
 		free(entry);
 	}
 	pthread_cond_destroy(&table->changed);
-	pthread_mutex_destroy(&table->lock);
+	mutex_done(&table->lock);
 	free(table);
 }
 
 void flock_table_stop(struct flock_table *table, bool stopped)
 {
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	table->stopped = stopped;
 	pthread_cond_broadcast(&table->changed);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 /* ---- With the table's mutex ------------------------------------------------------------------ */
@@ -141,8 +142,7 @@ static int wait_for_turn(struct fs_request *request, struct flock_table *table,
 			return table->stopped ? -ECANCELED : -EINTR;
 		const struct timespec until = cond_deadline(POLL_MS);
 		table->waiters++;
-		(void)pthread_cond_clockwait(&table->changed, &table->lock, CLOCK_MONOTONIC,
-					     &until);
+		(void)cond_timedwait(&table->changed, &table->lock, &until);
 		table->waiters--;
 	}
 	return 0;
@@ -155,12 +155,12 @@ static int lock_cluster(struct fs_request *request, struct flock_table *table, b
 	const struct remote_caller caller = request_caller(request);
 	struct engine_root root = {.seq = 0};
 
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	int r = cluster->lock(cluster->arg, wait, &caller);
 	/* If the root cannot be read, nothing can be published on top of it. */
 	if (r == 0 && visible_root_current(request, &root) < 0)
 		root = (struct engine_root){.seq = 0};
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	table->base = (struct flock_base){root.seq, root.pointer};
 	return r;
 }
@@ -197,17 +197,17 @@ void flock_release(struct fs *fs, uint64_t node, uint64_t owner)
 {
 	struct flock_table *table = fs->flocks;
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	struct flock_entry *entry = find_held(table, node, owner);
 	if (entry && is_root_lock(entry)) {
 		entry->state = FLOCK_IN_FLIGHT;
-		pthread_mutex_unlock(&table->lock);
+		mutex_unlock(&table->lock);
 		fs->options.cluster->unlock(fs->options.cluster->arg);
-		pthread_mutex_lock(&table->lock);
+		mutex_lock(&table->lock);
 	}
 	if (entry)
 		drop(table, entry);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 }
 
 int flock_apply(struct fs_request *request, uint64_t owner, int op)
@@ -215,10 +215,10 @@ int flock_apply(struct fs_request *request, uint64_t owner, int op)
 	struct flock_table *table = request->fs->flocks;
 	const bool exclusive = op & LOCK_EX, wait = !(op & LOCK_NB);
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	const struct flock_entry *held = find_held(table, request->id, owner);
 	const bool stays = held && !(op & LOCK_UN) && held->exclusive == exclusive;
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	if (!stays)
 		flock_release(request->fs, request->id, owner);
 	if (stays || (op & LOCK_UN))
@@ -235,33 +235,33 @@ int flock_apply(struct fs_request *request, uint64_t owner, int op)
 		request_wait(request);
 	else
 		request_block(request);
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	int r = take(request, table, entry, wait);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return r;
 }
 
 bool flock_has_root(struct fs *fs, pid_t process)
 {
-	pthread_mutex_lock(&fs->flocks->lock);
+	mutex_lock(&fs->flocks->lock);
 	const struct flock_entry *holder = root_holder(fs->flocks);
 	const bool has = holder && holder->process == process;
-	pthread_mutex_unlock(&fs->flocks->lock);
+	mutex_unlock(&fs->flocks->lock);
 	return has;
 }
 
 bool flock_get_base(struct fs *fs, struct flock_base *ret)
 {
-	pthread_mutex_lock(&fs->flocks->lock);
+	mutex_lock(&fs->flocks->lock);
 	const bool held = root_holder(fs->flocks) != NULL;
 	*ret = fs->flocks->base;
-	pthread_mutex_unlock(&fs->flocks->lock);
+	mutex_unlock(&fs->flocks->lock);
 	return held;
 }
 
 void flock_set_base(struct fs *fs, const struct flock_base *base)
 {
-	pthread_mutex_lock(&fs->flocks->lock);
+	mutex_lock(&fs->flocks->lock);
 	fs->flocks->base = *base;
-	pthread_mutex_unlock(&fs->flocks->lock);
+	mutex_unlock(&fs->flocks->lock);
 }

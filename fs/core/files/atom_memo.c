@@ -2,8 +2,9 @@
 #include "fs/core/files/atom_memo.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
+
+#include "base/lock.h"
 
 enum { SLOT_BITS = 10 };
 
@@ -13,7 +14,7 @@ struct slot {
 };
 
 struct atom_memo {
-	pthread_mutex_t lock; /* of the slots; a leaf */
+	struct mutex lock; /* of the slots; a leaf */
 	struct slot slots[1u << SLOT_BITS];
 };
 
@@ -22,7 +23,7 @@ int atom_memo_new(struct atom_memo **ret)
 	struct atom_memo *memo = calloc(1, sizeof(*memo));
 	if (!memo)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&memo->lock, NULL);
+	mutex_init(&memo->lock, "fs.atom_memo");
 	*ret = memo;
 	return 0;
 }
@@ -31,7 +32,7 @@ void atom_memo_free(struct atom_memo *memo)
 {
 	if (!memo)
 		return;
-	(void)pthread_mutex_destroy(&memo->lock);
+	mutex_done(&memo->lock);
 	free(memo);
 }
 
@@ -43,16 +44,16 @@ static struct slot *slot_of(struct atom_memo *memo, uint64_t id)
 
 void atom_memo_put(struct atom_memo *memo, uint64_t id, uint64_t value)
 {
-	(void)pthread_mutex_lock(&memo->lock);
+	mutex_lock(&memo->lock);
 	*slot_of(memo, id) = (struct slot){.id = id, .value = value};
-	(void)pthread_mutex_unlock(&memo->lock);
+	mutex_unlock(&memo->lock);
 }
 
 bool atom_memo_get(struct atom_memo *memo, uint64_t id, uint64_t *ret_value)
 {
-	(void)pthread_mutex_lock(&memo->lock);
+	mutex_lock(&memo->lock);
 	struct slot found = *slot_of(memo, id);
-	(void)pthread_mutex_unlock(&memo->lock);
+	mutex_unlock(&memo->lock);
 	if (found.id != id)
 		return false;
 	*ret_value = found.value;

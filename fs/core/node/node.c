@@ -2,17 +2,17 @@
 #include "fs/core/node/node.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/lock.h"
 
 struct node_table {
 	/* Written before the mount only, then read without a lock. */
 	struct node *fixed[NODE_FIXED_MAX];
 
-	pthread_mutex_t lock;    /* a leaf */
+	struct mutex lock;       /* a leaf */
 	struct hash_table by_id; /* lock */
 	uint64_t next_id;        /* lock */
 };
@@ -44,7 +44,7 @@ int node_table_new(struct node_table **ret)
 	struct node_table *table = calloc(1, sizeof(*table));
 	if (!table)
 		return -ENOMEM;
-	pthread_mutex_init(&table->lock, NULL);
+	mutex_init(&table->lock, "fs.node");
 	table->next_id = NODE_FIXED_MAX;
 	*ret = table;
 	return 0;
@@ -68,7 +68,7 @@ void node_table_free(struct node_table *table)
 	if (!table)
 		return;
 	node_table_clear(table);
-	pthread_mutex_destroy(&table->lock);
+	mutex_done(&table->lock);
 	free(table);
 }
 
@@ -87,7 +87,7 @@ int node_add(struct node_table *table, struct node *node, const struct view *vie
 {
 	int r = -ENOSPC;
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	if (table->by_id.count < NODE_TABLE_MAX && table->next_id < NODE_OFFSET_MAX) {
 		node->id = table->next_id++;
 		node->view = view;
@@ -96,7 +96,7 @@ int node_add(struct node_table *table, struct node *node, const struct view *vie
 		hash_table_insert(&table->by_id, &node->link, &node->id, sizeof(node->id));
 		r = 0;
 	}
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return r;
 }
 
@@ -105,12 +105,12 @@ struct node *node_get(struct node_table *table, uint64_t id)
 	if (id < NODE_FIXED_MAX)
 		return table->fixed[id];
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	struct node *node =
 		HASH_ENTRY(hash_table_find(&table->by_id, &id, sizeof(id)), struct node, link);
 	if (node)
 		node_ref(node, 1);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	return node;
 }
 
@@ -136,12 +136,12 @@ void node_unref(struct node_table *table, struct node *node, uint64_t count)
 		return;
 
 	/* Under the lock, so that node_get() cannot find a node that is being freed. */
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	uint64_t before = atomic_fetch_sub(&node->refs, count);
 	invariant(before >= count);
 	if (before == count)
 		hash_table_remove(&table->by_id, &node->link);
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	if (before == count && node->free)
 		node->free(node);
 }

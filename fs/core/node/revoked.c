@@ -21,7 +21,7 @@ static uint64_t first_id(uint64_t id)
 void revoked_init(struct revoked *revoked, bool per_file)
 {
 	*revoked = (struct revoked){.per_file = per_file};
-	pthread_mutex_init(&revoked->lock, NULL);
+	mutex_init(&revoked->lock, "fs.revoked");
 }
 
 void revoked_done(struct revoked *revoked)
@@ -31,7 +31,7 @@ void revoked_done(struct revoked *revoked)
 		free(HASH_ENTRY(at, struct open_id, link));
 	}
 	hash_table_done(&revoked->ids);
-	pthread_mutex_destroy(&revoked->lock);
+	mutex_done(&revoked->lock);
 }
 
 /* Returns the entry of ID if IS_REVOKED, or else the valid entry of its file. Requires the lock. */
@@ -52,12 +52,12 @@ uint64_t revoked_current_id(struct revoked *revoked, uint64_t id)
 {
 	if (!revoked->per_file)
 		return first_id(id) | revoked->incarnation;
-	pthread_mutex_lock(&revoked->lock);
+	mutex_lock(&revoked->lock);
 	const struct open_id *open = find(revoked, id, false);
 	id = open ? open->id : first_id(id);
 	while (find(revoked, id, true) && (id & NODE_INCARNATION_MASK) != NODE_INCARNATION_MASK)
 		id += NODE_INCARNATION_ONE;
-	pthread_mutex_unlock(&revoked->lock);
+	mutex_unlock(&revoked->lock);
 	return id;
 }
 
@@ -65,9 +65,9 @@ bool revoked_has(struct revoked *revoked, uint64_t id)
 {
 	if (!revoked->per_file)
 		return (id & NODE_INCARNATION_MASK) != revoked->incarnation;
-	pthread_mutex_lock(&revoked->lock);
+	mutex_lock(&revoked->lock);
 	const bool has = find(revoked, id, true) != NULL;
-	pthread_mutex_unlock(&revoked->lock);
+	mutex_unlock(&revoked->lock);
 	return has;
 }
 
@@ -78,7 +78,7 @@ int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret)
 		return 0;
 	if (id != first_id(id))
 		atomic_store(&revoked->has_aliases, true);
-	pthread_mutex_lock(&revoked->lock);
+	mutex_lock(&revoked->lock);
 	struct open_id *open = find(revoked, id, false);
 	if (!open && (open = malloc(sizeof(*open)))) {
 		*open = (struct open_id){.first = first_id(id), .id = id};
@@ -89,7 +89,7 @@ int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret)
 		open->opens++;
 		*ret = open;
 	}
-	pthread_mutex_unlock(&revoked->lock);
+	mutex_unlock(&revoked->lock);
 	return r;
 }
 
@@ -97,12 +97,12 @@ void revoked_close(struct revoked *revoked, struct open_id *open)
 {
 	if (!open)
 		return;
-	pthread_mutex_lock(&revoked->lock);
+	mutex_lock(&revoked->lock);
 	if (--open->opens == 0) {
 		hash_table_remove(&revoked->ids, &open->link);
 		free(open);
 	}
-	pthread_mutex_unlock(&revoked->lock);
+	mutex_unlock(&revoked->lock);
 }
 
 void revoked_add(struct open_id *open)

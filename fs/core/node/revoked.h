@@ -23,13 +23,13 @@
 #ifndef PROTOFS_FS_CORE_NODE_REVOKED_H
 #define PROTOFS_FS_CORE_NODE_REVOKED_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
 #include "base/hash_table.h"
+#include "base/lock.h"
 
 struct open_id;
 
@@ -37,7 +37,7 @@ struct revoked {
 	bool per_file;           /* the numbered rules apply */
 	uint64_t incarnation;    /* of all valid ids, unless PER_FILE */
 	atomic_bool has_aliases; /* the kernel may have cached a file under two ids */
-	pthread_mutex_t lock;    /* protects IDS */
+	struct mutex lock;       /* protects IDS */
 	struct hash_table ids;   /* of struct open_id */
 };
 

@@ -23,11 +23,11 @@ uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t di
 	if (tree_lookup(tree, directory, name, &attr) < 0 || !may_be_in_use(&attr, replaced) ||
 	    tree_hold(tree, attr.inode) < 0)
 		return 0;
-	pthread_mutex_lock(&unlinked->lock);
+	mutex_lock(&unlinked->lock);
 	const bool fits = atomic_load(&unlinked->count) < UNLINKED_MAX;
 	if (fits)
 		unlinked->inodes[atomic_fetch_add(&unlinked->count, 1)] = attr.inode;
-	pthread_mutex_unlock(&unlinked->lock);
+	mutex_unlock(&unlinked->lock);
 	if (!fits)
 		tree_release(tree, attr.inode);
 	return fits ? attr.inode : 0;
@@ -39,14 +39,14 @@ void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t inode)
 
 	if (atomic_load(&unlinked->count) == 0)
 		return;
-	pthread_mutex_lock(&unlinked->lock);
+	mutex_lock(&unlinked->lock);
 	for (unsigned i = atomic_load(&unlinked->count); i-- > 0 && !found;) {
 		found = unlinked->inodes[i] == inode;
 		if (found)
 			unlinked->inodes[i] =
 				unlinked->inodes[atomic_fetch_sub(&unlinked->count, 1) - 1];
 	}
-	pthread_mutex_unlock(&unlinked->lock);
+	mutex_unlock(&unlinked->lock);
 	if (found)
 		tree_release(tree, inode);
 }

@@ -8,17 +8,18 @@
 #ifndef PROTOFS_FS_CORE_NODE_UNLINKED_H
 #define PROTOFS_FS_CORE_NODE_UNLINKED_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "base/lock.h"
 
 struct tree;
 
 enum { UNLINKED_MAX = 1024 }; /* further inodes are deleted at once */
 
 struct unlinked {
-	pthread_mutex_t lock; /* protects the fields below */
+	struct mutex lock; /* protects the fields below */
 	atomic_uint count;
 	uint64_t inodes[UNLINKED_MAX];
 };

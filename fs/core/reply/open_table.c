@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -197,10 +196,10 @@ void open_table_invalidate(struct fs *fs)
 	struct handle_list *table = fs->opens;
 	size_t count = 0;
 
-	pthread_mutex_lock(&table->lock);
+	mutex_lock(&table->lock);
 	uint64_t *ids = calloc(table->count + 1, sizeof(*ids));
 	if (!ids) { /* the next open of each file invalidates its pages */
-		pthread_mutex_unlock(&table->lock);
+		mutex_unlock(&table->lock);
 		return;
 	}
 	for (const struct handle_link *link = table->first; link; link = link->next) {
@@ -208,7 +207,7 @@ void open_table_invalidate(struct fs *fs)
 		if (file->state != OPEN_VALID)
 			ids[count++] = file->id;
 	}
-	pthread_mutex_unlock(&table->lock);
+	mutex_unlock(&table->lock);
 	for (size_t i = 0; i < count; i++)
 		fs_invalidate_data(fs, ids[i]);
 	free(ids);

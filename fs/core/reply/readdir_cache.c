@@ -3,11 +3,12 @@
 
 #include <errno.h>
 #include <linux/fuse.h>
-#include <pthread.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "base/lock.h"
 
 enum cache_state { CACHE_EMPTY, CACHE_FILLING, CACHE_OUTDATED, CACHE_COMPLETE };
 
@@ -26,7 +27,7 @@ struct readdir_cache {
 	readdir_cache_drop_fn *drop;
 	void *arg;
 	uint32_t page_size;
-	pthread_mutex_t lock; /* protects the fields below */
+	struct mutex lock; /* protects the fields below */
 	uint64_t serial;
 	struct slot slots[READDIR_CACHE_SLOTS];
 };
@@ -39,7 +40,7 @@ int readdir_cache_new(readdir_cache_drop_fn *drop, void *arg, struct readdir_cac
 	cache->drop = drop;
 	cache->arg = arg;
 	cache->page_size = (uint32_t)sysconf(_SC_PAGESIZE);
-	pthread_mutex_init(&cache->lock, NULL);
+	mutex_init(&cache->lock, "fs.readdir_cache");
 	*ret = cache;
 	return 0;
 }
@@ -48,14 +49,14 @@ void readdir_cache_free(struct readdir_cache *cache)
 {
 	if (!cache)
 		return;
-	pthread_mutex_destroy(&cache->lock);
+	mutex_done(&cache->lock);
 	free(cache);
 }
 
 /* Locks the table. The slot may belong to another directory, unless ID has acquired it. */
 static struct slot *lock_slot(struct readdir_cache *cache, uint64_t id)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	return &cache->slots[id % READDIR_CACHE_SLOTS];
 }
 
@@ -84,20 +85,20 @@ bool readdir_cache_acquire(struct readdir_cache *cache, uint64_t id, uint64_t no
 		slot->id = id;
 		slot->acquired = true;
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return is_free;
 }
 
 void readdir_cache_release(struct readdir_cache *cache, uint64_t id)
 {
 	lock_slot(cache, id)->acquired = false;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 bool readdir_cache_is_complete(struct readdir_cache *cache, uint64_t id)
 {
 	const bool is_complete = lock_slot(cache, id)->state == CACHE_COMPLETE;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return is_complete;
 }
 
@@ -111,7 +112,7 @@ void readdir_cache_begin(struct readdir_cache *cache, struct readdir_cache_read 
 		slot->end = 0;
 		slot->page_used = 0;
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 /* Counts the entries of REPLY that continue the cache. The kernel does not split an entry between pages. */
@@ -150,7 +151,7 @@ void readdir_cache_reply(struct readdir_cache *cache, const struct readdir_cache
 		else
 			make_empty(cache, slot);
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 void readdir_cache_changed(struct readdir_cache *cache, uint64_t id)
@@ -166,11 +167,11 @@ void readdir_cache_changed(struct readdir_cache *cache, uint64_t id)
 		 * the drop may wait for a page, and a reader may meanwhile begin a new cache.
 		 */
 		const uint64_t serial = slot->serial;
-		pthread_mutex_unlock(&cache->lock);
+		mutex_unlock(&cache->lock);
 		cache->drop(cache->arg, id);
-		pthread_mutex_lock(&cache->lock);
+		mutex_lock(&cache->lock);
 		if (slot->serial == serial)
 			slot->state = CACHE_EMPTY;
 	}
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }

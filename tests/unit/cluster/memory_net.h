@@ -27,7 +27,7 @@ struct memory_pipe {
 
 /* Both ends of a connection. */
 struct memory_wire {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t moved;
 	bool shut, shut_by[2];
 	unsigned ends;
@@ -56,7 +56,7 @@ static int memory_send(struct link *link, uint8_t type, const struct iovec *iov,
 		memcpy(frame->data + frame->size, iov[i].iov_base, iov[i].iov_len);
 		frame->size += iov[i].iov_len;
 	}
-	(void)pthread_mutex_lock(&l->wire->lock);
+	mutex_lock(&l->wire->lock);
 	uint64_t until_ms = clock_now_ms() + LINK_SILENCE_MS;
 	while (!l->wire->shut && pipe->bytes > MEMORY_PIPE_MAX && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
@@ -67,7 +67,7 @@ static int memory_send(struct link *link, uint8_t type, const struct iovec *iov,
 		pipe->bytes += size;
 		(void)pthread_cond_broadcast(&l->wire->moved);
 	}
-	(void)pthread_mutex_unlock(&l->wire->lock);
+	mutex_unlock(&l->wire->lock);
 	if (r < 0)
 		free(frame);
 	return r < 0 ? reterr_set(err, r, "the connection is lost") : 0;
@@ -83,7 +83,7 @@ static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_t
 	struct memory_pipe *pipe = &l->wire->pipes[!l->side];
 	uint64_t until_ms = clock_now_ms() + timeout_ms;
 
-	(void)pthread_mutex_lock(&l->wire->lock);
+	mutex_lock(&l->wire->lock);
 	while (!pipe->first && !l->wire->shut && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
 	const bool cut = memory_lingers ? l->wire->shut_by[l->side] : l->wire->shut;
@@ -96,7 +96,7 @@ static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_t
 		pipe->bytes -= frame->size;
 		(void)pthread_cond_broadcast(&l->wire->moved);
 	}
-	(void)pthread_mutex_unlock(&l->wire->lock);
+	mutex_unlock(&l->wire->lock);
 	if (r < 0)
 		return reterr_set(err, r, "nothing comes");
 	*ret_type = frame->type;
@@ -109,10 +109,10 @@ static void memory_shut(struct link *link)
 {
 	struct memory_wire *wire = ((struct memory_link *)link)->wire;
 
-	(void)pthread_mutex_lock(&wire->lock);
+	mutex_lock(&wire->lock);
 	wire->shut = wire->shut_by[((struct memory_link *)link)->side] = true;
 	(void)pthread_cond_broadcast(&wire->moved);
-	(void)pthread_mutex_unlock(&wire->lock);
+	mutex_unlock(&wire->lock);
 }
 
 static void memory_free(struct link *link)
@@ -120,9 +120,9 @@ static void memory_free(struct link *link)
 	struct memory_wire *wire = ((struct memory_link *)link)->wire;
 
 	memory_shut(link);
-	(void)pthread_mutex_lock(&wire->lock);
+	mutex_lock(&wire->lock);
 	bool last = --wire->ends == 0;
-	(void)pthread_mutex_unlock(&wire->lock);
+	mutex_unlock(&wire->lock);
 	free(link);
 	if (!last)
 		return;
@@ -132,7 +132,7 @@ static void memory_free(struct link *link)
 			wire->pipes[i].first = frame->next;
 			free(frame);
 		}
-	(void)pthread_mutex_destroy(&wire->lock);
+	mutex_done(&wire->lock);
 	(void)pthread_cond_destroy(&wire->moved);
 	free(wire);
 }
@@ -162,7 +162,7 @@ struct memory_port {
 };
 
 struct memory_hub {
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t moved;
 	struct memory_port ports[MEMORY_NODES_MAX]; /* by node */
 };
@@ -170,7 +170,7 @@ struct memory_hub {
 static void memory_hub_init(struct memory_hub *hub)
 {
 	*hub = (struct memory_hub){0};
-	(void)pthread_mutex_init(&hub->lock, NULL);
+	mutex_init(&hub->lock, "test");
 	cond_init_monotonic(&hub->moved);
 	for (uint32_t i = 0; i < MEMORY_NODES_MAX; i++)
 		hub->ports[i] = (struct memory_port){.hub = hub, .node = i};
@@ -183,12 +183,12 @@ static int memory_dial(void *arg, const struct member *to, struct link **ret, st
 	struct memory_port *port = &hub->ports[to->node];
 	int r = -ECONNREFUSED;
 
-	(void)pthread_mutex_lock(&hub->lock);
+	mutex_lock(&hub->lock);
 	if (port->open && !port->cut && !from->cut && port->count < MEMORY_NODES_MAX) {
 		struct memory_wire *wire = calloc(1, sizeof(*wire));
 		invariant(wire);
 		wire->ends = 2;
-		(void)pthread_mutex_init(&wire->lock, NULL);
+		mutex_init(&wire->lock, "test");
 		cond_init_monotonic(&wire->moved);
 		for (unsigned i = 0; i < 2; i++)
 			wire->pipes[i].last = &wire->pipes[i].first;
@@ -197,7 +197,7 @@ static int memory_dial(void *arg, const struct member *to, struct link **ret, st
 		(void)pthread_cond_broadcast(&hub->moved);
 		r = 0;
 	}
-	(void)pthread_mutex_unlock(&hub->lock);
+	mutex_unlock(&hub->lock);
 	return r < 0 ? reterr_set(err, r, "nobody is there") : 0;
 }
 
@@ -206,13 +206,13 @@ static int memory_accept(void *arg, struct link **ret, struct reterr *err)
 	struct memory_port *port = arg;
 	struct memory_hub *hub = port->hub;
 
-	(void)pthread_mutex_lock(&hub->lock);
+	mutex_lock(&hub->lock);
 	while (port->open && port->count == 0)
 		wait_until(&hub->moved, &hub->lock, UINT64_MAX);
 	bool found = port->open;
 	if (found)
 		*ret = port->waiting[--port->count];
-	(void)pthread_mutex_unlock(&hub->lock);
+	mutex_unlock(&hub->lock);
 	return found ? 0 : reterr_set(err, -ECANCELED, "it was shut");
 }
 
@@ -220,12 +220,12 @@ static void memory_port_shut(void *arg)
 {
 	struct memory_port *port = arg;
 
-	(void)pthread_mutex_lock(&port->hub->lock);
+	mutex_lock(&port->hub->lock);
 	port->open = false;
 	while (port->count > 0)
 		memory_free(port->waiting[--port->count]);
 	(void)pthread_cond_broadcast(&port->hub->moved);
-	(void)pthread_mutex_unlock(&port->hub->lock);
+	mutex_unlock(&port->hub->lock);
 }
 
 static void memory_port_free(void *arg)
@@ -236,9 +236,9 @@ static void memory_port_free(void *arg)
 /* Of the member NODE, which can be reached from now on. */
 static struct net memory_net(struct memory_hub *hub, uint32_t node)
 {
-	(void)pthread_mutex_lock(&hub->lock);
+	mutex_lock(&hub->lock);
 	hub->ports[node].open = true;
-	(void)pthread_mutex_unlock(&hub->lock);
+	mutex_unlock(&hub->lock);
 	return (struct net){.dial = memory_dial,
 			    .accept = memory_accept,
 			    .shut = memory_port_shut,

@@ -39,7 +39,7 @@ struct node {
 struct world {
 	char directory[TEMP_DIR_SIZE];
 	struct memory_hub hub;
-	pthread_mutex_t lock;
+	struct mutex lock;
 	pthread_cond_t moved;
 	struct node nodes[NODES + 1]; /* by number */
 };
@@ -50,10 +50,10 @@ static void role_changed(void *arg)
 {
 	struct node *node = arg;
 
-	(void)pthread_mutex_lock(&node->world->lock);
+	mutex_lock(&node->world->lock);
 	node->due = true;
 	(void)pthread_cond_broadcast(&node->world->moved);
-	(void)pthread_mutex_unlock(&node->world->lock);
+	mutex_unlock(&node->world->lock);
 }
 
 static void report(void *arg, const struct reterr *event)
@@ -71,10 +71,10 @@ static void attach(struct node *node)
 
 	cluster_attach(node->cluster, role, &node->store.source,
 		       role == CLUSTER_LEADER ? NULL : &node->store.sink);
-	(void)pthread_mutex_lock(&node->world->lock);
+	mutex_lock(&node->world->lock);
 	node->role = role;
 	(void)pthread_cond_broadcast(&node->world->moved);
-	(void)pthread_mutex_unlock(&node->world->lock);
+	mutex_unlock(&node->world->lock);
 }
 
 static void *serve(void *arg)
@@ -82,7 +82,7 @@ static void *serve(void *arg)
 	struct node *node = arg;
 	struct world *world = node->world;
 
-	(void)pthread_mutex_lock(&world->lock);
+	mutex_lock(&world->lock);
 	while (!node->ends) {
 		if (!node->due) {
 			wait_until(&world->moved, &world->lock, UINT64_MAX);
@@ -90,12 +90,12 @@ static void *serve(void *arg)
 		}
 		node->due = false;
 		node->role = CLUSTER_FOLLOWER;
-		(void)pthread_mutex_unlock(&world->lock);
+		mutex_unlock(&world->lock);
 		cluster_detach(node->cluster);
 		attach(node);
-		(void)pthread_mutex_lock(&world->lock);
+		mutex_lock(&world->lock);
 	}
-	(void)pthread_mutex_unlock(&world->lock);
+	mutex_unlock(&world->lock);
 	return NULL;
 }
 
@@ -129,10 +129,10 @@ static void stop(struct node *node)
 {
 	if (!node->cluster)
 		return;
-	(void)pthread_mutex_lock(&node->world->lock);
+	mutex_lock(&node->world->lock);
 	node->ends = true;
 	(void)pthread_cond_broadcast(&node->world->moved);
-	(void)pthread_mutex_unlock(&node->world->lock);
+	mutex_unlock(&node->world->lock);
 	(void)pthread_join(node->thread, NULL);
 	node->role = CLUSTER_FOLLOWER; /* Until it has ended, its thread may set another role. */
 	cluster_detach(node->cluster);
@@ -170,7 +170,7 @@ static struct world *begin(unsigned count, unsigned leader)
 	atomic_store(&candidate, leader);
 	temp_dir_make(world->directory);
 	memory_hub_init(&world->hub);
-	(void)pthread_mutex_init(&world->lock, NULL);
+	mutex_init(&world->lock, "test");
 	cond_init_monotonic(&world->moved);
 	for (uint32_t i = 1; i <= NODES; i++) {
 		struct node *node = &world->nodes[i];
@@ -205,7 +205,7 @@ static struct node *leader_besides(struct world *world, const struct node *other
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	struct node *leader = NULL;
 
-	(void)pthread_mutex_lock(&world->lock);
+	mutex_lock(&world->lock);
 	while (!leader && clock_now_ms() < until_ms) {
 		for (unsigned i = 1; i <= NODES && !leader; i++)
 			if (&world->nodes[i] != other && world->nodes[i].role == CLUSTER_LEADER)
@@ -213,7 +213,7 @@ static struct node *leader_besides(struct world *world, const struct node *other
 		if (!leader)
 			wait_until(&world->moved, &world->lock, until_ms);
 	}
-	(void)pthread_mutex_unlock(&world->lock);
+	mutex_unlock(&world->lock);
 	ck_assert_msg(leader, "there is no leader");
 	return leader;
 }
@@ -289,13 +289,13 @@ static bool has_all(struct node *to, struct node *from, struct reterr *err)
 {
 	struct node *first = to < from ? to : from, *second = to < from ? from : to;
 
-	(void)pthread_mutex_lock(&first->store.lock);
+	pthread_mutex_lock(&first->store.lock);
 	if (first != second)
-		(void)pthread_mutex_lock(&second->store.lock);
+		pthread_mutex_lock(&second->store.lock);
 	bool has = sink_model_has_all(&to->store, &from->store, err);
 	if (first != second)
-		(void)pthread_mutex_unlock(&second->store.lock);
-	(void)pthread_mutex_unlock(&first->store.lock);
+		pthread_mutex_unlock(&second->store.lock);
+	pthread_mutex_unlock(&first->store.lock);
 	return has;
 }
 
@@ -397,9 +397,9 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 /* Only a removal that is not known to be committed can have been undone. */
 static void forget_commit(struct node *node)
 {
-	(void)pthread_mutex_lock(&node->cluster->lock);
+	mutex_lock(&node->cluster->lock);
 	node->cluster->core.commit.config_term = 0;
-	(void)pthread_mutex_unlock(&node->cluster->lock);
+	mutex_unlock(&node->cluster->lock);
 }
 
 static struct cluster_config join(struct world *world, struct node *leader, uint32_t number)
@@ -436,9 +436,9 @@ static void wait_for_vote(struct node *leader, uint32_t node)
 
 static bool is_in_sync_with(struct node *node, const struct cluster_config *config)
 {
-	(void)pthread_mutex_lock(&node->cluster->lock);
+	mutex_lock(&node->cluster->lock);
 	bool in_sync = cluster_config_compare(&node->cluster->core.state.config, config) == 0;
-	(void)pthread_mutex_unlock(&node->cluster->lock);
+	mutex_unlock(&node->cluster->lock);
 	return in_sync;
 }
 
@@ -447,9 +447,9 @@ static void wait_in_sync(struct node *leader)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
-	(void)pthread_mutex_lock(&leader->cluster->lock);
+	mutex_lock(&leader->cluster->lock);
 	const struct cluster_config config = leader->cluster->core.state.config;
-	(void)pthread_mutex_unlock(&leader->cluster->lock);
+	mutex_unlock(&leader->cluster->lock);
 	for (unsigned i = 0; i < config.count; i++) {
 		struct node *node = &leader->world->nodes[config.members[i].node];
 		while (!is_in_sync_with(node, &config)) {
@@ -518,21 +518,21 @@ START_TEST(a_hung_member_blocks_no_other)
 	struct node *slow = &world->nodes[leader->identity.node % 3 + 1];
 
 	write_and_keep(&leader, 10);
-	(void)pthread_mutex_lock(&slow->cluster->sink_lock);
+	mutex_lock(&slow->cluster->sink_lock);
 	for (unsigned i = 0; i < 3; i++)
 		write_and_keep(&leader, 4 << 20); /* more than may be on the way */
-	(void)pthread_mutex_unlock(&slow->cluster->sink_lock);
+	mutex_unlock(&slow->cluster->sink_lock);
 	wait_for_copy(leader, slow);
 
-	(void)pthread_mutex_lock(&slow->store.lock);
+	pthread_mutex_lock(&slow->store.lock);
 	slow->store.error = -ENOSPC;
 	slow->store.calls_left = 0;
-	(void)pthread_mutex_unlock(&slow->store.lock);
+	pthread_mutex_unlock(&slow->store.lock);
 	for (unsigned i = 0; i < 10; i++)
 		write_and_keep(&leader, 1000);
-	(void)pthread_mutex_lock(&slow->store.lock);
+	pthread_mutex_lock(&slow->store.lock);
 	slow->store.calls_left = UINT64_MAX;
-	(void)pthread_mutex_unlock(&slow->store.lock);
+	pthread_mutex_unlock(&slow->store.lock);
 	wait_for_copy(leader, slow);
 	end(world);
 }
@@ -567,9 +567,9 @@ static void *wait_for_majority(void *arg)
 /* LEADER will not step down for lack of a quorum. */
 static void make_patient(struct node *leader)
 {
-	(void)pthread_mutex_lock(&leader->cluster->lock);
+	mutex_lock(&leader->cluster->lock);
 	leader->cluster->core.election_ms = PATIENCE_MS;
-	(void)pthread_mutex_unlock(&leader->cluster->lock);
+	mutex_unlock(&leader->cluster->lock);
 }
 
 /* Partitions LEADER, and starts a quorum wait on it. */
@@ -584,22 +584,22 @@ static void cut(struct node *node, bool is_cut)
 {
 	struct world *world = node->world;
 
-	(void)pthread_mutex_lock(&world->hub.lock);
+	mutex_lock(&world->hub.lock);
 	world->hub.ports[node->identity.node].cut = is_cut;
-	(void)pthread_mutex_unlock(&world->hub.lock);
+	mutex_unlock(&world->hub.lock);
 	if (!is_cut)
 		return;
 	for (unsigned i = 1; i <= NODES; i++) {
 		struct cluster *cluster = world->nodes[i].cluster;
 		if (!cluster)
 			continue;
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		for (unsigned j = 0; j < MEMBERS_MAX; j++) {
 			struct link *link = cluster->clients[j].link;
 			if (link && (&world->nodes[i] == node || link->peer == node->identity.node))
 				link->ops->shut(link);
 		}
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 	}
 }
 
@@ -708,9 +708,9 @@ START_TEST(saving_the_machine_table_blocks_no_other_thread)
 	ck_assert_int_eq(pthread_create(&thread, NULL, fail_to_record, cluster), 0);
 	while (table.count == 0) {
 		(void)usleep(1000);
-		(void)pthread_mutex_lock(&cluster->lock);
+		mutex_lock(&cluster->lock);
 		table = cluster->machines;
-		(void)pthread_mutex_unlock(&cluster->lock);
+		mutex_unlock(&cluster->lock);
 	}
 	const int fd = open(path, O_RDONLY | O_CLOEXEC);
 	ck_assert_int_ge(fd, 0);

@@ -77,7 +77,7 @@ START_TEST(a_portable_filesystem_refuses_older_members)
 	const struct uuid ours = cluster.identity.cluster;
 	struct reterr err = {0};
 
-	pthread_mutex_init(&cluster.clock_lock, NULL);
+	mutex_init(&cluster.clock_lock, "cluster.clock");
 	pthread_cond_init(&cluster.clock_wake, NULL);
 	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PORTABLE - 1, NULL), 0);
 	cluster.options.is_portable = always;

@@ -31,8 +31,8 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 {
 	(void)keeper;
 	(void)caller;
-	ck_assert_int_eq(pthread_mutex_trylock(&tree->log->lock), 0);
-	(void)pthread_mutex_unlock(&tree->log->lock);
+	ck_assert(mutex_trylock(&tree->log->lock));
+	mutex_unlock(&tree->log->lock);
 	if (away)
 		return reterr_set(err, -ECANCELED, "the keeper is away");
 	if (fails_at > 0) {

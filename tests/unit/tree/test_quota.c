@@ -243,9 +243,9 @@ static void *count_until(void *arg)
 	const atomic_bool *stop = arg;
 
 	do {
-		(void)pthread_mutex_lock(&tree->log->lock);
+		mutex_lock(&tree->log->lock);
 		allocated_forget(tree->log);
-		(void)pthread_mutex_unlock(&tree->log->lock);
+		mutex_unlock(&tree->log->lock);
 	} while (allocated_count(tree->log) == 0 && !atomic_load(stop));
 	return NULL;
 }

@@ -121,9 +121,9 @@ static void check_read(unsigned number, uint64_t offset, size_t size)
 static bool is_kept(const char *key)
 {
 	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool kept = cache_table_find(&cache->table, &id) != NULL;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return kept;
 }
 
@@ -886,9 +886,9 @@ static void check_large(unsigned number)
 
 static unsigned buffers_used(void)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	unsigned used = cache->buffers_used;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return used;
 }
 
@@ -965,19 +965,19 @@ static struct fetch *hold_large(unsigned number)
 	char key[BLOCK_KEY_MAX + 1];
 	(void)key_of(1000 + number, key);
 	const struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	struct fetch *fetch = cache_fetch_find(cache, &id);
 	ck_assert_ptr_nonnull(fetch);
 	fetch->refs++;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return fetch;
 }
 
 static void let_go(struct fetch *fetch)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	cache_fetch_unref(cache, fetch);
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 }
 
 START_TEST(large_blocks)
@@ -1102,9 +1102,9 @@ static char *hanging_file(unsigned number, char path[static 512])
 
 static bool no_write_is_pending(void)
 {
-	pthread_mutex_lock(&cache->lock);
+	mutex_lock(&cache->lock);
 	bool quiet = cache->disk_writers == 0;
-	pthread_mutex_unlock(&cache->lock);
+	mutex_unlock(&cache->lock);
 	return quiet;
 }
 

@@ -295,9 +295,9 @@ static size_t evict_as(enum evict_role role)
 	eviction.part_count = source.source.ops->parts(&source.source, eviction.parts, 1);
 	ck_assert_uint_eq(eviction.part_count, 1);
 	if (role == EVICT_OWNER) {
-		(void)pthread_mutex_lock(&uploader->lock);
+		mutex_lock(&uploader->lock);
 		upload_eviction_listed(&eviction, &uploader->plan.table, false, 0);
-		(void)pthread_mutex_unlock(&uploader->lock);
+		mutex_unlock(&uploader->lock);
 	}
 	ck_assert_int_eq(evict_pass_run(&pass, eviction.parts, eviction.part_count), 0);
 	return pass.evicted;

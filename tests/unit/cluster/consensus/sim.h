@@ -80,7 +80,7 @@ struct sim {
 	struct sim_member members[SIM_MEMBERS_MAX];
 	struct sim_connection connections[SIM_CONNECTIONS_MAX];
 	uint32_t writers[SIM_TERMS_MAX];
-	pthread_mutex_t lock;
+	struct mutex lock;
 };
 
 static void sim_fail(const struct sim *sim, const char *what)
@@ -629,7 +629,7 @@ static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned vo
 			    .random = (seed + 1) * 0x9e3779b97f4a7c15,
 			    .count = count,
 			    .now_ms = 1000000};
-	(void)pthread_mutex_init(&sim->lock, NULL);
+	mutex_init(&sim->lock, "cluster.core");
 	for (unsigned i = 0; i < voters; i++) {
 		config.members[i] = (struct member){.node = i + 1, .votes = true, .address = "x"};
 		config.members[i].store.bytes[0] = (uint8_t)(i + 1);
@@ -656,7 +656,7 @@ static void sim_done(struct sim *sim)
 			core_done(&sim->members[i].core);
 		sink_model_done(&sim->members[i].store);
 	}
-	(void)pthread_mutex_destroy(&sim->lock);
+	mutex_done(&sim->lock);
 }
 
 #endif

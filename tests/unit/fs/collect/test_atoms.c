@@ -225,9 +225,9 @@ START_TEST(a_named_atom_with_unknown_pointers_ends_the_run)
 static void *name_once_awaited(void *arg)
 {
 	for (bool is_awaited = false; !is_awaited; clock_sleep_ms(1)) {
-		pthread_mutex_lock(&naming.lock);
+		mutex_lock(&naming.lock);
 		is_awaited = naming.state == NAMING_DRAINING;
-		pthread_mutex_unlock(&naming.lock);
+		mutex_unlock(&naming.lock);
 	}
 	name("slow", first, 0);
 	naming_end(&naming, NULL);

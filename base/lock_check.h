@@ -1,0 +1,28 @@
+/*
+ * The lock checker of debug builds. It tracks the locks that each thread holds, and aborts with
+ * their names when a rule of lock_order.c is broken.
+ */
+#ifndef PROTOFS_BASE_LOCK_CHECK_H
+#define PROTOFS_BASE_LOCK_CHECK_H
+
+#include "base/lock.h"
+#include "base/lock_order.h"
+
+enum { HELD_LOCKS_MAX = 16 };
+
+struct held_locks {
+	struct lock_id *items[HELD_LOCKS_MAX];
+	size_t count;
+};
+
+/* Those of the calling thread. A scheduler of coroutines exchanges them at each switch. */
+struct held_locks *held_locks(void);
+
+/* Before a thread may block on LOCK. */
+void lock_check_order(struct lock_id *lock);
+void lock_check_taken(struct lock_id *lock);
+void lock_check_released(const struct lock_id *lock);
+void lock_check_held(const struct lock_id *lock);
+void lock_check_wait(enum lock_hold wait);
+
+#endif
