@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Every libcurl knows CURLOPT_PROTOCOLS. Its successor would need 7.85 at run time. */
+#define CURL_DISABLE_DEPRECATION
 #include <curl/curl.h>
 
 #include "base/clock.h"
@@ -207,12 +209,10 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_long(setup, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
 	set_long(setup, CURLOPT_LOW_SPEED_TIME, curl->stall_timeout_s);
 	set_long(setup, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
-#if LIBCURL_VERSION_NUM >= 0x075500
-	set_text(setup, CURLOPT_PROTOCOLS_STR, "http,https");
-#endif
+	set_long(setup, CURLOPT_PROTOCOLS, CURLPROTO_HTTP | CURLPROTO_HTTPS);
 #if LIBCURL_VERSION_NUM >= 0x075700
-	/* Do not wait for pending name resolution on cleanup. */
-	set_long(setup, CURLOPT_QUICK_EXIT, 1);
+	/* Do not wait for pending name resolution on cleanup. An older libcurl refuses, and waits. */
+	(void)curl_easy_setopt(setup->easy, CURLOPT_QUICK_EXIT, 1L);
 #endif
 	if (curl->no_proxy)
 		set_text(setup, CURLOPT_NOPROXY, "*");

@@ -13,7 +13,7 @@
  */
 #include <errno.h>
 #include <poll.h>
-#include <sys/pidfd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/cond.h"
@@ -40,7 +40,7 @@ static int publisher_open(const struct fs_request *request)
 
 	if (request_process(request, &process) < 0)
 		return 0;
-	int fd = pidfd_open(process, 0);
+	int fd = (int)syscall(SYS_pidfd_open, process, 0); /* glibc wraps it only since 2.36 */
 	return fd > 0 ? fd : 0;
 }
 
