@@ -50,6 +50,7 @@ void cluster_serve(struct cluster *cluster, struct request_server *server)
 /* Under LOCK. Shuts all links, so that a send to a stalled peer cannot pin the store. */
 static void cut_users(struct cluster *cluster)
 {
+	mutex_assert_held(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (cluster->clients[i].link)
 			cluster->clients[i].link->ops->shut(cluster->clients[i].link);

@@ -44,6 +44,7 @@ static void finish_catch_up(struct cluster *cluster)
 	struct store_pin store;
 	int r = 0;
 
+	mutex_assert_held(&cluster->lock);
 	if (!core_has_caught_up(&cluster->core))
 		return;
 	mutex_unlock(&cluster->lock);
@@ -65,6 +66,7 @@ static uint64_t take_changes(struct cluster *cluster, uint64_t due_ms)
 {
 	uint64_t next_ms = cluster->scanned_ms + CORE_SCAN_MS, time_ms = clock_now_ms();
 
+	mutex_assert_held(&cluster->lock);
 	if (!atomic_load(&cluster->changed))
 		return due_ms;
 	if (time_ms < next_ms)

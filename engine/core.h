@@ -239,6 +239,11 @@ static inline void segment_lock(struct engine_segment *segment)
 	mutex_lock(&slot_lock_of(segment)->mutex);
 }
 
+static inline void segment_assert_locked(const struct engine_segment *segment)
+{
+	mutex_assert_held(&slot_lock_of(segment)->mutex);
+}
+
 static inline void segment_unlock(struct engine_segment *segment)
 {
 	mutex_unlock(&slot_lock_of(segment)->mutex);

@@ -53,9 +53,9 @@ void atimes_free(struct atimes *atimes)
 	free(atimes);
 }
 
-/* Requires atimes.lock. */
 static struct access *find(struct atimes *atimes, uint64_t inode)
 {
+	mutex_assert_held(&atimes->lock);
 	return HASH_ENTRY(hash_table_find(&atimes->by_inode, &inode, sizeof(inode)), struct access,
 			  link);
 }
@@ -89,6 +89,7 @@ static void drop(struct atimes *atimes, const struct access *access)
 
 void atimes_forget(struct tree *tree, uint64_t inode)
 {
+	mutex_assert_held(&tree->log->lock);
 	struct access access = {.inode = inode};
 	if (atimes_get(tree, inode, &access.time_ns))
 		drop(tree->atimes, &access);

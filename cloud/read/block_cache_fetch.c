@@ -53,9 +53,9 @@ static void *buffer_take(struct block_cache *cache)
 	return NULL;
 }
 
-/* The lock is held. */
 static void buffer_give(struct block_cache *cache, void *buffer)
 {
+	mutex_assert_held(&cache->lock);
 	invariant(cache->idle_count < CACHE_BUFFERS_MAX);
 	cache->buffers_used--;
 	cache->idle[cache->idle_count++] = buffer;
@@ -68,6 +68,7 @@ static void buffer_give(struct block_cache *cache, void *buffer)
 
 struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id)
 {
+	mutex_assert_held(&cache->lock);
 	struct fetch *fetch = cache->fetches;
 	while (fetch && !hash_equal(&fetch->id, id))
 		fetch = fetch->next;
@@ -77,6 +78,7 @@ struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id)
 struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key,
 			      const struct cache_chunk *chunk)
 {
+	mutex_assert_held(&cache->lock);
 	struct fetch *fetch = calloc(1, sizeof(*fetch));
 	if (!fetch)
 		return NULL;
@@ -96,6 +98,7 @@ struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, 
 
 void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	if (--fetch->refs > 0) {
 		if (fetch->refs == 1)
 			/* a parked fetch may be released now */
@@ -110,6 +113,7 @@ void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch)
 /* Unlinks the fetch. The lock is held. */
 static void end(struct block_cache *cache, struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	struct fetch **at = &cache->fetches;
 	while (*at != fetch)
 		at = &(*at)->next;
@@ -120,12 +124,14 @@ static void end(struct block_cache *cache, struct fetch *fetch)
 /* Whether it is unused, and on disk or not worth writing. The lock is held. */
 static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !cache->keep_all));
 }
 
 /* Releases the oldest spent fetch; false if there is none. The lock is held. */
 static bool unpark(struct block_cache *cache)
 {
+	mutex_assert_held(&cache->lock);
 	unsigned i = 0;
 	while (i < cache->parked_count && !is_spent(cache, cache->parked[i]))
 		i++;
@@ -143,6 +149,7 @@ static bool unpark(struct block_cache *cache)
 /* The lock is held. PARKED has a slot for every buffer. */
 static void park(struct block_cache *cache, struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
 	cache->parked[cache->parked_count++] = fetch;
 	cache->parked_ms = clock_now_ms();
@@ -152,6 +159,7 @@ static void park(struct block_cache *cache, struct fetch *fetch)
 /* Whether the admission policy wants it on disk. The lock is held. */
 static bool is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	uint64_t disk = cache_charge(cache, fetch->file.head.size);
 	return cache->keep_all || cache->used + cache->reserved + disk <= cache->table.size_max ||
 	       cache_table_is_worth(&cache->table, &fetch->id, cache->clock->now_ms(cache->clock));
@@ -188,6 +196,7 @@ static bool keep_parked(struct block_cache *cache, bool all)
 
 void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t offset, size_t size)
 {
+	mutex_assert_held(&cache->lock);
 	fetch->passed |= offset + size >= fetch->file.head.size;
 	struct cache_entry *entry = cache_table_find(&cache->table, &fetch->id);
 	if (entry)
@@ -198,6 +207,7 @@ void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t 
 
 void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
 {
+	mutex_assert_held(&cache->lock);
 	size_t i = 0;
 	while (cache->queue[i] != fetch)
 		i++;
@@ -276,6 +286,7 @@ void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 /* The lock is held. 0: now. UINT64_MAX: there is nothing to export. */
 static uint64_t export_due_ms(const struct block_cache *cache)
 {
+	mutex_assert_held(&cache->lock);
 	if (!cache->dirty || cache->exporting)
 		return UINT64_MAX;
 	return cache->exported_ms + CACHE_EXPORT_MS;
@@ -342,6 +353,7 @@ static void *work(void *arg)
 
 void cache_wake(struct block_cache *cache)
 {
+	mutex_assert_held(&cache->lock);
 	if (cache->threads_idle > 0) {
 		(void)pthread_cond_signal(&cache->work);
 		return;

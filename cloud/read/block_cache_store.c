@@ -79,9 +79,9 @@ static bool reserve_space(struct block_cache *cache, uint64_t need, bool warm)
 	return true;
 }
 
-/* The lock is held. */
 static void add_entry(struct block_cache *cache, struct cache_entry *entry)
 {
+	mutex_assert_held(&cache->lock);
 	invariant(!cache_table_find(&cache->table, &entry->id));
 	cache->used += entry->disk;
 	cache_table_insert(&cache->table, entry, cache->clock->now_ms(cache->clock));
@@ -99,9 +99,9 @@ static struct cache_entry *entry_new(const struct cache_file *file)
 	return entry;
 }
 
-/* The lock is held. */
 static bool not_kept(struct block_cache *cache, struct cache_entry *entry, int why)
 {
+	mutex_assert_held(&cache->lock);
 	cache_entry_free(entry);
 	if (cache->unwritten == 0)
 		cache->unwritten = why;

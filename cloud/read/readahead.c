@@ -33,10 +33,10 @@ static struct stream *least(struct cloud_reader *reader)
 	return least;
 }
 
-/* The lock is held. */
 static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *segment,
 				uint64_t offset)
 {
+	mutex_assert_held(&reader->lock);
 	struct stream *stream = NULL;
 	for (size_t i = 0; i < READER_STREAMS_MAX && !stream; i++) {
 		if (continues(&reader->streams[i], segment, offset))
@@ -53,6 +53,7 @@ static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *
 /* Returns the first block known to consist of deltas. The lock is held. */
 static uint64_t tail_block(const struct cloud_reader *reader, const struct uuid *segment)
 {
+	mutex_assert_held(&reader->lock);
 	uint64_t block = UINT64_MAX;
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
 		const struct tail *tail = reader->tails[i];
@@ -90,6 +91,7 @@ static uint64_t end_block(const struct cloud_reader *reader, uint64_t length)
 static struct blocks advance(struct cloud_reader *reader, struct stream *stream, uint64_t offset,
 			     size_t size, uint64_t end)
 {
+	mutex_assert_held(&reader->lock);
 	uint64_t before = last_block(reader, stream);
 	uint64_t dense_min = reader->block_size / 4 < DENSE_MIN ? reader->block_size / 4
 								: DENSE_MIN;

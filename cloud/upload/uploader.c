@@ -38,6 +38,7 @@ uint64_t uploader_now_ms(const struct uploader *u)
 
 void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 {
+	mutex_assert_held(&u->lock);
 	if (at_ms == UINT64_MAX) {
 		cond_wait(cond, &u->lock);
 		return;

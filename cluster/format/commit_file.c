@@ -22,6 +22,7 @@
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/le.h"
+#include "base/lock.h"
 
 enum { FILE_SIZE = 512, BORN_AT = 24, SIZE_AT = 32, RECORD_AT = 36, HASH_AT = 496, MODE = 0600 };
 _Static_assert(RECORD_AT + COMMIT_RECORD_SIZE_MAX <= HASH_AT, "the record fits");
@@ -103,5 +104,7 @@ int commit_file_write(const struct identity *identity, const struct commit_recor
 	const ssize_t written = pwrite(fd, bytes, sizeof(bytes), 0);
 	if (written != FILE_SIZE)
 		return fail(identity, written < 0 ? -errno : -ENOSPC, err);
+	if (flush)
+		locks_assert_may_flush();
 	return flush && fdatasync(fd) < 0 ? fail(identity, -errno, err) : 0;
 }

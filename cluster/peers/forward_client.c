@@ -287,6 +287,7 @@ void cluster_unlock(struct cluster *cluster)
 
 void forward_close(struct cluster *cluster)
 {
+	mutex_assert_held(&cluster->lock);
 	for (unsigned i = 0; i < POOL_SIZE; i++)
 		pooled_link_close(&cluster->pool[i]);
 	pooled_link_close(&cluster->lock_connection);

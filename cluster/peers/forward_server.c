@@ -17,6 +17,7 @@ static bool is_over(void *arg)
 /* Under LOCK. A removed member's certificate stays valid, so check the configuration. */
 static int check_forwarder(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
+	mutex_assert_held(&cluster->lock);
 	if (!cluster_config_find(&cluster->core.state.config, node))
 		return reterr_set(err, -EACCES, "this member was removed from its cluster");
 	if (is_over(cluster) || cluster->core.phase != CORE_LEADER)
@@ -29,6 +30,7 @@ static int check_forwarder(struct cluster *cluster, uint32_t node, struct reterr
 static int serve_with_store(struct cluster *cluster, const struct request *request,
 			    struct answer *answer)
 {
+	mutex_assert_held(&cluster->lock);
 	const struct remote_caller caller = {.gone = is_over, .arg = cluster};
 	struct request_server *server = cluster->server;
 	const struct remote_length end = {request->at.segment,
@@ -51,6 +53,7 @@ static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 	const uint64_t seq = recorder_await_root(cluster);
 	const struct peer *peer = core_peer(&cluster->core, node);
 
+	mutex_assert_held(&cluster->lock);
 	if (peer && peer->root_sent < seq)
 		core_want_root(&cluster->core);
 	cluster_wake_clients(cluster);

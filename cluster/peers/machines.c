@@ -21,6 +21,7 @@ static int learn(struct cluster *cluster, const struct link *link, struct slice 
 {
 	struct machine_table theirs;
 
+	mutex_assert_held(&cluster->lock);
 	if (machine_table_read(encoded, &theirs) < 0)
 		return reterr_set(err, -EPROTO, "member %u has sent a malformed message",
 				  link->peer);

@@ -99,6 +99,7 @@ static int do_step(struct peer_client *client, struct handler *handler, struct c
 	struct store_pin store = {0};
 	bool reads = step->action != CORE_SEND;
 
+	mutex_assert_held(&client->cluster->lock);
 	mutex_unlock(&cluster->lock);
 	if (reads)
 		cluster_pin_store(cluster, &store);
@@ -114,6 +115,7 @@ static int do_step(struct peer_client *client, struct handler *handler, struct c
 /* Under LOCK. Runs until the connection fails or is no longer needed. */
 static void send_all(struct peer_client *client, struct link *link, uint32_t node)
 {
+	mutex_assert_held(&client->cluster->lock);
 	struct cluster *cluster = client->cluster;
 	struct handler handler = handler_of(cluster, link, node);
 	CLEANUP(buf_done) struct buf tail = {.max = CORE_CHUNK_MAX};
@@ -145,6 +147,7 @@ static int dial(struct peer_client *client, const struct member *member)
 	struct reterr err = {0};
 	struct link *link;
 
+	mutex_assert_held(&client->cluster->lock);
 	mutex_unlock(&cluster->lock);
 	int r = cluster->net.dial(cluster->net.arg, member, &link, &err);
 	mutex_lock(&cluster->lock);
@@ -162,19 +165,19 @@ static int dial(struct peer_client *client, const struct member *member)
 	return r;
 }
 
-/* Under LOCK. */
 static void disconnect(struct peer_client *client)
 {
 	struct link *link = client->link;
 
+	mutex_assert_held(&client->cluster->lock);
 	client->link = NULL;
 	if (link)
 		link->ops->free(link);
 }
 
-/* Under LOCK. */
 static int run_connection(struct peer_client *client, const struct member *member)
 {
+	mutex_assert_held(&client->cluster->lock);
 	struct cluster *cluster = client->cluster;
 	pthread_t thread;
 
@@ -199,6 +202,7 @@ static void call(struct peer_client *client, const struct member *member, uint64
 	struct cluster *cluster = client->cluster;
 	uint64_t began_ms = clock_now_ms();
 
+	mutex_assert_held(&client->cluster->lock);
 	int r = run_connection(client, member);
 	if (r == 0 && !client->lost)
 		return;
@@ -249,6 +253,7 @@ int peer_clients_start(struct cluster *cluster)
 
 void peer_clients_poll(struct cluster *cluster)
 {
+	mutex_assert_held(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct link *link = cluster->clients[i].link;
 		if (link && atomic_exchange(&link->progress_ms, 0) != 0)

@@ -51,6 +51,7 @@ static bool is_removed(const struct cluster *cluster, uint32_t node, const struc
 	const struct cluster_config *config = &cluster->core.state.config;
 	const struct vouched *vouched = &cluster->roster.vouched;
 
+	mutex_assert_held(&cluster->lock);
 	return node <= config->node_last && !cluster_config_find(config, node) &&
 	       !(message->type == MESSAGE_LEAD && node == vouched->node &&
 		 message->term == vouched->term);

@@ -49,6 +49,7 @@ int cluster_defer_release(void *arg, struct segment_source *source,
 
 void cluster_release_points(struct cluster *cluster)
 {
+	mutex_assert_held(&cluster->lock);
 	while (cluster->spent) {
 		struct spent_point *spent = cluster->spent;
 		struct store_pin store = {.source = spent->source};

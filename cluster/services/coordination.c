@@ -143,6 +143,7 @@ void *coordination_run(void *arg)
 
 void coordination_describe(const struct cluster *cluster, struct cluster_status *ret)
 {
+	mutex_assert_held(&cluster->lock);
 	const struct coordination *c = &cluster->coordination;
 	const enum coordinator_readiness readiness =
 		coordinator_readiness(&c->machine, &cluster->core);
@@ -164,6 +165,7 @@ void coordination_bypass(struct cluster *cluster)
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = clock_now_ms() + APPOINT_MS;
 
+	mutex_assert_held(&cluster->lock);
 	core_set_time(core, clock_now_ms());
 	if (!core_uses_etcd(core) || !core_can_be_appointed(core) ||
 	    etcd_works(&cluster->coordination))

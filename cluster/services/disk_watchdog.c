@@ -27,11 +27,11 @@ static void flush_directory(const char *path)
 	(void)close(fd);
 }
 
-/* Under LOCK. */
 static bool can_fail_over(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
+	mutex_assert_held(&cluster->lock);
 	return core->phase == CORE_LEADER &&
 	       (core_is_paired(core) ? core_has_majority(core) : core_others_can_elect(core));
 }
@@ -61,6 +61,7 @@ void watchdog_check(struct cluster *cluster)
 	const uint64_t began_ms = cluster->watchdog.began_ms;
 	struct reterr err;
 
+	mutex_assert_held(&cluster->lock);
 	if (began_ms == 0 || clock_now_ms() - began_ms < DISK_HANGS_MS || !can_fail_over(cluster))
 		return;
 	core_step_down(&cluster->core);

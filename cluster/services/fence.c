@@ -46,6 +46,7 @@ void fence_set(struct cluster *cluster, const char *reason)
 {
 	struct reterr err = {0};
 
+	mutex_assert_held(&cluster->lock);
 	if (!cluster->options.cloud || strcmp(cluster->fenced, reason) == 0)
 		return;
 	(void)snprintf(cluster->fenced, sizeof(cluster->fenced), "%s", reason);

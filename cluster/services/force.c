@@ -8,11 +8,11 @@
 
 enum { REOPEN_MS = 30000, POLL_MS = 10 };
 
-/* Under LOCK. */
 static int check_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 
+	mutex_assert_held(&cluster->lock);
 	core_set_time(core, clock_now_ms());
 	if (node != core->node)
 		return reterr_set(
@@ -37,6 +37,7 @@ static int approve_force(struct cluster *cluster, uint64_t *term, bool elected, 
 	const struct cluster_options *options = &cluster->options;
 	struct store_pin pin;
 
+	mutex_assert_held(&cluster->lock);
 	if (!options->approve_force)
 		return 0;
 	mutex_unlock(&cluster->lock);
@@ -58,6 +59,7 @@ static bool needs_new_term(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
+	mutex_assert_held(&cluster->lock);
 	return core->phase == CORE_LEADER && cluster->options.cloud &&
 	       (core_is_paired(core) || !core->pair_agreed);
 }
@@ -67,6 +69,7 @@ static int step_down_for_force(struct cluster *cluster, uint32_t node, struct re
 {
 	uint64_t term = cluster->core.state.term;
 
+	mutex_assert_held(&cluster->lock);
 	int r = approve_force(cluster, &term, true, err);
 	if (r == 0)
 		r = check_force(cluster, node, err);
@@ -94,6 +97,7 @@ static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 
+	mutex_assert_held(&cluster->lock);
 	int r = check_force(cluster, node, err);
 	if (r == 0 && needs_new_term(cluster))
 		r = step_down_for_force(cluster, node, err);

@@ -22,13 +22,13 @@ static uint64_t since(uint64_t then_ms, uint64_t time_ms)
 	return then_ms == UINT64_MAX ? UINT64_MAX : time_ms > then_ms ? time_ms - then_ms : 0;
 }
 
-/* Under LOCK. */
 static void describe_member(struct cluster *cluster, uint64_t time_ms,
 			    struct cluster_member_status *ret)
 {
 	struct core *core = &cluster->core;
 	const struct peer *peer = core_peer(core, ret->member.node);
 
+	mutex_assert_held(&cluster->lock);
 	ret->heard_ms = UINT64_MAX;
 	if (!peer) { /* the local member */
 		ret->connected = true;
@@ -120,6 +120,7 @@ int cluster_check_leader(struct cluster *cluster, struct reterr *err)
 	struct core *core = &cluster->core;
 	const struct member *leader = cluster_config_find(&core->state.config, core->leader);
 
+	mutex_assert_held(&cluster->lock);
 	if (core->phase == CORE_LEADER)
 		return 0;
 	core_set_time(core, clock_now_ms());
@@ -139,6 +140,7 @@ static int wait_committed(struct cluster *cluster, struct reterr *err)
 	struct core *core = &cluster->core;
 	uint64_t until_ms = clock_now_ms() + COMMIT_MS;
 
+	mutex_assert_held(&cluster->lock);
 	int r = cluster_check_leader(cluster, err);
 	while (r == 0 && !core_config_committed(core)) {
 		if (clock_now_ms() >= until_ms || cluster->closing)
@@ -167,6 +169,7 @@ static int wait_settled(struct cluster *cluster, struct reterr *err)
 {
 	const uint64_t until_ms = clock_now_ms() + COMMIT_MS;
 
+	mutex_assert_held(&cluster->lock);
 	int r = wait_committed(cluster, err);
 	while (r == 0 && cluster->core.proposal.state == PROPOSAL_PENDING) {
 		if (clock_now_ms() >= until_ms || cluster->closing)
@@ -183,6 +186,7 @@ static bool is_approved(struct cluster *cluster)
 	const struct proposal *proposal = &cluster->core.proposal;
 	const uint64_t number = proposal->number;
 
+	mutex_assert_held(&cluster->lock);
 	(void)pthread_cond_signal(&cluster->coordination.thread.wake);
 	while (proposal->number == number && proposal->state == PROPOSAL_PENDING) {
 		if (cluster->closing)
@@ -197,6 +201,7 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 {
 	const uint64_t term = cluster->core.state.term;
 
+	mutex_assert_held(&cluster->lock);
 	if (r == -EINPROGRESS && !is_approved(cluster))
 		return not_approved(cluster, err);
 	if (r < 0 && r != -EINPROGRESS)
@@ -213,16 +218,17 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 /* Under LOCK, after wait_settled(). Installs NEXT, and waits until it is committed. */
 static int change(struct cluster *cluster, const struct cluster_config *next, struct reterr *err)
 {
+	mutex_assert_held(&cluster->lock);
 	core_set_time(&cluster->core, clock_now_ms());
 	return finish_change(cluster, core_set_config(&cluster->core, next), err);
 }
 
-/* Under LOCK. */
 static int add(struct cluster *cluster, const struct member *member, struct cluster_config *config,
 	       struct reterr *err)
 {
 	int r = wait_settled(cluster, err);
 
+	mutex_assert_held(&cluster->lock);
 	if (r < 0)
 		return r;
 	*config = cluster->core.state.config;
@@ -281,6 +287,7 @@ static int config_without(struct cluster *cluster, uint32_t node, struct cluster
 	unsigned at = 0;
 	int r = wait_settled(cluster, err);
 
+	mutex_assert_held(&cluster->lock);
 	if (r < 0)
 		return r;
 	*ret = cluster->core.state.config;
@@ -305,6 +312,7 @@ static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *
 	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + ANSWER_MS;
 	struct cluster_config config;
 
+	mutex_assert_held(&cluster->lock);
 	for (;;) {
 		int r = config_without(cluster, node, &config, err);
 		if (r < 0)
@@ -390,12 +398,12 @@ static int check_members_know(struct core *core, const struct etcd_settings *etc
 	return 0;
 }
 
-/* Under LOCK. */
 static int set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
 			   struct reterr *err)
 {
 	struct core *core = &cluster->core;
 
+	mutex_assert_held(&cluster->lock);
 	coordination_bypass(cluster);
 	int r = wait_committed(cluster, err);
 	if (r < 0 || etcd_settings_equal(etcd, &core->state.config.etcd))

@@ -86,6 +86,7 @@ static void check_gone_back(struct cluster *cluster)
 
 void notices_report(struct cluster *cluster)
 {
+	mutex_assert_held(&cluster->lock);
 	check_removed(cluster);
 	check_resigned(cluster);
 	check_diverged(cluster);

@@ -19,6 +19,7 @@ enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000 };
 /* Under the recorder's lock. */
 static bool differs_from_saved(const struct recorder *recorder, const struct commit_record *record)
 {
+	mutex_assert_held(&recorder->lock);
 	CLEANUP(buf_done) struct buf saved = {.max = COMMIT_RECORD_SIZE_MAX};
 	CLEANUP(buf_done) struct buf current = {.max = COMMIT_RECORD_SIZE_MAX};
 
@@ -121,6 +122,7 @@ uint64_t recorder_await_root(struct cluster *cluster)
 	const uint64_t until_ms = clock_now_ms() + AWAIT_MS;
 	struct source_root root = {.seq = 0};
 
+	mutex_assert_held(&cluster->lock);
 	if (cluster->source)
 		cluster->source->ops->root(cluster->source, &root);
 	if (core->phase == CORE_LEADER && core_visible_root(core) < root.seq) {

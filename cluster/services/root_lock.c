@@ -12,6 +12,7 @@ void root_lock_release(struct cluster *cluster, const struct locker *locker)
 {
 	struct locker **next = &cluster->lockers;
 
+	mutex_assert_held(&cluster->lock);
 	while (*next && *next != locker)
 		next = &(*next)->next;
 	if (!*next)
@@ -42,6 +43,7 @@ int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait
 	const uint64_t until_ms = clock_now_ms() + wait_ms;
 	struct locker **end = &cluster->lockers;
 
+	mutex_assert_held(&cluster->lock);
 	root_lock_release(cluster, locker);
 	while (*end)
 		end = &(*end)->next;

@@ -66,6 +66,7 @@ static int gone(struct reterr *err)
 /* Under LOCK. Translates a failed SSL call's RESULT into poll events or an error. */
 static int translate_error(struct tls_link *link, int result, struct reterr *err)
 {
+	mutex_assert_held(&link->lock);
 	int error = errno;
 	switch (SSL_get_error(link->ssl, result)) {
 	case SSL_ERROR_WANT_READ:
@@ -146,6 +147,7 @@ static int write_some(struct tls_link *link, const uint8_t *data, size_t size, b
 static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bool more,
 		     struct reterr *err)
 {
+	locks_assert_may_request();
 	link->key_bytes += size;
 	while (size > 0) {
 		size_t written = 0;
@@ -230,6 +232,7 @@ static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned
 {
 	uint64_t until_ms = clock_now_ms() + timeout_ms;
 
+	locks_assert_may_request();
 	for (;;) {
 		if (atomic_load(&link->shut))
 			return gone(err);

@@ -255,6 +255,7 @@ static size_t take_group(struct catalogue *c, struct put **ret)
 	size_t count = 0;
 	struct put **end = &c->first;
 
+	mutex_assert_held(&c->lock);
 	*ret = c->first;
 	while (*end && (count <= c->first->bound || count + (*end)->bound < GROUP_MAX) &&
 	       ((*end)->record.state == CATALOGUE_OPEN) == open) {
@@ -271,6 +272,7 @@ static size_t take_group(struct catalogue *c, struct put **ret)
 /* Called and left with the lock held. */
 static void finish_group(struct catalogue *c, struct put *group, int result)
 {
+	mutex_assert_held(&c->lock);
 	while (group) {
 		struct put *next = group->next;
 		if (result == 0) {
@@ -299,6 +301,7 @@ static void lead(struct catalogue *c)
 	size_t count = take_group(c, &group);
 	int r = catalogue_table_reserve(&c->table, count);
 
+	mutex_assert_held(&c->lock);
 	c->leading = true;
 	mutex_unlock(&c->lock);
 	if (r == 0)

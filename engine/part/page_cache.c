@@ -62,6 +62,7 @@ void page_cache_free(struct page_cache *cache)
 
 static struct slot *find_locked(struct page_cache *cache, const struct page_key *key)
 {
+	mutex_assert_held(&cache->lock);
 	return HASH_ENTRY(hash_table_find(&cache->by_key, key, sizeof(*key)), struct slot, link);
 }
 
@@ -96,6 +97,7 @@ bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key
 
 static void release_locked(struct page_cache *cache, struct slot *slot)
 {
+	mutex_assert_held(&cache->lock);
 	cache->bytes -= slot->page.size;
 	free(slot->page.data);
 	*slot = (struct slot){0};
@@ -104,6 +106,7 @@ static void release_locked(struct page_cache *cache, struct slot *slot)
 /* An empty slot; NULL if everything is pinned. */
 static struct slot *evict_locked(struct page_cache *cache)
 {
+	mutex_assert_held(&cache->lock);
 	for (uint32_t steps = 0; steps < 2 * cache->slot_count; steps++) {
 		struct slot *slot = &cache->slots[cache->hand];
 		cache->hand = (cache->hand + 1) % cache->slot_count;

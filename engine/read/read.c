@@ -406,6 +406,7 @@ static int read_source(const struct source *source, uint64_t offset, uint8_t *da
 static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data, size_t size,
 		  unsigned flags, struct source *source, size_t *ret_copied)
 {
+	segment_assert_locked(segment);
 	*ret_copied = 0;
 	struct part *part = segment_part_at(segment, offset);
 	if (!part)

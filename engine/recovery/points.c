@@ -104,6 +104,7 @@ static void purge_unpinned(struct engine *e)
 {
 	struct engine_segment *unpinned = NULL, *segment;
 
+	mutex_assert_held(&e->points.lock);
 	for (struct engine_segment **link = &e->points.retired; (segment = *link);) {
 		if (is_pinned(segment)) {
 			link = &segment->retired_next;
@@ -209,6 +210,7 @@ static struct engine_segment *reclaimable(struct engine *e, bool *ret_upload)
 {
 	struct engine_segment *earliest = NULL;
 
+	mutex_assert_held(&e->points.lock);
 	*ret_upload = false;
 	for (struct engine_segment *s = e->points.retired; s; s = s->retired_next) {
 		if (local_size(s) == 0)

@@ -55,6 +55,7 @@ static uint64_t page_below(const struct part *part, uint64_t from)
 /* Segment locked: the offset from which the marker must keep the bytes of PART. */
 static uint64_t kept_from(const struct engine_segment *segment, const struct part *part, bool final)
 {
+	segment_assert_locked(segment);
 	/* A replica may have begun to grow since FINAL was determined. */
 	final = final && segment->state == SEGMENT_SEALED;
 	uint64_t needed = final ? segment->sealed : needed_from(segment, segment->sealed);
@@ -67,9 +68,9 @@ static uint64_t local_from(const struct part *part)
 	return atomic_load(&part->remote) ? part->end - atomic_load(&part->kept_size) : part->start;
 }
 
-/* Segment locked */
 static struct part *find_part(struct engine_segment *segment, uint64_t start)
 {
+	segment_assert_locked(segment);
 	for (size_t i = 0; i < segment->part_count; i++)
 		if (segment->parts[i]->start == start)
 			return segment->parts[i];
@@ -80,6 +81,7 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 static int check_part(struct engine_segment *segment, const struct part *part, bool final,
 		      struct reterr *err)
 {
+	segment_assert_locked(segment);
 	char text[UUID_TEXT_LENGTH + 1];
 	(void)uuid_format(&segment->uuid, text);
 
@@ -107,6 +109,7 @@ static int flag_segment(struct engine_segment *segment, enum catalogue_flags fla
 {
 	int r = 0;
 
+	segment_assert_locked(segment);
 	if (segment->flags & flag)
 		return 0;
 	segment->flags |= (uint8_t)flag;
@@ -204,6 +207,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 /* Segment locked: takes SEALING, once no thread is about to record a sealed segment's state. */
 static void take_sealing(struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	while (segment_claimed(segment, SEGMENT_SEALING) ||
 	       (segment->state == SEGMENT_SEALED && segment_claimed(segment, SEGMENT_APPENDING)))
 		segment_wait(segment);
@@ -304,6 +308,7 @@ static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 /* Segment locked: segments that may hold small files are evicted last. */
 static uint64_t last_use(const struct engine_segment *segment, const struct part *part)
 {
+	segment_assert_locked(segment);
 	bool by_mounts = segment_has_files(segment) || segment->class == ENGINE_CLASS_TREE_RUN ||
 			 segment->class == ENGINE_CLASS_TREE_LOG;
 	return by_mounts ? UINT64_MAX : atomic_load(&part->used_ns);
@@ -354,6 +359,7 @@ static uint64_t open_surplus(const struct engine_segment *segment)
 	const struct wal *wal = segment->open_part == OPEN_PART_FAILED ? NULL : segment->wal;
 	uint64_t needed = wal ? needed_from(segment, segment->durable) : 0;
 
+	segment_assert_locked(segment);
 	return wal && needed > wal->start ? needed - wal->start : 0;
 }
 

@@ -13,6 +13,7 @@ enum { SHRINK_FACTOR = 16 };
 static int read_copy(const struct fetch *fetch, struct remote_reader *copy, uint8_t *data,
 		     size_t size, uint64_t offset, size_t *done, struct reterr *err)
 {
+	locks_assert_may_request();
 	for (size_t got = 0; *done < size; *done += got) {
 		const struct segment_range rest = {*fetch->segment, offset + *done, offset + size};
 		struct segment_range lost = {.from = rest.to};

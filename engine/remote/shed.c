@@ -38,6 +38,7 @@ void shed_done(struct shed_queue *queue)
 /* Segment locked. Atoms need their index, and a repair needs the checksums. */
 static bool may_shed(struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	if (segment->class != ENGINE_CLASS_TREE_DATA && segment->class != ENGINE_CLASS_TREE_LOG)
 		return false;
 	return segment->state == SEGMENT_SEALED && segment->full && !segment_is_removed(segment) &&
@@ -66,6 +67,7 @@ static int make_bare(struct engine_segment *segment)
 {
 	struct part *bare;
 
+	segment_assert_locked(segment);
 	for (size_t i = 0; i < segment->part_count; i++)
 		if (atomic_load(&segment->parts[i]->refs) > 1)
 			return -EBUSY;

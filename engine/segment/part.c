@@ -49,6 +49,7 @@ void part_unref(struct part *part)
 
 int segment_push_part(struct engine_segment *segment, struct part *part)
 {
+	segment_assert_locked(segment);
 	int r = array_reserve(&segment->parts, &segment->part_capacity, segment->part_count + 1,
 			      sizeof(*segment->parts));
 	if (r < 0)
@@ -75,6 +76,7 @@ static int push_listed(struct engine_segment *segment, const struct part_list *l
 	uint64_t remote = 0;
 	int r = 0;
 
+	segment_assert_locked(segment);
 	for (size_t i = next_sealed(list, 0, segment->sealed); i < list->count && r == 0;) {
 		const struct part_found *found = &list->items[i];
 		struct part *part = NULL;
@@ -140,6 +142,7 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset)
 {
 	size_t low = 0, high = segment->part_count;
 
+	segment_assert_locked(segment);
 	while (low < high) {
 		size_t middle = low + (high - low) / 2;
 		if (segment->parts[middle]->start <= offset)

@@ -108,6 +108,7 @@ static bool is_final(struct engine *e, const struct engine_segment *segment)
 
 bool segment_has_files(const struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	return segment->class == ENGINE_CLASS_META ||
 	       (segment->class == ENGINE_CLASS_RESTORED && !(segment->flags & CATALOGUE_FILELESS));
 }
@@ -251,6 +252,7 @@ int segment_remove_files(struct engine_segment *segment)
 /* Segment locked: it was removed, and its files or its record are not gone. APPENDING removes them. */
 static bool has_leftovers(const struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	return segment_is_removed(segment) && segment->registered;
 }
 

@@ -207,6 +207,7 @@ void slot_publish(struct engine_segment *segment)
 
 bool slot_is_idle(const struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	return segment->state == SEGMENT_REMOVED && !segment->registered && !segment->parts &&
 	       segment->claims == 0 && segment->writers == 0 && !segment->commit_queue;
 }

@@ -135,12 +135,12 @@ static struct usage_bytes count_segment(struct engine_segment *segment)
 
 /* ---- Totals ---------------------------------------------------------------------------------- */
 
-/* Under usage.lock. */
 static void set_share(struct disk_usage *usage, struct engine_segment *segment,
 		      const struct usage_bytes *bytes)
 {
 	struct usage_bytes *counted = &segment->usage.counted;
 
+	mutex_assert_held(&usage->lock);
 	if (counted->of[USAGE_DATA] > 0) {
 		LIST_REMOVE(segment, usage.local);
 		usage->local_count--;

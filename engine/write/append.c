@@ -124,6 +124,7 @@ static void drop_empty_part(struct engine_segment *segment)
 	char path[DISK_PATH_MAX];
 	struct part *part = segment->parts[--segment->part_count];
 
+	segment_assert_locked(segment);
 	segment_unlock(segment);
 	part_path(PART_DATA, &segment->uuid, part->start, path);
 	/* If this fails, the next part or recovery removes the file. */
@@ -134,6 +135,7 @@ static void drop_empty_part(struct engine_segment *segment)
 
 int segment_end_part(struct engine_segment *segment, struct reterr *err)
 {
+	segment_assert_locked(segment);
 	int r = segment_commit(segment, segment->length, true, err);
 	if (r < 0)
 		return r;
@@ -166,6 +168,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 	struct wal *wal = segment->wal;
 	int r;
 
+	segment_assert_locked(segment);
 	if (!wal) {
 		segment_unlock(segment);
 		r = limit_check(segment, err);
@@ -221,6 +224,7 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 /* Segment locked: whether SIZE bytes can be accepted without dropping the lock. */
 static bool fits_now(const struct engine_segment *segment, uint64_t size)
 {
+	segment_assert_locked(segment);
 	return segment->wal && segment->open_part != OPEN_PART_POISONED &&
 	       wal_fits(segment->wal, size);
 }
@@ -228,6 +232,7 @@ static bool fits_now(const struct engine_segment *segment, uint64_t size)
 /* Segment locked, owns APPENDING, and releases both meanwhile. Returns 0 to retry, or -ENOSPC. */
 static int relieve_full_disk(struct engine_segment *segment, uint64_t frees, struct reterr *err)
 {
+	segment_assert_locked(segment);
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	const bool freed = limit_reclaim_pinned(segment_engine(segment), frees) ||
@@ -244,6 +249,7 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 {
 	int r = 0;
 
+	segment_assert_locked(segment);
 	segment_take(segment, SEGMENT_GROWING);
 	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size)) {
 		const uint64_t frees = frees_so_far(segment_engine(segment));
@@ -260,6 +266,7 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 /* Segment locked: waits until no other thread has reserved the end of the stream. */
 static void await_end(struct engine_segment *segment)
 {
+	segment_assert_locked(segment);
 	segment_await(segment, SEGMENT_APPENDING | SEGMENT_GROWING);
 }
 
@@ -282,6 +289,7 @@ static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 	struct wal *wal = segment->wal;
 	uint64_t pending = wal->accepted - wal->durable;
 
+	segment_assert_locked(segment);
 	segment->length += size;
 	segment->modified_ns = e->clock->wall_ns(e->clock);
 	unsigned wanted = 0;
@@ -314,6 +322,7 @@ static void on_frame(void *arg, uint64_t offset, uint64_t size)
 /* Segment locked: appends bytes that fit, regardless of frame boundaries. */
 static void accept_bytes(struct engine_segment *segment, const void *data, size_t size)
 {
+	segment_assert_locked(segment);
 	wal_accept(segment->wal, data, size);
 	frame_scan_feed(&segment->frames, data, size, on_frame, segment->wal);
 }
@@ -325,6 +334,7 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 {
 	const struct engine *e = segment_engine(segment);
 
+	segment_assert_locked(segment);
 	if (segment->state == SEGMENT_DAMAGED)
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
 	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
@@ -362,6 +372,7 @@ static int check_foreign(const struct engine_segment *segment, uint64_t size)
 static int append_piece(struct engine_segment *segment, const struct iovec *iov, int iov_count,
 			uint64_t size, unsigned *wanted)
 {
+	segment_assert_locked(segment);
 	if (!fits_now(segment, size)) {
 		int r = ensure_space(segment, size, NULL);
 		if (r < 0)
@@ -513,6 +524,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
 	uint64_t max = segment_engine(segment)->options.segment_size_max;
 
+	segment_assert_locked(segment);
 	if (segment->full || segment->open_part == OPEN_PART_FAILED || segment_is_removed(segment))
 		return false;
 	if (segment->length == 0)
@@ -584,6 +596,7 @@ static int append_atom(struct engine_segment *segment, uint8_t format, const str
 	uint64_t size = ENGINE_FRAME_HEADER_SIZE + payload_size;
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 
+	segment_assert_locked(segment);
 	if (!fits_now(segment, size)) {
 		segment_take(segment, SEGMENT_APPENDING);
 		int r = ensure_space(segment, size, NULL);
@@ -667,6 +680,7 @@ static int append_pieces(struct engine_segment *segment, uint8_t format, uint64_
 	uint8_t *piece = malloc(POOL_CHUNK_SIZE);
 	unsigned wanted = 0;
 
+	segment_assert_locked(segment);
 	if (!piece)
 		return -ENOMEM;
 	frame_header_store(header, size, format);

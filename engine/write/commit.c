@@ -21,6 +21,7 @@
 /* Segment locked: makes this thread the group leader. The WAL cannot change until commit_end. */
 static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 {
+	segment_assert_locked(segment);
 	segment_take(segment, SEGMENT_COMMITTING);
 	wal_commit_prepare(segment->wal);
 	struct wal *wal = segment->wal;
@@ -156,6 +157,7 @@ static int move_pending(struct engine_segment *segment, struct wal *from, struct
 	uint64_t size = from->accepted - from->durable;
 	uint64_t done = 0;
 
+	segment_assert_locked(segment);
 	while (done < size) {
 		uint64_t piece = size - done < POOL_CHUNK_SIZE ? size - done : POOL_CHUNK_SIZE;
 		uint8_t *chunk;
@@ -171,12 +173,12 @@ static int move_pending(struct engine_segment *segment, struct wal *from, struct
 	return 0;
 }
 
-/* Segment locked */
 static int swap_part(struct engine_segment *segment, struct wal *fresh)
 {
 	struct wal *old = segment->wal;
 	struct part *part;
 
+	segment_assert_locked(segment);
 	int r = part_new(fresh->start, UINT64_MAX, fresh, &part);
 	if (r < 0)
 		return r;
@@ -350,6 +352,7 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 static int await_turn(struct engine_segment *segment, uint64_t length, bool owns_appending,
 		      struct reterr *err)
 {
+	segment_assert_locked(segment);
 	for (;;) {
 		/* A removed segment succeeds, like fsync of an unlinked file. */
 		if (segment->durable >= length || segment->state == SEGMENT_REMOVED)
@@ -389,6 +392,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
 		   struct reterr *err)
 {
+	segment_assert_locked(segment);
 	for (bool full = false;;) {
 		int r = await_turn(segment, length, owns_appending, err);
 		if (r <= 0)

@@ -45,6 +45,7 @@ static int frames_before(struct engine_segment *segment, struct part *before, ui
 /* Segment locked: the oldest part that is ended and not sealed, referenced, and the one before it. */
 static struct part *next_ended(struct engine_segment *segment, struct part **ret_before)
 {
+	segment_assert_locked(segment);
 	*ret_before = NULL;
 	for (size_t i = 0; i < segment->part_count; i++) {
 		struct part *part = segment->parts[i];
@@ -130,6 +131,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 /* Segment locked: replaces the ended part by the sealed one. */
 static int replace_part(struct engine_segment *segment, struct part *ended)
 {
+	segment_assert_locked(segment);
 	const struct clock *clock = segment_engine(segment)->clock;
 	struct part *sealed;
 	int r = part_new(ended->start, ended->end, NULL, &sealed);
@@ -168,6 +170,7 @@ static void seal_failed(struct engine_segment *segment, int result, const struct
 /* Segment locked: records the segment as sealed once no ended part is left. Drops the lock. */
 static int all_sealed(struct engine_segment *segment, struct reterr *err)
 {
+	segment_assert_locked(segment);
 	if (segment->wal || segment->state != SEGMENT_OPEN ||
 	    segment_claimed(segment, SEGMENT_APPENDING | SEGMENT_GROWING | SEGMENT_IMPORTING))
 		return 0;

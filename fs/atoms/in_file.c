@@ -67,6 +67,7 @@ static struct named_atom atom_of(struct staging_file *file)
 
 bool in_file_describe(struct staging_file *file, struct named_atom *ret)
 {
+	mutex_assert_held(&file->content_lock);
 	if (!file->has_pointer || file->settled != file->changes)
 		return false;
 	*ret = atom_of(file);

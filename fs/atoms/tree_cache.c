@@ -59,6 +59,7 @@ void tree_cache_free(struct tree_cache *cache)
 /* Evicts the tree in SLOT, which its last user frees. The caller holds the lock. */
 static void slot_clear(struct tree_cache *cache, struct kept **slot)
 {
+	mutex_assert_held(&cache->lock);
 	struct kept *kept = *slot;
 	*slot = NULL;
 	cache->size -= kept->size;
@@ -70,6 +71,7 @@ static void slot_clear(struct tree_cache *cache, struct kept **slot)
 /* Evicts in LRU order until a slot and SIZE bytes are free. The caller holds the lock. */
 static struct kept **slot_make(struct tree_cache *cache, size_t size)
 {
+	mutex_assert_held(&cache->lock);
 	for (;;) {
 		struct kept **empty = NULL, **oldest = NULL;
 		for (size_t i = 0; i < SLOTS; i++) {

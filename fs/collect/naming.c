@@ -27,6 +27,7 @@ void naming_done(struct naming *naming)
 /* Under the lock, as is the next. */
 static void move(struct naming *naming, enum naming_state state)
 {
+	mutex_assert_held(&naming->lock);
 	invariant(state != NAMING_FROZEN || naming->changes == 0);
 	naming->state = state;
 	pthread_cond_broadcast(&naming->moved);

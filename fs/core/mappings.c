@@ -25,6 +25,7 @@ void mappings_done(struct mappings *mappings)
 /* Lock held. Searches from the end, because most files are open only briefly. */
 static uint64_t *find(const struct mappings *mappings, uint64_t id)
 {
+	mutex_assert_held(&mappings->lock);
 	for (size_t i = mappings->count; i-- > 0;)
 		if (mappings->ids[i] == id)
 			return &mappings->ids[i];

@@ -49,9 +49,9 @@ void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned
 		flags->unlisted = added;
 }
 
-/* The caller holds the lock. */
 static void reread(struct mount_flags *flags, dev_t device)
 {
+	mutex_assert_held(&flags->lock);
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
 	int r = mountinfo_find(0, &(struct mountinfo_query){.device = device}, &mount);
 

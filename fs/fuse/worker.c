@@ -36,6 +36,7 @@ void workers_stop(struct workers *workers)
 
 void workers_dismiss(struct workers *workers)
 {
+	mutex_assert_held(&workers->lock);
 	workers->ending = true;
 	(void)pthread_cond_broadcast(&workers->large_freed);
 	for (struct worker *worker = workers->idle; worker; worker = worker->next_idle)
@@ -103,6 +104,7 @@ static void worker_leave_large(struct worker *worker)
 /* Lock held. Counts a new listener, which relieves the standby. */
 static void workers_count_listener(struct workers *workers)
 {
+	mutex_assert_held(&workers->lock);
 	workers->listening++;
 	if (workers->is_standby_armed)
 		standby_disarm(workers->standby);
@@ -218,6 +220,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 
 int workers_add(struct workers *workers)
 {
+	mutex_assert_held(&workers->lock);
 	if (workers->threads >= WORKERS_THREADS_MAX)
 		return -EAGAIN;
 	struct worker *worker = calloc(1, sizeof(*worker));
@@ -251,6 +254,7 @@ static void workers_replace_and_unlock(struct workers *workers)
 {
 	struct worker *wake = NULL;
 
+	mutex_assert_held(&workers->lock);
 	if (workers->listening == 0 && !workers->ending) {
 		wake = workers->idle;
 		if (wake) {
@@ -277,6 +281,7 @@ void workers_on_unread_request(void *arg)
 /* Lock held. Leaves the replacement of the last listener to the standby, if that is likely to pay. */
 static bool workers_defer_replacement(struct workers *workers)
 {
+	mutex_assert_held(&workers->lock);
 	/* The standby cannot see postponed requests. */
 	if (workers->listening > 0 || atomic_load(&workers->repeats))
 		return false;

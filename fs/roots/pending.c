@@ -115,9 +115,9 @@ int pending_entry(struct fs_request *request, const struct pending *pending, str
 
 /* ---- The list ------------------------------------------------------------------------------- */
 
-/* With the lock held. */
 static struct pending *find(struct pending_table *pending_table, const char *name)
 {
+	mutex_assert_held(&pending_table->lock);
 	for (size_t i = 0; i < pending_table->count; i++) {
 		if (strcmp(pending_table->list[i]->name, name) == 0)
 			return pending_table->list[i];
@@ -135,9 +135,9 @@ void pending_table_changed(struct pending_table *pending_table)
 	atomic_store(&pending_table->changed_ns, clock_wall_ns());
 }
 
-/* With the lock held. */
 static void take_out(struct pending_table *pending_table, struct pending *pending)
 {
+	mutex_assert_held(&pending_table->lock);
 	size_t i = 0;
 	while (pending_table->list[i] != pending)
 		i++;

@@ -32,6 +32,7 @@ static bool copying_parse(const char *name, struct space_copying *ret)
 /* Returns the slot of NAME, or NULL. The caller holds space.lock. */
 static struct space_copying *copying_find(struct space *space, const struct space_copying *name)
 {
+	mutex_assert_held(&space->lock);
 	for (size_t i = 0; i < SPACE_COPYING_MAX; i++) {
 		struct space_copying *other = &space->copying[i];
 		if (uuid_equal(&other->segment, &name->segment) &&

@@ -80,6 +80,7 @@ static int draft_getattr(struct fs_request *request, const uint64_t *handle, str
 /* Truncates or zero-extends the draft. The caller holds its lock. */
 static int draft_resize(struct space_draft *draft, uint64_t size)
 {
+	mutex_assert_held(&draft->lock);
 	if (size > draft->text.max)
 		return -EFBIG;
 	if (size > draft->text.size)

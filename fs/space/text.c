@@ -64,9 +64,9 @@ void space_text_put(struct space *space, struct space_text *text)
 		node_unref(fs_nodes(space->fs), &text->node, 1);
 }
 
-/* The caller holds space.lock. */
 static struct space_text *find(const struct space *space, const char *name)
 {
+	mutex_assert_held(&space->lock);
 	struct space_text *text = space->texts;
 	while (text && !(text->linked && strcmp(text->name, name) == 0))
 		text = text->next;
@@ -134,6 +134,7 @@ static int link_text(struct space *space, struct space_text *text, const char *n
 {
 	unsigned count = 0;
 
+	mutex_assert_held(&space->lock);
 	if (find(space, name))
 		return -EEXIST;
 	for (const struct space_text *other = space->texts; other; other = other->next)

@@ -182,6 +182,7 @@ bool staging_file_abort_if_killed(const struct fs_request *request)
 
 int staging_file_check_whole(const struct staging_file *file, struct reterr *why)
 {
+	mutex_assert_held(&file->content_lock);
 	if (file->gap.error < 0)
 		return reterr_set(why, file->gap.error, "a write at byte %" PRIu64 " has failed",
 				  file->gap.start);

@@ -9,9 +9,9 @@
 #include "fs/core/cluster/change.h"
 #include "fs/staging/internal.h"
 
-/* With the lock held. */
 static struct staging_name *find(struct staging *dir, const char *text)
 {
+	mutex_assert_held(&dir->lock);
 	return HASH_ENTRY(hash_table_find(&dir->by_text, text, strlen(text)), struct staging_name,
 			  link);
 }
@@ -30,6 +30,7 @@ static void box_changed(struct staging *dir)
 /* Takes NAME off the table and the list. With the lock held. */
 static void unlist(struct staging *dir, struct staging_name *name)
 {
+	mutex_assert_held(&dir->lock);
 	if (!name->hidden)
 		box_changed(dir);
 	hash_table_remove(&dir->by_text, &name->link);
@@ -43,6 +44,7 @@ static void unlist(struct staging *dir, struct staging_name *name)
 /* Adds NAME to the table and to the end of the list. The caller holds the lock. */
 static void enlist(struct staging *dir, struct staging_name *name)
 {
+	mutex_assert_held(&dir->lock);
 	box_changed(dir);
 	hash_table_insert(&dir->by_text, &name->link, name->text, strlen(name->text));
 	name->position = ++dir->next_position;
@@ -55,6 +57,7 @@ static void enlist(struct staging *dir, struct staging_name *name)
 
 struct node *staging_take_out(struct staging *dir, struct staging_name *name)
 {
+	mutex_assert_held(&dir->lock);
 	struct node *node = name->node;
 	dir->done -= is_done(name) ? 1 : 0;
 	staging_name_set_file(name, NULL);
@@ -452,6 +455,7 @@ static void swap(struct staging_name *a, struct staging_name *b)
 /* NAME is from now on called TEXT. With the lock held. */
 static void rename_to(struct staging *dir, struct staging_name *name, const char *text)
 {
+	mutex_assert_held(&dir->lock);
 	unlist(dir, name);
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
 	enlist(dir, name); /* at the end: a concurrent listing may repeat it, but not miss it */
@@ -463,6 +467,7 @@ static struct node *move(struct staging *dir, const char *from, const char *to, 
 	struct staging_name *source = find(dir, from), *target = find(dir, to);
 	struct node *dropped = NULL;
 
+	mutex_assert_held(&dir->lock);
 	if (source == target)
 		return NULL;
 	if (exchange && source && target) {

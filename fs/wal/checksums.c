@@ -64,9 +64,9 @@ static struct wal_checksums *sums_of(const struct fs_request *request)
 	return wal_state_of(request)->checksums;
 }
 
-/* With the lock held. */
 static struct checksum_text *sums_find(struct wal_checksums *sums, uint32_t number)
 {
+	mutex_assert_held(&sums->lock);
 	struct checksum_text *text = sums->open;
 	while (text && text->number != number)
 		text = text->next;

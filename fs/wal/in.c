@@ -193,6 +193,7 @@ struct pair {
 /* Whether FILE is ready for import. The caller holds its content_lock. */
 static bool is_complete(const struct staging_file *file)
 {
+	mutex_assert_held(&file->content_lock);
 	return file->settled == file->changes && file->content.size > 0 && !file->entered;
 }
 
@@ -444,6 +445,7 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 /* Makes a changed, intact copy complete, and returns whether it did. Needs content_lock. */
 static bool settle(struct staging_file *file)
 {
+	mutex_assert_held(&file->content_lock);
 	if (file->settled == file->changes || file->content.size == 0 || file->entered ||
 	    staging_file_check_whole(file, NULL) < 0)
 		return false;

@@ -63,9 +63,9 @@ size_t files_size(const struct file_table *files)
 
 /* ---- The table ------------------------------------------------------------------------------ */
 
-/* Requires file_table.lock. */
 static struct file *find(struct file_table *files, uint64_t inode)
 {
+	mutex_assert_held(&files->lock);
 	return HASH_ENTRY(hash_table_find(&files->by_inode, &inode, sizeof(inode)), struct file,
 			  link);
 }

@@ -103,6 +103,7 @@ MUST_CHECK static int collect_read_points(struct collector *gc)
 /* Under log.lock: replay will not see earlier declarations, so transactions must repeat them. */
 static void reset_declarations(struct collector *gc)
 {
+	mutex_assert_held(&gc->log->lock);
 	for (struct tree_segment *segment = segment_after(gc->index, 0); segment;
 	     segment = segment_after(gc->index, segment->number)) {
 		segment->declared = uuid_equal(&segment->uuid, &gc->frozen_at.segment);
@@ -380,6 +381,7 @@ uint64_t gc_count_live(struct collector *gc)
 	const struct run_set *set = gc->index->run_set;
 	uint64_t size = 0;
 
+	mutex_assert_held(&gc->lock);
 	for (struct tree_segment *segment = segment_after(gc->index, 0); segment;
 	     segment = segment_after(gc->index, segment->number)) {
 		segment->live = 0;
@@ -420,6 +422,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 static bool is_live(const struct collector *gc, const struct engine_segment_info *info,
 		    const struct tree_segment *known)
 {
+	mutex_assert_held(&gc->log->lock);
 	if (info->class == ENGINE_CLASS_TREE_RUN)
 		return run_set_has(gc->index->run_set, &info->uuid);
 	if (log_is_replayed(gc->log, info->class, &info->uuid))
@@ -482,6 +485,7 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 {
 	struct run *run = NULL;
 
+	mutex_assert_held(&gc->lock);
 	int r = begin(gc);
 	if (r <= 0)
 		return r;

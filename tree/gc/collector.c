@@ -503,6 +503,7 @@ uint64_t gc_snapshot_garbage(struct collector *gc, uint64_t number)
 {
 	const struct census_record census = log_census(gc->log);
 
+	mutex_assert_held(&gc->log->lock);
 	if (!gc_is_large(gc)) /* enough to make a collection due, which will count */
 		return (uint64_t)1 << 43;
 	/* What only a newer snapshot holds was freed after the census, and is in log.garbage. */

@@ -116,6 +116,7 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 	struct census_request request = {.exact = percent == LIVE_PERCENT_ALL, .pause = gc_keep_up};
 	const uint64_t segment_max = log_segment_max(gc->log);
 
+	mutex_assert_held(&gc->lock);
 	*ret = (struct plan){.count = 0};
 	int r = list_candidates(gc, ret, &request.count);
 	request.segments = ret->victims;

@@ -195,6 +195,7 @@ int usage_save(struct collector *gc)
 {
 	int r = 0;
 
+	mutex_assert_held(&gc->lock);
 	if (!gc_is_large(gc) || !checkpoint_is_ours(gc))
 		return 0;
 	mutex_lock(&gc->log->lock);

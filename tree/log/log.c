@@ -218,6 +218,7 @@ int log_append_adopted(struct tree_log *log)
 
 int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
 {
+	mutex_assert_held(&log->lock);
 	int r = log_append_adopted(log);
 	/* The log holds file data, so the collector must be able to empty its segments too. */
 	if (r == 0 && log->segment && log->end > log->end_max && log_commit_local(log) == 0)
@@ -248,6 +249,7 @@ static size_t open_positions(const struct tree_log *log, uint64_t data_length,
 {
 	size_t count = 0;
 
+	mutex_assert_held(&log->lock);
 	if (log->segment)
 		ret[count++] = (struct engine_position){.segment = log->segment->engine,
 							.length = log->end};
@@ -283,6 +285,7 @@ static size_t ended_positions(struct tree_log *log, size_t max, struct engine_po
 	uint32_t number = log->unconfirmed_first - 1;
 	size_t count = 0;
 
+	mutex_assert_held(&log->lock);
 	for (size_t i = 0; i < max; i++) {
 		const struct tree_segment *segment = segment_after(log->index, number);
 		number = segment->number;

@@ -11,6 +11,7 @@
 
 void txn_start(struct tree_log *log, struct transaction *ret)
 {
+	mutex_assert_held(&log->lock);
 	*ret = (struct transaction){
 		.log = log,
 		.items = {.max = TXN_SIZE_MAX},

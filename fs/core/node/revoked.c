@@ -39,6 +39,7 @@ static struct open_id *find(const struct revoked *revoked, uint64_t id, bool is_
 {
 	const uint64_t first = first_id(id);
 
+	mutex_assert_held(&revoked->lock);
 	for (struct hash_link *at = hash_table_find(&revoked->ids, &first, sizeof(first)); at;
 	     at = hash_table_find_next(at)) {
 		struct open_id *open = HASH_ENTRY(at, struct open_id, link);
