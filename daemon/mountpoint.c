@@ -9,6 +9,7 @@
 #include "daemon/guard/guard.h"
 #include "daemon/serve.h"
 #include "daemon/watcher.h"
+#include "process/fusermount.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/store_link.h"
@@ -31,6 +32,7 @@ int mountpoint_state(const char *mountpoint, struct reterr *err)
 
 int mountpoint_clear(const char *mountpoint, struct reterr *err)
 {
+	struct reterr why = {0};
 	int r = mountpoint_state(mountpoint, err);
 
 	if (r != MOUNTPOINT_DEAD)
@@ -38,7 +40,8 @@ int mountpoint_clear(const char *mountpoint, struct reterr *err)
 	r = mountinfo_unmount(mountpoint, true);
 	if (r < 0)
 		return reterr_set(err, r, "'%.200s' is a stale mount and cannot be removed: %s",
-				  mountpoint, strerror(-r));
+				  mountpoint,
+				  fusermount_diagnose_unmount(&why) < 0 ? why.text : strerror(-r));
 	log_info("removed a stale mount at '%s'", mountpoint);
 	return 0;
 }

@@ -40,3 +40,13 @@ int fusermount_diagnose(struct reterr *err)
 			return diagnose_file(paths[i], &st, err);
 	return 0;
 }
+
+int fusermount_diagnose_unmount(struct reterr *err)
+{
+	/* fusermount3 mounts without this file, but looks up the mount's owner in it. */
+	if (geteuid() == 0 || access("/etc/mtab", F_OK) == 0 || errno != ENOENT)
+		return 0;
+	return reterr_set(err, -EPERM,
+			  "/etc/mtab is missing, so only root can unmount. An administrator can "
+			  "create it with `ln -s /proc/self/mounts /etc/mtab`");
+}

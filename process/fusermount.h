@@ -10,5 +10,7 @@
  * fusermount3 and the program cannot gain root privileges; otherwise 0.
  */
 MUST_CHECK int fusermount_diagnose(struct reterr *err);
+/* Diagnoses a failed unmount. -EPERM, with cause and remedy in ERR, or 0 if no cause is known. */
+MUST_CHECK int fusermount_diagnose_unmount(struct reterr *err);
 
 #endif

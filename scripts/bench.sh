@@ -3,6 +3,7 @@
 
 main() {
 	need build bench
+	link_mtab
 	[[ ! " $* " =~ \ (cloud[-a-z]*|files|bucket|distant)\  ]] || need ceph
 	[[ " $* " != *" --ext4 "* ]] || need loop
 	[[ " $* " != *" nfs "* ]] || need nfs python

@@ -16,6 +16,7 @@ main() {
 	(($# <= 1)) || die "usage: ./dev coverage [PATTERN]"
 	(($# == 0)) || selection=(-R "$1")
 	need build test
+	need_fuse
 	say "Building build/coverage"
 	build_instrumented
 	find build/coverage -name '*.gcda' -delete

@@ -55,16 +55,15 @@ suites() {
 	ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'
 }
 
-# run_suites PRESET CTEST-ARGUMENT...: if this user cannot mount, the suites that mount are skipped with the reason
+# run_suites PRESET CTEST-ARGUMENT...: if this user cannot mount, the run fails, but the other suites still run
 run_suites() {
 	local obstacle name mounting='^(e2e\.|torture\.|build\.interfaces)'
 	obstacle=$(fuse_obstacle)
-	if ((EUID != 0)) && [[ ! -e /etc/mtab ]]; then
-		obstacle="fusermount3 cannot unmount without /etc/mtab: sudo ln -s ../proc/self/mounts /etc/mtab"
-	fi
 	if [[ -n $obstacle ]]; then
+		say "This run will fail: $obstacle"
+		outcomes+=("failed:$1:the suites that mount did not run. $obstacle")
 		for name in $(suites "$@" | grep -E "$mounting"); do
-			outcomes+=("skipped:$1/$name:$obstacle")
+			outcomes+=("skipped:$1/$name:needs a mount")
 			[[ -z ${PROTOFS_TEST_SHORT-} ]] || touch "$deferred/$name"
 		done
 		set -- "$@" -E "$mounting"
@@ -159,6 +158,7 @@ test_one() {
 }
 
 main() {
+	link_mtab
 	case ${1-} in
 	'' | --quick)
 		say "This takes 10 to 15 minutes on two idle processors"

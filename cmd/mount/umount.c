@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
+#include "process/fusermount.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/locate/locate.h"
@@ -207,6 +208,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = mountinfo_is_dead(mount);
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
+	struct reterr why = {0};
 	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
 
 	if (r == -EBUSY)
@@ -216,6 +218,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 			mount->mountpoint, mount->mountpoint);
 	else if (r == -EPERM)
 		log_error("cannot unmount '%s': it belongs to another user", mount->mountpoint);
+	else if (r == -EIO && fusermount_diagnose_unmount(&why) < 0)
+		log_error("cannot unmount '%s': %s", mount->mountpoint, why.text);
 	else if (r == -EIO)
 		log_error(
 			"cannot unmount '%s': fusermount3 failed; if it is busy, `fuser -vm '%s'` "

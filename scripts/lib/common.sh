@@ -54,7 +54,18 @@ build() {
 	configure "$preset" && GLIBC_TUNABLES=$huge_pages cmake --build --preset "$preset" --target "${@:-all}" >&2
 }
 
-# Prints why this user cannot mount a FUSE filesystem, or nothing if mounting is possible.
+mtab=/etc/mtab
+
+# fusermount3 and Ganesha read this link. An init system creates it at boot, so a minimal root lacks it.
+link_mtab() {
+	local sudo=()
+	[[ ! -e $mtab && ! -L $mtab ]] || return 0
+	((EUID == 0)) || sudo=(sudo)
+	say "Linking $mtab to /proc/self/mounts"
+	"${sudo[@]}" ln -s /proc/self/mounts "$mtab" || true # fuse_obstacle gives the remedy
+}
+
+# Prints why this user cannot mount and unmount a FUSE filesystem, or nothing if both are possible.
 fuse_obstacle() {
 	local helper
 	if [[ ! -c /dev/fuse ]] || ! (: <>/dev/fuse) 2>/dev/null; then
@@ -62,11 +73,14 @@ fuse_obstacle() {
 			"In a container: start it with --device /dev/fuse --cap-add SYS_ADMIN."
 	elif ((EUID != 0)) && helper=$(command -v fusermount3) && [[ ! -u $helper ]]; then
 		echo "$helper lacks the setuid bit, so only root can mount. To restore it: sudo chmod u+s $helper"
+	elif [[ ! -e $mtab ]]; then
+		echo "$mtab is missing, so only root can unmount. To create it: sudo ln -sf /proc/self/mounts $mtab"
 	fi
 }
 
 need_fuse() {
 	local obstacle
+	link_mtab
 	obstacle=$(fuse_obstacle)
 	[[ -z $obstacle ]] || die "$obstacle"
 }

@@ -10,7 +10,7 @@ declare -A installed_groups=(
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev libarchive-dev scdoc
 		python3 ca-certificates"
 	[python]="python3-msgpack"
-	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime
+	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime netbase
 		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"

@@ -37,3 +37,39 @@ def test_a_missing_setuid_bit_is_named():
 def test_a_setuid_bit_without_effect_is_named():
     check_in("nosuid filesystem", refusal("4755", "nosuid"), "the cause")
     check_in("no_new_privs", refusal("4755", "suid", "--no-new-privs"), "the cause")
+
+
+WITHOUT_MTAB = r"""
+set -eu
+mount -t tmpfs tmpfs "$1"
+install -m 755 "$2" "$1/protofs"
+cd "$1"
+helper=$(command -v fusermount3)
+install -m 4755 "$helper" helper
+mount --bind helper "$helper"
+mknod -m 666 fuse c 10 229
+mount --bind fuse /dev/fuse
+install -D -m 644 /etc/passwd etc/passwd
+mount --bind etc /etc
+install -d -o 65534 mnt
+as_user="setpriv --reuid=65534 --regid=65534 --clear-groups"
+
+$as_user ./protofs mount -f mem: mnt &
+until grep -q " $PWD/mnt " /proc/self/mounts; do kill -0 $!; sleep 0.02; done
+$as_user ./protofs umount mnt || true
+kill -9 $!
+wait
+$as_user ./protofs mount mem: mnt || true
+ln -s /proc/self/mounts /etc/mtab
+$as_user ./protofs umount mnt
+"""
+
+
+def test_a_missing_mtab_is_named_and_the_remedy_works():
+    need_root("to replace /etc in a mount namespace")
+    need("setpriv", "unshare", "fusermount3")
+    with temporary_dir() as top:
+        said = run(["unshare", "-m", "sh", "-c", WITHOUT_MTAB, "sh", top, PROTOFS]).err
+    check_in("mnt': /etc/mtab is missing", said, "why the unmount fails")
+    check_in("cannot be removed: /etc/mtab is missing", said, "why a stale mount stays")
+    check_in("ln -s /proc/self/mounts /etc/mtab", said, "the remedy")
