@@ -7,10 +7,13 @@ released/names.txt has a line for each. To add those of a release, with tests/e2
 
 The options of `mount -o` come from the same table as the flags of `mount`.
 """
+import json
+import os
+import re
 import sys
 
-from cluster_lib import *
-from lib import guard
+from cluster_lib import Cluster
+from lib import CHECKOUT, Store, check, check_eq, guard, protofs, put, read, read_text, stats, temporary_dir, wait_for, write
 
 RECORD = os.path.join(CHECKOUT, "tests/build/released/names.txt")
 REJECTED = re.compile("unrecognized option|invalid option|is ambiguous|doesn't allow an argument")

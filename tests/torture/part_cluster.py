@@ -22,6 +22,7 @@ import part
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
 import cluster_lib  # noqa: E402: it reads the environment
+import lib  # noqa: E402
 from lan import Lan  # noqa: E402
 
 SHORT_ROUNDS = 8
@@ -61,7 +62,7 @@ class Client(threading.Thread):
             number, written = self.check(data, member)
             while not self.ends:
                 self.begun = max(self.begun, number + 1)
-                cluster_lib.write_all(fd, self.line(number)[written:])
+                lib.write_all(fd, self.line(number)[written:])
                 written = 0
                 os.fsync(fd)
                 number += 1
@@ -103,7 +104,7 @@ class Counter(threading.Thread):
                     opened.callback(os.close, descriptor)
                     return descriptor
                 space = opened_in(None, random.choice(self.cluster.alive()) / "space")
-                segment = cluster_lib.new_uuid()
+                segment = lib.new_uuid()
                 self.count(space, opened_in(space, "space_root.lock"), segment,
                            opened_in(space, segment, os.O_WRONLY | os.O_CREAT | os.O_APPEND))
             time.sleep(0.05)
@@ -115,13 +116,13 @@ class Counter(threading.Thread):
             time.sleep(0.02)
             fcntl.flock(lock, fcntl.LOCK_EX)
             with open("space_root", "rb", opener=opener) as file:
-                root = cluster_lib.Pointer.of_json(file.read())
+                root = lib.Pointer.of_json(file.read())
             with open(root.segment, "rb", opener=opener) as file:
                 number = int(os.pread(file.fileno(), 8, root.offset + 9)) + 1
-            os.write(atoms, cluster_lib.frame(b"%08d" % number))
+            os.write(atoms, lib.frame(b"%08d" % number))
             os.fsync(atoms)
             with open(f"space_root.{segment}.tmp", "wb", buffering=0, opener=opener) as file:
-                file.write(cluster_lib.Pointer(segment, offset).json())
+                file.write(lib.Pointer(segment, offset).json())
             os.rename(f"space_root.{segment}.tmp", "space_root", src_dir_fd=space, dst_dir_fd=space)
             if number in self.acknowledged:
                 self.lost.append(f"the number {number} was acknowledged twice")
@@ -143,7 +144,7 @@ class Garbage(threading.Thread):
             for member in self.cluster.alive():
                 with contextlib.suppress(OSError, AttributeError, ValueError):
                     if member.role() == "writer":
-                        cluster_lib.write(member.in_mount(f"garbage{random.randrange(3)}"), bytes(2 << 20), sync=True)
+                        lib.write(member.in_mount(f"garbage{random.randrange(3)}"), bytes(2 << 20), sync=True)
             time.sleep(0.3)
 
 
@@ -196,21 +197,21 @@ def disturb(report, cluster):
 def check_roots(mnt, acknowledged):
     """Root N must hold the number N - 1."""
     count = int(os.path.basename(os.readlink(mnt / "roots/current")))
-    numbers = [int(cluster_lib.read(mnt / f"atoms/{cluster_lib.Pointer.of_json(cluster_lib.read(mnt / f'roots/{n}'))}"))
+    numbers = [int(lib.read(mnt / f"atoms/{lib.Pointer.of_json(lib.read(mnt / f'roots/{n}'))}"))
                for n in range(1, count + 1)]
-    cluster_lib.check_eq(numbers, list(range(count)), "the numbers of all roots")
-    cluster_lib.check(acknowledged <= set(numbers), f"{max(acknowledged)} was acknowledged, and {count - 1} is the newest")
+    lib.check_eq(numbers, list(range(count)), "the numbers of all roots")
+    lib.check(acknowledged <= set(numbers), f"{max(acknowledged)} was acknowledged, and {count - 1} is the newest")
 
 
 def check_cloud(cluster, url):
     leader = cluster.leader()
-    cluster_lib.write(leader / ".ctl/flush", b"1", flags=os.O_WRONLY)
-    with cluster_lib.Store(init=False) as clone:
-        cluster_lib.protofs("clone", url, clone)
+    lib.write(leader / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    with lib.Store(init=False) as clone:
+        lib.protofs("clone", url, clone)
         with clone.mount() as mnt:
-            cluster_lib.check_eq(cluster_lib.picture(mnt), cluster_lib.picture(leader), "the files in the cloud")
-            cluster_lib.check_eq(cluster_lib.read(mnt / "space/space_root"), cluster_lib.read(leader / "space/space_root"),
-                                 "the root in the cloud")
+            lib.check_eq(cluster_lib.picture(mnt), cluster_lib.picture(leader), "the files in the cloud")
+            lib.check_eq(lib.read(mnt / "space/space_root"), lib.read(leader / "space/space_root"),
+                         "the root in the cloud")
 
 
 def random_troubles(report, cluster):
@@ -223,8 +224,8 @@ def random_troubles(report, cluster):
 def work(report, cluster, troubles):
     """Calls each of TROUBLES while the clients write, and checks what was acknowledged."""
     counted = {0}
-    cluster_lib.publish(cluster.leader(), cluster_lib.put(cluster.leader(), b"%08d" % 0))
-    cluster_lib.write(cluster.leader() / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    lib.publish(cluster.leader(), lib.put(cluster.leader(), b"%08d" % 0))
+    lib.write(cluster.leader() / ".ctl/flush", b"1", flags=os.O_WRONLY)
     clients = [Client(cluster, n) for n in range(CLIENTS)]
     threads = [*clients, Counter(cluster, counted), Counter(cluster, counted), Garbage(cluster)]
     for thread in threads:
@@ -232,8 +233,8 @@ def work(report, cluster, troubles):
     rounds = 0
     for trouble in troubles:
         lines, roots = sum(client.acknowledged for client in clients), len(counted)
-        cluster_lib.wait_for(lambda: any(thread.lost for thread in threads) or len(counted) > roots + 2 and
-                             sum(client.acknowledged for client in clients) > lines + 20, "clients that write")
+        lib.wait_for(lambda: any(thread.lost for thread in threads) or len(counted) > roots + 2 and
+                     sum(client.acknowledged for client in clients) > lines + 20, "clients that write")
         if any(thread.lost for thread in threads):
             break
         trouble()
@@ -245,7 +246,7 @@ def work(report, cluster, troubles):
     cluster.wait_in_sync()
     cluster_lib.wait_same(cluster.members)
     for client in clients:
-        client.check(cluster_lib.read(cluster.leader() / client.name), cluster.leader())
+        client.check(lib.read(cluster.leader() / client.name), cluster.leader())
         report.tried("lines with an fsync each", client.acknowledged)
     for text in (text for thread in threads for text in thread.lost):
         report.lost()
@@ -256,12 +257,12 @@ def work(report, cluster, troubles):
 
 
 def main(report):
-    cluster_lib.rng.seed(report.seed)
+    lib.rng.seed(report.seed)
     try:
         lan = Lan(rejects=report.random.random() < 0.25)
     except cluster_lib.Skip as reason:
         raise part.Skip(reason) from None
-    with cluster_lib.temporary_dir() as top, cluster_lib.Store("--cloud", f"file://{top}/bucket") as first:
+    with lib.temporary_dir() as top, lib.Store("--cloud", f"file://{top}/bucket") as first:
         with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=lan,
                                  first_at=first.dir, etcd=report.random.random() < 0.5) as cluster:
             work(report, cluster, random_troubles(report, cluster))

@@ -22,11 +22,12 @@ import part
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
 import cluster_lib  # noqa: E402: it reads the environment
+import lib  # noqa: E402
 import run_lib  # noqa: E402
 import unpacked  # noqa: E402
-from cluster_lib import PATIENCE, run, wait_for  # noqa: E402
-from workloads.failover import SCHEMA, Observers, connected  # noqa: E402
 from lan import Lan  # noqa: E402
+from lib import PATIENCE, run, wait_for  # noqa: E402
+from workloads.failover import SCHEMA, Observers, connected  # noqa: E402
 
 DISK_SIZE = "400M"
 SERVER = f"""rm -f "$1/postmaster.pid"
@@ -137,8 +138,8 @@ def fill_disk(cluster, victim):
 
 @contextlib.contextmanager
 def hand_over(cluster, victim):
-    successor = cluster_lib.rng.choice([member for member in cluster.members if member is not victim])
-    wait_for(lambda: cluster_lib.protofs("cluster", "promote", successor, ok=None).code == 0, "the handover")
+    successor = lib.rng.choice([member for member in cluster.members if member is not victim])
+    wait_for(lambda: lib.protofs("cluster", "promote", successor, ok=None).code == 0, "the handover")
     yield
 
 
@@ -236,7 +237,7 @@ def check_commits(report, leader, observers, where):
     report.lost(len(lost))
     for what, found in ("lost commits", lost), ("commits out of order", observers.out_of_order()), ("missing rows", int(gaps)):
         if found:
-            report.fail(f"{where}: {what}: {cluster_lib.short(found)}")
+            report.fail(f"{where}: {what}: {lib.short(found)}")
 
 
 def summarize(report, outages, where):
@@ -269,8 +270,8 @@ def start_servers(cluster, stack):
     as_nobody = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
     run([*as_nobody, f"{programs}/initdb", "--no-sync", "--no-locale", "--wal-segsize=1", "--data-checksums", leader / "pg"], cwd="/")
     run([*as_nobody, f"{programs}/postgres", "--single", "-D", leader / "pg", "postgres"], input=SCHEMA, cwd="/")
-    cluster_lib.append(leader / "pg/pg_hba.conf", f"host all all {Lan.host}/32 trust\n".encode())
-    cluster_lib.write(leader / ".ctl/sync", b"1", flags=os.O_WRONLY)
+    lib.append(leader / "pg/pg_hba.conf", f"host all all {Lan.host}/32 trust\n".encode())
+    lib.write(leader / ".ctl/sync", b"1", flags=os.O_WRONLY)
     for member in cluster.members:
         with member.on_its_machine():
             member.supervisor = stack.enter_context(run_lib.Supervisor(
@@ -300,7 +301,7 @@ def run_with(report, coordinator):
 def main(report):
     if os.geteuid() != 0 or not unpacked.postgres_bin():
         raise part.Skip("it needs PostgreSQL (./dev deps postgres), and root")
-    cluster_lib.rng.seed(report.seed)
+    lib.rng.seed(report.seed)
     try:
         for coordinator in [report.args.coordinator] if report.args.coordinator else SHORT:
             run_with(report, coordinator)

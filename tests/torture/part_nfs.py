@@ -7,23 +7,32 @@ The clients reach the leader by the files of docs/examples. They must lose no sy
 but that of an operation which ran twice. The pause is the longest time between two operations of any workload.
 """
 import collections
+import contextlib
 import itertools
+import json
 import os
+import re
+import signal
 import sqlite3
+import stat
 import statistics
+import sys
+import time
 
 import part
 from workloads import nfs as workloads
 
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
-from cluster_lib import *  # noqa: E402: it reads the environment
+from cluster_lib import Cluster  # noqa: E402: it reads the environment
 from lan import Lan  # noqa: E402
-from nfs_lib import *  # noqa: E402
+from lib import (CHECKOUT, PATIENCE, Failure, Skip, check_eq, pause, read, read_text, rng, run, shell, wait_for,  # noqa: E402
+                 write)
+from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, background, export_state, make_shared, program  # noqa: E402
 
 FLOATING = "10.77.0.100"
 REPLAYS = {("names", "EEXIST"), ("names", "ENOENT")}
-Operation = namedtuple("Operation", "number time result error")
+Operation = collections.namedtuple("Operation", "number time result error")
 
 
 def example(name, directory, client=""):

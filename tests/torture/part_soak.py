@@ -14,13 +14,14 @@ import subprocess
 import time
 
 import part
-from workloads.atoms import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
-from workloads.s3_faults import S3Faults
 
 import lib
-from cloud_lib import FaultServer, S3Store, cloud_of, flush, flush_and_stop, state_is
+from cloud_lib import S3Store, cloud_of, flush, flush_and_stop, state_is
 from lib import MIB, Failure, check, check_eq, protofs, stats, wait_for
+from s3_fault_server import FaultServer
 from wall_clock import WallClock
+from workloads.atoms import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
+from workloads.s3_faults import S3Faults
 
 # See part_storm.py: vfork would suspend the server that the daemon waits for.
 subprocess._USE_VFORK = False

@@ -9,21 +9,23 @@ import contextlib
 import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
 
 import part
-from workloads.s3_faults import S3Faults
-from workloads.atoms import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream, check_sums,
-                             current_root)
 
 import bare_restore
 import lib
 import s3_servers
-from cloud_lib import (BLOCK, CloneOf, FaultServer, S3Store, check_chain, cloud_of, flush, flush_and_stop, put,
-                       set_root, source_of, state_is, upload_text, wal)
-from lib import PATIENCE, Failure, MountFailed, check, check_eq, check_in, is_read_only, protofs, read, wait_for
+from cloud_lib import (BLOCK, CloneOf, S3Store, check_chain, cloud_of, flush, flush_and_stop, set_root, source_of, state_is,
+                       upload_text, wal)
+from lib import PATIENCE, Failure, MountFailed, check, check_eq, check_in, is_read_only, protofs, put, read, wait_for
+from s3_fault_server import FaultServer
+from workloads.atoms import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream,
+                             check_sums, current_root)
+from workloads.s3_faults import S3Faults
 
 # A child that closes files of the mount before exec waits for the daemon, which may wait for the S3 server in this process.
 # vfork would suspend that server.
@@ -305,9 +307,9 @@ class Outages:
         if kind <= 1:
             name = ("rgw", "osd")[kind]
             process = self.server.processes[name]
-            process.send_signal(s3_servers.signal.SIGSTOP)
+            process.send_signal(signal.SIGSTOP)
             self.report.injected(f"SIGSTOP of Ceph's {name}, then SIGCONT")
-            return lambda: process.send_signal(s3_servers.signal.SIGCONT)
+            return lambda: process.send_signal(signal.SIGCONT)
         if kind == 2:
             self.report.injected("Ceph's gateway stopped, then started")
             self.server.stop_gateway()

@@ -13,21 +13,21 @@ import os
 
 import part
 import part_cluster
-from part_cluster import cluster_lib
+from part_cluster import cluster_lib, lib
 
-OURS = cluster_lib.PROTOFS
+OURS = lib.PROTOFS
 OTHER = os.path.abspath(os.environ["PROTOFS_OTHER"])
 
 
 def check_status(cluster):
     """Checks that each version reads the other's status, and that this version lists every member that runs it."""
     for asked in cluster.members:
-        cluster_lib.run([OTHER, "cluster", "status", asked])
+        lib.run([OTHER, "cluster", "status", asked])
 
         def names_ours():
-            members = json.loads(cluster_lib.protofs("cluster", "status", asked, "--json").out)["members"]
+            members = json.loads(lib.protofs("cluster", "status", asked, "--json").out)["members"]
             return {one.shown for one in cluster.members if one.program == OURS} <= {one["address"] for one in members if "version" in one}
-        cluster_lib.wait_for(names_ours, f"{asked.name} shows the versions")
+        lib.wait_for(names_ours, f"{asked.name} shows the versions")
 
 
 def install(report, cluster, program, leader_first):
@@ -41,7 +41,7 @@ def install(report, cluster, program, leader_first):
     member.mount.terminate()
     member.program = program
     member.start()
-    cluster_lib.protofs("cluster", "wait", member)
+    lib.protofs("cluster", "wait", member)
     cluster.wait_in_sync(votes_only=True)
     check_status(cluster)
 
@@ -66,9 +66,9 @@ def steps(report, cluster):
 
 
 def main(report):
-    cluster_lib.check(cluster_lib.read(OURS) != cluster_lib.read(OTHER), "both programs are the same")
-    with cluster_lib.temporary_dir() as top:
-        cluster_lib.run([OTHER, "init", f"{top}/first", "--cloud", f"file://{top}/bucket"])
+    lib.check(lib.read(OURS) != lib.read(OTHER), "both programs are the same")
+    with lib.temporary_dir() as top:
+        lib.run([OTHER, "init", f"{top}/first", "--cloud", f"file://{top}/bucket"])
         with cluster_lib.Cluster(3, "upload_interval=200ms", first_at=f"{top}/first", program=OTHER) as cluster:
             part_cluster.work(report, cluster, steps(report, cluster))
             part_cluster.check_cloud(cluster, f"file://{top}/bucket")

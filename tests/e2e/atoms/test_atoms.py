@@ -1,7 +1,16 @@
 """atoms/: every frame a file, as payload, JSON and frame; extended attributes; what may be cached and what not."""
 import base64
+import errno
+import json
+import os
+import stat
+import time
 
-from lib import *
+import msgpack
+
+from lib import (JSON, MIB, MSGPACK, RAW, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame,
+                 have, json_frame, msgpack_frame, new_uuid, publish, put, random_bytes, read, read_text, rng, run, shell,
+                 temporary_dir, words, write, xxh3)
 
 VALUES = [
     {"name": "é", "list": [1, -2, 3.5, None, True, "\n\"\\"], "empty": {}, "big": 2**64 - 1},

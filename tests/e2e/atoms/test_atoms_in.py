@@ -1,9 +1,24 @@
 """atoms/in/: files that shells and tools write become atoms, one per close."""
+import contextlib
+import errno
+import json
+import os
+import random
 import resource
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+import threading
+import time
 
+import msgpack
 import pytest
 
-from lib import *
+from lib import (MIB, SANITIZED, SEED, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text,
+                 frame, have, is_root, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, run, shell,
+                 temporary_dir, wait_for, words, write, write_all)
 
 
 def link(path):

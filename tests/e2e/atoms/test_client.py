@@ -1,6 +1,18 @@
 """A client that makes ProtoDB's system calls works on space/ unchanged, and every view agrees on what it wrote."""
-from lib import *
+import errno
+import fcntl
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+import uuid
+
 import protodb_client as pdb
+from lib import (HERE, JSON, MIB, PATIENCE, RAW, Pointer, Store, append, check, check_eq, check_errno, check_in, die_with_parent,
+                 fail, frame, need, new_uuid, publish, put, random_bytes, read, rng, run, shell, temporary_dir, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 COMMITS = int(os.environ.get("COMMITS") or 40)

@@ -1,6 +1,12 @@
 """kill -9 of the client, and of the daemon, between any two of the client's system calls."""
-from lib import *
+import fcntl
+import json
+import os
+import signal
+import subprocess
+
 import protodb_client as pdb
+from lib import HERE, LONG, PATIENCE, Store, check, check_eq, fail, read, rng, run, temporary_dir
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 STRIDE = int(os.environ.get("STRIDE") or (1 if LONG else 4))  # every Nth call, from a random start

@@ -1,8 +1,17 @@
 """Writers and readers in parallel: nothing torn, nothing lost, nothing read that was not written."""
+import contextlib
+import errno
 import hashlib
+import json
 import multiprocessing
+import os
+import random
+import struct
+import time
+import traceback
 
-from lib import *
+from lib import (MIB, PATIENCE, Pointer, Store, check, check_eq, fail, frame, json_frame, new_uuid, parse_frames, publish, put,
+                 read, rng)
 
 SCALE = int(os.environ.get("SCALE") or 1)
 spawn = multiprocessing.get_context("fork")

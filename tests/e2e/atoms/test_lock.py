@@ -1,5 +1,17 @@
 """flock on space/space_root.lock: one lock for all processes, waits that end, and the fence."""
-from lib import *
+import contextlib
+import errno
+import fcntl
+import os
+import re
+import signal
+import stat
+import subprocess
+import threading
+import time
+
+from lib import (PATIENCE, PROMPT, Pointer, Store, at_best, check, check_eq, check_errno, die_with_parent, fail, publish, put,
+                 read, wait_for, write)
 
 
 def opened(mnt, flags=os.O_RDWR | os.O_CREAT):

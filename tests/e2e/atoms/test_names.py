@@ -1,10 +1,14 @@
 """On a portable filesystem, the names in atoms/in are stored, replicated and uploaded."""
 import ctypes
+import errno
+import os
 
 import pytest
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import flush
+from cluster_lib import Cluster
+from lib import (MIB, Store, check_eq, check_errno, check_in, close_dead, need, protofs, put, random_bytes, read, run,
+                 temporary_dir, wait_for, write)
 
 
 def records(mnt):

@@ -3,7 +3,13 @@
 ProtoBase's own package is not needed: a stand-in with the same interfaces calls the storage as that does.
 PROTO_DB=DIR runs all of it with the real one, which lies in DIR.
 """
-from protobase_lib import *
+import json
+import os
+import re
+import time
+
+from lib import Store, check, check_eq, check_in, protofs, read_text, rng, run, temporary_dir, write
+from protobase_lib import ALONE, ENVIRONMENT, PACKAGE, Clients, check_commits_while_removing, names, python
 
 ROUNDS = int(os.environ.get("ROUNDS") or 8)
 

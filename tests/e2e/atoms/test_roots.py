@@ -1,8 +1,15 @@
 """roots/: what was published, by number and by time; publishing and going back by symlink and rename."""
 import datetime
+import errno
+import json
+import os
 import resource
+import stat
+import threading
+import time
 
-from lib import *
+from lib import (PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, need,
+                 new_uuid, protofs, publish, read, run, temporary_dir, wait_for, xxh3)
 
 
 def put_atoms(mnt, count):

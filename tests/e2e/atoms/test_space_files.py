@@ -1,5 +1,15 @@
 """space/: auxiliary files, the rules for segments, and the root file."""
-from lib import *
+import contextlib
+import errno
+import json
+import os
+import stat
+import struct
+import uuid
+
+from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text, frame, have,
+                 is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run, shell, small_names,
+                 wait_durable, wait_for, write)
 
 FILE_MAX = MIB
 FILES = 1100

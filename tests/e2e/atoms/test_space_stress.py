@@ -1,8 +1,17 @@
 """Everything in space/ at once: auxiliary files, locks, fsyncs and publications, with signals into the waits."""
+import errno
+import fcntl
+import json
 import multiprocessing
+import os
+import random
+import signal
 import threading
+import time
+import traceback
+import uuid
 
-from lib import *
+from lib import PROMPT, Store, check, check_eq, fail, frame, random_bytes, read, rng, wait_for, write
 
 SECONDS = 5 * int(os.environ.get("SCALE") or 1)
 NAMES = [f"file{i}" for i in range(20)]

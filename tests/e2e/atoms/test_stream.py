@@ -4,8 +4,12 @@ The daemon's memory is bounded, whatever the size of the input.
 STREAM_MB=N sets how much is streamed (768), ATOMS=N how many small atoms are made and listed (400,000).
 """
 import hashlib
+import os
+import random
+import time
 
-from lib import *
+from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame, new_uuid, publish, read, rng, shell, write,
+                 write_all)
 
 STREAM = int(os.environ.get("STREAM_MB") or 768) * MIB
 ATOMS = int(os.environ.get("ATOMS") or 400_000)

@@ -1,5 +1,14 @@
 """wal/in/: segments restored by copying them in, checked against their .sum; damage stays out."""
-from lib import *
+import errno
+import os
+import signal
+import stat
+import subprocess
+import sys
+import time
+
+from lib import (MIB, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, need, new_uuid,
+                 parse_frames, random_bytes, read, read_text, rng, run, shell, temporary_dir, write, write_all, xxh3)
 
 
 def sums_of(data):

@@ -1,8 +1,11 @@
 """The Prometheus alert rules that the package installs. e2e.http checks that their metrics exist."""
+import re
+import shutil
+
 import pytest
 
 import unpacked
-from lib import *
+from lib import CHECKOUT, check_eq, read_text, run
 
 RULES = f"{CHECKOUT}/packaging/prometheus/protofs.rules.yml"
 CASES = f"{CHECKOUT}/tests/e2e/cli/alerts.test.yml"

@@ -1,7 +1,17 @@
 """Bad input and wrong use: a clear message with the name of the thing and what to do, and nothing lost."""
+import contextlib
+import errno
+import json
+import os
+import struct
+import time
+import uuid
+
 import pytest
 
-from lib import *
+from lib import (JSON, MIB, MSGPACK, RAW, SANITIZED, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
+                 errors_text, fail, flip, frame, is_mounted, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
+                 short, temporary_dir, wait_for, write, xxh3)
 
 
 def refused(*args, code=1, says=()):

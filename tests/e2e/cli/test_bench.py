@@ -1,4 +1,11 @@
 """The benchmark at its tiny size: rows, columns, exit codes and cleanup, and what it publishes. No case judges a timing."""
+import contextlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
 import textwrap
 from xml.etree import ElementTree
 
@@ -6,7 +13,8 @@ import pytest
 
 import s3_servers
 import unpacked
-from lib import *
+from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, mounted_below, need, need_full_run,
+                 read_text, run, temporary_dir, wait_for, write)
 
 COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused", "sqlite-journal"]
 TREE = [f"tree-{name}" for name in (*COMMITS, "untar", "clone", "small-16", "grep", "status", "list", "busy-append", "busy-untar",

@@ -1,10 +1,18 @@
 """Mounts of fstab: the guard, restarts, automounts and the generator. tests/torture/boot.py has a live systemd."""
+import contextlib
+import errno
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
 
 import unpacked
-from lib import *
+from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, children_of, daemon_pid, exe_of, have, is_root,
+                 mounted_below, need, pause, protofs, read, read_text, refused, run, skip, wait_for, write)
 
 GENERATOR = Path(__file__).resolve().parents[3] / "packaging/protofs-generator"
 

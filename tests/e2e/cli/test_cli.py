@@ -1,8 +1,21 @@
 """Every subcommand, on unmounted and mounted stores: results, exit codes and messages."""
+import contextlib
+import errno
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+
+import msgpack
 import pytest
 
-from lib import *
 from backup_lib import forget_checksums
+from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in,
+                 close_dead, daemon_pid, exe_of, flip, frame, is_mounted, need, new_uuid, protofs, publish, put, random_bytes,
+                 read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",

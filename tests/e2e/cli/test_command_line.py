@@ -1,13 +1,19 @@
 """What derives from the commands' tables: the help, the argument order, completion; and the man page against them."""
 import collections
+import errno
 import functools
 import itertools
+import json
+import os
 import pty
+import re
 import select
+import subprocess
 
 import pytest
 
-from lib import *
+from lib import (CHECKOUT, PATIENCE, PROTOFS, Store, check_errno, need, need_full_run, protofs, put, read_text, refused, run,
+                 temporary_dir, write)
 
 SCRIPTS = f"{CHECKOUT}/packaging/completions"
 

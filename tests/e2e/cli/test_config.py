@@ -1,8 +1,14 @@
 """protofs config: settings apply at once, and stay with the filesystem wherever it is opened."""
+import contextlib
 import glob
+import json
+import os
+import time
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, flush_and_stop
+from cluster_lib import Cluster
+from lib import (Store, append, check, check_eq, check_in, frame, new_uuid, protofs, put, random_bytes, read, read_text, refused,
+                 shell, temporary_dir, wait_for, write)
 
 ALL = {"durability": "cloud", "upload_interval": "70ms", "bucket_keep": "14d", "snapshot_interval": "3650d",
        "snapshot_keep": "90d", "sse": "aws:kms", "sse_kms_key": "alias/a#b", "storage_class": "STANDARD_IA"}

@@ -1,7 +1,15 @@
 """.ctl/: status files and control files."""
+import errno
+import json
+import os
+import re
+import stat
+import uuid
+
 import pytest
 
-from lib import *
+from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, is_root, new_uuid,
+                 protofs, publish, put, random_bytes, read, read_text, run, shell, stats, temporary_dir, write)
 
 TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "lost", "roots"]
 COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss", "scrub"]

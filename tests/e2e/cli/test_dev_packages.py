@@ -1,5 +1,8 @@
 """What ./dev asks apt-get for on a bare machine. apt-get, dpkg-query, sudo and cmake are stubs, so nothing is installed."""
-from lib import *
+import re
+import shutil
+
+from lib import CHECKOUT, check_eq, check_in, read_text, run, temporary_dir, write
 
 SERVERS = re.compile("ceph|radosgw|swift|memcached|haproxy|nfs|keepalived|postgres|prometheus")
 STUBS = {

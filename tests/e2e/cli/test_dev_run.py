@@ -3,12 +3,18 @@
 
 Nothing is built here: `cmake` is a stub, and the program under test stands in for the release build.
 """
+import contextlib
+import errno
+import os
+import re
+import shutil
 import socket
 
 import s3_lib
 import s3_servers
 import s3_wire
-from lib import *
+from lib import (CHECKOUT, PROTOFS, check, check_eq, check_errno, check_in, mounted_below, read, run, shell, temporary_dir,
+                 wait_for, write)
 
 
 @contextlib.contextmanager

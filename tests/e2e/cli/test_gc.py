@@ -1,9 +1,15 @@
 """protofs gc, and the usage that status and df report."""
+import errno
+import json
+import os
+
 import pytest
 
-from cloud_lib import *
-from cluster_lib import Cluster
 import protobase_lib as protobase
+from cloud_lib import QUICK, flush
+from cluster_lib import Cluster
+from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, json_frame, msgpack_frame, new_uuid,
+                 protofs, publish, put, random_bytes, read, read_text, refused, run, stats, temporary_dir, wait_for, write)
 
 MIB = 1 << 20
 

@@ -1,5 +1,11 @@
 """-o http=ADDRESS: the status page, the metrics and the health check."""
+import contextlib
+import errno
 import http.client
+import json
+import os
+import re
+import signal
 import socket
 
 import pytest
@@ -7,7 +13,8 @@ import pytest
 from browser import browser
 from cloud_lib import faulty
 from cluster_lib import Cluster, free_port
-from lib import *
+from lib import (CHECKOUT, MIB, PATIENCE, Store, append, check, check_eq, check_errno, check_in, is_mounted, need, pause, protofs,
+                 put, random_bytes, read, read_text, wait_for, write)
 
 
 def listening():

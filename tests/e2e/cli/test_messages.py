@@ -2,7 +2,7 @@
 import re
 from pathlib import Path
 
-from lib import *
+from lib import check, check_eq
 
 
 def test_the_quoted_messages_exist():

@@ -1,7 +1,16 @@
 """Every mount option works with -o and as a flag; unsupported ones are refused with a reason."""
+import errno
+import os
+import re
+import signal
+import stat
+import time
+
 import pytest
 
-from lib import *
+from lib import (FUSE_TYPE, MIB, PROMPT, PROTOFS, Daemon, MountFailed, Pointer, Store, append, at_best, check, check_eq,
+                 check_errno, check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, new_uuid, protofs,
+                 publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_durable, wait_for, write)
 
 
 def mount_refused(store, options=(), flags=(), code=2, says=()):

@@ -1,11 +1,16 @@
 """The property `portable`: how it is set, where it travels, and what gc, backup, restore and export do with names."""
 import concurrent.futures
+import errno
+import json
+import os
+import re
 import tarfile
 
 import pytest
 
 from cluster_lib import Cluster
-from lib import *
+from lib import (PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_read_only, need, new_uuid, protofs, put,
+                 random_bytes, read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names as databases
 
 ADA = b'{"name": "Ada"}'

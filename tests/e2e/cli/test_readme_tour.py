@@ -1,11 +1,17 @@
 """The tour of README.md, typed as it is printed, in a terminal and in an empty home directory, prints what README.md shows."""
+import contextlib
+import os
 import pty
+import re
 import shlex
+import shutil
+import subprocess
 import termios
 
 from cluster_lib import free_port
-from lib import *
-from s3_lib import FaultServer, clean_environment
+from lib import CHECKOUT, PROTOFS, SEED, check, check_eq, mounted_below, protofs, read_text, shell, temporary_dir
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
 
 README = f"{CHECKOUT}/README.md"
 MARK = "=== the next command ==="

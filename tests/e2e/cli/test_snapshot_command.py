@@ -1,6 +1,10 @@
 """protofs snapshot and the snapshot schedule."""
+import json
+import os
+
 from cluster_lib import Cluster
-from lib import *
+from lib import (MIB, Store, check, check_eq, check_in, open_files, protofs, random_bytes, read, read_text, refused, wait_for,
+                 write)
 
 
 def snapshot(*args):

@@ -1,5 +1,16 @@
 """Daemons in the background, signals, dead mounts, and processes that are stuck when a daemon dies."""
-from lib import *
+import contextlib
+import errno
+import fcntl
+import os
+import signal
+import subprocess
+import threading
+import time
+
+from lib import (PATIENCE, PROTOFS, STRACE, Pointer, Store, append, at_best, check, check_eq, check_errno, check_in, children_of,
+                 close_dead, daemon_pid, detach, exe_of, frame, is_mounted, mounted_below, need, new_uuid, pause, protofs,
+                 publish, put, read, wait_for, waits_for_daemon, write)
 
 
 def start_background(store, mountpoint, *options, ok=0):

@@ -1,10 +1,18 @@
 """protofs stats, and the counters behind it."""
+import contextlib
 import fcntl
+import json
+import os
 import pty
+import re
+import struct
+import subprocess
 import termios
+import time
 
 from cloud_lib import cloud_of, faulty, flush
-from lib import *
+from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
+                 refused, stats, wait_for, write)
 
 HEADER = ["time", "read/s", "write/s", "upload/s", "download/s", "fsync/s", "fsync_p50", "fsync_p99"]
 

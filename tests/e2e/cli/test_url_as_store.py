@@ -1,5 +1,9 @@
 """Every command that takes a store also takes the URL by which it was mounted."""
-from cloud_lib import *
+import json
+import os
+
+from lib import check_eq, protofs, read, refused, temporary_dir, write
+from s3_lib import clean_environment
 
 
 class Machine:

@@ -1,12 +1,17 @@
 """AWS's files and variables give protofs the identity and region that they give botocore. CASES sets how many are generated."""
+import contextlib
+import json
+import os
 import pwd
 import random
+import subprocess
 
 import pytest
 
 import credentials_server
-from cloud_lib import *
-from s3_lib import S3_PROBE
+from lib import check, check_eq, have, run, temporary_dir, write
+from s3_fault_server import FaultServer
+from s3_lib import S3_PROBE, clean_environment, must
 
 CASES = int(os.environ.get("CASES") or 150)
 DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-botocore, whatever runs this test

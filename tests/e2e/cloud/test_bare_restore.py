@@ -1,7 +1,14 @@
 """A bucket can be restored without protofs: list, get and cat rebuild every segment, and a new store imports them."""
+import json
+import os
+import shutil
+import sys
+import time
+
 import bare_restore
-from lib import *
-from s3_lib import *
+from lib import (HERE, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, publish, put, random_bytes, read,
+                 rng, run, temporary_dir, write)
+from s3_lib import clean_environment, new_bucket, rgw
 
 BLOCK = 64 << 10
 

@@ -1,9 +1,11 @@
 """A mounted owner notices what its bucket has lost, and repairs it."""
+import errno
+import os
 import pathlib
 
 from cloud_lib import BLOCK, cloud_of, flush
 from file_bucket import cloned, clouded
-from lib import *
+from lib import check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, write
 
 DATA = random_bytes(4 * BLOCK)
 

@@ -1,8 +1,13 @@
 """What the status says of the bucket equals the sizes of its objects, to the byte."""
+import os
+import re
+import time
+
 import pytest
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import BLOCK, PREFIX, QUICK, cloud_of, faulty, flush, flush_and_stop, set_root, state_is, upload_text
+from cluster_lib import Cluster
+from lib import check, check_eq, check_in, protofs, put, random_bytes, read_text, wait_for, write
 
 ZSTD = ("--compression", "zstd")
 UNKNOWN = (None, None)

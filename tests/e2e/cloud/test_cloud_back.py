@@ -2,10 +2,17 @@
 Mounting while the remote that holds the metadata is unreachable: no file appears deleted, and the mount recovers by
 itself.
 """
+import contextlib
+import errno
 import itertools
+import os
 import shutil
+import stat
+import subprocess
 
-from cloud_lib import *
+from cloud_lib import BLOCK, faulty, flush
+from lib import (MIB, PATIENCE, Store, check, check_eq, check_errno, check_in, errors_text, prompt, protofs, random_bytes, read,
+                 read_text, refused, run, small_names, stats, temporary_dir, wait_for, write)
 
 FILES = {"file": random_bytes(MIB), "space/small": b"small"}
 

@@ -1,9 +1,22 @@
 """A store whose bucket is a directory: uploads, flushes, kill -9, settings and wrong use."""
+import contextlib
+import errno
+import json
+import os
+import re
+import shutil
+import stat
+import subprocess
+import threading
+import time
+
 import pytest
 
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, durable, fill, make_dir
-from lib import *
+from lib import (MIB, PATIENCE, PROTOFS, STRACE, Failure, Pointer, Store, append, check, check_eq, check_errno, check_in, flip,
+                 frame, is_mounted, need, new_uuid, protofs, put, random_bytes, read, read_text, refused, rng, run, stats,
+                 temporary_dir, wait_for, write)
 
 
 def test_what_is_written_is_uploaded():

@@ -1,7 +1,14 @@
 """A store whose bucket is a directory: clones, and what they fetch."""
+import errno
+import json
+import os
+import re
+import shutil
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import check_bucket, cloned, clouded, durable, fill
-from lib import *
+from lib import (LISTED_VIEWS, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, is_read_only,
+                 new_uuid, parse_frames, protofs, put, random_bytes, read, refused, run, stats, write)
 
 
 def test_a_clone_holds_the_newest_root_and_all_bytes():

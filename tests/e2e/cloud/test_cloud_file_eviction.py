@@ -1,8 +1,15 @@
 """A store whose bucket is a directory: eviction and disk_max."""
+import errno
+import json
+import os
+import shutil
+
 import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root
 from file_bucket import Cloud, clouded, small_filesystem
-from lib import *
+from lib import (MIB, Failure, Store, check, check_eq, check_in, errors_text, fail, flip, protofs, put, random_bytes, read,
+                 read_text, refused, run, stats, wait_for, write)
 
 
 def test_disk_max_evicts_and_reads_come_back():

@@ -1,7 +1,14 @@
 """A store whose bucket is a directory: fsck, scrub, ls and restore."""
+import errno
+import json
+import os
+import re
+import shutil
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, tear, uploaded_tail
-from lib import *
+from lib import (CHECKOUT, MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, is_read_only,
+                 new_uuid, protofs, put, random_bytes, read, read_text, refused, run, stats, wait_for, write)
 
 
 def journal_records(path):

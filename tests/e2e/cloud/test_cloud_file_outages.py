@@ -1,7 +1,18 @@
 """A store whose bucket is a directory: the bucket is unmounted, full or unreachable."""
+import contextlib
+import errno
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
 from cloud_lib import cloud_of, flush, set_root, upload_text
 from file_bucket import check_bucket, clouded, durable, fill, small_filesystem, tear, uploaded_tail
-from lib import *
+from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame,
+                 new_uuid, prompt, protofs, put, random_bytes, read, read_text, refused, run, stats, wait_for, write)
 
 
 def test_a_bare_mountpoint_is_not_mistaken_for_the_remote():

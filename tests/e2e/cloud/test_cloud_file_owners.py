@@ -1,7 +1,14 @@
 """A store whose bucket is a directory: fencing, takeover and copies of the store."""
+import contextlib
+import errno
+import json
+import os
+import shutil
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, make_dir, put_json
-from lib import *
+from lib import (MIB, Failure, Store, check, check_eq, check_errno, check_in, is_read_only, need, need_root, put, random_bytes,
+                 read, refused, run, temporary_dir, wait_for, write)
 
 
 def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():

@@ -1,7 +1,13 @@
 """A store whose bucket is a directory: uploaded data that the local disk has lost."""
+import errno
+import json
+import os
+import shutil
+
 from cloud_lib import BLOCK, cloud_of, flush, set_root, upload_text
 from file_bucket import check_bucket, cloned, clouded, fill, put_json, tear, uploaded_tail
-from lib import *
+from lib import (MIB, Store, append, check, check_eq, check_errno, check_hole, check_in, flip, frame, new_uuid, protofs, put,
+                 random_bytes, read, read_text, refused, stats, wait_for, write)
 
 
 def test_local_damage_is_read_and_repaired_from_the_cloud():

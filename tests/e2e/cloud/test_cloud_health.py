@@ -1,10 +1,17 @@
 """What init, mount, status, /healthz, flush and umount report about the cloud copy is true."""
+import contextlib
 import http.client
+import json
+import os
 import pty
+import subprocess
 
-from cloud_lib import *
+from cloud_lib import BLOCK, cloud_of, faulty, flush_and_stop, state_is, upload_text
 from cluster_lib import free_port
-from lib import *
+from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, prompt, protofs, random_bytes, read, read_text,
+                 refused, run, wait_for, write)
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
 
 NEVER = "upload_interval=1h", "flush_interval=1h"
 

@@ -1,8 +1,15 @@
 """Removed segments are deleted from the bucket after bucket_keep, so that clones can read them until then."""
+import contextlib
+import errno
 import glob
+import json
+import os
 import shutil
+import time
 
-from cloud_lib import *
+from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, upload_text, wal
+from lib import (Store, append, check, check_eq, check_in, fail, frame, new_uuid, protofs, put, random_bytes, read, read_text,
+                 temporary_dir, wait_for, write)
 
 SIZE = 5 * BLOCK + 100
 

@@ -3,12 +3,26 @@ Stores that upload to S3: real servers, failing servers, two owners of one bucke
 
 An S3 fault never affects local writes, is never returned as data, and shows in the status.
 """
+import contextlib
+import errno
+import json
+import os
 import select
+import shutil
+import signal
 import socket
+import subprocess
+import sys
+import time
 from collections import Counter
 
-from cloud_lib import *
-from s3_fault_server import listing
+from cloud_lib import (BLOCK, PREFIX, QUICK, CloneOf, S3Store, check_uploaded, cloud_of, faulty, flush, set_root, state_is,
+                       upload_text, wal)
+from lib import (MIB, PATIENCE, PROMPT, PROTOFS, SEED, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno,
+                 check_in, errors_text, fail, frame, is_read_only, new_uuid, prompt, protofs, put, random_bytes, read, read_text,
+                 rng, run, short, stats, temporary_dir, wait_for, write)
+from s3_fault_server import FaultServer, listing
+from s3_lib import block, clean_environment, rgw, swift
 
 
 def fill(mnt, size=5 * BLOCK + 3):

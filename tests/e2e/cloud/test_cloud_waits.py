@@ -1,14 +1,19 @@
 """While the bucket hangs, requests that need it wait, and all others are answered."""
+import contextlib
 import ctypes
 import mmap
+import os
 import resource
+import subprocess
 import threading
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from cloud_lib import *
+from cloud_lib import faulty, flush_and_stop
 from cluster_lib import free_port
+from lib import (MIB, PATIENCE, PROMPT, check, check_eq, check_in, frame, protofs, put, random_bytes, read, run, stats, wait_for,
+                 write)
 
 PAGE = 4096
 CHUNK = 64 * PAGE  # what one extent map covers

@@ -1,7 +1,15 @@
 """Reads of data that is only in the bucket: what they cost, and that no unverified byte is served, and `warm`."""
+import contextlib
+import errno
+import os
+
 import pytest
 
-from cloud_lib import *
+from cloud_lib import S3Store, cloud_of, faulty, flush, flush_and_stop
+from lib import (MIB, check, check_eq, check_errno, check_in, fail, protofs, random_bytes, read, refused, stats, temporary_dir,
+                 wait_for, write)
+from s3_fault_server import FaultServer
+from s3_lib import rgw
 
 CHUNK = 256 << 10
 BIG_BLOCK = 5 * MIB

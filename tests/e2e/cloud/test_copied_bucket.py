@@ -1,7 +1,11 @@
 """A bucket that was copied without its object metadata is verified against the manifests."""
+import contextlib
+import errno
 import glob
+import os
 
-from cloud_lib import *
+from cloud_lib import flush
+from lib import MIB, Store, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, run, temporary_dir, write
 
 DATA = random_bytes(12 * MIB)
 

@@ -1,10 +1,14 @@
 """Roles and temporary credentials, server-side encryption and storage classes: against mocks on loopback, and Ceph."""
+import contextlib
 import errno
+import json
+import os
 
-from cloud_lib import *
+from cloud_lib import BLOCK, S3Store, flush
 from credentials_server import CredentialsServer
-from lib import *
-from s3_lib import need_server
+from lib import Store, check, check_eq, check_in, protofs, random_bytes, read, read_text, refused, temporary_dir, wait_for, write
+from s3_fault_server import FaultServer
+from s3_lib import Probe, block, clean_environment, must, need_server
 
 AGAIN, ACCESS = -errno.EAGAIN, -errno.EACCES
 ARN = "arn:aws:iam::123456789012:role/"

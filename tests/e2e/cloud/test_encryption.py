@@ -1,5 +1,8 @@
 """Encrypted and compressed buckets as a user meets them: passphrases, keys, refusals, and what the provider sees."""
+import contextlib
 import hashlib
+import json
+import os
 import pty
 import resource
 import select
@@ -8,11 +11,18 @@ import signal
 import socket
 import sqlite3
 import struct
+import subprocess
+import sys
+import threading
+import time
 from pathlib import Path
 
 import pytest
 
-from cloud_lib import *
+from cloud_lib import BLOCK, PREFIX, flush
+from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, flat, flip, protofs, random_bytes, read, read_text,
+                 refused, run, stats, temporary_dir, wait_for, words, write)
+from s3_lib import clean_environment, new_bucket, rgw
 
 TOP = Path(__file__).resolve().parents[3]
 PASSPHRASE = "correct horse battery staple ñ"

@@ -1,9 +1,12 @@
 """Nothing waits for the listing of a large bucket, and the background listing finds what a take-over has passed over."""
+import errno
+import os
 import threading
 
 from cloud_lib import cloud_of, flush
-from computed_bucket import BLOCK_SIZE, BUCKET, PREFIX, ComputedServer, Shape
-from lib import *
+from computed_bucket import BLOCK_SIZE, BUCKET, PREFIX, ComputedServer
+from computed_tree import Shape
+from lib import Store, check, check_eq, check_errno, protofs, wait_for, write
 
 WAL = f"{PREFIX}wal/"
 ORPHAN = "00000000-0000-7000-8000-000000000001"

@@ -1,10 +1,15 @@
 """Copies that exceed disk_max or the disk: the throttle, disk_max=auto, and df."""
+import contextlib
+import errno
+import os
+
 import pytest
 
 from cloud_lib import QUICK, flush
 from cluster_lib import Cluster
 from file_bucket import clouded, small_filesystem
-from lib import *
+from lib import (MIB, Store, check, check_eq, check_errno, check_in, errors_text, protofs, random_bytes, read, read_text, stats,
+                 temporary_dir, wait_for, write, write_all)
 
 PIECE = random_bytes(MIB)
 NOTICE = "uploaded data is now evicted"

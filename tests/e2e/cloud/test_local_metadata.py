@@ -1,8 +1,11 @@
 """Owners and members have their metadata on their own disks, so what they never uploaded needs no bucket."""
 import glob
+import os
+import shutil
 
-from cloud_lib import *
+from cloud_lib import BLOCK, QUICK, flush
 from cluster_lib import Cluster
+from lib import MIB, Store, check_eq, check_in, protofs, read, stats, temporary_dir, wait_for, write
 
 LIMIT = "disk_max=16M"
 

@@ -1,10 +1,18 @@
 """`protofs mount URL MNT`: the local store is created or found, and a second machine becomes a read replica."""
+import contextlib
+import errno
 import glob
+import os
 import shutil
+import subprocess
 
 import pytest
 
-from cloud_lib import *
+from cloud_lib import QUICK, cloud_of, flush
+from lib import (PROTOFS, SEED, check, check_eq, check_errno, check_in, file_names, is_mounted, mounted_below, protofs, read,
+                 read_text, refused, run, temporary_dir, wait_for, write)
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment, new_bucket, rgw
 
 
 class Machine:

@@ -1,8 +1,15 @@
 """A store goes on after its virtual machine was resized, but not on a clone of that machine."""
+import contextlib
+import ctypes
+import os
+import re
+
 import pytest
 
 from cloud_lib import flush
-from cluster_lib import *
+from cluster_lib import Cluster
+from lib import (Store, check, check_eq, check_in, detach, is_read_only, read, read_text, refused, remove_tree, run,
+                 temporary_dir, wait_for, write)
 from mount_namespace import CLONE_NEWNS, MS_PRIVATE, MS_REC
 
 

@@ -1,9 +1,15 @@
 """With durability=cloud, a small commit sends its deltas, its manifest and its check of the chain at once."""
 import base64
+import contextlib
+import errno
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from round_trips import *
+import bare_restore
+from cloud_lib import PREFIX, CloneOf, check_uploaded, cloud_of, faulty, flush, upload_text
+from lib import append, check, check_eq, check_errno, check_in, protofs, put, random_bytes, read, temporary_dir, wait_for, write
+from round_trips import MANIFESTS, SEGMENTS, SLOW, check_one_round_trip, newest
 
 
 @contextlib.contextmanager

@@ -4,11 +4,15 @@ Random sequences of every way to attach a store to a bucket, checked against a m
 By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences run from SEED on, JOBS at a time.
 """
 import multiprocessing.connection
+import os
+import sys
+import traceback
 
 import pytest
 
-from lib import *
-from ownership.driver import PAUSE_LIBRARY, Driver
+from lib import SEED, Failure, check, die_with_parent, fail, remove_tree, temporary
+from ownership.driver import Driver
+from ownership.machines import PAUSE_LIBRARY
 from ownership.model import TABLE
 from ownership.sequence import STEPS, Sequence
 

@@ -1,7 +1,12 @@
 """`clone --at`, `restore --at` and `history`."""
+import json
+import os
+import shutil
+import time
 from datetime import datetime
 
-from lib import *
+from lib import (Store, check, check_eq, check_in, protofs, put, random_bytes, read, refused, run, shell, temporary_dir, wait_for,
+                 write)
 from wall_clock import WallClock
 
 HOUR = 3600

@@ -1,11 +1,21 @@
 """Read replicas follow a bucket, and take it over."""
+import contextlib
+import errno
+import os
+import re
+import signal
 import sqlite3
 import threading
+import time
 
 import pytest
 
 import s3_fault_server
-from cloud_lib import *
+from cloud_lib import BLOCK, PREFIX, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root
+from lib import (CHECKOUT, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names, flip,
+                 frame, need, new_uuid, pause, protofs, put, random_bytes, read, read_text, refused, remove_tree, shell, stats,
+                 temporary_dir, wait_for, write)
+from s3_lib import rgw
 
 
 def health(mnt):

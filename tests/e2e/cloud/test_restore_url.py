@@ -1,7 +1,12 @@
 """`protofs restore s3://...` makes an independent, writable filesystem, and only reads the bucket."""
+import os
+import time
+
 import pytest
 
-from cloud_lib import *
+from cloud_lib import BLOCK, PREFIX, CloneOf, S3Store, faulty, flush
+from lib import append, protofs, random_bytes, read, refused, write
+from s3_lib import rgw
 
 
 def upload(mnt, data):

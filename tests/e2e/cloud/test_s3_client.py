@@ -2,13 +2,18 @@
 
 What the client must do in each case is in include/protofs/block_store.h: codes, and that nothing wrong is ever taken for data.
 """
+import contextlib
 import errno
+import json
+import os
+import re
+import time
 
 import pytest
 
-from lib import *
-from s3_fault_server import listing
-from s3_lib import *
+from lib import MIB, PROMPT, SEED, check, check_eq, fail, need, new_uuid, prompt, random_bytes, run, temporary_dir, write, xxh3
+from s3_fault_server import FaultServer, listing
+from s3_lib import UUID, Probe, block, check_get, delta, manifest, must, new_bucket, rgw, swift
 from s3_servers import Authority, free_ports
 
 AGAIN, ACCESS, NOENT, EXIST, BADMSG, TIMEDOUT, IO, INVAL = (

@@ -1,7 +1,12 @@
 """Where S3 servers differ from AWS's usual behaviour: the order of listings, 403 for a missing key, and write permissions."""
+import contextlib
 import errno
+import os
 
-from cloud_lib import *
+from cloud_lib import faulty
+from lib import PROTOFS, Store, check, check_eq, check_in, protofs, refused, run, temporary_dir, wait_for
+from s3_fault_server import FaultServer
+from s3_lib import Probe, block, check_get, clean_environment, delta, manifest, must
 
 DENIED = {"status": 403, "code": "AccessDenied", "times": None}
 

@@ -1,9 +1,18 @@
 """`restore` and `clone` of a bucket that has lost objects or manifests, after its owner is gone."""
+import contextlib
+import errno
 import glob
+import json
+import os
+import shutil
+import time
 
 import pytest
 
-from cloud_lib import *
+import bare_restore
+from cloud_lib import BLOCK, faulty, flush, flush_and_stop, set_root, state_is
+from lib import (Pointer, Store, check, check_eq, check_errno, check_in, flip, protofs, put, random_bytes, read, read_text,
+                 refused, run, temporary_dir, wait_for, write)
 
 LOSS = "--allow-data-loss"
 RESTORE, CLONE, TAKE_OVER = ("restore",), ("clone",), ("clone", "--take-over")

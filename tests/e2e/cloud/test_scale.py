@@ -1,9 +1,11 @@
 """Work grows with the change, not with the filesystem: the requests and bytes of each task at two sizes. No case judges a time."""
+import contextlib
+
 import pytest
 
 from computed_bucket import ComputedServer
 from computed_tree import RUN, Shape
-from lib import *
+from lib import MIB, Store, check, check_eq, read, read_text, wait_for
 from s3_fault_server import FaultServer
 from scale_lib import Life, Meter
 

@@ -1,7 +1,14 @@
 """A clean stop uploads its backlog while the bucket makes progress."""
+import contextlib
+import json
+import re
+import subprocess
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
-from cloud_lib import *
+from cloud_lib import BLOCK, faulty, flush, state_is
+from lib import (PATIENCE, PROTOFS, Mount, append, check, check_eq, check_in, prompt, protofs, random_bytes, read, read_text,
+                 wait_for, write)
 
 DATA = random_bytes(5 * BLOCK + 1)
 

@@ -2,12 +2,20 @@
 Kills the uploader repeatedly. In the end the bucket holds all acknowledged data, intact and once; bare_restore.py
 compares it with the segments.
 """
+import contextlib
+import os
+import threading
+import time
 from collections import Counter
 
 import pytest
 
 import bare_restore
-from cloud_lib import *
+from cloud_lib import BLOCK, PREFIX, check_chain, check_same, flush_and_stop, source_of
+from lib import (LONG, MIB, SEED, Failure, Pointer, Store, append, check, check_eq, check_in, frame, json_frame, new_uuid,
+                 protofs, publish, random_bytes, rng, write)
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment, new_bucket, rgw
 
 ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 40))
 COMPARE_EVERY = 25

@@ -2,8 +2,19 @@
 Three members replicate one store: followers show the leader's writes, and losing a member loses no acknowledged
 data.
 """
-from cluster_lib import *
+import contextlib
+import errno
+import json
+import os
+import signal
+import threading
+import time
+
+from cluster_lib import Cluster, Workload, picture, wait_same
 from failing_disk import WRITE, FailingDisk
+from lib import (MIB, PATIENCE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, is_mounted,
+                 new_uuid, pause, protofs, publish, put, random_bytes, read, read_text, refused, run, temporary_dir, wait_for,
+                 write)
 
 
 def test_followers_show_what_the_leader_writes():

@@ -1,8 +1,16 @@
 """Members whose addresses change, whose names cannot be resolved, or that are lost."""
+import contextlib
+import json
+import os
+import re
+import socket
+import threading
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, free_port, wait_same
 from lan import Lan
+from lib import Failure, check_eq, open_files, protofs, random_bytes, read, read_text, refused, run, wait_for, write
 
 
 def new_address(member):

@@ -1,11 +1,18 @@
 """Programs on all members of a cluster append to segments, make atoms, and publish roots under one lock."""
 import concurrent.futures
+import contextlib
+import errno
 import fcntl
+import os
+import signal
+import subprocess
 
 import pytest
 
-from cluster_lib import *
 import protobase_lib as protobase
+from cluster_lib import Cluster
+from lib import (MIB, PATIENCE, PROTOFS, Pointer, check, check_eq, check_errno, check_in, errors_text, frame, new_uuid, pause,
+                 protofs, publish, put, random_bytes, read, run, wait_for, write)
 
 
 @contextlib.contextmanager

@@ -1,8 +1,17 @@
 """A cluster with a bucket: the leader uploads, its successor continues, and the bucket outlives all members."""
+import contextlib
+import errno
+import json
+import os
 import shutil
 
-from cloud_lib import *
-from cluster_lib import *
+import bare_restore
+from cloud_lib import (BLOCK, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root, state_is,
+                       upload_text)
+from cluster_lib import Cluster, free_port, wait_same
+from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, frame, new_uuid, protofs, put, random_bytes,
+                 read, read_text, refused, temporary_dir, wait_for, write, xxh3)
+from s3_lib import rgw
 
 
 @contextlib.contextmanager

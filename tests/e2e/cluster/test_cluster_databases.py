@@ -1,11 +1,20 @@
 """A database process that survives on a deposed leader undoes no commit. For SQLite, see test_cluster_sqlite.py."""
+import contextlib
+import errno
 import fcntl
 import mmap
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
 
 import pytest
 
 import unpacked
-from cluster_lib import *
+from cluster_lib import Cluster, wait_same
+from lib import (PATIENCE, PROTOFS, check, check_eq, check_errno, check_in, need_full_run, need_root, read, read_text, run,
+                 wait_for, write)
 
 
 def opened(stack, path, flags):

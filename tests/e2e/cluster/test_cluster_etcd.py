@@ -1,6 +1,13 @@
 """etcd as the coordinator: elections, outages, restores, switching, and the command line."""
-from cluster_lib import *
-from etcd_server import make_certificate
+import contextlib
+import os
+import re
+import time
+
+from cluster_lib import Cluster, Workload, free_port
+from etcd_server import Etcd, make_certificate
+from lib import (check, check_eq, check_in, errors_text, pause, protofs, read_text, refused, run, stats, temporary_dir, wait_for,
+                 write)
 
 
 def wait_recorded(cluster, etcd):

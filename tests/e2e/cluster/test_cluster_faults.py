@@ -1,12 +1,21 @@
 """Degraded members: corrupt replicas, a slow link, a hung disk, clock jumps and a short pause."""
 import concurrent.futures
+import contextlib
+import errno
 import glob
+import os
+import re
+import signal
+import socket
 import ssl
 import struct
+import time
 import uuid
 
-from cluster_lib import *
+from cluster_lib import Cluster, Workload, wait_same
 from failing_disk import FailingDisk
+from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, new_uuid,
+                 pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_for, write)
 from wall_clock import WallClock
 
 FETCH = 98

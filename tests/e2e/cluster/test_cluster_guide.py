@@ -1,13 +1,21 @@
 """Follows docs/guide/databases.md: its own files, under the command line of protofs-run@.service, a network namespace per member."""
+import contextlib
+import http.client
+import os
+import re
 import shlex
+import shutil
+import subprocess
 import urllib.request
 
 import pytest
 
 import unpacked
-from cluster_lib import *
+from cluster_lib import Cluster
 from lan import Lan
-from run_lib import *
+from lib import (CHECKOUT, PATIENCE, PROTOFS, check, check_eq, check_in, die_with_parent, need, protofs, read, read_text, run,
+                 stats, temporary_dir, wait_for, write)
+from run_lib import POSTGRES_ISOLATED, Supervisor, prepare_for_postgres
 
 UNIT = f"{CHECKOUT}/packaging/protofs-run@.service"
 PASSWORD = "for this test"

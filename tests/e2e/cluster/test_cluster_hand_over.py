@@ -1,5 +1,11 @@
 """Leadership transfer by unmounting or `protofs cluster promote` keeps all data, and waits for no election timeout."""
-from cluster_lib import *
+import errno
+import os
+import signal
+import time
+
+from cluster_lib import Cluster, Workload, wait_same
+from lib import MIB, check, check_eq, check_errno, check_in, pause, protofs, random_bytes, read, wait_for, write
 
 
 def patient_cluster():

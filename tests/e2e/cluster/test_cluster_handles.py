@@ -1,9 +1,13 @@
 """A file handle, as an NFS server uses it, opens the same file on every later leader."""
+import contextlib
+import errno
 import fcntl
+import os
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster
+from lib import MIB, check_eq, check_errno, handle_of, open_handle, read, wait_for, write
 
 pytestmark = pytest.mark.root("to open a file by its handle")
 OLD, NEW = b"o" * 4096, b"n" * 8192

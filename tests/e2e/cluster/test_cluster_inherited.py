@@ -1,7 +1,12 @@
 """A cluster that has taken over a large bucket: a join and a failover transfer metadata only."""
+import contextlib
+import os
+
 from cloud_lib import QUICK
-from cluster_lib import *
-from computed_bucket import *
+from cluster_lib import Cluster
+from computed_bucket import ComputedServer
+from computed_tree import Shape
+from lib import MIB, Store, check, protofs, stats, wait_for, write
 
 SHAPE = Shape(directories=150, files=1, file_size=4 * MIB)
 

@@ -1,10 +1,14 @@
 """In a cluster founded on a repaired store, lost bytes fail on every member, and never read as zeros."""
+import errno
 import glob
+import os
 
 import pytest
 
-from cluster_lib import *
-from file_bucket import clouded, flush
+from cloud_lib import flush
+from cluster_lib import Cluster
+from file_bucket import clouded
+from lib import MIB, Store, check_eq, check_errno, flip, random_bytes, read, wait_for, write
 
 
 def check_files(member, files):

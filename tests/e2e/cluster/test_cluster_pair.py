@@ -1,5 +1,11 @@
 """Two members and etcd: either one may fail, and a member that may be stale never takes over."""
-from cluster_lib import *
+import os
+import signal
+
+from cluster_lib import Cluster, Workload, wait_same
+from etcd_server import Etcd
+from lib import (Store, check, check_eq, check_in, errors_text, file_names, pause, protofs, read, read_text, refused,
+                 temporary_dir, wait_for, write)
 
 
 def wait_paired(cluster):

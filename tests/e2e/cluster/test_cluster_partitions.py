@@ -1,8 +1,14 @@
 """Partitions of every shape, made by the kernel's packet filter, while programs write: TCP behaves as it does between machines."""
+import contextlib
+import os
+import threading
+import time
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Workload, wait_same
 from lan import Lan
+from lib import PATIENCE, check, check_eq, read, wait_for, write
 
 
 def both_ways(these, those):

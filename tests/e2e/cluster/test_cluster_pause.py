@@ -1,7 +1,12 @@
 """The leader is paused for a minute. This uses no CPU, so it runs in parallel with the other cluster tests."""
 import concurrent.futures
+import contextlib
+import os
+import signal
+import time
 
-from cluster_lib import *
+from cluster_lib import Cluster, wait_same
+from lib import PATIENCE, check, check_eq, pause, read, wait_for, write
 
 
 def test_a_leader_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():

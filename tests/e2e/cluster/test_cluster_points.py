@@ -1,8 +1,13 @@
 """Removals are committed, and a follower moves from one whole recovery point to the next."""
+import contextlib
+import json
+import os
+
 import pytest
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import QUICK, flush
+from cluster_lib import Cluster, Member
+from lib import CHECKOUT, MIB, Store, check, check_eq, check_in, protofs, read, run, temporary_dir, wait_for, write
 from stored_cluster import FILES, StoredCluster
 
 REMOVED, REUSED = (f"space/0b1e7c52-93d4-4a68-8f20-6c7d5e4f3a1{n}" for n in range(2))

@@ -1,11 +1,17 @@
 """What a majority has is what counts: for readers of roots, for removals, and when a disk fills up or goes back."""
 import concurrent.futures
+import contextlib
+import errno
+import json
 import mmap
+import os
 import shutil
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Workload, wait_same
+from lib import (MIB, Pointer, check, check_eq, check_errno, check_in, close_dead, errors_text, frame, new_uuid, protofs, publish,
+                 put, random_bytes, read, read_text, refused, run, stats, temporary_dir, wait_for, write)
 
 
 def shown_roots(member):

@@ -1,7 +1,10 @@
 """protofs cluster renew: members get new certificates, and keep their data."""
+import os
 import shutil
+import stat
 
-from cluster_lib import *
+from cluster_lib import Cluster, Workload, wait_same
+from lib import Store, check, check_eq, check_in, errors_text, protofs, read, refused, temporary_dir, wait_for, write
 
 
 def token_of(member):

@@ -1,11 +1,18 @@
 """A member stays mounted across role changes, and fails the operations whose guarantees no longer hold."""
 import concurrent.futures
+import contextlib
+import errno
 import fcntl
+import os
+import subprocess
+import threading
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Member, wait_same
 from failing_disk import FailingDisk
+from lib import (MIB, PATIENCE, PROTOFS, append, check, check_eq, check_errno, check_in, check_output, die_with_parent,
+                 errors_text, fail, frame, is_mounted, new_uuid, put, random_bytes, read, wait_for, write)
 
 
 def opened(stack, path, flags=os.O_RDONLY):

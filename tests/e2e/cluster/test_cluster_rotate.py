@@ -1,7 +1,11 @@
 """protofs cluster rotate, an operator's own CA, and what a removed member can still do."""
+import os
+import shutil
+
 import pytest
 
-from cluster_lib import *
+from cluster_lib import Cluster, Workload, free_port, wait_same
+from lib import Store, check, check_eq, need, protofs, read, refused, run, temporary_dir, write
 
 FILES = ("ca.pem", "ca.key", "node.pem", "node.key")
 STEADY = "election_timeout=1m"  # a rotation needs a leader, also on a busy machine

@@ -1,8 +1,13 @@
 """With durability=cloud, a leader commits in one round trip, and any successor completes what it leaves."""
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
-from cluster_lib import *
-from round_trips import *
+from cloud_lib import faulty, flush
+from cluster_lib import Cluster, wait_same
+from lib import MIB, Failure, append, check, check_eq, random_bytes, read, stats, temporary_dir, wait_for, write
+from round_trips import MANIFESTS, SEGMENTS, SLOW, check_one_round_trip, held
 
 
 @contextlib.contextmanager

@@ -1,8 +1,19 @@
 """protofs run: a command runs on the leader only, stops before a handover, and changes nothing in a later leadership."""
+import contextlib
+import errno
+import os
+import re
+import signal
+import subprocess
+import time
+import uuid
+
 import pytest
 
-from cluster_lib import *
-from run_lib import *
+from cluster_lib import Cluster, free_port
+from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, detach, errors_text, pause, protofs, read, read_text,
+                 refused, run, shell, temporary_dir, wait_for, write)
+from run_lib import Supervisor, http_status, is_alive, reasons, signal_all
 
 # Appends to MNT/events when it starts and stops. Of its two children, one leaves the session, as PostgreSQL's do.
 SERVER = """

@@ -1,5 +1,16 @@
 """SQLite keeps its commits across a failover; also what it can read on followers."""
-from cluster_lib import *
+import contextlib
+import fcntl
+import itertools
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+
+from cluster_lib import Cluster
+from lib import PATIENCE, check, check_eq, check_in, next_number, run, short, wait_for
 
 # journal_mode and synchronous. SQLite's default is DEFAULT, with which it does not sync the removal of its journal.
 DURABLE = [("wal", "full"), ("truncate", "full"), ("delete", "extra")]

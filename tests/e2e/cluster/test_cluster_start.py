@@ -1,11 +1,21 @@
 """`protofs cluster start` on loopback: who founds a cluster, who joins, and who has to wait."""
 import base64
+import contextlib
+import errno
 import glob
+import json
+import os
+import re
+import shutil
+import subprocess
 
 import pytest
 
-from cluster_lib import *
+from cluster_lib import free_port
 from etcd_server import Etcd
+from lib import (KEEP_BACKLOG, PATIENCE, PROTOFS, SANITIZED, Failure, Store, check, check_eq, check_errno, check_in, check_output,
+                 die_with_parent, file_names, mounted_below, new_uuid, prompt, protofs, random_bytes, read, read_text, refused,
+                 stats, temporary_dir, wait_for, write, xxh3)
 
 
 class Peer:

@@ -1,6 +1,12 @@
 """A cluster that stops as a whole leaves its bucket complete. A member that is not needed leaves at once."""
-from cloud_lib import *
-from cluster_lib import *
+import contextlib
+import os
+import signal
+import threading
+
+from cloud_lib import BLOCK, faulty, flush
+from cluster_lib import Cluster
+from lib import check, check_eq, random_bytes, read, write
 
 
 @contextlib.contextmanager

@@ -1,5 +1,12 @@
 """A cluster rejects garbage, bad certificates, members of other clusters and duplicate member ids."""
-from cluster_lib import *
+import contextlib
+import os
+import shutil
+import socket
+
+from cluster_lib import Cluster, Workload, wait_same
+from lib import (MIB, PATIENCE, Store, check, check_eq, errors_text, need, protofs, random_bytes, refused, run, temporary_dir,
+                 wait_for, write)
 
 
 def term_of(cluster):

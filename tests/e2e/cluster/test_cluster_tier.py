@@ -3,13 +3,20 @@
 TIER_MB is the size of the first case's store, and TIER_DISK_MB each member's disk_max. From 512 on, the store has blocks
 of the default size, and a directory as its cloud.
 """
+import contextlib
+import errno
+import os
 import re
 import shutil
+import threading
+import time
 
 import pytest
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush
+from cluster_lib import Cluster, Member
+from lib import (MIB, Store, check, check_eq, check_errno, check_in, next_number, protofs, random_bytes, read, read_text, stats,
+                 temporary_dir, wait_for, write, write_all)
 
 SIZE = int(os.environ.get("TIER_MB", 48)) * MIB
 DISK = int(os.environ.get("TIER_DISK_MB", 16)) * MIB

@@ -1,10 +1,17 @@
 """The subcommands of `protofs cluster`: arguments, messages and the life cycle of join tokens."""
+import contextlib
+import json
+import os
 import pty
+import re
 import select
 import socket
+import stat
+import subprocess
 
 from cluster_lib import Cluster, free_port
-from lib import *
+from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
+                 temporary_dir, wait_for, write)
 
 
 def cluster(*args, ok=0, says=(), **kwargs):

@@ -1,7 +1,13 @@
 """The Dockerfile's example and the compose files, in namespaces or with the engine that COMPOSE names: see lib/containers.py."""
+import errno
+import json
+import re
+import shlex
+
 import pytest
 
-from containers import *
+from containers import COMPOSE, DOCKER, project, volumes_of
+from lib import check, check_eq, check_errno, check_in, check_output, prompt, read_text, wait_for, write
 from mount_namespace import own_mounts
 
 MEMBERS = ["a", "b", "c"]

@@ -1,8 +1,13 @@
 """protofs run --kill-before-error. The supervisor and its keeper are paused, so only the daemon or the kernel can kill in time."""
+import errno
+import os
+import sys
+
 import pytest
 
-from cluster_lib import *
-from run_lib import *
+from cluster_lib import Cluster
+from lib import PROTOFS, Store, check, check_eq, check_errno, check_in, file_names, pause, protofs, run, wait_for, write
+from run_lib import Supervisor, is_alive
 
 OPTION = "--kill-before-error"
 # Each thread commits until a call fails.

@@ -1,9 +1,19 @@
 """protofs nfs on a single store, with Ganesha and kernel clients. tests/torture/part_nfs.py has the failovers."""
+import os
+import re
+import shutil
+import signal
+import socket
+
 import pytest
 
+import unpacked
 from cluster_lib import Cluster
 from lan import Lan
-from nfs_lib import *
+from lib import (CHECKOUT, MIB, PATIENCE, PROTOFS, Store, acl, append, check, check_eq, check_in, pause, protofs, read, read_text,
+                 refused, run, stats, temporary_dir, wait_for, write)
+from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, export_state, make_shared, program, server_environment
+from run_lib import reasons
 
 pytestmark = pytest.mark.root("for network namespaces and file handles")
 

@@ -1,7 +1,14 @@
 """Runs the backup and restore commands of docs/guide/backups.md as they are printed, without root's capabilities."""
+import contextlib
+import os
+import re
 import shlex
+import subprocess
+import tempfile
+import time
+from collections import namedtuple
 
-from lib import *
+from lib import CHECKOUT, PATIENCE, STRACE, TIMEOUT, check, die_with_parent, need, read_text, run, wait_for, write
 
 Commands = namedtuple("Commands", "backup restore")
 GUIDE = {name: Commands(*commands) for name, *commands in

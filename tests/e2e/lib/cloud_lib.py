@@ -4,8 +4,9 @@ import json
 import os
 
 import bare_restore
-from lib import *
-from s3_lib import *
+from lib import SEED, Store, check, check_eq, protofs, read, read_text, stats, write, xxh3
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment, new_bucket
 
 BLOCK = 64 << 10
 QUICK = "upload_interval=50ms"

@@ -1,10 +1,18 @@
 """Clusters on loopback for tests: stores in one directory, a daemon for each, ports of the system's choice."""
+import contextlib
 import itertools
+import os
 import select
+import signal
 import socket
+import stat
+import sys
+import threading
+import time
 
 from etcd_server import Etcd
-from lib import *
+from lib import (LISTED_VIEWS, MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, open_files, protofs, read,
+                 read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
 
 _reserved = []
 

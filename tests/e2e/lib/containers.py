@@ -5,11 +5,23 @@ is a process in network, mount and pid namespaces of its own, with the commands,
 The stand-in builds no image: a container sees this machine's /usr, the unpacked servers, and the files that its stage copies. It has
 no seccomp or AppArmor profile, and restarts nothing.
 """
+import contextlib
+import ctypes
 import glob
+import json
+import os
+import re
 import shlex
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections import namedtuple
 
 import unpacked
-from lan import *
+from lan import Lan
+from lib import (CHECKOUT, PATIENCE, PROTOFS, Failure, check, check_eq, check_in, children_of, mounted_below, need, need_root,
+                 next_number, read, read_text, run, skip, temporary_dir, wait_for, write)
 
 DOCKER = os.path.join(CHECKOUT, "docker")
 COMPOSE = shlex.split(os.environ.get("COMPOSE", ""))

@@ -1,12 +1,18 @@
 """Debian's etcd for tests: servers on loopback, with their data in a temporary directory."""
 import base64
+import contextlib
 import http.client
 import json
+import os
+import shutil
+import signal
 import socket
 import ssl
+import subprocess
+import tempfile
 
 import unpacked
-from lib import *
+from lib import PATIENCE, check, check_in, die_with_parent, read, remove_tree, run, skip, temporary, wait_for
 
 _reserved = []
 

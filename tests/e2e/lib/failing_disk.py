@@ -3,9 +3,18 @@
 Reads, writes and flushes fail with EIO below the block layer, so that io_uring, threads and buffered commits all see it as they
 would on a dying disk.
 """
+import atexit
+import contextlib
+import errno
 import mmap
+import os
+import signal
+import struct
+import subprocess
+import tempfile
 
-from lib import *
+from lib import (HERE, MIB, PATIENCE, check, die_with_parent, is_mounted, need, need_root, pause, run, shell, temporary_dir,
+                 wait_for)
 
 READ, WRITE, FLUSH = range(3)
 OPERATIONS = ("read", "write", "flush")

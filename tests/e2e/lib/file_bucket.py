@@ -1,6 +1,12 @@
 """What tests of a store whose bucket is a directory share."""
+import contextlib
+import json
+import os
+import re
+import subprocess
+
 from cloud_lib import BLOCK, cloud_of, flush, set_root, wal
-from lib import *
+from lib import Store, append, check, check_eq, fail, frame, new_uuid, protofs, put, random_bytes, read, skip, wait_for, write
 
 
 class Cloud:

@@ -3,7 +3,11 @@
 The script moves into a new namespace, which holds the bridge. So nothing changes in the network of the machine, and all of it is
 gone when the script and its daemons have ended.
 """
-from lib import *
+import contextlib
+import ctypes
+import os
+
+from lib import check, have, need, run, skip
 
 CLONE_NEWNET = 0x40000000
 PORT = 7700

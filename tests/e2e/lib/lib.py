@@ -11,7 +11,6 @@ import atexit
 import contextlib
 import ctypes
 import errno
-import fcntl
 import functools
 import json
 import os
@@ -19,7 +18,6 @@ import random
 import re
 import shutil
 import signal
-import stat
 import struct
 import subprocess
 import sys

@@ -6,10 +6,15 @@
 What was put into a store is noted in expected.json while it is put in, not read back from the store.
 """
 import base64
+import contextlib
+import json
+import os
 import sys
 
-from lib import *
-from lib import guard
+import msgpack
+
+from lib import (Pointer, Store, append, check, frame, guard, new_uuid, protofs, put, read, run, stats, temporary_dir, wait_for,
+                 write, xxh3)
 
 BLOCK = 64 << 10
 PART = 64 * BLOCK

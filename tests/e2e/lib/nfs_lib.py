@@ -1,9 +1,16 @@
 """`protofs nfs` with the real Ganesha, and Linux kernels (user-mode-linux) as its clients. Both run only inside a Lan."""
+import contextlib
+import json
+import os
+import shutil
+import signal
 import socket
+import subprocess
 
 import nfs_guest
 import unpacked
-from run_lib import *
+from lib import PATIENCE, check, die_with_parent, read, run, skip, stats, temporary_dir, wait_for
+from run_lib import Supervisor, signal_all
 
 MOUNT_OPTIONS = "allow_other,private_views,dirsync"
 CLIENTS = "10.77.1.0/24"

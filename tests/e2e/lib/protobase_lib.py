@@ -1,5 +1,8 @@
 """Clients that commit to a mount by the Python package in clients/python."""
-from lib import *
+import os
+import subprocess
+
+from lib import CHECKOUT, PATIENCE, PROTOFS, Failure, check, check_eq, check_in, die_with_parent, read_text, run, wait_for
 
 PACKAGE = os.path.join(CHECKOUT, "clients/python")
 PROTO_DB = os.environ.get("PROTO_DB") or f"{PACKAGE}/tests/double"

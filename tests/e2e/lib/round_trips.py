@@ -1,8 +1,11 @@
 """Shows that the requests of a commit with durability=cloud are sent at once."""
+import contextlib
+import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from cloud_lib import *
+from cloud_lib import PREFIX
+from lib import PATIENCE, check, check_eq, wait_for
 
 SLOW = "upload_interval=1h"  # only a commit starts a round
 MANIFESTS, SEGMENTS = f"{PREFIX}/roots/*", f"{PREFIX}/wal/*"

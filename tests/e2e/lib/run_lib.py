@@ -1,7 +1,13 @@
 """`protofs run` as a child process, and what tests need to know about its descendants."""
+import contextlib
+import ctypes
 import http.client
+import os
+import signal
+import subprocess
+import tempfile
 
-from lib import *
+from lib import PATIENCE, PROTOFS, check_eq, check_output, children_of, die_with_parent, pause, stats, wait_for
 
 
 def is_alive(pid):

@@ -8,9 +8,8 @@ import tempfile
 import threading
 
 import s3_servers
-from lib import (MIB, PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need, need_full_run, random_bytes,
-                 remove_tree, skip, suite_cleanup, temporary)
-from s3_fault_server import FaultServer
+from lib import (PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need_full_run, remove_tree, skip,
+                 suite_cleanup, temporary)
 
 S3_PROBE = os.environ.get("S3_PROBE")
 UUID = "0190aaaa-0000-4000-8000-00000000cafe"
@@ -219,7 +218,3 @@ def must(answer, code=0, text=()):
 
 def check_get(probe, key, data):
     check_eq(must(probe.get(key))["data"], data, f"bytes of {key}")
-
-
-__all__ = ["MIB", "UUID", "FaultServer", "Probe", "block", "check_get", "clean_environment", "delta", "manifest", "must",
-           "need", "new_bucket", "random_bytes", "rgw", "shared", "swift"]

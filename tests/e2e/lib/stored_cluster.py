@@ -4,9 +4,14 @@
     PROTOFS=<the released program> tests/e2e/lib/stored_cluster.py tests/e2e/stores/clusters/<version>.tar.xz
 """
 import glob
+import itertools
+import os
+import re
 import struct
+import sys
 
-from cluster_lib import *
+from cluster_lib import Cluster, Member, wait_same
+from lib import MIB, protofs, read, run, temporary, temporary_dir, write, xxh3
 
 SETTINGS = ("--bucket-keep", "3000d", "--upload-interval", "7min", "--cache-max", "48M", "--transfers", "3")
 FILES = {"kept": b"before the collection\n" * 5000, "late": b"the third member lacks this\n" * 5000}

@@ -5,7 +5,11 @@
 
 Each has a crashed store with a backlog, its bucket with two recovery points, a backup and a clone.
 """
-from lib import *
+import json
+import os
+import sys
+
+from lib import Store, protofs, temporary_dir, write
 from stored_cluster import SETTINGS, pack
 
 KINDS = ("plain", "encrypted")

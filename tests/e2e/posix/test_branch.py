@@ -1,12 +1,24 @@
 """`protofs branch`: the copy is exact, of one instant, shares its data, and is complete or absent."""
+import contextlib
+import json
+import os
 import pty
+import re
+import shutil
+import signal
+import stat
+import struct
+import subprocess
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import unpacked
 from cluster_lib import Cluster, wait_same
-from lib import *
+from lib import (CHECKOUT, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, need, open_files, protofs, random_bytes,
+                 read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for, write, xxh3)
 from run_lib import family, signal_all
 
 

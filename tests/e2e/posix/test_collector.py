@@ -1,8 +1,11 @@
 """Garbage collection in a mount: at rest, of segments from a backup or a bucket, and of data that only the bucket has."""
+import json
+import os
 import random
 import re
 
-from lib import *
+from lib import (MIB, Store, append, check, check_eq, frame, protofs, random_bytes, read, read_text, run, temporary_dir, wait_for,
+                 write)
 
 PAGE = 4096
 

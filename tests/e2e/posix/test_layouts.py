@@ -1,7 +1,11 @@
 """Where a mount shows its views, when it lists them, who may enter them, and that a plain copy is a backup."""
+import errno
+import os
+
 import pytest
 
-from lib import *
+from lib import (CHECKOUT, LISTED_VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, frame, need, new_uuid,
+                 protofs, publish, put, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names
 
 DATA_VIEWS = ["atoms", "roots", "snap", "space", "wal"]

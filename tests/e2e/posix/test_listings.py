@@ -1,13 +1,21 @@
 """The kernel caches listings, and loses no name. fs/core/reply/readdir_cache.h describes how it could."""
 import concurrent.futures
+import contextlib
+import ctypes
 import itertools
 import mmap
+import os
+import random
+import re
+import struct
+import threading
+from collections import namedtuple
 
 import pytest
 
 from cloud_lib import faulty, flush
 from cluster_lib import Cluster
-from lib import *
+from lib import LONG, SEED, Store, protofs, rng, wait_for, write
 
 libc = ctypes.CDLL(None, use_errno=True)
 Entry = namedtuple("Entry", "name inode offset")

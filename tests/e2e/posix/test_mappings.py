@@ -1,7 +1,13 @@
 """Snapshots, .ctl/sync and a clean stop include pages dirtied through shared mappings."""
+import contextlib
+import ctypes
 import mmap
+import os
+import signal
+import subprocess
+import sys
 
-from lib import *
+from lib import MIB, Store, check_eq, close_dead, pause, read, temporary_dir, wait_for, waits_for_daemon, write
 
 DATA = b"mapped.." * 20000
 

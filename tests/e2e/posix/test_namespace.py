@@ -1,7 +1,13 @@
 """Listings, inode numbers, file handles and attributes identify files as a local filesystem does."""
+import ctypes
+import errno
+import os
+import re
+import sys
+
 import pytest
 
-from lib import *
+from lib import Store, check, check_eq, check_errno, check_in, handle_of, open_handle, protofs, publish, put, read, run, write
 
 libc = ctypes.CDLL(None, use_errno=True)
 

@@ -1,9 +1,16 @@
 """What ordinary programs do to a mount: backup tools take all of it, signals come, logs are rotated."""
+import errno
+import os
 import pty
+import subprocess
+import sys
+import time
 
 import pytest
 
-from lib import *
+from lib import (MIB, PROTOFS, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, handle_of, need,
+                 new_uuid, open_handle, protofs, publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_for,
+                 write, xxh3)
 
 
 def fill(mnt):

@@ -1,8 +1,12 @@
 """The property quota: growth fails with EDQUOT at the write, deleting works, and df shows it."""
+import errno
 import mmap
+import os
 
-from cloud_lib import *
-from cluster_lib import *
+from cloud_lib import flush
+from cluster_lib import Cluster
+from lib import (MIB, Store, append, check_eq, check_errno, check_in, frame, new_uuid, protofs, put, read, refused, run, stats,
+                 temporary_dir, wait_for, write)
 
 DATA = b"x" * MIB
 

@@ -1,7 +1,9 @@
 """snap/: a snapshot preserves the files until it is removed."""
+import errno
+import os
 import shutil
 
-from lib import *
+from lib import MIB, Store, check, check_eq, check_errno, random_bytes, read, write
 
 
 def test_files_come_back():

@@ -1,5 +1,7 @@
 """The order and the range of timestamps."""
-from lib import *
+import os
+
+from lib import Store, check, check_eq, read, write
 
 
 def test_a_later_write_is_never_older_than_a_touch():

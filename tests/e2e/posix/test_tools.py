@@ -2,13 +2,23 @@
 
 SIZE_MB=N sets how much is put in (300).
 """
+import errno
 import hashlib
 import itertools
+import json
 import mmap
+import os
+import re
+import shutil
+import stat
+import time
 
+import msgpack
 import pytest
 
-from lib import *
+from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, have, json_frame,
+                 msgpack_frame, need, new_uuid, parse_frames, protofs, publish, read, read_text, rng, run, shell, temporary_dir,
+                 write, xxh3)
 
 SIZE = int(os.environ.get("SIZE_MB") or 300) * MIB
 

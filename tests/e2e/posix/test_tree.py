@@ -1,16 +1,23 @@
 """Files and directories in the mount's top directory: what any program does with them, and what is there after a crash."""
 import contextlib
 import ctypes
+import errno
 import fcntl
 import hashlib
 import mmap
+import os
 import shutil
 import sqlite3
+import stat
+import sys
+import time
 from pathlib import Path
 
 import pytest
 
-from lib import *
+from lib import (MIB, PROTOFS, STRACE, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, fail, file_names,
+                 is_root, need, protofs, random_bytes, read, read_text, run, shell, short, small_names, stats, temporary_dir,
+                 wait_for, words, write)
 
 
 def snapshot(top):

@@ -1,10 +1,18 @@
 """Tools that walk a whole mount pass over its views, and find every atom on every machine."""
+import contextlib
+import errno
+import json
 import mmap
+import os
+import re
 
 import pytest
 
+from cloud_lib import set_root
 from cluster_lib import Cluster
-from file_bucket import *
+from file_bucket import cloned, clouded
+from lib import (MIB, Pointer, Store, append, check_errno, errors_text, frame, is_root, need, new_uuid, protofs, random_bytes,
+                 read, read_text, run, temporary_dir, wait_for, write)
 
 # Without capabilities, modes restrict root like any other owner.
 AS_USER = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []

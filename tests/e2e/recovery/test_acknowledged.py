@@ -1,5 +1,8 @@
 """What fsync has acknowledged is there when the daemon is killed at once; only what is durable leaves the machine."""
-from lib import *
+import os
+import time
+
+from lib import JSON, Store, append, check, check_eq, frame, new_uuid, protofs, random_bytes, read, wait_for, write
 
 # Nothing becomes durable by itself meanwhile.
 PATIENT = "flush_interval=60s"

@@ -1,9 +1,24 @@
 """Backup by copying files while a client writes, and restore by copying them into a fresh mount."""
+import contextlib
+import ctypes
+import errno
+import fcntl
+import json
+import os
+import re
+import shutil
+import signal
+import stat
+import subprocess
+import time
+
 import pytest
 
-from lib import *
-from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
 import protodb_client as pdb
+from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
+from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in,
+                 die_with_parent, errors_text, flip, frame, need, new_uuid, open_files, parse_frames, protofs, publish, put,
+                 random_bytes, read, read_text, rng, run, shell, short, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 

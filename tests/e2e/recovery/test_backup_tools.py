@@ -1,12 +1,21 @@
 """cp, rsync, tar, restic, borg and rclone copy a portable filesystem out and back, with the commands of the guide."""
+import contextlib
+import errno
 import itertools
+import json
+import os
+import stat
+import subprocess
+from collections import namedtuple
 
+import msgpack
 import pytest
 
 from backup_tools import GUIDE, Tool
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import *
+from lib import (MIB, Store, append, check_eq, die_with_parent, frame, new_uuid, protofs, random_bytes, read, small_names, stats,
+                 wait_for, words, write, xxh3)
 from protobase_lib import ENVIRONMENT
 
 SLOW = pytest.mark.full("more runs of restic and borg")

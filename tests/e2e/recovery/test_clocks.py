@@ -1,7 +1,9 @@
 """Change times and file handles stay distinct if the clock stands still or steps back."""
 import mmap
+import os
+import time
 
-from lib import *
+from lib import MIB, Store, check, check_eq, handle_of, run, stats, write
 from wall_clock import WallClock
 
 

@@ -1,10 +1,13 @@
 """Names and auxiliary files in .protofs/data. This process takes the leases; its children see the present."""
+import contextlib
+import os
+
 import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import *
+from lib import Store, append, new_uuid, put, read, read_text, run, wait_for, write
 
 DATA = ".protofs/data"
 NAMES, SPACE = f"{DATA}/atoms/in", f"{DATA}/space"

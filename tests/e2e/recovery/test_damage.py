@@ -3,7 +3,16 @@ A byte that flips anywhere in a store is detected and named, or harmless; wrong 
 
 FLIPS=N sets how many random offsets are tried beside the chosen ones (40).
 """
-from lib import *
+import contextlib
+import errno
+import json
+import os
+import re
+import shutil
+
+from lib import (Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_hole, check_in, errors_text,
+                 fail, flip, frame, is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run,
+                 stats, temporary_dir, write)
 
 GEOMETRY = ("--block-size", "64K")
 FLIPS = int(os.environ.get("FLIPS") or 40)

@@ -1,6 +1,10 @@
 """A backup that is corrupt or misplaced, and a file:// remote that is moved or deleted under a mount."""
-from lib import *
+import os
+import shutil
+
 from backup_lib import segments_in
+from lib import (MIB, Store, check_eq, check_in, file_names, flip, protofs, random_bytes, read, refused, shell, temporary_dir,
+                 wait_for, write)
 
 
 def corrupt(backup):

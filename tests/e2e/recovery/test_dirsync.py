@@ -1,11 +1,17 @@
 """The mount options dirsync and sync: a change is durable when its system call returns."""
+import contextlib
+import errno
 import fcntl
+import os
+import stat
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cloud_lib import *
+from cloud_lib import faulty
 from cluster_lib import Cluster
+from lib import (Store, append, check_errno, file_names, frame, new_uuid, protofs, read, refused, small_names, stats, wait_for,
+                 write)
 
 NO_FLUSH = "flush_interval=10m"
 BULK_BEGIN = 0xb772

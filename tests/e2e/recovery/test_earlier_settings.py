@@ -1,9 +1,13 @@
 """Filesystems of earlier releases keep their files, history, settings and keys, however they are opened."""
+import contextlib
 import glob
+import itertools
+import json
+import os
 
 import pytest
 
-from cluster_lib import *
+from lib import CHECKOUT, Store, check_eq, is_read_only, protofs, read, temporary_dir, wait_for, write
 from stored_cluster import FILES, StoredCluster, make_original, unpack
 from stored_settings import KINDS, UNSENT, VERSIONS, key_flags
 

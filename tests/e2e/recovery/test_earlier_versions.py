@@ -3,12 +3,19 @@
 stores/<version of the format>.tar.xz are made by make_store.py with the program of that version.
 """
 import base64
+import contextlib
+import errno
 import glob
 import itertools
+import json
+import os
+import re
+import struct
 
 import pytest
 
-from lib import *
+from lib import (CHECKOUT, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, frame, is_read_only, new_uuid,
+                 protofs, put, read, remove_tree, run, small_names, temporary_dir, wait_for, write, xxh3)
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
 ORIGINALS = []  # a directory for each archive

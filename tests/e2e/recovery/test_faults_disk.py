@@ -2,9 +2,20 @@
 
 A failing disk is a loop device over failfs (failing_disk.py).
 """
+import contextlib
+import errno
+import os
+import re
+import shutil
+import signal
+import tempfile
+
 import pytest
 
-from failing_disk import *
+from failing_disk import FLUSH, READ, WRITE, FailingDisk, as_root, forget_pages
+from lib import (MIB, SANITIZED, STRACE, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
+                 errors_text, fail, file_names, frame, is_read_only, need, new_uuid, next_number, open_files, protofs, publish,
+                 put, random_bytes, read, read_text, rng, run, stats, temporary_dir, wait_for, write)
 
 PATHS = ("io_uring", "threads", "buffered")
 GEOMETRY = ("--block-size", "64K")  # parts of 4 MiB: their space fits a small disk

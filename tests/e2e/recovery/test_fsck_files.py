@@ -1,7 +1,11 @@
 """fsck checks the files without false alarms, lists a loss before it allows it, and hides no error."""
+import contextlib
+import os
 import shutil
 
-from cloud_lib import *
+from cloud_lib import flush
+from lib import (MIB, Store, check, check_eq, check_in, new_uuid, protofs, random_bytes, refused, stats, temporary_dir, wait_for,
+                 write)
 
 
 def fill(mnt):

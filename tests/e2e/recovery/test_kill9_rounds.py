@@ -11,9 +11,17 @@ ROUNDS=N sets how many, half of them with small parts. The writers of a round, e
 This process records their acknowledgements. After the remount the segments must begin with
 what was acknowledged and hold nothing that was not sent; links' atoms and roots must be as they were.
 """
+import errno
+import os
+import random
+import subprocess
+import threading
+import time
+
 import pytest
 
-from lib import *
+from lib import (HEADER, LONG, MIB, PATIENCE, PROTOFS, RAW, Pointer, Store, check, check_eq, check_output, frame, new_uuid,
+                 publish, random_bytes, read, rng, write, write_all)
 
 ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 100))
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EIO, errno.EINTR)

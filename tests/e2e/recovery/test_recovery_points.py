@@ -1,11 +1,17 @@
 """Plain copies and backups hold a whole recovery point, whatever garbage collection does meanwhile."""
+import contextlib
 import glob
+import json
+import os
 import re
 import shutil
+import subprocess
+import sys
 import threading
 
-from lib import *
 from backup_lib import segments_in
+from lib import (MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_in, flip, frame, need, need_root,
+                 new_uuid, protofs, publish, put, random_bytes, read, refused, run, shell, stats, temporary_dir, wait_for, write)
 
 COPIES = int(os.environ.get("PROTOFS_TEST_COPIES", "4"))
 

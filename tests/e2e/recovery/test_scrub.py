@@ -1,12 +1,20 @@
 """Known damage in health and in .ctl/lost; the background scrub; `protofs scrub` as a repair."""
+import contextlib
+import errno
 import glob
+import json
+import os
+import re
+import shutil
+import time
 
 import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import clouded
-from lib import *
+from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, new_uuid, protofs, put, random_bytes, read, read_text,
+                 refused, stats, wait_for, write)
 
 CHUNK = 64 << 10
 DAY = 86400

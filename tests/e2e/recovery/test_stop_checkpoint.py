@@ -1,10 +1,11 @@
 """A clean stop leaves all metadata in runs, of which the bucket and the followers have both copies."""
+import contextlib
 from pathlib import Path
 
 import pytest
 
 from cluster_lib import Cluster
-from lib import *
+from lib import Store, check, check_eq, protofs, read, temporary_dir, wait_for, write
 
 
 def runs(store):

@@ -1,9 +1,12 @@
 """The loss of one of the store's own small files costs nothing, also if the data is evicted or inherited."""
 import glob
+import os
 
 import pytest
 
-from file_bucket import *
+from cloud_lib import flush, set_root
+from file_bucket import clouded, put_json
+from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),

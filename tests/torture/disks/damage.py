@@ -5,7 +5,17 @@ extended files.
 Wrong data is never served. If acknowledged data is unavailable, fsck --deep and the mount both report it and name
 the file, segment or offset. --repair fixes whatever is repairable.
 """
-from lib import *
+import contextlib
+import errno
+import json
+import os
+import random
+import re
+import shutil
+import time
+
+from lib import (MIB, Failure, MountFailed, Pointer, Store, append, check, check_eq, errors_text, fail, flip, frame, new_uuid,
+                 next_number, protofs, publish, put, read, run, stats, wait_for, words, write)
 
 GEOMETRY = ("--block-size", "64K")
 BLOCK = 4096

@@ -1,8 +1,12 @@
 """Controls tests/e2e/lib/failcalls.c, which fails a program's system calls on the files below one directory."""
+import contextlib
+import errno
 import mmap
+import os
+import struct
 
 import part
-from lib import *
+from lib import next_number, read_text
 
 KINDS = ("open", "create", "read", "write", "sync", "sync_dir", "rename", "truncate", "unlink", "fallocate", "list")
 FULL = ("create", "write", "fallocate", "rename")  # the calls that can fail with ENOSPC

@@ -3,10 +3,17 @@ Fails the Nth disk call of the whole program. Each subcommand succeeds or report
 survives.
 """
 import copy
+import json
+import os
+import random
+import re
+import tempfile
+import time
 
-from disks.work import Work
 from disks.failcalls import KINDS, FailCalls, modes
-from lib import *
+from disks.work import Work
+from lib import (PROTOFS, Failure, MountFailed, Pointer, Store, check, check_eq, check_in, flip, protofs, put, read, remove_tree,
+                 run, write)
 
 GEOMETRY = ("--block-size", "64K")
 STEPS = 14

@@ -1,7 +1,13 @@
 """Real disks under a mounted store: one that fails below the block layer (io_uring sees it, too), and one that is full."""
+import contextlib
+import os
+import random
+import shutil
+import time
+
 from disks.work import Work
-from failing_disk import OPERATIONS, FLUSH, READ, WRITE, FailingDisk
-from lib import *
+from failing_disk import FLUSH, OPERATIONS, READ, WRITE, FailingDisk
+from lib import MIB, Failure, MountFailed, Skip, Store, check, is_read_only, need, next_number, run, temporary_dir, wait_for
 
 PATHS = ("io_uring", "threads", "buffered")
 GEOMETRY = ("--block-size", "64K")

@@ -3,7 +3,13 @@ A recorded workload for a mount whose disk fails. Acknowledged data must survive
 
 The rules are those of tests/lib/engine_model.h, seen through the mount.
 """
-from lib import *
+import contextlib
+import errno
+import json
+import os
+
+from lib import (Pointer, check, check_eq, check_in, errors_text, fail, frame, is_read_only, new_uuid, next_number, parse_frames,
+                 publish, read, short, words, write)
 
 EXPECTED = (errno.EIO, errno.EROFS, errno.ENOSPC)
 

@@ -5,6 +5,7 @@ import json
 import multiprocessing
 import os
 import stat as stat_module
+import subprocess
 import time
 
 import lib
@@ -292,9 +293,9 @@ class Run:
         self.check_restart(clean=False)
 
     def mount_and_kill(self, seconds):
-        process = lib.subprocess.Popen([lib.PROTOFS, "mount", self.mnt.store.dir, self.mnt.path, "-f"],
-                                       stdin=lib.subprocess.DEVNULL, stdout=lib.subprocess.DEVNULL,
-                                       stderr=lib.subprocess.DEVNULL, preexec_fn=lib.die_with_parent)
+        process = subprocess.Popen([lib.PROTOFS, "mount", self.mnt.store.dir, self.mnt.path, "-f"],
+                                   stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                                   stderr=subprocess.DEVNULL, preexec_fn=lib.die_with_parent)
         time.sleep(seconds)
         process.kill()
         process.wait()

@@ -1,7 +1,8 @@
 """A bucket in a directory or on a mock S3 server. Both keep a shelf of named versions, which can take its place."""
 import glob
+import os
 
-from lib import *
+from lib import read, run, write
 from s3_fault_server import FaultServer
 
 

@@ -1,6 +1,16 @@
 """Performs a sequence's actions with the real program. NAME is that of a machine or cluster, and STATE the model's."""
+import contextlib
+import errno
+import json
+import os
+import re
+import signal
+import subprocess
+
+from lib import PATIENCE, Failure, check, check_eq, check_errno, file_names, read, wait_for, write
+
 from .buckets import DirectoryBucket, S3Bucket
-from .machines import *
+from .machines import Machine, Pair, Site, until
 
 COMMITS_PER_FULL_MANIFEST = 1100  # at most; only manifests before a full one are deleted
 

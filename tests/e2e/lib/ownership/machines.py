@@ -1,8 +1,14 @@
 """The processes and directories of a machine, and of a cluster."""
 import glob
+import os
 import shlex
+import shutil
+import signal
+import subprocess
 
-from cluster_lib import *
+from cluster_lib import free_port
+from lib import (CHECKOUT, KEEP_BACKLOG, PATIENCE, PROTOFS, check, check_output, detach, die_with_parent, mounted_below, pause,
+                 protofs, read, read_text, stats, wait_for, write)
 from s3_lib import clean_environment
 
 PAUSE_LIBRARY = os.path.join(os.environ.get("PROTOFS_BUILD", f"{CHECKOUT}/build/dev"), "tests/e2e/pause_commit.so")

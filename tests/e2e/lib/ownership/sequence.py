@@ -8,8 +8,11 @@ not to own the bucket is stopped within its step.
 import contextlib
 import itertools
 import random
+from dataclasses import dataclass
+from enum import Enum
 
-from .model import *
+from .model import (CLAIM, CLONE, COMPARE, CREATE, DEPOSED, FENCE, HOLD, READ, READ_ONLY, REFUSE, TAKE_BACK, TAKE_OVER, WRITE,
+                    Bucket, State, Store, Upload, decide, relation, role)
 
 LENGTH = 16
 SETTINGS = {
