@@ -7,6 +7,7 @@
 
 static const struct lock_rule rules[] = {
 	{NULL, LOCK_HOT}, /* all other locks */
+	{"base.periodic", LOCK_HOT},
 	{"process.log", LOCK_HOT},
 };
 

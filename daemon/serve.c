@@ -8,7 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
+#include "base/periodic.h"
 #include "daemon/cluster/placement.h"
 #include "daemon/daemon.h"
 #include "daemon/http/http.h"
@@ -16,7 +18,6 @@
 #include "daemon/mountpoint.h"
 #include "daemon/state/lifecycle.h"
 #include "daemon/state/notify.h"
-#include "daemon/state/retry.h"
 #include "daemon/stop/final_checkpoint.h"
 #include "daemon/watcher.h"
 #include "engine/age.h"
@@ -179,9 +180,30 @@ static int start_http(struct serve *serve, bool first, struct reterr *err)
 	return 0;
 }
 
+/* The attempts to load metadata from a bucket that was unreachable. */
+struct reload {
+	struct fs *fs;
+	uint64_t pause_ms;
+	struct periodic *worker;
+};
+
+static uint64_t reload_metadata(void *arg)
+{
+	static const struct reterr news = {
+		.text = "the bucket is reachable again, and the metadata has been loaded"};
+	struct reload *reload = arg;
+
+	reload->pause_ms = backoff_next(reload->pause_ms, RELOAD_PAUSE_MS, RELOAD_PAUSE_MAX_MS);
+	if (!fs_reload_metadata(reload->fs))
+		return reload->pause_ms;
+	(void)lifecycle_step(ON_READY);
+	log_event(NULL, &news);
+	return PERIODIC_IDLE;
+}
+
 /* Mounts if STORE's engine is the FIRST, and serves until the role ends. Returns the exit code. */
 static int serve_mounted(struct serve *serve, const struct store *store, bool first,
-			 struct retry *reload)
+			 struct reload *reload)
 {
 	struct engine *engine = store->engine;
 	struct fs *fs = serve->fs;
@@ -189,7 +211,8 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 	int r = 0;
 
 	if (lifecycle_step(fs_lacks_metadata(fs) ? ON_NO_METADATA : ON_READY) == LIFECYCLE_LOADING)
-		r = retry_start(reload);
+		r = periodic_start("reload", reload_metadata, reload, reload->pause_ms,
+				   &reload->worker);
 	if (r == 0 && serve->placement)
 		r = placement_start(serve->placement, fs, store->properties,
 				    serve->role == FS_ROLE_LEADER);
@@ -259,35 +282,23 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 	};
 }
 
-static bool reload_metadata(void *fs)
-{
-	static const struct reterr news = {
-		.text = "the bucket is reachable again, and the metadata has been loaded"};
-
-	if (!fs_reload_metadata(fs))
-		return false;
-	(void)lifecycle_step(ON_READY);
-	log_event(NULL, &news);
-	return true;
-}
-
-/* A fenced leader would stall its cluster. Returns true once that danger is over. */
-static bool yield_if_fenced(void *arg)
+/* A fenced leader would stall its cluster. */
+static uint64_t yield_if_fenced(void *arg)
 {
 	const struct serve *serve = arg;
 	struct reterr event;
 
 	if (!fs_is_fenced(serve->fs))
-		return true;
+		return PERIODIC_IDLE;
 	const uint32_t successor = serve->cluster->yield(serve->cluster->arg);
 	if (successor == 0)
-		return false;
+		return FENCED_MS;
 	(void)reterr_set(&event, -EROFS,
 			 "this member hands over to member %u, as an earlier command of `protofs "
 			 "run` is still running: resume or kill that process",
 			 successor);
 	fs_report(serve->fs, &event);
-	return true;
+	return PERIODIC_IDLE;
 }
 
 int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
@@ -304,21 +315,16 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		log_error("cannot mount '%s': %s", serve->store, store_why(&cause, r));
 		return EXIT_CODE_FAILED;
 	}
-	struct retry reload = {.attempt = reload_metadata,
-			       .arg = serve->fs,
-			       .pause_ms = RELOAD_PAUSE_MS,
-			       .pause_max_ms = RELOAD_PAUSE_MAX_MS};
-	struct retry yield = {.attempt = yield_if_fenced,
-			      .arg = serve,
-			      .pause_ms = FENCED_MS,
-			      .pause_max_ms = FENCED_MS};
+	struct reload reload = {.fs = serve->fs, .pause_ms = RELOAD_PAUSE_MS};
+	struct periodic *yield = NULL;
 	notify_set_fs(serve->fs);
-	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) && retry_start(&yield) < 0)
+	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) &&
+	    periodic_start("fence", yield_if_fenced, serve, FENCED_MS, &yield) < 0)
 		(void)yield_if_fenced(serve);
 	final_upload_arm(&serve->upload, serve->store, store, serve->options->stop_timeout_ms);
 	int code = serve_mounted(serve, store, first, &reload);
 	placement_stop(serve->placement);
-	retry_stop(&yield);
+	periodic_stop(&yield);
 	http_stop(serve->http);
 	serve->http = NULL;
 	/* A second signal must not interrupt the commit that the first one started. */
@@ -327,7 +333,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	const bool reopens = lifecycle_step(code == EXIT_CODE_DONE ? ON_ENDED : ON_STOP) ==
 			     LIFECYCLE_CLOSED;
 	r = reopens ? fs_finish(serve->fs, err) : fs_unmount(serve->fs, err);
-	retry_stop(&reload);
+	periodic_stop(&reload.worker);
 	notify_set_fs(NULL);
 	if (reopens) {
 		notify_queue_reports();

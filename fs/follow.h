@@ -4,15 +4,9 @@
 
 #include "base/attr.h"
 
-struct follower;
 struct fs;
 
-/* All modules of FS must have started. -ENOMEM; -EAGAIN: no thread can be created. */
-MUST_CHECK int follower_new(struct fs *fs, struct follower **ret);
-/* Stops the thread; follower_wake() stays safe until follower_free(). Both accept NULL. */
-void follower_end(struct follower *follower);
-void follower_free(struct follower *follower);
-/* Signals that replicated data has arrived. Does not block. */
-void follower_wake(struct follower *follower);
+/* Starts the worker fs.follower, after all modules. Fails as periodic_start(). */
+MUST_CHECK int follow_start(struct fs *fs);
 
 #endif

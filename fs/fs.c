@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "base/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/core.h"
@@ -131,7 +132,7 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 		fs->states[i] = state;
 	}
 	if (r == 0 && fs_follows(fs))
-		r = follower_new(fs, &fs->follower);
+		r = follow_start(fs);
 	return r;
 }
 
@@ -139,7 +140,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 {
 	int result = 0;
 
-	follower_end(fs->follower);
+	(void)periodic_join(fs->follower);
 	/* Continue after a failure: every module must flush its data and stop its threads. */
 	for (size_t i = 0; i < FS_MODULES; i++) {
 		if (!fs_modules[i]->finish || !fs->states[i])
@@ -155,8 +156,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 static void role_end(struct fs *fs, bool suspend)
 {
 	(void)fs_finish(fs, NULL);
-	follower_free(fs->follower);
-	fs->follower = NULL;
+	periodic_stop(&fs->follower);
 	if (fs->placeholder != fs->states[FS_MODULE_TREE])
 		(void)!tree_close(fs->placeholder, NULL); /* never modified */
 	fs->placeholder = NULL;
@@ -309,6 +309,5 @@ void fs_stop(struct fs *fs)
 
 void fs_replicated(struct fs *fs)
 {
-	if (fs->follower)
-		follower_wake(fs->follower);
+	periodic_wake(fs->follower);
 }

@@ -3,13 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <sys/file.h>
 
 #include "admin/target/mount.h"
-#include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/periodic.h"
 #include "fs/collect/report.h"
 #include "process/progress.h"
 
@@ -20,9 +19,8 @@ static const char control[] = ".ctl/gc";
 struct bar {
 	const struct collection *run; /* in this process, or NULL */
 	int top;                      /* otherwise the directory that holds .ctl/ */
-	pthread_t thread;
-	bool started;
-	atomic_bool ended;
+	uint64_t phase;               /* that is shown */
+	struct periodic *worker;
 };
 
 static int read_report(int top, struct collect_report *ret)
@@ -35,7 +33,7 @@ static int read_report(int top, struct collect_report *ret)
 	return r < 0 ? r : collect_report_parse((const char *)text.data, ret);
 }
 
-static void *draw(void *arg)
+static uint64_t draw(void *arg)
 {
 	static const char *const titles[COLLECT_PHASES] = {
 		[COLLECT_MARKING] = "marking atoms",
@@ -43,39 +41,35 @@ static void *draw(void *arg)
 		[COLLECT_FILES] = "compacting files",
 	};
 	struct bar *bar = arg;
-	uint64_t phase = COLLECT_PHASES;
+	struct collect_report report = {0};
 
-	for (; !atomic_load(&bar->ended); clock_sleep_ms(POLL_MS)) {
-		struct collect_report report = {0};
-		if (bar->run)
-			report.progress = collect_progress(bar->run);
-		else if (read_report(bar->top, &report) < 0)
-			continue;
-		if (report.progress.done == 0 && report.progress.total == 0)
-			continue;
-		if (report.progress.phase != phase) {
-			phase = report.progress.phase;
-			progress_end();
-			progress_begin(titles[phase], report.progress.total);
-		}
-		progress_total(report.progress.total);
-		progress_at(report.progress.done);
+	if (bar->run)
+		report.progress = collect_progress(bar->run);
+	else if (read_report(bar->top, &report) < 0)
+		return POLL_MS;
+	if (report.progress.done == 0 && report.progress.total == 0)
+		return POLL_MS;
+	if (report.progress.phase != bar->phase) {
+		bar->phase = report.progress.phase;
+		progress_end();
+		progress_begin(titles[bar->phase], report.progress.total);
 	}
-	progress_end();
-	return NULL;
+	progress_total(report.progress.total);
+	progress_at(report.progress.done);
+	return POLL_MS;
 }
 
 /* If the thread cannot be created, there is no bar. */
 static void bar_start(struct bar *bar)
 {
-	bar->started = pthread_create(&bar->thread, NULL, draw, bar) == 0;
+	bar->phase = COLLECT_PHASES;
+	(void)!periodic_start("progress", draw, bar, 0, &bar->worker);
 }
 
 static void bar_stop(struct bar *bar)
 {
-	atomic_store(&bar->ended, true);
-	if (bar->started)
-		(void)pthread_join(bar->thread, NULL);
+	periodic_stop(&bar->worker);
+	progress_end();
 }
 
 int target_gc_direct(struct collection *run, struct reterr *err)

@@ -7,14 +7,12 @@
 #include "cluster/admin/monitor.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/cond.h"
-#include "base/lock.h"
+#include "base/periodic.h"
 #include "cluster/admin/changes.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/offers.h"
@@ -28,24 +26,8 @@ struct monitor {
 	struct changes changes;
 	uint64_t asked_ms, asked_term;
 	char offer[CLUSTER_OFFER_SIZE]; /* as last sent */
-	pthread_t thread;
-	struct mutex lock;
-	pthread_cond_t wake;
-	bool stops; /* under LOCK */
+	struct periodic *worker;
 };
-
-/* False if the monitor stops. */
-static bool pause_for(struct monitor *monitor, uint64_t wait_ms)
-{
-	const struct timespec until = cond_deadline(wait_ms);
-
-	mutex_lock(&monitor->lock);
-	if (!monitor->stops && wait_ms > 0)
-		(void)cond_timedwait(&monitor->wake, &monitor->lock, &until);
-	const bool goes_on = !monitor->stops;
-	mutex_unlock(&monitor->lock);
-	return goes_on;
-}
 
 /* Failures are left to the consensus connections, which report them. */
 static void ask(struct monitor *monitor, const struct member *member)
@@ -78,7 +60,7 @@ static void ask_others(struct monitor *monitor, const struct cluster_status *sta
 	    clock_now_ms() < monitor->asked_ms + (is_routine ? ASK_LEADER_MS : ASK_ALL_MS))
 		return;
 	memcpy(monitor->offer, offer, sizeof(offer));
-	for (unsigned i = 0; i < status->count && pause_for(monitor, 0); i++) {
+	for (unsigned i = 0; i < status->count && periodic_sleep(monitor->worker, 0); i++) {
 		const struct member *member = &status->members[i].member;
 		if (member->node != self && (status->leader == 0 || status->leader == member->node))
 			ask(monitor, member);
@@ -87,22 +69,20 @@ static void ask_others(struct monitor *monitor, const struct cluster_status *sta
 	monitor->asked_term = status->leader != 0 ? status->term : 0;
 }
 
-static void *run_monitor(void *arg)
+static uint64_t tick(void *arg)
 {
 	struct monitor *monitor = arg;
 	const struct identity *identity = monitor->identity;
 	struct cluster_status status;
 
-	do {
-		cluster_set_address(monitor->cluster, identity->node, identity->address);
-		cluster_status(monitor->cluster, &status);
-		for (unsigned i = 0; i < status.count; i++)
-			if (status.members[i].member.node != identity->node)
-				address_prefetch(status.members[i].member.address);
-		changes_observe(&monitor->changes, &status, clock_now_ms());
-		ask_others(monitor, &status);
-	} while (pause_for(monitor, TICK_MS));
-	return NULL;
+	cluster_set_address(monitor->cluster, identity->node, identity->address);
+	cluster_status(monitor->cluster, &status);
+	for (unsigned i = 0; i < status.count; i++)
+		if (status.members[i].member.node != identity->node)
+			address_prefetch(status.members[i].member.address);
+	changes_observe(&monitor->changes, &status, clock_now_ms());
+	ask_others(monitor, &status);
+	return TICK_MS;
 }
 
 void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
@@ -117,13 +97,6 @@ void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
 	cluster_set_address(cluster, peer, request.address);
 }
 
-static void destroy(struct monitor *monitor)
-{
-	(void)pthread_cond_destroy(&monitor->wake);
-	mutex_done(&monitor->lock);
-	free(monitor);
-}
-
 int monitor_start(struct cluster *cluster, const struct identity *identity,
 		  const struct cluster_options *options, struct monitor **ret, struct reterr *err)
 {
@@ -135,11 +108,9 @@ int monitor_start(struct cluster *cluster, const struct identity *identity,
 	monitor->identity = identity;
 	monitor->changes =
 		(struct changes){.self = identity->node, .log = options->log, .arg = options->arg};
-	mutex_init(&monitor->lock, "cluster.monitor");
-	cond_init_monotonic(&monitor->wake);
-	int r = -pthread_create(&monitor->thread, NULL, run_monitor, monitor);
+	int r = periodic_start("monitor", tick, monitor, 0, &monitor->worker);
 	if (r < 0) {
-		destroy(monitor);
+		free(monitor);
 		return reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
 	}
 	*ret = monitor;
@@ -148,19 +119,14 @@ int monitor_start(struct cluster *cluster, const struct identity *identity,
 
 void monitor_stop(struct monitor *monitor)
 {
-	if (!monitor)
-		return;
-	mutex_lock(&monitor->lock);
-	monitor->stops = true;
-	(void)pthread_cond_signal(&monitor->wake);
-	mutex_unlock(&monitor->lock);
+	if (monitor)
+		periodic_cancel(monitor->worker);
 }
 
 void monitor_free(struct monitor *monitor)
 {
 	if (!monitor)
 		return;
-	monitor_stop(monitor);
-	(void)pthread_join(monitor->thread, NULL);
-	destroy(monitor);
+	periodic_stop(&monitor->worker);
+	free(monitor);
 }

@@ -2,19 +2,17 @@
 #include "cluster/admin/peer_registry.h"
 
 #include <errno.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/periodic.h"
 #include "cluster/coordinator/etcd_client.h"
 
 #define KEY "peers"
 #define CLUSTER_KEY "cluster"
 
-enum { CALL_MS = 2000, RENEW_MS = 1000, RETRY_MS = 300, POLL_MS = 100 };
+enum { CALL_MS = 2000, RENEW_MS = 1000, RETRY_MS = 300 };
 
 _Static_assert(ETCD_VALUE_SIZE >= MEMBERS_MAX * (MEMBER_ADDRESS_MAX + 1), "a full list fits");
 
@@ -27,9 +25,7 @@ struct peer_registry {
 
 	/* Of a running member. Its thread owns the fields above. */
 	const struct identity *member;
-	pthread_t thread;
-	bool runs;
-	atomic_bool closing;
+	struct periodic *worker;
 };
 
 /* Sends the request to one endpoint after another. The reply has all keys as they are after it. */
@@ -170,17 +166,9 @@ static int renew(struct peer_registry *registry)
 }
 
 /* The coordinator reports an outage of etcd, and `cluster start` an unusable list. */
-static void *keep(void *arg)
+static uint64_t keep(void *registry)
 {
-	struct peer_registry *registry = arg;
-
-	while (!atomic_load(&registry->closing)) {
-		const unsigned pause_ms = renew(registry) == -EAGAIN ? RETRY_MS : RENEW_MS;
-		for (unsigned ms = 0; ms < pause_ms && !atomic_load(&registry->closing);
-		     ms += POLL_MS)
-			clock_sleep_ms(POLL_MS);
-	}
-	return NULL;
+	return renew(registry) == -EAGAIN ? RETRY_MS : RENEW_MS;
 }
 
 int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *secret,
@@ -195,11 +183,10 @@ int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *se
 	registry->member = member;
 	int r = registry_open(registry, etcd, secret, err);
 	if (r == 0) {
-		r = -pthread_create(&registry->thread, NULL, keep, registry);
+		r = periodic_start("peer-registry", keep, registry, 0, &registry->worker);
 		if (r < 0)
 			(void)reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
 	}
-	registry->runs = r == 0;
 	if (r < 0)
 		peer_registry_close(registry);
 	else
@@ -211,9 +198,7 @@ void peer_registry_close(struct peer_registry *registry)
 {
 	if (!registry)
 		return;
-	atomic_store(&registry->closing, true);
-	if (registry->runs)
-		(void)pthread_join(registry->thread, NULL);
+	periodic_stop(&registry->worker);
 	etcd_client_close(registry->client);
 	free(registry);
 }

@@ -28,10 +28,10 @@ static void publish_offer(const struct placement *self, bool takes_part)
 			  (struct slice){.data = (const uint8_t *)names, .size = strlen(names)});
 }
 
-static bool follow(void *arg)
+static uint64_t follow(void *arg)
 {
 	publish_offer(arg, true);
-	return false;
+	return RUN_LEASE_RENEW_MS;
 }
 
 /* The message names TERM, because the log omits one that repeats. */
@@ -83,7 +83,7 @@ static void renew(struct placement *self, const struct cluster_status *status)
  * A slow flush of the election state holds the cluster's lock, which stops lead() and the heartbeats.
  * If the other members can then elect a leader, the lease must expire. Otherwise this thread renews it.
  */
-static bool bridge(void *arg)
+static uint64_t bridge(void *arg)
 {
 	struct placement *self = arg;
 
@@ -91,10 +91,10 @@ static bool bridge(void *arg)
 	if (clock_now_ms() < self->bridge_until_ms)
 		run_lease_renew(&self->lease, self->election_ms);
 	mutex_unlock(&self->renewing);
-	return false;
+	return RUN_LEASE_RENEW_MS;
 }
 
-static bool lead(void *arg)
+static uint64_t lead(void *arg)
 {
 	struct placement *self = arg;
 	struct run_offer offers[MEMBERS_MAX];
@@ -116,12 +116,12 @@ static bool lead(void *arg)
 	publish_offer(self, hands_over); /* for the warning of `cluster promote` */
 	if (!hands_over) {
 		self->yield_after_ms = clock_now_ms() + RESUME_MS;
-		return false;
+		return RUN_LEASE_RENEW_MS;
 	}
 	for (size_t i = 0; i < count; i++)
 		if ((better & 1U << i) && fs_leads(self->fs))
 			hand_over(self, offers[i].node, status.term);
-	return false;
+	return RUN_LEASE_RENEW_MS;
 }
 
 /* Whether the commands of another member may still have their lease. */
@@ -139,29 +139,26 @@ int placement_start(struct placement *placement, struct fs *fs, struct propertie
 	placement->fs = fs;
 	placement->properties = properties;
 	placement->leads = leads;
-	placement->thread = (struct retry){.attempt = leads ? lead : follow,
-					   .arg = placement,
-					   .pause_ms = RUN_LEASE_RENEW_MS,
-					   .pause_max_ms = RUN_LEASE_RENEW_MS};
 	if (leads)
 		run_lease_init(&placement->lease, placement->mountpoint,
 			       may_have_rival(placement->cluster) ? RUN_LEASE_WAIT_MS : 0);
 	else
 		placement->yield_after_ms = 0;
 	fs_set_lease(fs, leads ? &placement->lease : NULL);
-	(void)placement->thread.attempt(placement);
-	placement->bridge = placement->thread;
-	placement->bridge.attempt = bridge;
-	const int r = retry_start(&placement->thread);
-	return r == 0 && leads ? retry_start(&placement->bridge) : r;
+	periodic_job *job = leads ? lead : follow;
+	const uint64_t pause_ms = job(placement);
+	int r = periodic_start("placement", job, placement, pause_ms, &placement->worker);
+	if (r == 0 && leads)
+		r = periodic_start("lease-bridge", bridge, placement, pause_ms, &placement->bridge);
+	return r;
 }
 
 void placement_stop(struct placement *placement)
 {
 	if (!placement)
 		return;
-	retry_stop(&placement->thread);
-	retry_stop(&placement->bridge);
+	periodic_stop(&placement->worker);
+	periodic_stop(&placement->bridge);
 	if (placement->leads)
 		run_lease_done(&placement->lease);
 	placement->leads = false;

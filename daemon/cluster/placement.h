@@ -7,7 +7,7 @@
 #define PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 
 #include "base/lock.h"
-#include "daemon/state/retry.h"
+#include "base/periodic.h"
 #include "process/run_lease.h"
 
 struct cluster;
@@ -26,10 +26,10 @@ struct placement {
 	struct run_lease lease;                /* while it LEADS */
 	uint64_t yield_after_ms;               /* outlasts a transfer that fails */
 	uint64_t election_ms, bridge_until_ms; /* under RENEWING */
-	struct retry thread, bridge;
+	struct periodic *worker, *bridge;
 };
 
-/* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as retry_start(). */
+/* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as periodic_start(). */
 MUST_CHECK int placement_start(struct placement *placement, struct fs *fs,
 			       struct properties *properties, bool leads);
 /* Accepts NULL, and a PLACEMENT that has not started. */

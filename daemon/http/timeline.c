@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/json_writer.h"
 #include "base/lock.h"
-#include "daemon/state/retry.h"
+#include "base/periodic.h"
 #include "fs/fs.h"
 #include "status/activity.h"
 
@@ -19,7 +19,7 @@ struct sample {
 };
 
 struct timeline {
-	struct retry sampler;
+	struct periodic *sampler;
 	struct fs *fs;            /* only the sampler uses it while it runs */
 	struct activity previous; /* likewise */
 
@@ -28,8 +28,7 @@ struct timeline {
 	uint64_t count;                     /* taken so far; under LOCK */
 };
 
-/* Returns false, so that the thread repeats it. */
-static bool take_sample(void *arg)
+static uint64_t take_sample(void *arg)
 {
 	struct timeline *timeline = arg;
 	struct activity now;
@@ -41,7 +40,7 @@ static bool take_sample(void *arg)
 	mutex_lock(&timeline->lock);
 	timeline->samples[timeline->count++ % SAMPLES_MAX] = sample;
 	mutex_unlock(&timeline->lock);
-	return false;
+	return INTERVAL_MS;
 }
 
 int timeline_new(struct timeline **ret)
@@ -49,10 +48,6 @@ int timeline_new(struct timeline **ret)
 	struct timeline *timeline = calloc(1, sizeof(*timeline));
 	if (!timeline)
 		return -ENOMEM;
-	timeline->sampler = (struct retry){.attempt = take_sample,
-					   .arg = timeline,
-					   .pause_ms = INTERVAL_MS,
-					   .pause_max_ms = INTERVAL_MS};
 	mutex_init(&timeline->lock, "daemon.timeline");
 	*ret = timeline;
 	return 0;
@@ -70,13 +65,13 @@ int timeline_start(struct timeline *timeline, struct fs *fs)
 {
 	timeline->fs = fs;
 	fs_activity(fs, &timeline->previous);
-	return retry_start(&timeline->sampler);
+	return periodic_start("timeline", take_sample, timeline, INTERVAL_MS, &timeline->sampler);
 }
 
 void timeline_stop(struct timeline *timeline)
 {
 	if (timeline)
-		retry_stop(&timeline->sampler);
+		periodic_stop(&timeline->sampler);
 }
 
 void timeline_as_json(struct timeline *timeline, struct json_writer *w)

@@ -20,7 +20,7 @@ static uint64_t free_space(const char *path)
 	return statvfs(path, &disk) == 0 ? (uint64_t)disk.f_bfree * disk.f_frsize : 0;
 }
 
-static bool poll_free_space(void *arg)
+static uint64_t poll_free_space(void *arg)
 {
 	struct space_watch *watch = arg;
 	const uint64_t now = free_space(watch->store);
@@ -28,20 +28,16 @@ static bool poll_free_space(void *arg)
 	if (now < watch->free_least)
 		watch->free_least = now;
 	if (now < watch->free_least + SPACE_GAIN_MIN && ++watch->polls < SPACE_POLLS_MAX)
-		return false;
+		return SPACE_POLL_MS;
 	notify_reopen(NULL);
-	return true;
+	return PERIODIC_IDLE;
 }
 
 void space_watch_start(struct space_watch *watch, const char *store)
 {
-	*watch = (struct space_watch){.store = store,
-				      .free_least = free_space(store),
-				      .retry = {.attempt = poll_free_space,
-						.arg = watch,
-						.pause_ms = SPACE_POLL_MS,
-						.pause_max_ms = SPACE_POLL_MS}};
-	const int r = retry_start(&watch->retry);
+	*watch = (struct space_watch){.store = store, .free_least = free_space(store)};
+	const int r = periodic_start("space-watch", poll_free_space, watch, SPACE_POLL_MS,
+				     &watch->worker);
 	if (r < 0)
 		log_warning(
 			"cannot watch the disk of '%s' (%s): free some space, and mount it again",
@@ -50,5 +46,5 @@ void space_watch_start(struct space_watch *watch, const char *store)
 
 void space_watch_stop(struct space_watch *watch)
 {
-	retry_stop(&watch->retry);
+	periodic_stop(&watch->worker);
 }

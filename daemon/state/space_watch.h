@@ -2,13 +2,13 @@
 #ifndef PROTOFS_DAEMON_STATE_SPACE_WATCH_H
 #define PROTOFS_DAEMON_STATE_SPACE_WATCH_H
 
-#include "daemon/state/retry.h"
+#include "base/periodic.h"
 
 struct space_watch {
 	const char *store;
 	uint64_t free_least; /* in bytes, since the start */
 	unsigned polls;
-	struct retry retry;
+	struct periodic *worker;
 };
 
 /* STORE is borrowed. Logs a failure. */

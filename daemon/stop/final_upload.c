@@ -99,9 +99,8 @@ bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes)
 }
 
 /* Takes one sample. True if this uploader is given up. */
-static bool watch(void *arg)
+static bool watch(struct final_upload *upload)
 {
-	struct final_upload *upload = arg;
 	struct uploader_status uploader;
 	struct cloud_status status;
 	struct engine_stats stats;
@@ -123,13 +122,18 @@ static bool watch(void *arg)
 	return true;
 }
 
+static uint64_t watchdog(void *upload)
+{
+	return watch(upload) ? PERIODIC_IDLE : SHOW_MS;
+}
+
 /* The mount has stopped serving. A change of role must not wait for the bucket. */
 static bool start_watchdog(void *arg)
 {
 	struct final_upload *upload = arg;
 	struct uploader *uploader = store_cloud_uploader(upload->store->cloud);
 
-	if (upload->watchdog.running)
+	if (upload->watchdog)
 		return true;
 	if (!uploader || lifecycle_state() == LIFECYCLE_DRAINING)
 		return false;
@@ -138,11 +142,9 @@ static bool start_watchdog(void *arg)
 		return false;
 	(void)uploader_hurry(uploader, true);
 	stall_init(&upload->stall, clock_now_ms());
-	upload->watchdog = (struct retry){
-		.attempt = watch, .arg = upload, .pause_ms = SHOW_MS, .pause_max_ms = SHOW_MS};
-	if (retry_start(&upload->watchdog) < 0)
+	if (periodic_start("final-upload", watchdog, upload, SHOW_MS, &upload->watchdog) < 0)
 		abandon(upload, "cannot start a thread");
-	return upload->watchdog.running;
+	return upload->watchdog != NULL;
 }
 
 void final_upload_arm(struct final_upload *upload, const char *path, struct store *store,
@@ -156,7 +158,7 @@ void final_upload_arm(struct final_upload *upload, const char *path, struct stor
 
 void final_upload_disarm(struct final_upload *upload, bool written_back)
 {
-	retry_stop(&upload->watchdog);
+	periodic_stop(&upload->watchdog);
 	upload->local = written_back ? LOCAL_WRITTEN_BACK : LOCAL_DIRTY;
 	if (upload->store->cloud)
 		store_cloud_on_stop(upload->store->cloud, NULL, NULL);

@@ -13,8 +13,8 @@
 #ifndef PROTOFS_DAEMON_STOP_FINAL_UPLOAD_H
 #define PROTOFS_DAEMON_STOP_FINAL_UPLOAD_H
 
+#include "base/periodic.h"
 #include "base/reterr.h"
-#include "daemon/state/retry.h"
 #include "daemon/stop/stall.h"
 
 struct backlog;
@@ -30,7 +30,7 @@ struct final_upload {
 	enum { LOCAL_DIRTY, LOCAL_WRITTEN_BACK, LOCAL_DURABLE } local; /* the mount's data */
 	bool signalled;                                                /* at the last message */
 	struct stall stall;
-	struct retry watchdog;
+	struct periodic *watchdog;
 	struct reterr why; /* it has given up */
 };
 

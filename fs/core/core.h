@@ -24,7 +24,7 @@ enum { FS_SCRATCH_SIZE = 1 << 20 };
 struct workers;
 struct error_ring;
 struct flock_table;
-struct follower;
+struct periodic;
 struct interrupt_watch;
 
 struct fs {
@@ -40,7 +40,7 @@ struct fs {
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct follower *follower; /* NULL unless fs_follows() */
+	struct periodic *follower; /* NULL unless fs_follows() */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */

@@ -10,7 +10,8 @@
 #include <time.h>
 
 #include "base/array.h"
-#include "base/sleeper.h"
+#include "base/clock.h"
+#include "base/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 
@@ -23,9 +24,12 @@ enum { RECENT_COUNT = 24, POLL_MS = 500, RETRY_MS = 60000 };
 struct snap_schedule {
 	struct fs *fs;
 	const struct snap_handles *handles;
-	int64_t interval_ms, keep_ms; /* only the thread uses them */
-	pthread_t thread;
-	struct sleeper stop;
+	struct periodic *worker;
+
+	/* Only the worker uses these. */
+	int64_t interval_ms, keep_ms;
+	int64_t done;         /* the interval of the last successful round, or -1 */
+	uint64_t retry_at_ms; /* 0 unless the last round has failed */
 };
 
 /* The scheduled snapshots, oldest first. */
@@ -155,36 +159,32 @@ static uint64_t retry_ms(const struct snap_schedule *schedule)
 	return schedule->interval_ms < RETRY_MS ? (uint64_t)schedule->interval_ms : RETRY_MS;
 }
 
-static void *run(void *arg)
+static uint64_t tick(void *arg)
 {
 	struct snap_schedule *schedule = arg;
-	int64_t done = -1; /* the interval of the last successful round */
-	bool failing = false;
+	const int64_t now_ms = coarse_now_ms();
 	struct reterr event;
 
-	while (!sleeper_sleep_for(&schedule->stop, failing ? retry_ms(schedule) : POLL_MS)) {
-		const int64_t now_ms = coarse_now_ms();
-		if (refresh(schedule)) {
-			done = -1;
-			failing = false;
-		}
-		if (schedule->interval_ms == 0 || now_ms / schedule->interval_ms == done)
-			continue;
-		int r = run_round(schedule, now_ms);
-		if (r == -EAGAIN)
-			continue;
-		if (r == 0) {
-			done = now_ms / schedule->interval_ms;
-		} else if (!failing) {
-			(void)reterr_set(
-				&event, r,
-				"the snapshot schedule has failed: %s. It retries automatically",
-				strerror(-r));
-			fs_report(schedule->fs, &event);
-		}
-		failing = r < 0;
+	if (refresh(schedule)) {
+		schedule->done = -1;
+		schedule->retry_at_ms = 0;
 	}
-	return NULL;
+	if (schedule->interval_ms == 0 || now_ms / schedule->interval_ms == schedule->done ||
+	    clock_now_ms() < schedule->retry_at_ms)
+		return POLL_MS;
+	const int r = run_round(schedule, now_ms);
+	if (r == -EAGAIN)
+		return POLL_MS;
+	if (r == 0) {
+		schedule->done = now_ms / schedule->interval_ms;
+	} else if (schedule->retry_at_ms == 0) {
+		(void)reterr_set(&event, r,
+				 "the snapshot schedule has failed: %s. It retries automatically",
+				 strerror(-r));
+		fs_report(schedule->fs, &event);
+	}
+	schedule->retry_at_ms = r < 0 ? clock_now_ms() + retry_ms(schedule) : 0;
+	return POLL_MS;
 }
 
 int snap_schedule_start(struct fs *fs, const struct snap_handles *handles,
@@ -194,11 +194,9 @@ int snap_schedule_start(struct fs *fs, const struct snap_handles *handles,
 
 	if (!schedule)
 		return -ENOMEM;
-	*schedule = (struct snap_schedule){.fs = fs, .handles = handles};
-	sleeper_init(&schedule->stop);
-	int r = -pthread_create(&schedule->thread, NULL, run, schedule);
+	*schedule = (struct snap_schedule){.fs = fs, .handles = handles, .done = -1};
+	int r = periodic_start("snap-schedule", tick, schedule, POLL_MS, &schedule->worker);
 	if (r < 0) {
-		sleeper_done(&schedule->stop);
 		free(schedule);
 		return r;
 	}
@@ -208,13 +206,8 @@ int snap_schedule_start(struct fs *fs, const struct snap_handles *handles,
 
 void snap_schedule_stop(struct snap_schedule *schedule)
 {
-	struct sleeper *list = NULL;
-
 	if (!schedule)
 		return;
-	sleepers_add(&list, &schedule->stop);
-	sleepers_wake(list);
-	(void)pthread_join(schedule->thread, NULL);
-	sleeper_done(&schedule->stop);
+	periodic_stop(&schedule->worker);
 	free(schedule);
 }

@@ -13,13 +13,13 @@
 #include "fs/scrub/scrubber.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
-#include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 #include "engine/age.h"
 #include "engine/damage.h"
 #include "fs/scrub/record.h"
@@ -36,20 +36,18 @@ enum {
 
 struct scrubber {
 	struct scrubber_options options;
-	pthread_t thread;
-	bool has_thread;
+	struct periodic *worker; /* NULL without properties */
 	uint64_t started_ms;
 	uint64_t oldest_ns; /* of the data at the start; a first scrub is due an interval later */
 
 	/* Only the thread uses these. */
+	bool has_run;
 	uint64_t saved_ms;
 	uint64_t heal_ms, heal_pause_ms; /* the next attempt, and its backoff */
 	unsigned failures;               /* of consecutive steps in the bucket */
 
-	struct mutex saving; /* serializes writes of the file; before LOCK */
-	struct mutex lock;   /* guards the rest */
-	pthread_cond_t changed;
-	bool stopping, woken;
+	struct mutex saving;        /* serializes writes of the file; before LOCK */
+	struct mutex lock;          /* guards the rest */
 	struct scrub_record record; /* only the thread changes its pass */
 };
 
@@ -273,21 +271,6 @@ static uint64_t work(struct scrubber *scrubber)
 	return advance(scrubber, record.pass, schedule.scrub_bucket);
 }
 
-/* At most a minute, since the wall clock or a follower's properties may change. False at a stop. */
-static bool sleep_for(struct scrubber *scrubber, uint64_t wait_ms)
-{
-	const struct timespec deadline = cond_deadline(wait_ms < MINUTE_MS ? wait_ms : MINUTE_MS);
-	bool elapsed = wait_ms == 0;
-
-	mutex_lock(&scrubber->lock);
-	while (!elapsed && !scrubber->stopping && !scrubber->woken)
-		elapsed = cond_timedwait(&scrubber->changed, &scrubber->lock, &deadline) != 0;
-	scrubber->woken = false;
-	const bool stopping = scrubber->stopping;
-	mutex_unlock(&scrubber->lock);
-	return !stopping;
-}
-
 /* Returns false at a stop. */
 static bool heal_range(struct scrubber *scrubber, const struct segment_range *range)
 {
@@ -302,7 +285,8 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 		if (engine_scrub(e, segment, at, at + 1, false, &found, NULL) < 0 ||
 		    found.repaired + found.verified == 0)
 			segment = NULL;
-		if (!sleep_for(scrubber, rest_ms(ENGINE_PAGE_SIZE, clock_now_ms() - began_ms)))
+		if (!periodic_sleep(scrubber->worker,
+				    rest_ms(ENGINE_PAGE_SIZE, clock_now_ms() - began_ms)))
 			return false;
 	}
 	return true;
@@ -319,21 +303,23 @@ static bool heal(struct scrubber *scrubber)
 	for (size_t i = 0; i < corrupt.count; i++)
 		if (!heal_range(scrubber, &corrupt.items[i]))
 			return false;
-	const uint64_t pause_ms = corrupt.count ? 2 * scrubber->heal_pause_ms + MINUTE_MS : 0;
-	scrubber->heal_pause_ms = pause_ms < HEAL_PAUSE_MAX_MS ? pause_ms : HEAL_PAUSE_MAX_MS;
+	scrubber->heal_pause_ms =
+		corrupt.count ? backoff_next(scrubber->heal_pause_ms, MINUTE_MS, HEAL_PAUSE_MAX_MS)
+			      : 0;
 	scrubber->heal_ms = clock_now_ms() + scrubber->heal_pause_ms;
 	return true;
 }
 
-static void *run(void *arg)
+static uint64_t tick(void *arg)
 {
 	struct scrubber *scrubber = arg;
 
-	for (uint64_t wait_ms = work(scrubber); sleep_for(scrubber, wait_ms) && heal(scrubber);)
-		wait_ms = work(scrubber);
-	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
-		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */
-	return NULL;
+	if (scrubber->has_run && !heal(scrubber))
+		return PERIODIC_IDLE;
+	scrubber->has_run = true;
+	const uint64_t wait_ms = work(scrubber);
+	/* The wall clock or a follower's properties may change. */
+	return wait_ms < MINUTE_MS ? wait_ms : MINUTE_MS;
 }
 
 /* ---- The interface -------------------------------------------------------------------------- */
@@ -365,13 +351,13 @@ int scrubber_new(const struct scrubber_options *options, struct scrubber **ret)
 		scrubber->record.pass = (struct scrub_pass){.phase = SCRUB_IDLE};
 	mutex_init(&scrubber->saving, "fs.scrubber.saving");
 	mutex_init(&scrubber->lock, "fs.scrubber");
-	cond_init_monotonic(&scrubber->changed);
-	int r = options->properties ? -pthread_create(&scrubber->thread, NULL, run, scrubber) : 0;
+	int r = options->properties
+			? periodic_start("scrubber", tick, scrubber, 0, &scrubber->worker)
+			: 0;
 	if (r < 0) {
 		scrubber_free(scrubber);
 		return r;
 	}
-	scrubber->has_thread = options->properties != NULL;
 	*ret = scrubber;
 	return 0;
 }
@@ -387,10 +373,7 @@ void scrubber_status(struct scrubber *scrubber, struct scrub_status *ret)
 
 void scrubber_wake(struct scrubber *scrubber)
 {
-	mutex_lock(&scrubber->lock);
-	scrubber->woken = true;
-	pthread_cond_signal(&scrubber->changed);
-	mutex_unlock(&scrubber->lock);
+	periodic_wake(scrubber->worker);
 }
 
 int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t repaired,
@@ -410,14 +393,8 @@ int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t
 
 void scrubber_stop(struct scrubber *scrubber)
 {
-	if (!scrubber->has_thread)
-		return;
-	mutex_lock(&scrubber->lock);
-	scrubber->stopping = true;
-	pthread_cond_signal(&scrubber->changed);
-	mutex_unlock(&scrubber->lock);
-	(void)pthread_join(scrubber->thread, NULL);
-	scrubber->has_thread = false;
+	if (periodic_join(scrubber->worker) && record_now(scrubber).pass.phase != SCRUB_IDLE)
+		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */
 }
 
 void scrubber_free(struct scrubber *scrubber)
@@ -425,7 +402,7 @@ void scrubber_free(struct scrubber *scrubber)
 	if (!scrubber)
 		return;
 	scrubber_stop(scrubber);
-	pthread_cond_destroy(&scrubber->changed);
+	periodic_stop(&scrubber->worker);
 	mutex_done(&scrubber->lock);
 	mutex_done(&scrubber->saving);
 	free(scrubber);

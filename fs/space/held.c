@@ -16,8 +16,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "base/cond.h"
+#include "base/periodic.h"
 #include "fs/space/space.h"
+
+enum { LOOK_DELAY_MS = 1000 };
 
 static bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
 {
@@ -50,13 +52,6 @@ static bool publisher_is_gone(const struct space_held *held)
 	return held->publisher > 0 && poll(&wait, 1, 0) == 1;
 }
 
-/* Schedules a check within a second. The caller holds space.lock. */
-static void watch(struct space_held *held)
-{
-	held->watcher_needed = true;
-	pthread_cond_signal(&held->watcher_wake);
-}
-
 void space_held_begin(struct fs_request *request, const struct engine_pointer *pointer, bool hidden)
 {
 	struct space *space = space_of(request);
@@ -78,7 +73,7 @@ void space_held_begin(struct fs_request *request, const struct engine_pointer *p
 	held->pointer = *pointer;
 	held->state = hidden ? HELD_HIDDEN : HELD_SHOWN;
 	held->closing = false;
-	watch(held);
+	periodic_wake(held->watcher);
 	mutex_unlock(&space->lock);
 }
 
@@ -109,7 +104,7 @@ void space_held_closed(struct space *space, const struct uuid *segment)
 	if (held->state == HELD_SHOWN && held->closing &&
 	    uuid_equal(&held->pointer.segment, segment)) {
 		held->state = HELD_LEFT;
-		watch(held);
+		periodic_wake(held->watcher);
 	}
 	mutex_unlock(&space->lock);
 }
@@ -155,69 +150,33 @@ int space_held_root(struct fs_request *request, struct engine_root *ret)
 /* ---- The watcher ---------------------------------------------------------------------------- */
 
 /* Drops the dangling root if no process remains that could write its atom. */
-static void look(struct space *space)
+static uint64_t look(void *arg)
 {
+	struct space *space = arg;
 	struct engine_root root;
 
+	if (!periodic_sleep(space->held.watcher, LOOK_DELAY_MS))
+		return PERIODIC_IDLE;
 	bool waits = engine_root_dangling(space->engine, &root) == 0;
 	if (waits && held_state(space, &root, 0) == HELD_LEFT) {
 		engine_root_drop_dangling(space->engine, &root.pointer);
 		waits = engine_root_dangling(space->engine, &root) == 0;
 	}
-	mutex_lock(&space->lock);
 	if (waits)
-		space->held.watcher_needed = true;
-	else
-		publisher_forget(&space->held);
-	mutex_unlock(&space->lock);
-}
-
-/* Under space.lock: waits for a dangling root, then one second. Returns false at shutdown. */
-static bool sleep_until_needed(struct space *space)
-{
-	struct space_held *held = &space->held;
-	int r = 0;
-
-	while (!held->watcher_needed && !held->watcher_ends)
-		cond_wait(&held->watcher_wake, &space->lock);
-	const struct timespec until = cond_deadline(1000);
-	while (!held->watcher_ends && r != ETIMEDOUT)
-		r = cond_timedwait(&held->watcher_wake, &space->lock, &until);
-	held->watcher_needed = false;
-	return !held->watcher_ends;
-}
-
-static void *run(void *arg)
-{
-	struct space *space = arg;
-
+		return 0;
 	mutex_lock(&space->lock);
-	while (sleep_until_needed(space)) {
-		mutex_unlock(&space->lock);
-		look(space);
-		mutex_lock(&space->lock);
-	}
+	publisher_forget(&space->held);
 	mutex_unlock(&space->lock);
-	return NULL;
+	return PERIODIC_IDLE;
 }
 
 int space_held_start(struct space *space)
 {
-	int r = -pthread_create(&space->held.watcher, NULL, run, space);
-	space->held.watcher_runs = r == 0;
-	return r;
+	return periodic_start("dangling-root", look, space, PERIODIC_IDLE, &space->held.watcher);
 }
 
 void space_held_stop(struct space *space)
 {
-	struct space_held *held = &space->held;
-
-	mutex_lock(&space->lock);
-	held->watcher_ends = true;
-	pthread_cond_signal(&held->watcher_wake);
-	mutex_unlock(&space->lock);
-	if (held->watcher_runs)
-		pthread_join(held->watcher, NULL);
-	held->watcher_runs = false;
-	publisher_forget(held);
+	(void)periodic_join(space->held.watcher);
+	publisher_forget(&space->held);
 }

@@ -46,11 +46,7 @@ struct space_held {
 	pid_t thread;  /* the publishing thread */
 	int publisher; /* pidfd of the publishing process; 0: unknown */
 
-	pthread_t watcher; /* polls whether the publisher has exited */
-	bool watcher_runs;
-	bool watcher_needed;
-	bool watcher_ends;
-	pthread_cond_t watcher_wake;
+	struct periodic *watcher; /* polls whether the publisher has exited */
 };
 
 enum { SPACE_COPYING_MAX = 64, SPACE_COPYING_SUFFIX = 7 /* a dot and six characters */ };

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/cond.h"
+#include "base/periodic.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/posix/view_access.h"
 #include "fs/space/space.h"
@@ -378,7 +378,6 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	space->engine = fs_engine(fs);
 	mutex_init(&space->importing, "fs.space.importing");
 	mutex_init(&space->lock, "fs.space");
-	cond_init_monotonic(&space->held.watcher_wake);
 	/* From here on space_stop() cleans up. */
 	*ret_state = space;
 
@@ -412,7 +411,7 @@ static void space_stop(struct fs *fs, void *state)
 	/* The nodes outlive this module, until the node table is cleared. */
 	for (struct space_text *text = space->texts; text; text = text->next)
 		text->space = NULL;
-	pthread_cond_destroy(&space->held.watcher_wake);
+	periodic_stop(&space->held.watcher);
 	mutex_done(&space->lock);
 	mutex_done(&space->importing);
 	free(space);

@@ -12,14 +12,13 @@
 #include "fs/wal/leases.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 
 enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
 
@@ -53,14 +52,12 @@ struct lease {
 struct leases {
 	struct fs *fs;
 	struct leases_options options;
-	struct mutex lock; /* protects all below */
-	pthread_cond_t changed;
+	struct mutex lock;            /* protects all below */
 	struct lease all[LEASES_MAX]; /* oldest first */
 	atomic_size_t count;          /* also read without the lock */
 	struct hash last_text;        /* of the newest point file, whose name an equal one reuses */
 	uint64_t last_time_ns;
-	pthread_t reaper; /* started by the first lease */
-	bool has_reaper, finished;
+	struct periodic *reaper; /* started by the first lease */
 };
 
 static pid_t process_of(const struct fs_request *request)
@@ -117,23 +114,19 @@ static size_t first_to_expire(struct leases *leases)
 	return first;
 }
 
-static void *reap(void *arg)
+static uint64_t reap(void *arg)
 {
 	struct leases *leases = arg;
 
 	mutex_lock(&leases->lock);
-	while (leases->count > 0 || !leases->finished) {
-		const struct timespec tick = cond_deadline(TICK_MS);
+	while (leases->count > 0) {
 		const size_t first = first_to_expire(leases);
-		if (leases->count == 0)
-			cond_wait(&leases->changed, &leases->lock);
-		else if (leases->finished || deadline_ms(&leases->all[first]) <= clock_now_ms())
-			end_lease(leases, first);
-		else
-			(void)cond_timedwait(&leases->changed, &leases->lock, &tick);
+		if (deadline_ms(&leases->all[first]) > clock_now_ms())
+			break;
+		end_lease(leases, first);
 	}
 	mutex_unlock(&leases->lock);
-	return NULL;
+	return leases->count > 0 ? TICK_MS : PERIODIC_IDLE;
 }
 
 /* ---- Taking leases -------------------------------------------------------------------------- */
@@ -226,7 +219,7 @@ static void add_lease(struct leases *leases, uint64_t number, pid_t process, str
 		.used_ms = clock_now_ms(),
 	};
 	pin->leases++;
-	pthread_cond_signal(&leases->changed);
+	periodic_wake(leases->reaper);
 }
 
 /* Under the lock: the newest lease of PROCESS, or NULL. */
@@ -265,8 +258,9 @@ static int take(struct leases *leases, pid_t process, uint64_t lease, uint64_t n
 	struct pin *pin = NULL;
 
 	mutex_lock(&leases->lock);
-	int r = leases->has_reaper ? 0 : -pthread_create(&leases->reaper, NULL, reap, leases);
-	leases->has_reaper = r == 0;
+	int r = leases->reaper ? 0
+			       : periodic_start("lease-reaper", reap, leases, PERIODIC_IDLE,
+						&leases->reaper);
 	while (leases->count == LEASES_MAX)
 		end_lease(leases, first_to_expire(leases));
 	if (r == 0)
@@ -482,7 +476,6 @@ int leases_new(struct fs *fs, const struct leases_options *options, struct lease
 	leases->fs = fs;
 	leases->options = *options;
 	mutex_init(&leases->lock, "fs.leases");
-	cond_init_monotonic(&leases->changed);
 	*ret = leases;
 	return 0;
 }
@@ -490,13 +483,12 @@ int leases_new(struct fs *fs, const struct leases_options *options, struct lease
 void leases_finish(struct leases *leases)
 {
 	mutex_lock(&leases->lock);
-	const bool running = leases->has_reaper;
-	leases->has_reaper = false;
-	leases->finished = true;
-	pthread_cond_signal(&leases->changed);
+	struct periodic *reaper = leases->reaper;
+	leases->reaper = NULL;
+	while (leases->count > 0)
+		end_lease(leases, 0);
 	mutex_unlock(&leases->lock);
-	if (running)
-		pthread_join(leases->reaper, NULL);
+	periodic_stop(&reaper);
 }
 
 void leases_free(struct leases *leases)
@@ -504,7 +496,6 @@ void leases_free(struct leases *leases)
 	if (!leases)
 		return;
 	leases_finish(leases);
-	pthread_cond_destroy(&leases->changed);
 	mutex_done(&leases->lock);
 	free(leases);
 }

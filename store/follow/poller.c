@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 #include "status/cloud.h"
 #include "store/follow/catch_up.h"
 #include "store/store.h"
@@ -33,12 +34,11 @@ enum poller_state {
 struct poller {
 	struct poller_options options;
 	struct catch_up clone; /* the thread's */
-	pthread_t thread;
+	struct periodic *worker;
 
-	struct mutex lock; /* of all below */
+	struct mutex lock; /* of all below, which only the thread changes */
 	pthread_cond_t changed;
 	enum poller_state state;
-	bool ends;
 	struct reterr error;
 	uint64_t current_ms; /* start of the last successful poll; before that, of the thread */
 	uint64_t pause_ms;
@@ -75,16 +75,17 @@ static enum poller_state record(struct poller *poller, int r, const struct reter
 	return before;
 }
 
-static void poll_once(struct poller *poller)
+static uint64_t poll_once(void *arg)
 {
 	static const struct reterr news = {.text = "this replica follows its bucket again"};
+	struct poller *poller = arg;
 	const struct poller_options *options = &poller->options;
 	const uint64_t start_ms = clock_now_ms();
 	struct reterr why = {0}, event;
 
 	const int r = catch_up(&poller->clone, &why);
 	if (r == -ECANCELED)
-		return;
+		return PAUSE_FAILED_MS;
 	const bool was_failing = record(poller, r, &why, start_ms) == POLLER_FAILING;
 	if (r == 0)
 		options->applied(options->arg);
@@ -96,28 +97,7 @@ static void poll_once(struct poller *poller)
 				 store_why(&why, r));
 		options->report(options->arg, &event);
 	}
-}
-
-/* Sleeps until the next poll. False: the thread ends. */
-static bool await_poll(struct poller *poller)
-{
-	mutex_lock(&poller->lock);
-	const bool slow = poller->state != POLLER_CURRENT && poller->pause_ms < PAUSE_FAILED_MS;
-	const struct timespec until = cond_deadline(slow ? PAUSE_FAILED_MS : poller->pause_ms);
-	while (!poller->ends &&
-	       cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
-		;
-	const bool ends = poller->ends;
-	mutex_unlock(&poller->lock);
-	return !ends;
-}
-
-static void *run(void *arg)
-{
-	do
-		poll_once(arg);
-	while (await_poll(arg));
-	return NULL;
+	return r < 0 && poller->pause_ms < PAUSE_FAILED_MS ? PAUSE_FAILED_MS : poller->pause_ms;
 }
 
 static void await_first_poll(struct poller *poller)
@@ -129,13 +109,6 @@ static void await_first_poll(struct poller *poller)
 	       cond_timedwait(&poller->changed, &poller->lock, &until) != ETIMEDOUT)
 		;
 	mutex_unlock(&poller->lock);
-}
-
-static void destroy(struct poller *poller)
-{
-	(void)pthread_cond_destroy(&poller->changed);
-	mutex_done(&poller->lock);
-	free(poller);
 }
 
 int poller_start(const struct poller_options *options, struct poller **ret)
@@ -153,9 +126,9 @@ int poller_start(const struct poller_options *options, struct poller **ret)
 	poller->pause_ms = PAUSE_FAILED_MS;
 	mutex_init(&poller->lock, "store.poller");
 	cond_init_monotonic(&poller->changed);
-	int r = -pthread_create(&poller->thread, NULL, run, poller);
+	int r = periodic_start("poller", poll_once, poller, 0, &poller->worker);
 	if (r < 0) {
-		destroy(poller);
+		poller_free(poller);
 		return r;
 	}
 	await_first_poll(poller);
@@ -167,12 +140,10 @@ void poller_free(struct poller *poller)
 {
 	if (!poller)
 		return;
-	mutex_lock(&poller->lock);
-	poller->ends = true;
-	(void)pthread_cond_broadcast(&poller->changed);
-	mutex_unlock(&poller->lock);
-	(void)pthread_join(poller->thread, NULL);
-	destroy(poller);
+	periodic_stop(&poller->worker);
+	(void)pthread_cond_destroy(&poller->changed);
+	mutex_done(&poller->lock);
+	free(poller);
 }
 
 void poller_status(struct poller *poller, struct cloud_status *ret)

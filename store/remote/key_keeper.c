@@ -6,13 +6,11 @@
 #include "store/remote/key_keeper.h"
 
 #include <errno.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <string.h>
 
-#include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/keys/key_audit.h"
@@ -30,13 +28,10 @@ struct keeper {
 	const char *store;
 	bool read_only;
 	struct key_id id;
-	pthread_t thread;
-	bool has_thread;
+	struct periodic *checker;
 	atomic_bool repair_due;
 
 	struct mutex lock; /* of all below; a leaf */
-	pthread_cond_t changed;
-	bool ends;
 	struct key_record record;
 	struct reterr problem;
 	uint64_t repairs; /* a check that overlaps a repair is discarded */
@@ -78,8 +73,9 @@ static void publish(struct keeper *keeper, uint64_t ticket, const struct key_aud
 /* ---- The thread ------------------------------------------------------------------------------- */
 
 /* Returns the pause until the next check. The store below reports a failed request in its status. */
-static uint64_t check(struct keeper *keeper)
+static uint64_t check(void *arg)
 {
+	struct keeper *keeper = arg;
 	struct block_store_status status;
 	struct key_record known;
 	struct key_audit audit;
@@ -92,35 +88,6 @@ static uint64_t check(struct keeper *keeper)
 	if (strcmp(status.place, "s3") != 0)
 		return PAUSE_MS;
 	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
-}
-
-static void *run(void *arg)
-{
-	struct keeper *keeper = arg;
-
-	for (bool ends = false; !ends;) {
-		const struct timespec until = cond_deadline(check(keeper));
-		mutex_lock(&keeper->lock);
-		while (!keeper->ends &&
-		       cond_timedwait(&keeper->changed, &keeper->lock, &until) != ETIMEDOUT)
-			continue;
-		ends = keeper->ends;
-		mutex_unlock(&keeper->lock);
-	}
-	return NULL;
-}
-
-/* Signals are left to the threads of the command. */
-static int start(struct keeper *keeper)
-{
-	sigset_t all, before;
-
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
-	const int r = -pthread_create(&keeper->thread, NULL, run, keeper);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-	keeper->has_thread = r == 0;
-	return r;
 }
 
 /* ---- The wrapper ------------------------------------------------------------------------------ */
@@ -229,14 +196,9 @@ static void keeper_done(struct block_wrapper *wrapper)
 {
 	struct keeper *keeper = (struct keeper *)wrapper;
 
-	mutex_lock(&keeper->lock);
-	keeper->ends = true;
-	(void)pthread_cond_broadcast(&keeper->changed);
-	mutex_unlock(&keeper->lock);
+	periodic_cancel(keeper->checker);
 	block_store_stop(wrapper->below);
-	if (keeper->has_thread)
-		(void)pthread_join(keeper->thread, NULL);
-	(void)pthread_cond_destroy(&keeper->changed);
+	periodic_stop(&keeper->checker);
 	mutex_done(&keeper->lock);
 }
 
@@ -255,8 +217,7 @@ int key_keeper_new(struct block_store *below, const char *store, bool read_only,
 	keeper->record = format->record;
 	atomic_init(&keeper->repair_due, true);
 	mutex_init(&keeper->lock, "store.key_keeper");
-	cond_init_monotonic(&keeper->changed);
-	const int r = start(keeper);
+	const int r = periodic_start("key-keeper", check, keeper, 0, &keeper->checker);
 	if (r < 0)
 		block_store_free(&keeper->wrapper.base);
 	else

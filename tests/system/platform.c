@@ -51,7 +51,14 @@ WRAP(pthread_join, pthread_t thread, void **result)
 	return 0;
 }
 
-/* It would apply to the whole simulation. */
+/* These two would apply to the whole simulation. */
+WRAP(pthread_setname_np, pthread_t thread, const char *name)
+{
+	(void)thread;
+	(void)name;
+	return 0;
+}
+
 WRAP(setpriority, __priority_which_t which, id_t who, int priority)
 {
 	(void)which;

@@ -9,12 +9,13 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 #include "cloud/s3/providers/provider.h"
 
 enum {
@@ -37,9 +38,9 @@ enum renewer_state { UNSTARTED, FETCHING, RESTING };
 
 struct s3_renewer {
 	struct s3_fetch fetch;
-	pthread_t thread;
 	struct mutex lock; /* guards the rest */
 	pthread_cond_t changed;
+	struct periodic *worker; /* NULL while UNSTARTED */
 	enum renewer_state state;
 	uint64_t attempts;                    /* that have ended */
 	struct s3_credentials *held;          /* NULL before the first success */
@@ -97,22 +98,15 @@ static void note_failure(struct s3_renewer *renewer, int r, const struct reterr 
 	if (r != -EAGAIN && r != -ECANCELED && r != -ENOMEM)
 		r = -EACCES;
 	(void)reterr_set(&renewer->error, r, "%s", cause->text);
-	renewer->backoff_ms = renewer->backoff_ms ? 2 * renewer->backoff_ms : BACKOFF_MIN_MS;
-	if (renewer->backoff_ms > BACKOFF_MAX_MS)
-		renewer->backoff_ms = BACKOFF_MAX_MS;
+	renewer->backoff_ms = backoff_next(renewer->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
 	renewer->retry_ms = now_ms(renewer) + renewer->backoff_ms;
 }
 
-static void *renew_forever(void *arg)
+static uint64_t renew_if_due(void *arg)
 {
 	struct s3_renewer *renewer = arg;
 	mutex_lock(&renewer->lock);
-	while (!is_stopped(renewer)) {
-		if (renewer->state == RESTING && !is_due(renewer)) {
-			const struct timespec deadline = cond_deadline(TICK_MS);
-			(void)cond_timedwait(&renewer->changed, &renewer->lock, &deadline);
-			continue;
-		}
+	if (!is_stopped(renewer) && (renewer->state == FETCHING || is_due(renewer))) {
 		struct s3_credentials *fresh = NULL;
 		struct reterr cause = {0};
 		renewer->state = FETCHING;
@@ -128,21 +122,17 @@ static void *renew_forever(void *arg)
 		pthread_cond_broadcast(&renewer->changed);
 	}
 	mutex_unlock(&renewer->lock);
-	return NULL;
+	return TICK_MS;
 }
 
-/* The thread takes no signals: they are for the threads that expect them. */
 static bool start_thread(struct s3_renewer *renewer)
 {
-	sigset_t all, before;
-	(void)sigfillset(&all);
-	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	const int e = pthread_create(&renewer->thread, NULL, renew_forever, renewer);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-	if (e != 0)
+	const int r = periodic_start("credentials", renew_if_due, renewer, PERIODIC_IDLE,
+				     &renewer->worker);
+	if (r < 0)
 		(void)reterr_set(&renewer->error, -EAGAIN, "cannot start a thread: %s",
-				 strerror(e));
-	return e == 0;
+				 strerror(-r));
+	return r == 0;
 }
 
 /* Waits for the attempt in progress, or for a new one unless a failure is being backed off. */
@@ -154,7 +144,7 @@ static void await_attempt(struct s3_renewer *renewer)
 	if (renewer->state == RESTING && renewer->error.code && !is_due(renewer))
 		return;
 	renewer->state = FETCHING;
-	pthread_cond_broadcast(&renewer->changed);
+	periodic_wake(renewer->worker);
 	while (renewer->attempts == attempts && !is_stopped(renewer))
 		cond_wait(&renewer->changed, &renewer->lock);
 }
@@ -250,7 +240,7 @@ void s3_renewer_free(struct s3_renewer *renewer)
 	mutex_unlock(&renewer->lock);
 	if (started) {
 		s3_renewer_stop(renewer);
-		(void)pthread_join(renewer->thread, NULL);
+		periodic_stop(&renewer->worker);
 	}
 	if (renewer->fetch.sts)
 		renewer->fetch.sts->ops->free(renewer->fetch.sts);
