@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
+
 void run_table_init(struct run_table *table)
 {
 	*table = (struct run_table){.count = 0};
@@ -139,8 +141,7 @@ void run_table_set_programs(struct run_table *table, unsigned count)
 
 static void rest(struct run_command *command, uint64_t now_ms)
 {
-	if (command->rest_ms < RUN_REST_MAX_MS)
-		command->rest_ms = command->rest_ms ? 2 * command->rest_ms : RUN_REST_MS;
+	command->rest_ms = backoff_next(command->rest_ms, RUN_REST_MS, RUN_REST_MAX_MS);
 	command->rests_until_ms = now_ms + command->rest_ms;
 }
 

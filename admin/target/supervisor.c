@@ -23,6 +23,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/decimal.h"
 #include "base/fd.h"
@@ -398,10 +399,9 @@ static void note_exit(struct supervisor *self, int status)
 		self->exit_code = finished ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 		return;
 	}
-	if (self->restart_ms == 0 || now_ms - self->since_ms >= RUN_STABLE_MS)
-		self->restart_ms = RESTART_MS;
-	else if (self->restart_ms < RESTART_MAX_MS)
-		self->restart_ms *= 2;
+	if (now_ms - self->since_ms >= RUN_STABLE_MS)
+		self->restart_ms = 0;
+	self->restart_ms = backoff_next(self->restart_ms, RESTART_MS, RESTART_MAX_MS);
 	self->start_after_ms = now_ms + self->restart_ms;
 	log_error("'%s' has failed with status %d: restarting it in %u s", self->options->argv[0],
 		  status, (unsigned)(self->restart_ms / 1000));

@@ -17,6 +17,7 @@
 #include <stdatomic.h>
 #include <sys/random.h>
 
+#include "base/backoff.h"
 #include "base/cond.h"
 #include "base/hash.h"
 #include "base/lock.h"
@@ -71,9 +72,7 @@ static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t 
 			 unsigned *ret_taken)
 {
 	uint64_t most = retrying->options.delay_max_ms;
-	uint64_t range = attempts < 32 ? (uint64_t)DELAY_FIRST_MS << (attempts - 1) : most;
-	if (range > most)
-		range = most;
+	uint64_t range = backoff_after(attempts, DELAY_FIRST_MS, most);
 
 	mutex_lock(&retrying->lock);
 	uint64_t least = 0;

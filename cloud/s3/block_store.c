@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
@@ -21,7 +22,7 @@ enum {
 	CONNECTIONS_MAX = 64,
 	CONNECT_TIMEOUT_MS = 10000,
 	STALL_TIMEOUT_MS = 30000,
-	PROOF_PAUSE_MAX = 1023,
+	PROOF_PAUSE_MAX = 1024,
 };
 
 #define META_HASH "x-amz-meta-xxh3"
@@ -168,9 +169,8 @@ static void prove_condition(struct s3_store *store, const char *key, const void 
 	if (r == 0)
 		atomic_store(&store->conditional, false);
 	else if (r != -EEXIST) { /* inconclusive */
-		store->proof_in = store->proof_pause;
-		if (store->proof_pause < PROOF_PAUSE_MAX)
-			store->proof_pause = 2 * store->proof_pause + 1;
+		store->proof_pause = (unsigned)backoff_next(store->proof_pause, 1, PROOF_PAUSE_MAX);
+		store->proof_in = store->proof_pause - 1;
 		atomic_store(&store->proved, false);
 	}
 }

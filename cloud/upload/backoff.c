@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
+
 bool upload_in_backoff(const struct upload_backoff *backoff)
 {
 	return backoff->retry_ms > 0;
@@ -54,10 +56,8 @@ void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 
 	uint64_t delay_ms = UPLOAD_PROBE_MS;
 	/* Retry a refusal slowly, but a full remote quickly: space may be freed at any time. */
-	if ((state == UPLOADER_WAITING || result->r == -ENOSPC) && backoff->failures < 6)
-		delay_ms = (uint64_t)UPLOAD_BACKOFF_MS << backoff->failures;
-	if (delay_ms > UPLOAD_PROBE_MS)
-		delay_ms = UPLOAD_PROBE_MS;
+	if (state == UPLOADER_WAITING || result->r == -ENOSPC)
+		delay_ms = backoff_after(backoff->failures + 1, UPLOAD_BACKOFF_MS, UPLOAD_PROBE_MS);
 	if (result->err.retry_after_ms > delay_ms)
 		delay_ms = result->err.retry_after_ms;
 	backoff->failures++;

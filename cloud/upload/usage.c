@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "cloud/upload/uploader.h"
 #include "cloud/usage/metering.h"
 
@@ -255,10 +256,9 @@ static bool census_due(const struct uploader *u)
 static void retry_later(struct uploader *u)
 {
 	struct upload_census *census = &u->census;
-	const uint64_t pause_ms = census->pause_ms > 0 ? 2 * census->pause_ms : PAUSE_MIN_MS;
 
 	census->state = CENSUS_DUE;
-	census->pause_ms = pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
+	census->pause_ms = backoff_next(census->pause_ms, PAUSE_MIN_MS, PAUSE_MAX_MS);
 	census->after_ms = uploader_now_ms(u) + census->pause_ms;
 	census->awaited = AWAITED_NOT;
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "cluster/consensus/parts.h"
 #include "cluster/peers/frames.h"
 #include "cluster/peers/machines.h"
@@ -212,7 +213,7 @@ static void call(struct peer_client *client, const struct member *member, uint64
 	if (!cluster->closing)
 		wait_until(&client->pause, &cluster->lock,
 			   clock_now_ms() + (unreachable ? REDIAL_MAX_MS : *pause_ms));
-	*pause_ms = 2 * *pause_ms < DIAL_PAUSE_MAX_MS ? 2 * *pause_ms : DIAL_PAUSE_MAX_MS;
+	*pause_ms = backoff_next(*pause_ms, DIAL_PAUSE_MS, DIAL_PAUSE_MAX_MS);
 }
 
 static void *run_client(void *arg)

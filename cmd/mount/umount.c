@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "admin/target/flush.h"
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
@@ -174,7 +175,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 {
 	const char *store = mount->source;
 	uint64_t start_ms = clock_now_ms();
-	unsigned pause_ms = POLL_MIN_MS;
+	uint64_t pause_ms = POLL_MIN_MS;
 	struct lock_owner lock_owner;
 	struct reterr why;
 	bool warned = false;
@@ -197,7 +198,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 			warned = true;
 		}
 		clock_sleep_ms(pause_ms);
-		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;
+		pause_ms = backoff_next(pause_ms, POLL_MIN_MS, POLL_MAX_MS);
 	}
 	/* Otherwise the lock file is not known to be the daemon's. */
 	return daemon && lock_owner.pid == daemon ? report_closed(umount, store, &lock_owner)

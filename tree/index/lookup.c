@@ -8,8 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 
+#include "base/backoff.h"
+#include "base/clock.h"
 #include "engine/download.h"
 #include "tree/index/index.h"
 
@@ -24,12 +25,10 @@ enum {
  */
 MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tries)
 {
-	const struct timespec pause = {.tv_nsec = 1000000L << tries};
-
 	if (tries == READ_TRIES_MAX)
 		return index->options->follows ? -EREMCHG : -EIO;
 	if (index->options->follows)
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(backoff_after(tries + 1, 1, UINT64_MAX));
 	return 0;
 }
 
