@@ -9,6 +9,7 @@
 
 #include "base/cond.h"
 #include "base/lock.h"
+#include "base/periodic.h"
 #include "cluster/format/request_message.h"
 #include "cluster/peers/forward_server.h"
 #include "cluster/peers/frames.h"
@@ -128,29 +129,10 @@ static int keep_alive(struct peer_server *a)
 	return r;
 }
 
-static void *run_keepalive(void *arg)
+/* The receiver notices a failed link too. */
+static uint64_t run_keepalive(void *server)
 {
-	struct peer_server *a = arg;
-	struct mutex *lock = &a->cluster->lock;
-	int r = 0;
-
-	mutex_lock(lock);
-	while (r == 0 && !a->ends) {
-		wait_until(&a->pause, lock, clock_now_ms() + CORE_PING_MS);
-		mutex_unlock(lock);
-		r = keep_alive(a); /* the receiver notices a failed link too */
-		mutex_lock(lock);
-	}
-	mutex_unlock(lock);
-	return NULL;
-}
-
-static int start_keepalive(struct peer_server *a)
-{
-	int r = a->keeps_alive ? 0 : -pthread_create(&a->keepalive, NULL, run_keepalive, a);
-
-	a->keeps_alive = r == 0;
-	return r;
+	return keep_alive(server) == 0 ? CORE_PING_MS : PERIODIC_IDLE;
 }
 
 /* ---- Requests -------------------------------------------------------------------------------- */
@@ -268,8 +250,9 @@ static void *run_server(void *arg)
 	while (r == 0) {
 		struct message message;
 		r = frame_receive(a->link, LINK_SILENCE_MS, &bytes, &message, &err);
-		if (r == 0 && message.type == MESSAGE_LEAD)
-			r = start_keepalive(a);
+		if (r == 0 && message.type == MESSAGE_LEAD && !a->keepalive)
+			r = periodic_start("keepalive", run_keepalive, a, CORE_PING_MS,
+					   &a->keepalive);
 		if (r == 0)
 			r = roster_refuses(cluster, a->link, &message) ? -EPIPE
 								       : answer(a, &message, &err);
@@ -279,10 +262,8 @@ static void *run_server(void *arg)
 	mutex_lock(&cluster->lock);
 	a->ends = true;
 	(void)pthread_cond_signal(&a->wake);
-	(void)pthread_cond_signal(&a->pause);
 	mutex_unlock(&cluster->lock);
-	if (a->keeps_alive)
-		(void)pthread_join(a->keepalive, NULL);
+	periodic_stop(&a->keepalive);
 	if (a->flushes)
 		(void)pthread_join(a->flusher, NULL);
 	mutex_lock(&cluster->lock);
@@ -298,7 +279,6 @@ static void free_server(struct peer_server *a)
 	a->link->ops->free(a->link);
 	mutex_done(&a->sending);
 	(void)pthread_cond_destroy(&a->wake);
-	(void)pthread_cond_destroy(&a->pause);
 	free(a);
 }
 
@@ -337,7 +317,6 @@ static int add_server(struct cluster *cluster, struct link *link)
 	a->link = link;
 	mutex_init(&a->sending, "cluster.peer_server.sending");
 	cond_init_monotonic(&a->wake);
-	cond_init_monotonic(&a->pause);
 	mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
 	int r = cluster->server_count < PEER_SERVERS_MAX && !cluster->closing

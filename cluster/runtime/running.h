@@ -68,15 +68,15 @@ struct peer_server {
 	struct cluster *cluster;
 	struct link *link;
 	uint64_t number;
-	pthread_t thread, flusher, keepalive;
-	bool keeps_alive;           /* owned by THREAD */
+	pthread_t thread, flusher;
+	struct periodic *keepalive; /* owned by THREAD */
 	uint64_t root;              /* likewise: the committed root after the last COMMIT */
 	_Atomic(uint64_t) began_ms; /* of the request that uses the store; 0: none does */
 	struct mutex sending;       /* one thread sends at a time */
 	uint64_t sent_ms;           /* under SENDING */
 	/* Under LOCK of the cluster: */
-	pthread_cond_t wake, pause; /* of the flusher, and of the keepalive */
-	uint64_t barrier, acked;    /* last flush barrier received, and acknowledged */
+	pthread_cond_t wake;     /* of the flusher */
+	uint64_t barrier, acked; /* last flush barrier received, and acknowledged */
 	bool flushes, ends, ended;
 	struct peer_server *next;
 };
