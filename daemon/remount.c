@@ -11,8 +11,8 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "store/config/options.h"
-#include "store/locate/views.h"
 
 enum { STATUS_SIZE_MAX = 64 << 10 };
 

@@ -100,7 +100,7 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
 		return refuse_read_only(request, view);
-	return programs_check_fence(request->fs, &request->err);
+	return programs_check_fence(&request->fs->programs, &request->err);
 }
 
 int dispatch_may_change(struct fs_request *request, const struct view *view)

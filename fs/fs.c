@@ -95,7 +95,9 @@ static bool tick(void *arg)
 
 static bool delays_stop(void *arg)
 {
-	return programs_delay_stop(arg);
+	struct fs *fs = arg;
+
+	return programs_delay_stop(&fs->programs);
 }
 
 static void caller_left(void *arg)
@@ -253,7 +255,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
 	naming_init(&fs->naming);
 	mappings_init(&fs->mappings);
-	programs_init(&fs->programs, options->mountpoint);
+	run_host_init(fs, options->mountpoint);
 	fs->modules = fs_modules;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);

@@ -234,7 +234,7 @@ bool fs_is_ready(struct fs *fs);
 /* Whether this mount accepts changes to files, has its quorum, and is not stopping. */
 bool fs_leads(struct fs *fs);
 
-/* Whether a program of an earlier role still exists (core/programs.h). No role becomes fenced later. */
+/* Whether a program of an earlier role still exists (process/run/programs.h). No role becomes fenced later. */
 bool fs_is_fenced(struct fs *fs);
 /* What the supervisors of `protofs run` have reported. Lives as long as FS. */
 struct run_table *fs_supervisors(struct fs *fs);

@@ -1,1 +1,1 @@
-protofs_module(process MODULES codec base LIBRARIES PkgConfig::MOUNT)
+protofs_module(process MODULES status codec base LIBRARIES PkgConfig::MOUNT)

@@ -16,8 +16,8 @@
 #include "base/io.h"
 #include "base/layout.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "status/members.h"
-#include "store/locate/views.h"
 
 union handle {
 	struct file_handle head;

@@ -5,12 +5,12 @@
 #include <signal.h>
 #include <string.h>
 
-#include "admin/target/supervisor.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "process/run_order.h"
+#include "process/run/run_order.h"
+#include "process/run/supervisor.h"
 
 struct server {
 	struct ganesha *ganesha;

@@ -19,7 +19,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/locate/views.h"
+#include "process/views.h"
 
 enum { STATS_SIZE_MAX = 1 << 20, POLL_MS = 100, REASON_SIZE = 512 };
 

@@ -20,8 +20,8 @@
 #include "base/io.h"
 #include "codec/point_file.h"
 #include "codec/text.h"
+#include "process/views.h"
 #include "store/config/bucket_format.h"
-#include "store/locate/views.h"
 #include "store/store.h"
 
 static void free_mounted(struct mounted *mounted)

@@ -25,7 +25,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/progress.h"
-#include "store/locate/views.h"
+#include "process/views.h"
 
 enum {
 	THREADS = 8,

@@ -9,12 +9,13 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "admin/target/supervisor.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "process/run_order.h"
+#include "process/run/run_order.h"
+#include "process/run/supervisor.h"
+#include "store/store.h"
 
 enum {
 	OPTION_NAME = 256,
@@ -110,8 +111,10 @@ static int resolve(const char *path, char **ret)
 
 static int run_main(int argc, char **argv)
 {
-	struct supervisor_options options = {
-		.name = "", .stop_signal = SIGTERM, .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS};
+	struct supervisor_options options = {.name = "",
+					     .stop_signal = SIGTERM,
+					     .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS,
+					     .is_store = store_exists};
 	char *mountpoint;
 	int own = 1;
 

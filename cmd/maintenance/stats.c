@@ -15,9 +15,9 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "status/activity.h"
 #include "store/locate/locate.h"
-#include "store/locate/views.h"
 #include "store/store.h"
 
 enum {

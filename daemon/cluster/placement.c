@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "cluster/offers.h"
 #include "fs/fs.h"
-#include "process/run_table.h"
+#include "process/run/run_table.h"
 #include "store/remote/properties.h"
 
 enum {

@@ -1,14 +1,14 @@
 /*
  * A member's thread for the commands of `protofs run`. On a follower it publishes which supervisors
- * wait. On the leader it renews their lease (process/run_lease.h), and hands over to a member that
- * would serve them better (process/run_table.h).
+ * wait. On the leader it renews their lease (process/run/run_lease.h), and hands over to a member that
+ * would serve them better (process/run/run_table.h).
  */
 #ifndef PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 #define PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 
 #include "base/lock.h"
 #include "base/periodic.h"
-#include "process/run_lease.h"
+#include "process/run/run_lease.h"
 
 struct cluster;
 struct fs;

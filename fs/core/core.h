@@ -12,7 +12,7 @@
 #include "fs/core/meter.h"
 #include "fs/core/node/revoked.h"
 #include "fs/core/node/unlinked.h"
-#include "fs/core/programs.h"
+#include "fs/core/run_host.h"
 #include "fs/core/view.h"
 #include "fs/fs.h"
 #include "fs/fuse/protocol.h"

@@ -12,7 +12,7 @@
 #include "fs/core/portable.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
-#include "process/run_table.h"
+#include "process/run/run_table.h"
 #include "tree/tree.h"
 
 /* The uploader sees only durable bytes. The cloud also lacks those that are still in memory. */

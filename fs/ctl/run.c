@@ -7,22 +7,22 @@
 
 #include "base/clock.h"
 #include "fs/core/core.h"
-#include "process/run_lease.h"
-#include "process/run_lock.h"
-#include "process/tripwire.h"
+#include "process/run/run_lease.h"
+#include "process/run/run_lock.h"
+#include "process/run/tripwire.h"
 
 int ctl_run_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	ret->direct_io = true;
 	ret->flushless = true;
-	return open_changes(flags) ? programs_add(request->fs, &ret->handle) : 0;
+	return open_changes(flags) ? programs_add(&request->fs->programs, &ret->handle) : 0;
 }
 
 static enum run_order order_for(struct fs *fs, uint64_t ticket)
 {
 	if (ticket != 0)
-		return programs_order(fs, ticket);
-	if (programs_may_start(fs))
+		return programs_order(&fs->programs, ticket);
+	if (programs_may_start(&fs->programs))
 		return RUN_ORDER_RUN;
 	return !fs_only_reads(fs) && fs_is_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
 }
@@ -49,7 +49,8 @@ int ctl_run_write(struct fs_request *request, uint64_t handle, int flags, const 
 	(void)offset;
 	request_block(request);
 	if (tripwire_is_request(written))
-		return programs_add_tripwire(request->fs, written);
+		return programs_add_tripwire(&request->fs->programs, written,
+					     fuse_session_fd(request->fs->session));
 	if (run_lock_is_held(fs_options(request->fs)->mountpoint) > 0)
 		return 0;
 	return reterr_set(

@@ -1,10 +1,10 @@
 /*
- * .ctl/run: the daemon's side of `protofs run`. core/programs.h has the rules.
+ * .ctl/run: the daemon's side of `protofs run`. process/run/programs.h has the rules.
  *
  *    read              the current order (enum run_order), as one line
  *    open for writing  registers a program until the last close; reads then give its orders
- *    write             a request of process/tripwire.h is answered; any other text
- *                      fails with ENOLCK unless this daemon sees the lock of process/run_lock.h
+ *    write             a request of process/run/tripwire.h is answered; any other text
+ *                      fails with ENOLCK unless this daemon sees the lock of process/run/run_lock.h
  *
  * These are the operations of its view.
  */

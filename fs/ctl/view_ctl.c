@@ -29,7 +29,7 @@
 #include "engine/engine.h"
 #include "fs/core/files/text.h"
 #include "fs/core/portable.h"
-#include "fs/core/programs.h"
+#include "fs/core/run_host.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
 #include "fs/ctl/gc.h"

@@ -96,7 +96,7 @@ static void postpone(struct fs_request *request)
 void reply_error(struct fs_request *request, int result)
 {
 	if (result < 0)
-		programs_before_error(request->fs, -result);
+		programs_before_error(&request->fs->programs, -result);
 	if (result == -ECANCELED && request->fs->opens && workers_can_postpone()) {
 		postpone(request);
 		return;

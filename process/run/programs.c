@@ -1,21 +1,16 @@
 /* Counts supervised programs by the role in which they started; see programs.h. */
-#include "fs/core/programs.h"
+#include "process/run/programs.h"
 
 #include <errno.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "engine/engine.h"
-#include "fs/core/core.h"
-#include "fs/fuse/worker_pool.h"
-#include "process/run_lease.h"
-#include "process/run_lock.h"
-#include "process/tripwire.h"
-#include "status/members.h"
-#include "tree/tree.h"
+#include "process/run/run_lease.h"
+#include "process/run/run_lock.h"
+#include "process/run/tripwire.h"
 
-/* If this daemon can never test the lock, the supervisors were told so (ctl/run.c). */
+/* If this daemon can never test the lock, the supervisors were told so (fs/ctl/run.c). */
 static bool may_be_locked(const char *mountpoint)
 {
 	const int r = run_lock_is_held(mountpoint);
@@ -23,10 +18,11 @@ static bool may_be_locked(const char *mountpoint)
 	return r > 0 || r == -EMFILE || r == -ENFILE || r == -ENOMEM;
 }
 
-void programs_init(struct programs *programs, const char *mountpoint)
+void programs_init(struct programs *programs, const struct programs_host *host)
 {
-	*programs = (struct programs){.role = 1, .may_inherit = may_be_locked(mountpoint)};
-	mutex_init(&programs->lock, "fs.programs");
+	*programs = (struct programs){
+		.host = *host, .role = 1, .may_inherit = may_be_locked(host->mountpoint)};
+	mutex_init(&programs->lock, "process.programs");
 	run_table_init(&programs->supervisors);
 }
 
@@ -48,11 +44,6 @@ void programs_next_role(struct programs *programs, bool leads)
 	mutex_unlock(&programs->lock);
 }
 
-struct run_table *fs_supervisors(struct fs *fs)
-{
-	return &fs->programs.supervisors;
-}
-
 int programs_hear(struct programs *programs, const char *report)
 {
 	if (!export_is_report(report))
@@ -70,32 +61,26 @@ void programs_export(struct programs *programs, struct export_status *ret)
 	mutex_unlock(&programs->lock);
 }
 
-void fs_set_lease(struct fs *fs, const struct run_lease *lease)
-{
-	fs->programs.lease = lease;
-}
-
 /* ---- The fence ------------------------------------------------------------------------------- */
 
-static bool has_inherited(struct fs *fs)
+static bool has_inherited(struct programs *programs)
 {
-	if (!atomic_load(&fs->programs.may_inherit))
+	if (!atomic_load(&programs->may_inherit))
 		return false;
-	if (may_be_locked(fs->options.mountpoint))
-		return atomic_load(
-			&fs->programs.may_inherit); /* or a new program holds it by now */
-	atomic_store(&fs->programs.may_inherit, false);
+	if (may_be_locked(programs->host.mountpoint))
+		return atomic_load(&programs->may_inherit); /* or a new program holds it by now */
+	atomic_store(&programs->may_inherit, false);
 	return false;
 }
 
-bool fs_is_fenced(struct fs *fs)
+bool programs_is_fenced(struct programs *programs)
 {
-	return atomic_load(&fs->programs.earlier) > 0 || has_inherited(fs);
+	return atomic_load(&programs->earlier) > 0 || has_inherited(programs);
 }
 
-int programs_check_fence(struct fs *fs, struct reterr *err)
+int programs_check_fence(struct programs *programs, struct reterr *err)
 {
-	if (!fs_is_fenced(fs))
+	if (!programs_is_fenced(programs))
 		return 0;
 	return reterr_set(
 		err, -EROFS,
@@ -105,53 +90,38 @@ int programs_check_fence(struct fs *fs, struct reterr *err)
 
 /* ---- Orders ---------------------------------------------------------------------------------- */
 
-enum standing { FOLLOWS, LEADS_WITHOUT_QUORUM, LEADS };
-
-/* The cluster knows of a deposition before the role ends. */
-static enum standing standing_of(const struct fs *fs)
+static enum programs_standing standing_of(const struct programs *programs)
 {
-	const struct fs_cluster *cluster = fs->options.cluster;
-	struct members_status status;
+	return programs->host.standing(programs->host.arg);
+}
 
-	if (fs->options.read_only || fs_only_reads(fs))
-		return FOLLOWS;
-	if (!cluster)
-		return LEADS;
-	cluster->status(cluster->arg, &status);
-	if (!status.is_leader || status.fenced[0])
-		return FOLLOWS;
-	return status.majority ? LEADS : LEADS_WITHOUT_QUORUM;
+static bool is_stopping(const struct programs *programs)
+{
+	return programs->host.is_stopping(programs->host.arg);
 }
 
 /* A clean stop needs fsync. On a full disk it would wait for garbage collection, and then fail. */
-static bool can_stop_cleanly(struct fs *fs)
+static bool can_stop_cleanly(struct programs *programs)
 {
-	if (standing_of(fs) != LEADS)
-		return false;
-	return !fs->options.cluster ||
-	       !(engine_disk_is_full(fs->engine) || tree_is_full(fs_state(fs, FS_MODULE_TREE)));
+	return standing_of(programs) == PROGRAMS_LEADER &&
+	       !programs->host.is_full(programs->host.arg);
 }
 
-bool fs_is_stopping(const struct fs *fs)
+bool programs_host_leads(struct programs *programs)
 {
-	return workers_are_stopping(fs->workers);
+	return standing_of(programs) == PROGRAMS_LEADER && !programs_is_fenced(programs) &&
+	       !is_stopping(programs);
 }
 
-bool fs_leads(struct fs *fs)
+bool programs_may_start(struct programs *programs)
 {
-	return standing_of(fs) == LEADS && !fs_is_fenced(fs) && !fs_is_stopping(fs);
+	return programs_host_leads(programs) &&
+	       (!programs->lease || run_lease_allows_start(programs->lease));
 }
 
-bool programs_may_start(struct fs *fs)
+int programs_add(struct programs *programs, uint64_t *ret)
 {
-	return fs_leads(fs) && (!fs->programs.lease || run_lease_allows_start(fs->programs.lease));
-}
-
-int programs_add(struct fs *fs, uint64_t *ret)
-{
-	struct programs *programs = &fs->programs;
-
-	if (!programs_may_start(fs))
+	if (!programs_may_start(programs))
 		return -EAGAIN;
 	mutex_lock(&programs->lock);
 	programs->current++;
@@ -172,26 +142,25 @@ void programs_remove(struct programs *programs, uint64_t ticket)
 	mutex_unlock(&programs->lock);
 }
 
-static enum run_order order_of_role(struct fs *fs)
+static enum run_order order_of_role(struct programs *programs)
 {
-	if (standing_of(fs) == FOLLOWS)
+	if (standing_of(programs) == PROGRAMS_FOLLOWER)
 		return RUN_ORDER_KILL;
-	if (!fs_is_stopping(fs))
+	if (!is_stopping(programs))
 		return RUN_ORDER_RUN;
-	return can_stop_cleanly(fs) ? RUN_ORDER_STOP : RUN_ORDER_KILL;
+	return can_stop_cleanly(programs) ? RUN_ORDER_STOP : RUN_ORDER_KILL;
 }
 
-enum run_order programs_order(struct fs *fs, uint64_t ticket)
+enum run_order programs_order(struct programs *programs, uint64_t ticket)
 {
-	mutex_lock(&fs->programs.lock);
-	const bool is_current = ticket == fs->programs.role;
-	mutex_unlock(&fs->programs.lock);
-	return is_current ? order_of_role(fs) : RUN_ORDER_KILL;
+	mutex_lock(&programs->lock);
+	const bool is_current = ticket == programs->role;
+	mutex_unlock(&programs->lock);
+	return is_current ? order_of_role(programs) : RUN_ORDER_KILL;
 }
 
-bool programs_delay_stop(struct fs *fs)
+bool programs_delay_stop(struct programs *programs)
 {
-	struct programs *programs = &fs->programs;
 	const uint64_t now_ms = clock_now_ms();
 
 	mutex_lock(&programs->lock);
@@ -199,16 +168,14 @@ bool programs_delay_stop(struct fs *fs)
 		programs->stop_until_ms = now_ms + RUN_STOP_WAIT_MS;
 	const bool waits = programs->current > 0 && now_ms < programs->stop_until_ms;
 	mutex_unlock(&programs->lock);
-	return waits && can_stop_cleanly(fs);
+	return waits && can_stop_cleanly(programs);
 }
 
 /* ---- Tripwires ------------------------------------------------------------------------------- */
 
-int programs_add_tripwire(struct fs *fs, struct slice request)
+int programs_add_tripwire(struct programs *programs, struct slice request, int device)
 {
-	struct programs *programs = &fs->programs;
-	const int anchor =
-		tripwire_send(request, fs->options.mountpoint, fuse_session_fd(fs->session));
+	const int anchor = tripwire_send(request, programs->host.mountpoint, device);
 	unsigned count = 0;
 
 	if (anchor < 0)
@@ -243,22 +210,12 @@ void programs_trip(struct programs *programs)
 	mutex_unlock(&programs->lock);
 }
 
-/* Such a leader is about to step down. */
-static bool has_failed_store(const struct fs *fs)
-{
-	struct engine_stats stats;
-
-	if (!fs->options.cluster)
-		return false;
-	engine_stats(fs->engine, &stats);
-	return stats.read_only;
-}
-
-void programs_before_error(struct fs *fs, int error)
+void programs_before_error(struct programs *programs, int error)
 {
 	/* These two are frequent, and are answers rather than failures. */
-	if (fs->programs.tripwire_count == 0 || error == ENOENT || error == ENODATA)
+	if (programs->tripwire_count == 0 || error == ENOENT || error == ENODATA)
 		return;
-	if (order_of_role(fs) == RUN_ORDER_KILL || has_failed_store(fs))
-		programs_trip(&fs->programs);
+	if (order_of_role(programs) == RUN_ORDER_KILL ||
+	    programs->host.has_failed(programs->host.arg))
+		programs_trip(programs);
 }

@@ -1,5 +1,5 @@
 /* Both ends of a tripwire, and the passing of its trigger; see tripwire.h. */
-#include "process/tripwire.h"
+#include "process/run/tripwire.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,7 +14,7 @@
 
 #include "base/fd.h"
 #include "base/uuid.h"
-#include "process/run_lock.h"
+#include "process/run/run_lock.h"
 
 #define KEYWORD "tripwire "
 

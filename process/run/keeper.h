@@ -12,8 +12,8 @@
  *
  * The caller has one thread, and blocks SIGCHLD to learn when to call keeper_reap().
  */
-#ifndef PROTOFS_PROCESS_KEEPER_H
-#define PROTOFS_PROCESS_KEEPER_H
+#ifndef PROTOFS_PROCESS_RUN_KEEPER_H
+#define PROTOFS_PROCESS_RUN_KEEPER_H
 
 #include <pwd.h>
 #include <stdbool.h>
@@ -27,7 +27,7 @@ enum { KEEPER_CANNOT_EXECUTE = 127, KEEPER_SIGNALLED = 128 /* plus the signal */
 struct keeper_command {
 	char *const *argv;
 	const struct passwd *user; /* NULL: the caller's */
-	int tripwire;              /* a trigger of process/tripwire.h, or negative */
+	int tripwire;              /* a trigger of tripwire.h, or negative */
 	/* The keeper polls this, and kills the command if it returns a reason. May be NULL. */
 	const char *(*must_end)(const void *arg);
 	/* Runs in the command's process, before it changes its user. False: it fails. May be NULL. */

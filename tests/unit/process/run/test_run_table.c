@@ -8,9 +8,9 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "process/run_lease.h"
-#include "process/run_lock.h"
-#include "process/run_table.h"
+#include "process/run/run_lease.h"
+#include "process/run/run_lock.h"
+#include "process/run/run_table.h"
 
 static struct run_table table;
 static uint64_t now_ms;
@@ -208,7 +208,7 @@ int main(void)
 	tcase_add_test(tcase, each_failed_turn_doubles_the_backoff);
 	tcase_add_test(tcase, input_is_bounded);
 	tcase_add_test(tcase, a_lease_covers_its_time_only);
-	Suite *suite = suite_create("process/run_table");
+	Suite *suite = suite_create("process/run/run_table");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

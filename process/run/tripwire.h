@@ -14,8 +14,8 @@
  * NAME and SECRET are random UUIDs. PLACE is '@' for an abstract socket. Between network namespaces
  * it is '/', for a socket in the directory above the mountpoint.
  */
-#ifndef PROTOFS_PROCESS_TRIPWIRE_H
-#define PROTOFS_PROCESS_TRIPWIRE_H
+#ifndef PROTOFS_PROCESS_RUN_TRIPWIRE_H
+#define PROTOFS_PROCESS_RUN_TRIPWIRE_H
 
 #include <stdbool.h>
 

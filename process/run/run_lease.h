@@ -1,6 +1,6 @@
 /*
  * The lease under which a leader's commands run. It keeps the command of a frozen daemon from running
- * beside its successor. No data depends on it: fs/core/programs.h has the fence.
+ * beside its successor. No data depends on it: programs.h has the fence.
  *
  * The daemon holds a lock like that of run_lock.h, with one byte for each millisecond of its clock up
  * to the end of the lease. The command's keeper tests the byte of the present. That never blocks, and
@@ -11,8 +11,8 @@
  *    T + 0.5 s   the lease expires, and the keeper kills the command
  *    T + 0.75 s  the earliest start on the new leader, RUN_LEASE_WAIT_MS after its election
  */
-#ifndef PROTOFS_PROCESS_RUN_LEASE_H
-#define PROTOFS_PROCESS_RUN_LEASE_H
+#ifndef PROTOFS_PROCESS_RUN_RUN_LEASE_H
+#define PROTOFS_PROCESS_RUN_RUN_LEASE_H
 
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -1,5 +1,5 @@
 /* The supervisors of a mount, and the choice of a better leader for them; see run_table.h. */
-#include "process/run_table.h"
+#include "process/run/run_table.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* The loop of `protofs run`: keeps a command running while a mount leads. */
-#ifndef PROTOFS_ADMIN_TARGET_SUPERVISOR_H
-#define PROTOFS_ADMIN_TARGET_SUPERVISOR_H
+#ifndef PROTOFS_PROCESS_RUN_SUPERVISOR_H
+#define PROTOFS_PROCESS_RUN_SUPERVISOR_H
 
 #include <pwd.h>
 #include <stdbool.h>
@@ -30,8 +30,9 @@ struct supervisor_options {
 	const struct passwd *user; /* NULL: the caller's */
 	int stop_signal;
 	uint64_t stop_timeout_ms;                 /* at most RUN_STOP_TIMEOUT_MAX_MS */
-	bool kill_before_error;                   /* with a process/tripwire.h */
+	bool kill_before_error;                   /* with a tripwire.h */
 	const struct supervisor_service *service; /* may be NULL */
+	bool (*is_store)(const char *path);       /* explains a wrong MOUNTPOINT; may be NULL */
 };
 
 /*

@@ -1,6 +1,6 @@
-/* What a daemon and `protofs run` tell each other. fs/core/programs.h has the rules. */
-#ifndef PROTOFS_PROCESS_RUN_ORDER_H
-#define PROTOFS_PROCESS_RUN_ORDER_H
+/* What a daemon and `protofs run` tell each other. programs.h has the rules. */
+#ifndef PROTOFS_PROCESS_RUN_RUN_ORDER_H
+#define PROTOFS_PROCESS_RUN_RUN_ORDER_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* The process between `protofs run` and its command; see keeper.h. */
-#include "process/keeper.h"
+#include "process/run/keeper.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +17,7 @@
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "process/log.h"
-#include "process/tripwire.h"
+#include "process/run/tripwire.h"
 
 enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
 

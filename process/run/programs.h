@@ -12,26 +12,39 @@
  * 1. In STOP the role goes on until all programs have ended, for at most RUN_STOP_WAIT_MS.
  * 2. A program may have cached what another leader has changed since. So while a program of an
  *    earlier role exists, the mount is fenced: it accepts no change, and registers no program.
- * 3. The same holds while a program of an earlier daemon exists (process/run_lock.h).
+ * 3. The same holds while a program of an earlier daemon exists (run_lock.h).
  * 4. A leader that stays fenced hands over (daemon/serve.c).
- * 5. A program with a tripwire (process/tripwire.h) gets no error that a failover causes. The daemon
+ * 5. A program with a tripwire (tripwire.h) gets no error that a failover causes. The daemon
  *    kills it before such a reply, and before it cancels the waits of a role.
  *
  * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is
  * taken before that of the supervisors' table.
  */
-#ifndef PROTOFS_FS_CORE_PROGRAMS_H
-#define PROTOFS_FS_CORE_PROGRAMS_H
+#ifndef PROTOFS_PROCESS_RUN_PROGRAMS_H
+#define PROTOFS_PROCESS_RUN_PROGRAMS_H
 
 #include <stdatomic.h>
 
 #include "base/lock.h"
-#include "fs/core/view.h"
-#include "process/run_order.h"
-#include "process/run_table.h"
+#include "base/slice.h"
+#include "process/run/run_order.h"
+#include "process/run/run_table.h"
 #include "status/export.h"
 
+enum programs_standing { PROGRAMS_FOLLOWER, PROGRAMS_LEADER_WITHOUT_QUORUM, PROGRAMS_LEADER };
+
+/* What the rules need to know of the mount. The functions are called without a lock. */
+struct programs_host {
+	const char *mountpoint; /* canonical; borrowed */
+	enum programs_standing (*standing)(void *arg);
+	bool (*is_stopping)(void *arg);
+	bool (*is_full)(void *arg);    /* a cluster member whose disk is full */
+	bool (*has_failed)(void *arg); /* a cluster member whose store has failed */
+	void *arg;
+};
+
 struct programs {
+	struct programs_host host;
 	struct mutex lock;
 	uint64_t role;           /* counts the roles from 1; under LOCK */
 	unsigned current;        /* programs of this role; under LOCK */
@@ -45,34 +58,35 @@ struct programs {
 	const struct run_lease *lease; /* of a leader, or NULL; constant while requests are served */
 };
 
-void programs_init(struct programs *programs, const char *mountpoint);
+void programs_init(struct programs *programs, const struct programs_host *host);
 void programs_done(struct programs *programs);
-
-/* Whether fs_stop() was called in this role. */
-bool fs_is_stopping(const struct fs *fs);
 
 /* Call between two roles. */
 void programs_next_role(struct programs *programs, bool leads);
 /* Call repeatedly after fs_stop(). Whether the role should go on, for programs that are stopping. */
-bool programs_delay_stop(struct fs *fs);
+bool programs_delay_stop(struct programs *programs);
 
-/* -EROFS if fs_is_fenced(), and ERR says why. */
-MUST_CHECK int programs_check_fence(struct fs *fs, struct reterr *err);
+/* Whether a program of an earlier role or daemon still exists. */
+bool programs_is_fenced(struct programs *programs);
+/* -EROFS if programs_is_fenced(), and ERR says why. */
+MUST_CHECK int programs_check_fence(struct programs *programs, struct reterr *err);
 
-/* Whether fs_leads(), and the lease allows a start. */
-bool programs_may_start(struct fs *fs);
+/* Whether the mount leads with a quorum, and is neither fenced nor stopping. */
+bool programs_host_leads(struct programs *programs);
+/* Whether programs_host_leads(), and the lease allows a start. */
+bool programs_may_start(struct programs *programs);
 /* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless one may start. */
-MUST_CHECK int programs_add(struct fs *fs, uint64_t *ret);
+MUST_CHECK int programs_add(struct programs *programs, uint64_t *ret);
 void programs_remove(struct programs *programs, uint64_t ticket);
 /* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */
-enum run_order programs_order(struct fs *fs, uint64_t ticket);
+enum run_order programs_order(struct programs *programs, uint64_t ticket);
 
-/* Answers a supervisor's REQUEST. -EUSERS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
-MUST_CHECK int programs_add_tripwire(struct fs *fs, struct slice request);
+/* Answers a supervisor's REQUEST for the FUSE DEVICE. -EUSERS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
+MUST_CHECK int programs_add_tripwire(struct programs *programs, struct slice request, int device);
 /* Kills the programs that have a tripwire. */
 void programs_trip(struct programs *programs);
 /* Call before replying with the errno ERROR. */
-void programs_before_error(struct fs *fs, int error);
+void programs_before_error(struct programs *programs, int error);
 
 /* Takes a supervisor's REPORT on its command or its export. Errors as run_table_hear(). */
 MUST_CHECK int programs_hear(struct programs *programs, const char *report);

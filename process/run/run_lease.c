@@ -1,5 +1,5 @@
 /* A lease in the form of a byte-range lock; see run_lease.h. */
-#include "process/run_lease.h"
+#include "process/run/run_lease.h"
 
 #include <fcntl.h>
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
-#include "process/run_lock.h"
+#include "process/run/run_lock.h"
 
 /* An offset is bit 62, which run_lock.c leaves clear, a hash of the mountpoint's name, and a time. */
 enum { NAME_BITS = 19, TIME_BITS = 42 };

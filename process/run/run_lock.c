@@ -1,5 +1,5 @@
 /* The lock of `protofs run` on the parent directory of a mountpoint; see run_lock.h. */
-#include "process/run_lock.h"
+#include "process/run/run_lock.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -8,8 +8,8 @@
  *
  * MOUNTPOINT is canonical. No function accesses the mount.
  */
-#ifndef PROTOFS_PROCESS_RUN_LOCK_H
-#define PROTOFS_PROCESS_RUN_LOCK_H
+#ifndef PROTOFS_PROCESS_RUN_RUN_LOCK_H
+#define PROTOFS_PROCESS_RUN_RUN_LOCK_H
 
 #include "base/attr.h"
 

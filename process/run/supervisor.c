@@ -1,7 +1,7 @@
 /*
- * The supervisor polls .ctl/run for orders, and reports to .ctl/supervisors (process/run_order.h). It
+ * The supervisor polls .ctl/run for orders, and reports to .ctl/supervisors (run_order.h). It
  * needs only the mount and the directory above, so it also works in another container. A frozen daemon
- * blocks the supervisor, so the keeper watches the lease (process/run_lease.h).
+ * blocks the supervisor, so the keeper watches the lease (run_lease.h).
  *
  *              RUN                STOP, or SIGTERM             timeout, KILL
  *    WAITING -------> RUNNING ---------------------> STOPPING ---------------> KILLING
@@ -13,7 +13,7 @@
  * In WAITING it has no file open, so the mount can be unmounted. In the other states it has a
  * registration, whose descriptors the command inherits.
  */
-#include "admin/target/supervisor.h"
+#include "process/run/supervisor.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -29,15 +29,14 @@
 #include "base/fd.h"
 #include "base/hash.h"
 #include "process/exit_code.h"
-#include "process/keeper.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "process/run_lease.h"
-#include "process/run_lock.h"
-#include "process/run_order.h"
-#include "process/tripwire.h"
-#include "store/locate/views.h"
-#include "store/store.h"
+#include "process/run/keeper.h"
+#include "process/run/run_lease.h"
+#include "process/run/run_lock.h"
+#include "process/run/run_order.h"
+#include "process/run/tripwire.h"
+#include "process/views.h"
 
 enum {
 	POLL_MS = 50,
@@ -50,7 +49,7 @@ enum state { WAITING, RUNNING, STOPPING, KILLING };
 
 struct registration {
 	int orders;               /* .ctl/run */
-	int lock;                 /* of process/run_lock.h; negative if it cannot be taken */
+	int lock;                 /* of run_lock.h; negative if it cannot be taken */
 	int tripwire;             /* its trigger; negative without kill_before_error */
 	bool leased;              /* the daemon holds a lease that is visible here */
 	uint64_t clock_offset_ms; /* from this clock to the daemon's, modulo 2^64 */
@@ -253,13 +252,14 @@ static int enroll(const struct supervisor_options *options, struct registration 
 
 /* ---- Waiting --------------------------------------------------------------------------------- */
 
-static const char *why_no_orders(const char *path)
+static const char *why_no_orders(const struct supervisor_options *options)
 {
+	const char *path = options->mountpoint;
 	struct mountinfo mount;
 
 	if (access(path, F_OK) < 0 && errno == ENOENT)
 		return "it is not mounted: there is no such directory";
-	if (store_exists(path))
+	if (options->is_store && options->is_store(path))
 		return "it is a store, not a mountpoint: name the directory where it is mounted";
 	if (mountinfo_holding(path, &mount) < 0)
 		return "it is not mounted";
@@ -288,13 +288,13 @@ static const char *refusal_of(int result)
 	}
 }
 
-static const char *obstacle_of(const char *mountpoint, int result)
+static const char *obstacle_of(const struct supervisor_options *options, int result)
 {
 	switch (result) {
 	case -ENOENT:
 	case -ENODATA:
 	case -EOPNOTSUPP:
-		return why_no_orders(mountpoint);
+		return why_no_orders(options);
 	case -ENOTCONN:
 	case -ECONNABORTED:
 		return "its daemon is gone";
@@ -342,7 +342,7 @@ static void try_to_start(struct supervisor *self)
 		}
 	}
 	registration_done(&self->registration);
-	const char *obstacle = obstacle_of(options->mountpoint, r);
+	const char *obstacle = obstacle_of(options, r);
 	const char *refusal = refusal_of(r);
 	if (refusal) {
 		log_error("cannot use '%s': %s", options->mountpoint, refusal);

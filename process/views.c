@@ -1,5 +1,5 @@
 /* Chooses between MOUNTPOINT and MOUNTPOINT/.protofs by the UUID that the mount reports. */
-#include "store/locate/views.h"
+#include "process/views.h"
 
 #include <errno.h>
 #include <fcntl.h>

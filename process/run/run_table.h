@@ -19,8 +19,8 @@
  *    for RUN_REST_MS, which doubles with each such turn.
  * 4. A leader stays while it has a program that no supervisor has reported, as older versions do not.
  */
-#ifndef PROTOFS_PROCESS_RUN_TABLE_H
-#define PROTOFS_PROCESS_RUN_TABLE_H
+#ifndef PROTOFS_PROCESS_RUN_RUN_TABLE_H
+#define PROTOFS_PROCESS_RUN_RUN_TABLE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -29,7 +29,7 @@
 #include "base/attr.h"
 #include "base/lock.h"
 #include "base/reterr.h"
-#include "process/run_order.h"
+#include "process/run/run_order.h"
 
 enum {
 	RUN_COMMANDS_MAX = 32,

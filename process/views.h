@@ -1,6 +1,6 @@
 /* Locates the views of a mounted store, in either layout and with a daemon of any version. */
-#ifndef PROTOFS_STORE_LOCATE_VIEWS_H
-#define PROTOFS_STORE_LOCATE_VIEWS_H
+#ifndef PROTOFS_PROCESS_VIEWS_H
+#define PROTOFS_PROCESS_VIEWS_H
 
 #include <limits.h>
 
