@@ -3,7 +3,7 @@
 Two versions in one cluster: PROTOFS, and the one in PROTOFS_OTHER. `./dev upgrade REVISION` builds that one, and runs this.
 
 The other version makes three members. While the clients of part_cluster.py write, one member after the other gets this version, as
-docs/guide/cluster.md says, and then the other one again. While the versions differ, the leader is also killed, so that they
+the manual says, and then the other one again. While the versions differ, the leader is also killed, so that they
 elect each other and copy from each other. Then all that happens once more, and the leader is the first to change.
 """
 

@@ -403,8 +403,8 @@ def test_a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
 
 
 def test_the_manual_restores_by_hand():
-    """The script of docs/guide/s3.md, as it stands there."""
-    with open(os.path.join(CHECKOUT, "docs/guide/s3.md")) as file:
+    """The script of docs/reference/bucket.md, as it stands there."""
+    with open(os.path.join(CHECKOUT, "docs/reference/bucket.md")) as file:
         script = re.search(r"```bash\n(# restore-segments.*?)```", file.read(), re.S)[1]
     with clouded() as store, store.mount() as mnt:
         _, pointer = fill(mnt)

@@ -273,7 +273,7 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
 
 
 def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
-    """No promise, but the reason for what docs/guide/cluster.md advises."""
+    """No promise, but the reason for what docs/guide/replicas.md advises."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         leader, follower = cluster.leader(), cluster.followers()[0]
         for database in map(Database, DURABLE):
