@@ -1,6 +1,7 @@
 """Read replicas follow a bucket, and take it over."""
 import contextlib
 import errno
+import json
 import os
 import re
 import signal
@@ -106,6 +107,42 @@ def test_everything_follows_on_rgw():
         everything_follows(store)
 
 
+def grant_as_in_the_guide(store, user, without=()):
+    """Returns the environment of a new user, and the statements of the manual's IAM policy for it."""
+    text, = re.findall(r"```json\n(.*?)```", read_text(f"{CHECKOUT}/docs/guide/providers.md"), re.S)
+    statements = json.loads(text.replace("my-bucket", store.bucket).replace("data/", f"{PREFIX}/"))["Statement"]
+    for statement in statements:
+        statement["Principal"] = {"AWS": [f"arn:aws:iam:::user/{user}"]}
+        statement["Action"] = [action for action in statement["Action"] if action not in without]
+    store.server.add_user(user, f"{user}-access", f"{user}-secret")
+    return store.env | {"AWS_ACCESS_KEY_ID": f"{user}-access", "AWS_SECRET_ACCESS_KEY": f"{user}-secret"}, statements
+
+
+@pytest.mark.full("a real S3 server")
+def test_the_iam_policy_of_the_guide_suffices_on_ceph():
+    with S3Store(rgw(), init=False) as store, contextlib.closing(store.server.client()) as client:
+        reader, reads = grant_as_in_the_guide(store, "reader", without=("s3:PutObject", "s3:DeleteObject"))
+        store.env, writes = grant_as_in_the_guide(store, "owner")
+        policy = json.dumps({"Version": "2012-10-17", "Statement": reads + writes})
+        client.must("PUT", f"/{store.bucket}", "policy=", body=policy.encode(), want=(200, 204))
+        check("cannot" not in protofs("init", store, *store.init_args, env=store.env).err, "the probe was refused")
+        with store.mount() as owner:
+            write(owner / "file", b"data")
+            flush(owner)
+            first = {entry.key for entry in client.list(store.bucket)}
+            with store.clone(env=reader) as clone, clone.mount("follow", env=reader) as replica:
+                for name in "abc":
+                    write(owner / name, random_bytes(BLOCK // 2))
+                    catch_up(replica, owner)
+                check_eq([health(owner), health(replica)], [("ok", [])] * 2, "the health")
+            wait_for(lambda: first - {entry.key for entry in client.list(store.bucket)}, "a partial block to be deleted")
+        protofs("fsck", store, "--cloud", "--deep", env=store.env)
+        protofs("restore", store.url, f"{store.base}/restored", env=reader)
+        protofs("export", store.url, "--to", f"{store.base}/exported", env=reader)
+        refused("clone", store.url, f"{store.base}/denied", "--take-over", env=reader, says=["AccessDenied"])
+        protofs("clone", store.url, f"{store.base}/next", "--take-over", env=store.env)
+
+
 def sqlite_is_consistent(owner, replica, mode):
     take, query = re.findall(r"```sh\n(sqlite3 .*)\n", read_text(f"{CHECKOUT}/docs/guide/replicas.md"))
     name = f"{mode}.db"
@@ -136,6 +173,9 @@ def sqlite_is_consistent(owner, replica, mode):
         shell(f"cp {replica}/snap/{mode}-midway/{name}* {local} && chmod u+w {local}/*")
         with connect(f"{local}/{name}") as copy:
             check_eq(copy.execute(total).fetchall(), [(600,)], "a copy from a snapshot within a transaction")
+    as_in_the_guide(take.replace("report", "report-closed"), owner)
+    catch_up(replica, owner)
+    check_eq(as_in_the_guide(query.replace("report", "report-closed"), replica), "600\n", "a database that no program had open")
 
 
 def test_sqlite_queries_of_the_guide_see_whole_transactions():

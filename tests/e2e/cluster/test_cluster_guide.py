@@ -1,4 +1,4 @@
-"""Follows docs/guide/databases.md: its own files, under the command line of protofs-run@.service, a network namespace per member."""
+"""Follows the guides to databases: their own files, under the command line of protofs-run@.service, a network namespace per machine."""
 import contextlib
 import http.client
 import os
@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import types
 import urllib.request
 
 import pytest
@@ -13,16 +14,16 @@ import pytest
 import unpacked
 from cluster_lib import Cluster
 from lan import Lan
-from lib import (CHECKOUT, PATIENCE, PROTOFS, check, check_eq, check_in, die_with_parent, need, protofs, read, read_text, run,
-                 stats, temporary_dir, wait_for, write)
-from run_lib import POSTGRES_ISOLATED, Supervisor, prepare_for_postgres
+from lib import (CHECKOUT, PATIENCE, PROTOFS, Store, check, check_eq, check_in, die_with_parent, need, protofs, read, read_text,
+                 run, stats, temporary_dir, wait_for, write)
+from run_lib import POSTGRES_ISOLATED, Supervisor, is_alive, prepare_for_postgres
 
 UNIT = f"{CHECKOUT}/packaging/protofs-run@.service"
 PASSWORD = "for this test"
 
 
-def blocks(language):
-    return re.findall(rf"^```{language}\n(.*?)^```", read_text(f"{CHECKOUT}/docs/guide/databases.md"), re.M | re.S)
+def blocks(page, language):
+    return re.findall(rf"^```{language}\n(.*?)^```", read_text(f"{CHECKOUT}/docs/guide/{page}.md"), re.M | re.S)
 
 
 def settings(text):
@@ -37,6 +38,12 @@ def on(member, text):
     return re.sub(r"(-o|-u|--user) postgres", r"\1 nobody", text)
 
 
+def run_protofs(block, base, store):
+    """Runs the first line of BLOCK, with a directory in BASE as the bucket."""
+    line = block.splitlines()[0].replace("/var/lib/protofs/data", str(store)).replace("s3://", f"file://{base}/")
+    protofs(*re.sub(r"--credentials \S+", "", line).split()[1:])
+
+
 def unit_arguments(name, conf):
     """What systemd makes of ExecStart=, after `protofs run`."""
     values = {"%i": [name]}
@@ -47,7 +54,7 @@ def unit_arguments(name, conf):
 
 @contextlib.contextmanager
 def haproxy(program, cluster):
-    config, = blocks("haproxy")
+    config, = blocks("failover", "haproxy")
     for name, member in zip("abc", cluster.members):
         config = config.replace(f" {name}:", f" {member.address.split(':')[0]}:")
     write(f"{cluster.base}/haproxy.cfg", config.encode())
@@ -86,11 +93,13 @@ def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
     program = shutil.which("haproxy", path=":".join([*unpacked.directories("haproxy", "sbin"), os.environ["PATH"]]))
     if not program or not unpacked.postgres_bin():
         pytest.skip("not installed: HAProxy or PostgreSQL")
-    mount_conf, postgres_conf, visits_conf = blocks("ini")
-    create_store, create_postgres, start_postgres, create_visits = blocks("sh")
-    visits_program, = blocks("python")
+    postgres_conf, = blocks("databases", "ini")
+    create_store, _, create_postgres, start_postgres, *_ = blocks("databases", "sh")
+    mount_conf, visits_conf = blocks("failover", "ini")
+    create_visits, = blocks("failover", "sh")
+    visits_program, = blocks("failover", "python")
     with temporary_dir() as base, contextlib.ExitStack() as stack:
-        protofs(*create_store.replace("/var/lib/protofs", base).replace("s3://", f"file://{base}/").split()[1:])
+        run_protofs(create_store, base, f"{base}/data")
         cluster = stack.enter_context(Cluster(3, settings(mount_conf)["OPTIONS"], network=Lan(), first_at=f"{base}/data"))
         prepare_for_postgres(cluster)
         first = cluster.leader()
@@ -115,6 +124,44 @@ def test_postgresql_and_sqlite_behind_haproxy_survive_a_handover_and_a_crash():
         commit_to_both(3, visits)
         protofs("flush", cluster.leader())
         check(stats(cluster.leader())["cloud"]["compressed"], "the bucket is not compressed")
+
+
+@pytest.mark.root("to run PostgreSQL as another user")
+def test_databases_on_one_machine_come_back_from_the_bucket():
+    need("sqlite3")
+    if not unpacked.postgres_bin():
+        pytest.skip("not installed: PostgreSQL")
+    conf, = blocks("databases", "ini")
+    create_store, create_sqlite, create_postgres, start_postgres, go_back, take_over = blocks("databases", "sh")
+    Lan()  # a network namespace, in which PostgreSQL's port is free
+
+    @contextlib.contextmanager
+    def machine(base, first_step):
+        with Store(base=base, init=False) as store:
+            run_protofs(first_step, base, store)
+            with store.mount("allow_other,private_views") as mnt:
+                prepare_for_postgres(types.SimpleNamespace(base=base, members=[mnt]))
+                write(f"{store.base}/start-postgres", on(mnt, start_postgres).encode())
+                os.chmod(f"{store.base}/start-postgres", 0o755)
+                yield mnt, Supervisor(*unit_arguments("postgres", on(mnt, conf)))
+
+    with temporary_dir() as base:
+        with machine(base, create_store) as (mnt, server):
+            run(["sh", "-ec", on(mnt, create_sqlite)])
+            protofs("flush", mnt)
+            go_back = go_back.replace("10 minutes ago", "now").replace("/srv/before", f"{base}/before")
+            protofs(*shlex.split(on(mnt, go_back))[1:])
+            check_eq(run(["sqlite3", f"{base}/before/app.db", ".tables"]).out.split(), ["notes"], "the exported database")
+            run(["sh", "-ec", on(mnt, create_postgres)], input=f"{PASSWORD}\n" * 2, cwd="/", start_new_session=True)
+            with server:
+                wait_for(lambda: ask_postgres("create table t as select 7; table t"), "PostgreSQL commits", interval=0.2)
+                protofs("flush", mnt)
+                processes = server.family()
+            wait_for(lambda: not any(map(is_alive, processes)), "the killed server has ended")
+        with machine(base, take_over) as (mnt, server), server:
+            check_eq(wait_for(lambda: ask_postgres("table t"), "PostgreSQL recovers", interval=0.2), "7", "the commit")
+            check_eq(run(["sqlite3", mnt / "app.db", ".tables"]).out.split(), ["notes"], "SQLite on the new machine")
+            server.terminate()
 
 
 def test_systemd_accepts_the_unit():
