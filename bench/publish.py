@@ -120,18 +120,9 @@ def bold_if(condition: bool, cell: str) -> str:
     return f"**{cell}**" if condition else cell
 
 
-def goal(row: Row) -> str:
-    return "" if row["limit"] is None else bold_if(row["verdict"] == "MISS", f"{'≤' if row['at_most'] else '≥'} {row['limit']:,g}")
-
-
 def rows_table(head: list[str], rows: list[Row], cells: Callable[[Row], list[str]]) -> str:
-    """Each further side gets a column, which says how many times as fast protofs is."""
-    def against(other: dict[str, Any] | None) -> str:
-        return mark(other["settled"]) + number(other["speedup"]) if other else ""
-
-    further = list(dict.fromkeys(side for row in rows for side in row["beside"]))
-    return table(["workload", *head, *(f"speed against {side}" for side in further)],
-                 [[row["what"], *cells(row), *(against(row["beside"].get(side)) for side in further)] for row in rows])
+    """Goals and further sides are for developers, and stay in the run's own report."""
+    return table(["workload", *head], [[row["what"], *cells(row)] for row in rows])
 
 
 def to_ext4(row: Row) -> str:
@@ -142,10 +133,10 @@ def to_ext4(row: Row) -> str:
 def files_passage(run: Run) -> str:
     def cells(row: Row) -> list[str]:
         bucket = run.rows.get(f"bucket-{row['row'].removeprefix('tree-')}")
-        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), to_ext4(row), goal(row),
+        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), to_ext4(row),
                 "-".join(map(number, row["interval"] or [])), number(row["drained"]), median(bucket) if bucket else ""]
 
-    return (rows_table(["per second", "to ext4", "goal", "interval", "drained", "bucket"], run.select("tree", "fio"), cells) +
+    return (rows_table(["per second", "to ext4", "interval", "drained", "bucket"], run.select("tree", "fio"), cells) +
             "\n\n*Interval* is the median's 90 % confidence interval. *Drained* also charges both sides for the writes that they deferred.")
 
 
@@ -155,11 +146,11 @@ def sustained_passage(run: Run) -> str:
 
     def cells(row: Row) -> list[str]:
         if row["unit"] == "ratio":
-            return [*(absolute(row, row["rates"][side]) for side in ("mount", "ext4")), to_ext4(row), goal(row)]
+            return [*(absolute(row, row["rates"][side]) for side in ("mount", "ext4")), to_ext4(row)]
         rate = f", at {number(row['rates']['bucket'])} /s" if "bucket" in row["rates"] else ""
-        return [f"{median(row)} {row['unit']}{rate}", "", "", goal(row)]
+        return [f"{median(row)} {row['unit']}{rate}", "", ""]
 
-    return rows_table(["protofs", "ext4", "ratio", "goal"], run.select("pgbench", "amplification"), cells)
+    return rows_table(["protofs", "ext4", "ratio"], run.select("pgbench", "amplification"), cells)
 
 
 def soak_passage(run: Run) -> str:
@@ -176,12 +167,12 @@ def soak_passage(run: Run) -> str:
 def distant_passage(run: Run) -> str:
     def cells(row: Row) -> list[str]:
         if "bare" in row["rates"]:
-            return [milliseconds(row, "cloud"), f"{median(row)} {row['unit']}", goal(row)]
+            return [milliseconds(row, "cloud"), f"{median(row)} {row['unit']}"]
         if row["unit"] == "ratio":
-            return [f"{number(row['rates']['cloud'])} MiB/s", f"{median(row)} {row['note']}", goal(row)]
-        return [f"{median(row)} {row['unit']}", "", ""]
+            return [f"{number(row['rates']['cloud'])} MiB/s", ""]
+        return [f"{median(row)} {row['unit']}", ""]
 
-    return rows_table(["result", "relative", "goal"], run.select("distant"), cells)
+    return rows_table(["result", "relative"], run.select("distant"), cells)
 
 
 def run_passage(run: Run) -> str:

@@ -304,9 +304,9 @@ def test_a_run_is_published_whole_or_not_at_all():
         check_in("not measured:** soak, tree-read.", read_text(f"{base}/{PAGE}"), "the page with gaps")
 
         script("publish", "--into", base, failed, *whole)
-        for line in ("| <tree-append> | 1,230 | 2.00 | ≥ 1.3 | 2.00-2.00 | 4.00 | 2.00 | 7.00 |", "Version 1.2.3", "## Tuning",
-                     "| <tree-append-8> | 1,230 | **≈0.50** | **≥ 1.3** |", "| <pgbench-p99> | 0.81 ms | 2.00 ms |",
-                     "| <pgbench-zstd> | 3.00 KiB | | | ≤ 1.3 |", "| <distant-read> | 50 ms | 2.00 PUTs | ≤ 1.3 | 7.00 |",
+        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | 4.00 | 2.00 |\n", "Version 1.2.3", "## Tuning",
+                     "| <tree-append-8> | 1,230 | **≈0.50** | 0.50-0.50 |", "| <pgbench-p99> | 0.81 ms | 2.00 ms |",
+                     "| <pgbench-zstd> | 3.00 KiB | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
                      "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
         check_in(">2.00<", read_text(f"{base}/docs/speed.svg"), "the README's chart")
