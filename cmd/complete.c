@@ -11,7 +11,7 @@
 #include "cmd/commands.h"
 #include "cmd/common/flags.h"
 #include "process/mountinfo.h"
-#include "store/config/property.h"
+#include "store/config/option_table.h"
 
 struct completion {
 	const char *word; /* as typed so far */
@@ -60,10 +60,16 @@ static void offer_signals(struct completion *c)
 		offer(c, names[i], NULL);
 }
 
+static bool is_stored(const struct option_row *row)
+{
+	return row->scope == SCOPE_FILESYSTEM || row->scope == SCOPE_MACHINE;
+}
+
 static void offer_settings(struct completion *c)
 {
-	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
-		offer(c, property_name(id), NULL);
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (is_stored(row))
+			offer(c, row->name, NULL);
 }
 
 static void offer_mountpoints(struct completion *c)
@@ -127,10 +133,10 @@ static void offer_mount_options(struct completion *c)
 		offer_assignment(c, row);
 }
 
-static void offer_property_assignments(struct completion *c)
+static void offer_assignments(struct completion *c)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (property_find(row->name) != PROPERTY_COUNT)
+		if (is_stored(row))
 			offer_assignment(c, row);
 }
 
@@ -139,16 +145,13 @@ static void offer_property_assignments(struct completion *c)
 /* The name of the value that the option in WORD takes, or NULL. */
 static const char *value_of(const struct flags *flags, const char *word)
 {
-	const size_t length = strcspn(word, "=");
+	const struct argp_option *option = NULL;
 
-	for (const struct argp_option *o = flags->options; o < flags->options + flags->count; o++) {
-		const bool is_short = length == 2 && word[1] == o->key;
-		const bool is_long = o->name && word[1] == '-' && length == strlen(o->name) + 2 &&
-				     strncmp(word + 2, o->name, length - 2) == 0;
-		if (is_short || is_long)
-			return o->arg;
-	}
-	return NULL;
+	if (word[1] == '-')
+		option = flags_find(flags, word + 2);
+	else if (strcspn(word, "=") == 2)
+		option = flags_find_short(flags, word[1]);
+	return option ? option->arg : NULL;
 }
 
 static void offer_names(struct completion *c, const struct argp_option *option)
@@ -190,7 +193,7 @@ static void offer_argument(struct completion *c, const struct form *form, size_t
 	if (index == 0 && strcmp(argument, "MNT") == 0)
 		offer_mountpoints(c);
 	else if (strcmp(argument, "SETTING=VALUE...") == 0)
-		offer_property_assignments(c);
+		offer_assignments(c);
 	else
 		offer_values(c, argument);
 }

@@ -538,11 +538,7 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 /* Serializes the cloud settings and the key that joining members inherit. */
 static int print_settings(const struct settings *settings, struct buf *ret, struct reterr *err)
 {
-	struct settings shared = *settings;
-
-	shared.server_id = NULL; /* each member has its own number */
-	shared.key_path = NULL;
-	int r = settings->cloud ? settings_print(&shared, ret) : 0;
+	int r = settings->cloud ? settings_print_shared(settings, ret) : 0;
 	return r < 0 ? r : bucket_format_share(&settings->format, ret, err);
 }
 

@@ -326,7 +326,11 @@ static int refresh(struct clone *clone, struct reterr *err)
 
 static int run(struct clone *clone, struct reterr *err)
 {
-	int r = is_refreshed(clone) ? refresh(clone, err) : create(clone, err);
+	const bool exists = is_refreshed(clone);
+
+	if (!exists && !clone->full)
+		settings_default_disk_max(&clone->settings, clone->slots[1]);
+	int r = exists ? refresh(clone, err) : create(clone, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
@@ -406,7 +410,7 @@ const struct command command_clone = {
 	.examples = {"clone s3://bucket/data /srv/store --take-over",
 		     "clone s3://bucket/data /tmp/earlier --at '10 minutes ago'"},
 	.options = clone_options,
-	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.rows = ROWS_STORE_WITHOUT_URL,
 	.common = "at full take-over endpoint key-file json",
 	.parser = parse_clone,
 	.run = clone_main,

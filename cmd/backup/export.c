@@ -322,9 +322,8 @@ const struct command command_export = {
 		     "export s3://bucket/data --to /srv/plain",
 		     "export /backup/data photos --snapshot monday --tar photos.tar"},
 	.options = export_options,
-	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.rows = ROWS_CONNECTION,
 	.common = "to tar at snapshot skip-existing overwrite key-file json",
-	.hidden = SETTINGS_FLAGS_OF_A_STORE,
 	.parser = parse_export,
 	.run = export_main,
 };

@@ -138,9 +138,8 @@ const struct command command_history = {
 	       "restore --at`. Any time after the newest selects the newest state.",
 	.examples = {"history s3://bucket/data", "history /backup/data"},
 	.options = history_options,
-	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.rows = ROWS_CONNECTION,
 	.common = "json key-file ask-passphrase",
-	.hidden = SETTINGS_FLAGS_OF_A_STORE,
 	.parser = parse_history,
 	.run = history_main,
 };

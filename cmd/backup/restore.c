@@ -33,7 +33,7 @@
 #include "store/remote/properties.h"
 #include "store/store.h"
 
-enum { OPTION_NO_ENCRYPT = 256, OPTION_USAGE };
+enum { OPTION_NO_ENCRYPT = 256 };
 
 enum { COMMANDS_SIZE_MAX = 1 << 20 };
 
@@ -62,15 +62,6 @@ static const struct argp_option restore_options[] = {
 	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
 	 "Do not encrypt the new store's bucket, even if the original was encrypted", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
-	/* Abbreviations that the flags of a bucket would make ambiguous. */
-	{"k", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
-	{"ke", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
-	{"key", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
-	{"key-", KEY_ARG_FILE, "FILE", OPTION_HIDDEN, NULL, 0},
-	{"e", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
-	{"en", KEY_ARG_ENCRYPT, NULL, OPTION_HIDDEN, NULL, 0},
-	{"c", KEY_ARG_COMPRESSION, "zstd|none", OPTION_HIDDEN, NULL, 0},
-	{"u", OPTION_USAGE, NULL, OPTION_HIDDEN, NULL, 0},
 	{0},
 };
 
@@ -92,7 +83,7 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	struct restore *restore = state->input;
 	const struct option_row *row = flags_row(key);
 
-	if (row && flags_is_hidden(&command_restore, row))
+	if (row && !(row->traits & TRAIT_CONNECTS))
 		argp_error(state,
 			   "%s does not apply to a restore: configure the new store afterwards",
 			   row->name);
@@ -109,9 +100,6 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'j':
 		restore->json = true;
-		return 0;
-	case OPTION_USAGE:
-		argp_state_help(state, state->out_stream, ARGP_HELP_USAGE | ARGP_HELP_EXIT_OK);
 		return 0;
 	case OPTION_NO_ENCRYPT:
 		restore->no_encrypt = true;
@@ -368,9 +356,8 @@ const struct command command_restore = {
 	.examples = {"restore /backup/data /srv/store",
 		     "restore s3://bucket/data /srv/store --at '2 hours ago'"},
 	.options = restore_options,
-	.rows = ROWS_BUCKET_WITHOUT_URL,
+	.rows = ROWS_CONNECTION,
 	.common = "at allow-data-loss layout json",
-	.hidden = SETTINGS_FLAGS_OF_A_STORE,
 	.parser = parse_restore,
 	.run = restore_main,
 };

@@ -86,8 +86,8 @@ static void check_arguments(struct start *start, struct argp_state *state)
 		argp_error(
 			state,
 			"only a bucket is encrypted or compressed: specify one with --cloud URL");
-	if (options->read_only || options->remount)
-		argp_error(state, "ro and remount are options of `protofs mount`");
+	if (options->read_only || options->remount || options->store)
+		argp_error(state, "store, ro and remount are options of `protofs mount`");
 	if (settings_check_member(&options->settings, true, &err) < 0)
 		argp_error(state, "%s", err.text);
 }
@@ -563,7 +563,7 @@ const struct command command_cluster_start = {
 	.options = start_options,
 	.rows = ROWS_ALL,
 	.common = "peers secret-file address listen cloud allow-other",
-	.hidden = "ro read-only key-path size",
+	.hidden = "ro read-only key-path size store",
 	.parser = parse_start,
 	.run = start_main,
 };

@@ -1,10 +1,12 @@
 /* Wraps argp with the options and checks that all subcommands share. */
 #include "cmd/common/args.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/common/abbreviations.h"
 #include "cmd/common/flags.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
@@ -83,6 +85,7 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 	static const struct argp general = {.options = flags_general, .parser = parse_common};
 	static const struct argp_child children[] = {{.argp = &general}, {0}};
 	char usage[HELP_TEXT_SIZE] = "", doc[HELP_TEXT_SIZE] = "";
+	struct reterr err = {0};
 	struct flags flags;
 
 	flags_of(command, &flags);
@@ -95,7 +98,13 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 		.children = children,
 	};
 	argp_err_exit_status = EXIT_CODE_USAGE;
-	if (argp_parse(&argp, argc, argv, 0, NULL, input) != 0)
+	const int r = abbreviations_expand(&flags, argc, argv, &err);
+	if (r == -EINVAL) {
+		(void)fprintf(stderr, "%s: %s\n", argv[0], err.text);
+		argp_help(&argp, stderr, ARGP_HELP_SEE, argv[0]);
+		exit(EXIT_CODE_USAGE);
+	}
+	if (r < 0 || argp_parse(&argp, argc, argv, 0, NULL, input) != 0)
 		exit_without_memory();
 }
 

@@ -17,8 +17,9 @@ enum { COMMAND_EXAMPLES_MAX = 4, FORM_WORDS_MAX = 6, FORM_SIZE = 80 };
 enum command_rows {
 	ROWS_NONE,
 	ROWS_ALL,
-	ROWS_BUCKET,
-	ROWS_BUCKET_WITHOUT_URL, /* an argument names the bucket */
+	ROWS_STORE,             /* what a new store saves */
+	ROWS_STORE_WITHOUT_URL, /* an argument names the bucket */
+	ROWS_CONNECTION,        /* likewise, and the command only reads it */
 };
 
 struct command {
@@ -28,6 +29,7 @@ struct command {
 	const char *doc; /* what follows a \v is printed below the options */
 	const char *examples[COMMAND_EXAMPLES_MAX]; /* without "protofs" */
 
+	/* An option without a help text takes that, and its argument, from its row in option_table. */
 	const struct argp_option *options;
 	enum command_rows rows;
 	/* Long options, separated by spaces. */

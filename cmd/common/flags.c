@@ -14,57 +14,31 @@ const struct argp_option flags_general[] = {
 	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
 	{"verbose", 'v', NULL, 0, "Log each step", -1},
 	{"quiet", 'q', NULL, 0, "Log only errors, and show no progress", -1},
-	/* Released abbreviations that newer options would make ambiguous. */
-	{"q", 'q', NULL, OPTION_HIDDEN, NULL, -1},
-	{"qu", 'q', NULL, OPTION_HIDDEN, NULL, -1},
-	{"v", 'v', NULL, OPTION_HIDDEN, NULL, -1},
 	{0},
 };
 
-/* In the order of the help. The first has a command's common options, and the last the unlisted. */
+/* NAMES are the options that have no row. */
 static const struct {
 	const char *heading, *names;
 } sections[] = {
-	{"Common options:", NULL},
-	{"Bucket:", "cloud endpoint region virtual-host ca-bundle storage-class bucket-keep"},
-	{"Credentials:", "profile credentials instance-role sts-endpoint"},
-	{"Encryption and compression:",
-	 "encrypt no-encrypt key-file ask-passphrase key-path compression sse sse-kms-key"},
-	{"Durability and upload:",
-	 "durability flush-interval upload-interval stop-timeout transfers bandwidth"},
-	{"Disk space and memory:", "quota disk-max cache-max cache-size size server-id"},
-	{"Snapshots:", "snapshot-interval snapshot-keep"},
-	{"Scrub:", "scrub-interval scrub-bucket"},
-	{"Replicas and ownership:", "follow take-over take-back same-machine"},
-	{"Failover:", "election-timeout run-handover fence-programs recover leave"},
-	{"etcd:", "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},
-	{"Unattended mounts:", "restart guard no-create auto-unmount"},
-	{"Logging and monitoring:", "log http http-public debug"},
-	{"Atoms and roots:",
-	 "portable layout uid gid private-views noprotect strict-root fence-root segment-size blob-max"},
-	{"FUSE tuning:", "read-ahead max-read receivers spin"},
-	{"Other options:", NULL},
-};
-
-static const struct {
-	const char *row, *name;
-	int flags;
-} aliases[] = {
-	{"ro", "read-only", 0},
-	{"ro", "read_only", OPTION_HIDDEN},
-	/* Released abbreviations that newer options would make ambiguous. */
-	{"gid", "g", OPTION_HIDDEN},
-	{"log", "l", OPTION_HIDDEN},
-	{"noprotect", "n", OPTION_HIDDEN},
-	{"noprotect", "no", OPTION_HIDDEN},
-	{"profile", "p", OPTION_HIDDEN},
-	{"read_ahead", "rea", OPTION_HIDDEN},
-	{"read_ahead", "read", OPTION_HIDDEN},
-	{"read_ahead", "read-", OPTION_HIDDEN},
-	{"read_ahead", "read_", OPTION_HIDDEN},
-	{"receivers", "rec", OPTION_HIDDEN},
-	{"storage_class", "st", OPTION_HIDDEN},
-	{"storage_class", "sto", OPTION_HIDDEN},
+	[SECTION_COMMON] = {"Common options:", NULL},
+	[SECTION_BUCKET] = {"Bucket:", NULL},
+	[SECTION_CREDENTIALS] = {"Credentials:", NULL},
+	[SECTION_ENCRYPTION] = {"Encryption and compression:", "no-encrypt ask-passphrase"},
+	[SECTION_UPLOAD] = {"Durability and upload:", NULL},
+	[SECTION_SPACE] = {"Disk space and memory:", NULL},
+	[SECTION_SNAPSHOTS] = {"Snapshots:", NULL},
+	[SECTION_SCRUB] = {"Scrub:", NULL},
+	[SECTION_OWNERSHIP] = {"Replicas and ownership:", NULL},
+	[SECTION_FAILOVER] = {"Failover:", "recover leave"},
+	[SECTION_ETCD] =
+		{"etcd:",
+		 "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},
+	[SECTION_UNATTENDED] = {"Unattended mounts:", NULL},
+	[SECTION_LOGGING] = {"Logging and monitoring:", NULL},
+	[SECTION_ATOMS] = {"Atoms and roots:", NULL},
+	[SECTION_FUSE] = {"FUSE tuning:", NULL},
+	[SECTION_OTHER] = {"Other options:", NULL},
 };
 
 static bool lists(const char *names, const char *name)
@@ -80,13 +54,13 @@ static bool lists(const char *names, const char *name)
 
 static size_t section_of(const struct command *command, const char *name)
 {
-	size_t section = 0;
-
 	if (!command->common || !name || lists(command->common, name))
-		return 0;
-	while (section + 1 < ARRAY_SIZE(sections) && !lists(sections[section].names, name))
-		section++;
-	return section;
+		return SECTION_COMMON;
+	for (size_t section = 0; section < ARRAY_SIZE(sections); section++)
+		if (lists(sections[section].names, name))
+			return section;
+	const struct option_row *row = option_find(name);
+	return row ? row->section : SECTION_OTHER;
 }
 
 static void append(struct flags *flags, struct argp_option option)
@@ -98,17 +72,20 @@ static void append(struct flags *flags, struct argp_option option)
 static void add_option(struct flags *flags, const struct command *command,
 		       struct argp_option option)
 {
+	const struct option_row *row = option.name && !option.doc ? option_find(option.name) : NULL;
+
+	if (row) {
+		char *help = flags->helps[row - option_table];
+		if (row->fallback)
+			(void)snprintf(help, FLAG_HELP_SIZE, "%s (default: %s)", row->help,
+				       row->fallback);
+		option.doc = row->fallback ? help : row->help;
+		option.arg = row->argument;
+	}
 	option.group = (int)section_of(command, option.name) + 1;
 	if (lists(command->hidden, option.name))
 		option.flags |= OPTION_HIDDEN;
 	append(flags, option);
-}
-
-static void dashed_name(const struct option_row *row, char *dashed)
-{
-	(void)snprintf(dashed, FLAG_NAME_SIZE, "%s", row->name);
-	for (char *c = dashed; (c = strchr(c, '_'));)
-		*c = '-';
 }
 
 static void add_row(struct flags *flags, const struct command *command,
@@ -116,29 +93,24 @@ static void add_row(struct flags *flags, const struct command *command,
 {
 	const int key = KEY_FIRST_ROW + (int)(row - option_table);
 	char *dashed = flags->names[row - option_table];
+	const bool unused = command->rows == ROWS_CONNECTION && !(row->traits & TRAIT_CONNECTS);
 
-	dashed_name(row, dashed);
+	(void)snprintf(dashed, FLAG_NAME_SIZE, "%s", row->name);
+	for (char *c = dashed; (c = strchr(c, '_'));)
+		*c = '-';
 	add_option(flags, command,
-		   (struct argp_option){dashed, key, row->argument, 0, row->help, 0});
-
-	struct argp_option alias = {row->name, 0, row->argument, OPTION_ALIAS | OPTION_HIDDEN,
-				    row->help, 0};
-	if (strcmp(dashed, row->name) != 0)
-		add_option(flags, command, alias);
-	for (size_t i = 0; i < ARRAY_SIZE(aliases); i++) {
-		alias.name = aliases[i].name;
-		alias.flags = OPTION_ALIAS | aliases[i].flags;
-		if (strcmp(aliases[i].row, row->name) == 0)
-			add_option(flags, command, alias);
-	}
+		   (struct argp_option){
+			   .name = dashed, .key = key, .flags = unused ? OPTION_HIDDEN : 0});
+	if (row->alias)
+		add_option(flags, command,
+			   (struct argp_option){.name = row->alias, .flags = OPTION_ALIAS});
 }
 
 static bool takes(const struct command *command, const struct option_row *row)
 {
-	const struct option_row *url = option_table_cloud();
-
-	return command->rows == ROWS_ALL || (command->rows == ROWS_BUCKET && row >= url) ||
-	       (command->rows == ROWS_BUCKET_WITHOUT_URL && row > url);
+	if (command->rows == ROWS_NONE || command->rows == ROWS_ALL)
+		return command->rows == ROWS_ALL;
+	return option_has_line(row) && (command->rows == ROWS_STORE || row->kind != OPTION_CLOUD);
 }
 
 static bool shows_group(const struct flags *flags, int group)
@@ -157,7 +129,7 @@ void flags_of(const struct command *command, struct flags *ret)
 	     own++)
 		add_option(ret, command, *own);
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (takes(command, row))
+		if (takes(command, row) && !flags_find(ret, row->name))
 			add_row(ret, command, row);
 	for (int group = 1; group <= (int)ARRAY_SIZE(sections); group++) {
 		const char *heading = command->common ? sections[group - 1].heading : "Options:";
@@ -166,12 +138,29 @@ void flags_of(const struct command *command, struct flags *ret)
 	}
 }
 
-bool flags_is_hidden(const struct command *command, const struct option_row *row)
+bool flags_begins(const char *name, const char *typed)
 {
-	char dashed[FLAG_NAME_SIZE];
+	for (; *typed && *typed != '='; typed++, name++)
+		if (*name != (*typed == '_' ? '-' : *typed))
+			return false;
+	return true;
+}
 
-	dashed_name(row, dashed);
-	return lists(command->hidden, dashed);
+const struct argp_option *flags_find(const struct flags *flags, const char *typed)
+{
+	for (const struct argp_option *o = flags->options; o < flags->options + flags->count; o++)
+		if (o->name && strlen(o->name) == strcspn(typed, "=") &&
+		    flags_begins(o->name, typed))
+			return o;
+	return NULL;
+}
+
+const struct argp_option *flags_find_short(const struct flags *flags, char letter)
+{
+	for (const struct argp_option *o = flags->options; o < flags->options + flags->count; o++)
+		if (o->key == letter)
+			return o;
+	return NULL;
 }
 
 const struct option_row *flags_row(int key)

@@ -6,21 +6,25 @@
 
 struct option_row;
 
-enum { FLAGS_MAX = 192, FLAG_NAME_SIZE = 32 };
+enum { FLAGS_MAX = 128, FLAG_NAME_SIZE = 32, FLAG_HELP_SIZE = 192 };
 
 struct flags {
 	struct argp_option options[FLAGS_MAX + 1]; /* ends with a zero entry */
 	size_t count;
-	char names[FLAGS_MAX][FLAG_NAME_SIZE];
+	char names[FLAGS_MAX][FLAG_NAME_SIZE], helps[FLAGS_MAX][FLAG_HELP_SIZE];
 };
 
 /* -h, -v and -q, which every command takes besides. */
 extern const struct argp_option flags_general[];
 
-/* A row of option_table is spelled with '-', and has a hidden alias with '_'. */
+/* A row of option_table is spelled with '-'. */
 void flags_of(const struct command *command, struct flags *ret);
 /* Returns the row of option_table for the argp key KEY, or NULL. */
 const struct option_row *flags_row(int key);
-bool flags_is_hidden(const struct command *command, const struct option_row *row);
+/* Whether NAME begins with TYPED, up to an '=' in that. TYPED may have '_' for '-'. */
+bool flags_begins(const char *name, const char *typed);
+/* The option whose whole name is TYPED in that sense, or NULL. */
+const struct argp_option *flags_find(const struct flags *flags, const char *typed);
+const struct argp_option *flags_find_short(const struct flags *flags, char letter);
 
 #endif

@@ -10,16 +10,13 @@ enum { KEY_ARG_ENCRYPT = 400, KEY_ARG_FILE, KEY_ARG_ASK, KEY_ARG_COMPRESSION };
 
 /* clang-format off */
 #define KEY_SECRET_OPTIONS \
-	{"key-file", KEY_ARG_FILE, "FILE", 0, \
-	 "Read the bucket's passphrase or recovery key from FILE (-: standard input)", 0}, \
+	{.name = "key-file", .key = KEY_ARG_FILE}, \
 	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "Prompt for the bucket's passphrase", 0}
 
 #define KEY_OPTIONS \
-	{"encrypt", KEY_ARG_ENCRYPT, NULL, 0, \
-	 "Encrypt the bucket; asks for a passphrase unless --key-file is given", 0}, \
+	{.name = "encrypt", .key = KEY_ARG_ENCRYPT}, \
 	KEY_SECRET_OPTIONS, \
-	{"compression", KEY_ARG_COMPRESSION, "zstd|none", 0, \
-	 "Compress what is uploaded (default: zstd with --encrypt, else none)", 0}
+	{.name = "compression", .key = KEY_ARG_COMPRESSION}
 /* clang-format on */
 
 struct key_args {

@@ -5,22 +5,13 @@
 #include <argp.h>
 
 #include "base/layout.h"
-#include "store/config/option_table.h"
 
 enum { LAYOUT_KEY = 'L', PORTABLE_KEY = 'P' << 8 };
 
-#define PORTABLE_OPTION                                                                            \
-	{                                                                                          \
-		"portable", PORTABLE_KEY, NULL, 0, OPTION_PORTABLE_HELP, 0                         \
-	}
-
-#define LAYOUT_OPTION                                                                                       \
-	{                                                                                                   \
-		"layout", LAYOUT_KEY, "standard|files", 0,                                                  \
-			"Where space/, wal/, atoms/, roots/, snap/ and .ctl/ appear: in the top directory " \
-			"(standard, the default), or only in .protofs/ (files)",                            \
-			0                                                                                   \
-	}
+/* clang-format off */
+#define PORTABLE_OPTION {.name = "portable", .key = PORTABLE_KEY}
+#define LAYOUT_OPTION {.name = "layout", .key = LAYOUT_KEY}
+/* clang-format on */
 
 /* Ends the program with a usage error if NAME is no layout. */
 static inline enum layout layout_argument(struct argp_state *state, const char *name)

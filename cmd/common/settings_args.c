@@ -9,11 +9,19 @@
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 
-static void warn_of_minutes(const struct settings *settings, enum property_id id)
+/* VALUE may be NULL. */
+static void warn_of_unit(const struct settings *settings, const struct option_row *option,
+			 const char *value)
 {
-	if (settings->unit_ambiguous & (1U << id))
+	const enum option_doubt doubt = settings->doubts[option - option_table];
+
+	if (doubt == DOUBT_MINUTES)
 		log_warning("%s is taken as minutes, not months; write min, or d for days",
-			    property_name(id));
+			    option->name);
+	if (doubt == DOUBT_MILLISECONDS)
+		log_warning(
+			"%s has no unit and is taken as milliseconds; add a unit, as in %sms or 30s",
+			option->name, value ? value : "500");
 }
 
 error_t settings_flag(struct argp_state *state, int key, const char *value,
@@ -26,10 +34,7 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 		return ARGP_ERR_UNKNOWN;
 	if (settings_set(settings, option->name, value, &err) < 0)
 		argp_error(state, "%s", err.text);
-	if (settings->unit_missing == option->name)
-		log_warning("%s has no unit and is taken as milliseconds: %sms", option->name,
-			    value);
-	warn_of_minutes(settings, property_find(option->name));
+	warn_of_unit(settings, option, value);
 	return 0;
 }
 
@@ -38,11 +43,19 @@ static void warn_of_override(const struct settings *settings, enum property_id i
 {
 	const struct property *stored = &settings->saved.values.of[id];
 	const char *option = settings->options.of[id].value;
+	const struct property *line = &settings->lines.of[id],
+			      *seen = &settings->saved.lines.of[id];
 
-	if (*option && stored->stamp > PROPERTY_UNDATED && strcmp(option, stored->value) != 0 &&
-	    strcmp(stored->value, settings->saved.lines.of[id].value) != 0)
+	if (line->stamp != seen->stamp || strcmp(line->value, seen->value) != 0)
+		settings_warn_of_retention(id, line->value, &settings->saved.values);
+	if (!settings->options.of[id].stamp)
+		return;
+	if (property_shortens(id, option, &settings->saved.values))
+		settings_warn_of_retention(id, option, &settings->saved.values);
+	else if (stored->stamp > PROPERTY_UNDATED && strcmp(option, stored->value) != 0 &&
+		 strcmp(stored->value, seen->value) != 0)
 		log_warning("option %s=%s overrides the filesystem's setting, which is %s",
-			    property_name(id), option,
+			    property_name(id), *option ? option : "none",
 			    *stored->value ? stored->value : "the default");
 }
 
@@ -58,8 +71,8 @@ void settings_warn(const struct settings *settings, bool is_member)
 	    !cloud_url_same_endpoint(sts, settings->sts_endpoint))
 		log_warning("AWS_ENDPOINT_URL_STS is ignored, because sts_endpoint is %s",
 			    settings->sts_endpoint);
-	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
-		warn_of_minutes(settings, id);
+	for (const struct option_row *row = option_table; row->name; row++)
+		warn_of_unit(settings, row, NULL);
 	if (settings->options.of[PROPERTY_SNAPSHOT_KEEP].stamp &&
 	    !*effective_value(settings, values, PROPERTY_SNAPSHOT_INTERVAL))
 		log_warning("snapshot_keep has no effect without snapshot_interval");

@@ -6,13 +6,8 @@
 
 #include "store/config/settings.h"
 
-/* The flags that mean nothing to a command that only reads a bucket. */
-#define SETTINGS_FLAGS_OF_A_STORE                                                                  \
-	"durability upload-interval transfers bandwidth bucket-keep disk-max cache-max "           \
-	"sse sse-kms-key storage-class key-path server-id"
-
 /*
- * Parses a flag that flags_of() generated from option_table_cloud(); ARGP_ERR_UNKNOWN for another
+ * Parses a flag that flags_of() generated from option_table; ARGP_ERR_UNKNOWN for another
  * KEY. An invalid value is a usage error.
  */
 error_t settings_flag(struct argp_state *state, int key, const char *value,

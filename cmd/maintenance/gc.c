@@ -27,7 +27,6 @@ static const struct argp_option gc_options[] = {
 	{"force", 'f', NULL, 0,
 	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"a", 'a', NULL, OPTION_HIDDEN, NULL, 0}, /* a released abbreviation of --atoms */
 	{0},
 };
 

@@ -32,6 +32,7 @@ struct config {
 struct table {
 	struct row {
 		const char *name, *value, *source;
+		const char *fallback; /* the default, or "" */
 	} rows[ROWS_MAX];
 	size_t count;
 };
@@ -41,17 +42,21 @@ static void split(char *text, struct table *ret)
 {
 	for (char *line; ret->count < ROWS_MAX && (line = strsep(&text, "\n"));) {
 		const char *name = strsep(&line, "\t"), *value = strsep(&line, "\t");
+		const struct option_row *option = option_find(name);
 		if (line)
-			ret->rows[ret->count++] = (struct row){name, value, line};
+			ret->rows[ret->count++] =
+				(struct row){name, value, line,
+					     option && option->fallback ? option->fallback : ""};
 	}
 }
 
 static const struct row *find(const struct table *table, const char *typed)
 {
-	const struct option_row *option = option_find(option_table, typed);
+	const struct option_row *option = option_find(typed);
 
 	for (size_t i = 0; i < table->count; i++)
-		if (strcasecmp(table->rows[i].name, option ? option->name : typed) == 0)
+		if (option ? option_find(table->rows[i].name) == option
+			   : strcasecmp(table->rows[i].name, typed) == 0)
 			return &table->rows[i];
 	return NULL;
 }
@@ -63,9 +68,7 @@ static int choose(const struct config *config, struct table *table, struct reter
 	for (size_t i = 0; i < config->word_count; i++) {
 		const struct row *row = find(table, config->words[i]);
 		if (!row)
-			return reterr_set(err, -EINVAL,
-					  "unknown setting '%.100s'; omit the name to list all",
-					  config->words[i]);
+			return option_refuse(config->words[i], err);
 		if (!find(&chosen, row->name))
 			chosen.rows[chosen.count++] = *row;
 	}
@@ -83,9 +86,15 @@ static void print_json(const struct table *table)
 		json_open(&w, JSON_MAP);
 		json_name_string(&w, "value", table->rows[i].value);
 		json_name_string(&w, "source", table->rows[i].source);
+		json_name_string(&w, "default", table->rows[i].fallback);
 		json_close(&w, JSON_MAP);
 	}
 	json_line_end(&w);
+}
+
+static const char *shown(const struct row *row)
+{
+	return *row->value ? row->value : row->fallback;
 }
 
 static void print_columns(const struct table *table)
@@ -93,12 +102,11 @@ static void print_columns(const struct table *table)
 	size_t width = strlen("VALUE");
 
 	for (size_t i = 0; i < table->count; i++)
-		if (strlen(table->rows[i].value) > width)
-			width = strlen(table->rows[i].value);
+		if (strlen(shown(&table->rows[i])) > width)
+			width = strlen(shown(&table->rows[i]));
 	(void)printf("%-17s  %-*s  SOURCE\n", "NAME", (int)width, "VALUE");
 	for (const struct row *row = table->rows; row < table->rows + table->count; row++)
-		(void)printf("%-17s  %-*s  %s\n", row->name, (int)width,
-			     *row->value ? row->value : "-", row->source);
+		(void)printf("%-17s  %-*s  %s\n", row->name, (int)width, shown(row), row->source);
 }
 
 /* Returns the exit code, or -errno with ERR, as does run_set(). */
@@ -224,10 +232,10 @@ const struct command command_config = {
 	.usage = "get WHERE [SETTING...]\n"
 		 "set WHERE SETTING=VALUE...",
 	.doc = "Show or change the settings of a filesystem.\v"
-	       "set changes durability, upload_interval, bucket_keep, snapshot_interval, "
-	       "snapshot_keep, run_handover, quota, scrub_interval, scrub_bucket, portable, "
-	       "sse, sse_kms_key and storage_class. They apply at once, and are "
-	       "stored with the filesystem. An empty VALUE restores the default; portable=yes is permanent.",
+	       "get lists them, and `protofs init --help` describes them. Those of the filesystem "
+	       "apply at once, and are stored with it. Those of this machine, such as disk_max, are "
+	       "saved in the cloud.conf of an unmounted store. `none` or an empty VALUE restores "
+	       "the default; portable=yes is permanent.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,

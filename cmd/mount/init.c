@@ -174,7 +174,7 @@ const struct command command_init = {
 	       "STORE/cloud.conf, and mount options override them.",
 	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
 	.options = init_options,
-	.rows = ROWS_BUCKET,
+	.rows = ROWS_STORE,
 	.common = "cloud endpoint encrypt disk-max layout portable",
 	.parser = parse_init,
 	.run = init_main,

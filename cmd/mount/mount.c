@@ -31,8 +31,6 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { OPTION_STORE = 's' << 8 };
-
 /* Treats -o encrypt, key_file and compression like their flags. */
 static void take_key_options(struct mount *mount, struct argp_state *state)
 {
@@ -61,8 +59,6 @@ static const char *option_of(int key)
 {
 	const struct option_row *option = flags_row(key);
 
-	if (key == OPTION_STORE)
-		return "store";
 	if (key == LAYOUT_KEY)
 		return "layout";
 	return option ? option->name : NULL;
@@ -162,14 +158,7 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 static void warn(const struct mount *mount)
 {
 	const struct settings *settings = &mount->options.settings;
-	const char *const names[] = {mount->options.unit_missing, settings->unit_missing};
 
-	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
-		if (names[i])
-			log_warning(
-				"%s has no unit and is taken as milliseconds; add a unit, as in 500ms or "
-				"30s",
-				names[i]);
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
 	settings_warn(settings, identity_exists(mount->store));
@@ -400,8 +389,6 @@ int mount_helper_main(int argc, char **argv)
 static const struct argp_option mount_options[] = {
 	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
-	{"store", OPTION_STORE, "DIR", 0,
-	 "With URL: keep the local store in DIR (default: in ~/.local/state/protofs)", 0},
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
 	{0},

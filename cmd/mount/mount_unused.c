@@ -20,6 +20,13 @@ static void warn(const struct options *options, const char *const *names, const 
 			log_warning("option %s has no effect %s", *names, why);
 }
 
+static void warn_of_need(const struct options *options, enum option_trait need, const char *why)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (row->traits & need)
+			warn(options, NAMES(row->name), why);
+}
+
 static void warn_of_generic(const struct mount *mount)
 {
 	const struct options *options = &mount->options;
@@ -43,7 +50,7 @@ static void warn_of_remount(const struct options *options)
 	static const char why[] = "in a remount: the daemon keeps its value";
 
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (strcmp(row->name, "ro") != 0)
+		if (!(row->traits & TRAIT_REMOUNTS))
 			warn(options, NAMES(row->name), why);
 	warn(options, NAMES("allow_root", "context", "fscontext", "defcontext", "rootcontext"),
 	     why);
@@ -54,18 +61,11 @@ static void warn_of_bucket(const struct options *options)
 	const char *cloud = options->settings.cloud;
 
 	if (!cloud)
-		warn(options,
-		     NAMES("upload_interval", "transfers", "bandwidth", "bucket_keep", "cache_max",
-			   "server_id", "key_path"),
-		     "without a bucket");
+		warn_of_need(options, NEEDS_BUCKET, "without a bucket");
 	if (!cloud && !getenv("PROTOFS_STOP_TIMEOUT"))
 		warn(options, NAMES("stop_timeout"), "without a bucket");
 	if (!cloud || strncmp(cloud, "s3:", strlen("s3:")) != 0)
-		warn(options,
-		     NAMES("endpoint", "sts_endpoint", "region", "virtual_host", "profile",
-			   "credentials", "instance_role", "sse", "sse_kms_key", "storage_class",
-			   "ca_bundle"),
-		     "without an S3 bucket");
+		warn_of_need(options, NEEDS_S3, "without an S3 bucket");
 }
 
 static void warn_of_mount(const struct mount *mount)
@@ -75,17 +75,17 @@ static void warn_of_mount(const struct mount *mount)
 	warn(options, NAMES("user_id", "group_id"), "in protofs; see uid and gid");
 	/* A member can get its bucket from the cluster later. */
 	if (store_is_memory(mount->store) || !identity_exists(mount->store)) {
-		warn(options, NAMES("election_timeout", "run_handover"), "outside a cluster");
+		warn_of_need(options, NEEDS_CLUSTER, "outside a cluster");
 		warn_of_bucket(options);
 		if (!locate_is_url(mount->slots[0]))
 			warn(options, NAMES("key_file"), "on an existing store");
 	}
-	if (options->read_only || options->follow)
-		warn(options,
-		     NAMES("snapshot_interval", "scrub_interval", "scrub_bucket", "strictatime"),
-		     "on a read-only mount");
-	if ((options->read_only || options->follow) && !store_is_portable(mount->store))
-		warn(options, NAMES("portable"), "on a read-only mount");
+	if (options->read_only || options->follow) {
+		warn_of_need(options, NEEDS_WRITER, "on a read-only mount");
+		warn(options, NAMES("strictatime"), "on a read-only mount");
+		if (!store_is_portable(mount->store))
+			warn(options, NAMES("portable"), "on a read-only mount");
+	}
 	if (!options->allow_other)
 		warn(options, NAMES("private_views"), "without allow_other");
 	if (!options->http)

@@ -131,27 +131,6 @@ static enum attach_intent intent_of(const struct options *options)
 	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
 }
 
-/* The device of the absolute PATH, or of its nearest ancestor that exists. */
-static dev_t device_of(const char *path)
-{
-	char copy[PATH_MAX], *at = copy;
-	struct stat st = {0};
-
-	(void)snprintf(copy, sizeof(copy), "%s", path);
-	while (stat(at, &st) < 0 && strlen(at) > 1)
-		at = dirname(at);
-	return st.st_dev;
-}
-
-/* Such a bucket fills up with the store, so eviction cannot make the filesystem larger than the disk. */
-static bool shares_disk(const char *url, const char *store)
-{
-	static const char scheme[] = "file://";
-
-	return strncmp(url, scheme, strlen(scheme)) == 0 &&
-	       device_of(url + strlen(scheme)) == device_of(store);
-}
-
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
 static int create(void *arg, struct reterr *err)
 {
@@ -174,8 +153,7 @@ static int create(void *arg, struct reterr *err)
 				     err);
 	if (r < 0)
 		return r;
-	if (settings->disk_max == 0 && !shares_disk(settings->cloud, mount->store))
-		settings->disk_max = LIMIT_AUTO;
+	settings_default_disk_max(settings, mount->store);
 	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
 				  : create_owner(mount, &to, err);
 }

@@ -10,6 +10,7 @@
 #include "process/child.h"
 #include "process/log.h"
 #include "store/adapters/segments.h"
+#include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -152,7 +153,11 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 static void warn_of_bucket(const struct settings *settings, const char *what, const char *why)
 {
 	log_warning("%s '%s': %s. Nothing is uploaded%s until that is fixed", what, settings->cloud,
-		    why, settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+		    why,
+		    effective_durability(settings, &settings->saved.values, false) ==
+				    DURABILITY_CLOUD
+			    ? ", and fsync blocks,"
+			    : "");
 }
 
 static int warn(void *arg, struct reterr *err)

@@ -13,7 +13,8 @@ bool effective_is_option(const struct settings *settings, const struct property_
 {
 	const uint64_t given = settings->options.of[id].stamp, changed = values->of[id].stamp;
 
-	return given && (changed < given || changed <= settings->saved.values.of[id].stamp);
+	return given && (changed < given || changed <= settings->saved.values.of[id].stamp) &&
+	       !property_shortens(id, settings->options.of[id].value, values);
 }
 
 const char *effective_value(const struct settings *settings, const struct property_set *values,
@@ -31,11 +32,12 @@ const char *effective_kms_key(const struct settings *settings, const struct prop
 		       : effective_value(settings, values, PROPERTY_SSE_KMS_KEY);
 }
 
-static int check_durability(const struct settings *settings, enum option_durability level,
-			    bool is_member, struct reterr *err)
+static int check_durability(const struct settings *settings, const char *level, bool is_member,
+			    struct reterr *err)
 {
-	const struct settings wanted = {.cloud = settings->cloud, .durability = level};
+	struct settings wanted = {.cloud = settings->cloud};
 
+	property_change(&wanted.lines.of[PROPERTY_DURABILITY], level, 0);
 	int r = settings_check(&wanted, err);
 	return r < 0 ? r : settings_check_member(&wanted, is_member, err);
 }
@@ -43,11 +45,10 @@ static int check_durability(const struct settings *settings, enum option_durabil
 enum option_durability effective_durability(const struct settings *settings,
 					    const struct property_set *values, bool is_member)
 {
-	const enum option_durability level =
-		option_durability_find(effective_value(settings, values, PROPERTY_DURABILITY));
+	const char *level = effective_value(settings, values, PROPERTY_DURABILITY);
 
-	if (level != DURABILITY_UNSET && check_durability(settings, level, is_member, NULL) == 0)
-		return level;
+	if (*level && check_durability(settings, level, is_member, NULL) == 0)
+		return option_durability_find(level);
 	return is_member ? DURABILITY_QUORUM : DURABILITY_LOCAL;
 }
 
@@ -81,9 +82,7 @@ int effective_check(const struct settings *settings, const struct property_set *
 		return reterr_set(err, -EINVAL,
 				  "sse=AES256 and sse_kms_key are mutually exclusive: set both at "
 				  "once, one of them to the empty value");
-	return check_durability(settings,
-				option_durability_find(changes->of[PROPERTY_DURABILITY].value),
-				is_member, err);
+	return check_durability(settings, changes->of[PROPERTY_DURABILITY].value, is_member, err);
 }
 
 /* ---- `protofs config get` -------------------------------------------------------------------- */
@@ -112,11 +111,10 @@ static int describe_local(const struct settings *settings, const struct option_r
 {
 	char value[OPTION_LINE_MAX + 1];
 
-	if (!option_is_set(option, settings))
+	if (!*option_show(option, settings, value))
 		return buf_printf(out, "%s\t\tdefault\n", option->name);
-	option_show(option, settings, value);
 	return buf_printf(out, "%s\t%s\t%s\n", option->name, value,
-			  settings_is_given(settings, option) ? "option" : SETTINGS_FILE);
+			  settings->given[option - option_table] ? "option" : SETTINGS_FILE);
 }
 
 int effective_describe(const struct settings *settings, const struct property_set *values,
@@ -130,8 +128,8 @@ int effective_describe(const struct settings *settings, const struct property_se
 		r = buf_printf(out, "encryption\t%s\tfixed\ncompression\t%s\tfixed\n",
 			       settings->format.encrypted ? "on" : "off",
 			       settings->format.compressed ? "zstd" : "none");
-	for (const struct option_row *row = option_table_cloud(); r == 0 && row->name; row++)
-		if (property_find(row->name) == PROPERTY_COUNT)
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+		if (row->scope == SCOPE_MACHINE)
 			r = describe_local(settings, row, out);
 	return r;
 }

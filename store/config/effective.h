@@ -2,8 +2,9 @@
  * The values in effect, and where each comes from. No I/O. VALUES are the filesystem's properties:
  * those that were loaded with SETTINGS, or newer ones.
  *
- * An option overrides a property until that property is next changed. A value that does not fit
- * the store, such as durability=cloud after a restore without a bucket, is dormant.
+ * An option overrides a property until that property is next changed, but never shortens a stored
+ * retention. A value that does not fit the store, such as durability=cloud after a restore without
+ * a bucket, is dormant.
  */
 #ifndef PROTOFS_STORE_CONFIG_EFFECTIVE_H
 #define PROTOFS_STORE_CONFIG_EFFECTIVE_H

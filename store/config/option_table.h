@@ -1,4 +1,8 @@
-/* One table describes all options. It drives -o, flags, --help, and the lines of cloud.conf. */
+/*
+ * One row defines a setting. Long options, -o, cloud.conf, `protofs config`, the help and shell
+ * completion all derive from the table. A new setting needs its row, a field or a property ID to
+ * hold the value, and an entry in the man page.
+ */
 #ifndef PROTOFS_STORE_CONFIG_OPTION_TABLE_H
 #define PROTOFS_STORE_CONFIG_OPTION_TABLE_H
 
@@ -11,23 +15,87 @@
 #include "base/reterr.h"
 #include "store/config/value.h"
 
-struct buf;
-struct settings;
+/* What a setting belongs to, and so where it is stored. */
+enum option_scope {
+	SCOPE_MOUNT,      /* nowhere; a field of struct options */
+	SCOPE_CREATION,   /* in the format, for good; likewise */
+	SCOPE_MACHINE,    /* in cloud.conf; a field of struct settings */
+	SCOPE_FILESYSTEM, /* as a property (property.h) */
+};
+
+/* Indexes a struct property_set. Never stored. */
+enum property_id {
+	PROPERTY_DURABILITY,
+	PROPERTY_UPLOAD_INTERVAL,
+	PROPERTY_BUCKET_KEEP,
+	PROPERTY_SNAPSHOT_INTERVAL,
+	PROPERTY_SNAPSHOT_KEEP,
+	PROPERTY_RUN_HANDOVER,
+	PROPERTY_QUOTA,
+	PROPERTY_SCRUB_INTERVAL,
+	PROPERTY_SCRUB_BUCKET,
+	PROPERTY_PORTABLE,
+	PROPERTY_SSE,
+	PROPERTY_SSE_KMS_KEY,
+	PROPERTY_STORAGE_CLASS,
+	PROPERTY_COUNT,
+};
+
+enum option_trait {
+	/* Persistence. Without one of the first four, a mount option lasts until the unmount. */
+	TRAIT_CONNECTS = 1 << 0,  /* needed to reach the bucket, and saved with a new URL */
+	TRAIT_RETENTION = 1 << 1, /* a longer one is stored; only `config set` shortens it */
+	TRAIT_STICKY = 1 << 2,    /* stored if the filesystem has no value yet */
+	TRAIT_PERMANENT =
+		1 << 3, /* overrides nothing: its field in struct options requests a change */
+	TRAIT_MIRRORED = 1 << 4,  /* a property that versions before 0.4.0 read from cloud.conf */
+	TRAIT_UNSHARED = 1 << 5,  /* a joining member does not inherit it */
+	TRAIT_SINCE_0_5 = 1 << 6, /* earlier versions would refuse its line in cloud.conf */
+	TRAIT_REMOUNTS = 1 << 7,  /* a remount can change it */
+
+	TRAIT_LITERAL = 1 << 8, /* `none` and `off` are values like any other */
+	TRAIT_MONTHS = 1 << 9,  /* so long that "6m" may be meant as months */
+
+	/* What it needs in order to have an effect. */
+	NEEDS_BUCKET = 1 << 10,
+	NEEDS_S3 = 1 << 11,
+	NEEDS_CLUSTER = 1 << 12,
+	NEEDS_WRITER = 1 << 13,
+};
+
+/* The headings of the help, in their order. */
+enum option_section {
+	SECTION_COMMON,
+	SECTION_BUCKET,
+	SECTION_CREDENTIALS,
+	SECTION_ENCRYPTION,
+	SECTION_UPLOAD,
+	SECTION_SPACE,
+	SECTION_SNAPSHOTS,
+	SECTION_SCRUB,
+	SECTION_OWNERSHIP,
+	SECTION_FAILOVER,
+	SECTION_ETCD,
+	SECTION_UNATTENDED,
+	SECTION_LOGGING,
+	SECTION_ATOMS,
+	SECTION_FUSE,
+	SECTION_OTHER,
+};
 
 /* What an option takes, and the type of its field. */
 enum option_kind {
-	OPTION_FLAG,     /* bool */
-	OPTION_ANSWER,   /* enum option_answer: an explicit "no" overrides a saved "yes" */
-	OPTION_NUMBER,   /* uint64_t, in the option's unit; 0 is "not set" */
-	OPTION_LIMIT,    /* as OPTION_NUMBER, or enum option_limit */
-	OPTION_USER,     /* struct option_owner */
-	OPTION_GROUP,    /* struct option_owner */
-	OPTION_TEXT,     /* char *, owned, as are those below; NULL is "not set" */
-	OPTION_ID,       /* a number between MIN and MAX, or a name; safe as part of a file name */
-	OPTION_PATH,     /* made absolute */
-	OPTION_CLOUD,    /* a URL as cloud_url.h reads it */
-	OPTION_ENDPOINT, /* the URL of a server */
-	OPTION_DURABILITY, /* enum option_durability */
+	OPTION_FLAG,   /* bool */
+	OPTION_ANSWER, /* enum option_answer: an explicit "no" overrides a saved "yes" */
+	OPTION_NUMBER, /* uint64_t, in the option's unit; 0 is "not set" */
+	OPTION_LIMIT,  /* as OPTION_NUMBER, or enum option_limit */
+	OPTION_USER,   /* struct option_owner */
+	OPTION_GROUP,  /* struct option_owner */
+	OPTION_TEXT,   /* char *, owned, as are those below; NULL is "not set" */
+	OPTION_ID,     /* a number between MIN and MAX, or a name; safe as part of a file name */
+	OPTION_PATH,   /* made absolute */
+	OPTION_CLOUD,  /* a URL as cloud_url.h reads it */
+	OPTION_CHOICE, /* one of the words in ARGUMENT */
 };
 
 enum option_answer { OPTION_UNSET, OPTION_NO, OPTION_YES };
@@ -49,56 +117,66 @@ struct option_owner {
 
 struct option_row {
 	const char *name; /* with '_' between words */
+	enum option_section section;
+	unsigned traits;
+	const char *
+		fallback; /* the default: a value, or what it depends on; NULL for a plain switch */
+	const char *help;
+	const char *alias; /* another name, with '-' between words; or NULL */
+
+	enum option_scope scope;
+	enum property_id property;
+	size_t field; /* an offset */
+
 	enum option_kind kind;
 	enum value_unit unit;
-	size_t field; /* offset in struct options or, for cloud options, in struct settings */
 	uint64_t min, max;
 	const char *argument; /* for --help; NULL: it takes none */
-	const char *help;
+	/* Optional: validates VALUE before it is parsed. -EINVAL. */
+	int (*check)(const struct option_row *option, const char *value, struct reterr *err);
 };
 
-/* Mount options, then cloud options, then a row with a NULL name. */
+enum {
+	OPTION_ROWS_MAX = 80,
+	OPTION_LINE_MAX = 180, /* the longest value in cloud.conf, in bytes */
+};
+
+/* Ends with a NULL name. */
 extern const struct option_row option_table[];
-/* The -o spellings of the flags that have no row there, for fstab. */
-extern const struct option_row option_table_extra[];
 
-#define OPTION_PORTABLE_HELP                                                                       \
-	"Keep the names in atoms/in, and let any tool copy the mount out and back; permanent"
-/* The first cloud option. */
-const struct option_row *option_table_cloud(void);
+/* Ignores case, and treats '-' as '_'. NULL if there is no such setting. */
+const struct option_row *option_find(const char *name);
+const struct option_row *option_of_property(enum property_id id);
+/* Whether struct settings holds its value, so that it can be a line of cloud.conf. */
+bool option_has_line(const struct option_row *option);
+/* For a place that does not take the setting NAME: says where it belongs. Returns -EINVAL. */
+MUST_CHECK int option_refuse(const char *name, struct reterr *err);
 
-enum { OPTION_LINE_MAX = 180 }; /* the longest value in cloud.conf, in bytes */
-
-/* Finds NAME from FIRST on, ignoring case and treating '-' as '_'. NULL if there is none. */
-const struct option_row *option_find(const struct option_row *first, const char *name);
+/* ---- Values (option_value.c). RECORD is the struct that has the option's field. --------------- */
 
 /*
- * Parses VALUE (NULL: none was given) into the option's field of RECORD. Returns 1 if a time had no
- * unit and was taken as milliseconds. -EINVAL, with the valid forms in ERR; -ENOMEM.
+ * Parses VALUE (NULL: none was given) into the field. `none` and `off` unset it, unless they are
+ * values of this option. -EINVAL, with the valid forms in ERR; -ENOMEM.
  */
 MUST_CHECK int option_set(const struct option_row *option, void *record, const char *value,
 			  struct reterr *err);
-
-/* Validates VALUE likewise, and writes it as option_show() would. For numbers, texts and levels. */
+/* Validates VALUE likewise, and writes it as option_show() would. */
 MUST_CHECK int option_normalize(const struct option_row *option, const char *value,
 				char ret[static OPTION_LINE_MAX + 1], struct reterr *err);
+void option_unset(const struct option_row *option, void *record);
+MUST_CHECK int option_copy(const struct option_row *option, void *to,
+			   const void *from); /* -ENOMEM */
+/* Writes the canonical value, with units and without quotes; "" if it is unset. Returns RET. */
+const char *option_show(const struct option_row *option, const void *record,
+			char ret[static OPTION_LINE_MAX + 1]);
+
+/* How the unit of a valid value may be mistaken. */
+enum option_doubt { DOUBT_NONE, DOUBT_MILLISECONDS, DOUBT_MINUTES };
+
+enum option_doubt option_doubt(const struct option_row *option, const char *value);
 
 /* DURABILITY_UNSET if NAME is no level. */
 enum option_durability option_durability_find(const char *name);
 const char *option_durability_name(enum option_durability level);
-
-/* For cloud options only. A zero field is unset. */
-bool option_is_set(const struct option_row *option, const struct settings *settings);
-/* Whether its value is `off` or `auto`. */
-bool option_is_word(const struct option_row *option, const struct settings *settings);
-MUST_CHECK int option_copy(const struct option_row *option, struct settings *to,
-			   const struct settings *from); /* -ENOMEM */
-void option_clear(const struct option_row *option, struct settings *settings);
-/* Writes a value that is set, for people: without quotes, and with units. */
-void option_show(const struct option_row *option, const struct settings *settings,
-		 char ret[static OPTION_LINE_MAX + 1]);
-/* Appends its value as option_set() reads it back. -ENOMEM; -EFBIG. */
-MUST_CHECK int option_print(const struct option_row *option, const struct settings *settings,
-			    struct buf *out);
 
 #endif

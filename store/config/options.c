@@ -13,9 +13,6 @@
 enum {
 	FUSE_OPTIONS_SIZE_MAX = 4096,
 	GIVEN_SIZE_MAX = 1 << 20,
-	STOP_TIMEOUT_DEFAULT_MS =
-		240000, /* within the 5 minutes of the unit and the compose files */
-	SPIN_US_DEFAULT = 50
 };
 
 static const char *const ignored[] = {
@@ -72,22 +69,22 @@ static const struct {
 	{"diratime", 0, MS_NODIRATIME},
 };
 
+static void unset_fields(struct options *options)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (!option_has_line(row))
+			option_unset(row, options);
+}
+
 void options_init(struct options *options)
 {
-	*options = (struct options){.spin_us = SPIN_US_DEFAULT,
-				    .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS,
-				    .given = {.max = GIVEN_SIZE_MAX},
-				    .fuse = {.max = FUSE_OPTIONS_SIZE_MAX}};
+	*options = (struct options){.given.max = GIVEN_SIZE_MAX, .fuse.max = FUSE_OPTIONS_SIZE_MAX};
+	unset_fields(options);
 }
 
 void options_done(struct options *options)
 {
-	free(options->log_path);
-	free(options->http);
-	free(options->store);
-	free(options->key_file);
-	free(options->compression);
-	free(options->layout);
+	unset_fields(options);
 	settings_done(&options->settings);
 	buf_done(&options->given);
 	buf_done(&options->fuse);
@@ -174,23 +171,17 @@ static int set_generic(struct options *options, const char *name, const char *va
 
 int options_set(struct options *options, const char *name, const char *value, struct reterr *err)
 {
-	const struct option_row *option = option_find(option_table, name);
-	const bool is_setting = option && option >= option_table_cloud();
-
-	if (!option)
-		option = option_find(option_table_extra, name);
+	const struct option_row *option = option_find(name);
 	const char *canonical = option ? option->name : name;
 	int r = buf_append(&options->given, canonical, strlen(canonical) + 1);
 	if (r < 0)
 		return reterr_set(err, r, "too many options: %s", strerror(-r));
 	if (!option)
 		return set_generic(options, name, value, err);
-	if (is_setting)
+	if (option_has_line(option))
 		return settings_set(&options->settings, name, value, err);
-	r = option_set(option, options, value, err);
-	if (option->unit == VALUE_TIME)
-		options->unit_missing = r > 0 ? option->name : NULL;
-	return r < 0 ? r : settings_note_option(&options->settings, name, value, err);
+	options->settings.doubts[option - option_table] = option_doubt(option, value);
+	return option_set(option, options, value, err);
 }
 
 unsigned options_count(const struct options *options, const char *name)

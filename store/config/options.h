@@ -45,11 +45,6 @@ struct options {
 	uint64_t spin_us;
 	uint64_t election_ms;
 	uint64_t stop_timeout_ms; /* 0: a stop uploads nothing */
-	enum option_answer run_handover;
-	uint64_t snapshot_interval_ms, snapshot_keep_ms;
-	uint64_t scrub_interval_ms;
-	enum option_answer scrub_bucket;
-	uint64_t quota;
 	enum option_answer portable;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: no HTTP server */
@@ -58,8 +53,7 @@ struct options {
 	char *store; /* NULL: in the state directory */
 	bool encrypt;
 	char *key_file, *compression, *layout;
-	struct settings settings; /* the cloud options that were given */
-	const char *unit_missing; /* as in struct settings */
+	struct settings settings; /* those of the machine and the filesystem */
 	struct buf given;         /* the names of all options, each with its NUL */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */
 };

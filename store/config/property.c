@@ -10,51 +10,39 @@
 #include "base/decimal.h"
 #include "cloud/cloud.h"
 
-static const struct {
-	const char *name, *fallback;
-} rows[PROPERTY_COUNT] = {
-	[PROPERTY_DURABILITY] = {"durability", ""},
-	[PROPERTY_UPLOAD_INTERVAL] = {"upload_interval", "5s"},
-	[PROPERTY_BUCKET_KEEP] = {"bucket_keep", "1d"},
-	[PROPERTY_SNAPSHOT_INTERVAL] = {"snapshot_interval", ""},
-	[PROPERTY_SNAPSHOT_KEEP] = {"snapshot_keep", "30d"},
-	[PROPERTY_RUN_HANDOVER] = {"run_handover", "yes"},
-	[PROPERTY_QUOTA] = {"quota", ""},
-	[PROPERTY_SCRUB_INTERVAL] = {"scrub_interval", "30d"},
-	[PROPERTY_SCRUB_BUCKET] = {"scrub_bucket", "no"},
-	[PROPERTY_PORTABLE] = {"portable", "no"},
-	[PROPERTY_SSE] = {"sse", ""},
-	[PROPERTY_SSE_KMS_KEY] = {"sse_kms_key", ""},
-	[PROPERTY_STORAGE_CLASS] = {"storage_class", ""},
-};
-
 const char *property_name(enum property_id id)
 {
-	return rows[id].name;
+	return option_of_property(id)->name;
 }
 
-enum property_id property_find(const char *name)
+/* PROPERTY_COUNT if NAME is no property. */
+static enum property_id property_find(const char *name)
 {
-	const struct option_row *option = option_find(option_table, name);
+	const struct option_row *option = option_find(name);
 
-	for (enum property_id id = 0; option && id < PROPERTY_COUNT; id++)
-		if (strcmp(option->name, rows[id].name) == 0)
-			return id;
-	return PROPERTY_COUNT;
+	return option && option->scope == SCOPE_FILESYSTEM ? option->property : PROPERTY_COUNT;
 }
 
 const char *property_default(enum property_id id)
 {
-	return rows[id].fallback;
+	const char *fallback = option_of_property(id)->fallback;
+
+	return strcmp(fallback, "none") == 0 ? "" : fallback;
 }
 
 uint64_t property_ms(enum property_id id, const char *value)
 {
 	uint64_t ms;
 
-	int r = value_read(VALUE_PERIOD, *value ? value : rows[id].fallback, 0, UINT64_MAX, &ms,
+	int r = value_read(VALUE_PERIOD, *value ? value : property_default(id), 0, UINT64_MAX, &ms,
 			   NULL);
 	return r < 0 ? 0 : ms;
+}
+
+bool property_shortens(enum property_id id, const char *value, const struct property_set *stored)
+{
+	return option_of_property(id)->traits & TRAIT_RETENTION && stored->of[id].stamp &&
+	       property_ms(id, value) < property_ms(id, stored->of[id].value);
 }
 
 /* ---- Input ----------------------------------------------------------------------------------- */
@@ -62,7 +50,7 @@ uint64_t property_ms(enum property_id id, const char *value)
 int property_set_put(struct property_set *set, enum property_id id, const char *text,
 		     struct reterr *err)
 {
-	const struct option_row *option = option_find(option_table, rows[id].name);
+	const struct option_row *option = option_of_property(id);
 	struct property property = {.stamp = PROPERTY_UNDATED};
 
 	int r = *text ? option_normalize(option, text, property.value, err) : 0;
@@ -71,25 +59,10 @@ int property_set_put(struct property_set *set, enum property_id id, const char *
 	return r;
 }
 
-static int refuse_name(const char *name, struct reterr *err)
-{
-	if (strcmp(name, "encryption") == 0 || strcmp(name, "encrypt") == 0 ||
-	    strcmp(name, "compression") == 0 || strcmp(name, "layout") == 0)
-		return reterr_set(err, -EINVAL, "%s is fixed when a filesystem is created", name);
-	if (option_find(option_table, name))
-		return reterr_set(err, -EINVAL, "%s is a per-machine setting: %s", name,
-				  option_find(option_table_cloud(), name)
-					  ? "edit cloud.conf in the store, and mount again"
-					  : "give it as a mount option");
-	return reterr_set(err, -EINVAL, "unknown setting '%s'; `protofs config get` lists them",
-			  name);
-}
-
 int property_set_assign(struct property_set *set, const char *assignment, struct reterr *err)
 {
 	const char *equals = strchr(assignment, '=');
 	char name[100];
-	uint64_t bare;
 
 	if (!equals)
 		return reterr_set(err, -EINVAL, "'%.100s' is not NAME=VALUE", assignment);
@@ -97,25 +70,15 @@ int property_set_assign(struct property_set *set, const char *assignment, struct
 	const char *value = equals + 1;
 	const enum property_id id = property_find(name);
 	if (id == PROPERTY_COUNT)
-		return refuse_name(name, err);
-	if (id == PROPERTY_UPLOAD_INTERVAL && decimal_parse_digits(value, &bare) == 0)
+		return option_refuse(name, err);
+	const enum option_doubt doubt = option_doubt(option_of_property(id), value);
+	if (doubt == DOUBT_MILLISECONDS)
 		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
-	if (property_may_mean_months(id, value))
+	if (doubt == DOUBT_MINUTES)
 		return reterr_set(err, -EINVAL,
 				  "%.100s could be minutes or months: write min, or d for days",
 				  assignment);
 	return property_set_put(set, id, value, err);
-}
-
-bool property_is_retention(enum property_id id)
-{
-	return id == PROPERTY_BUCKET_KEEP || id == PROPERTY_SNAPSHOT_KEEP;
-}
-
-bool property_may_mean_months(enum property_id id, const char *text)
-{
-	return (property_is_retention(id) || id == PROPERTY_SCRUB_INTERVAL) &&
-	       strcmp(text + strspn(text, "0123456789. "), "m") == 0;
 }
 
 /* ---- Merging --------------------------------------------------------------------------------- */
@@ -189,10 +152,10 @@ int property_set_print(const struct property_set *set, struct buf *out)
 {
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && i < PROPERTY_COUNT; i++)
+	for (enum property_id i = 0; r == 0 && i < PROPERTY_COUNT; i++)
 		if (set->of[i].stamp)
-			r = buf_printf(out, "%" PRIu64 " %s=%s\n", set->of[i].stamp, rows[i].name,
-				       set->of[i].value);
+			r = buf_printf(out, "%" PRIu64 " %s=%s\n", set->of[i].stamp,
+				       property_name(i), set->of[i].value);
 	return r < 0 ? r : buf_append_text(out, "\n");
 }
 

@@ -12,23 +12,6 @@
 
 struct cloud_policy;
 
-enum property_id {
-	PROPERTY_DURABILITY,
-	PROPERTY_UPLOAD_INTERVAL,
-	PROPERTY_BUCKET_KEEP,
-	PROPERTY_SNAPSHOT_INTERVAL,
-	PROPERTY_SNAPSHOT_KEEP,
-	PROPERTY_RUN_HANDOVER,
-	PROPERTY_QUOTA,
-	PROPERTY_SCRUB_INTERVAL,
-	PROPERTY_SCRUB_BUCKET,
-	PROPERTY_PORTABLE, /* "yes" or absent: it cannot be turned off, and no option overrides it */
-	PROPERTY_SSE,      /* from here on: how S3 stores objects */
-	PROPERTY_SSE_KMS_KEY,
-	PROPERTY_STORAGE_CLASS,
-	PROPERTY_COUNT,
-};
-
 enum {
 	PROPERTY_ABSENT = 0,
 	PROPERTY_UNDATED = 1, /* the stamp of a value that yields to every change */
@@ -45,15 +28,12 @@ struct property_set {
 };
 
 const char *property_name(enum property_id id);
-/* As option_find(). PROPERTY_COUNT if NAME is no property. */
-enum property_id property_find(const char *name);
 /* "" if the default is to have no value. That of durability depends on the store. */
 const char *property_default(enum property_id id);
 /* The VALUE of a duration, or else its default; 0 if it has neither, or is off. */
 uint64_t property_ms(enum property_id id, const char *value);
-bool property_is_retention(enum property_id id);
-/* Whether TEXT is a long duration such as "6m", which is read as minutes. */
-bool property_may_mean_months(enum property_id id, const char *text);
+/* Whether ID is a retention, STORED has a value for it, and VALUE is shorter. */
+bool property_shortens(enum property_id id, const char *value, const struct property_set *stored);
 
 /* Validates TEXT, and makes it the undated value of ID. -EINVAL. */
 MUST_CHECK int property_set_put(struct property_set *set, enum property_id id, const char *text,

@@ -60,16 +60,23 @@ int property_file_save(const char *store, const struct property_file *file, stru
 void property_file_take_lines(struct property_file *file, const struct property_set *lines,
 			      uint64_t time_ms, bool saved_since)
 {
-	for (size_t i = 0; file->exists && i < PROPERTY_COUNT; i++) {
-		const char *before = file->lines.of[i].value, *now = lines->of[i].value;
-		const bool was_stale = strcmp(before, file->values.of[i].value) != 0;
+	struct property_set seen = *lines;
 
-		if (saved_since && file->values.of[i].stamp > time_ms)
-			continue;
+	for (enum property_id id = 0; file->exists && id < PROPERTY_COUNT; id++) {
+		const struct property *before = &file->lines.of[id], *now = &lines->of[id];
+		struct property *stored = &file->values.of[id];
 		/* Deleting a stale line only tidies up. */
-		if (strcmp(before, now) != 0 && (*now || !was_stale))
-			property_change(&file->values.of[i], now, time_ms);
+		const bool edited =
+			now->stamp ? !before->stamp || strcmp(before->value, now->value) != 0
+				   : *before->value && strcmp(before->value, stored->value) == 0;
+
+		if (!edited || (saved_since && stored->stamp > time_ms))
+			continue;
+		if (!property_shortens(id, now->value, &file->values))
+			property_change(stored, now->value, time_ms);
+		else if (now->stamp)
+			seen.of[id] = *before;
 	}
 	property_set_fill(&file->values, lines);
-	file->lines = *lines;
+	file->lines = seen;
 }

@@ -22,7 +22,8 @@ MUST_CHECK int property_file_save(const char *store, const struct property_file 
 				  struct reterr *err);
 /*
  * Applies the edits that have led to LINES, those of a cloud.conf that was written at TIME_MS. If a
- * running mount has SAVED_SINCE then, the values that were set after the edit stay.
+ * running mount has SAVED_SINCE then, the values that were set after the edit stay. A line that would
+ * shorten a retention is neither applied nor recorded as seen, so that each mount warns of it.
  */
 void property_file_take_lines(struct property_file *file, const struct property_set *lines,
 			      uint64_t time_ms, bool saved_since);

@@ -2,73 +2,95 @@
 #include "store/config/settings.h"
 
 #include <errno.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
+#include "process/log.h"
 
 void settings_done(struct settings *settings)
 {
-	for (const struct option_row *option = option_table_cloud(); option->name; option++)
-		option_clear(option, settings);
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (row->scope == SCOPE_MACHINE)
+			option_unset(row, settings);
 	bucket_format_done(&settings->format);
 	*settings = (struct settings){0};
 }
 
-static uint64_t bit_of(const struct option_row *option)
+int settings_set(struct settings *settings, const char *name, const char *value, struct reterr *err)
 {
-	return UINT64_C(1) << (option - option_table_cloud());
-}
+	const struct option_row *option = option_find(name);
 
-bool settings_is_given(const struct settings *settings, const struct option_row *option)
-{
-	return settings->given & bit_of(option);
-}
-
-int settings_note_option(struct settings *settings, const char *name, const char *value,
-			 struct reterr *err)
-{
-	const enum property_id id = property_find(name);
-
-	if (id == PROPERTY_COUNT || id == PROPERTY_PORTABLE)
-		return 0;
-	int r = property_set_put(&settings->options, id, value, err);
+	if (!option || !option_has_line(option))
+		return option_refuse(name, err);
+	struct property *property =
+		option->scope == SCOPE_FILESYSTEM ? &settings->options.of[option->property] : NULL;
+	int r = property ? option_normalize(option, value, property->value, err)
+			 : option_set(option, settings, value, err);
 	if (r < 0)
 		return r;
-	settings->options.of[id].stamp = clock_wall_ns() / 1000000;
-	if (property_may_mean_months(id, value))
-		settings->unit_ambiguous |= 1U << id;
+	if (property)
+		property->stamp = clock_wall_ns() / 1000000;
+	settings->given[option - option_table] = true;
+	settings->doubts[option - option_table] = option_doubt(option, value);
 	return 0;
 }
 
-int settings_set(struct settings *settings, const char *name, const char *value, struct reterr *err)
+static const char *property_line(const struct settings *settings, enum property_id id)
 {
-	const struct option_row *option = option_find(option_table_cloud(), name);
+	const struct property *line = &settings->lines.of[id];
 
-	if (!option)
-		return reterr_set(err, -EINVAL, "unknown setting '%.100s'", name);
-	int r = option_set(option, settings, value, err);
-	if (option->unit == VALUE_TIME)
-		settings->unit_missing = r > 0 ? option->name : NULL;
-	if (r < 0)
-		return r;
-	settings->given |= bit_of(option);
-	return settings_note_option(settings, name, value, err);
+	if (settings->options.of[id].stamp && option_of_property(id)->traits & TRAIT_MIRRORED)
+		line = &settings->options.of[id];
+	if (line->stamp && property_shortens(id, line->value, &settings->saved.values))
+		line = &settings->saved.values.of[id];
+	return line->value;
+}
+
+const char *settings_line(const struct settings *settings, const struct option_row *option,
+			  char ret[static OPTION_LINE_MAX + 1])
+{
+	if (option->scope == SCOPE_MACHINE)
+		return option_show(option, settings, ret);
+	(void)snprintf(ret, OPTION_LINE_MAX + 1, "%s",
+		       option_has_line(option) ? property_line(settings, option->property) : "");
+	return ret;
 }
 
 int settings_override(struct settings *settings, const struct settings *over)
 {
-	for (const struct option_row *option = option_table_cloud(); option->name; option++)
-		if (option_is_set(option, over) && option_copy(option, settings, over) < 0)
+	char value[OPTION_LINE_MAX + 1];
+
+	for (size_t i = 0; option_table[i].name; i++) {
+		const struct option_row *row = &option_table[i];
+
+		if (row->scope == SCOPE_MACHINE &&
+		    (over->given[i] || *option_show(row, over, value)) &&
+		    option_copy(row, settings, over) < 0)
 			return -ENOMEM;
-	if (over->upload_interval_ms)
-		settings->unit_missing = over->unit_missing;
-	settings->unit_ambiguous |= over->unit_ambiguous;
-	settings->given |= over->given;
+		if (over->given[i] || over->doubts[i])
+			settings->doubts[i] = over->doubts[i];
+		settings->given[i] |= over->given[i];
+	}
 	property_set_merge(&settings->options, &over->options);
 	return 0;
+}
+
+void settings_warn_of_retention(enum property_id id, const char *value,
+				const struct property_set *stored)
+{
+	const char *kept = stored->of[id].value;
+
+	log_warning(
+		"%s=%s is ignored, because the filesystem keeps %s: only `protofs config set` shortens a retention",
+		property_name(id), *value ? value : property_default(id),
+		*kept ? kept : property_default(id));
 }
 
 int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
@@ -77,11 +99,19 @@ int settings_inherit(struct settings *settings, const struct cloud_policy *polic
 	struct property_set inherited;
 
 	int r = property_set_of_policy(policy, &inherited, err);
-	for (enum property_id id = 0; r == 0 && id < PROPERTY_SSE; id++) {
-		const struct option_row *option =
-			option_find(option_table_cloud(), property_name(id));
-		if (option && inherited.of[id].stamp && !option_is_set(option, settings))
-			r = option_set(option, settings, inherited.of[id].value, err);
+	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++) {
+		struct property *option = &settings->options.of[id],
+				*line = &settings->lines.of[id];
+		const unsigned traits = option_of_property(id)->traits;
+
+		if (option->stamp && property_shortens(id, option->value, &inherited)) {
+			settings_warn_of_retention(id, option->value, &inherited);
+			*option = (struct property){0};
+		}
+		/* How objects are stored is inherited at the take-over. */
+		if (traits & TRAIT_MIRRORED && !(traits & TRAIT_STICKY) &&
+		    (!line->stamp || property_shortens(id, line->value, &inherited)))
+			*line = inherited.of[id];
 	}
 	return r;
 }
@@ -145,6 +175,29 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	return r < 0 ? r : take_sts(settings, err);
 }
 
+/* The device of PATH, or of its nearest ancestor that exists. */
+static dev_t device_of(const char *path)
+{
+	char copy[PATH_MAX], *at = copy;
+	struct stat st = {0};
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	while (stat(at, &st) < 0 && strcmp(at, ".") != 0 && at[strspn(at, "/")])
+		at = dirname(at);
+	return st.st_dev;
+}
+
+void settings_default_disk_max(struct settings *settings, const char *store)
+{
+	static const char scheme[] = "file://";
+	/* Such a bucket fills up with the store, so eviction gains nothing. */
+	const bool shares_disk = strncmp(settings->cloud, scheme, strlen(scheme)) == 0 &&
+				 device_of(settings->cloud + strlen(scheme)) == device_of(store);
+
+	if (settings->disk_max == 0 && !shares_disk)
+		settings->disk_max = LIMIT_AUTO;
+}
+
 uint64_t settings_disk_size(const struct settings *settings)
 {
 	return settings->disk_max > LIMIT_AUTO ? settings->disk_max : 0;
@@ -157,21 +210,29 @@ bool settings_evict(const struct settings *settings)
 
 bool settings_any(const struct settings *settings)
 {
-	const struct option_row *option = option_table_cloud();
-	while (option->name && !option_is_set(option, settings))
-		option++;
-	return option->name != NULL;
+	const struct option_row *row = option_table;
+	char value[OPTION_LINE_MAX + 1];
+
+	while (row->name && !*settings_line(settings, row, value))
+		row++;
+	return row->name != NULL;
+}
+
+static enum option_durability durability_of(const struct settings *settings)
+{
+	return option_durability_find(property_line(settings, PROPERTY_DURABILITY));
 }
 
 int settings_check(const struct settings *settings, struct reterr *err)
 {
-	const struct s3_options s3 = {.sse = settings->sse, .sse_kms_key = settings->sse_kms_key};
+	const struct s3_options s3 = {.sse = property_line(settings, PROPERTY_SSE),
+				      .sse_kms_key = property_line(settings, PROPERTY_SSE_KMS_KEY)};
 
 	if (is_s3(settings) && s3_check_bucket_kind(settings->cloud + strlen("s3://"), err) < 0)
 		return -EINVAL;
 	if (settings->cloud)
 		return is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;
-	if (settings->durability == DURABILITY_CLOUD)
+	if (durability_of(settings) == DURABILITY_CLOUD)
 		return reterr_set(
 			err, -EINVAL,
 			"durability=cloud needs a bucket, and this store has none: give it "
@@ -187,12 +248,12 @@ int settings_check(const struct settings *settings, struct reterr *err)
 
 int settings_check_member(const struct settings *settings, bool is, struct reterr *err)
 {
-	if (!is && settings->durability == DURABILITY_QUORUM)
+	if (!is && durability_of(settings) == DURABILITY_QUORUM)
 		return reterr_set(err, -EINVAL,
 				  "durability=quorum needs peers, and this store is not in a "
 				  "cluster: see `protofs cluster create`");
 	/* The cloud would learn that a segment is gone before a majority has what replaces it. */
-	if (is && settings->cloud && settings->durability == DURABILITY_LOCAL)
+	if (is && settings->cloud && durability_of(settings) == DURABILITY_LOCAL)
 		return reterr_set(err, -EINVAL,
 				  "a cluster member with a bucket needs durability=quorum (the "
 				  "default) or durability=cloud: remove `local` from the options "

@@ -2,7 +2,7 @@
  * A store's cloud settings. `init` and `clone` save them in cloud.conf, and mount options override
  * them. The file holds no secrets: credentials come from the environment, ~/.aws or a named file.
  *
- * The fields of properties only hold a line or an option. effective.h has the values that apply.
+ * A property may have a line, an option and a stored value. effective.h decides which applies.
  */
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_H
@@ -27,30 +27,27 @@ struct cloud_policy;
 /* 0 and NULL mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
-	char *endpoint, *sts_endpoint;
+	char *endpoint, *sts_endpoint, *proxy;
 	char *region;
 	char *profile;
 	char *credentials; /* path of a file, absolute */
 	char *ca_bundle;   /* the same */
-	char *sse, *sse_kms_key, *storage_class;
 	enum option_answer instance_role;
 	enum option_answer virtual_host;
-	enum option_durability durability;
-	uint64_t upload_interval_ms;
 	uint64_t transfers;
 	uint64_t bandwidth; /* bytes a second */
-	uint64_t bucket_keep_ms;
-	uint64_t disk_max; /* or enum option_limit */
+	uint64_t disk_max;  /* or enum option_limit */
 	uint64_t cache_max;
 	char *server_id;
 	char *key_path; /* absolute; NULL: KEY_FILE in the store */
 	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
 	struct bucket_format format;
-	/* The name of a duration that was given without a unit, for a warning; else NULL. */
-	const char *unit_missing;
-	unsigned unit_ambiguous; /* likewise, a bit for each property with a retention such as "6m" */
 
-	uint64_t given;              /* see settings_is_given() */
+	/* By the row in option_table. */
+	bool given[OPTION_ROWS_MAX]; /* as an option, and not in cloud.conf */
+	enum option_doubt doubts[OPTION_ROWS_MAX];
+
+	struct property_set lines;   /* the properties in cloud.conf, undated */
 	struct property_set options; /* the properties among the options, stamped when given */
 	struct property_file saved;  /* with the edits of cloud.conf applied */
 };
@@ -61,33 +58,37 @@ void settings_done(struct settings *settings);
 MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
 			    struct reterr *err);
 
-/* Records the valid option NAME, if it is a property. settings_set() includes this. -ENOMEM. */
-MUST_CHECK int settings_note_option(struct settings *settings, const char *name, const char *value,
-				    struct reterr *err);
-/* Whether the value of OPTION comes from the command line, and not from cloud.conf. */
-bool settings_is_given(const struct settings *settings, const struct option_row *option);
+/* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
+const char *settings_line(const struct settings *settings, const struct option_row *option,
+			  char ret[static OPTION_LINE_MAX + 1]);
 
-/* Copies every field that is set in OVER. -ENOMEM. */
+/* Copies OVER's options, and each of its fields that is set. -ENOMEM. */
 MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
 
 /*
- * Fills unset lines from POLICY, which is untrusted, for versions that read only cloud.conf. -EINVAL a
- * value is out of range.
+ * Fills unset lines from POLICY, which is untrusted, for versions that read only cloud.conf. Drops an
+ * option that would shorten its retention, with a warning. -EINVAL a value is out of range.
  */
 MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
 				struct reterr *err);
+
+/* Warns that VALUE is ignored, because the retention in STORED is longer. */
+void settings_warn_of_retention(enum property_id id, const char *value,
+				const struct property_set *stored);
 
 /* The S3 endpoint that the option or else the environment names; NULL if neither does. */
 const char *settings_endpoint(const struct settings *settings);
 /* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
 MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
 
+/* For a new STORE that is made from a URL: lets disk_max default to auto. */
+void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */
 uint64_t settings_disk_size(const struct settings *settings);
 /* Whether uploaded data is evicted, above a size or when the disk is short. */
 bool settings_evict(const struct settings *settings);
 
-/* Whether anything is set. */
+/* Whether a cloud.conf would have any line. */
 bool settings_any(const struct settings *settings);
 
 /* -EINVAL a setting needs a cloud, and there is none; or the bucket is of an unusable kind. */
@@ -117,6 +118,8 @@ MUST_CHECK int settings_remember(const char *store, const struct settings *setti
 				 struct reterr *err);
 /* Appends the text of cloud.conf. -ENOMEM; -EFBIG. */
 MUST_CHECK int settings_print(const struct settings *settings, struct buf *text);
+/* Likewise, with only what a joining member inherits. */
+MUST_CHECK int settings_print_shared(const struct settings *settings, struct buf *text);
 /* Replaces the file, durably. */
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,
 			     struct reterr *err);

@@ -1,4 +1,5 @@
 /* Reads and writes cloud.conf: `option = value` lines, which operators may edit. */
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ini.h>
@@ -22,6 +23,7 @@ enum {
 
 /* Precedes a line that versions before 0.5.0 would refuse. They take it for a comment. */
 #define SINCE_MARK "#since-0.5 "
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static int open_store(const char *store, struct reterr *err)
 {
@@ -38,11 +40,22 @@ struct reading {
 	struct slice rest;
 	struct reterr err; /* why the handler refused */
 	bool too_long;
+	bool marked; /* the current line has SINCE_MARK */
 };
 
 static bool is_blank(char c)
 {
 	return c == ' ' || c == '\t' || c == '\r';
+}
+
+/* The length of PREFIX if TEXT has it at OFFSET, else 0. */
+static size_t match(struct slice text, size_t offset, const char *prefix)
+{
+	const size_t length = strlen(prefix);
+
+	return text.size - offset >= length && memcmp(text.data + offset, prefix, length) == 0
+		       ? length
+		       : 0;
 }
 
 /* As fgets(3). Drops indentation, a continuation to inih, and comments, which may be long. */
@@ -52,14 +65,14 @@ static char *next_line(char *line, int size, void *arg)
 	struct slice *rest = &reading->rest;
 	const uint8_t *end = rest->size ? memchr(rest->data, '\n', rest->size) : NULL;
 	size_t length = end ? (size_t)(end - rest->data) + 1 : rest->size;
-	size_t skip = 0;
+	size_t skip = match(*rest, 0, BYTE_ORDER_MARK);
 
 	if (length == 0)
 		return NULL;
 	while (skip < length && is_blank((char)rest->data[skip]))
 		skip++;
-	if (length - skip > strlen(SINCE_MARK) &&
-	    memcmp(rest->data + skip, SINCE_MARK, strlen(SINCE_MARK)) == 0)
+	reading->marked = match(*rest, skip, SINCE_MARK) > 0;
+	if (reading->marked)
 		skip += strlen(SINCE_MARK);
 	if (skip < length && (rest->data[skip] == '#' || rest->data[skip] == ';'))
 		skip = end ? length - 1 : length;
@@ -132,6 +145,9 @@ static int on_value(void *arg, const char *section, const char *name, const char
 				 "sections such as [%.100s] are not supported", section);
 		return 0;
 	}
+	const struct option_row *option = option_find(name);
+	if (reading->marked && option && reading->settings->given[option - option_table])
+		return 1; /* the operator's own line wins, wherever it is */
 	(void)snprintf(text, sizeof(text), "%s", value);
 	return settings_set(reading->settings, name, plain_value(text), &reading->err) == 0;
 }
@@ -139,15 +155,15 @@ static int on_value(void *arg, const char *section, const char *name, const char
 /* settings_set() has taken the lines for options. */
 static void mark_as_lines(struct settings *settings)
 {
-	struct property_set *lines = &settings->saved.lines;
+	struct property_set *lines = &settings->lines;
 
 	*lines = settings->options;
 	for (size_t i = 0; i < PROPERTY_COUNT; i++)
 		if (lines->of[i].stamp)
 			lines->of[i].stamp = PROPERTY_UNDATED;
-	settings->saved.values = *lines;
+	settings->saved.values = settings->saved.lines = *lines;
 	settings->options = (struct property_set){0};
-	settings->given = 0;
+	memset(settings->given, 0, sizeof(settings->given));
 }
 
 int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
@@ -186,19 +202,18 @@ static uint64_t changed_ms(const struct stat *st)
 
 static void load_properties(const char *store, int fd, struct settings *settings)
 {
-	const struct property_set lines = settings->saved.lines;
 	struct stat st;
 
 	property_file_load(store, &settings->saved);
 	/* A file that was lost or emptied is no request to reset the properties. */
 	if (fstatat(fd, SETTINGS_FILE, &st, 0) < 0 || st.st_size == 0) {
-		settings->saved.lines = lines;
+		settings->saved.lines = settings->lines;
 		return;
 	}
 	const uint64_t edited_ms = changed_ms(&st);
 	const bool saved_since = fstatat(fd, PROPERTY_FILE, &st, 0) == 0 &&
 				 changed_ms(&st) > edited_ms;
-	property_file_take_lines(&settings->saved, &lines, edited_ms, saved_since);
+	property_file_take_lines(&settings->saved, &settings->lines, edited_ms, saved_since);
 }
 
 int settings_load(const char *store, struct settings *ret, struct reterr *err)
@@ -238,23 +253,61 @@ bool settings_exist(const char *store)
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
+/* Writes numbers in the units that every version reads, and quotes what could be misread. */
+static int print_value(const struct option_row *option, const char *value, struct buf *out)
+{
+	const char *quote = strchr(value, '"') ? "'" : strpbrk(value, "#'") ? "\"" : "";
+	const bool is_time = option->unit == VALUE_TIME || option->unit == VALUE_AGE;
+	uint64_t number;
+
+	if ((is_time || option->unit == VALUE_SIZE || option->unit == VALUE_RATE) &&
+	    value_read(option->unit, value, 0, UINT64_MAX, &number, NULL) == 0)
+		return buf_printf(out, "%" PRIu64 "%s", number, is_time ? "ms" : "");
+	int r = buf_append_text(out, quote);
+	if (r == 0)
+		r = option->kind == OPTION_CLOUD ? cloud_url_print(value, out)
+						 : buf_append_text(out, value);
+	return r < 0 ? r : buf_append_text(out, quote);
+}
+
+static int print_line(const struct settings *settings, const struct option_row *option,
+		      struct buf *out)
+{
+	char value[OPTION_LINE_MAX + 1];
+
+	if (!*settings_line(settings, option, value))
+		return 0;
+	const bool is_new = option->traits & TRAIT_SINCE_0_5 ||
+			    (option->kind == OPTION_LIMIT && !isdigit((unsigned char)*value));
+	int r = buf_printf(out, "%s%s = ", is_new ? SINCE_MARK : "", option->name);
+	if (r == 0)
+		r = print_value(option, value, out);
+	return r < 0 ? r : buf_append_text(out, "\n");
+}
+
+static int print_lines(const struct settings *settings, bool shared, struct buf *text)
+{
+	int r = buf_append_text(
+		text, "# Cloud settings of this store. Options of `protofs mount` take "
+		      "precedence\n# over these. No secrets belong here. A line that begins "
+		      "with #since is in effect.\n");
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+		if (row->scope == SCOPE_MACHINE && !(shared && row->traits & TRAIT_UNSHARED))
+			r = print_line(settings, row, text);
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+		if (row->scope == SCOPE_FILESYSTEM && (!shared || row->traits & TRAIT_MIRRORED))
+			r = print_line(settings, row, text);
+	return r;
+}
+
 int settings_print(const struct settings *settings, struct buf *text)
 {
-	int r = buf_append_text(text,
-				"# Cloud settings of this store. Options of `protofs mount` take "
-				"precedence\n# over these. No secrets belong here.\n");
-	for (const struct option_row *option = option_table_cloud(); r == 0 && option->name;
-	     option++) {
-		if (!option_is_set(option, settings))
-			continue;
-		r = buf_printf(text, "%s%s = ", option_is_word(option, settings) ? SINCE_MARK : "",
-			       option->name);
-		if (r == 0)
-			r = option_print(option, settings, text);
-		if (r == 0)
-			r = buf_append_text(text, "\n");
-	}
-	return r;
+	return print_lines(settings, false, text);
+}
+
+int settings_print_shared(const struct settings *settings, struct buf *text)
+{
+	return print_lines(settings, true, text);
 }
 
 int settings_save(const char *store, const struct settings *settings, struct reterr *err)
@@ -350,21 +403,12 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 int settings_remember(const char *store, const struct settings *settings, struct reterr *err)
 {
 	struct settings stored = {0};
-	const struct settings remote = {
-		.cloud = settings->cloud,
-		.endpoint = settings->endpoint,
-		.sts_endpoint = settings->sts_endpoint,
-		.region = settings->region,
-		.profile = settings->profile,
-		.credentials = settings->credentials,
-		.ca_bundle = settings->ca_bundle,
-		.instance_role = settings->instance_role,
-		.virtual_host = settings->virtual_host,
-	};
 
 	int r = settings_load(store, &stored, err);
 	if (r == 0 && (!stored.cloud || strcmp(stored.cloud, settings->cloud) != 0)) {
-		r = settings_override(&stored, &remote);
+		for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+			if (row->traits & TRAIT_CONNECTS)
+				r = option_copy(row, &stored, settings);
 		r = r < 0 ? reterr_set(err, r, "out of memory")
 			  : settings_save(store, &stored, err);
 	}

@@ -34,8 +34,10 @@ struct properties {
 	atomic_bool portable;
 	struct engine *opened; /* for its superblock */
 
-	struct mutex changing;     /* serializes changes, and guards the next five */
-	struct property_file file; /* as last saved */
+	struct mutex changing;       /* serializes changes, and guards the next seven */
+	struct property_file file;   /* as last saved */
+	struct property_set in_tree; /* as last read */
+	bool has_changed; /* by `config set`, which a concurrent read of the tree may have missed */
 	struct engine *engine;
 	struct remote_keeper *majority;
 	struct uploader *uploader;
@@ -216,13 +218,31 @@ static void keep_options(const struct settings *settings, struct property_set *v
 	for (enum property_id id = 0; id < PROPERTY_COUNT; id++) {
 		const struct property *option = &settings->options.of[id];
 		struct property *stored = &values->of[id];
+		const unsigned traits = option_of_property(id)->traits;
 
 		if (!effective_is_option(settings, values, id))
 			continue;
-		if (property_is_retention(id)
+		if (traits & TRAIT_RETENTION
 			    ? property_ms(id, option->value) > property_ms(id, stored->value)
-			    : id >= PROPERTY_SSE && stored->stamp == PROPERTY_ABSENT)
+			    : traits & TRAIT_STICKY && *option->value &&
+				      stored->stamp == PROPERTY_ABSENT)
 			property_change(stored, option->value, option->stamp);
+	}
+}
+
+/*
+ * Undoes each retention in VALUES that is shorter than STORED has it, however new it is. It comes
+ * from the options of a clone or from an edit on another machine, since `config set` writes the tree first.
+ */
+static void keep_retentions(struct property_set *values, const struct property_set *stored,
+			    bool warns)
+{
+	for (enum property_id id = 0; id < PROPERTY_COUNT; id++) {
+		if (!property_shortens(id, values->of[id].value, stored))
+			continue;
+		if (warns)
+			settings_warn_of_retention(id, values->of[id].value, stored);
+		values->of[id] = stored->of[id];
 	}
 }
 
@@ -261,6 +281,9 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	mutex_lock(&p->changing);
 	struct property_set values = p->values;
 	property_set_merge(&values, &stored);
+	p->in_tree = stored;
+	if (!p->has_changed)
+		keep_retentions(&values, &stored, p->store != NULL);
 	if (writes)
 		keep_options(p->settings, &values);
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
@@ -310,7 +333,9 @@ int properties_inherit(struct properties *p, struct engine *engine,
 		return r;
 	mutex_lock(&p->changing);
 	struct property_set values = p->values;
+	property_set_merge(&inherited, &p->in_tree);
 	property_set_fill(&values, &inherited);
+	keep_retentions(&values, &inherited, true);
 	take_values(p, &values);
 	r = save_file(p, err);
 	mutex_unlock(&p->changing);
@@ -384,6 +409,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 	r = write_tree(tree, &values, false);
 	if (r < 0)
 		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
+	p->has_changed = true;
 	take_values(p, &values);
 	apply_quota(p, tree);
 	return save_file(p, err);
@@ -482,6 +508,7 @@ int properties_new(const char *store, const struct settings *settings,
 		property_file_load(store, &p->file);
 	p->values = settings->saved.values;
 	property_set_merge(&p->values, &p->file.values);
+	keep_retentions(&p->values, &p->file.values, false);
 	atomic_init(&p->known,
 		    p->file.exists && !p->is_member && !p->follows && !options->take_over);
 	mutex_init(&p->changing, "store.properties.changing");
