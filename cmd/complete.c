@@ -60,15 +60,10 @@ static void offer_signals(struct completion *c)
 		offer(c, names[i], NULL);
 }
 
-static bool is_stored(const struct option_row *row)
-{
-	return row->scope == SCOPE_FILESYSTEM || row->scope == SCOPE_MACHINE;
-}
-
 static void offer_settings(struct completion *c)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (is_stored(row))
+		if (option_is_stored(row))
 			offer(c, row->name, NULL);
 }
 
@@ -136,7 +131,7 @@ static void offer_mount_options(struct completion *c)
 static void offer_assignments(struct completion *c)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (is_stored(row))
+		if (option_is_stored(row))
 			offer_assignment(c, row);
 }
 

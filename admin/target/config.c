@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,6 +11,9 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "fs/fs.h"
+#include "process/mountinfo.h"
+#include "store/locate/locate.h"
+#include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
 #include "tree/tree.h"
@@ -79,4 +83,43 @@ int target_config_set(struct target *target, const char *text, struct reterr *er
 {
 	return target->ops->mounted ? set_mounted(target_mount_of(target), text, err)
 				    : set_direct(target, text, err);
+}
+
+static int edit_file(const char *path, struct settings *changes, struct reterr *err)
+{
+	struct store_geometry geometry;
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_geometry(&store, &geometry, err);
+	if (r == 0)
+		r = store_lock(&store, true, err);
+	if (r == 0)
+		r = settings_resolve(path, store_is_in_cloud, changes, err);
+	if (r == 0 && !changes->cloud)
+		r = reterr_set(err, -EINVAL, "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
+	if (r == 0)
+		r = store_cloud_check_sizes(changes, geometry.block_size, err);
+	if (r == 0)
+		r = settings_edit(path, changes, err);
+	store_abandon(&store);
+	return r;
+}
+
+int target_config_set_machine(const char *where, struct settings *changes, struct reterr *err)
+{
+	struct mountinfo mount;
+	char *path = NULL;
+
+	if (locate_mount(where, &mount, NULL) == 0) {
+		mountinfo_done(&mount);
+		return option_refuse(settings_first_given(changes, SCOPE_MACHINE)->name, err);
+	}
+	int r = locate_path(where, &path, err);
+	if (r == 0)
+		r = edit_file(path, changes, err);
+	free(path);
+	return r;
 }

@@ -4,6 +4,8 @@
 
 #include "admin/target/target.h"
 
+struct settings;
+
 /* Appends "NAME\tVALUE\tSOURCE\n" for every setting. */
 MUST_CHECK int target_config_get(struct target *target, struct buf *ret, struct reterr *err);
 /*
@@ -11,5 +13,10 @@ MUST_CHECK int target_config_get(struct target *target, struct buf *ret, struct 
  * Needs TARGET_UPLOAD. -EINVAL a value does not fit this store.
  */
 MUST_CHECK int target_config_set(struct target *target, const char *text, struct reterr *err);
+/*
+ * Saves CHANGES of this machine's settings in the cloud.conf of WHERE, and resolves them. -EINVAL the
+ * store is mounted, or a value does not fit it.
+ */
+MUST_CHECK int target_config_set_machine(const char *where, struct settings *changes, struct reterr *err);
 
 #endif

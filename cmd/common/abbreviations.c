@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* These lists are closed. A bar ends the shortest abbreviation. */
+/* These lists are closed. A bar ends the shortest abbreviation, and the first match counts. */
 static const char everywhere[] = "q|uiet v|erbose hel|p usa|ge";
 
 static const struct {
@@ -25,7 +25,7 @@ static const struct {
 	 "key-f|ile key-p|ath l|og m|ax-read no-|create n|oprotect pri|vate-views pro|file "
 	 "quo|ta rea|d-ahead read-o|nly rec|eivers reg|ion res|tart ru|n-handover "
 	 "sa|me-machine seg|ment-size ser|ver-id si|ze snapshot-i|nterval snapshot-k|eep sp|in"
-	 " sse-|kms-key stop|-timeout stora|ge-class str|ict-root sts|-endpoint take-b|ack "
+	 " sse-|kms-key stop|-timeout stor|e st|orage-class str|ict-root sts|-endpoint take-b|ack "
 	 "take-o|ver tr|ansfers ui|d up|load-interval us|age vi|rtual-host"},
 	{"flush", "h|elp u|sage"},
 	{"warm", "h|elp u|sage"},
@@ -43,7 +43,7 @@ static const struct {
 	 "ac|cept al|low-data-loss as|k-passphrase ba|ndwidth bu|cket-keep ca-|bundle "
 	 "cac|he-max c|ompression cr|edentials di|sk-max du|rability e|ncrypt end|point h|elp "
 	 "i|nstance-role j|son k|ey-file key-p|ath l|ayout n|o-encrypt p|rofile r|egion "
-	 "se|rver-id sse-|kms-key sto|rage-class sts|-endpoint t|ransfers up|load-interval "
+	 "se|rver-id sse-|kms-key st|orage-class sts|-endpoint t|ransfers up|load-interval "
 	 "u|sage vi|rtual-host"},
 	{"clone",
 	 "ac|cept al|low-data-loss as|k-passphrase ba|ndwidth bu|cket-keep ca-|bundle "
@@ -72,7 +72,7 @@ static const struct {
 	 "key-p|ath la|yout li|sten lo|g ma|x-read me|mbers no-|create n|oprotect pe|ers "
 	 "pri|vate-views pro|file quo|ta rea|d-ahead read-o|nly rec|eivers reco|ver reg|ion "
 	 "res|tart ru|n-handover sa|me-machine sec|ret-file seg|ment-size ser|ver-id si|ze "
-	 "snapshot-i|nterval snapshot-k|eep sp|in sse-|kms-key stop|-timeout sto|rage-class "
+	 "snapshot-i|nterval snapshot-k|eep sp|in sse-|kms-key stop|-timeout st|orage-class "
 	 "str|ict-root sts|-endpoint take-b|ack take-o|ver tr|ansfers ui|d up|load-interval "
 	 "us|age vi|rtual-host"},
 	{"cluster create",

@@ -13,7 +13,7 @@
 #include "cmd/subcommand.h"
 #include "process/child.h"
 #include "process/log.h"
-#include "store/config/property.h"
+#include "store/config/settings.h"
 #include "store/store.h"
 
 enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_S = 300, WAIT_MAX_MS = 86400000 };
@@ -24,7 +24,7 @@ struct config {
 	const char *where;
 	char **words; /* NAME, or NAME=VALUE */
 	size_t word_count;
-	struct property_set changes;
+	struct settings changes;
 };
 
 /* ---- get ------------------------------------------------------------------------------------- */
@@ -61,6 +61,15 @@ static const struct row *find(const struct table *table, const char *typed)
 	return NULL;
 }
 
+static int refuse(const char *name, struct reterr *err)
+{
+	const struct option_row *option = option_find(name);
+
+	if (option && option_is_stored(option))
+		return reterr_set(err, -EINVAL, "its daemon is an older version, without %s: mount the store again", name);
+	return option_refuse(name, err);
+}
+
 static int choose(const struct config *config, struct table *table, struct reterr *err)
 {
 	struct table chosen = {.count = 0};
@@ -68,7 +77,7 @@ static int choose(const struct config *config, struct table *table, struct reter
 	for (size_t i = 0; i < config->word_count; i++) {
 		const struct row *row = find(table, config->words[i]);
 		if (!row)
-			return option_refuse(config->words[i], err);
+			return refuse(config->words[i], err);
 		if (!find(&chosen, row->name))
 			chosen.rows[chosen.count++] = *row;
 	}
@@ -134,7 +143,7 @@ static int run_get(const struct config *config, struct reterr *err)
 
 /* ---- set ------------------------------------------------------------------------------------- */
 
-static int run_set(void *arg, struct reterr *err)
+static int set_properties(void *arg, struct reterr *err)
 {
 	const struct config *config = arg;
 	CLEANUP(buf_done) struct buf text = {.max = PROPERTY_TEXT_MAX};
@@ -142,9 +151,9 @@ static int run_set(void *arg, struct reterr *err)
 	int r = 0;
 
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
-		if (config->changes.of[id].stamp)
+		if (config->changes.options.of[id].stamp)
 			r = buf_printf(&text, "%s=%s\n", property_name(id),
-				       config->changes.of[id].value);
+				       config->changes.options.of[id].value);
 	if (r == 0)
 		r = buf_append(&text, "", 1);
 	if (r == 0)
@@ -153,6 +162,29 @@ static int run_set(void *arg, struct reterr *err)
 		return r;
 	r = target_config_set(target, (const char *)text.data, err);
 	target_close(target);
+	return r;
+}
+
+/* `none` may be meant as "never" or "without limit". */
+static void warn_of_defaults(const struct property_set *changes)
+{
+	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
+		if (changes->of[id].stamp && !*changes->of[id].value && property_ms(id, "") > 0)
+			log_warning("%s now has its default, %s", property_name(id), property_default(id));
+}
+
+static int run_set(struct config *config, struct reterr *err)
+{
+	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
+
+	/* No single write could store both kinds. */
+	if (local && settings_first_given(&config->changes, SCOPE_FILESYSTEM))
+		return option_refuse(local->name, err);
+	if (local)
+		return target_config_set_machine(config->where, &config->changes, err);
+	int r = child_call(set_properties, config, config->wait_s, err);
+	if (r == 0)
+		warn_of_defaults(&config->changes.options);
 	return r;
 }
 
@@ -172,7 +204,7 @@ static void take_arguments(struct argp_state *state)
 	config->words = action.arguments;
 	config->word_count = action.count;
 	for (size_t i = 0; config->sets && i < config->word_count; i++)
-		if (property_set_assign(&config->changes, config->words[i], &err) < 0)
+		if (settings_assign(&config->changes, config->words[i], &err) < 0)
 			argp_error(state, "%s", err.text);
 }
 
@@ -204,8 +236,9 @@ static int config_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_config, argc, argv, &config);
-	int r = config.sets ? child_call(run_set, &config, config.wait_s, &err)
+	int r = config.sets ? run_set(&config, &err)
 			    : run_get(&config, &err);
+	settings_done(&config.changes);
 	if (r >= 0)
 		return r;
 	if (r == -ETIME)

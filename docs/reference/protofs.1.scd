@@ -298,16 +298,23 @@ _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seco
 *portable*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
-The options of a command that creates a store set them, and so does an edit of _cloud.conf_. Other mount options override them for
+The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable*. So *init* and *clone* also take
+*--quota*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
+Only *config set* shortens a stored *bucket_keep* or *snapshot_keep*: a shorter option or line is ignored, with a warning.
+
+*none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.
+
+Write long options in full. Only the abbreviations that worked up to 0.4.0 are accepted.
 
 ## config get|set [-w|--wait TIME]
 
 *get* prints the properties, encryption, compression and this machine's bucket settings. The source of each is *option*, *filesystem*,
-*cloud.conf*, *fixed* or *default*.
+*cloud.conf*, *fixed* or *default*. With *--json*, each has a _value_, which may be empty if it is unset, a _source_ and a _default_.
 
 *set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
+On an unmounted store, *set* also changes the other settings of *THE BUCKET*, in _cloud.conf_. One command cannot change both kinds.
 
 # SNAPSHOTS
 
@@ -686,7 +693,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict. Metadata is
 	never evicted, and counts for at most half of the budget. Accepted writes may exceed it by 3 %, between 4 and 128 MiB.
 	With *auto*, all data stays local until the disk runs short; *off* never evicts. The default is *auto* for a store
-	that a mount by URL has created, unless its bucket is on the same disk, and otherwise *off*.
+	that a mount by URL or *clone* without *--full* has created, unless its bucket is on the same disk, and otherwise *off*.
 
 *cache_max*=_SIZE_
 	Disk space for fetched blocks (a tenth of *disk_max*, or else of the disk up to 500 MB).
@@ -698,6 +705,9 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *sts_endpoint*=_URL_
 	The Security Token Service at which roles are assumed, as https://HOST[:PORT][/PATH]. The default is
 	*AWS_ENDPOINT_URL_STS*, *AWS_ENDPOINT_URL*, the profile's endpoint, or else AWS.
+
+*proxy*=_URL_, *proxy_bypass*=_HOSTS_
+	The proxy for requests to S3 and STS, and the hosts to reach without it.
 
 *profile*=_NAME_, *credentials*=_FILE_
 	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. A profile

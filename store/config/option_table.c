@@ -156,10 +156,13 @@ const struct option_row option_table[] = {
 	 .fallback = "the environment's, else none",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
 	 HELP(BUCKET, "The proxy for requests to S3 and STS")},
+	{"proxy_bypass", MACHINE(proxy_bypass), TEXT("HOSTS"), .fallback = "$no_proxy, else none",
+	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
+	 HELP(BUCKET, "Hosts to reach without the proxy")},
 	{"region", MACHINE(region), TEXT("NAME"), .fallback = "the environment's, else us-east-1",
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
 	 HELP(BUCKET, "The bucket's region")},
-	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "no",
+	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "only for AWS",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(BUCKET, "Use virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET")},
 	{"profile", MACHINE(profile), TEXT("NAME"), .fallback = "$AWS_PROFILE, else default",
@@ -299,10 +302,14 @@ const struct option_row *option_of_property(enum property_id id)
 	return row;
 }
 
+bool option_is_stored(const struct option_row *option)
+{
+	return option->scope == SCOPE_MACHINE || option->scope == SCOPE_FILESYSTEM;
+}
+
 bool option_has_line(const struct option_row *option)
 {
-	return option->scope == SCOPE_MACHINE ||
-	       (option->scope == SCOPE_FILESYSTEM && !(option->traits & TRAIT_PERMANENT));
+	return option_is_stored(option) && !(option->traits & TRAIT_PERMANENT);
 }
 
 int option_refuse(const char *name, struct reterr *err)

@@ -147,6 +147,8 @@ extern const struct option_row option_table[];
 /* Ignores case, and treats '-' as '_'. NULL if there is no such setting. */
 const struct option_row *option_find(const char *name);
 const struct option_row *option_of_property(enum property_id id);
+/* Whether `config set` can change it. */
+bool option_is_stored(const struct option_row *option);
 /* Whether struct settings holds its value, so that it can be a line of cloud.conf. */
 bool option_has_line(const struct option_row *option);
 /* For a place that does not take the setting NAME: says where it belongs. Returns -EINVAL. */

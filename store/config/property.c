@@ -59,28 +59,6 @@ int property_set_put(struct property_set *set, enum property_id id, const char *
 	return r;
 }
 
-int property_set_assign(struct property_set *set, const char *assignment, struct reterr *err)
-{
-	const char *equals = strchr(assignment, '=');
-	char name[100];
-
-	if (!equals)
-		return reterr_set(err, -EINVAL, "'%.100s' is not NAME=VALUE", assignment);
-	(void)snprintf(name, sizeof(name), "%.*s", (int)(equals - assignment), assignment);
-	const char *value = equals + 1;
-	const enum property_id id = property_find(name);
-	if (id == PROPERTY_COUNT)
-		return option_refuse(name, err);
-	const enum option_doubt doubt = option_doubt(option_of_property(id), value);
-	if (doubt == DOUBT_MILLISECONDS)
-		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
-	if (doubt == DOUBT_MINUTES)
-		return reterr_set(err, -EINVAL,
-				  "%.100s could be minutes or months: write min, or d for days",
-				  assignment);
-	return property_set_put(set, id, value, err);
-}
-
 /* ---- Merging --------------------------------------------------------------------------------- */
 
 void property_change(struct property *property, const char *value, uint64_t time_ms)

@@ -38,9 +38,6 @@ bool property_shortens(enum property_id id, const char *value, const struct prop
 /* Validates TEXT, and makes it the undated value of ID. -EINVAL. */
 MUST_CHECK int property_set_put(struct property_set *set, enum property_id id, const char *text,
 				struct reterr *err);
-/* Likewise for a user's "NAME=VALUE". Also refuses ambiguous units. */
-MUST_CHECK int property_set_assign(struct property_set *set, const char *assignment,
-				   struct reterr *err);
 
 /* Records a change to the canonical VALUE, made at TIME_MS. */
 void property_change(struct property *property, const char *value, uint64_t time_ms);

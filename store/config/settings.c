@@ -42,6 +42,37 @@ int settings_set(struct settings *settings, const char *name, const char *value,
 	return 0;
 }
 
+int settings_assign(struct settings *settings, const char *assignment, struct reterr *err)
+{
+	const char *equals = strchr(assignment, '=');
+	char name[100];
+
+	if (!equals)
+		return reterr_set(err, -EINVAL, "'%.100s' is not NAME=VALUE", assignment);
+	(void)snprintf(name, sizeof(name), "%.*s", (int)(equals - assignment), assignment);
+	const struct option_row *option = option_find(name);
+	const char *value = equals + 1;
+	if (!option || !option_is_stored(option))
+		return option_refuse(name, err);
+	if (option_doubt(option, value) == DOUBT_MILLISECONDS)
+		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
+	if (option_doubt(option, value) == DOUBT_MINUTES)
+		return reterr_set(err, -EINVAL, "%.100s could be minutes or months: write min, or d for days", assignment);
+	settings->given[option - option_table] = true;
+	if (option->scope == SCOPE_FILESYSTEM)
+		return property_set_put(&settings->options, option->property, value, err);
+	option_unset(option, settings);
+	return *value ? option_set(option, settings, value, err) : 0;
+}
+
+const struct option_row *settings_first_given(const struct settings *settings, enum option_scope scope)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (row->scope == scope && settings->given[row - option_table])
+			return row;
+	return NULL;
+}
+
 static const char *property_line(const struct settings *settings, enum property_id id)
 {
 	const struct property *line = &settings->lines.of[id];

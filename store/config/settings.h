@@ -27,7 +27,8 @@ struct cloud_policy;
 /* 0 and NULL mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
-	char *endpoint, *sts_endpoint, *proxy;
+	char *endpoint, *sts_endpoint;
+	char *proxy, *proxy_bypass;
 	char *region;
 	char *profile;
 	char *credentials; /* path of a file, absolute */
@@ -57,6 +58,11 @@ void settings_done(struct settings *settings);
 /* VALUE is NULL if none was given. -EINVAL unknown name or invalid value; -ENOMEM. */
 MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
 			    struct reterr *err);
+
+/* For the "NAME=VALUE" of `config set`. Also refuses ambiguous units. An empty VALUE unsets. */
+MUST_CHECK int settings_assign(struct settings *settings, const char *assignment, struct reterr *err);
+/* The first setting of SCOPE that was given, or NULL. */
+const struct option_row *settings_first_given(const struct settings *settings, enum option_scope scope);
 
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,
@@ -123,6 +129,8 @@ MUST_CHECK int settings_print_shared(const struct settings *settings, struct buf
 /* Replaces the file, durably. */
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,
 			     struct reterr *err);
+/* Likewise, but changes only the lines of what was given in the resolved SETTINGS. */
+MUST_CHECK int settings_edit(const char *store, const struct settings *settings, struct reterr *err);
 /* For a new STORE with its cloud.conf: makes the options in SETTINGS properties of the filesystem. */
 MUST_CHECK int settings_save_properties(const char *store, const struct settings *settings,
 					struct reterr *err);

@@ -310,19 +310,55 @@ int settings_print_shared(const struct settings *settings, struct buf *text)
 	return print_lines(settings, true, text);
 }
 
-int settings_save(const char *store, const struct settings *settings, struct reterr *err)
+/* Appends the cloud.conf in DIRECTORY, with new lines for what was given. */
+static int print_edited(int directory, const struct settings *settings, struct buf *text)
+{
+	CLEANUP(buf_done) struct buf old = {.max = SETTINGS_SIZE_MAX};
+	char line[LINE_MAX_SIZE + 1];
+
+	int r = io_read_file(directory, SETTINGS_FILE, &old);
+	if (r == -ENOENT)
+		return settings_print(settings, text);
+	struct reading reading = {.rest = buf_slice(&old)};
+	for (struct slice at = reading.rest; r == 0 && next_line(line, sizeof(line), &reading); at = reading.rest) {
+		line[strcspn(line, " \t=:")] = '\0';
+		const struct option_row *row = option_find(line);
+		if (!row || !settings->given[row - option_table])
+			r = buf_append(text, at.data, at.size - reading.rest.size);
+	}
+	if (r == 0 && text->size > 0 && text->data[text->size - 1] != '\n')
+		r = buf_append_text(text, "\n");
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+		if (settings->given[row - option_table])
+			r = print_line(settings, row, text);
+	return reading.too_long ? -EFBIG : r;
+}
+
+static int save(const char *store, const struct settings *settings, bool edits, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
 
 	CLEANUP(fd_close) int fd = open_store(store, err);
 	if (fd < 0)
 		return fd;
-	int r = settings_print(settings, &text);
+	int r = edits ? print_edited(fd, settings, &text) : settings_print(settings, &text);
 	if (r == 0)
 		r = io_replace_file(fd, SETTINGS_FILE, text.data, text.size, 0600);
 	if (r == 0)
 		(void)settings_copy_follow(store);
 	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", SETTINGS_FILE, strerror(-r)) : 0;
+}
+
+int settings_save(const char *store, const struct settings *settings, struct reterr *err)
+{
+	return save(store, settings, false, err);
+}
+
+int settings_edit(const char *store, const struct settings *settings, struct reterr *err)
+{
+	/* Earlier edits of properties must not get the file's new date. */
+	int r = settings->saved.exists ? property_file_save(store, &settings->saved, err) : 0;
+	return r < 0 ? r : save(store, settings, true, err);
 }
 
 int settings_save_properties(const char *store, const struct settings *settings, struct reterr *err)

@@ -351,16 +351,19 @@ int properties_check_known(struct properties *p, struct reterr *err)
 
 static int parse_changes(const char *text, struct property_set *ret, struct reterr *err)
 {
+	CLEANUP(settings_done) struct settings given = {0};
 	char line[FS_PROPERTIES_TEXT_MAX];
 	int r = 0;
 
 	while (r == 0 && *text) {
 		const size_t length = strcspn(text, "\r\n");
 		(void)snprintf(line, sizeof(line), "%.*s", (int)length, text);
-		r = property_set_assign(ret, line, err);
+		r = settings_assign(&given, line, err);
 		text += length + strspn(text + length, "\r\n");
 	}
-	return r;
+	const struct option_row *local = settings_first_given(&given, SCOPE_MACHINE);
+	*ret = given.options;
+	return r == 0 && local ? option_refuse(local->name, err) : r;
 }
 
 /* Validates a change of `portable`, and removes it from CHANGES if it changes nothing. */

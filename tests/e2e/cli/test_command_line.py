@@ -47,7 +47,7 @@ def test_long_lists_of_options_have_headings():
         assert all(len(options_in(part)) <= 12 for part in text.split("\n\n")), name
     first = helps()["mount"].split("\n\n")[1]
     assert first.startswith(" Common options:") and "--read-only" in first
-    assert "Other options" not in helps()["mount"], "a new option needs a section in cmd/common/flags.c"
+    assert "Other options" not in helps()["mount"], "a new option needs a section in store/config/option_table.c"
 
 
 # ---- Arguments -----------------------------------------------------------------------------------
@@ -129,15 +129,15 @@ def test_released_options_and_their_abbreviations_are_accepted():
         prefixes = collections.Counter(prefix for name in set(names) for prefix in itertools.accumulate(name))
         return {*names, *(prefix for prefix, count in prefixes.items() if count == 1)}
 
-    rejected = []
-    for line in read_text(f"{CHECKOUT}/tests/e2e/cli/released-options.txt").splitlines()[1:]:
-        command, released = (half.split() for half in line.split(":"))
-        listed = re.findall(r"\[--([a-z-]+)", protofs(*command, "--usage").out)
-        for prefix in sorted(spellings(released) - spellings(listed)):
-            result = protofs(*command, f"--{prefix}", "--usage", "--usage", ok=None)  # the first may become its argument
-            if re.search("is ambiguous|unrecognized option", result.err):
-                rejected.append(result.err.splitlines()[0])
-    assert rejected == []
+    for command, released in re.findall(r"^([a-z ]+):(.*)", read_text(f"{CHECKOUT}/tests/e2e/cli/released-options.txt"), re.M):
+        # All abbreviations are checked before --usage ends the command.
+        protofs(*command.split(), "--usage", *(f"--{prefix}=x" for prefix in spellings(released.split())))
+    for typed, meant in (("restore --k", "key-file"), ("mount --sto", "storage-class"), ("mount --read_", "read-ahead"),
+                         ("mount --l", "log"), ("init --p", "profile"), ("cluster start --rec", "receivers")):
+        refused(*typed.split(), code=2, says=[f"'--{meant}' requires an argument"])
+    refused("mount", "--usage", "--scrub-i=1d", code=2, says=["did you mean '--scrub-interval'"])
+    for option in "--flush-interval", "--fl", "-fo":
+        refused("mount", option, "--fol", code=2, says=["'--fol'"])  # a value is not expanded
     assert protofs("restore", "--u").out == protofs("restore", "--usage").out
     assert "is ambiguous" in protofs("mount", "--u", ok=2).err
 
@@ -220,7 +220,7 @@ def test_completion_in_a_shell(name):
 # ---- The man page --------------------------------------------------------------------------------
 
 # Where else a command's options are described.
-SHARED = ("DESCRIPTION", "THE BUCKET", "ENCRYPTION AND COMPRESSION")
+SHARED = ("DESCRIPTION", "THE BUCKET", "ENCRYPTION AND COMPRESSION", "SETTINGS")
 INHERITED = {"clone": ["init"], "restore": ["init"], "cluster create": ["init"], "cluster start": ["init", "mount", "cluster create"],
              "cluster join": ["cluster create", "cluster rotate"], "cluster move": ["cluster create"],
              "cluster renew": ["cluster rotate"], "cluster coordinator": ["cluster create"]}

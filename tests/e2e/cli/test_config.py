@@ -71,7 +71,7 @@ def test_get_shows_values_and_sources():
                 "transfers": ("3", "cloud.conf"), "bandwidth": ("9M", "option")}
         check_eq(get(mnt, *want), want, "the settings")
         check_eq(protofs("config", "get", store, "Bucket-Keep", "sse").out.split(),
-                 "NAME VALUE SOURCE bucket_keep 2d filesystem sse - default".split(), "the columns")
+                 "NAME VALUE SOURCE bucket_keep 2d filesystem sse none default".split(), "the columns")
         change(mnt, upload_interval="1s", bucket_keep="")
         check_stored(mnt, "a change replaces an option", upload_interval="1s")
         check_eq(get(mnt)["bucket_keep"], ("1d", "default"), "an empty value")
@@ -154,6 +154,51 @@ def test_a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
                      "the next tick of the file clock")
             change(mnt, bucket_keep="90d")
         check_stored(store, "after the unmount", bucket_keep="90d", upload_interval="4s")
+
+
+def test_a_property_can_be_a_line_and_none_removes_it():
+    with with_bucket("--snapshot-interval", "9d") as store:
+        write(store / "cloud.conf", f"\ufeffQuota = 1.5 GB\r\ncloud = {store.url}\r\nsnapshot-interval = OFF\r\n".encode())
+        with store.mount() as mnt:
+            check_stored(mnt, "a line", quota="1536M")
+            change(mnt, quota="none")
+            check_eq(set(get(mnt, "quota", "snapshot_interval").values()), {("", "default")}, "unset")
+            refused("config", "set", mnt, "quota=0", code=2, says=["`none` removes"])
+
+
+def test_set_edits_the_settings_of_an_unmounted_machine():
+    with with_bucket("--transfers", "3", "--disk-max", "auto") as store:
+        edit(store, "transfers = 3", "# ours\r\n Transfers=3\r\nDisk-Max = 2G")
+        check_eq(get(store)["disk_max"], ("2G", "cloud.conf"), "a line above the generated one")
+        change(store, disk_max="1G", transfers="none", bandwidth="9M")
+        refused("config", "set", store, "cache_max=1G", code=2, says=["disk_max"])
+        check_in("# ours", read_text(store / "cloud.conf"), "a comment")
+        with store.mount("bandwidth=off") as mnt:
+            want = {"disk_max": ("1G", "cloud.conf"), "transfers": ("", "default"), "bandwidth": ("", "default")}
+            check_eq(get(mnt, *want), want, "the settings")
+            refused("config", "set", mnt, "disk_max=2G", code=2, says=["unmount"])
+
+
+def test_no_start_shortens_a_retention():
+    long, short = {"bucket_keep": "30d", "snapshot_keep": "90d"}, ("bucket_keep=1s", "snapshot_keep=1s")
+
+    def check_start(store, *options, warns=True):
+        with store.mount(QUICK, *options) as mnt:
+            write(mnt / new_uuid(), b"x")
+            flush(mnt)
+            check_stored(mnt, f"with {options}", **long)
+            check_eq("=1s is ignored" in read_text(mnt.logs[-1]), warns, "the warning")
+
+    with with_bucket("--bucket-keep", "30d", "--snapshot-keep", "90d") as store, Store(init=False) as clone:
+        check_start(store, *short)
+        edit(store, "2592000000ms", "1s")
+        check_start(store)
+        edit(store, "bucket_keep", "#")
+        check_start(store, warns=False)
+        protofs("clone", store.url, clone, *(f"--{option}" for option in short))
+        check_start(clone, "take_over")
+        kept = {json.loads(read(path)).get("keep_ms") for path in glob.glob(f"{store.bucket}/roots/0*")}
+        check_eq(kept, {30 * 86400000}, "the retention in all manifests")
 
 
 def test_retention_holds_offline_and_changes_at_once():

@@ -32,7 +32,7 @@ def test_durability_that_cannot_be_had():
         for level, missing in (("quorum", "peer"), ("cloud", "bucket")):
             mount_refused(store, [f"durability={level}"], says=[level, missing])
             mount_refused(store, flags=["--durability", level], says=[level, missing])
-        mount_refused(store, ["durability=none"], says=["none"])
+        mount_refused(store, ["durability=never"], says=["never"])
         with store.mount("durability=local") as mnt:
             put(mnt, b"x")
         protofs("init", f"{store.base}/other", "--durability", "cloud", ok=2)

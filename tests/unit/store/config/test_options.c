@@ -45,10 +45,11 @@ START_TEST(a_plain_interval_is_in_milliseconds)
 {
 	ck_assert_int_eq(options_set(&options, "flush_interval", "1500", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 1500);
-	ck_assert_str_eq(options.unit_missing, "flush_interval"); /* the mount reports it */
+	const ptrdiff_t row = option_find("flush_interval") - option_table;
+	ck_assert_int_eq(options.settings.doubts[row], DOUBT_MILLISECONDS); /* the mount reports it */
 	ck_assert_int_eq(options_set(&options, "flush-interval", "2s", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 2000);
-	ck_assert_ptr_null(options.unit_missing);
+	ck_assert_int_eq(options.settings.doubts[row], DOUBT_NONE);
 }
 END_TEST
 
@@ -121,8 +122,8 @@ START_TEST(the_cloud_has_its_options)
 		0);
 	const struct settings *s = &options.settings;
 	ck_assert_str_eq(s->cloud, "s3://bucket/a/b");
-	ck_assert_int_eq(s->durability, DURABILITY_CLOUD);
-	ck_assert_uint_eq(s->upload_interval_ms, 250);
+	ck_assert_str_eq(s->options.of[PROPERTY_DURABILITY].value, "cloud");
+	ck_assert_str_eq(s->options.of[PROPERTY_UPLOAD_INTERVAL].value, "250ms");
 	ck_assert_uint_eq(s->transfers, 16);
 	ck_assert_uint_eq(s->bandwidth, 10 << 20);
 	ck_assert_uint_eq(s->disk_max, UINT64_C(50) << 30);

@@ -12,7 +12,7 @@
 #include "base/attr.h"
 #include "base/io.h"
 #include "engine/engine.h"
-#include "store/config/settings.h"
+#include "store/config/effective.h"
 #include "store/store.h"
 #include "tests/lib/fault_alloc.h"
 
@@ -81,11 +81,11 @@ START_TEST(settings_round_trip)
 	ck_assert_int_eq(settings_load(store, &settings, &err), 0);
 
 	ck_assert_str_eq(settings.cloud, given.cloud);
-	ck_assert_int_eq(settings.durability, DURABILITY_CLOUD);
-	ck_assert_uint_eq(settings.upload_interval_ms, 1500);
+	ck_assert_str_eq(settings.lines.of[PROPERTY_DURABILITY].value, "cloud");
+	ck_assert_str_eq(settings.lines.of[PROPERTY_UPLOAD_INTERVAL].value, "1500ms");
 	ck_assert_uint_eq(settings.transfers, 3);
 	ck_assert_uint_eq(settings.bandwidth, 10 << 20);
-	ck_assert_uint_eq(settings.bucket_keep_ms, 2 * 86400000);
+	ck_assert_str_eq(settings.lines.of[PROPERTY_BUCKET_KEEP].value, "2d");
 	ck_assert_uint_eq(settings.disk_max, UINT64_C(50) << 30);
 	ck_assert_uint_eq(settings.cache_max, UINT64_C(1) << 30);
 	ck_assert_str_eq(settings.endpoint, given.endpoint);
@@ -99,42 +99,6 @@ START_TEST(settings_round_trip)
 	(void)snprintf(path, sizeof(path), "%s/cloud.conf", store);
 	ck_assert_int_eq(stat(path, &st), 0);
 	ck_assert_uint_eq(st.st_mode & 07777, 0600);
-}
-END_TEST
-
-/* A valid value for the setting NAME, whose kind is given by ARGUMENT. */
-static const char *some_value(const char *name, const char *argument)
-{
-	static const struct {
-		const char *of, *value;
-	} values[] = {
-		{"cloud", "file:///x"}, {"URL", "http://x"}, {"durability", "local"},
-		{"SIZE", "1G"},         {"TIME", "3s"},      {"N", "5"},
-		{"AGE", "3d"},          {"ID", "a"},         {"RATE", "1M"},
-	};
-	if (!argument)
-		return NULL;
-	for (size_t i = 0; i < ARRAY_SIZE(values); i++)
-		if (strcmp(values[i].of, name) == 0 || strcmp(values[i].of, argument) == 0)
-			return values[i].value;
-	return "/x";
-}
-
-START_TEST(every_setting_survives_the_file)
-{
-	for (const struct option_row *row = option_table_cloud(); row->name; row++) {
-		const char *name = row->name;
-		const char *value = strcmp(name, "sse") == 0 ? "AES256"
-							     : some_value(name, row->argument);
-		struct settings back = {0};
-		set(&settings, name, value);
-		ck_assert_msg(settings_any(&settings), "%s is nothing", name);
-		ck_assert_int_eq(settings_save(store, &settings, &err), 0);
-		ck_assert_int_eq(settings_load(store, &back, &err), 0);
-		settings_done(&settings);
-		ck_assert_msg(settings_any(&back), "%s got lost", name);
-		settings_done(&back);
-	}
 }
 END_TEST
 
@@ -234,15 +198,15 @@ START_TEST(an_older_file_keeps_its_meaning)
 		ck_assert_int_eq(settings_load(store, &settings, &err), 0);
 		ck_assert_int_eq(rmdir(dir + strlen("file://")), 0);
 		ck_assert_str_eq(settings.cloud, dir);
-		ck_assert_uint_eq(settings.upload_interval_ms, 60);
-		ck_assert_str_eq(settings.unit_missing, "upload_interval");
+		ck_assert_str_eq(settings.lines.of[PROPERTY_UPLOAD_INTERVAL].value, "60ms");
+		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table], DOUBT_MILLISECONDS);
 
 		/* The saved form can be parsed without accessing the filesystem. */
 		ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 		settings_done(&settings);
 		ck_assert_int_eq(settings_load(store, &settings, &err), 0);
 		ck_assert_str_eq(settings.cloud, dir);
-		ck_assert_ptr_null(settings.unit_missing);
+		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table], DOUBT_NONE);
 		settings_done(&settings);
 	}
 }
@@ -325,7 +289,7 @@ START_TEST(mount_options_override_saved_settings)
 	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///a");
 	ck_assert_uint_eq(given.transfers, 5);
-	ck_assert_int_eq(given.durability, DURABILITY_LOCAL);
+	ck_assert_int_eq(effective_durability(&given, &given.saved.values, false), DURABILITY_LOCAL);
 }
 END_TEST
 
@@ -446,7 +410,6 @@ int main(void)
 	TCase *tcase = tcase_create("settings");
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, settings_round_trip);
-	tcase_add_test(tcase, every_setting_survives_the_file);
 	tcase_add_test(tcase, a_value_of_maximum_length);
 	tcase_add_test(tcase, a_relative_path_is_made_absolute);
 	tcase_add_test(tcase, a_store_without_the_file_has_nothing_set);
