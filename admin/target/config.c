@@ -99,7 +99,8 @@ static int edit_file(const char *path, struct settings *changes, struct reterr *
 	if (r == 0)
 		r = settings_resolve(path, store_is_in_cloud, changes, err);
 	if (r == 0 && !changes->cloud)
-		r = reterr_set(err, -EINVAL, "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
+		r = reterr_set(err, -EINVAL,
+			       "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
 	if (r == 0)
 		r = store_cloud_check_sizes(changes, geometry.block_size, err);
 	if (r == 0)

@@ -17,6 +17,7 @@ MUST_CHECK int target_config_set(struct target *target, const char *text, struct
  * Saves CHANGES of this machine's settings in the cloud.conf of WHERE, and resolves them. -EINVAL the
  * store is mounted, or a value does not fit it.
  */
-MUST_CHECK int target_config_set_machine(const char *where, struct settings *changes, struct reterr *err);
+MUST_CHECK int target_config_set_machine(const char *where, struct settings *changes,
+					 struct reterr *err);
 
 #endif

@@ -66,7 +66,9 @@ static int refuse(const char *name, struct reterr *err)
 	const struct option_row *option = option_find(name);
 
 	if (option && option_is_stored(option))
-		return reterr_set(err, -EINVAL, "its daemon is an older version, without %s: mount the store again", name);
+		return reterr_set(
+			err, -EINVAL,
+			"its daemon is an older version, without %s: mount the store again", name);
 	return option_refuse(name, err);
 }
 
@@ -170,7 +172,8 @@ static void warn_of_defaults(const struct property_set *changes)
 {
 	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
 		if (changes->of[id].stamp && !*changes->of[id].value && property_ms(id, "") > 0)
-			log_warning("%s now has its default, %s", property_name(id), property_default(id));
+			log_warning("%s now has its default, %s", property_name(id),
+				    property_default(id));
 }
 
 static int run_set(struct config *config, struct reterr *err)
@@ -236,8 +239,7 @@ static int config_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_config, argc, argv, &config);
-	int r = config.sets ? run_set(&config, &err)
-			    : run_get(&config, &err);
+	int r = config.sets ? run_set(&config, &err) : run_get(&config, &err);
 	settings_done(&config.changes);
 	if (r >= 0)
 		return r;

@@ -10,6 +10,7 @@
 #include "base/slice.h"
 #include "store/config/option_table.h"
 
+struct buf;
 struct cloud_policy;
 
 enum {

@@ -57,7 +57,9 @@ int settings_assign(struct settings *settings, const char *assignment, struct re
 	if (option_doubt(option, value) == DOUBT_MILLISECONDS)
 		return reterr_set(err, -EINVAL, "%s needs a unit, as in 500ms or 30s", name);
 	if (option_doubt(option, value) == DOUBT_MINUTES)
-		return reterr_set(err, -EINVAL, "%.100s could be minutes or months: write min, or d for days", assignment);
+		return reterr_set(err, -EINVAL,
+				  "%.100s could be minutes or months: write min, or d for days",
+				  assignment);
 	settings->given[option - option_table] = true;
 	if (option->scope == SCOPE_FILESYSTEM)
 		return property_set_put(&settings->options, option->property, value, err);
@@ -65,7 +67,8 @@ int settings_assign(struct settings *settings, const char *assignment, struct re
 	return *value ? option_set(option, settings, value, err) : 0;
 }
 
-const struct option_row *settings_first_given(const struct settings *settings, enum option_scope scope)
+const struct option_row *settings_first_given(const struct settings *settings,
+					      enum option_scope scope)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (row->scope == scope && settings->given[row - option_table])

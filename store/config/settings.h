@@ -60,9 +60,11 @@ MUST_CHECK int settings_set(struct settings *settings, const char *name, const c
 			    struct reterr *err);
 
 /* For the "NAME=VALUE" of `config set`. Also refuses ambiguous units. An empty VALUE unsets. */
-MUST_CHECK int settings_assign(struct settings *settings, const char *assignment, struct reterr *err);
+MUST_CHECK int settings_assign(struct settings *settings, const char *assignment,
+			       struct reterr *err);
 /* The first setting of SCOPE that was given, or NULL. */
-const struct option_row *settings_first_given(const struct settings *settings, enum option_scope scope);
+const struct option_row *settings_first_given(const struct settings *settings,
+					      enum option_scope scope);
 
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,
@@ -130,7 +132,8 @@ MUST_CHECK int settings_print_shared(const struct settings *settings, struct buf
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,
 			     struct reterr *err);
 /* Likewise, but changes only the lines of what was given in the resolved SETTINGS. */
-MUST_CHECK int settings_edit(const char *store, const struct settings *settings, struct reterr *err);
+MUST_CHECK int settings_edit(const char *store, const struct settings *settings,
+			     struct reterr *err);
 /* For a new STORE with its cloud.conf: makes the options in SETTINGS properties of the filesystem. */
 MUST_CHECK int settings_save_properties(const char *store, const struct settings *settings,
 					struct reterr *err);

@@ -320,7 +320,8 @@ static int print_edited(int directory, const struct settings *settings, struct b
 	if (r == -ENOENT)
 		return settings_print(settings, text);
 	struct reading reading = {.rest = buf_slice(&old)};
-	for (struct slice at = reading.rest; r == 0 && next_line(line, sizeof(line), &reading); at = reading.rest) {
+	for (struct slice at = reading.rest; r == 0 && next_line(line, sizeof(line), &reading);
+	     at = reading.rest) {
 		line[strcspn(line, " \t=:")] = '\0';
 		const struct option_row *row = option_find(line);
 		if (!row || !settings->given[row - option_table])

@@ -314,6 +314,9 @@ def test_an_encrypted_cluster_is_recovered_from_its_bucket_once():
         a.start(*flags, "--recover=")
         peers.wait_voters()
         peers.write("kept")
+        stored = "bucket_keep=30d", "snapshot_keep=90d", "quota=50G"
+        wait_for(lambda: any(protofs("config", "set", peer.mnt, *stored, ok=None).code == 0 for peer in (a, b)), "the change")
+        flags += ["-o", "bucket_keep=1s,snapshot_keep=1s,quota=1G"]
         peers.flush()
         for peer in a, b:
             peer.lose_disk()
@@ -325,6 +328,8 @@ def test_an_encrypted_cluster_is_recovered_from_its_bucket_once():
         peers.start(*flags)
         peers.wait_shown("kept")
         check_in(etcd.urls, protofs("cluster", "coordinator", b.mnt).out, "the coordinator")
+        want = "bucket_keep 30d filesystem snapshot_keep 90d filesystem quota 1G option".split()
+        wait_for(lambda: all(protofs("config", "get", peer.mnt, *want[::3]).out.split()[3:] == want for peer in (a, b)), "the settings")
         peers.write("later")
         peers.flush()
 

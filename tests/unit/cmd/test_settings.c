@@ -26,10 +26,13 @@ static const char *sample(const struct option_row *row, char text[static TEXT_SI
 	if (row->max)
 		return value_print(row->unit, row->min + 1, text);
 	if (strchr(row->argument, '|')) {
-		(void)snprintf(text, TEXT_SIZE, "%.*s", (int)strcspn(row->argument, "|"), row->argument);
+		(void)snprintf(text, TEXT_SIZE, "%.*s", (int)strcspn(row->argument, "|"),
+			       row->argument);
 		return text;
 	}
-	return row->kind == OPTION_CLOUD ? "file:///x" : row->kind == OPTION_PATH ? "/x" : "http://x";
+	return row->kind == OPTION_CLOUD  ? "file:///x"
+	       : row->kind == OPTION_PATH ? "/x"
+					  : "http://x";
 }
 
 static void parse_mount(char *option)
@@ -45,7 +48,9 @@ static int parse_line(const struct option_row *row, const char *value)
 	CLEANUP(buf_done) struct buf text = {.max = 4096};
 	CLEANUP(settings_done) struct settings first = {0};
 
-	ck_assert_int_eq(buf_printf(&text, "\xef\xbb\xbf %c%s = %s\r\n", toupper(*row->name), row->name + 1, value), 0);
+	ck_assert_int_eq(buf_printf(&text, "\xef\xbb\xbf %c%s = %s\r\n", toupper(*row->name),
+				    row->name + 1, value),
+			 0);
 	int r = settings_parse(buf_slice(&text), &first, &err);
 	buf_clear(&text);
 	ck_assert_int_eq(settings_print(&first, &text), 0);
@@ -73,11 +78,13 @@ static int give(enum place place, const struct option_row *row, const char *valu
 	return 0;
 }
 
-static const char *shown(enum place place, const struct option_row *row, char text[static TEXT_SIZE])
+static const char *shown(enum place place, const struct option_row *row,
+			 char text[static TEXT_SIZE])
 {
 	if (row->scope == SCOPE_FILESYSTEM && (place == CONFIG_SET || option_has_line(row)))
 		return effective_value(settings, &settings->saved.values, row->property);
-	return option_show(row, row->scope == SCOPE_MACHINE ? (void *)settings : &mount.options, text);
+	return option_show(row, row->scope == SCOPE_MACHINE ? (void *)settings : &mount.options,
+			   text);
 }
 
 static void check_value(enum place place, const struct option_row *row, const char *value)
@@ -92,7 +99,8 @@ static void check_value(enum place place, const struct option_row *row, const ch
 	else if (row->kind == OPTION_USER || row->kind == OPTION_GROUP)
 		ck_assert_uint_eq(((const struct option_owner *)field)->id, 1);
 	else
-		ck_assert_msg(strcmp(shown(place, row, text), value) == 0, "%s is not '%s'", row->name, value);
+		ck_assert_msg(strcmp(shown(place, row, text), value) == 0, "%s is not '%s'",
+			      row->name, value);
 }
 
 static void check_unsetting(enum place place, const struct option_row *row, const char *value)
@@ -105,12 +113,15 @@ static void check_unsetting(enum place place, const struct option_row *row, cons
 	if (row->kind == OPTION_ANSWER)
 		check_value(place, row, "no");
 	else
-		check_value(place, row, row->argument && strstr(row->argument, "|off") ? "off" : unset);
+		check_value(place, row,
+			    row->argument && strstr(row->argument, "|off") ? "off" : unset);
 }
 
 START_TEST(a_setting_works_or_the_error_says_where_it_belongs)
 {
-	static const char *const homes[] = {[SCOPE_MOUNT] = "mount option", [SCOPE_CREATION] = "protofs init", [SCOPE_FILESYSTEM] = "protofs config set"};
+	static const char *const homes[] = {[SCOPE_MOUNT] = "mount option",
+					    [SCOPE_CREATION] = "protofs init",
+					    [SCOPE_FILESYSTEM] = "protofs config set"};
 	const enum place place = (enum place)_i;
 	char text[TEXT_SIZE];
 
@@ -118,16 +129,20 @@ START_TEST(a_setting_works_or_the_error_says_where_it_belongs)
 		const char *value = sample(row, text);
 
 		ck_assert_ptr_eq(option_find(row->name), row);
-		ck_assert_msg(row->fallback || !option_is_stored(row), "%s has no default", row->name);
+		ck_assert_msg(row->fallback || !option_is_stored(row), "%s has no default",
+			      row->name);
 		mount = (struct mount){0};
 		options_init(&mount.options);
 		const int r = give(place, row, value);
-		if ((place == CONF_FILE && !option_has_line(row)) || (place == CONFIG_SET && !option_is_stored(row))) {
-			ck_assert_msg(r == -EINVAL && strstr(err.text, homes[row->scope]), "%s", row->name);
+		if ((place == CONF_FILE && !option_has_line(row)) ||
+		    (place == CONFIG_SET && !option_is_stored(row))) {
+			ck_assert_msg(r == -EINVAL && strstr(err.text, homes[row->scope]), "%s",
+				      row->name);
 		} else {
 			ck_assert_msg(r == 0, "%s", err.text);
 			check_value(place, row, value);
-			if (!(row->traits & TRAIT_LITERAL) && (row->argument || place != LONG_OPTION))
+			if (!(row->traits & TRAIT_LITERAL) &&
+			    (row->argument || place != LONG_OPTION))
 				check_unsetting(place, row, value);
 		}
 		mount_done(&mount);

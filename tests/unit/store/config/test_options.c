@@ -46,7 +46,8 @@ START_TEST(a_plain_interval_is_in_milliseconds)
 	ck_assert_int_eq(options_set(&options, "flush_interval", "1500", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 1500);
 	const ptrdiff_t row = option_find("flush_interval") - option_table;
-	ck_assert_int_eq(options.settings.doubts[row], DOUBT_MILLISECONDS); /* the mount reports it */
+	ck_assert_int_eq(options.settings.doubts[row],
+			 DOUBT_MILLISECONDS); /* the mount reports it */
 	ck_assert_int_eq(options_set(&options, "flush-interval", "2s", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 2000);
 	ck_assert_int_eq(options.settings.doubts[row], DOUBT_NONE);

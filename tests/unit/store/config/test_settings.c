@@ -199,14 +199,16 @@ START_TEST(an_older_file_keeps_its_meaning)
 		ck_assert_int_eq(rmdir(dir + strlen("file://")), 0);
 		ck_assert_str_eq(settings.cloud, dir);
 		ck_assert_str_eq(settings.lines.of[PROPERTY_UPLOAD_INTERVAL].value, "60ms");
-		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table], DOUBT_MILLISECONDS);
+		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table],
+				 DOUBT_MILLISECONDS);
 
 		/* The saved form can be parsed without accessing the filesystem. */
 		ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 		settings_done(&settings);
 		ck_assert_int_eq(settings_load(store, &settings, &err), 0);
 		ck_assert_str_eq(settings.cloud, dir);
-		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table], DOUBT_NONE);
+		ck_assert_int_eq(settings.doubts[option_find("upload_interval") - option_table],
+				 DOUBT_NONE);
 		settings_done(&settings);
 	}
 }
@@ -289,7 +291,8 @@ START_TEST(mount_options_override_saved_settings)
 	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///a");
 	ck_assert_uint_eq(given.transfers, 5);
-	ck_assert_int_eq(effective_durability(&given, &given.saved.values, false), DURABILITY_LOCAL);
+	ck_assert_int_eq(effective_durability(&given, &given.saved.values, false),
+			 DURABILITY_LOCAL);
 }
 END_TEST
 
