@@ -3,6 +3,8 @@
 
 #include "base/lock_check.h"
 
+void locks_assert_may_replicate(void);
+
 #ifdef NDEBUG
 #define CHECKED(call) (false ? (call) : (void)0)
 #else
@@ -163,6 +165,11 @@ void rwlock_assert_held(const struct rwlock *lock)
 void locks_assert_may_flush(void)
 {
 	CHECKED(lock_check_wait(LOCK_MAY_FLUSH));
+}
+
+void locks_assert_may_replicate(void)
+{
+	CHECKED(lock_check_wait(LOCK_MAY_REPLICATE));
 }
 
 void locks_assert_may_request(void)

@@ -39,10 +39,21 @@ static void broken(const char *what, const char *under)
 		return;
 	const int fd = open("/dev/shm/protofs-lock-survey", O_WRONLY | O_APPEND | O_CLOEXEC);
 	if (fd >= 0) {
-		(void)dprintf(fd, "%s > %s\t%s\n", under, what, program_invocation_short_name);
+		(void)dprintf(fd, "%s > %s\tv2 %s\n", under, what, program_invocation_short_name);
 		(void)close(fd);
 	}
 	errno = saved;
+}
+
+static bool may_follow(struct lock_id *outer, struct lock_id *inner)
+{
+	const struct lock_rule *rule = rule_of(inner);
+
+	if (rule_of(outer) != rule)
+		return rule_of(outer) < rule;
+	if (rule->nesting == NEST_BY_ADDRESS)
+		return (uintptr_t)outer < (uintptr_t)inner;
+	return rule->nesting == NEST_UNCHECKED && outer != inner;
 }
 
 void lock_check_order(struct lock_id *lock)
@@ -50,7 +61,7 @@ void lock_check_order(struct lock_id *lock)
 	if (!lock->name)
 		broken("uninitialized", "any");
 	for (size_t i = 0; i < held.count; i++)
-		if (rule_of(held.items[i]) >= rule_of(lock))
+		if (!may_follow(held.items[i], lock))
 			broken(lock->name, held.items[i]->name);
 }
 
@@ -86,6 +97,8 @@ void lock_check_wait(enum lock_hold wait)
 {
 	for (size_t i = 0; i < held.count; i++)
 		if (rule_of(held.items[i])->hold < wait)
-			broken(wait == LOCK_MAY_FLUSH ? "a flush" : "a request",
+			broken(wait == LOCK_MAY_FLUSH     ? "a flush"
+			       : wait == LOCK_MAY_REQUEST ? "a request"
+							  : "a replication",
 			       held.items[i]->name);
 }

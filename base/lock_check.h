@@ -8,7 +8,8 @@
 #include "base/lock.h"
 #include "base/lock_order.h"
 
-enum { HELD_LOCKS_MAX = 16 };
+/* The engine locks all segments on a page of memory, which may have 64 KiB. */
+enum { HELD_LOCKS_MAX = 128 };
 
 struct held_locks {
 	struct lock_id *items[HELD_LOCKS_MAX];

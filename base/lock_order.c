@@ -6,9 +6,85 @@
 #include "base/attr.h"
 
 static const struct lock_rule rules[] = {
-	{NULL, LOCK_HOT}, /* all other locks */
-	{"base.periodic", LOCK_HOT},
-	{"process.log", LOCK_HOT},
+	/* daemon and admin */
+	{"daemon.notify.reporting", .hold = LOCK_MAY_REPLICATE},
+	{"daemon.member", .hold = LOCK_MAY_REPLICATE},
+	{"daemon.member.renewing", .hold = LOCK_MAY_FLUSH},
+	{"daemon.timeline", .hold = LOCK_HOT},
+	{"admin.backup_view", .hold = LOCK_MAY_FLUSH},
+
+	/* fs: those that serialize the changes of one object, and then its tables */
+	{"fs.pack_import", .hold = LOCK_MAY_REPLICATE},
+	{"fs.wal_in.import", .hold = LOCK_MAY_REPLICATE},
+	{"fs.staging.content", .hold = LOCK_MAY_REPLICATE,
+	 NEST_UNCHECKED}, /* a segment, then its .sum */
+	{"fs.atoms_in", .hold = LOCK_MAY_REPLICATE},
+	{"fs.space.importing", .hold = LOCK_MAY_REPLICATE},
+	{"fs.atoms", .hold = LOCK_MAY_REPLICATE},
+	{"fs.snap_handles", .hold = LOCK_MAY_REQUEST},
+	{"fs.scrubber.saving", .hold = LOCK_MAY_FLUSH},
+	{"fs.leases", .hold = LOCK_MAY_FLUSH},
+	{"fs.captures", .hold = LOCK_HOT},
+	{"fs.staging", .hold = LOCK_HOT},
+	{"fs.pending", .hold = LOCK_HOT},
+	{"process.programs", .hold = LOCK_HOT},
+
+	/* held across calls of the tree */
+	{"store.properties.changing", .hold = LOCK_MAY_REQUEST},
+	{"engine.quota", .hold = LOCK_MAY_REPLICATE},
+
+	/* tree: its locks may be held during a fetch of evicted metadata (tree/lsm/fetch.h) */
+	{"tree.snapshot_gate", .hold = LOCK_MAY_REPLICATE},
+	{"tree.gc", .hold = LOCK_MAY_REPLICATE},
+	{"tree.gc.promise", .hold = LOCK_MAY_REQUEST},
+	{"tree.files.writeback", .hold = LOCK_MAY_REQUEST},
+	{"tree.file", .hold = LOCK_MAY_REQUEST, NEST_BY_ADDRESS},
+	{"tree.log.follow", .hold = LOCK_MAY_REQUEST},
+	{"tree.log.data", .hold = LOCK_MAY_REQUEST},
+	{"tree.log", .hold = LOCK_MAY_REQUEST},
+	{"tree.log.apply", .hold = LOCK_MAY_REQUEST},
+	{"tree.index", .hold = LOCK_HOT},
+	{"tree.index.segments", .hold = LOCK_HOT},
+	{"tree.candidates", .hold = LOCK_HOT},
+	{"tree.gc.room", .hold = LOCK_HOT},
+
+	/* cluster */
+	{"cluster.rotation", .hold = LOCK_MAY_REPLICATE},
+	{"cluster.join_token", .hold = LOCK_MAY_FLUSH},
+	{"cluster.sink", .hold = LOCK_MAY_REQUEST},
+	{"cluster.peer_server.sending", .hold = LOCK_MAY_REQUEST},
+	{"cluster.recorder", .hold = LOCK_MAY_FLUSH},
+	{"cluster.machines_file", .hold = LOCK_MAY_FLUSH},
+	{"cluster.core", .hold = LOCK_MAY_FLUSH}, /* the election state and the fence */
+
+	/* store and cloud */
+	{"cloud.manifest_verifier", .hold = LOCK_MAY_REQUEST},
+	{"store.cloud.connecting", .hold = LOCK_MAY_FLUSH},
+	{"store.cloud.backpressure", .hold = LOCK_HOT},
+	{"store.cloud.engine", .hold = LOCK_HOT},
+	{"store.properties", .hold = LOCK_HOT},
+
+	/* engine */
+	{"engine.append", .hold = LOCK_HOT},
+	{"engine.damage_table.saving", .hold = LOCK_MAY_FLUSH},
+	{"engine.usage.counting", .hold = LOCK_HOT},
+	{"engine.shed", .hold = LOCK_HOT},
+	{"engine.segment_table", .hold = LOCK_HOT},
+	{"engine.points", .hold = LOCK_HOT},
+	{"engine.segment", .hold = LOCK_HOT, NEST_BY_ADDRESS},
+	{"engine.reserve", .hold = LOCK_HOT},
+	{"engine.overlay", .hold = LOCK_HOT},
+	{"engine.memory.node", .hold = LOCK_HOT},
+
+	/* taken by the engine's listener */
+	{"cloud.uploader", .hold = LOCK_HOT},
+
+	/* leaves: all locks that this table does not name */
+	{NULL, .hold = LOCK_HOT},
+
+	/* taken even under a leaf */
+	{"base.periodic", .hold = LOCK_HOT},
+	{"process.log", .hold = LOCK_HOT},
 };
 
 const struct lock_rule *lock_rule_of(const char *name)

@@ -27,15 +27,15 @@ static struct file *other_file(const struct copy *copy)
 	return copy->source == copy->tree && copy->from != copy->to ? copy->from : NULL;
 }
 
-/* Locks in order of inode number, so that concurrent copies cannot deadlock. */
+/* Locks in order of address, so that concurrent copies cannot deadlock. */
 static void lock_both(const struct copy *copy)
 {
 	struct file *other = other_file(copy);
 
-	if (other && other->inode < copy->to->inode)
+	if (other && (uintptr_t)other < (uintptr_t)copy->to)
 		waiting_wrlock(&other->lock);
 	waiting_wrlock(&copy->to->lock);
-	if (other && other->inode > copy->to->inode)
+	if (other && (uintptr_t)other > (uintptr_t)copy->to)
 		waiting_wrlock(&other->lock);
 }
 

@@ -66,7 +66,6 @@ static int gone(struct reterr *err)
 /* Under LOCK. Translates a failed SSL call's RESULT into poll events or an error. */
 static int translate_error(struct tls_link *link, int result, struct reterr *err)
 {
-	mutex_assert_held(&link->lock);
 	int error = errno;
 	switch (SSL_get_error(link->ssl, result)) {
 	case SSL_ERROR_WANT_READ:

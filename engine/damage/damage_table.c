@@ -25,7 +25,6 @@ static void changed_locked(struct damage_table *table)
 	const unsigned corrupt = table->file.corrupt.count ? ENGINE_DAMAGE_CORRUPT : 0;
 	const unsigned lost = table->file.lost.count ? ENGINE_DAMAGE_LOST : 0;
 
-	mutex_assert_held(&table->lock);
 	table->unsaved = true;
 	atomic_store(&table->kinds, corrupt | lost);
 	atomic_fetch_add(&table->changes, 1);

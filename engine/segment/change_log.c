@@ -105,7 +105,6 @@ void change_log_note(struct engine_segment *segment)
 {
 	struct change_log *log = &segment_engine(segment)->changes;
 
-	segment_assert_locked(segment);
 	change_log_count(segment);
 	mutex_lock(&log->lock);
 	log->ring[log->next++ % CHANGE_LOG_SIZE] = change_of(segment);

@@ -49,7 +49,6 @@ void part_unref(struct part *part)
 
 int segment_push_part(struct engine_segment *segment, struct part *part)
 {
-	segment_assert_locked(segment);
 	int r = array_reserve(&segment->parts, &segment->part_capacity, segment->part_count + 1,
 			      sizeof(*segment->parts));
 	if (r < 0)

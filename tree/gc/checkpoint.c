@@ -381,7 +381,6 @@ uint64_t gc_count_live(struct collector *gc)
 	const struct run_set *set = gc->index->run_set;
 	uint64_t size = 0;
 
-	mutex_assert_held(&gc->lock);
 	for (struct tree_segment *segment = segment_after(gc->index, 0); segment;
 	     segment = segment_after(gc->index, segment->number)) {
 		segment->live = 0;

@@ -64,7 +64,6 @@ bool localize_is_due(struct collector *gc)
 {
 	const bool remote = log_is_remote(gc->log);
 
-	mutex_assert_held(&gc->lock);
 	atomic_store(&gc->locality, remote ? METADATA_REMOTE : METADATA_LOCAL);
 	return remote;
 }

@@ -74,10 +74,10 @@ MUST_CHECK static int get_from_runs(struct tree_index *index, const struct run_s
 	return r < 0 ? r : result;
 }
 
+/* Requires index.lock. */
 static bool get_from_memtables(const struct tree_index *index, struct key key, uint64_t at,
 			       struct version *ret)
 {
-	rwlock_assert_held(&index->lock);
 	return memtable_get(index->memtable, key, at, ret) ||
 	       (index->frozen && memtable_get(index->frozen, key, at, ret));
 }

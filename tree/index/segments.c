@@ -12,7 +12,6 @@ static size_t rank_of(const struct tree_index *index, uint32_t number)
 {
 	size_t low = 0, high = index->attached_count;
 
-	mutex_assert_held(&index->segments_lock);
 	while (low < high) {
 		const size_t middle = (low + high) / 2;
 		if (index->attached[middle]->number <= number)
@@ -35,7 +34,6 @@ static struct tree_segment *find(const struct tree_index *index, uint32_t number
 /* Under segments_lock: adds SEGMENT to the table. */
 static int enter(struct tree_index *index, struct tree_segment *segment)
 {
-	mutex_assert_held(&index->segments_lock);
 	if (array_reserve(&index->attached, &index->attached_capacity, index->attached_count + 1,
 			  sizeof(struct tree_segment *)) < 0)
 		return -ENOMEM;

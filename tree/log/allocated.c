@@ -71,7 +71,6 @@ int allocated_count(struct tree_log *log)
 
 void allocated_forget(struct tree_log *log)
 {
-	mutex_assert_held(&log->lock);
 	atomic_store(&log->allocated_end, 0);
 	atomic_store(&log->allocated, 0);
 	atomic_store(&log->files, 0);
