@@ -84,12 +84,14 @@ int ganesha_find(struct ganesha *ret, struct reterr *err)
 	if (!find_program(ret->program))
 		return reterr_set(
 			err, -ENOENT,
-			PROGRAM " is not in PATH. Run: apt install nfs-ganesha nfs-ganesha-vfs && "
-				"systemctl disable --now nfs-ganesha");
+			PROGRAM
+			" is not in PATH. Install NFS-Ganesha with its VFS backend (usually the "
+			"packages nfs-ganesha and nfs-ganesha-vfs), then run: "
+			"systemctl disable --now nfs-ganesha");
 	if (!find_plugins(ret->program, ret->plugins))
 		return reterr_set(
 			err, -ENOENT,
-			"'%s' lacks its backend libfsalvfs.so. Run: apt install nfs-ganesha-vfs",
+			"'%s' lacks its backend libfsalvfs.so. Install it (usually the package nfs-ganesha-vfs)",
 			ret->program);
 	ret->major = ask_major(ret->program);
 	if (ret->major < MAJOR_MIN)
@@ -137,8 +139,15 @@ static void print_core(const struct ganesha *ganesha, const struct nfs_address *
 			    out);
 	(void)fputs("}\n"
 		    "NFS_KRB5 { Active_krb5 = false; }\n"
-		    "# Programs on the leader change files too, so only the kernel caches.\n"
-		    "MDCACHE { Dir_Chunk = 0; }\n",
+		    "MDCACHE {\n"
+		    "    # Programs on the leader change files too, so only the kernel caches.\n"
+		    "    Dir_Chunk = 0;\n"
+		    "    # An idle descriptor would keep the space of a file that they delete.\n"
+		    "    # The clients' open files and locks have descriptors of their own.\n"
+		    "    FD_LWMark_Percent = 0;\n"
+		    "    LRU_Run_Interval = 3;\n"
+		    "    Reaper_Work_Per_Lane = 10000;\n"
+		    "}\n",
 		    out);
 }
 

@@ -1,4 +1,6 @@
 """protofs nfs on a single store, with Ganesha and kernel clients. tests/torture/part_nfs.py has the failovers."""
+import errno
+import fcntl
 import os
 import re
 import shutil
@@ -10,8 +12,8 @@ import pytest
 import unpacked
 from cluster_lib import Cluster
 from lan import Lan
-from lib import (CHECKOUT, MIB, PATIENCE, PROTOFS, Store, acl, append, check, check_eq, check_in, pause, protofs, read, read_text,
-                 refused, run, stats, temporary_dir, wait_for, write)
+from lib import (CHECKOUT, MIB, PATIENCE, PROTOFS, Store, acl, append, check, check_eq, check_errno, check_in, pause, protofs,
+                 read, read_text, refused, run, stats, temporary_dir, wait_for, write)
 from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, export_state, make_shared, program, server_environment
 from run_lib import reasons
 
@@ -191,9 +193,9 @@ def test_it_says_what_to_do(mnt):
     nfs_refused(shared, "--listen=10.77.0.1", "--clients", CLIENTS, says="floating address")
     with socket.create_server(("127.0.0.1", 2049)):
         nfs_refused(shared, says="systemctl disable --now nfs-ganesha")
-    nfs_refused(shared, says="apt install nfs-ganesha nfs-ganesha-vfs", PATH=mnt.store.base)
+    nfs_refused(shared, says="packages nfs-ganesha and nfs-ganesha-vfs", PATH=mnt.store.base)
     shutil.copy(program("ganesha.nfsd"), mnt.store.base)
-    nfs_refused(shared, says="apt install nfs-ganesha-vfs", PATH=mnt.store.base)
+    nfs_refused(shared, says="package nfs-ganesha-vfs", PATH=mnt.store.base)
     for options, cause in ("dirsync", "without allow_other"), ("allow_other", "without dirsync"), (f"{MOUNT_OPTIONS},ro", "read-only"):
         mnt.remount(options)
         nfs_refused(shared, says=cause)
@@ -224,3 +226,24 @@ def test_a_client_gets_the_error_of_the_quota(mnt):
         client.sh("rm /run/nfs/big")
         wait_for(lambda: stats(mnt)["quota_used_bytes"] < MIB, "the space is free")
         client.sh("dd if=/dev/urandom of=/run/nfs/small bs=1M count=3 conv=fsync")
+
+
+def test_a_file_deleted_on_the_server_frees_its_space_unless_it_is_open(mnt):
+    protofs("config", "set", mnt, "quota=20M")
+    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT):
+        wait_state(mnt, "serving")
+        client.mount(SOURCE)
+        client.sh("cd /run/nfs && mkfifo go && yes | head -c 1M >open")
+        client.sh("cd /run/nfs; flock lock sh -c 'touch held; cat go; dd iflag=direct bs=1M of=copy' <open >/dev/null 2>&1 &")
+        wait_for(lambda: os.path.exists(mnt / "shared/held"), "the file is open, and the lock is taken")
+        client.sh("yes | head -c 4M >/run/nfs/closed")
+        wait_for(lambda: stats(mnt)["quota_used_bytes"] >= 5 * MIB, "both files count")
+        os.unlink(mnt / "shared/open")
+        os.unlink(mnt / "shared/closed")
+        wait_for(lambda: stats(mnt)["quota_used_bytes"] < 2 * MIB, "the closed file is freed")
+        with open(mnt / "shared/lock", "r+b") as file:
+            check_errno(errno.EAGAIN, "taking the client's lock", fcntl.lockf, file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        client.sh("cd /run/nfs && echo >go && flock lock true")
+        check_eq(read(mnt / "shared/copy"), b"y\n" * (MIB // 2), "what the client reads from its open file")
+        os.unlink(mnt / "shared/copy")
+        wait_for(lambda: stats(mnt)["quota_used_bytes"] < MIB, "all files are freed")
