@@ -122,6 +122,22 @@ static void serve_bulk(fuse_req_t req, fuse_ino_t id, const struct fuse_file_inf
 		(void)fuse_reply_ioctl(req, 0, NULL, 0);
 }
 
+static void serve_check(struct fs_request *request, const void *in)
+{
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+	struct bulk_need need;
+
+	memcpy(&need, in, sizeof(need));
+	request_block(request);
+	int r = tree_check_quota(tree, need.quota_bytes);
+	if (r == 0)
+		r = tree_check_margin(tree, need.disk_bytes);
+	if (r < 0)
+		reply_error(request, r);
+	else
+		reply_ioctl(request, &need, 0);
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -132,6 +148,11 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	(void)arg;
 	if (command == BULK_BEGIN && flags & FUSE_IOCTL_DIR) {
 		serve_bulk(req, id, info);
+		return;
+	}
+	if (command == BULK_CHECK && flags & FUSE_IOCTL_DIR && in_size == _IOC_SIZE(command)) {
+		if (dispatch_begin(&request, req, id, &view))
+			serve_check(&request, in);
 		return;
 	}
 	if ((command != WARM_LIST && command != WARM_FETCH) || flags & FUSE_IOCTL_DIR ||

@@ -64,6 +64,17 @@ uint64_t tree_other_segments_size(struct tree *tree)
 	return census_others(tree->gc);
 }
 
+bool tree_names_segment(struct tree *tree, struct engine_segment *segment)
+{
+	const struct uuid *uuid = engine_segment_uuid(segment);
+	uint32_t at = 0;
+
+	rwlock_rdlock(&tree->index->lock);
+	const bool is_run = run_set_has(tree->index->run_set, uuid);
+	rwlock_unlock(&tree->index->lock);
+	return is_run || segment_by_uuid(tree->index, uuid, &at);
+}
+
 void tree_set_quota(struct tree *tree, uint64_t limit)
 {
 	quota_set(tree->gc, limit);
@@ -77,6 +88,11 @@ int tree_quota(struct tree *tree, struct tree_quota *ret)
 int tree_check_quota(struct tree *tree, uint64_t size)
 {
 	return quota_check(tree->gc, size);
+}
+
+int tree_check_margin(struct tree *tree, uint64_t size)
+{
+	return free_space_check_margin(tree->gc, size);
 }
 
 int tree_estimate(struct tree *tree, bool all, struct tree_estimate *ret)

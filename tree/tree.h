@@ -314,6 +314,8 @@ struct tree_usage {
 MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
 /* The bytes of the segments that are not the tree's, and so hold atoms. */
 uint64_t tree_other_segments_size(struct tree *tree);
+/* Whether the tree's metadata names SEGMENT as its data, log or run. Does no I/O. */
+bool tree_names_segment(struct tree *tree, struct engine_segment *segment);
 
 struct tree_estimate {
 	uint64_t live, garbage;
@@ -356,6 +358,11 @@ struct tree_quota {
 MUST_CHECK int tree_quota(struct tree *tree, struct tree_quota *ret);
 /* -EDQUOT unless SIZE more bytes fit now. Reserves nothing, and also works on a follower. */
 MUST_CHECK int tree_check_quota(struct tree *tree, uint64_t size);
+/*
+ * For a long job that undoes itself on an error: -ENOSPC unless the disk has SIZE bytes, and a
+ * margin for other writers. May collect garbage, and reserves nothing.
+ */
+MUST_CHECK int tree_check_margin(struct tree *tree, uint64_t size);
 
 /* ---- Corruption ------------------------------------------------------------------------------ */
 

@@ -27,6 +27,7 @@
 #include "admin/target/snapshots.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/text_size.h"
 #include "fs/core/bulk.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
@@ -273,7 +274,7 @@ MUST_CHECK static int copy_from(const struct branch *branch, const char *snapsho
 {
 	const struct copy_tree_options options = {.omits = is_temporary,
 						  .stop = branch->options->stop};
-	char what[RETERR_TEXT_SIZE / 2];
+	char what[RETERR_TEXT_SIZE / 2], size[TEXT_SIZE_LENGTH];
 
 	CLEANUP(fd_close) int source = open_source(branch, snapshot);
 	if (source < 0)
@@ -286,6 +287,15 @@ MUST_CHECK static int copy_from(const struct branch *branch, const char *snapsho
 		return reterr_set(
 			branch->err, r,
 			"the snapshot was deleted, or the member changed its role: try again");
+	if (r == -EDQUOT)
+		return reterr_set(
+			branch->err, r,
+			"the branch counts as %s, which the quota does not leave: delete files, or raise it with `protofs config set MNT quota=SIZE`",
+			text_size(result->quota_bytes, size));
+	if (r == -ENOSPC)
+		return reterr_set(
+			branch->err, r,
+			"the store's disk has no space for the branch's metadata beside other writers: delete files or snapshots, or enlarge the disk");
 	(void)snprintf(what, sizeof(what), "'.%.200s'", result->failed);
 	return r < 0 ? failed(branch, r, what) : 0;
 }

@@ -10,6 +10,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "admin/branch/demand.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
@@ -34,7 +35,7 @@ struct copy {
 	struct copy_tree_result *result;
 	char from[PATH_MAX], to[PATH_MAX]; /* the current file and its copy */
 	const char *below;                 /* the part of FROM below the top directory */
-	uint64_t total;
+	struct demand demand;
 	struct hash_table linked;
 	char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
 };
@@ -220,6 +221,23 @@ MUST_CHECK static int note_linked(struct copy *copy, ino_t inode)
 	return 0;
 }
 
+static const struct linked *find_linked(struct copy *copy, ino_t inode)
+{
+	return HASH_ENTRY(hash_table_find(&copy->linked, &inode, sizeof(inode)), struct linked,
+			  link);
+}
+
+static void forget_linked(struct copy *copy)
+{
+	for (struct hash_link *link = hash_table_next(&copy->linked, NULL), *next; link;
+	     link = next) {
+		next = hash_table_next(&copy->linked, link);
+		free(HASH_ENTRY(link, struct linked, link));
+	}
+	hash_table_done(&copy->linked);
+	copy->linked = (struct hash_table){0};
+}
+
 MUST_CHECK static int copy_current(struct copy *copy)
 {
 	struct stat st;
@@ -227,13 +245,15 @@ MUST_CHECK static int copy_current(struct copy *copy)
 	if (lstat(copy->from, &st) < 0)
 		return -errno;
 	progress_at(copy->result->files++);
-	const struct linked *first = HASH_ENTRY(
-		hash_table_find(&copy->linked, &st.st_ino, sizeof(st.st_ino)), struct linked, link);
+	const struct linked *first = find_linked(copy, st.st_ino);
 	if (first)
-		return link(first->path, copy->to) < 0 ? -errno : 0;
+		return link(first->path, copy->to) < 0 ? -errno
+						       : demand_reduce(&copy->demand, 1, 0);
 	int r = copy_contents(copy, &st);
 	if (r == 0)
 		r = copy_attributes(copy, &st);
+	if (r == 0)
+		r = demand_reduce(&copy->demand, 1, demand_bytes_of(&st));
 	return r == 0 && !S_ISDIR(st.st_mode) && st.st_nlink > 1 ? note_linked(copy, st.st_ino) : r;
 }
 
@@ -258,27 +278,30 @@ static int copy_child(void *arg, const struct dir_iter *entry)
 	return r;
 }
 
+static visit_fn count_child;
+
+MUST_CHECK static int count_current(struct copy *copy)
+{
+	struct stat st;
+
+	if (lstat(copy->from, &st) < 0)
+		return -errno;
+	progress_at(copy->demand.names++);
+	if (find_linked(copy, st.st_ino))
+		return 0;
+	copy->demand.bytes += demand_bytes_of(&st);
+	if (S_ISDIR(st.st_mode))
+		return each_child(copy->from, count_child, copy);
+	return st.st_nlink > 1 ? note_linked(copy, st.st_ino) : 0;
+}
+
 static int count_child(void *arg, const struct dir_iter *entry)
 {
 	struct copy *copy = arg;
 
 	if (is_omitted(copy, entry))
 		return 0;
-	if (atomic_load(copy->options->stop))
-		return -EINTR;
-	progress_at(++copy->total);
-	return entry->type == DT_DIR ? each_child(copy->from, count_child, copy) : 0;
-}
-
-static void copy_free(struct copy *copy)
-{
-	for (struct hash_link *link = hash_table_next(&copy->linked, NULL), *next; link;
-	     link = next) {
-		next = hash_table_next(&copy->linked, link);
-		free(HASH_ENTRY(link, struct linked, link));
-	}
-	hash_table_done(&copy->linked);
-	free(copy);
+	return atomic_load(copy->options->stop) ? -EINTR : count_current(copy);
 }
 
 int copy_tree(int from, int to, const char *name, const struct copy_tree_options *options,
@@ -290,18 +313,25 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 		return -ENOMEM;
 	copy->options = options;
 	copy->result = result;
+	copy->demand.directory = to;
 	path_at(from, ".", copy->from);
 	path_at(to, name, copy->to);
 	copy->below = copy->from + strlen(copy->from);
 
 	progress_begin_files("counting", 0);
-	int r = each_child(copy->from, count_child, copy);
-	progress_begin_files("branching", copy->total);
+	int r = count_current(copy);
+	forget_linked(copy);
+	result->quota_bytes = copy->demand.bytes;
 	if (r == 0)
+		r = demand_check(&copy->demand);
+	if (r == 0) {
+		progress_begin_files("branching", copy->demand.names - 1);
 		r = copy_current(copy);
+	}
 	progress_end();
 	(void)snprintf(result->failed, sizeof(result->failed), "%s", copy->below);
-	copy_free(copy);
+	forget_linked(copy);
+	free(copy);
 	return r;
 }
 

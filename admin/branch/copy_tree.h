@@ -22,6 +22,7 @@ struct copy_tree_options {
 struct copy_tree_result {
 	uint64_t files;       /* names of any type, including the top directory */
 	uint64_t bytes;       /* of regular files; hard links count once */
+	uint64_t quota_bytes; /* what the whole copy takes of a quota, also if it has failed */
 	uint64_t other_owner; /* files whose owner or group the caller may not set */
 	uint64_t links_out;   /* symbolic links that lead out of the copy */
 	/* Paths below FROM, with a leading slash, or "". */

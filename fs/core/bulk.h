@@ -1,7 +1,4 @@
-/*
- * The ioctl behind `protofs branch`, on an open directory. Until that is closed, dirsync does not
- * commit the changes of the calling thread, which calls fsync itself. No other thread is affected.
- */
+/* The ioctls behind `protofs branch`, on an open directory. */
 #ifndef PROTOFS_FS_CORE_BULK_H
 #define PROTOFS_FS_CORE_BULK_H
 
@@ -13,7 +10,18 @@
 #include "base/attr.h"
 #include "base/lock.h"
 
+/*
+ * Until the directory is closed, dirsync does not commit the changes of the calling thread, which
+ * calls fsync itself. No other thread is affected.
+ */
 #define BULK_BEGIN _IO(0xb7, 0x72)
+
+struct bulk_need {
+	uint64_t quota_bytes, disk_bytes;
+};
+
+/* Fails as tree_check_quota() or tree_check_margin() unless the rest of a job fits now. */
+#define BULK_CHECK _IOW(0xb7, 0x73, struct bulk_need)
 
 enum { BULK_THREADS_MAX = 64 };
 

@@ -136,6 +136,20 @@ int free_space_take(struct collector *gc, uint64_t size)
 	return r < 0 || free_space_debit(gc, size) ? r : admit(gc, USE_GROWTH, size);
 }
 
+int free_space_check_margin(struct collector *gc, uint64_t size)
+{
+	enum { MARGIN_SHARE = 16, MARGIN_MAX = 64 << 20 };
+	uint64_t total;
+
+	/* Such a disk is nearly full by design, and eviction makes room as the job proceeds. */
+	if (engine_evicts(gc->engine))
+		return admit(gc, USE_GROWTH, FULL_SIZE);
+	(void)engine_disk_available(gc->engine, &total);
+	if (size > total)
+		return -ENOSPC;
+	return admit(gc, USE_GROWTH, size + size_min(total / MARGIN_SHARE, MARGIN_MAX));
+}
+
 int free_space_take_write(struct collector *gc, uint64_t inode, const struct range *range)
 {
 	enum space_use use;

@@ -157,6 +157,8 @@ struct goal {
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
 MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
+/* As tree_check_margin(). */
+MUST_CHECK int free_space_check_margin(struct collector *gc, uint64_t size);
 MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
 				     const struct range *range);
 /* Sets space aside for the holes in RANGE. */

@@ -51,9 +51,9 @@ def check_only(mnt, *names):
     assert (file_names(mnt), os.listdir(mnt / ".protofs/snap")) == (sorted(names), [])
 
 
-def injected(call, effect, *args):
+def injected(call, effect, *args, trace="/dev/null"):
     """The command line of a branch in which a system call has EFFECT."""
-    return [*STRACE, "-o", "/dev/null", "-e", f"trace={call}", "-e", f"inject={call}:{effect}", PROTOFS, "branch", *args]
+    return [*STRACE, "-o", trace, "-e", f"trace={call}", "-e", f"inject={call}:{effect}", PROTOFS, "branch", *args]
 
 
 @pytest.mark.parametrize("layout", ["standard", "files"])
@@ -250,10 +250,10 @@ def test_a_file_that_changes_its_owner_loses_its_set_id_bits():
 
 
 @contextlib.contextmanager
-def stopped_branch(mnt, **streams):
+def stopped_branch(mnt, trace="/dev/null", **streams):
     """A branch of a/ to b/ that has stopped in mid-copy. It runs to its end after the block."""
     need("strace")
-    with subprocess.Popen(injected("copy_file_range", "signal=STOP:when=1", mnt / "a", mnt / "b"), **streams) as process:
+    with subprocess.Popen(injected("copy_file_range", "signal=STOP:when=1", mnt / "a", mnt / "b", trace=trace), **streams) as process:
         try:
             wait_for(lambda: any(re.search("unfinished-branch/.*(data|twin)", name) for pid in family(process.pid)
                                  for name in open_files(pid)), "the copy of a file")
@@ -321,3 +321,42 @@ def test_the_guide_branches_a_running_postgresql():
         run(["pg_amcheck", "-p", "5433", "--install-missing", "--heapallindexed", "--table=pgbench_*"], **as_nobody)
         run(["psql", "-Xp", "5433", "-c", "truncate pgbench_history"], **as_nobody)
         wait_for(lambda: ask(5432, commits) > before, "the original to go on")
+
+
+def test_a_branch_beyond_the_quota_copies_nothing():
+    need("strace")
+    with Store() as store, store.mount("quota=2100K") as mnt:
+        make_source(mnt / "a")  # 1028K under two names
+        for i in range(6):
+            write(mnt / f"a/{i}", b"takes 4K")
+        os.truncate(mnt / "a/0", 100 * MIB)
+        said = run(injected("copy_file_range", "signal=KILL", mnt / "a", mnt / "b"), ok=1).err
+        assert "which the quota does not leave" in said
+        check_only(mnt, "a")
+        protofs("config", "set", mnt, "quota=2104K")
+        protofs("branch", mnt / "a", mnt / "b")
+
+
+def test_a_branch_gives_up_as_soon_as_its_rest_no_longer_fits():
+    with Store() as store, store.mount("quota=9M") as mnt:
+        os.mkdir(mnt / "a")
+        for i in range(4):
+            write(mnt / f"a/data{i}", bytes([1]) * MIB)
+        with open(f"{store.base}/calls", "wb") as calls, stopped_branch(mnt, trace="/dev/stdout", stdout=calls) as branch:
+            write(mnt / "other", bytes([1]) * 2 * MIB)
+        assert (branch.returncode, read(calls.name).count(b"copy_file_range(")) == (1, 1)
+        check_only(mnt, "a", "other")
+
+
+def test_a_branch_leaves_the_last_of_the_disk_to_other_writers():
+    with Store(init=False, at="mem:") as store, store.mount("size=64M") as mnt:
+        make_source(mnt / "a")
+        with open(mnt / "filler", "wb") as filler:
+            with pytest.raises(OSError, match="No space"):
+                for i in range(64):
+                    os.posix_fallocate(filler.fileno(), i * MIB, MIB)
+            filler.truncate((i - 2) * MIB)
+        refused("branch", mnt / "a", mnt / "b", says=["beside other writers"])
+        check_only(mnt, "a", "filler")
+        os.truncate(mnt / "filler", (i - 8) * MIB)
+        protofs("branch", mnt / "a", mnt / "b")
