@@ -1,6 +1,8 @@
 /*
  * Selects the segments that .protofs/data shows: all but those that store files. After `protofs
  * restore`, only the first frame tells a client's segment with an ordered UUID from the tree's.
+ * If that frame is damaged or ambiguous, the segment is shown unless the tree names it. A copy then
+ * fails on the corrupt bytes, and does not silently lack atoms.
  */
 #include <errno.h>
 
@@ -9,6 +11,7 @@
 #include "engine/part/class.h"
 #include "fs/copy/state.h"
 #include "fs/core/files/segment_file.h"
+#include "fs/posix/tree_node.h"
 
 enum content { CONTENT_UNKNOWN, CONTENT_FILES, CONTENT_ATOMS };
 
@@ -42,15 +45,18 @@ static int inspect(struct fs_request *request, struct engine_segment *segment)
 
 	int r = engine_read(request->engine, segment, header, sizeof(header), 0, ENGINE_READ_FILL,
 			    &got, &why);
-	/* A collected or corrupt segment of files must not stop the copy of the atoms. */
-	if (r == -ENOENT || r == -EBADMSG || (r == 0 && got < sizeof(header)))
+	if (r == -ENOENT || (r == 0 && got < sizeof(header)))
 		return 0;
-	if (r < 0) {
+	if (r < 0 && r != -EBADMSG) {
 		request->err = why;
 		return r;
 	}
-	const bool of_client = class_by_first_frame(engine_segment_uuid(segment), header) ==
-			       ENGINE_CLASS_FOREIGN;
+	const enum engine_class class =
+		r == 0 ? class_by_first_frame(engine_segment_uuid(segment), header)
+		       : ENGINE_CLASS_RESTORED;
+	const bool of_client = class == ENGINE_CLASS_RESTORED
+				       ? !tree_names_segment(tree_of(request), segment)
+				       : class == ENGINE_CLASS_FOREIGN;
 	mutex_lock(&copy->lock);
 	r = array_reserve_zeroed((void *)&copy->contents, &copy->contents_capacity,
 				 (size_t)number + 1, 1);

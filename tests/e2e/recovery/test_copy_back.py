@@ -1,5 +1,6 @@
 """A copy of .protofs/data goes back in any order, and one that is incomplete or corrupt is reported and not published."""
 import collections
+import contextlib
 import errno
 import json
 import os
@@ -315,18 +316,37 @@ def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
         check_eq(os.listdir(mnt / f"{DATA}/atoms/in"), ["a"], "its names")
 
 
-def test_a_restored_client_segment_with_an_ordered_uuid_is_copied(mnt):
-    root = Pointer("01890a5d-ac96-774b-bcce-b302099a8057", 0)
+@contextlib.contextmanager
+def restored_with_ordered_uuid(first_atom):
+    """A restored store, and its root in a client's segment whose UUID looks like one of the tree's."""
+    root = Pointer("01890a5d-ac96-774b-bcce-b302099a8057", len(frame(first_atom)))
     with Store("--portable") as first, Store(init=False) as second:
         with first.mount() as source:
-            write(source / "file", b"in segments of the tree")
-            append(source / f"space/{root.segment}", frame(b"root"))
+            write(source / "file", b"in segments of the tree" * 50_000)
+            append(source / f"space/{root.segment}", frame(first_atom) + frame(b"root"))
             publish(source, root)
         protofs("backup", first, f"{first.base}/backup")
         protofs("restore", f"{first.base}/backup", second.dir)
         with second.mount() as source:
-            copy(source, mnt)
+            write(source / "later", b"in a log of its own")
+        yield second, root
+
+
+@pytest.mark.parametrize("first_atom", [b"first", b""])
+def test_a_restored_client_segment_with_an_ordered_uuid_is_copied(mnt, first_atom):
+    with restored_with_ordered_uuid(first_atom) as (store, root), store.mount() as source:
+        copy(source, mnt)
     check_eq((root_of(mnt), os.listdir(mnt / f"{DATA}/.log")), (root, [root.segment]), "the root and the segments")
+
+
+def test_a_corrupt_restored_segment_fails_the_copy_only_if_it_may_hold_atoms():
+    with restored_with_ordered_uuid(random_bytes(200_000)) as (store, root):
+        flip(next(part for segment in store.segments() for part in store.parts(segment) if b"of the tree" in read(part)), 0)
+        with store.mount() as source:
+            copy(source / DATA, f"{store.base}/whole")
+        flip(store.parts(root.segment)[0], 0)
+        with store.mount() as source:
+            check_in("Input/output error", run(["cp", "-aT", source / DATA, f"{store.base}/failed"], ok=1).err, "the error")
 
 
 def test_one_process_may_list_and_another_read(mnt):
