@@ -12,7 +12,8 @@ int copy_begin_change(struct fs_request *request)
 {
 	request_block_unrepeatable(request);
 	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
-	return fs_make_portable(request);
+	const int r = fs_make_portable(request);
+	return r < 0 ? r : import_prepare(copy_state_of(request)->import, tree_of(request));
 }
 
 void copy_check_lease(struct fs *fs, uint64_t lease)

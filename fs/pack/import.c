@@ -396,7 +396,7 @@ int import_check_complete(struct tree *tree, struct reterr *err)
 	return r == 0 ? 0 : reterr_set(err, -EINPROGRESS, "some of .protofs/data has not arrived");
 }
 
-/* Enters IDLE. The mark keeps a crash meanwhile from looking like an incomplete copy. */
+/* Enters IDLE. An error may leave the state CLEARING. */
 static int clear(struct import *import, struct tree *tree)
 {
 	struct import_record record;
@@ -420,6 +420,25 @@ static int clear(struct import *import, struct tree *tree)
 				 strerror(-cleared));
 	set_problem(import, &problem);
 	return cleared < 0 ? cleared : r;
+}
+
+/* 1, 0 or -errno. */
+static int is_clearing(struct tree *tree)
+{
+	struct import_record record;
+	const int r = import_record_load(tree, &record);
+
+	return r < 0 ? r : record.point_ns == IMPORT_CLEARING;
+}
+
+int import_prepare(struct import *import, struct tree *tree)
+{
+	int r = is_clearing(tree); /* the usual case must not wait for another import */
+	if (r <= 0)
+		return r;
+	begin(import);
+	r = is_clearing(tree);
+	return end(import, r > 0 ? clear(import, tree) : r);
 }
 
 int import_resume(struct import *import, struct tree *tree, bool writable)

@@ -3,8 +3,12 @@
  *
  *	IDLE --a file arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
  *	COMPLETE --a newer point arrives--> INCOMPLETE
- *	COMPLETE --the next mount--> IDLE
- *	INCOMPLETE --import_accept_loss, import_discard--> IDLE
+ *	COMPLETE --the next mount--> CLEARING
+ *	INCOMPLETE --import_accept_loss, import_discard--> CLEARING
+ *	CLEARING --the incoming files are deleted--> IDLE
+ *
+ * In CLEARING the incoming files count for nothing, so no new one may arrive. After a crash or an
+ * error, import_resume() or import_prepare() ends that state.
  *
  * The tree holds this state; a struct import only caches what is missing. The functions are
  * thread-safe. Those with a target may wait for commits, and return 1 if they published a root.
@@ -29,6 +33,8 @@ void import_free(struct import *import); /* accepts NULL */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
 MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);
+/* Call before a file or a name is copied in, and refuse that on an error. */
+MUST_CHECK int import_prepare(struct import *import, struct tree *tree);
 /* Call after the file NAME was written, renamed or removed. */
 MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
 			      const struct incoming_dir *dir, const char *name, struct reterr *err);
