@@ -155,7 +155,7 @@ static int add_on_leader(struct service *service, struct cluster_config *ret, st
 	struct cluster_status status;
 
 	request.type = request.type == CONTROL_ENROLL ? CONTROL_REPLACE : CONTROL_ADD;
-	request.certificate = (struct slice){0};
+	request.payload = (struct slice){0};
 	memset(request.secret, 0, sizeof(request.secret));
 	add.request = &request;
 	add.answer = &answer;
@@ -221,7 +221,7 @@ static int admit(struct service *service, struct reterr *err)
 {
 	CLEANUP(ca_done) struct ca ca = {0};
 	CLEANUP(buf_done) struct buf certificate = {0};
-	const struct slice request = service->request->certificate;
+	const struct slice request = service->request->payload;
 	const struct identity *identity = service->identity;
 	struct control_joined joined = {.cluster = identity->cluster,
 					.block_size = identity->block_size,

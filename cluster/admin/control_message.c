@@ -77,7 +77,7 @@ int control_write_request(const struct control_request *request, struct buf *out
 	if (r == 0)
 		r = add_text(out, request->address);
 	if (r == 0)
-		r = add_slice(out, request->certificate);
+		r = add_slice(out, request->payload);
 	if (r == 0 && request->type == CONTROL_SET_COORDINATOR)
 		r = etcd_settings_write(&request->etcd, out);
 	return r;
@@ -90,7 +90,7 @@ int control_read_request(uint8_t type, struct slice payload, struct control_requ
 
 	if (slice_take(&payload, REQUEST_FIXED, &fixed) < 0 ||
 	    take_text(&payload, request.address, sizeof(request.address)) < 0 ||
-	    take_bytes(&payload, &request.certificate) < 0 ||
+	    take_bytes(&payload, &request.payload) < 0 ||
 	    (type == CONTROL_SET_COORDINATOR && etcd_settings_take(&payload, &request.etcd) < 0))
 		return -EBADMSG;
 	request.node = load_le32(fixed.data);

@@ -42,17 +42,17 @@ enum control_type {
 	CONTROL_ENROLL,          /* JOIN with a proof of the secret in place of a token */
 	CONTROL_REPLACE,         /* ADD, after removing the member that had the address */
 	CONTROL_DEPARTURE = 100, /* returns departure_answer */
-	CONTROL_REHOST,          /* carries a machine table in place of a certificate */
+	CONTROL_REHOST,          /* its payload is a machine table */
 };
 
 struct control_request {
-	enum control_type type;               /* not in the payload */
+	enum control_type type;               /* in the frame's header */
 	uint32_t node;                        /* REMOVE, RENEW, PROMOTE */
 	uint32_t valid_s;                     /* INVITE */
 	uint8_t secret[JOIN_SECRET_SIZE];     /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD; STATUS from a member: its own */
-	struct slice certificate;  /* JOIN, RENEW: a CSR; STATUS: an offer; or see rotation.c */
+	struct slice payload; /* JOIN, RENEW: a CSR; STATUS: an offer; REHOST; or see rotation.c */
 	struct etcd_settings etcd; /* sent only with SET_COORDINATOR */
 };
 

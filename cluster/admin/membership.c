@@ -183,7 +183,7 @@ static int ask_with_token(const struct join_token *token, struct control_request
 		r = ca_request(&ret->key, &certificate, err);
 	if (r == 0) {
 		if (!ret->own_ca)
-			request.certificate = buf_slice(&certificate);
+			request.payload = buf_slice(&certificate);
 		memcpy(request.secret, token->secret, sizeof(request.secret));
 		(void)snprintf(request.address, sizeof(request.address), "%s",
 			       ret->identity.address);

@@ -40,8 +40,8 @@ static void ask(struct monitor *monitor, const struct member *member)
 	if (link_dial(monitor->identity, member->address, member->node, ANSWER_MS, &link, NULL) < 0)
 		return;
 	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
-	request.certificate = (struct slice){.data = (const uint8_t *)monitor->offer,
-					     .size = strlen(monitor->offer)};
+	request.payload = (struct slice){.data = (const uint8_t *)monitor->offer,
+					 .size = strlen(monitor->offer)};
 	int r = control_ask(link, &request, ANSWER_MS, &answer, NULL);
 	link->ops->free(link);
 	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
@@ -93,7 +93,7 @@ void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
 	if (control_read_request(CONTROL_STATUS, payload, &request) < 0 ||
 	    address_split(request.address, &address, NULL) < 0)
 		return; /* `protofs cluster` sends no address */
-	cluster_set_offer(cluster, peer, request.certificate);
+	cluster_set_offer(cluster, peer, request.payload);
 	cluster_set_address(cluster, peer, request.address);
 }
 

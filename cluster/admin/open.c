@@ -35,7 +35,7 @@ static void serve_rehost(struct cluster *cluster, struct link *link, struct slic
 
 	int r = control_authorize(cluster, link, CONTROL_REHOST, payload, &request, &err);
 	if (r == 0)
-		r = machines_record(cluster, link, request.certificate, &err);
+		r = machines_record(cluster, link, request.payload, &err);
 	control_reply(cluster, link, r, &err, &reply);
 }
 

@@ -162,7 +162,7 @@ bool rotation_serve(struct cluster *cluster, const struct identity *identity, st
 		return false;
 	int r = control_authorize(cluster, link, type, payload, &request, &err);
 	if (r == 0)
-		r = read_step(request.certificate, &step, &err);
+		r = read_step(request.payload, &step, &err);
 	mutex_lock(&lock);
 	if (r == 0 && type == CONTROL_TRUST)
 		r = trust(identity, step.ca, &answer, &err);

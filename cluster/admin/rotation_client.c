@@ -112,7 +112,7 @@ static int step_one(struct rotation *rotation, enum control_type type, unsigned 
 		step.ca_key = buf_slice(&rotation->ca->key);
 	if (rotation_write_step(&step, &tail) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	const struct control_request request = {.type = type, .certificate = buf_slice(&tail)};
+	const struct control_request request = {.type = type, .payload = buf_slice(&tail)};
 	int r = call(rotation, member, &request, &answer, err);
 	if (r == 0 && type == CONTROL_TRUST)
 		r = ca_certify(rotation->ca, buf_slice(&answer), &rotation->identity->cluster,

@@ -156,7 +156,7 @@ static int send_table(const struct identity *identity, const struct member *peer
 	if (r < 0)
 		return r;
 	const struct control_request request = {.type = CONTROL_REHOST,
-						.certificate = buf_slice(&encoded)};
+						.payload = buf_slice(&encoded)};
 	r = control_ask(link, &request, ANSWER_MS, &answer, err);
 	link->ops->free(link);
 	return r;

@@ -342,8 +342,8 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 		second = log_rotate(gc->log);
 	mutex_unlock(&gc->log->lock);
 	for (unsigned i = 0; frozen && i < count; i++)
-		block_cache_drop(gc->index->blocks, engine_segment_number(set->runs[i]->segment),
-				 set->runs[i]->block_count);
+		run_cache_drop(gc->index->blocks, engine_segment_number(set->runs[i]->segment),
+			       set->runs[i]->block_count);
 	memtable_free(frozen);
 	run_set_put(set);
 	if (r == 0)

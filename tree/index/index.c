@@ -47,7 +47,7 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	if (r < 0 || options->is_snapshot)
 		return r;
 	r = memtable_new(&index->memtable);
-	return r < 0 ? r : block_cache_new(&index->blocks);
+	return r < 0 ? r : run_cache_new(&index->blocks);
 }
 
 void index_free(struct tree_index *index)
@@ -57,7 +57,7 @@ void index_free(struct tree_index *index)
 	memtable_free(index->memtable);
 	memtable_free(index->frozen);
 	run_set_put(index->run_set);
-	block_cache_free(index->blocks);
+	run_cache_free(index->blocks);
 	snapshots_free(index);
 	segments_free(index);
 	engine_point_release(index->pin);

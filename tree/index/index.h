@@ -55,7 +55,7 @@ struct tree_index {
 	 * crash, even if the clock repeats itself.
 	 */
 	int64_t jitter_ns;
-	struct block_cache *blocks;
+	struct run_cache *blocks;
 	atomic_size_t memtable_size;
 	atomic_ullong changes; /* grows whenever the contents change */
 	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */

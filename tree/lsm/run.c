@@ -426,7 +426,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 	const struct run_block *position = &iter->run->blocks[number];
 	uint32_t run = engine_segment_number(iter->run->segment);
 
-	*ret = iter->cache ? block_cache_get(iter->cache, run, (uint32_t)number) : NULL;
+	*ret = iter->cache ? run_cache_get(iter->cache, run, (uint32_t)number) : NULL;
 	if (*ret)
 		return 0;
 	struct block *block = block_new(iter->cache, run, (uint32_t)number, (size_t)position->size);
@@ -438,7 +438,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 		return r == -ENOENT ? -EREMCHG : r;
 	}
 	if (iter->cache)
-		block_cache_add(iter->cache, block);
+		run_cache_add(iter->cache, block);
 	*ret = block;
 	return 0;
 }
@@ -507,14 +507,14 @@ MUST_CHECK static int seek(struct run_iterator *iter, const struct version_key *
 	return r < 0 ? r : 0;
 }
 
-int run_iterator_start(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
+int run_iterator_start(struct run_iterator *iter, struct engine *e, struct run_cache *cache,
 		       struct run *run, const struct version_key *position)
 {
 	*iter = (struct run_iterator){.engine = e, .cache = cache, .run = run};
 	return seek(iter, position);
 }
 
-int run_iterator_select(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
+int run_iterator_select(struct run_iterator *iter, struct engine *e, struct run_cache *cache,
 			struct run *run, const struct selection *selection)
 {
 	*iter = (struct run_iterator){

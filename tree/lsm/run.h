@@ -10,11 +10,11 @@
 
 #include "base/reterr.h"
 #include "engine/engine.h"
-#include "tree/lsm/block_cache.h"
 #include "tree/lsm/block_summary.h"
 #include "tree/lsm/fetch.h"
 #include "tree/lsm/iterator.h"
 #include "tree/lsm/log_header.h"
+#include "tree/lsm/run_cache.h"
 
 typedef void run_report_fn(void *arg, const struct reterr *event);
 
@@ -97,7 +97,7 @@ void run_set_put(struct run_set *set); /* accepts NULL */
 struct run_iterator {
 	struct iterator base;
 	struct engine *engine;
-	struct block_cache *cache; /* NULL bypasses the cache */
+	struct run_cache *cache; /* NULL bypasses the cache */
 	struct run *run;
 	const struct selection *selection; /* NULL: all blocks */
 	struct block *block;
@@ -107,11 +107,11 @@ struct run_iterator {
 
 /* Seeks to POSITION, and borrows RUN. Call run_iterator_done() even after an error. */
 MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
-				  struct block_cache *cache, struct run *run,
+				  struct run_cache *cache, struct run *run,
 				  const struct version_key *position);
 /* Likewise, but skips blocks that have no version of SELECTION, which it borrows. */
 MUST_CHECK int run_iterator_select(struct run_iterator *iter, struct engine *e,
-				   struct block_cache *cache, struct run *run,
+				   struct run_cache *cache, struct run *run,
 				   const struct selection *selection);
 void run_iterator_done(struct run_iterator *iter);
 

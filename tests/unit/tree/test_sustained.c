@@ -156,11 +156,11 @@ START_TEST(checkpoints_leave_nothing_behind)
 		const uint32_t run = engine_segment_number(tree->index->run_set->runs[0]->segment);
 		struct inode unused;
 		ck_assert_int_eq(index_inode(tree->index, inode, &unused), 0);
-		struct block *block = block_cache_get(tree->index->blocks, run, 0);
+		struct block *block = run_cache_get(tree->index->blocks, run, 0);
 		ck_assert_ptr_nonnull(block);
 		block_put(block);
 		ck_assert_int_eq(tree_collect(tree, true), 0);
-		ck_assert_ptr_null(block_cache_get(tree->index->blocks, run, 0));
+		ck_assert_ptr_null(run_cache_get(tree->index->blocks, run, 0));
 	}
 	ck_assert_uint_le(tree->index->attached_count, attached);
 }

@@ -1,5 +1,5 @@
 /* A set-associative cache of run blocks. Each set has its own lock and LRU order. */
-#include "tree/lsm/block_cache.h"
+#include "tree/lsm/run_cache.h"
 
 #include <errno.h>
 #include <malloc.h>
@@ -15,17 +15,17 @@ struct set {
 	struct block *blocks[WAYS]; /* most recently used first */
 };
 
-struct block_cache {
+struct run_cache {
 	struct set sets[SETS];
 };
 
-int block_cache_new(struct block_cache **ret)
+int run_cache_new(struct run_cache **ret)
 {
-	struct block_cache *cache = calloc(1, sizeof(*cache));
+	struct run_cache *cache = calloc(1, sizeof(*cache));
 	if (!cache)
 		return -ENOMEM;
 	for (unsigned i = 0; i < SETS; i++)
-		mutex_init(&cache->sets[i].lock, "tree.block_cache");
+		mutex_init(&cache->sets[i].lock, "tree.run_cache");
 	*ret = cache;
 	return 0;
 }
@@ -36,7 +36,7 @@ void block_put(struct block *block)
 		free(block);
 }
 
-void block_cache_free(struct block_cache *cache)
+void run_cache_free(struct run_cache *cache)
 {
 	if (!cache)
 		return;
@@ -49,7 +49,7 @@ void block_cache_free(struct block_cache *cache)
 }
 
 /* Consecutive blocks of a run map to consecutive sets. */
-static struct set *set_of(struct block_cache *cache, uint32_t run, uint32_t number)
+static struct set *set_of(struct run_cache *cache, uint32_t run, uint32_t number)
 {
 	return &cache->sets[(run * 977u + number) % SETS];
 }
@@ -62,7 +62,7 @@ static void to_front(struct set *set, unsigned at, struct block *block)
 	set->blocks[0] = block;
 }
 
-struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t number)
+struct block *run_cache_get(struct run_cache *cache, uint32_t run, uint32_t number)
 {
 	struct set *set = set_of(cache, run, number);
 	struct block *found = NULL;
@@ -94,7 +94,7 @@ static struct block *take_victim(struct set *set)
  * Reuses the memory of the block that it will replace. Otherwise the cache would move into the malloc
  * arena of each thread that reads much, and leave its size behind in all others.
  */
-struct block *block_new(struct block_cache *cache, uint32_t run, uint32_t number, size_t size)
+struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, size_t size)
 {
 	enum { GRAIN = 512 }; /* so that most blocks fit without a move */
 	struct block *victim = cache ? take_victim(set_of(cache, run, number)) : NULL;
@@ -111,7 +111,7 @@ struct block *block_new(struct block_cache *cache, uint32_t run, uint32_t number
 	return block;
 }
 
-void block_cache_add(struct block_cache *cache, struct block *block)
+void run_cache_add(struct run_cache *cache, struct block *block)
 {
 	struct set *set = set_of(cache, block->run, block->number);
 
@@ -123,7 +123,7 @@ void block_cache_add(struct block_cache *cache, struct block *block)
 	block_put(last);
 }
 
-void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_count)
+void run_cache_drop(struct run_cache *cache, uint32_t run, size_t block_count)
 {
 	for (uint32_t number = 0; number < block_count && number < SETS; number++) {
 		struct set *set = set_of(cache, run, number);

@@ -1,6 +1,6 @@
 /* A cache of run blocks. Runs are immutable, so a block is never stale. */
-#ifndef PROTOFS_TREE_LSM_BLOCK_CACHE_H
-#define PROTOFS_TREE_LSM_BLOCK_CACHE_H
+#ifndef PROTOFS_TREE_LSM_RUN_CACHE_H
+#define PROTOFS_TREE_LSM_RUN_CACHE_H
 
 #include <stdatomic.h>
 #include <stddef.h>
@@ -16,18 +16,18 @@ struct block {
 	uint8_t bytes[];
 };
 
-struct block_cache;
-MUST_CHECK int block_cache_new(struct block_cache **ret);
-void block_cache_free(struct block_cache *cache); /* accepts NULL */
+struct run_cache;
+MUST_CHECK int run_cache_new(struct run_cache **ret);
+void run_cache_free(struct run_cache *cache); /* accepts NULL */
 
 /* Returns a reference for block_put(), or NULL on a miss. */
-struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t number);
+struct block *run_cache_get(struct run_cache *cache, uint32_t run, uint32_t number);
 /* The cache takes its own reference. */
-void block_cache_add(struct block_cache *cache, struct block *block);
+void run_cache_add(struct run_cache *cache, struct block *block);
 /* Evicts the blocks of a run that compaction has replaced. */
-void block_cache_drop(struct block_cache *cache, uint32_t run, size_t block_count);
+void run_cache_drop(struct run_cache *cache, uint32_t run, size_t block_count);
 void block_put(struct block *block); /* accepts NULL */
 /* Allocates a block with one user, for CACHE unless that is NULL. Returns NULL without memory. */
-struct block *block_new(struct block_cache *cache, uint32_t run, uint32_t number, size_t size);
+struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, size_t size);
 
 #endif
