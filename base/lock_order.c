@@ -7,17 +7,15 @@
 
 static const struct lock_rule rules[] = {
 	/* daemon and admin */
-	{"daemon.notify.reporting", .hold = LOCK_MAY_REPLICATE},
-	{"daemon.member", .hold = LOCK_MAY_REPLICATE},
-	{"daemon.member.renewing", .hold = LOCK_MAY_FLUSH},
+	{"daemon.member", .hold = LOCK_MAY_REQUEST},
 	{"daemon.timeline", .hold = LOCK_HOT},
 	{"admin.backup_view", .hold = LOCK_MAY_FLUSH},
 
 	/* fs: those that serialize the changes of one object, and then its tables */
 	{"fs.pack_import", .hold = LOCK_MAY_REPLICATE},
 	{"fs.wal_in.import", .hold = LOCK_MAY_REPLICATE},
-	{"fs.staging.content", .hold = LOCK_MAY_REPLICATE,
-	 NEST_UNCHECKED}, /* a segment, then its .sum */
+	/* nested: a staged segment, then its .sum */
+	{"fs.staging.content", .hold = LOCK_MAY_REPLICATE, NEST_UNCHECKED},
 	{"fs.atoms_in", .hold = LOCK_MAY_REPLICATE},
 	{"fs.space.importing", .hold = LOCK_MAY_REPLICATE},
 	{"fs.atoms", .hold = LOCK_MAY_REPLICATE},
@@ -82,7 +80,10 @@ static const struct lock_rule rules[] = {
 	/* leaves: all locks that this table does not name */
 	{NULL, .hold = LOCK_HOT},
 
-	/* taken even under a leaf */
+	/* taken even under a leaf, to report an error, announce a long wait or wake a worker */
+	{"daemon.notify.reporting", .hold = LOCK_HOT},
+	{"fs.errors", .hold = LOCK_HOT},
+	{"fs.worker_pool", .hold = LOCK_HOT},
 	{"base.periodic", .hold = LOCK_HOT},
 	{"process.log", .hold = LOCK_HOT},
 };
