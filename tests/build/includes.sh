@@ -58,5 +58,14 @@ while IFS=: read -r file line _; do
 done < <(grep -rHnE '[ (!](readdir|scandir|fts_open)\([^0-9]' --include='*.c' --exclude=dir_iter.c \
 	--exclude-dir={build,tests,bench})
 
+while IFS=: read -r file line _; do
+	complain "$file:$line: use the checked locks of base/lock.h"
+done < <(grep -rHnE 'pthread_(mutex|rwlock|spin|cond_[a-z]*wait)' --include='*.[ch]' --exclude-dir={build,tests,bench} |
+	grep -v '^base/lock\.[ch]:')
+
+while read -r name; do
+	grep -rqF "$name)" --include='*.c' --exclude-dir={build,tests,bench} || complain "base/lock_order.c: no lock is named $name"
+done < <(grep -oP '^\t\{\K"[^"]+"' base/lock_order.c)
+
 ((failed)) || echo "$(wc -l <<<"$includes") includes, all within the table"
 exit "$failed"
