@@ -123,7 +123,7 @@ main() {
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
 	mkdir -p build/lint/{cppcheck,once}
 	jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
-	for check in format includes shell python planted cppcheck tidy analyzer; do
+	for check in format includes shell planted cppcheck python tidy analyzer; do
 		timed "lint $check" "lint_$check" >&2 || failed+=("$check")
 	done
 	((${#failed[@]} == 0)) || die "lint: ${failed[*]}"

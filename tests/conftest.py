@@ -35,10 +35,18 @@ def pytest_report_header():
     return f"PROTOFS={lib.PROTOFS} SEED={lib.SEED}"
 
 
+def sample(items):
+    """Under a sanitizer, PROTOFS_TEST_SAMPLE=N runs only N cases of a suite, evenly spaced."""
+    count = int(os.environ.get("PROTOFS_TEST_SAMPLE") or 0)
+    if not lib.SANITIZED or not 0 < count < len(items):
+        return items
+    return [items[n * len(items) // count] for n in range(count)]
+
+
 def pytest_collection_modifyitems(config, items):
-    done = [item for item in items if deferred.is_done(item.nodeid)]
-    config.hook.pytest_deselected(items=done)
-    items[:] = [item for item in items if item not in done]
+    chosen = sample([item for item in items if not deferred.is_done(item.nodeid)])
+    config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
+    items[:] = chosen
 
 
 def pytest_runtest_setup(item):

@@ -100,9 +100,10 @@ apt_install() {
 	for helper in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d; do
 		ln -s /bin/true "$stubs/$helper"
 	done
+	[[ -z ${CI-} ]] || set -- -o DPkg::Options::=--force-unsafe-io "$@" # a disposable machine needs no fsync
 	apt_as_root -y --no-install-recommends --no-remove -o "DPkg::Path=$stubs:/usr/sbin:/usr/bin:/sbin:/bin" "$@" || result=$?
 	rm -r -- "$stubs"
-	((result == 0)) || die "apt-get $1 failed"
+	((result == 0)) || die "apt-get failed"
 }
 
 # unpack GROUP: extracts the group's servers, and installs the libraries that they depend on. The file "depends" lists

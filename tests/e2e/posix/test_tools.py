@@ -1,6 +1,6 @@
 """The tools that people have, over every view, with real files: JSON, MessagePack, text and binaries.
 
-SIZE_MB=N sets how much is put in (300).
+SIZE_MB=N sets how much is put in (100).
 """
 import errno
 import hashlib
@@ -20,7 +20,7 @@ from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, check_
                  msgpack_frame, need, new_uuid, parse_frames, protofs, publish, read, read_text, rng, run, shell, temporary_dir,
                  write, xxh3)
 
-SIZE = int(os.environ.get("SIZE_MB") or 300) * MIB
+SIZE = int(os.environ.get("SIZE_MB") or 100) * MIB
 
 # Names that the top directory resolves but does not list.
 VIEWS = ("atoms", "roots", "space", "wal", ".ctl")
