@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import fcntl
 import json
-import multiprocessing
 import os
 import random
 import signal
@@ -18,6 +17,7 @@ from pathlib import Path
 
 import mounts
 import report
+from processes import FORK
 from workloads import PAGE
 
 MIB = 1 << 20
@@ -90,7 +90,7 @@ def commits_for(path, seconds):
 def shared_disk(b):
     """What it costs that three stores commit on one disk, without any cluster."""
     sides: dict[str, dict[int, float]] = {"three": {}, "one": {}}
-    with multiprocessing.Pool(3) as pool, contextlib.ExitStack() as stores:
+    with FORK.Pool(3) as pool, contextlib.ExitStack() as stores:
         work = [(stores.enter_context(b.store())[0] / "log", b.batch_ms / 1000) for _ in range(3)]
         for n in range(b.rounds):
             sides["three"][n] = report.percentile(pool.starmap(commits_for, work, 1), 0.5)
@@ -174,7 +174,7 @@ def visible_ms(members, texts):
 
 def roots(b):
     seconds = b.batch_ms / 1000
-    with cluster(b, 3) as members, multiprocessing.Pool(3) as pool:
+    with cluster(b, 3) as members, FORK.Pool(3) as pool:
         rounds = [(publish_for(members[0].point, seconds, False), publish_for(members[1].point, seconds, False),
                    sum(pool.starmap(publish_for, [(member.point, seconds, True) for member in members])))
                   for _ in range(b.rounds)]

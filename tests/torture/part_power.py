@@ -375,7 +375,7 @@ def worker(pipe, task, until):
 def start(task, until):
     """Starts a run in a new process. Returns the pipe that delivers its result."""
     result, pipe = multiprocessing.Pipe(duplex=False)
-    multiprocessing.Process(target=worker, args=(pipe, task, until)).start()
+    multiprocessing.get_context("fork").Process(target=worker, args=(pipe, task, until)).start()
     pipe.close()
     return result
 
