@@ -76,6 +76,7 @@ class Authority:
         os.makedirs(directory, exist_ok=True)
         self.ca, self._key = os.path.join(directory, "ca.pem"), os.path.join(directory, "ca.key")
         self._openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+                      "-addext", "keyUsage=critical,keyCertSign",  # Python 3.13 rejects a CA without it
                       "-subj", f"/CN={name}", "-keyout", self._key, "-out", self.ca)
 
     def _openssl(self, *args):
