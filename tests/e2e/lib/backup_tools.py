@@ -29,6 +29,8 @@ class Tool:
         self.copy = f"{self.home}/copy"
         self.trace = f"{self.home}/trace"
         self.env = {"PATH": os.environ["PATH"], "HOME": self.home, "TMPDIR": self.home, "LC_ALL": "C.UTF-8", "RESTIC_PASSWORD": "test"}
+        # borg breaks a stale lock only if its own host has left it. If Python finds no MAC address, that ID is random.
+        self.env["BORG_HOST_ID"] = "test"
         if name in INIT:
             self.run(INIT[name])
 
