@@ -1,5 +1,5 @@
 /*
- * The thread that runs eviction passes (upload/evict_pass.h) on a cluster member. A follower has no
+ * The thread that runs the steps of upload/eviction.h on a cluster member. A follower has no
  * uploader, and a deposed leader's view may be stale, so each member checks the remote itself.
  */
 #ifndef PROTOFS_CLOUD_EVICTOR_H

@@ -8,7 +8,7 @@
  *   LEADER    blocks or deltas  its manifests          reported to the uploader
  *   FOLLOWER  blocks or deltas  their checksums        awaited
  *
- * An owner runs passes as steps of its uploader (eviction.h), a member in a thread (evictor.h).
+ * eviction.h schedules the passes.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_EVICT_PASS_H
 #define PROTOFS_CLOUD_UPLOAD_EVICT_PASS_H

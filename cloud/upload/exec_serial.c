@@ -1,10 +1,8 @@
 /* Executes the serial steps: scans, journal writes, checksums, age checks and eviction. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "cloud/upload/evict_pass.h"
 #include "cloud/upload/exec.h"
 
 /* ---- How old manifests are ------------------------------------------------------------------ */
@@ -111,47 +109,12 @@ static void save(struct upload_io *io, const struct upload_plan *plan, struct up
 	ret->local = ret->r < 0;
 }
 
-/* Eviction starts early, because appends block at DISK_MAX. */
-static uint64_t eviction_threshold(struct upload_io *io, const struct upload_eviction *eviction)
-{
-	if (eviction->disk_max != UPLOAD_DISK_MAX_AUTO)
-		return eviction->disk_max - eviction->disk_max / 8;
-	const uint64_t limit = io->source->ops->disk_max(io->source);
-	return limit ? limit - limit / 4 : UINT64_MAX;
-}
-
 static void list_parts(struct upload_io *io, struct upload_eviction *eviction)
 {
-	uint64_t used = io->source->ops->disk_used(io->source);
-	eviction->part_count = 0;
-	if (used > eviction_threshold(io, eviction))
-		eviction->part_count = io->source->ops->parts(io->source, eviction->parts,
-							      ARRAY_SIZE(eviction->parts));
-	eviction->over = used > eviction->disk_max;
-}
-
-static void evict(struct upload_io *io, struct upload_eviction *eviction, struct upload_result *ret)
-{
-	struct evict_pass pass = {.source = io->source,
-				  .store = io->store,
-				  .block_size = io->block_size,
-				  .threshold = eviction_threshold(io, eviction),
-				  .role = EVICT_OWNER};
-
-	const int r = evict_pass_run(&pass, eviction->parts, eviction->part_count);
-	eviction->slowly = r < 0 || pass.unrepaired;
-	eviction->over = pass.used > eviction->disk_max &&
-			 (!eviction->uploading || eviction->over_reported);
-	eviction->stuck = pass.why.code != 0;
-	if (eviction->over)
-		(void)reterr_set(
-			&ret->err, -ENOSPC,
-			"the store uses %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
-			"): the remaining parts are still open or not known to be in the "
-			"bucket%s%.300s",
-			pass.used, eviction->disk_max, pass.why.code ? "; " : "", pass.why.text);
-	else if (eviction->stuck)
-		ret->err = pass.why;
+	eviction->pass.source = io->source;
+	eviction->pass.store = io->store;
+	eviction->pass.block_size = io->block_size;
+	upload_eviction_list(eviction);
 }
 
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
@@ -200,7 +163,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		list_parts(io, &plan->eviction);
 		break;
 	case UPLOAD_EVICT:
-		evict(io, &plan->eviction, ret);
+		upload_eviction_evict(&plan->eviction);
 		break;
 	default:
 		invariant(false);

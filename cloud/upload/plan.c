@@ -11,7 +11,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.remote_id = options->remote_id,
 		.interval_ms = options->interval_ms,
 		.session = options->session,
-		.eviction.disk_max = options->disk_max,
+		.eviction = {.disk_max = options->disk_max, .pass.role = EVICT_OWNER},
 		.removals.keep_ms = options->keep_ms,
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,

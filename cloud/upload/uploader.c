@@ -123,7 +123,7 @@ static void take_policy(struct uploader *u)
 	if (uploader_now_ms(u) < u->pressed_until_ms) {
 		if (plan->interval_ms > INTERVAL_PRESSED_MS)
 			plan->interval_ms = INTERVAL_PRESSED_MS;
-		upload_eviction_hasten(&plan->eviction, uploader_now_ms(u) + INTERVAL_PRESSED_MS);
+		upload_eviction_hasten(&plan->eviction);
 		upload_plan_claim(plan);
 	}
 	if (plan->round.carried)
