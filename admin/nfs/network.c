@@ -8,6 +8,7 @@
 
 #include "base/decimal.h"
 #include "base/fd.h"
+#include "base/host_port.h"
 
 enum { WORD_SIZE = 64, GANESHA_PREFIX_MAX = 99 };
 
@@ -45,17 +46,11 @@ static bool parse_ip(const char *text, uint16_t port, struct nfs_address *ret)
 
 /* ---- The server's address -------------------------------------------------------------------- */
 
-static bool parse_host(char *host, uint16_t port, struct nfs_address *ret)
+static bool parse_host(const char *host, uint16_t port, struct nfs_address *ret)
 {
-	const size_t length = strlen(host);
-
 	if (strcmp(host, "*") == 0 && parse_ip(nfs_has_ipv6() ? "::" : "0.0.0.0", port, ret)) {
 		(void)snprintf(ret->shown, sizeof(ret->shown), "*");
 		return true;
-	}
-	if (host[0] == '[' && host[length - 1] == ']') {
-		host[length - 1] = '\0';
-		host++;
 	}
 	return parse_ip(strcmp(host, "localhost") == 0 ? "127.0.0.1" : host, port, ret);
 }
@@ -63,16 +58,11 @@ static bool parse_host(char *host, uint16_t port, struct nfs_address *ret)
 int nfs_address_parse(const char *text, struct nfs_address *ret, struct reterr *err)
 {
 	char host[WORD_SIZE];
-	uint64_t port = NFS_PORT;
-	bool valid = snprintf(host, sizeof(host), "%s", text) < WORD_SIZE;
-	char *colon = strrchr(host, ':');
+	struct host_port split;
 
-	if (colon && (colon == strchr(host, ':') || colon[-1] == ']')) {
-		*colon = '\0';
-		valid &= decimal_parse_digits(colon + 1, &port) == 0 && port > 0 &&
-			 port <= UINT16_MAX;
-	}
-	if (valid && parse_host(host, (uint16_t)port, ret))
+	if (host_port_split(text, &split) == 0 && (!split.port_text || split.port > 0) &&
+	    snprintf(host, sizeof(host), "%.*s", (int)split.host_length, split.host) < WORD_SIZE &&
+	    parse_host(host, split.port_text ? split.port : NFS_PORT, ret))
 		return 0;
 	return reterr_set(err, -EINVAL,
 			  "'%s' is not an IP address with an optional port, such as 10.0.0.1, "

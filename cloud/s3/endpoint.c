@@ -9,6 +9,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/host_port.h"
+
 #define LOWER "abcdefghijklmnopqrstuvwxyz0123456789"
 #define UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
@@ -29,22 +31,16 @@ static bool bucket_is_label(const char *bucket)
 /* Splits "host:port", "[v6]:port". False if it is neither. */
 static bool split_host(const char *text, char host[static S3_HOST_SIZE], unsigned *ret_port)
 {
-	size_t length = text[0] == '[' ? strcspn(text, "]") : strcspn(text, ":");
-	if (text[0] == '[' && text[length] == ']')
-		length++;
+	struct host_port split;
+	if (host_port_split(text, &split) < 0 || (split.port_text && split.port == 0))
+		return false;
+	const size_t length = split.host_length + (split.bracketed ? 2 : 0);
 	if (length == 0 || length >= S3_HOST_SIZE - 8)
 		return false;
 	memcpy(host, text, length);
 	host[length] = '\0';
-	text += length;
-	*ret_port = 0;
-	if (*text == '\0')
-		return true;
-	size_t digits = strspn(text + 1, "0123456789");
-	if (*text != ':' || digits == 0 || digits > 5 || text[1 + digits] != '\0')
-		return false;
-	*ret_port = (unsigned)atoi(text + 1);
-	return *ret_port > 0 && *ret_port <= 65535;
+	*ret_port = split.port;
+	return true;
 }
 
 static bool is_v6(const char *host)

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/host_port.h"
 #include "cluster/transport/resolver.h"
 
 enum {
@@ -28,37 +29,26 @@ enum {
 
 /* ---- Text ------------------------------------------------------------------------------------- */
 
-static bool is_port(const char *text)
-{
-	size_t length = strspn(text, "0123456789");
-	return length > 0 && length < ADDRESS_PORT_SIZE && text[length] == '\0' &&
-	       strtoul(text, NULL, 10) <= UINT16_MAX;
-}
-
 int address_split(const char *text, struct address *ret, struct reterr *err)
 {
-	const char *colon = strrchr(text, ':'), *host = text;
-	size_t length = colon ? (size_t)(colon - text) : 0;
+	struct host_port split;
 
-	if (!colon || !is_port(colon + 1))
-		return reterr_set(err, -EINVAL, "'%.255s' is not a HOST:PORT, such as server1:7420",
-				  text);
-	if (length >= 2 && host[0] == '[' && host[length - 1] == ']') {
-		host++;
-		length -= 2;
-	} else if (memchr(host, ':', length)) {
+	const int r = host_port_split(text, &split);
+	if (r == 0 && !split.bracketed && memchr(split.host, ':', split.host_length))
 		return reterr_set(err, -EINVAL,
 				  "'%.255s': an IPv6 address needs brackets, such as [::1]:7420",
 				  text);
-	}
-	if (length == 1 && *host == '*')
-		length = 0;
+	if (r < 0 || !split.port_text)
+		return reterr_set(err, -EINVAL, "'%.255s' is not a HOST:PORT, such as server1:7420",
+				  text);
+	const char *host = split.host;
+	const size_t length = split.host_length == 1 && *host == '*' ? 0 : split.host_length;
 	if (length > MEMBER_ADDRESS_MAX || strcspn(host, " \t\r\n/@") < length)
 		return reterr_set(err, -EINVAL, "'%.255s' has no valid host name before the port",
 				  text);
 	memcpy(ret->host, host, length);
 	ret->host[length] = '\0';
-	(void)snprintf(ret->port, sizeof(ret->port), "%s", colon + 1);
+	(void)snprintf(ret->port, sizeof(ret->port), "%s", split.port_text);
 	return 0;
 }
 
