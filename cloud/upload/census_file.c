@@ -70,33 +70,45 @@ void census_file_load(const char *directory, struct census_summary *ret, struct 
 	ret->counted_ns = load_le64(file.data + AT_COUNTED);
 }
 
-void census_file_remove(const char *directory)
+static int failed(int r, const char *verb, const char *directory, const char *name,
+		  struct reterr *err)
 {
-	CLEANUP(fd_close) int dir = open_directory(directory);
-
-	if (dir >= 0 && unlinkat(dir, SUMMARY_FILE, 0) == 0)
-		(void)fsync(dir);
+	return reterr_set(err, r, "cannot %s '%.300s/%s': %s", verb, directory, name, strerror(-r));
 }
 
-bool census_file_owes_sweep(const char *directory)
+static int remove_file(const char *directory, const char *name, struct reterr *err)
 {
 	CLEANUP(fd_close) int dir = open_directory(directory);
 
-	return dir >= 0 && faccessat(dir, SWEEP_FILE, F_OK, 0) == 0;
+	if (!directory || (dir >= 0 && unlinkat(dir, name, 0) == 0 && fsync(dir) == 0))
+		return 0;
+	return errno == ENOENT ? 0 : failed(-errno, "remove", directory, name, err);
+}
+
+int census_file_remove(const char *directory, struct reterr *err)
+{
+	return remove_file(directory, SUMMARY_FILE, err);
+}
+
+int census_file_owes_sweep(const char *directory, struct reterr *err)
+{
+	CLEANUP(fd_close) int dir = open_directory(directory);
+
+	if (dir >= 0 && faccessat(dir, SWEEP_FILE, F_OK, 0) == 0)
+		return 1;
+	return !directory || errno == ENOENT
+		       ? 0
+		       : failed(-errno, "look up", directory, SWEEP_FILE, err);
 }
 
 int census_file_set_sweep(const char *directory, bool owed, struct reterr *err)
 {
-	if (!directory || owed == census_file_owes_sweep(directory))
+	if (!directory || census_file_owes_sweep(directory, NULL) == (int)owed)
 		return 0;
+	if (!owed)
+		return remove_file(directory, SWEEP_FILE, err);
 	CLEANUP(fd_close) int dir = open_directory(directory);
-	int r = dir < 0 ? -errno : 0;
+	const int r = dir < 0 ? -errno : io_replace_file(dir, SWEEP_FILE, "", 0, 0600);
 
-	if (r == 0 && owed)
-		r = io_replace_file(dir, SWEEP_FILE, "", 0, 0600);
-	else if (r == 0 && (unlinkat(dir, SWEEP_FILE, 0) < 0 || fsync(dir) < 0))
-		r = -errno;
-	return r < 0 ? reterr_set(err, r, "cannot update '%.300s/" SWEEP_FILE "': %s", directory,
-				  strerror(-r))
-		     : 0;
+	return r < 0 ? failed(r, "update", directory, SWEEP_FILE, err) : 0;
 }

@@ -18,10 +18,12 @@ struct census_summary {
 void census_file_save(const char *directory, const struct census_summary *summary,
 		      struct slice ledger);
 void census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger);
-void census_file_remove(const char *directory);
 
-/* Whether a sweep (sweep.h) is owed. */
-bool census_file_owes_sweep(const char *directory);
+/* A missing summary is no error. */
+MUST_CHECK int census_file_remove(const char *directory, struct reterr *err);
+
+/* Returns 1 if a sweep (sweep.h) is owed, 0 if none is, or -errno. */
+MUST_CHECK int census_file_owes_sweep(const char *directory, struct reterr *err);
 MUST_CHECK int census_file_set_sweep(const char *directory, bool owed, struct reterr *err);
 
 #endif

@@ -18,10 +18,28 @@ enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000, NS_PER_MS = 1000000 };
 
 void upload_usage_load(struct uploader *u)
 {
-	if (census_file_owes_sweep(u->io.directory))
+	struct reterr why = {0};
+
+	const int r = census_file_owes_sweep(u->io.directory, &why);
+	if (r < 0)
+		upload_notify(&u->plan.backoff, r, "%.400s. Check the disk", why.text);
+	if (r != 0) /* a needless sweep costs only a listing */
 		u->usage.sweep.state = SWEEP_OWED;
 	else
 		census_file_load(u->io.directory, &u->usage.saved, &u->usage.saved_ledger);
+}
+
+static void forget_summary(struct uploader *u)
+{
+	struct reterr why = {0}, event;
+
+	if (census_file_remove(u->io.directory, &why) == 0 || !u->report)
+		return;
+	(void)reterr_set(
+		&event, why.code,
+		"%.400s. Delete that file, or the next mount may overlook damage in the bucket",
+		why.text);
+	u->report(u->report_arg, &event);
 }
 
 void upload_usage_save(struct uploader *u)
@@ -36,7 +54,7 @@ void upload_usage_save(struct uploader *u)
 
 	/* Damage is not journaled, so the next session must find it again. */
 	if (upload_audit_unrepaired(plan, NULL) > 0) {
-		census_file_remove(u->io.directory);
+		forget_summary(u);
 		return;
 	}
 	if (!u->usage.large || !plan->audit.enabled || upload_is_member(plan))
