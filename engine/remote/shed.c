@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/array.h"
 #include "engine/age.h"
@@ -131,6 +132,22 @@ static int shed(struct engine_segment *segment)
 	return r;
 }
 
+/* Reports the first of a series of failures. A read-only engine has reported its cause. */
+static void note_result(struct engine_segment *segment, int r)
+{
+	struct engine *e = segment_engine(segment);
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	if (r == -EROFS || atomic_exchange(&e->shed.failing, r < 0) || r == 0)
+		return;
+	(void)reterr_set(
+		&event, r,
+		"cannot delete the files of the evicted segment %s: %s. Check the disk; the next mount tries again",
+		uuid_format(&segment->uuid, uuid), strerror(-r));
+	engine_report(e, &event);
+}
+
 /* ---- The queue ------------------------------------------------------------------------------ */
 
 /* Without memory, the segment waits for the next mount. */
@@ -196,6 +213,8 @@ bool shed_step(struct engine *e)
 	const int r = shed(segment);
 	if (r == -EBUSY)
 		(void)enqueue(queue, segment);
+	else if (r != -ENOTEMPTY)
+		note_result(segment, r);
 	return r == 0 || r == -ENOTEMPTY;
 }
 
@@ -206,7 +225,7 @@ void engine_shed_evicted(struct engine *e)
 	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
 	     segment = engine_segment_next(e, engine_segment_number(segment))) {
 		if (segment->inherited && segment->listed && segment->flags & CATALOGUE_REMOTE)
-			(void)!delete_files(segment); /* or the next mount does */
+			note_result(segment, delete_files(segment));
 		(void)enqueue(&e->shed, segment);
 	}
 	atomic_store(&e->shed.enabled, true);

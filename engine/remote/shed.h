@@ -14,6 +14,7 @@ enum {
 
 struct shed_queue {
 	atomic_bool enabled;
+	atomic_bool failing;      /* the last attempt has failed, and that is reported */
 	struct mutex lock;        /* of all below; precedes a segment's */
 	struct shed_entry *items; /* wholly evicted segments, oldest first */
 	size_t count, capacity;

@@ -445,6 +445,29 @@ START_TEST(a_resident_segment_is_not_shed)
 }
 END_TEST
 
+START_TEST(failures_to_shed_are_reported_once)
+{
+	teardown();
+	setup_on(sim_disk_new(1));
+	(void)evicted(false);
+	(void)evicted(false);
+	close_engine();
+
+	open_small();
+	sim_disk_fail(disk, SIM_UNLINK, 1, -EIO, true);
+	for (int i = 0; i < 2; i++) {
+		ck_assert(!shed_step(e));
+		ck_assert_uint_eq(atomic_load(&e->counters.errors), 1);
+	}
+	ck_assert_uint_ge(sim_disk_failures(disk), 2);
+	sim_disk_fail(disk, SIM_UNLINK, 0, 0, false);
+	close_engine();
+	open_small();
+	ck_assert_uint_eq(shed_all(), 0);
+	ck_assert_uint_eq(atomic_load(&e->counters.errors), 0);
+}
+END_TEST
+
 /* As on a cluster member. Atoms have no slack. */
 START_TEST(tables_that_are_never_shed_leave_room_for_writes)
 {
@@ -507,6 +530,7 @@ int main(void)
 	tcase_add_test(tests, the_files_of_evicted_segments_level_off);
 	tcase_add_test(tests, a_tail_damage_or_a_reader_keeps_the_files);
 	tcase_add_test(tests, a_resident_segment_is_not_shed);
+	tcase_add_test(tests, failures_to_shed_are_reported_once);
 	tcase_add_test(tests, tables_that_are_never_shed_leave_room_for_writes);
 	tcase_add_loop_test(tests, renumbering_and_shedding_survive_a_power_cut, 0, 2);
 	suite_add_tcase(suite, tests);
