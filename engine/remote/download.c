@@ -1,7 +1,7 @@
 /*
  * Downloads of remote segments, and the reads that they serve. The states of segment.download:
  *
- *   UNKNOWN   the disk has not been asked yet
+ *   UNKNOWN   the disk has not answered yet. The file may exist, but nothing relies on it
  *   NONE      there is no complete file
  *   WHOLE     there is one, and it is durable
  *   DAMAGED   a read of it has failed. Its other pages serve until a new download replaces it
@@ -36,9 +36,9 @@ static enum download_state state_of(struct engine *e, struct engine_segment *seg
 	download_file_path(&segment->uuid, true, path);
 	const int r = disk_open(e->disk, path, DISK_READ, &file);
 	disk_close(file);
-	const enum download_state found = r == 0         ? DOWNLOAD_WHOLE
-					  : r == -ENOENT ? DOWNLOAD_NONE
-							 : DOWNLOAD_DAMAGED;
+	if (r < 0 && r != -ENOENT)
+		return DOWNLOAD_UNKNOWN;
+	const enum download_state found = r == 0 ? DOWNLOAD_WHOLE : DOWNLOAD_NONE;
 	return atomic_compare_exchange_strong(&segment->download, &known, found) ? found : known;
 }
 
@@ -70,10 +70,11 @@ bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, u
 	char path[DISK_PATH_MAX];
 	struct reterr event;
 
-	if (state_of(e, segment) == DOWNLOAD_NONE)
+	const enum download_state state = state_of(e, segment);
+	if (state == DOWNLOAD_NONE)
 		return false;
 	const int r = download_file_load(e->disk, &segment->uuid, data, size, offset);
-	if (r != -EBADMSG && r != -EIO && r != -ENOENT)
+	if (state == DOWNLOAD_UNKNOWN || (r != -EBADMSG && r != -EIO && r != -ENOENT))
 		return r == 0;
 	/* The file may be missing because the segment was just removed. */
 	if (atomic_exchange(&segment->download, DOWNLOAD_DAMAGED) == DOWNLOAD_WHOLE &&

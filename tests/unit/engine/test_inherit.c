@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "engine/core.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/download.h"
@@ -742,6 +743,26 @@ START_TEST(a_download_is_whole_or_resumed_after_a_power_cut)
 }
 END_TEST
 
+START_TEST(a_failed_open_does_not_condemn_a_download)
+{
+	const atomic_bool go = false;
+
+	engine_abandon(e);
+	disk_free(disk);
+	disk = sim_disk_new(1);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	open_clone(false);
+	background_stop(e);
+	ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_TREE_RUN), 0);
+	struct engine_segment *run = find(&log_uuid);
+	ck_assert_int_eq(engine_download(e, run, &go), 0);
+	atomic_store(&run->download, DOWNLOAD_UNKNOWN); /* as after a mount */
+	sim_disk_fail_own(disk, SIM_OPEN, 1, -EMFILE);
+	ck_assert(engine_needs_remote(e, run));
+	ck_assert(!engine_needs_remote(e, run));
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("inherit");
@@ -770,6 +791,7 @@ int main(void)
 	tcase_add_test(tcase, many_segments_are_inherited_at_once);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
 	tcase_add_test(tcase, a_download_is_whole_or_resumed_after_a_power_cut);
+	tcase_add_test(tcase, a_failed_open_does_not_condemn_a_download);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);
