@@ -37,16 +37,25 @@ struct table {
 	size_t count;
 };
 
+static struct row row_of(const char *name, const char *value, const char *source)
+{
+	const struct option_row *option = option_find(name);
+
+	if (!option || !option_is_stored(option))
+		return (struct row){name, value, source, ""};
+	if (!*value || strcmp(source, "default") != 0)
+		return (struct row){name, value, source, option->fallback};
+	/* In JSON, the empty value says that cloud.conf has none. */
+	return (struct row){name, option->scope == SCOPE_MACHINE ? "" : value, source, value};
+}
+
 /* RET points into TEXT. */
 static void split(char *text, struct table *ret)
 {
 	for (char *line; ret->count < ROWS_MAX && (line = strsep(&text, "\n"));) {
 		const char *name = strsep(&line, "\t"), *value = strsep(&line, "\t");
-		const struct option_row *option = option_find(name);
 		if (line)
-			ret->rows[ret->count++] =
-				(struct row){name, value, line,
-					     option && option->fallback ? option->fallback : ""};
+			ret->rows[ret->count++] = row_of(name, value, line);
 	}
 }
 

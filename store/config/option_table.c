@@ -64,6 +64,11 @@ static int check_class(const struct option_row *option, const char *value, struc
 	return s3_options_check_storage(&(struct s3_options){.storage_class = value}, err);
 }
 
+static uint64_t derive_transfers(const struct settings *settings)
+{
+	return settings->format.encrypted || settings->format.compressed ? 6 : 0;
+}
+
 #define KIB UINT64_C(1024)
 #define MIB (KIB * KIB)
 #define GIB (MIB * KIB)
@@ -135,8 +140,8 @@ const struct option_row option_table[] = {
 	 .fallback = "none", .traits = TRAIT_CONNECTS | TRAIT_LITERAL,
 	 HELP(BUCKET, "The bucket: s3://BUCKET/PREFIX or file:///DIR")},
 	{"transfers", MACHINE(transfers), NUMBER(VALUE_COUNT, "N", 1, CLOUD_TRANSFERS_MAX),
-	 .fallback = "8, encrypted or compressed 6", .traits = NEEDS_BUCKET,
-	 HELP(UPLOAD, "Concurrent transfers, up to 64")},
+	 .fallback = "8", .derive = derive_transfers, .traits = NEEDS_BUCKET,
+	 HELP(UPLOAD, "Concurrent transfers, up to 64; 6 by default with encryption or compression")},
 	{"bandwidth", MACHINE(bandwidth), NUMBER(VALUE_RATE, "RATE", KIB, UINT64_MAX),
 	 .fallback = "none", .traits = NEEDS_BUCKET,
 	 HELP(UPLOAD, "Upload limit in bytes per second")},
@@ -144,28 +149,29 @@ const struct option_row option_table[] = {
 	 RANGE(OPTION_LIMIT, VALUE_SIZE, "SIZE|auto|off", 16 * MIB, UINT64_MAX), .fallback = "off",
 	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL saves auto")},
 	{"cache_max", MACHINE(cache_max), SIZE(MIB, UINT64_MAX),
-	 .fallback = "disk_max/10, else up to 500 MB", .traits = NEEDS_BUCKET,
-	 HELP(SPACE, "Disk space for downloaded blocks")},
+	 .fallback = "<=500MB", .derive = settings_cache_share,
+	 .traits = NEEDS_BUCKET,
+	 HELP(SPACE, "Disk space for downloaded blocks; by default a tenth of disk_max, or else of the disk")},
 	{"endpoint", MACHINE(endpoint), TEXT("URL"), .check = check_endpoint,
-	 .fallback = "the environment's, else AWS", .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(BUCKET, "The S3 server")},
+	 .fallback = "${AWS_ENDPOINT_URL:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
+	 HELP(BUCKET, "The S3 server, which the profile may also name")},
 	{"sts_endpoint", MACHINE(sts_endpoint), TEXT("URL"), .check = check_endpoint,
-	 .fallback = "the environment's, else AWS", .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(CREDENTIALS, "The STS server")},
+	 .fallback = "${AWS_ENDPOINT_URL_STS:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
+	 HELP(CREDENTIALS, "The STS server, which the profile may also name")},
 	{"proxy", MACHINE(proxy), TEXT("URL"), .check = check_proxy,
-	 .fallback = "the environment's, else none",
+	 .fallback = "${https_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
 	 HELP(BUCKET, "The proxy for requests to S3 and STS")},
-	{"proxy_bypass", MACHINE(proxy_bypass), TEXT("HOSTS"), .fallback = "$no_proxy, else none",
+	{"proxy_bypass", MACHINE(proxy_bypass), TEXT("HOSTS"), .fallback = "${no_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
 	 HELP(BUCKET, "Hosts to reach without the proxy")},
-	{"region", MACHINE(region), TEXT("NAME"), .fallback = "the environment's, else us-east-1",
+	{"region", MACHINE(region), TEXT("NAME"), .fallback = "${AWS_REGION:-us-east-1}",
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
-	 HELP(BUCKET, "The bucket's region")},
-	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "only for AWS",
+	 HELP(BUCKET, "The bucket's region, which the profile may also name")},
+	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(BUCKET, "Use virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET")},
-	{"profile", MACHINE(profile), TEXT("NAME"), .fallback = "$AWS_PROFILE, else default",
+	 HELP(BUCKET, "Force virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET")},
+	{"profile", MACHINE(profile), TEXT("NAME"), .fallback = "${AWS_PROFILE:-default}",
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
 	 HELP(CREDENTIALS, "Profile in ~/.aws")},
 	{"credentials", MACHINE(credentials), PATH("FILE"), .fallback = "none",
@@ -174,14 +180,14 @@ const struct option_row option_table[] = {
 	{"instance_role", MACHINE(instance_role), ANSWER(NULL), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(CREDENTIALS, "Allow credentials from EC2's instance metadata service")},
-	{"ca_bundle", MACHINE(ca_bundle), PATH("FILE"), .fallback = "$AWS_CA_BUNDLE, else the system's",
+	{"ca_bundle", MACHINE(ca_bundle), PATH("FILE"), .fallback = "${AWS_CA_BUNDLE:-system}",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(BUCKET, "Certificates to trust")},
 	{"key_path", MACHINE(key_path), PATH("FILE"), .fallback = "STORE/cloud.key",
 	 .traits = TRAIT_UNSHARED | TRAIT_LITERAL | NEEDS_BUCKET,
 	 HELP(ENCRYPTION, "Where to store the master key; for the passphrase, see --key-file")},
 	{"server_id", MACHINE(server_id), RANGE(OPTION_ID, VALUE_COUNT, "ID", 1, UINT32_MAX),
-	 .fallback = "the node's number", .traits = TRAIT_UNSHARED | TRAIT_LITERAL | NEEDS_BUCKET,
+	 .fallback = "NODE", .traits = TRAIT_UNSHARED | TRAIT_LITERAL | NEEDS_BUCKET,
 	 HELP(SPACE, "Name of the cache directory, cloud_page_cache/server_ID")},
 
 	{"encrypt", CREATION(encrypt), FLAG, .alias = "encryption",

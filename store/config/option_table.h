@@ -15,6 +15,8 @@
 #include "base/reterr.h"
 #include "store/config/value.h"
 
+struct settings;
+
 /* What a setting belongs to, and so where it is stored. */
 enum option_scope {
 	SCOPE_MOUNT,      /* nowhere; a field of struct options */
@@ -119,8 +121,10 @@ struct option_row {
 	const char *name; /* with '_' between words */
 	enum option_section section;
 	unsigned traits;
-	const char *
-		fallback; /* the default: a value, or what it depends on; NULL for a plain switch */
+	/* The default; NULL for a plain switch. One word, if `config get` shows it. */
+	const char *fallback;
+	/* Optional: a default that follows from other settings, or 0. */
+	uint64_t (*derive)(const struct settings *settings);
 	const char *help;
 	const char *alias; /* another name, with '-' between words; or NULL */
 

@@ -237,6 +237,11 @@ uint64_t settings_disk_size(const struct settings *settings)
 	return settings->disk_max > LIMIT_AUTO ? settings->disk_max : 0;
 }
 
+uint64_t settings_cache_share(const struct settings *settings)
+{
+	return settings_disk_size(settings) / 10;
+}
+
 bool settings_evict(const struct settings *settings)
 {
 	return settings->cloud && settings->disk_max >= LIMIT_AUTO;

@@ -93,6 +93,8 @@ MUST_CHECK int settings_take_environment(struct settings *settings, struct reter
 void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */
 uint64_t settings_disk_size(const struct settings *settings);
+/* The part of that which the cache gets by default. */
+uint64_t settings_cache_share(const struct settings *settings);
 /* Whether uploaded data is evicted, above a size or when the disk is short. */
 bool settings_evict(const struct settings *settings);
 

@@ -29,7 +29,7 @@
 #define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
 
 enum {
-	CACHE_PART = 10,             /* the default cache_max is disk_max divided by this */
+	CACHE_PART = 10,             /* without disk_max, the cache gets this part of the disk */
 	DISK_PARTS_MIN = 4,          /* small parts that must fit into disk_max */
 	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
@@ -61,7 +61,7 @@ static uint64_t cache_max(const struct store_cloud *cloud)
 	if (settings->cache_max)
 		return settings->cache_max;
 	if (settings_disk_size(settings))
-		return settings->disk_max / CACHE_PART;
+		return settings_cache_share(settings);
 	/* Writers cannot shrink the cache, so it must not fill a small disk. */
 	const uint64_t share = disk_capacity(cloud) / CACHE_PART;
 	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;

@@ -176,6 +176,8 @@ def test_set_edits_the_settings_of_an_unmounted_machine():
         with store.mount("bandwidth=off") as mnt:
             want = {"disk_max": ("1G", "cloud.conf"), "transfers": ("", "default"), "bandwidth": ("", "default")}
             check_eq(get(mnt, *want), want, "the settings")
+            shown = {name: value for name, value, _ in map(str.split, protofs("config", "get", mnt).out.splitlines())}
+            check_eq((shown["transfers"], shown["cache_max"], get(mnt)["cache_max"][0]), ("8", str(2**30 // 10), ""), "defaults")
             refused("config", "set", mnt, "disk_max=2G", code=2, says=["unmount"])
 
 
@@ -225,6 +227,7 @@ def test_durability_changes_at_once():
         write(mnt / "f", b"synced", sync=True)
         with store.clone() as clone, clone.mount() as there:
             check_eq(read(there / "f"), b"synced", "the bucket after an fsync")
+            check_eq(get(there)["disk_max"], ("auto", "cloud.conf"), "the default of a clone")
         server.fault("status", method="PUT", times=None, status=503)
 
         def applies_unconfirmed():
