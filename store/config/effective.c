@@ -113,7 +113,8 @@ static int describe_local(const struct settings *settings, const struct option_r
 	char value[OPTION_LINE_MAX + 1];
 
 	if (!*option_show(option, settings, value))
-		return buf_printf(out, "%s\t%s\tdefault\n", option->name, derived ? value_print(option->unit, derived, value) : "");
+		return buf_printf(out, "%s\t%s\tdefault\n", option->name,
+				  derived ? value_print(option->unit, derived, value) : "");
 	return buf_printf(out, "%s\t%s\t%s\n", option->name, value,
 			  settings->given[option - option_table] ? "option" : SETTINGS_FILE);
 }
