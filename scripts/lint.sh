@@ -107,7 +107,7 @@ lint_python() {
 			--ignore-missing-imports tests/e2e/lib/{damage_sweep,computed_*.py,scale_lib.py} &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
 		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py &&
-		(cd clients/python && "${mypy[@]}" --strict protofs)
+		(cd clients/python && "${mypy[@]}" --strict --python-version 3.9 protofs)
 }
 
 lint_includes() {

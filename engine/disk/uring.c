@@ -16,6 +16,10 @@
 
 enum { RINGS_MAX = 4 };
 
+#ifndef IORING_SETUP_COOP_TASKRUN /* before liburing 2.2 */
+#define IORING_SETUP_COOP_TASKRUN (1U << 8)
+#endif
+
 struct disk_ring {
 	struct io_uring uring;
 	atomic_bool taken;
@@ -110,11 +114,14 @@ void disk_ring_put(struct disk_rings *rings, struct disk_ring *ring)
 
 static void prepare(struct io_uring_sqe *sqe, const struct disk_ring_op *op)
 {
-	if (op->iov)
-		io_uring_prep_writev2(sqe, op->fd, op->iov, (unsigned)op->iov_count, op->offset,
-				      op->flags);
-	else
+	if (op->iov) {
+		/* The types of offset and flags differ between versions of liburing. */
+		io_uring_prep_writev(sqe, op->fd, op->iov, (unsigned)op->iov_count, 0);
+		sqe->off = op->offset;
+		sqe->rw_flags = (__typeof__(sqe->rw_flags))op->flags;
+	} else {
 		io_uring_prep_fsync(sqe, op->fd, IORING_FSYNC_DATASYNC);
+	}
 }
 
 size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops, size_t first,
@@ -127,7 +134,7 @@ size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops, 
 		invariant(
 			sqe); /* all earlier ones were submitted, and the ring holds DISK_RING_OPS_MAX */
 		prepare(sqe, &ops[i]);
-		io_uring_sqe_set_data64(sqe, i);
+		sqe->user_data = i;
 	}
 	size_t submitted = 0;
 	while (submitted < last - first && !ring->broken) {
@@ -151,7 +158,7 @@ size_t disk_ring_wait(struct disk_ring *ring, int *ret)
 		ring->broken = true;
 		clock_sleep_ms(1);
 	}
-	size_t index = (size_t)io_uring_cqe_get_data64(cqe);
+	size_t index = (size_t)cqe->user_data;
 	*ret = cqe->res;
 	io_uring_cqe_seen(&ring->uring, cqe);
 	return index;

@@ -61,7 +61,7 @@ def _parse(found: dict[str, object]) -> CloudObject:
         key=str(found["key"]),
         size=int(str(found["size"])),
         etag=_text(found["etag"]),
-        last_modified=datetime.fromisoformat(str(time)) if time else None,
+        last_modified=datetime.fromisoformat(str(time).replace("Z", "+00:00")) if time else None,
         xxh3=_text(found["xxh3"]),
         is_cached=bool(found["cached"]),
         cache_path=_text(found["cache_path"]),
