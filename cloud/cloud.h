@@ -52,6 +52,8 @@ struct s3_options {
 	const char *profile;      /* NULL: AWS_PROFILE, "default" */
 	const char *credentials_file; /* NULL: the environment, then ~/.aws; must be 0600 */
 	const char *ca_bundle;        /* NULL: AWS_CA_BUNDLE, the system's */
+	const char *proxy; /* for S3 and STS, without a login; NULL: https_proxy and the like */
+	const char *proxy_bypass;  /* hosts to reach directly; NULL: no_proxy */
 	const char *sse;           /* AES256, aws:kms or aws:kms:dsse; NULL: the bucket's default */
 	const char *sse_kms_key;   /* implies aws:kms; NULL: the account's default key */
 	const char *storage_class; /* of full blocks; NULL: the bucket's default */
@@ -74,13 +76,17 @@ struct s3_options {
 MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				   struct block_store **ret);
 
-enum { S3_STS_URL_SIZE = 560 };
+enum { S3_STS_URL_SIZE = 560, S3_PROXY_URL_SIZE = 320 };
 
 /*
  * The STS at which OPTIONS assume a role, if a process with another environment might choose another
  * one. False without a role, for AWS's default, and if the settings are invalid. Sends no request.
  */
 bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_STS_URL_SIZE]);
+/* The proxy through which OPTIONS reach S3, without its login. False if none or invalid. */
+bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_PROXY_URL_SIZE]);
+/* Checks a value of s3_options.proxy. ERR never quotes it. -EINVAL. */
+MUST_CHECK int s3_proxy_check(const char *url, struct reterr *err);
 /* BUCKET ends at a slash or NUL. -EINVAL it is a directory bucket of S3 Express. */
 MUST_CHECK int s3_check_bucket_kind(const char *bucket, struct reterr *err);
 /* The spelling that S3 wants for the sse KIND; NULL if there is none. */

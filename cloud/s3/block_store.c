@@ -343,8 +343,7 @@ int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 		return r;
 	const struct http_curl_options curl = {
 		.ca_bundle = settings.ca_bundle[0] ? settings.ca_bundle : NULL,
-		/* Never use a proxy for loopback. */
-		.no_proxy = settings.endpoint.loopback,
+		.proxy = &settings.proxy,
 		.connect_timeout_ms = options->connect_timeout_ms ? options->connect_timeout_ms
 								  : CONNECT_TIMEOUT_MS,
 		.stall_timeout_ms = options->stall_timeout_ms ? options->stall_timeout_ms

@@ -56,6 +56,7 @@ static const struct {
 	{"endpoint_url", FIELD(endpoint)},
 	{"services", FIELD(services)},
 	{"ca_bundle", FIELD(ca_bundle)},
+	{"proxy_login", FIELD(proxy_login)},
 	{"use_fips_endpoint", FIELD(fips)},
 	{"use_dualstack_endpoint", FIELD(dual_stack)},
 	{"ignore_configured_endpoint_urls", FIELD(ignore_endpoints)},
@@ -70,6 +71,7 @@ static const struct {
 	{"ec2_metadata_service_endpoint_mode", FIELD(metadata_mode)},
 	{NULL, FIELD(command)},
 	{NULL, FIELD(addressing_style)},
+	{NULL, FIELD(s3_dual_stack)},
 	{NULL, FIELD(s3_endpoint)},
 	{NULL, FIELD(sts_endpoint)},
 	{NULL, FIELD(sign_on)},
@@ -126,8 +128,8 @@ static int take_nested(struct s3_profile *profile, const struct s3_ini_property 
 		return copy_value(property->value, profile->addressing_style,
 				  sizeof(profile->addressing_style));
 	if (s3_ini_is(property->name, "use_dualstack_endpoint"))
-		return copy_value(property->value, profile->dual_stack,
-				  sizeof(profile->dual_stack));
+		return copy_value(property->value, profile->s3_dual_stack,
+				  sizeof(profile->s3_dual_stack));
 	if (s3_ini_is(property->name, "endpoint_url"))
 		return copy_value(property->value, profile->s3_endpoint,
 				  sizeof(profile->s3_endpoint));

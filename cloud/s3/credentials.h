@@ -59,7 +59,9 @@ struct s3_profile {
 	char services[S3_PROFILE_SIZE];     /* name of its [services] section */
 	bool services_found;
 	char ca_bundle[S3_PATH_SIZE];
+	char proxy_login[1024];
 	char fips[8], dual_stack[8], ignore_endpoints[8]; /* "true" or "false", unparsed */
+	char s3_dual_stack[8];                            /* specific to S3; has priority */
 	char sts_endpoint[S3_ENDPOINT_SIZE];
 	struct s3_role role;
 	char source_profile[S3_PROFILE_SIZE], credential_source[64];

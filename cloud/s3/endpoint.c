@@ -67,6 +67,13 @@ static bool is_name(const char *host)
 	return host[length] == '\0' && host[0] != '.' && host[0] != '-';
 }
 
+bool s3_host_valid(const char *text)
+{
+	char host[S3_HOST_SIZE];
+	unsigned port;
+	return split_host(text, host, &port) && (is_v6(host) || is_v4(host) || is_name(host));
+}
+
 static bool ends_with(const char *text, const char *end)
 {
 	size_t length = strlen(text), end_length = strlen(end);
@@ -112,7 +119,7 @@ static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *er
 	text[length] = '\0';
 	if (strpbrk(text, "/?#@"))
 		return bad(err, url, "expected HOST[:PORT], without a path or user name");
-	if (!split_host(text, host, &port) || !(is_v6(host) || is_v4(host) || is_name(host)))
+	if (!split_host(text, host, &port) || !s3_host_valid(text))
 		return bad(err, url, "invalid host or port");
 
 	/* The Host header omits the default port. */
@@ -154,21 +161,27 @@ int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bo
 	return 0;
 }
 
-/* The region's name determines the AWS partition, and so the domain. */
-static const char *suffix_of(const char *region)
+struct partition {
+	const char *region_prefix, *domain;
+	const char *dual_stack_domain; /* of services other than S3 */
+};
+
+static const struct partition *partition_of(const char *region)
 {
-	static const struct {
-		const char *begins, *suffix;
-	} partitions[] = {
-		{"cn-", "amazonaws.com.cn"},    {"eusc-", "amazonaws.eu"},
-		{"us-iso-", "c2s.ic.gov"},      {"us-isob-", "sc2s.sgov.gov"},
-		{"eu-isoe-", "cloud.adc-e.uk"}, {"us-isof-", "csp.hci.ic.gov"},
+	static const struct partition standard = {"", "amazonaws.com", "api.aws"};
+	static const struct partition others[] = {
+		{"cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"},
+		{"eusc-", "amazonaws.eu", "api.amazonwebservices.eu"},
+		{"us-iso-", "c2s.ic.gov", "api.aws.ic.gov"},
+		{"us-isob-", "sc2s.sgov.gov", "api.aws.scloud"},
+		{"eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"},
+		{"us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov"},
 	};
-	for (size_t i = 0; i < ARRAY_SIZE(partitions); i++) {
-		if (strncmp(region, partitions[i].begins, strlen(partitions[i].begins)) == 0)
-			return partitions[i].suffix;
+	for (size_t i = 0; i < ARRAY_SIZE(others); i++) {
+		if (strncmp(region, others[i].region_prefix, strlen(others[i].region_prefix)) == 0)
+			return &others[i];
 	}
-	return "amazonaws.com";
+	return &standard;
 }
 
 int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket, const char *region,
@@ -180,16 +193,18 @@ int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket, con
 	if (!endpoint->aws)
 		return buf_append_text(ret, endpoint->host);
 	return buf_printf(ret, "s3%s%s.%s.%s", endpoint->fips ? "-fips" : "",
-			  endpoint->dual_stack ? ".dualstack" : "", region, suffix_of(region));
+			  endpoint->dual_stack ? ".dualstack" : "", region,
+			  partition_of(region)->domain);
 }
 
-void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret)
+void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_endpoint *ret)
 {
-	/* In GovCloud the ordinary endpoints are the FIPS ones. */
-	const bool suffix = fips && strncmp(region, "us-gov-", 7) != 0;
+	const struct partition *partition = partition_of(region);
+	/* In GovCloud the ordinary IPv4 endpoints are the FIPS ones. */
+	const bool suffix = fips && (dual_stack || strncmp(region, "us-gov-", 7) != 0);
 	*ret = (struct s3_endpoint){.aws = true, .tls = true, .path = "/"};
 	(void)snprintf(ret->host, sizeof(ret->host), "sts%s.%s.%s", suffix ? "-fips" : "", region,
-		       suffix_of(region));
+		       dual_stack ? partition->dual_stack_domain : partition->domain);
 }
 
 int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,

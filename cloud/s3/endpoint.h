@@ -23,6 +23,8 @@ struct s3_endpoint {
 
 /* 3 to 63 letters, digits, dots, dashes and underscores; the first one a letter or a digit. */
 bool s3_bucket_valid(const char *bucket);
+/* Whether TEXT is HOST[:PORT]. */
+bool s3_host_valid(const char *text);
 
 /*
  * URL is http[s]://host[:port], or NULL for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
@@ -36,7 +38,7 @@ MUST_CHECK int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *
 				const char *region, struct buf *ret);
 
 /* AWS's Security Token Service in REGION. */
-void s3_endpoint_sts(const char *region, bool fips, struct s3_endpoint *ret);
+void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_endpoint *ret);
 /* Another STS: as s3_endpoint_parse(), but URL may have a path. */
 MUST_CHECK int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
 				     struct s3_endpoint *ret);

@@ -43,7 +43,7 @@ enum expect_policy {
 struct http_curl {
 	struct http_transport base;
 	char *ca_bundle, *client_cert, *client_key;
-	bool no_proxy;
+	struct http_proxy proxy;
 	long connect_timeout_ms, stall_timeout_s, timeout_ms;
 	_Atomic enum expect_policy expect_policy;
 	_Atomic uint64_t moved_ms;
@@ -197,6 +197,17 @@ static void set_method(struct setup *setup, struct exchange *exchange)
 		set_text(setup, CURLOPT_CUSTOMREQUEST, method);
 }
 
+static void set_proxy(struct setup *setup, const struct http_proxy *proxy)
+{
+	set_text(setup, CURLOPT_PROXY, proxy->url); /* "" overrides the environment too */
+	if (proxy->url[0] && proxy->login[0])
+		set_text(setup, CURLOPT_PROXYUSERPWD, proxy->login);
+	if (proxy->bypass[0])
+		set_text(setup, CURLOPT_NOPROXY, proxy->bypass);
+	/* A proxy's own reply to CONNECT is not S3's. */
+	set_long(setup, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1);
+}
+
 static void set_connection(struct setup *setup, const struct http_curl *curl)
 {
 	set_long(setup, CURLOPT_NOSIGNAL, 1);
@@ -214,10 +225,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	/* Do not wait for pending name resolution on cleanup. An older libcurl refuses, and waits. */
 	(void)curl_easy_setopt(setup->easy, CURLOPT_QUICK_EXIT, 1L);
 #endif
-	if (curl->no_proxy)
-		set_text(setup, CURLOPT_NOPROXY, "*");
-	/* A proxy's own reply to CONNECT is not S3's. */
-	set_long(setup, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1);
+	set_proxy(setup, &curl->proxy);
 
 	set_long(setup, CURLOPT_SSLVERSION, CURL_SSLVERSION_TLSv1_2);
 	set_long(setup, CURLOPT_SSL_VERIFYPEER, 1);
@@ -236,7 +244,8 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 }
 
 static int connection_setup(const struct http_curl *curl, struct http_connection *connection,
-			    struct exchange *exchange, struct curl_slist *headers)
+			    struct exchange *exchange, struct curl_slist *headers,
+			    struct reterr *err)
 {
 	curl_easy_reset(connection->easy); /* the connection stays */
 	connection->error[0] = '\0';
@@ -257,19 +266,28 @@ static int connection_setup(const struct http_curl *curl, struct http_connection
 	if (setup.code == CURLE_OK)
 		setup.code = curl_easy_setopt(connection->easy, CURLOPT_WRITEFUNCTION,
 					      (curl_write_callback)on_body);
-	return setup.code == CURLE_OK ? 0 : -ENOMEM;
+	if (setup.code == CURLE_OUT_OF_MEMORY)
+		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	if (setup.code != CURLE_OK)
+		return reterr_set(err, -EIO,
+				  "libcurl %s refuses an option (%s): protofs needs 7.74 or later, "
+				  "with TLS and proxy support",
+				  curl_version_info(CURLVERSION_FIRST)->version,
+				  curl_easy_strerror(setup.code));
+	return 0;
 }
 
 /* ---- A request ---- */
 
 /* Runs until the transfer ends or the transport is stopped. */
-static int connection_run(struct http_curl *curl, struct http_connection *connection, CURLcode *ret)
+static int connection_run(struct http_curl *curl, struct http_connection *connection,
+			  struct reterr *err, CURLcode *ret)
 {
-	if (curl_multi_add_handle(connection->multi, connection->easy) != CURLM_OK)
-		return -ENOMEM;
 	int running = 1, left;
 	locks_assert_may_request();
-	CURLMcode code = curl_multi_perform(connection->multi, &running);
+	CURLMcode code = curl_multi_add_handle(connection->multi, connection->easy);
+	if (code == CURLM_OK)
+		code = curl_multi_perform(connection->multi, &running);
 	while (code == CURLM_OK && running && !atomic_load(&curl->pool.stopped)) {
 		code = curl_multi_poll(connection->multi, NULL, 0, POLL_MS, NULL);
 		if (code == CURLM_OK)
@@ -278,9 +296,10 @@ static int connection_run(struct http_curl *curl, struct http_connection *connec
 	const CURLMsg *message = curl_multi_info_read(connection->multi, &left);
 	int r = 0;
 	if (code != CURLM_OK)
-		r = -ENOMEM;
+		r = reterr_set(err, code == CURLM_OUT_OF_MEMORY ? -ENOMEM : -EIO, "libcurl: %s",
+			       curl_multi_strerror(code));
 	else if (running)
-		r = -ECANCELED;
+		r = reterr_set(err, -ECANCELED, "%s", strerror(ECANCELED));
 	else
 		*ret = message ? message->data.result : CURLE_RECV_ERROR;
 	(void)curl_multi_remove_handle(connection->multi, connection->easy);
@@ -370,6 +389,12 @@ static int check_reply(const struct exchange *exchange, const struct http_connec
 	if (r == -EACCES)
 		return reterr_set(
 			err, r, "%s; check the CA bundle, and that this is the right server", text);
+	if (code == CURLE_COULDNT_CONNECT && exchange->curl->proxy.url[0])
+		return reterr_set(err, r, "%s; the configured proxy is %s", text,
+				  exchange->curl->proxy.url);
+	/* libcurl also returns this code if OpenSSL cannot create a context. */
+	if (r == -ENOMEM && strncmp(text, "SSL", 3) == 0)
+		r = -EIO;
 	return reterr_set(err, r, "%s", text);
 }
 
@@ -418,12 +443,10 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 		r = http_pool_take(&curl->pool, &connection);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
-	r = connection_setup(curl, connection, &exchange, headers);
+	r = connection_setup(curl, connection, &exchange, headers, err);
 	if (r == 0)
-		r = connection_run(curl, connection, &code);
-	if (r < 0)
-		(void)reterr_set(err, r, "%s", strerror(-r));
-	else
+		r = connection_run(curl, connection, err, &code);
+	if (r == 0)
 		r = check_reply(&exchange, connection, code, err);
 	learn(curl, &exchange, code);
 	/* The handle must not keep pointers into this stack frame. */
@@ -453,6 +476,7 @@ static void curl_free_transport(struct http_transport *base)
 	free(curl->ca_bundle);
 	free(curl->client_cert);
 	free(curl->client_key);
+	explicit_bzero(&curl->proxy, sizeof(curl->proxy));
 	free(curl);
 }
 
@@ -490,7 +514,8 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 	if (!curl)
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
 	curl->base.ops = &curl_ops;
-	curl->no_proxy = options->no_proxy;
+	if (options->proxy)
+		curl->proxy = *options->proxy;
 	curl->connect_timeout_ms = (long)options->connect_timeout_ms;
 	curl->stall_timeout_s = (long)((options->stall_timeout_ms + 999) / 1000);
 	curl->timeout_ms = (long)options->timeout_ms;

@@ -19,9 +19,9 @@ enum {
 	HTTP_HEADER_BYTES_MAX = 256 << 10, /* of a reply's header */
 };
 
-#define HTTP_PROXY_ADVICE                                                                          \
-	"the proxy requires authentication: set https_proxy (or http_proxy) to "                   \
-	"http://NAME:PASSWORD@HOST:PORT"
+#define HTTP_PROXY_LOGIN_ADVICE                                                                    \
+	"put `proxy_login = NAME:PASSWORD` into the credentials file or profile"
+#define HTTP_PROXY_ADVICE "the proxy requires authentication: " HTTP_PROXY_LOGIN_ADVICE
 
 struct http_request {
 	const char *method;                    /* GET, HEAD, PUT, POST, DELETE */
@@ -47,7 +47,7 @@ struct http_transport_ops {
 	/*
 	 * Returns 0 for a complete reply. -EAGAIN DNS, connection, stall or truncated reply (the
 	 * request may have taken effect); -EACCES untrusted certificate, or a proxy refused;
-	 * -ECANCELED stopped; -EIO the peer does not speak HTTP; -ENOMEM; or the sink's error. ERR
+	 * -ECANCELED stopped; -EIO the peer does not speak HTTP, or libcurl failed; -ENOMEM; or the sink's error. ERR
 	 * does not name the request.
 	 */
 	int (*perform)(struct http_transport *transport, const struct http_request *request,
@@ -64,10 +64,16 @@ struct http_transport {
 	const struct http_transport_ops *ops;
 };
 
+struct http_proxy {
+	char url[320];     /* without a login, so messages may quote it; "": connect directly */
+	char login[4096];  /* NAME:PASSWORD, percent-encoded; "" none */
+	char bypass[4096]; /* hosts to reach directly; "": those of the variable no_proxy */
+};
+
 struct http_curl_options {
 	const char *ca_bundle;                /* trust only these CAs; NULL: the system's */
 	const char *client_cert, *client_key; /* PEM files for mutual TLS, or NULL */
-	bool no_proxy; /* never through a proxy, whatever the environment says */
+	const struct http_proxy *proxy; /* copied; NULL: none, whatever the environment says */
 	uint64_t connect_timeout_ms;
 	uint64_t stall_timeout_ms;
 	uint64_t timeout_ms; /* of a whole request; 0: none */

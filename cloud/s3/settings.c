@@ -9,6 +9,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "cloud/s3/proxy.h"
+
 /* State of s3_settings_load(). */
 struct loading {
 	const struct s3_options *options;
@@ -213,10 +215,13 @@ static int take_sts(struct loading *loading)
 	if (chain->role_count == 0)
 		return 0;
 	memcpy(chain->region, settings->region, sizeof(chain->region));
-	s3_endpoint_sts(settings->region, settings->endpoint.fips, &chain->sts);
-	int r = url ? 0
-		    : find_endpoint(loading, "AWS_ENDPOINT_URL_STS", loading->profile.sts_endpoint,
-				    &url);
+	bool dual_stack = false;
+	int r = take_switch(loading, "AWS_USE_DUALSTACK_ENDPOINT", loading->profile.dual_stack,
+			    &dual_stack);
+	s3_endpoint_sts(settings->region, settings->endpoint.fips, dual_stack, &chain->sts);
+	if (r == 0 && !url)
+		r = find_endpoint(loading, "AWS_ENDPOINT_URL_STS", loading->profile.sts_endpoint,
+				  &url);
 	if (r < 0 || !url)
 		return r;
 	return s3_endpoint_parse_sts(url, allows_http(loading), loading->err, &chain->sts);
@@ -235,7 +240,9 @@ static int take_endpoint(struct loading *loading)
 	if (r == 0)
 		r = take_switch(loading, "AWS_USE_FIPS_ENDPOINT", loading->profile.fips, &fips);
 	if (r == 0)
-		r = take_switch(loading, "AWS_USE_DUALSTACK_ENDPOINT", loading->profile.dual_stack,
+		r = take_switch(loading, "AWS_USE_DUALSTACK_ENDPOINT",
+				first_of(loading->profile.s3_dual_stack,
+					 loading->profile.dual_stack, NULL, NULL),
 				&dual_stack);
 	if (r == 0 && url && (fips || dual_stack))
 		r = reterr_set(loading->err, -EINVAL,
@@ -256,6 +263,20 @@ static int take_endpoint(struct loading *loading)
 	endpoint->fips = fips;
 	endpoint->dual_stack = dual_stack;
 	return 0;
+}
+
+static int take_proxies(struct loading *loading)
+{
+	struct s3_settings *settings = loading->settings;
+	struct s3_chain *chain = &settings->chain;
+	const char *login = loading->profile.proxy_login;
+
+	int r = s3_proxy_choose(loading->options, &settings->endpoint, login, loading->err,
+				&settings->proxy);
+	if (r < 0 || chain->role_count == 0)
+		return r;
+	return s3_proxy_choose(loading->options, &chain->sts, login, loading->err,
+			       &chain->sts_proxy);
 }
 
 static int take_ca_bundle(struct loading *loading)
@@ -297,6 +318,19 @@ bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_ST
 	return true;
 }
 
+bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_PROXY_URL_SIZE])
+{
+	/* The choice does not depend on the bucket's name. */
+	CLEANUP(s3_settings_done) struct s3_settings settings = {.bucket = "any"};
+	struct loading loading = {.options = options, .settings = &settings};
+
+	if (take_identity(&loading) < 0 || take_endpoint(&loading) < 0 ||
+	    take_proxies(&loading) < 0)
+		return false;
+	(void)snprintf(ret, S3_PROXY_URL_SIZE, "%s", settings.proxy.url);
+	return s3_proxy_check(ret, NULL) == 0;
+}
+
 static int load(struct loading *loading)
 {
 	int r = take_place(loading);
@@ -312,6 +346,8 @@ static int load(struct loading *loading)
 		r = take_endpoint(loading);
 	if (r == 0)
 		r = take_sts(loading);
+	if (r == 0)
+		r = take_proxies(loading);
 	return r < 0 ? r : take_ca_bundle(loading);
 }
 

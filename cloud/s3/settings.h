@@ -22,6 +22,7 @@ struct s3_settings {
 	char region[S3_REGION_SIZE];
 	char ca_bundle[S3_PATH_SIZE]; /* "" the system's */
 	struct s3_endpoint endpoint;
+	struct http_proxy proxy;
 	struct s3_chain chain;
 	struct cloud_storage storage;
 };

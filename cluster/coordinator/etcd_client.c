@@ -154,7 +154,6 @@ int etcd_client_open(const struct etcd_settings *settings, const struct uuid *cl
 		.ca_bundle = settings->cacert[0] ? settings->cacert : NULL,
 		.client_cert = settings->cert[0] ? settings->cert : NULL,
 		.client_key = settings->key[0] ? settings->key : NULL,
-		.no_proxy = true,
 		.timeout_ms = timeout_ms,
 		.connections_max = 1,
 	};

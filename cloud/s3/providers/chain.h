@@ -14,6 +14,7 @@
 
 #include "cloud/cloud.h"
 #include "cloud/s3/endpoint.h"
+#include "cloud/s3/http_transport.h"
 #include "cloud/s3/profiles.h"
 
 enum { S3_ROLES_MAX = 8, S3_URL_SIZE = 2048 };
@@ -39,6 +40,7 @@ struct s3_chain {
 	unsigned role_count;
 	/* Set by the caller, if there are roles. */
 	struct s3_endpoint sts;
+	struct http_proxy sts_proxy;
 	char region[S3_REGION_SIZE];
 };
 

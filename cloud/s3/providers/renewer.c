@@ -184,12 +184,12 @@ void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret)
 	mutex_unlock(&renewer->lock);
 }
 
-static int open_transport(const char *ca_bundle, bool no_proxy, uint64_t timeout_ms,
-			  struct http_transport **ret)
+static int open_transport(const char *ca_bundle, const struct http_proxy *proxy,
+			  uint64_t timeout_ms, struct http_transport **ret)
 {
 	const struct http_curl_options options = {
 		.ca_bundle = ca_bundle[0] ? ca_bundle : NULL,
-		.no_proxy = no_proxy,
+		.proxy = proxy,
 		.connect_timeout_ms = timeout_ms,
 		.stall_timeout_ms = timeout_ms,
 		.timeout_ms = timeout_ms,
@@ -209,10 +209,10 @@ int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const st
 	renewer->fetch.process_timeout_ms = PROCESS_TIMEOUT_MS;
 	mutex_init(&renewer->lock, "cloud.renewer");
 	cond_init_monotonic(&renewer->changed);
-	int r = open_transport(ca_bundle, chain->sts.loopback, STS_TIMEOUT_MS, &renewer->fetch.sts);
+	int r = open_transport(ca_bundle, &chain->sts_proxy, STS_TIMEOUT_MS, &renewer->fetch.sts);
 	/* A proxy would see the credentials, or answer with its own machine's. */
 	if (r == 0)
-		r = open_transport("", true, METADATA_TIMEOUT_MS, &renewer->fetch.metadata);
+		r = open_transport("", NULL, METADATA_TIMEOUT_MS, &renewer->fetch.metadata);
 	if (r < 0) {
 		s3_renewer_free(renewer);
 		return r;

@@ -172,7 +172,6 @@ static void start(const struct step *script, size_t count, unsigned connections_
 	struct sockaddr_in address = {.sin_family = AF_INET};
 	socklen_t size = sizeof(address);
 	const struct http_curl_options options = {
-		.no_proxy = true,
 		.connect_timeout_ms = connect_ms,
 		.stall_timeout_ms = stall_ms,
 		.connections_max = connections_max,
@@ -413,11 +412,10 @@ START_TEST(a_proxy_that_refuses)
 {
 	START({"HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n", CLOSE},
 	      {"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n", CLOSE});
-	const struct http_curl_options options = {.connections_max = 1};
+	struct http_proxy proxy = {.bypass = "other.invalid"};
+	const struct http_curl_options options = {.proxy = &proxy, .connections_max = 1};
 	struct http_transport *direct = transport;
-	char proxy[64];
-	(void)snprintf(proxy, sizeof(proxy), "http://127.0.0.1:%u", port);
-	ck_assert_int_eq(setenv("https_proxy", proxy, 1), 0);
+	(void)snprintf(proxy.url, sizeof(proxy.url), "http://127.0.0.1:%u", port);
 	(void)snprintf(url, sizeof(url), "https://s3.example.invalid/");
 	ck_assert_int_eq(http_curl_new(&options, &err, &transport), 0);
 	/* An answer, and not an absence. */
@@ -434,6 +432,7 @@ END_TEST
  */
 static const char *authorities[2] = {"unset", "unset"}; /* file, directory */
 static bool sleeps; /* A transfer does not wake up by itself before PATIENCE_MS. */
+static int unknown_from = CURLOPT_LASTENTRY % 10000; /* libcurl numbers its options by age */
 
 #undef curl_easy_setopt
 CURLcode curl_easy_setopt(CURL *easy, CURLoption option, ...)
@@ -445,6 +444,8 @@ CURLcode curl_easy_setopt(CURL *easy, CURLoption option, ...)
 	void *value = va_arg(args, void *);
 	va_end(args);
 	memcpy(&real, &found, sizeof(real));
+	if ((int)option % 10000 >= unknown_from)
+		return CURLE_UNKNOWN_OPTION;
 	if (option == CURLOPT_CAINFO)
 		authorities[0] = value;
 	if (option == CURLOPT_CAPATH)
@@ -472,12 +473,26 @@ START_TEST(a_ca_bundle_replaces_the_system_cas)
 	ck_assert_str_eq(authorities[0], "unset");
 	ck_assert_str_eq(authorities[1], "unset");
 	transport->ops->free(transport);
-	const struct http_curl_options options = {
-		.ca_bundle = "/dev/null", .no_proxy = true, .connections_max = 1};
+	const struct http_curl_options options = {.ca_bundle = "/dev/null", .connections_max = 1};
 	ck_assert_int_eq(http_curl_new(&options, &err, &transport), 0);
 	ck_assert_int_eq(ask("GET"), 1);
 	ck_assert_str_eq(authorities[0], "/dev/null");
 	ck_assert_ptr_null(authorities[1]);
+	finish();
+}
+END_TEST
+
+START_TEST(an_older_libcurl_works_or_is_named)
+{
+	START({OK("1\r\n\r\n1"), KEEP});
+	unknown_from = 305; /* 7.74 */
+	ck_assert_int_eq(ask("GET"), 1);
+	(void)snprintf(url, sizeof(url), "file:///dev/null");
+	ck_assert_int_eq(ask("GET"), -EIO);
+	ck_assert_ptr_nonnull(strstr(err.text, "\"file\""));
+	unknown_from = 200;
+	ck_assert_int_eq(ask("GET"), -EIO);
+	ck_assert_ptr_nonnull(strstr(err.text, "refuses an option"));
 	finish();
 }
 END_TEST
@@ -672,6 +687,7 @@ int main(void)
 	tcase_add_test(tcase, a_server_that_rejects_expect);
 	tcase_add_test(tcase, a_proxy_that_refuses);
 	tcase_add_test(tcase, a_ca_bundle_replaces_the_system_cas);
+	tcase_add_test(tcase, an_older_libcurl_works_or_is_named);
 	tcase_add_test(tcase, a_body_cut_short);
 	tcase_add_test(tcase, a_chunked_body_cut_short);
 	tcase_add_test(tcase, a_reset);

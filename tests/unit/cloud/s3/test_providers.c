@@ -168,6 +168,23 @@ START_TEST(addresses)
 	set("AWS_ENDPOINT_URL_STS", "");
 	ck_assert_int_eq(load(LINK("default", "default") KEYS "region = cn-north-1\n", none), 0);
 	ck_assert_str_eq(settings.chain.sts.host, "sts.cn-north-1.amazonaws.com.cn");
+	ck_assert_int_eq(load(LINK("default", "default") KEYS
+			      "s3 =\n use_dualstack_endpoint = true\n",
+			      none),
+			 0);
+	ck_assert_str_eq(settings.chain.sts.host, "sts.us-east-1.amazonaws.com");
+	ck_assert_int_eq(
+		load(LINK("default", "default") KEYS "use_dualstack_endpoint = true\n", none), 0);
+	ck_assert_str_eq(settings.chain.sts.host, "sts.us-east-1.api.aws");
+	set("AWS_USE_DUALSTACK_ENDPOINT", "true");
+	ck_assert_int_eq(load(LINK("default", "default") KEYS "region = cn-north-1\n", none), 0);
+	ck_assert_str_eq(settings.chain.sts.host, "sts.cn-north-1.api.amazonwebservices.com.cn");
+	ck_assert_int_eq(load(LINK("default", "default") KEYS
+			      "region = us-gov-west-1\nuse_fips_endpoint = true\n",
+			      none),
+			 0);
+	ck_assert_str_eq(settings.chain.sts.host, "sts-fips.us-gov-west-1.api.aws");
+	set("AWS_USE_DUALSTACK_ENDPOINT", "");
 	ck_assert_int_eq(
 		load(LINK("default", "default") KEYS
 		     "services = s\n[services s]\nsts =\n endpoint_url = https://s.example\n",
