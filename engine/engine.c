@@ -412,6 +412,11 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 		e->opened.writable = true;
 		heal_metadata(e);
 		r = background_start(e);
+		if (r < 0)
+			(void)reterr_set(
+				err, r,
+				"cannot start a thread: %s; check `ulimit -u` and TasksMax=",
+				strerror(-r));
 	}
 	if (r == 0)
 		recover_roots_restore(e);

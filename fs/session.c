@@ -216,8 +216,11 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		return reterr_set(err, r, "cannot mount at %s: %s%s%s", fs->options.mountpoint,
 				  strerror(-r),
 				  options ? "; the kernel may not support one of the options " : "",
-				  options ? options : "");
+				  options ? options : fusermount_confinement());
 	}
+	struct reterr warning;
+	if (version_check_kernel(&warning) < 0)
+		fs_report(fs, &warning);
 	fs->mounted = true;
 	fs->device = device_there(fs);
 	mount_flags_add(fs->mount_flags, fs->options.mountpoint,

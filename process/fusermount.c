@@ -50,3 +50,14 @@ int fusermount_diagnose_unmount(struct reterr *err)
 			  "/etc/mtab is missing, so only root can unmount. An administrator can "
 			  "create it with `ln -s /proc/self/mounts /etc/mtab`");
 }
+
+const char *fusermount_confinement(void)
+{
+	/* Only root can read which profiles are loaded, and what they have denied. */
+	if (geteuid() == 0 || access("/etc/apparmor.d/fusermount3", F_OK) < 0 ||
+	    access("/etc/apparmor.d/disable/fusermount3", F_OK) == 0)
+		return "";
+	return ". AppArmor confines fusermount3 on this system, and may have denied the mount: use "
+	       "a directory under your home, /mnt, /media or /tmp, or have an administrator allow "
+	       "this one in /etc/apparmor.d/local/fusermount3";
+}

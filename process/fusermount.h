@@ -13,4 +13,7 @@ MUST_CHECK int fusermount_diagnose(struct reterr *err);
 /* Diagnoses a failed unmount. -EPERM, with cause and remedy in ERR, or 0 if no cause is known. */
 MUST_CHECK int fusermount_diagnose_unmount(struct reterr *err);
 
+/* A sentence to append to the error of a mount that AppArmor may have denied; otherwise "". */
+const char *fusermount_confinement(void);
+
 #endif

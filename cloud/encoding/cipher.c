@@ -12,6 +12,7 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
+#include "cloud/backend/crypto_error.h"
 
 enum { NONCE_SIZE = 12 };
 
@@ -39,7 +40,7 @@ static int derive(const uint8_t *master, const char *label, struct slice context
 		    EVP_PKEY_CTX_add1_hkdf_info(kdf, info, (int)(length + context.size)) > 0 &&
 		    EVP_PKEY_derive(kdf, out, &size) > 0;
 	EVP_PKEY_CTX_free(kdf);
-	return done ? 0 : -ENOMEM;
+	return done ? 0 : crypto_error();
 }
 
 int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE], uint8_t ret[static CODEC_KEY_ID_SIZE])
@@ -58,7 +59,7 @@ int cipher_new(const uint8_t *master, struct cipher **ret)
 		if (!cipher->gcm ||
 		    EVP_CipherInit_ex(cipher->gcm, EVP_aes_256_gcm(), NULL, NULL, NULL, 1) != 1) {
 			cipher_free(cipher);
-			return -ENOMEM;
+			return crypto_error();
 		}
 	}
 	*ret = cipher;
@@ -79,7 +80,7 @@ int cipher_make_salt(const struct cipher *cipher, struct slice content,
 
 	invariant(content.size <= sizeof(seed) - CIPHER_SALT_SIZE);
 	if (RAND_bytes(cipher->master ? seed : ret, CIPHER_SALT_SIZE) != 1)
-		return -ENOMEM;
+		return crypto_error();
 	if (!cipher->master)
 		return 0;
 	memcpy(seed + CIPHER_SALT_SIZE, content.data, content.size);
@@ -102,7 +103,7 @@ int cipher_begin(struct cipher *cipher, struct slice prefix, const char *name)
 	}
 	int r = derive(cipher->master, "protofs 3 object", context, key, sizeof(key));
 	if (r == 0 && EVP_CipherInit_ex(cipher->gcm, NULL, NULL, key, NULL, -1) != 1)
-		r = -ENOMEM;
+		r = crypto_error();
 	OPENSSL_cleanse(key, sizeof(key));
 	return r;
 }
@@ -148,7 +149,7 @@ int cipher_seal(struct cipher *cipher, uint32_t part, struct slice plain, uint8_
 		    EVP_CipherFinal_ex(cipher->gcm, tag, &written) == 1 &&
 		    EVP_CIPHER_CTX_ctrl(cipher->gcm, EVP_CTRL_GCM_GET_TAG, CIPHER_TAG_SIZE, tag) ==
 			    1;
-	return done ? 0 : -ENOMEM;
+	return done ? 0 : crypto_error();
 }
 
 int cipher_open(struct cipher *cipher, uint32_t part, const uint8_t *sealed, size_t size,
@@ -165,7 +166,7 @@ int cipher_open(struct cipher *cipher, uint32_t part, const uint8_t *sealed, siz
 	} else if (!run_gcm(cipher, part, false, (struct slice){.data = sealed, .size = size},
 			    out) ||
 		   EVP_CIPHER_CTX_ctrl(cipher->gcm, EVP_CTRL_GCM_SET_TAG, sizeof(tag), tag) != 1) {
-		r = -ENOMEM;
+		r = crypto_error();
 	} else if (EVP_CipherFinal_ex(cipher->gcm, tag, &written) != 1) {
 		r = -EBADMSG;
 	}

@@ -3,7 +3,7 @@
  * master key, with a checksum. Either way the tag binds a part to its number, the object's prefix
  * and the object's name.
  *
- * Every function can return -ENOMEM, which stands for any failure of OpenSSL.
+ * Every function can return -ENOMEM, or -EIO for another failure of OpenSSL.
  */
 #ifndef PROTOFS_CLOUD_ENCODING_CIPHER_H
 #define PROTOFS_CLOUD_ENCODING_CIPHER_H

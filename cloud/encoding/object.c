@@ -24,6 +24,7 @@
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "cloud/backend/crypto_error.h"
 
 #define MAGIC "{\"version\":3}\n"
 
@@ -65,11 +66,14 @@ int object_coder_new(const struct codec_options *options, struct object_coder **
 	coder->options = options;
 	coder->compressor = ZSTD_createCCtx();
 	coder->decompressor = ZSTD_createDCtx();
-	if (!coder->compressor || !coder->decompressor ||
-	    cipher_new(options->encrypt ? options->key : NULL, &coder->cipher) < 0 ||
-	    (options->encrypt && codec_key_id(options->key, coder->key_id) < 0)) {
+	int r = coder->compressor && coder->decompressor ? 0 : -ENOMEM;
+	if (r == 0)
+		r = cipher_new(options->encrypt ? options->key : NULL, &coder->cipher);
+	if (r == 0 && options->encrypt)
+		r = codec_key_id(options->key, coder->key_id);
+	if (r < 0) {
 		object_coder_free(coder);
-		return -ENOMEM;
+		return r;
 	}
 	*ret = coder;
 	return 0;
@@ -195,12 +199,15 @@ static int write_prefix(struct object_coder *coder, uint32_t count, int level, c
 	memcpy(content, out + OBJECT_PREFIX_SIZE, AT_PADDING);
 	store_le32(content + AT_PADDING, (uint32_t)level);
 	store_le32(content + AT_PADDING + 4, ZSTD_versionNumber());
+	int r = 0;
 	if (salt)
 		memcpy(out + AT_SALT, salt, CIPHER_SALT_SIZE);
-	else if (cipher_make_salt(coder->cipher,
-				  (struct slice){.data = content, .size = sizeof(content)},
-				  out + AT_SALT) < 0)
-		return -ENOMEM;
+	else
+		r = cipher_make_salt(coder->cipher,
+				     (struct slice){.data = content, .size = sizeof(content)},
+				     out + AT_SALT);
+	if (r < 0)
+		return r;
 	store_le32(out + AT_COUNT, count);
 	store_le32(out + AT_CHECK, prefix_checksum(out));
 	return 0;
@@ -215,7 +222,7 @@ static int write_chunk(struct object_coder *coder, uint32_t i, int level, struct
 						chunk.size, level);
 		if (!ZSTD_isError(size))
 			chunk = (struct slice){.data = out, .size = size};
-		else if (ZSTD_getErrorCode(size) != ZSTD_error_dstSize_tooSmall)
+		else if (ZSTD_getErrorCode(size) == ZSTD_error_memory_allocation)
 			return -ENOMEM;
 	}
 	int r = cipher_seal(coder->cipher, i + 1, chunk, out);
@@ -351,11 +358,11 @@ int object_refuse_encoded(const char *name, struct slice start, struct reterr *e
 
 /* ---- Decoding ---- */
 
-/* Explains R, which is -EBADMSG or -ENOMEM. */
+/* Explains R, which is -EBADMSG, -ENOMEM or -EIO. */
 static int fail(int r, const char *name, const char *what, struct reterr *err)
 {
-	if (r == -ENOMEM)
-		return reterr_set(err, r, "cannot decode %s: out of memory", name);
+	if (r == -ENOMEM || r == -EIO)
+		return reterr_set(err, r, "cannot decode %s: %s", name, crypto_strerror(r));
 	return reterr_set(err, -EBADMSG, "%s is corrupt: %s", name, what);
 }
 

@@ -33,7 +33,7 @@ struct object_header {
 
 struct object_coder;
 
-/* OPTIONS are borrowed until the coder is freed. -ENOMEM. */
+/* OPTIONS are borrowed until the coder is freed. -ENOMEM; -EIO. */
 MUST_CHECK int object_coder_new(const struct codec_options *options, struct object_coder **ret);
 void object_coder_free(struct object_coder *coder);
 
@@ -42,7 +42,7 @@ size_t object_bound(size_t size);
 
 /*
  * Writes object NAME to OUT, which has room for object_bound(). SALT is NULL except in test
- * vectors. -ENOMEM.
+ * vectors. -ENOMEM; -EIO.
  */
 MUST_CHECK int object_encode(struct object_coder *coder, const char *name, struct slice plain,
 			     uint64_t first_frame, const uint8_t *salt, uint8_t *out,
@@ -60,7 +60,7 @@ MUST_CHECK int object_refuse_encoded(const char *name, struct slice start, struc
 /* Whether TEXT, a manifest as protofs prints it, carries deltas. */
 bool object_carries_deltas(struct slice text);
 
-/* START is OBJECT_START_SIZE bytes, or all. -EBADMSG; -ENOMEM; as block_store_codec_new(). */
+/* START is OBJECT_START_SIZE bytes, or all. -EBADMSG; -ENOMEM; -EIO; as block_store_codec_new(). */
 MUST_CHECK int object_open(struct object_coder *coder, const char *name, struct slice start,
 			   struct reterr *err, struct object_header *ret);
 
@@ -68,7 +68,7 @@ MUST_CHECK int object_open(struct object_coder *coder, const char *name, struct 
 void object_locate(const struct object_header *header, uint64_t offset, size_t size,
 		   size_t *ret_from, size_t *ret_to);
 
-/* Decodes that range into OUT. STORED has the located bytes, and is overwritten. -EBADMSG; -ENOMEM. */
+/* Decodes that range into OUT. STORED has the located bytes, and is overwritten. -EBADMSG; -ENOMEM; -EIO. */
 MUST_CHECK int object_decode_range(struct object_coder *coder, const char *name,
 				   const struct object_header *header, uint8_t *stored,
 				   uint64_t offset, size_t size, void *out, struct reterr *err);

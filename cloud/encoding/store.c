@@ -15,6 +15,7 @@
 #include "base/lock.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
+#include "cloud/backend/crypto_error.h"
 #include "cloud/encoding/object.h"
 
 enum {
@@ -48,9 +49,9 @@ struct codec_store {
 	struct cached_header headers[HEADERS_MAX]; /* direct-mapped by the key's hash */
 };
 
-static int no_memory(const char *key, struct reterr *err)
+static int cannot_code(int r, const char *key, struct reterr *err)
 {
-	return reterr_set(err, -ENOMEM, "cannot encode or decode %s: out of memory", key);
+	return reterr_set(err, r, "cannot encode or decode %s: %s", key, crypto_strerror(r));
 }
 
 /* ---- Workspaces ---- */
@@ -205,9 +206,10 @@ int codec_probe_compression(struct block_store *store, const struct codec_option
 	struct object_coder *coder;
 	struct oldest oldest;
 
-	if (object_coder_new(options, &coder) < 0)
-		return no_memory("a manifest", err);
-	int r = list_oldest(store, err, &oldest);
+	int r = object_coder_new(options, &coder);
+	if (r < 0)
+		return cannot_code(r, "a manifest", err);
+	r = list_oldest(store, err, &oldest);
 	for (size_t i = 0; r == 0 && i < oldest.count; i++) {
 		struct slice start = {.data = bytes};
 		r = block_store_get_range(store, oldest.keys[i], bytes, sizeof(bytes), 0,
@@ -265,10 +267,12 @@ static int encode(struct codec_store *store, struct workspace *work, const struc
 	int r = admit(store, work, err);
 	if (r < 0)
 		return r;
-	if (!workspace_reserve(work, object_bound(call->size)) ||
-	    object_encode(work->coder, call->key, plain, call->first_frame, NULL, work->buffer,
-			  &stored.size) < 0)
-		return no_memory(call->key, err);
+	if (!workspace_reserve(work, object_bound(call->size)))
+		return cannot_code(-ENOMEM, call->key, err);
+	r = object_encode(work->coder, call->key, plain, call->first_frame, NULL, work->buffer,
+			  &stored.size);
+	if (r < 0)
+		return cannot_code(r, call->key, err);
 	stored.source = work->buffer;
 	stored.first_frame = BLOCK_NO_FRAME;
 	return block_wrapper_pass(&store->wrapper, &stored, err);
@@ -292,7 +296,7 @@ static int get(struct codec_store *store, struct workspace *work, const struct b
 	struct block_head head;
 
 	if (!workspace_reserve(work, room))
-		return no_memory(call->key, err);
+		return cannot_code(-ENOMEM, call->key, err);
 	int r = block_store_get(store->wrapper.below, call->key, work->buffer, room, &head, err);
 	const bool too_long = r == -EFBIG;
 	if (too_long)
@@ -328,7 +332,7 @@ static int read_chunks(struct codec_store *store, struct workspace *work,
 	if (size > 0) {
 		object_locate(header, call->offset, size, &from, &to);
 		if (!workspace_reserve(work, to - from))
-			return no_memory(call->key, err);
+			return cannot_code(-ENOMEM, call->key, err);
 		int r = block_store_get_range(store->wrapper.below, call->key, work->buffer,
 					      to - from, from, &got, err);
 		if (r == 0 && got < to - from)
@@ -418,9 +422,10 @@ static int emit(void *arg, const char *text, uint64_t stored_size)
 	const uint64_t size = object_implied_size(&key, stored_size);
 	if (size > 0)
 		return call->fn(call->arg, text, size);
-	if (workspace_take(store, &work) < 0)
-		return no_memory(text, listing->err);
-	int r = inspect(store, &work, text, stored_size, &why, &header);
+	int r = workspace_take(store, &work);
+	if (r < 0)
+		return cannot_code(r, text, listing->err);
+	r = inspect(store, &work, text, stored_size, &why, &header);
 	workspace_return(store, &work);
 	if (r == 0)
 		return call->fn(call->arg, text, header.size);
@@ -461,9 +466,10 @@ static int codec_around(struct block_wrapper *wrapper, struct block_call *call, 
 		if (block_check_key(call->key, err) < 0)
 			return -EINVAL;
 	}
-	if (workspace_take(store, &work) < 0)
-		return no_memory("an object", err);
-	int r = dispatch(store, &work, call, err);
+	int r = workspace_take(store, &work);
+	if (r < 0)
+		return cannot_code(r, "an object", err);
+	r = dispatch(store, &work, call, err);
 	workspace_return(store, &work);
 	return r;
 }

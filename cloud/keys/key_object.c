@@ -28,11 +28,13 @@
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <openssl/kdf.h>
 #include <openssl/rand.h>
 #include <openssl/sha.h>
 
 #include "base/hex.h"
 #include "base/invariant.h"
+#include "cloud/backend/crypto_error.h"
 #include "cloud/cloud.h"
 
 enum {
@@ -144,7 +146,7 @@ int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE])
 	uint8_t sum[SHA256_DIGEST_LENGTH];
 
 	if (!SHA256(bytes, AT_SUM, sum))
-		return -ENOMEM;
+		return crypto_error();
 	memcpy(bytes + AT_SUM, sum, KEY_CHECKSUM_SIZE);
 	return 0;
 }
@@ -157,7 +159,7 @@ int key_object_parse(struct slice in, struct key_object *ret)
 	if (in.size != KEY_OBJECT_SIZE)
 		return -EBADMSG;
 	if (!SHA256(in.data, AT_SUM, sum))
-		return -ENOMEM;
+		return crypto_error();
 	if (memcmp(sum, in.data + AT_SUM, KEY_CHECKSUM_SIZE) != 0)
 		return -EBADMSG;
 	if (memcmp(in.data, magic, sizeof(magic)) != 0 || in.data[AT_COST] < KEY_COST_MIN ||
@@ -174,30 +176,46 @@ int key_object_parse(struct slice in, struct key_object *ret)
 
 /* What the child process shares with its parent. */
 struct derived {
-	bool done;
+	int result;
 	uint8_t key[WRAPPING_KEY_SIZE];
 };
+
+static int run_scrypt(const uint8_t *object, struct slice passphrase,
+		      uint8_t ret[static WRAPPING_KEY_SIZE])
+{
+	const uint64_t n = UINT64_C(1) << object[AT_COST];
+	const uint64_t memory_max = 2 * n * 128 * SCRYPT_R;
+	EVP_KDF *scrypt = EVP_KDF_fetch(NULL, "SCRYPT", NULL);
+
+	if (!scrypt)
+		return crypto_lacked_memory() ? -ENOMEM : -ENOSYS;
+	EVP_KDF_free(scrypt);
+	if (EVP_PBE_scrypt((const char *)passphrase.data, passphrase.size, object + AT_SALT,
+			   SALT_SIZE, n, SCRYPT_R, SCRYPT_P, memory_max, ret,
+			   WRAPPING_KEY_SIZE) != 1)
+		return crypto_error();
+	return 0;
+}
 
 static int derive(const uint8_t *object, struct slice passphrase,
 		  uint8_t ret[static WRAPPING_KEY_SIZE])
 {
-	const uint64_t n = UINT64_C(1) << object[AT_COST];
-	const uint64_t memory_max = 2 * n * 128 * SCRYPT_R;
 	struct derived *derived = mmap(NULL, sizeof(*derived), PROT_READ | PROT_WRITE,
 				       MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 
 	if (derived == MAP_FAILED)
-		return -ENOMEM;
+		return -errno;
+	derived->result = -ECHILD; /* stays if the child is killed */
 	const pid_t child = fork();
+	if (child < 0)
+		derived->result = -errno;
 	if (child == 0) {
-		derived->done = EVP_PBE_scrypt((const char *)passphrase.data, passphrase.size,
-					       object + AT_SALT, SALT_SIZE, n, SCRYPT_R, SCRYPT_P,
-					       memory_max, derived->key, sizeof(derived->key)) == 1;
+		derived->result = run_scrypt(object, passphrase, derived->key);
 		_exit(0);
 	}
 	while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR)
 		continue;
-	const int r = derived->done ? 0 : -ENOMEM;
+	const int r = derived->result;
 	memcpy(ret, derived->key, WRAPPING_KEY_SIZE);
 	OPENSSL_cleanse(derived, sizeof(*derived));
 	(void)munmap(derived, sizeof(*derived));
@@ -220,12 +238,12 @@ static int run_cipher(bool encrypt, uint8_t *object, struct slice passphrase, co
 	    !EVP_CipherUpdate(cipher, NULL, &size, object, AT_WRAPPED) ||
 	    !EVP_CipherUpdate(cipher, out, &size, in, MASTER_KEY_SIZE) ||
 	    (!encrypt && EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, TAG_SIZE, tag) != 1))
-		r = -ENOMEM;
+		r = crypto_error();
 	if (r == 0 && EVP_CipherFinal_ex(cipher, rest, &size) != 1)
 		r = -EKEYREJECTED;
 	if (r == 0 && encrypt &&
 	    EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, TAG_SIZE, tag) != 1)
-		r = -ENOMEM;
+		r = crypto_error();
 	EVP_CIPHER_CTX_free(cipher);
 	OPENSSL_cleanse(key, sizeof(key));
 	return r;
@@ -273,4 +291,20 @@ int key_object_unwrap(const struct key_object *object, struct slice passphrase,
 		*ret = key;
 	OPENSSL_cleanse(&key, sizeof(key));
 	return r;
+}
+
+int key_object_explain(int r, const char *action, unsigned cost, struct reterr *err)
+{
+	if (r == -ENOSYS)
+		return reterr_set(
+			err, r,
+			"cannot %s: OpenSSL offers no scrypt, as in FIPS mode. Set passphrases on "
+			"another machine, and pass the recovery key with --key-file here",
+			action);
+	if (r == -ENOMEM || r == -ECHILD)
+		return reterr_set(err, r, "cannot %s, which takes %u MiB: %s", action,
+				  (1U << cost) / 1024,
+				  r == -ECHILD ? "the process was killed" : strerror(-r));
+	return reterr_set(err, r, "cannot %s: %s", action,
+			  r == -EAGAIN ? "the limit of processes is reached" : crypto_strerror(r));
 }

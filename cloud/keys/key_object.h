@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/reterr.h"
 #include "base/slice.h"
 
 #define RECOVERY_KEY_PREFIX "protofs-key-"
@@ -65,19 +66,22 @@ bool key_object_same_salt(const struct key_object *a, const struct key_object *b
 /* The last field, of KEY_CHECKSUM_SIZE bytes. It identifies OBJECT. */
 const uint8_t *key_object_checksum(const struct key_object *object);
 
-/* Computes the last field of a key object from the others. -ENOMEM. */
+/* Computes the last field of a key object from the others. -ENOMEM; -EIO. */
 MUST_CHECK int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE]);
 /* -EBADMSG damaged; -ENOTSUP a newer format, or a cost out of bounds. */
 MUST_CHECK int key_object_parse(struct slice in, struct key_object *ret);
 
 /*
  * These two run scrypt in a child process, so that its memory never counts for a caller that goes
- * on to be the daemon. No other thread may be inside OpenSSL. -ENOMEM.
+ * on to be the daemon. No other thread may be inside OpenSSL. -ENOSYS OpenSSL has no scrypt;
+ * -ECHILD the child was killed; -EAGAIN no process could be started; -ENOMEM; -EIO.
  */
 MUST_CHECK int key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
 			       bool compress, struct key_object *ret);
 /* -EKEYREJECTED another passphrase. */
 MUST_CHECK int key_object_unwrap(const struct key_object *object, struct slice passphrase,
 				 struct master_key *ret);
+/* Explains one of those errors, other than -EKEYREJECTED, as "cannot ACTION". Returns R. */
+int key_object_explain(int r, const char *action, unsigned cost, struct reterr *err);
 
 #endif

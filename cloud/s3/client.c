@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/secret.h"
 
 enum {
@@ -296,7 +297,7 @@ static int perform(struct attempt *attempt, struct reterr *err)
 
 	int r = make_message(attempt, &message);
 	if (r < 0)
-		return reterr_set(err, r, "cannot build the request: %s", strerror(-r));
+		return reterr_set(err, r, "cannot build the request: %s", crypto_strerror(r));
 	if (call->begin)
 		call->begin(call->arg);
 	s3_headers_init(&attempt->headers);
@@ -513,7 +514,8 @@ static int send_hashed(struct s3_client *client, const struct s3_call *call,
 	*ret_error = (struct s3_error){0};
 	int r = sigv4_sha256(call->body_size ? call->body : "", call->body_size, payload);
 	if (r < 0)
-		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, strerror(-r));
+		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what,
+				  crypto_strerror(r));
 	return send_call(client, call, payload, ret_headers, ret_error, err);
 }
 

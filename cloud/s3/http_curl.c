@@ -346,7 +346,7 @@ static int check_proxy(const struct http_connection *connection, struct reterr *
 		return 0;
 	int r = reterr_set(err, status >= 500 ? -EAGAIN : -EACCES,
 			   "the proxy refused to connect to the server (HTTP %ld)%s", status,
-			   status == 407 ? "; " HTTP_PROXY_ADVICE : "");
+			   status == 407 || status == 401 ? "; " HTTP_PROXY_ADVICE : "");
 	if (err)
 		err->answered = true;
 	return r;

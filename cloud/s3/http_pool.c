@@ -71,7 +71,10 @@ int http_pool_take(struct http_pool *pool, struct http_connection **ret)
 	if (r < 0 || *ret)
 		return r;
 
+	errno = 0;
 	struct http_connection *connection = connection_new();
+	/* A handle needs descriptors as well as memory. */
+	r = errno == EMFILE || errno == ENFILE ? -errno : -ENOMEM;
 	mutex_lock(&pool->lock);
 	if (connection) {
 		push_connection(&pool->busy, connection);
@@ -81,7 +84,7 @@ int http_pool_take(struct http_pool *pool, struct http_connection **ret)
 	}
 	mutex_unlock(&pool->lock);
 	*ret = connection;
-	return connection ? 0 : -ENOMEM;
+	return connection ? 0 : r;
 }
 
 void http_pool_release(struct http_pool *pool, struct http_connection *connection, bool reuse)

@@ -12,6 +12,7 @@
 
 #include "base/hex.h"
 #include "base/invariant.h"
+#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/secret.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
@@ -28,9 +29,8 @@ enum {
 int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE])
 {
 	uint8_t sum[SHA256_SIZE];
-	/* SHA-256 of memory fails for want of memory only. */
 	if (EVP_Digest(data, size, sum, NULL, EVP_sha256(), NULL) != 1)
-		return -ENOMEM;
+		return crypto_error();
 	hex_format(sum, sizeof(sum), ret);
 	return 0;
 }
@@ -285,7 +285,7 @@ static int hmac_step(uint8_t key[static SHA256_SIZE], const void *data, size_t s
 {
 	uint8_t sum[SHA256_SIZE];
 	if (!HMAC(EVP_sha256(), key, SHA256_SIZE, data, size, sum, NULL))
-		return -ENOMEM;
+		return crypto_error();
 	memcpy(key, sum, sizeof(sum));
 	OPENSSL_cleanse(sum, sizeof(sum));
 	return 0;
@@ -302,7 +302,7 @@ static int signing_key(const struct sigv4_identity *identity, const char *date,
 		r = HMAC(EVP_sha256(), secret, length, (const uint8_t *)date, DATE_DAY_SIZE, key,
 			 NULL)
 			    ? 0
-			    : -ENOMEM;
+			    : crypto_error();
 	OPENSSL_cleanse(secret, sizeof(secret));
 	if (r == 0)
 		r = hmac_step(key, identity->region, strlen(identity->region));

@@ -40,7 +40,7 @@ struct sigv4_identity {
 	const char *region, *service;
 };
 
-/* 64 lower-case hex digits. -ENOMEM. */
+/* 64 lower-case hex digits. -ENOMEM; -EIO OpenSSL failed, as it can in sigv4_authorization(). */
 MUST_CHECK int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE]);
 
 enum { SIGV4_MD5_TEXT_SIZE = 25 }; /* 24 characters of Base64 and a NUL */

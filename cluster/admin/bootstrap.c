@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cloud/backend/crypto_error.h"
 #include "cluster/admin/discovery.h"
 
 enum { REQUEST_MS = 2000 }; /* a silent client delays the others by this much */
@@ -41,7 +42,7 @@ static int digest_peers(const struct bootstrap_options *options, const char *add
 		r = buf_printf(&text, " %u", traits);
 	if (r == 0)
 		r = secret_prove(options->secret, SECRET_PEERS, buf_slice(&text), ret);
-	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+	return r < 0 ? reterr_set(err, r, "%s", crypto_strerror(r)) : 0;
 }
 
 /* ---- Answering -------------------------------------------------------------------------------- */

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cloud/backend/crypto_error.h"
 #include "cluster/admin/control_client.h"
 
 enum {
@@ -91,5 +92,5 @@ int discovery_answer(const struct secret *secret, const struct control_request *
 			 answer + AT_PROOF);
 	if (r == 0)
 		r = buf_append(out, answer, sizeof(answer));
-	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+	return r < 0 ? reterr_set(err, r, "%s", crypto_strerror(r)) : 0;
 }

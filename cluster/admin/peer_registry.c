@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/periodic.h"
+#include "cloud/backend/crypto_error.h"
 #include "cluster/coordinator/etcd_client.h"
 
 #define KEY "peers"
@@ -105,7 +106,7 @@ static int registry_open(struct peer_registry *registry, const struct etcd_setti
 {
 	int r = secret_prove(secret, SECRET_REGISTRY, (struct slice){0}, registry->name.bytes);
 	if (r < 0)
-		return reterr_set(err, r, "out of memory");
+		return reterr_set(err, r, "%s", crypto_strerror(r));
 	return etcd_client_open(etcd, &registry->name, CALL_MS, err, &registry->client);
 }
 

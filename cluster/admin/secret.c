@@ -12,6 +12,7 @@
 
 #include "base/buf.h"
 #include "base/io.h"
+#include "cloud/backend/crypto_error.h"
 
 enum { FILE_SIZE_MAX = 4096 };
 
@@ -43,8 +44,10 @@ int secret_read(const char *path, struct secret *ret, struct reterr *err)
 				  "the secret in '%.300s' has fewer than %d characters: generate "
 				  "one with `openssl rand -hex 32`",
 				  path, (int)SECRET_LENGTH_MIN);
-	return SHA256(text.data, text.size, ret->key) ? 0
-						      : reterr_set(err, -ENOMEM, "out of memory");
+	if (SHA256(text.data, text.size, ret->key))
+		return 0;
+	const int code = crypto_error();
+	return reterr_set(err, code, "cannot hash the secret: %s", crypto_strerror(code));
 }
 
 int secret_prove(const struct secret *secret, enum secret_purpose purpose, struct slice data,
@@ -55,7 +58,7 @@ int secret_prove(const struct secret *secret, enum secret_purpose purpose, struc
 
 	if (!HMAC(EVP_sha256(), secret->key, sizeof(secret->key), &label, 1, key, NULL) ||
 	    !HMAC(EVP_sha256(), key, sizeof(key), data.data, data.size, proof, NULL))
-		return -ENOMEM;
+		return crypto_error();
 	memcpy(ret, proof, SECRET_PROOF_SIZE);
 	return 0;
 }

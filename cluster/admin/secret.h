@@ -28,7 +28,7 @@ enum secret_purpose { SECRET_ASK = 1, SECRET_ANSWER, SECRET_PEERS, SECRET_ENROLL
 /* Ignores a byte order mark and surrounding whitespace. -EINVAL: too short; or as open(2). */
 MUST_CHECK int secret_read(const char *path, struct secret *ret, struct reterr *err);
 
-/* -ENOMEM */
+/* -ENOMEM; -EIO OpenSSL failed. */
 MUST_CHECK int secret_prove(const struct secret *secret, enum secret_purpose purpose,
 			    struct slice data, uint8_t ret[static SECRET_PROOF_SIZE]);
 /* Compares in constant time. False if SECRET is NULL. */

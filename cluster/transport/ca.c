@@ -17,6 +17,7 @@
 #include <openssl/x509v3.h>
 
 #include "base/io.h"
+#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/certificate.h"
 
 enum { SERIAL_BITS = 127, CA_FILE_MAX = 16 << 10 };
@@ -26,11 +27,10 @@ static void request_done(X509_REQ **request)
 	X509_REQ_free(*request);
 }
 
-/* These calls fail only for lack of memory or entropy. */
 static int cannot_make(const char *what, struct reterr *err)
 {
 	const char *reason = ERR_reason_error_string(ERR_peek_last_error());
-	return reterr_set(err, -ENOMEM, "OpenSSL cannot create %s: %s", what,
+	return reterr_set(err, crypto_error(), "OpenSSL cannot create %s: %s", what,
 			  reason ? reason : "no reason given");
 }
 

@@ -2,7 +2,7 @@
  * The cluster's certificate authority (CA), which is generated or the operator's own. Generated
  * keys are ECDSA P-256; all arguments are PEM text.
  *
- * Thread-safe. Every function can fail with -ENOMEM, and sets ERR on failure.
+ * Thread-safe. Every function can fail with -ENOMEM or -EIO, and sets ERR on failure.
  */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_CA_H
 #define PROTOFS_CLUSTER_TRANSPORT_CA_H

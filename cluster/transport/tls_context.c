@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "base/lock.h"
+#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/certificate.h"
 #include "cluster/transport/tls.h"
 
@@ -38,9 +39,10 @@ static SSL_CTX *new_context(void)
 	return NULL;
 }
 
-static int no_memory(struct reterr *err)
+static int cannot_prepare(struct reterr *err)
 {
-	return reterr_set(err, -ENOMEM, "OpenSSL cannot prepare a connection: out of memory");
+	const int r = crypto_error();
+	return reterr_set(err, r, "cannot prepare TLS 1.3: %s", crypto_strerror(r));
 }
 
 /* RET borrows from TEXT. */
@@ -119,7 +121,7 @@ static int load(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 {
 	CLEANUP(context_done) SSL_CTX *context = new_context();
 	if (!context)
-		return no_memory(err);
+		return cannot_prepare(err);
 	SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
 	int r = trust(context, identity, err);
 	if (r == 0)
@@ -216,7 +218,7 @@ int tls_context_anonymous(SSL_CTX **ret, struct reterr *err)
 {
 	*ret = new_context();
 	if (!*ret)
-		return no_memory(err);
+		return cannot_prepare(err);
 	SSL_CTX_set_verify(*ret, SSL_VERIFY_NONE, NULL);
 	return 0;
 }

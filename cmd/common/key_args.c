@@ -72,9 +72,7 @@ static int generate(const struct passphrase *passphrase, struct bucket_format *f
 		r = key_object_wrap(&format->key, passphrase->text, KEY_COST_DEFAULT,
 				    format->compressed, &format->record.object);
 	if (r < 0)
-		return reterr_set(err, r,
-				  "cannot generate a key (this needs 128 MiB of memory): %s",
-				  strerror(-r));
+		return key_object_explain(r, "generate a key", KEY_COST_DEFAULT, err);
 	format->encrypted = true;
 	return 0;
 }

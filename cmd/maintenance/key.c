@@ -249,12 +249,15 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 		r = read_ring(command, &found, err);
 	if (r == 0)
 		r = passphrase_read_new(command->args.file, &passphrase, err);
-	if (r == 0)
-		r = key_object_wrap(&format->key, passphrase.text, KEY_COST_DEFAULT,
-				    format->compressed, &object);
-	if (r == 0 && command->settings.cloud)
+	if (r < 0)
+		return r;
+	r = key_object_wrap(&format->key, passphrase.text, KEY_COST_DEFAULT, format->compressed,
+			    &object);
+	if (r < 0)
+		return key_object_explain(r, "set the passphrase", KEY_COST_DEFAULT, err);
+	if (command->settings.cloud)
 		r = replace_in_bucket(command, &object, err);
-	else if (r == 0)
+	else
 		r = replace_in_store(command, &object, err);
 	if (r == 0)
 		log_info("the passphrase is changed; the key and the recovery key stay the same");

@@ -174,6 +174,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 static int start_daemons(struct http *http, const int *sockets, int count)
 {
 	for (int i = 0; i < count; i++) {
+		errno = 0;
 		http->daemons[i] = MHD_start_daemon(
 			MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_THREAD_PER_CONNECTION |
 				MHD_USE_AUTO,
@@ -181,9 +182,10 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 			MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
 			MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S, MHD_OPTION_END);
 		if (!http->daemons[i]) {
+			const int r = errno ? -errno : -EIO;
 			for (; i < count; i++) /* a started daemon closes its own */
 				(void)close(sockets[i]);
-			return -ENOMEM;
+			return r;
 		}
 	}
 	return 0;
@@ -222,7 +224,8 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct timeli
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 	if (r < 0) {
 		http_stop(http);
-		return reterr_set(err, r, "cannot serve HTTP at '%.200s'", address);
+		return reterr_set(err, r, "cannot serve HTTP at '%.200s': %s", address,
+				  strerror(-r));
 	}
 	*ret = http;
 	return 0;

@@ -405,9 +405,10 @@ int background_start(struct engine *e)
 	void *(*const mains[])(void *) = {flusher_main, sealer_main, writer_main};
 
 	for (unsigned i = 0; i < ARRAY_SIZE(mains); i++) {
-		if (pthread_create(&e->background.threads[i], NULL, mains[i], e) != 0) {
+		const int r = -pthread_create(&e->background.threads[i], NULL, mains[i], e);
+		if (r < 0) {
 			background_stop(e);
-			return -ENOMEM;
+			return r;
 		}
 		e->background.thread_count++;
 	}

@@ -11,6 +11,8 @@
 
 /* -ENOTSUP unless the loaded libfuse is 3.10 or a later 3.x. */
 MUST_CHECK int version_check(struct reterr *err);
+/* -ENOTSUP, with a warning in ERR, if the kernel is older than any that is tested. */
+MUST_CHECK int version_check_kernel(struct reterr *err);
 
 /* "libfuse 3.14.0" */
 const char *version_text(void);

@@ -86,8 +86,8 @@ static int try_passphrase(const struct bucket_survey *found, struct slice passph
 		return reterr_set(err, r,
 				  "wrong passphrase: try again, or pass the recovery key with "
 				  "--key-file");
-	return r < 0 ? reterr_set(err, r, "cannot check the passphrase, which takes %u MiB: %s",
-				  (1U << format->record.object.cost) / 1024, strerror(-r))
+	return r < 0 ? key_object_explain(r, "check the passphrase", format->record.object.cost,
+					  err)
 		     : 0;
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/providers/provider.h"
 #include "cloud/s3/secret.h"
 #include "cloud/s3/sigv4.h"
@@ -117,7 +118,7 @@ static int post(struct assumption *assumption, uint64_t time_s, struct reterr *e
 	};
 	int r = assumption->caller ? sign(assumption, time_s, &lines, &request) : 0;
 	if (r < 0)
-		return reterr_set(err, r, "%s: %s", assumption->who, strerror(-r));
+		return reterr_set(err, r, "%s: %s", assumption->who, crypto_strerror(r));
 	return s3_fetch_http(assumption->fetch->sts, &request, assumption->who, err,
 			     &assumption->reply);
 }

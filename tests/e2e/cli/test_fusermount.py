@@ -1,7 +1,7 @@
 """If fusermount3 cannot gain privileges, a user's `protofs mount` names the cause."""
 
 
-from lib import PROTOFS, check_in, need, need_root, run, temporary_dir
+from lib import PROTOFS, check_eq, check_in, need, need_root, run, temporary_dir
 
 # Runs in a private mount namespace, so the system's fusermount3 and /dev/fuse stay as they are.
 SCRIPT = r"""
@@ -37,6 +37,32 @@ def test_a_missing_setuid_bit_is_named():
 def test_a_setuid_bit_without_effect_is_named():
     check_in("nosuid filesystem", refusal("4755", "nosuid"), "the cause")
     check_in("no_new_privs", refusal("4755", "suid", "--no-new-privs"), "the cause")
+
+
+CONFINED = r"""
+set -eu
+mount -t tmpfs tmpfs "$1"
+install -m 755 "$2" "$1/protofs"
+cd "$1"
+install -m 4755 /bin/false helper
+mount --bind helper "$(command -v fusermount3)"
+mknod -m 666 fuse c 10 229
+mount --bind fuse /dev/fuse
+install -D -m 644 /dev/null "etc/apparmor.d/$3"
+mount --bind etc /etc
+install -d -o 65534 mnt
+exec setpriv --reuid=65534 --regid=65534 --clear-groups ./protofs mount -f mem: mnt
+"""
+
+
+def test_apparmor_is_named_only_if_it_confines_the_helper():
+    need_root("to replace /etc in a mount namespace")
+    need("setpriv", "unshare", "fusermount3")
+    for profile, named in ("fusermount3", True), ("other", False):
+        with temporary_dir() as top:
+            said = run(["unshare", "-m", "sh", "-c", CONFINED, "sh", top, PROTOFS, profile], ok=1).err
+        check_in("cannot mount", said, "the error")
+        check_eq("/etc/apparmor.d/local/fusermount3" in said, named, said)
 
 
 WITHOUT_MTAB = r"""

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <openssl/evp.h>
+
 #include "base/hex.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/block_wrapper.h"
@@ -78,6 +80,19 @@ START_TEST(the_test_vector_opens_with_its_passphrase_only)
 	ck_assert_int_eq(key_object_unwrap(&object, text_of("passphrase "), &key), -EKEYREJECTED);
 	ck_assert_int_eq(parse_forged(27, 0, &forged), 0);
 	ck_assert_int_eq(key_object_unwrap(&forged, typed, &key), -EKEYREJECTED);
+}
+END_TEST
+
+START_TEST(fips_mode_is_named)
+{
+	struct master_key key;
+	struct reterr why;
+
+	ck_assert_int_eq(EVP_default_properties_enable_fips(NULL, 1), 1);
+	const int r = key_object_unwrap(&object, text_of("passphrase"), &key);
+	ck_assert_int_eq(EVP_default_properties_enable_fips(NULL, 0), 1);
+	ck_assert_int_eq(key_object_explain(r, "open it", object.cost, &why), -ENOSYS);
+	ck_assert_ptr_nonnull(strstr(why.text, "no scrypt, as in FIPS mode"));
 }
 END_TEST
 
@@ -281,6 +296,7 @@ int main(void)
 	tcase_set_timeout(tcase, 120);
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, the_test_vector_opens_with_its_passphrase_only);
+	tcase_add_test(tcase, fips_mode_is_named);
 	tcase_add_test(tcase, damage_and_excessive_costs_are_refused);
 	tcase_add_test(tcase, a_new_object_replaces_only_those_of_its_key);
 	tcase_add_test(tcase, a_pasted_recovery_key_is_understood);

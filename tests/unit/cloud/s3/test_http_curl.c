@@ -226,6 +226,8 @@ static int on_body(void *arg, const void *data, size_t size)
 	return reply->enough_at > 0 && reply->body.size >= (size_t)reply->enough_at;
 }
 
+static _Thread_local struct reterr details; /* of the last request */
+
 static int ask_with(const char *method, const void *data, size_t size, struct reply *reply)
 {
 	const struct http_request request = {
@@ -239,7 +241,7 @@ static int ask_with(const char *method, const void *data, size_t size, struct re
 	const struct http_sink sink = {.arg = reply, .line = on_line, .body = on_body};
 	reply->lines = (struct buf){.max = 1 << 20};
 	reply->body = (struct buf){.max = 1 << 20};
-	struct reterr details = {0};
+	details = (struct reterr){0};
 	int r = transport->ops->perform(transport, &request, &sink, &details);
 	ck_assert((r < 0) == (details.code < 0));
 	if (r < 0)
@@ -489,10 +491,10 @@ START_TEST(an_older_libcurl_works_or_is_named)
 	ck_assert_int_eq(ask("GET"), 1);
 	(void)snprintf(url, sizeof(url), "file:///dev/null");
 	ck_assert_int_eq(ask("GET"), -EIO);
-	ck_assert_ptr_nonnull(strstr(err.text, "\"file\""));
+	ck_assert_ptr_nonnull(strstr(details.text, "\"file\""));
 	unknown_from = 200;
 	ck_assert_int_eq(ask("GET"), -EIO);
-	ck_assert_ptr_nonnull(strstr(err.text, "refuses an option"));
+	ck_assert_ptr_nonnull(strstr(details.text, "refuses an option"));
 	finish();
 }
 END_TEST
