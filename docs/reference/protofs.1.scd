@@ -707,7 +707,9 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	*AWS_ENDPOINT_URL_STS*, *AWS_ENDPOINT_URL*, the profile's endpoint, or else AWS.
 
 *proxy*=_URL_, *proxy_bypass*=_HOSTS_
-	The proxy for requests to S3 and STS, and the hosts to reach without it.
+	The proxy for requests to S3 and STS, and the hosts to reach without it, separated by commas or spaces.
+	They override *https_proxy* and *no_proxy*, which the first mount of a URL saves here. The URL takes no password:
+	put *proxy_login* = _NAME_:_PASSWORD_ into the credentials file or profile.
 
 *profile*=_NAME_, *credentials*=_FILE_
 	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. A profile

@@ -11,7 +11,7 @@ declare -A installed_groups=(
 		python3 ca-certificates"
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime netbase
-		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone"
+		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone tinyproxy-bin"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"

@@ -34,12 +34,8 @@ static int check_endpoint(const struct option_row *option, const char *url, stru
 
 static int check_proxy(const struct option_row *option, const char *url, struct reterr *err)
 {
-	if (!strchr(url, '@'))
-		return 0;
-	return reterr_set(
-		err, -EINVAL,
-		"option %s: the URL must not contain a user name or password; name such a proxy in the variable https_proxy",
-		option->name);
+	(void)option;
+	return s3_proxy_check(url, err);
 }
 
 /* The flag --bucket abbreviates --bucket-keep. */

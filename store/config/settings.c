@@ -175,12 +175,37 @@ const char *settings_endpoint(const struct settings *settings)
 	return variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
 }
 
+/* The settings that select a profile, and the servers to contact. */
+static struct s3_options route_of(const struct settings *settings)
+{
+	return (struct s3_options){.endpoint = settings->endpoint,
+				   .proxy = settings->proxy,
+				   .profile = settings->profile,
+				   .credentials_file = settings->credentials,
+				   .instance_role = settings->instance_role == OPTION_YES};
+}
+
+/* A proxy is saved only with its exceptions, so that later mounts take the same route. */
+static void take_proxy(struct settings *settings)
+{
+	const struct s3_options s3 = route_of(settings);
+	const char *bypass = settings->proxy_bypass ? NULL : variable("no_proxy", "NO_PROXY");
+	char url[S3_PROXY_URL_SIZE];
+	struct reterr why;
+
+	if (!is_s3(settings) || !s3_find_proxy_to_save(&s3, url))
+		return;
+	if ((bypass && settings_set(settings, "proxy_bypass", bypass, &why) < 0) ||
+	    (!settings->proxy && settings_set(settings, "proxy", url, &why) < 0))
+		log_warning(
+			"the environment's proxy settings are not saved (%s): for a mount at boot, set proxy and proxy_bypass",
+			why.text);
+}
+
 /* Saved only if a role is assumed, since earlier versions refuse a cloud.conf with this line. */
 static int take_sts(struct settings *settings, struct reterr *err)
 {
-	const struct s3_options s3 = {.profile = settings->profile,
-				      .credentials_file = settings->credentials,
-				      .instance_role = settings->instance_role == OPTION_YES};
+	const struct s3_options s3 = route_of(settings);
 	char url[S3_STS_URL_SIZE];
 
 	if (!is_s3(settings) || settings->sts_endpoint || !s3_find_sts_to_save(&s3, url))
@@ -206,7 +231,10 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	for (size_t i = 0; r == 0 && is_s3(settings) && i < ARRAY_SIZE(rows); i++)
 		if (!rows[i].given && rows[i].value)
 			r = settings_set(settings, rows[i].name, rows[i].value, err);
-	return r < 0 ? r : take_sts(settings, err);
+	if (r < 0)
+		return r;
+	take_proxy(settings);
+	return take_sts(settings, err);
 }
 
 /* The device of PATH, or of its nearest ancestor that exists. */

@@ -40,6 +40,8 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 			{
 				.endpoint = settings->endpoint,
 				.sts_endpoint = settings->sts_endpoint,
+				.proxy = settings->proxy,
+				.proxy_bypass = settings->proxy_bypass,
 				.region = settings->region,
 				.profile = settings->profile,
 				.credentials_file = settings->credentials,
