@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# ./dev test: runs the tests and prints one summary. docs/internals/testing.md describes its forms.
+# ./dev test: runs the tests and prints one summary. tests/README.md describes its forms.
 #
 # tests/CMakeLists.txt labels the suites: "full" ones are left out of the short run, "root" ones check more as root, and
 # "sanitized" ones also run under the sanitizers.

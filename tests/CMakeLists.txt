@@ -1,12 +1,4 @@
-# tests/lib        protofs_testlib: simulated disk, faulty store, fake clock
-# tests/unit/M     one `check` program per test_*.c, seeing module M and tests/lib
-# tests/crash      the same, seeing the engine
-# tests/fuzz       one program per fuzz_*.c; replays its corpus unless built with libFuzzer
-# tests/e2e        pytest modules against the program
-# tests/system     the seeded simulation of a whole system
-# tests/torture    the parts of ./dev torture, in their short form, and the programs that they use
-# tests/build      what the build promises: layers, the installed library
-#
+# README.md describes the folders.
 # A test that cannot run exits 77 after a line "SKIP: <reason>".
 
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
@@ -280,6 +272,8 @@ add_custom_command(OUTPUT folders.checked DEPENDS protofs build/folders.py
 add_custom_target(folders ALL DEPENDS folders.checked)
 protofs_test(build.includes LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/includes.sh" "${CMAKE_SOURCE_DIR}")
+protofs_test(build.sleeps LABELS build
+	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/sleeps.sh" "${CMAKE_SOURCE_DIR}")
 protofs_test(build.manual LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/manual.sh" "${CMAKE_SOURCE_DIR}")
 protofs_test(build.mount_helper LABELS build

@@ -134,7 +134,7 @@ def first_failure(command: list[str], cwd: str, env: dict[str, str], timeout_s: 
                 return failure[0].strip()
             if code is not None:
                 raise Undetected(f"no case failed (exit code {code}):\n{text[-1000:]}")
-            time.sleep(0.05)
+            time.sleep(0.05)  # sleeps: between polls
         raise Undetected(f"the test timed out after {timeout_s} s")
     finally:
         test.terminate()  # check forwards this to the running case, which has its own process group

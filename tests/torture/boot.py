@@ -31,7 +31,7 @@ WRITERS = {"url": "RequiresMountsFor=/srv/url", "store": "RequiresMountsFor=/srv
            "unit": "Wants=protofs@unit.service\nAfter=protofs@unit.service"}
 MOUNTS = [*WRITERS, "auto"]
 WRITER = f"""
-trap 'sleep 5; head -c {LAST_SIZE} /dev/urandom >/srv/$1/last; exit' TERM
+trap 'sleep 5; head -c {LAST_SIZE} /dev/urandom >/srv/$1/last; exit' TERM # sleeps: a service that stops slowly
 [ -e /srv/$1/.ctl ] || echo $1 >>/run/early
 exec 4<> <(:)
 while :; do
@@ -51,7 +51,7 @@ def install(guest, server):
     guest.run("protofs cluster create /var/lib/protofs/member --listen 10.0.2.15:7400")
     guest.write("/etc/fstab", FSTAB.format(options=",".join(options)))
     guest.write("/etc/systemd/system/late.service",
-                "[Unit]\nDefaultDependencies=no\nAfter=network-online.target\n[Service]\nType=oneshot\nExecStart=sleep 10")
+                "[Unit]\nDefaultDependencies=no\nAfter=network-online.target\n[Service]\nType=oneshot\nExecStart=sleep 10")  # sleeps: late
     guest.write("/writer", WRITER)
     for name, dependency in WRITERS.items():
         guest.write(f"/etc/systemd/system/write-{name}.service",

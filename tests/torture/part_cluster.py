@@ -15,7 +15,6 @@ import os
 import random
 import signal
 import threading
-import time
 
 import part
 
@@ -51,7 +50,7 @@ class Client(threading.Thread):
                 with contextlib.suppress(OSError, AttributeError, ValueError):
                     if member.role() == "writer":
                         self.write_to(member)
-            time.sleep(0.01)
+            lib.let_time_pass(0.01, "the pace of the workload")
 
     def write_to(self, member):
         fd = os.open(member.in_mount(self.name), os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
@@ -107,13 +106,13 @@ class Counter(threading.Thread):
                 segment = lib.new_uuid()
                 self.count(space, opened_in(space, "space_root.lock"), segment,
                            opened_in(space, segment, os.O_WRONLY | os.O_CREAT | os.O_APPEND))
-            time.sleep(0.05)
+            lib.let_time_pass(0.05, "the pace of the workload")
 
     def count(self, space, lock, segment, atoms):
         def opener(name, flags):
             return os.open(name, flags, dir_fd=space)
         for offset in range(0, 50 * 17, 17):
-            time.sleep(0.02)
+            lib.let_time_pass(0.02, "the pace of the workload")
             fcntl.flock(lock, fcntl.LOCK_EX)
             with open("space_root", "rb", opener=opener) as file:
                 root = lib.Pointer.of_json(file.read())
@@ -145,7 +144,7 @@ class Garbage(threading.Thread):
                 with contextlib.suppress(OSError, AttributeError, ValueError):
                     if member.role() == "writer":
                         lib.write(member.in_mount(f"garbage{random.randrange(3)}"), bytes(2 << 20), sync=True)
-            time.sleep(0.3)
+            lib.let_time_pass(0.3, "the pace of the workload")
 
 
 def disturb(report, cluster):
@@ -183,7 +182,7 @@ def disturb(report, cluster):
             return
         else:
             member.mount.terminate()
-    time.sleep(chance.choice([0, 0.5, 2, 5]))
+    lib.let_time_pass(chance.choice([0, 0.5, 2, 5]), "the length of the fault")
     for member in victims:
         if kind.startswith("stop"):
             os.kill(member.mount.pid, signal.SIGCONT)

@@ -26,7 +26,7 @@ import lib  # noqa: E402
 import run_lib  # noqa: E402
 import unpacked  # noqa: E402
 from lan import Lan  # noqa: E402
-from lib import PATIENCE, run, wait_for  # noqa: E402
+from lib import PATIENCE, let_time_pass, run, wait_for  # noqa: E402
 from workloads.failover import SCHEMA, Observers, connected  # noqa: E402
 
 DISK_SIZE = "400M"
@@ -216,7 +216,7 @@ def measure_outage(report, cluster, observers, fault):
         if fault.seconds is UNTIL_FAILOVER:
             wait_for(lambda: observers.committed_since(start, sound), "another member commits", interval=0.05)
         else:
-            time.sleep(report.random.uniform(0, fault.seconds))
+            let_time_pass(report.random.uniform(0, fault.seconds), "the length of the fault")
         healed = time.monotonic()
     settle(cluster, observers)
     end = time.monotonic()

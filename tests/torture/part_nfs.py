@@ -20,14 +20,15 @@ import sys
 import time
 
 import part
+
 from workloads import nfs as workloads
 
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
 from cluster_lib import Cluster  # noqa: E402: it reads the environment
 from lan import Lan  # noqa: E402
-from lib import (CHECKOUT, PATIENCE, Failure, Skip, check_eq, pause, read, read_text, rng, run, shell, wait_for,  # noqa: E402
-                 write)
+from lib import (CHECKOUT, PATIENCE, Failure, Skip, check_eq, let_time_pass, pause, read, read_text, rng, run,  # noqa: E402
+                 shell, wait_for, write)
 from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, background, export_state, make_shared, program  # noqa: E402
 
 FLOATING = "10.77.0.100"
@@ -147,7 +148,7 @@ def machine(site, leader):
 def hang(site, leader):
     """The machine acknowledges all requests, even the renewal of the lease, before it dies. So TCP has nothing to retransmit."""
     pause(leader.export.server())
-    time.sleep(8)
+    let_time_pass(8, "the clients renew their leases")
     machine(site, leader)
 
 
@@ -227,7 +228,7 @@ def run_with(report, route, faults):
         site.start(route, [] if report.args.faults else ["--lease=40s"])
         site.wait_progress()
         for number, name in enumerate(faults, 1):
-            time.sleep(rng.random())
+            let_time_pass(rng.random(), "the fault lands anywhere")
             before = site.read_logs()
             FAULTS[name](site, site.cluster.leader())
             site.cluster.wait_in_sync()

@@ -17,7 +17,7 @@ import part
 
 import lib
 from cloud_lib import S3Store, cloud_of, flush, flush_and_stop, state_is
-from lib import MIB, Failure, check, check_eq, protofs, stats, wait_for
+from lib import MIB, Failure, check, check_eq, let_time_pass, protofs, stats, wait_for
 from s3_fault_server import FaultServer
 from wall_clock import WallClock
 from workloads.atoms import AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything
@@ -146,7 +146,7 @@ class Soak:
         self.report.tried("MiB read back and compared", size >> 20)
         wait_for(lambda: cloud_of(mount)["live_bytes"] is not None, "the mount's listing of the bucket")
         before = sum(cloud_of(mount)["requests"].values())
-        time.sleep(1.5)
+        let_time_pass(1.5, "an idle mount must stay silent")
         check_eq(sum(cloud_of(mount)["requests"].values()), before, "requests after the idle seconds")
         flush_and_stop(mount)
         protofs("fsck", self.store, "--deep", env=self.store.env)

@@ -21,7 +21,8 @@ import lib
 import s3_servers
 from cloud_lib import (BLOCK, CloneOf, S3Store, check_chain, cloud_of, flush, flush_and_stop, set_root, source_of, state_is,
                        upload_text, wal)
-from lib import PATIENCE, Failure, MountFailed, check, check_eq, check_in, is_read_only, protofs, put, read, wait_for
+from lib import (PATIENCE, Failure, MountFailed, check, check_eq, check_in, is_read_only, let_time_pass, protofs, put, read,
+                 wait_for)
 from s3_fault_server import FaultServer
 from workloads.atoms import (AtomWriter, Publisher, Reader, SmallWriter, World, Writer, check_everything, check_stream,
                              check_sums, current_root)
@@ -189,7 +190,7 @@ class Storm:
         """Counts the requests during IDLE_S, at the mount and at the server."""
         before = sum(cloud_of(self.mount)["requests"].values())
         mark = self.server.mark() if isinstance(self.server, FaultServer) else 0
-        time.sleep(IDLE_S)
+        let_time_pass(IDLE_S, "an idle mount must stay silent")
         return (sum(cloud_of(self.mount)["requests"].values()) - before,
                 self.server.count(since=mark) if isinstance(self.server, FaultServer) else 0)
 
@@ -382,7 +383,7 @@ def judge_owners(store, mnt, there):
         return any(state_is(one, "fenced")() for one in (mnt, there))
 
     wait_for(fenced, f"one of two owners to be fenced: {upload_text(mnt)}\n{upload_text(there)}", interval=0.3)
-    time.sleep(0.5)
+    let_time_pass(0.5, "the other owner must stay unfenced")
     states = [cloud_of(one)["state"] for one in (mnt, there)]
     check_eq(states.count("fenced"), 1, f"owners that were fenced ({states}): {upload_text(mnt)}\n{upload_text(there)}")
     winner, loser = (mnt, there) if states[1] == "fenced" else (there, mnt)

@@ -12,12 +12,12 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 
 import part
+
 import lib
-from workloads import applications
 from failing_disk import FailingDisk
+from workloads import applications
 
 SHORT_CRASHES = 6
 DISK_SIZE = 3 << 30
@@ -47,7 +47,7 @@ def work_and_crash(report, disk, mnt, seed, crash):
                 lib.check(process.poll() is None, f"{name} has ended: {lib.read_text(f'{base}/{name}.err')[-2000:]}")
             return all(os.path.getsize(f"{base}/{name}.out") for name in running if name != "Garbage")
         lib.wait_for(all_work, "all clients have done something")
-        time.sleep(report.random.random())
+        lib.let_time_pass(report.random.random(), "the fault lands anywhere")
         if crash == "power cuts":
             disk.cut_power(report.random.randrange(1 << 30))
         mnt.kill9()

@@ -136,7 +136,7 @@ def run_all(parts, args):
                 part = waiting.pop(0)
                 start(part, args)
                 running.append(part)
-            time.sleep(POLL_S)
+            time.sleep(POLL_S)  # sleeps: between polls
             for part in list(running):
                 status = part.process.poll()
                 if status is None and time.monotonic() - part.started > part.seconds + GRACE_S:

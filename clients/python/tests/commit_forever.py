@@ -40,7 +40,7 @@ def main(mountpoint, name, client, reopen=False):
                 break
             except ProtofsError as error:  # the daemon was killed, and will be back
                 print(error, file=sys.stderr, flush=True)
-                time.sleep(0.02)
+                time.sleep(0.02)  # sleeps: between attempts
                 if reopen:
                     database = None
             except Exception as error:
@@ -48,7 +48,7 @@ def main(mountpoint, name, client, reopen=False):
                     raise
         print(f"{key}={value}", flush=True)
         if n % 4 == 3:  # the winner of a conflict has a head start in the next one, and would starve the others
-            time.sleep(3 * min(time.monotonic() - began, 2))
+            time.sleep(3 * min(time.monotonic() - began, 2))  # sleeps: gives the others a turn
 
 
 main(*sys.argv[1:])

@@ -27,7 +27,7 @@ def remove_all(mountpoint, leader):
         with contextlib.suppress(OSError):
             os.unlink(f"{leader}/space/{name}")
             while name != "space_root.lock" and os.path.exists(f"{mountpoint}/space/{name}"):
-                time.sleep(0.01)
+                time.sleep(0.01)  # sleeps: between polls
 
 
 def commit(storage, step=lambda: None):

@@ -118,7 +118,7 @@ class RootLockTest(unittest.TestCase):
                 with lock:
                     inside.append(1)
                     most.append(len(inside))
-                    time.sleep(0)
+                    time.sleep(0)  # sleeps: yields to the other threads
                     inside.pop()
         threads = [threading.Thread(target=work) for _ in range(4)]
         for thread in threads:

@@ -11,14 +11,13 @@ import stat
 import subprocess
 import sys
 import threading
-import time
 
 import msgpack
 import pytest
 
 from lib import (MIB, SANITIZED, SEED, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text,
-                 frame, have, is_root, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, run, shell,
-                 temporary_dir, wait_for, words, write, write_all)
+                 frame, have, is_being_served, is_root, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
+                 run, shell, temporary_dir, wait_for, words, write, write_all)
 
 
 def link(path):
@@ -122,7 +121,7 @@ def test_children_append_by_fsync_only():
         segment = link(mnt / "atoms/in/f").segment
         check_in(f"local={os.stat(mnt / f'wal/{segment}').st_size}",
                  os.getxattr(mnt / f"wal/{segment}", "user.protofs.durable").decode(), "after it")
-        with subprocess.Popen(["sleep", "0.5"], stdout=fd):
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=fd):
             os.close(fd)
             check_eq(content(mnt / "atoms/in/f"), b"child, more", "right after our close")
         check_eq(atom_count(mnt), 2, "atoms")
@@ -138,23 +137,25 @@ def test_o_sync_makes_it_durable_at_the_close():
 
 def test_an_open_that_is_killed_while_it_waits():
     """It empties the file, and waits while the atom of what was written before is made."""
-    script = "import os, sys; os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)"
+    script = "import os, sys; os.close(1); sys.stdin.read(); os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)"
     with Store() as store, store.mount() as mnt:
-        killed = 0
-        while killed == 0:  # a signal that arrives before the close empties the file, and the close does not block
+        def kill_an_opener():
             path = mnt / f"atoms/in/{new_uuid()}"
-            fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
-            for _ in range(250):
-                write_all(fd, bytes(1 << 20))
-            closing = threading.Thread(target=os.close, args=(fd,))
-            closing.start()
-            time.sleep(0.05)
-            while closing.is_alive():
-                with subprocess.Popen([sys.executable, "-S", "-c", script, path], stderr=subprocess.DEVNULL) as opener:
-                    time.sleep(0.1)
-                    opener.kill()
-                    killed += opener.wait() == -signal.SIGKILL
+            with subprocess.Popen([sys.executable, "-S", "-c", script, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as opener:
+                opener.stdout.read()  # until it has started
+                fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
+                for _ in range(250):
+                    write_all(fd, bytes(1 << 20))
+                closing = threading.Thread(target=os.close, args=(fd,))
+                closing.start()
+                wait_for(lambda: not closing.is_alive() or is_being_served(mnt, closing.native_id), "the close", interval=0.002)
+                opener.stdin.close()
+                wait_for(lambda: opener.poll() is not None or is_being_served(mnt, opener.pid), "the open", interval=0.002)
+                opener.kill()
             closing.join()
+            return opener.returncode == -signal.SIGKILL
+
+        wait_for(kill_an_opener, "an open that arrives during the close")
         put(mnt, b"the daemon lives")
 
 

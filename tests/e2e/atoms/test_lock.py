@@ -125,10 +125,10 @@ def test_waiters_each_get_it_once():
         path = f"{store.base}/counter"
         write(path, b"0")
         body = f"fcntl.flock(fd, fcntl.LOCK_EX); n = int(open({path!r}).read()); " \
-               f"import time; time.sleep(0.005); open({path!r}, 'w').write(str(n + 1)); fcntl.flock(fd, fcntl.LOCK_UN)"
+               f"import time; time.sleep(0.005); open({path!r}, 'w').write(str(n + 1))"  # sleeps: others try the lock meanwhile
         for _ in range(5):
             for other in others:
-                other.tell(body)
+                other.tell(f"{body}; fcntl.flock(fd, fcntl.LOCK_UN)")
         for _ in range(5):
             for other in others:
                 check_eq(other.said(), "done", "a turn")

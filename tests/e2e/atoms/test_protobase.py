@@ -6,9 +6,8 @@ PROTO_DB=DIR runs all of it with the real one, which lies in DIR.
 import json
 import os
 import re
-import time
 
-from lib import Store, check, check_eq, check_in, protofs, read_text, rng, run, temporary_dir, write
+from lib import Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir, write
 from protobase_lib import ALONE, ENVIRONMENT, PACKAGE, Clients, check_commits_while_removing, names, python
 
 ROUNDS = int(os.environ.get("ROUNDS") or 8)
@@ -48,7 +47,7 @@ def test_no_acknowledged_commit_is_lost():
         for _ in range(ROUNDS):
             clients.start()
             clients.wait_for_commits(rng.randrange(1, 4))
-            time.sleep(rng.random() * 0.02)  # anywhere in a commit
+            let_time_pass(rng.random() * 0.02, "the kill lands anywhere in a commit")
             victims = rng.choice(["clients", "daemon", "daemon", "both"])
             if victims != "daemon":
                 clients.kill9()

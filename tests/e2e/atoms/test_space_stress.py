@@ -11,7 +11,7 @@ import time
 import traceback
 import uuid
 
-from lib import PROMPT, Store, check, check_eq, fail, frame, random_bytes, read, rng, wait_for, write
+from lib import PROMPT, Store, check, check_eq, fail, frame, let_time_pass, random_bytes, read, rng, wait_for, write
 
 SECONDS = 5 * int(os.environ.get("SCALE") or 1)
 NAMES = [f"file{i}" for i in range(20)]
@@ -104,7 +104,7 @@ def locks(space, r, until):
             taken += 1
             owner = f"{space}/owner"
             os.close(os.open(owner, os.O_RDWR | os.O_CREAT | os.O_EXCL))  # EEXIST: two hold it
-            time.sleep(r.random() * 0.001)
+            let_time_pass(r.random() * 0.001, "others try the lock meanwhile")
             os.unlink(owner)
         os.close(fd)
     check(taken > 0, "no process ever got the lock")
@@ -212,7 +212,7 @@ def test_a_crash_loses_nothing_that_was_synced():
             for thread in threads:
                 thread.start()
             wait_for(lambda: all(done), "each thread has a file that is durable")
-            time.sleep(rng.uniform(0.9, 2.2))
+            let_time_pass(rng.uniform(0.9, 2.2), "the kill lands anywhere")
             mnt.kill9()
             for thread in threads:
                 thread.join()

@@ -8,8 +8,8 @@ import os
 import random
 import time
 
-from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame, new_uuid, publish, read, rng, shell, write,
-                 write_all)
+from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame, new_uuid, publish, read, rng, shell,
+                 wait_blocked, write, write_all)
 
 STREAM = int(os.environ.get("STREAM_MB") or 768) * MIB
 ATOMS = int(os.environ.get("ATOMS") or 400_000)
@@ -33,7 +33,7 @@ def pieces(seed, size):
 
 def test_an_idle_mount_is_small():
     with Store() as store, store.mount() as mnt:
-        time.sleep(0.3)
+        wait_blocked(mnt)
         check_memory(mnt, IDLE_MAX, "idle")
 
 

@@ -5,10 +5,10 @@ import signal
 import stat
 import subprocess
 import sys
-import time
 
 from lib import (MIB, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, need, new_uuid,
-                 parse_frames, random_bytes, read, read_text, rng, run, shell, temporary_dir, write, write_all, xxh3)
+                 parse_frames, random_bytes, read, read_text, rng, run, shell, temporary_dir, wait_blocked, write, write_all,
+                 xxh3)
 
 
 def sums_of(data):
@@ -238,14 +238,14 @@ def test_an_interrupted_copy():
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))
         process = subprocess.Popen(["/usr/bin/python3", "-c",
                                     "import os,sys; fd=os.open(sys.argv[1],os.O_WRONLY|os.O_CREAT);"
-                                    "os.write(fd,sys.stdin.buffer.read(2000000)); print('x',flush=True); import time; time.sleep(60)",
+                                    "os.write(fd,sys.stdin.buffer.read(2000000)); print('x',flush=True); import signal; signal.pause()",
                                     mnt / f"wal/in/{segment}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         process.stdin.write(data[:2000000])
         process.stdin.close()
         process.stdout.read(1)
         process.send_signal(signal.SIGTERM)
         process.wait()
-        time.sleep(0.2)
+        wait_blocked(mnt)  # the kernel does not wait for the RELEASE
         check(not is_there(mnt, segment), "half a copy entered")
         check_in(segment, waiting(mnt), "it is still staged")
         append(mnt / f"wal/in/{segment}", b"", sync=False)

@@ -7,15 +7,14 @@ import re
 import shutil
 import signal
 import subprocess
-import time
 
 import msgpack
 import pytest
 
 from backup_lib import forget_checksums
 from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 close_dead, daemon_pid, exe_of, flip, frame, is_mounted, need, new_uuid, protofs, publish, put, random_bytes,
-                 read, read_text, refused, run, shell, temporary_dir, wait_for, write)
+                 close_dead, daemon_pid, exe_of, flip, frame, is_mounted, let_time_pass, need, new_uuid, protofs, publish, put,
+                 random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
@@ -314,7 +313,7 @@ def test_a_root_that_is_lost_is_passed_over():
                 check_eq([r["seq"] for r in ls(where, "roots")], left, f"roots of {where}")
                 kept = json.loads(protofs("prune", where, "-k", "1h", "--json").out)
                 check_eq((kept["dropped"], kept["done"]), (0, False), "what is older than an hour")
-                time.sleep(0.05)
+                let_time_pass(0.05, "the roots grow older than 10 ms")
                 kept = json.loads(protofs("prune", where, "-k", "10ms", "--json").out)
                 check_eq((kept["dropped"], kept["done"]), (8, False), "what is older than 10 ms")
                 kept = json.loads(protofs("prune", where, "-k", "5", "--json").out)
@@ -876,7 +875,7 @@ def test_umount_names_who_else_has_the_mount():
         background(store, mountpoint)
         run(["mount", "--bind", mountpoint, second])
         refused("umount", mountpoint, "-w", "300ms", says=["not closed", f"also mounted at '{second}'"])
-        with subprocess.Popen(["unshare", "-m", "sleep", "60"]) as other:
+        with subprocess.Popen(["unshare", "-m", "sleep", "1000"]) as other:
             try:
                 own = os.readlink("/proc/self/ns/mnt")
                 wait_for(lambda: os.readlink(f"/proc/{other.pid}/ns/mnt") != own and exe_of(other.pid).endswith("sleep"),

@@ -10,7 +10,8 @@ import pytest
 
 from lib import (FUSE_TYPE, MIB, PROMPT, PROTOFS, Daemon, MountFailed, Pointer, Store, append, at_best, check, check_eq,
                  check_errno, check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, new_uuid, protofs,
-                 publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_durable, wait_for, write)
+                 publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_blocked, wait_durable, wait_for,
+                 write)
 
 
 def mount_refused(store, options=(), flags=(), code=2, says=()):
@@ -462,7 +463,7 @@ def test_starts_in_time_and_small():
             start = time.monotonic()
             with store.mount() as mnt:
                 best = min(best, time.monotonic() - start)
-                time.sleep(0.1)
+                wait_blocked(mnt)
                 memory = mnt.daemon.memory()[0]
         print(f"      started and mounted in {best * 1000:.0f} ms, {memory >> 10} KiB resident when idle")
         check(best < PROMPT, "it takes too long to mount an empty store")

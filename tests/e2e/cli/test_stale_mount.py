@@ -9,8 +9,8 @@ import threading
 import time
 
 from lib import (PATIENCE, PROTOFS, STRACE, Pointer, Store, append, at_best, check, check_eq, check_errno, check_in, children_of,
-                 close_dead, daemon_pid, detach, exe_of, frame, is_mounted, mounted_below, need, new_uuid, pause, protofs,
-                 publish, put, read, wait_for, waits_for_daemon, write)
+                 close_dead, daemon_pid, detach, exe_of, frame, is_mounted, let_time_pass, mounted_below, need, new_uuid, pause,
+                 protofs, publish, put, read, wait_blocked, wait_for, waits_for_daemon, write)
 
 
 def start_background(store, mountpoint, *options, ok=0):
@@ -304,14 +304,14 @@ def test_a_signal_while_a_kernel_notification_is_pending():
             def child(delay, job, *args):
                 pid = os.fork()
                 if pid == 0:
-                    time.sleep(delay)
+                    let_time_pass(delay, "the call lands within the delay that strace injects")
                     with contextlib.suppress(OSError):
                         job(*args)
                     os._exit(0)
                 return pid
 
             remover = child(0, os.unlink, path)
-            time.sleep(0.1)  # it is in unlink now
+            wait_blocked(mnt, remover, mnt.daemon.process.pid)  # strace sleeps too, so it is delaying the flush
             os.kill(remover, signal.SIGKILL)
             os.waitpid(remover, 0)
             holder = child(0.1, os.mknod, mnt / "space/new")

@@ -3,11 +3,11 @@ import json
 import os
 import shutil
 import sys
-import time
 
 import bare_restore
+from cloud_lib import cloud_of
 from lib import (HERE, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, publish, put, random_bytes, read,
-                 rng, run, temporary_dir, write)
+                 rng, run, temporary_dir, wait_for, write)
 from s3_lib import clean_environment, new_bucket, rgw
 
 BLOCK = 64 << 10
@@ -31,7 +31,7 @@ def uploaded(store, env=None):
     mount = store.mount("upload_interval=20ms", env=env)
     mount.start()
     found = fill(mount)
-    time.sleep(0.1)  # deltas, too
+    wait_for(lambda: cloud_of(mount)["bytes_behind"] == 0, "the tails are uploaded as deltas")
     append(f"{mount}/space/{new_uuid()}", frame(b"the last one"))
     protofs("umount", mount, "--flush")
     mount.daemon.wait()

@@ -15,8 +15,8 @@ import pytest
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, durable, fill, make_dir
 from lib import (MIB, PATIENCE, PROTOFS, STRACE, Failure, Pointer, Store, append, check, check_eq, check_errno, check_in, flip,
-                 frame, is_mounted, need, new_uuid, protofs, put, random_bytes, read, read_text, refused, rng, run, stats,
-                 temporary_dir, wait_for, write)
+                 frame, is_mounted, let_time_pass, need, new_uuid, protofs, put, random_bytes, read, read_text, refused, rng, run,
+                 stats, temporary_dir, wait_for, write)
 
 
 def test_what_is_written_is_uploaded():
@@ -48,7 +48,7 @@ def test_nothing_to_upload_means_no_request():
         flush(mnt)
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "an idle uploader")
         before = cloud_of(mnt)["requests"]
-        time.sleep(1.5)
+        let_time_pass(1.5, "an idle mount must stay silent")
         check_eq(cloud_of(mnt)["requests"], before, "requests of an idle mount")
 
 
@@ -186,7 +186,7 @@ def test_a_flush_returns_though_others_keep_writing():
         until = time.monotonic() + PATIENCE
         while flushed.is_alive() and time.monotonic() < until:
             put(mnt, random_bytes(100_000))
-            time.sleep(0.04)
+            let_time_pass(0.04, "the pace of the workload")
         in_time = not flushed.is_alive()
         flushed.join()
         check(in_time, "the flush waited for what came after it")
@@ -260,7 +260,7 @@ def test_kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
         for i in range(8):
             pointer = put(mnt, random_bytes(rng.randrange(1, 4 * BLOCK)))
             root = set_root(mnt, pointer)
-            time.sleep(rng.random() * 0.3)
+            let_time_pass(rng.random() * 0.3, "the kill lands anywhere")
             before = {k: os.stat(os.path.join(store.cloud.dir, k)).st_mtime_ns for k in store.cloud.keys()}
             mnt.kill9()
             mnt.start()

@@ -7,12 +7,18 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 
 from cloud_lib import cloud_of, flush, set_root, upload_text
 from file_bucket import check_bucket, clouded, durable, fill, small_filesystem, tear, uploaded_tail
 from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame,
-                 new_uuid, prompt, protofs, put, random_bytes, read, read_text, refused, run, stats, wait_for, write)
+                 let_time_pass, new_uuid, prompt, protofs, put, random_bytes, read, read_text, refused, run, stats, wait_blocked,
+                 wait_for, write)
+
+
+def check_waits(mnt, *waiters):
+    wait_blocked(mnt, *(w.pid for w in waiters))
+    let_time_pass(0.5, "the daemon looks at signalled callers every 0.2 s")
+    check(all(w.poll() is None for w in waiters), "a process did not wait for the full remote")
 
 
 def test_a_bare_mountpoint_is_not_mistaken_for_the_remote():
@@ -94,8 +100,7 @@ def test_the_mount_works_while_the_remote_refuses_and_then_recovers():
             check_eq(read(mnt / f"atoms/{pointer}"), data, "an atom while the cloud is full")
         # A flush that waits can be interrupted, and a stop waits for nothing.
         waiting = subprocess.Popen([PROTOFS, "umount", str(mnt), "--flush"], stderr=subprocess.DEVNULL)
-        time.sleep(0.5)
-        check(waiting.poll() is None, "umount --flush has ended while the cloud is full")
+        check_waits(mnt, waiting)
         waiting.send_signal(signal.SIGINT)
         check(waiting.wait(PATIENCE) != 0, "an interrupted umount --flush succeeded")
         with prompt("the unmount"):
@@ -204,8 +209,7 @@ def test_fsync_at_durability_cloud_can_be_killed():
                                     stdout=subprocess.PIPE) for _ in range(12)]
         for writer in writers:
             check_eq(writer.stdout.readline(), b"written\n", "the writer")
-        time.sleep(0.5)
-        check(all(w.poll() is None for w in writers), "an fsync returned while the cloud is full")
+        check_waits(mnt, *writers)
         upload_text(mnt)  # the mount still answers
         with prompt("a listing beside those who wait for the cloud"):
             os.listdir(mnt / "wal")
@@ -234,8 +238,7 @@ def test_a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
                    for n in range(6)]
         for writer in writers:
             check_eq(writer.stdout.readline(), b"written\n", "the writer")
-        time.sleep(0.5)
-        check(all(w.poll() is None for w in writers), "an fsync returned while the cloud is full")
+        check_waits(mnt, *writers)
         for writer in writers:
             writer.kill()
         for writer in writers:
@@ -244,7 +247,8 @@ def test_a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
 
 
 def test_a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
-    """In two rounds more of them than the mount has threads."""
+    """The pool never ends a thread, so each round must reuse those of the last."""
+    rounds, waiters = 10, 20
     script = """if True:
         import os, sys, threading
         def wait(n):
@@ -252,7 +256,7 @@ def test_a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
             os.write(fd, b"x")
             os.fsync(fd)
             print("returned", flush=True)
-        threads = [threading.Thread(target=wait, args=(n,)) for n in range(200)]
+        threads = [threading.Thread(target=wait, args=(n,)) for n in range(int(sys.argv[3]))]
         for thread in threads:
             thread.start()
         print("started", flush=True)
@@ -261,15 +265,20 @@ def test_a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
     """
     with clouded("--durability", "cloud") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 4096))
-        for tried in range(2):
-            waiting = subprocess.Popen([sys.executable, "-c", script, mnt, str(tried)], stdout=subprocess.PIPE)
+        threads = []
+        for tried in range(rounds):
+            waiting = subprocess.Popen([sys.executable, "-c", script, mnt, str(tried), str(waiters)], stdout=subprocess.PIPE)
             check_eq(waiting.stdout.readline(), b"started\n", "those who wait")
-            wait_for(lambda: len(os.listdir(mnt / "atoms/in")) == 200 * (tried + 1), "the atoms of all of them")
-            time.sleep(0.3)
+            wait_for(lambda: len(os.listdir(mnt / "atoms/in")) == waiters * (tried + 1), "the atoms of all of them")
+            wait_blocked(mnt, waiting.pid)
             waiting.kill()
             check(waiting.wait(PATIENCE) != 0, "those who wait")
             check_eq(waiting.stdout.read(), b"", "what an fsync said while the cloud is full")
             waiting.stdout.close()
+            wait_blocked(mnt)
+            threads.append(mnt.daemon.threads())
+        # The requests that close the files of one round may need threads too.
+        check(threads[-1] - threads[0] < rounds * waiters / 2, f"the daemon's threads after each round: {threads}")
         with prompt("a listing beside those who wait for the cloud"):
             os.listdir(mnt / "wal")
         os.unlink(f"{store.cloud.dir}/.filler")
@@ -302,11 +311,6 @@ def waiter(how, path):
             process.kill()
 
 
-def check_waits(*waiters):
-    time.sleep(0.7)
-    check(all(w.poll() is None for w in waiters), "a process did not wait for the full remote")
-
-
 def test_no_segment_takes_the_name_of_one_that_the_cloud_has():
     with clouded("--durability", "cloud") as store, store.mount() as mnt:
         name = new_uuid()
@@ -328,13 +332,13 @@ def test_fsync_waits_for_the_cloud_whatever_is_durable_here():
         write(f"{store.cloud.dir}/.filler", b"x" * (4 * MIB - 4096))
         append(segment, frame(b"y" * 5000), sync=False)
         write(small, b"a small file")
-        time.sleep(1.5)  # the background makes them durable on this disk
+        wait_for(lambda: stats(mnt)["bytes_pending"] == 0, "both are durable on this disk")
         with waiter("fsync", segment) as first, waiter("fsync", small) as second:
-            check_waits(first, second)
+            check_waits(mnt, first, second)
         mnt.umount()
         mnt.start()
         with waiter("fsync", segment) as first, waiter("fsync", small) as second:
-            check_waits(first, second)
+            check_waits(mnt, first, second)
             os.unlink(f"{store.cloud.dir}/.filler")
             flush(mnt)
             for process in first, second:
@@ -347,14 +351,14 @@ def test_synchronous_writers_block_nothing_else_while_the_cloud_is_full():
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 4096))
         with contextlib.ExitStack() as stack:
             writers = [stack.enter_context(waiter("sync", mnt / f"space/{new_uuid()}")) for _ in range(14)]
-            check_waits(*writers)
+            check_waits(mnt, *writers)
             with prompt("a listing beside those who wait for the cloud"):
                 os.listdir(mnt / "wal")
                 check(len(os.listdir(mnt / "space")) >= 14, "the segments")
             # A writer that keeps waiting after a handled signal can still be killed.
             for writer in writers:
                 writer.send_signal(signal.SIGINT)
-            check_waits(*writers)
+            check_waits(mnt, *writers)
             for writer in writers:
                 writer.kill()
             check(all(writer.wait(PATIENCE) != 0 for writer in writers), "a writer returned")

@@ -13,14 +13,15 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 
 from cloud_lib import (BLOCK, PREFIX, QUICK, CloneOf, S3Store, check_uploaded, cloud_of, faulty, flush, set_root, state_is,
                        upload_text, wal)
 from lib import (MIB, PATIENCE, PROMPT, PROTOFS, SEED, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno,
-                 check_in, errors_text, fail, frame, is_read_only, new_uuid, prompt, protofs, put, random_bytes, read, read_text,
-                 rng, run, short, stats, temporary_dir, wait_for, write)
+                 check_in, errors_text, fail, frame, is_read_only, let_time_pass, new_uuid, prompt, protofs, put, random_bytes,
+                 read, read_text, rng, run, short, stats, temporary_dir, wait_blocked, wait_for, write)
 from s3_fault_server import FaultServer, listing
 from s3_lib import block, clean_environment, rgw, swift
 
@@ -122,14 +123,19 @@ def test_a_brown_out_and_a_restart_are_not_felt():
             slowest = longest_commit(mnt, 1.5)
         check(slowest < PROMPT, f"a commit took {slowest:.2f} s while S3 hung")
         server.stop_gateway()
-        slowest = longest_commit(mnt, 1.0)
-        wait_for(state_is(mnt, "waiting", "busy"), "an uploader that waits")
-        text = cloud_of(mnt)["error"]
-        check(slowest < PROMPT, f"a commit took {slowest:.2f} s while S3 was unreachable")
-        server.start_gateway()
+        try:
+            slowest = longest_commit(mnt, 1.0)
+            check(slowest < PROMPT, f"a commit took {slowest:.2f} s while S3 was unreachable")
+            wait_for(lambda: reports_outage(cloud_of(mnt)), "a report of the outage before the retries end", PROMPT)
+        finally:
+            server.start_gateway()
         check_uploaded(store, mnt)
         check_eq(cloud_of(mnt)["state"], "idle", "the state once all is there")
-        check(text is None or text["text"], f"error {text}")
+        check_eq(cloud_of(mnt)["error"], None, "the error once all is there")
+
+
+def reports_outage(cloud):
+    return cloud["state"] == "waiting" and cloud["bytes_behind"] > 0 and cloud["error"] and "connect" in cloud["error"]["text"]
 
 
 def longest_commit(mnt, seconds):
@@ -139,7 +145,7 @@ def longest_commit(mnt, seconds):
         start = time.monotonic()
         append(name, frame(random_bytes(10_000)), sync=True)
         slowest = max(slowest, time.monotonic() - start)
-        time.sleep(0.005)
+        let_time_pass(0.005, "the pace of the workload")
     return slowest
 
 
@@ -187,7 +193,7 @@ def test_wrong_credentials_pause_the_upload_and_say_so():
                 for text in (upload_text(mnt), cloud_of(mnt)["error"]["text"], errors_text(mnt)):
                     check_in(code, text, "what is said of it")
                 before, start = sum(cloud_of(mnt)["requests"].values()), time.monotonic()
-                time.sleep(1)
+                let_time_pass(1, "to measure the rate of requests")
                 more = sum(cloud_of(mnt)["requests"].values()) - before
                 seconds = time.monotonic() - start
                 check(more <= 3 * seconds, f"{more} requests within {seconds:.1f} s to a server that refuses them")
@@ -353,6 +359,11 @@ def test_a_server_that_hangs_takes_no_memory():
         mnt.ended()
 
 
+def wait_hanging(mnt, hang, readers):
+    wait_for(lambda: hang.hits, "a request that hangs")
+    wait_blocked(mnt, *(reader.pid for reader in readers))
+
+
 def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
         pointer = put(mnt, random_bytes(48 * MIB))
@@ -363,7 +374,7 @@ def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
             path = f"{there}/wal/{pointer.segment}"
             readers = [subprocess.Popen(["dd", f"if={path}", "of=/dev/null", "bs=1M", "count=1", f"skip={n}", "iflag=direct"],
                                         stderr=subprocess.DEVNULL) for n in range(40)]
-            time.sleep(1)
+            wait_hanging(there, hang, readers)
             check(all(r.poll() is None for r in readers), "a read returned while the server hangs")
             with prompt("what is here"):
                 data = random_bytes(3 * MIB)
@@ -407,11 +418,12 @@ def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
                     readers.append((reader, signals))
             for reader, _ in readers:
                 check_eq(reader.stdout.readline(), b"reads\n", "a reader")
-            time.sleep(1)
+            wait_hanging(there, hang, [reader for reader, _ in readers])
             for reader, signals in readers:
                 if len(signals) > 1:
                     reader.send_signal(signals[0])
-            time.sleep(0.5)
+            wait_hanging(there, hang, [reader for reader, _ in readers])
+            let_time_pass(0.5, "the daemon looks at signalled callers every 0.2 s")
             for reader, signals in readers:
                 check(reader.poll() is None, f"a read returned after {signals[0]}, while the server hangs")
                 reader.send_signal(signals[-1])
@@ -432,7 +444,7 @@ def test_auxiliary_files_on_a_server_that_hangs_block_nothing_else():
             hang = server.fault("hang", seconds=600, times=None, method="GET")
             readers = [subprocess.Popen(["dd", f"if={there}/space/f{n}", "of=/dev/null", "bs=1M", "iflag=direct"],
                                         stderr=subprocess.DEVNULL) for n in range(16)]
-            time.sleep(1)
+            wait_hanging(there, hang, readers)
             check(sum(r.poll() is None for r in readers) > 8, "the files were not read from the server")
             run(["stat", "-f", there], timeout=PROMPT)
             for reader in readers:
@@ -446,9 +458,10 @@ def test_an_idle_mount_asks_nothing():
     with faulty() as (server, store), store.mount() as mnt:
         fill(mnt)
         wait_for(state_is(mnt, "idle"), "an idle uploader")
-        time.sleep(0.3)
+        wait_for(lambda: time.monotonic() - server.seen[-1].time > 0.3, "the last deletion of a delta")
+        wait_blocked(mnt)
         mark = server.mark()
-        time.sleep(3)
+        let_time_pass(3, "an idle mount must stay silent")
         check_eq(server.count(since=mark), 0, "requests within 60 intervals")
         wal(mnt)
         protofs("status", mnt)
@@ -536,19 +549,21 @@ def test_an_owner_whose_put_comes_late_overwrites_nothing():
             with store.mount() as mnt:
                 fill(mnt)
                 # The old owner's PUTs are delayed, and arrive after another store has taken over.
-                late = server.fault("late", seconds=3, method="PUT", times=None)
+                taken_over = threading.Event()
+                late = server.fault("late", until=taken_over, method="PUT", times=None)
                 with contextlib.suppress(Failure, OSError):
                     put(mnt, random_bytes(3 * BLOCK))
-                time.sleep(0.3)
+                wait_for(lambda: late.delayed, "a delayed PUT")
                 late.times = 0
                 with store.clone() as other, other.mount("take_over", QUICK) as there:
                     set_root(there, put(there, b"the new owner's"))
                     flush(there)
                     before = store.objects()
+                    taken_over.set()
+                    wait_for(lambda: not any(thread.is_alive() for thread in late.delayed), "the delayed PUTs arrive")
                     with contextlib.suppress(Failure, OSError):
                         set_root(mnt, put(mnt, random_bytes(BLOCK)))
                     wait_for(state_is(mnt, "fenced"), "the old owner to be fenced")
-                    time.sleep(3)
                     check(is_read_only(mnt), "the fenced store is not read-only")
                     if conditional:
                         after = store.objects()

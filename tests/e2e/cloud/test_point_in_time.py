@@ -5,8 +5,8 @@ import shutil
 import time
 from datetime import datetime
 
-from lib import (Store, check, check_eq, check_in, protofs, put, random_bytes, read, refused, run, shell, temporary_dir, wait_for,
-                 write)
+from lib import (Store, check, check_eq, check_in, let_time_pass, protofs, put, random_bytes, read, refused, run, shell,
+                 temporary_dir, wait_for, write)
 from wall_clock import WallClock
 
 HOUR = 3600
@@ -86,7 +86,7 @@ def upload_with_clocks(store, mounts):
                 clock.set(error)
                 data = b"state %d" % len(states)
                 states.append((upload(mnt, data, collect=False), data, error))
-                time.sleep(0.02)  # the timestamp of a file may lag by a tick
+                let_time_pass(0.02, "the timestamp of a file may lag by a tick")
     return states
 
 

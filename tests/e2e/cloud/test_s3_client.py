@@ -11,7 +11,8 @@ import time
 
 import pytest
 
-from lib import MIB, PROMPT, SEED, check, check_eq, fail, need, new_uuid, prompt, random_bytes, run, temporary_dir, write, xxh3
+from lib import (MIB, PROMPT, SEED, check, check_eq, fail, has_work, let_time_pass, need, new_uuid, prompt, random_bytes, run,
+                 temporary_dir, wait_for, write, xxh3)
 from s3_fault_server import FaultServer, listing
 from s3_lib import UUID, Probe, block, check_get, delta, manifest, must, new_bucket, rgw, swift
 from s3_servers import Authority, free_ports
@@ -147,7 +148,7 @@ def test_connections_are_kept_and_nothing_is_asked_twice():
         check_eq((status["PUT"], status["GET"], status["bytes_sent"], status["bytes_received"]), (40, 40, 40_000, 40_000),
                  "what the client counts")
         mark = server.mark()
-        must(probe.call("sleep", 1000))
+        let_time_pass(1, "an idle client must stay silent")
         check_eq(server.count(since=mark), 0, "requests of an idle client")
 
 
@@ -156,7 +157,7 @@ def test_a_kept_connection_that_ended_is_no_failure():
         must(probe.put(block(0), b"1"))
         server.fault("unkeep", times=1)
         check_get(probe, block(0), b"1")
-        time.sleep(0.1)
+        wait_for(lambda: server.open_connections() == 0, "the server ends the connection")
         check_get(probe, block(0), b"1")
         server.stop()
         server.start(server.port)
@@ -172,9 +173,10 @@ def test_the_gateway_restarts():
         must(probe.put(block(0), b"before"))
         server.stop_gateway()
         probe.start("put", block(1), probe.file(b"meanwhile"))
-        time.sleep(0.5)
+        wait_for(lambda: not has_work(probe.process.pid), "the client backs off")
         server.start_gateway()
         must(probe.finish())
+        check(must(probe.status())["retries"] > 0, "the client has not met the outage")
         check_get(probe, block(0), b"before")
         check_get(probe, block(1), b"meanwhile")
 
@@ -571,7 +573,7 @@ def test_a_brown_out_of_a_real_server():
             for seconds in 4, 8, 16:  # a busy machine may begin late
                 with server.brown_out():
                     probe.start(*command)
-                    time.sleep(seconds)
+                    let_time_pass(seconds, "longer than the client tolerates a stall")
                 must(probe.finish())
                 if must(probe.status())["retries"] > before:
                     break

@@ -12,8 +12,8 @@ import pytest
 
 import bare_restore
 from cloud_lib import BLOCK, PREFIX, check_chain, check_same, flush_and_stop, source_of
-from lib import (LONG, MIB, SEED, Failure, Pointer, Store, append, check, check_eq, check_in, frame, json_frame, new_uuid,
-                 protofs, publish, random_bytes, rng, write)
+from lib import (LONG, MIB, SEED, Failure, Pointer, Store, append, check, check_eq, check_in, frame, json_frame, let_time_pass,
+                 new_uuid, protofs, publish, random_bytes, rng, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment, new_bucket, rgw
 
@@ -82,7 +82,7 @@ def die_and_live(server, bucket, rounds, heal=None):
         for number in range(rounds):
             mount.start()
             writer.burst(mount, rng.choice((0.0, 0.02, 0.1, 0.3)))
-            time.sleep(rng.choice((0.0, 0.005, 0.02, 0.1)))
+            let_time_pass(rng.choice((0.0, 0.005, 0.02, 0.1)), "the kill lands anywhere")
             mount.kill9()
             if (number + 1) % COMPARE_EVERY == 0:
                 check_same(source, store, False, f"after round {number + 1}")

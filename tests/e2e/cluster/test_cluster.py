@@ -12,9 +12,9 @@ import time
 
 from cluster_lib import Cluster, Workload, picture, wait_same
 from failing_disk import WRITE, FailingDisk
-from lib import (MIB, PATIENCE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, is_mounted,
-                 new_uuid, pause, protofs, publish, put, random_bytes, read, read_text, refused, run, temporary_dir, wait_for,
-                 write)
+from lib import (MIB, PATIENCE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame,
+                 is_being_served, is_mounted, let_time_pass, new_uuid, pause, protofs, publish, put, random_bytes, read,
+                 read_text, refused, run, temporary_dir, wait_for, write)
 
 
 def test_followers_show_what_the_leader_writes():
@@ -170,7 +170,8 @@ def test_an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
             wait_for(lambda: os.getxattr(path, "user.protofs.durable").startswith(b"local=100 quorum=0"), "the disk has the bytes")
             waiting = threading.Thread(target=os.fsync, args=(file.fileno(),), daemon=True)
             waiting.start()
-            waiting.join(0.5)
+            wait_for(lambda: not waiting.is_alive() or is_being_served(leader, waiting.native_id), "the fsync reaches the daemon")
+            let_time_pass(0.5, "the fsync must keep waiting")
             check(waiting.is_alive(), "an fsync returned without a majority")
             for follower in followers:
                 os.kill(follower.mount.pid, signal.SIGCONT)

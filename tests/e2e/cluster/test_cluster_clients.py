@@ -113,7 +113,7 @@ def test_the_lock_is_that_of_flock():
                     run(["timeout", "0.3", "flock", member / "space/space_root.lock", "true"], ok=124)
                 waiting = in_thread(lock_once, two)
             waiting.result(PATIENCE)
-        with subprocess.Popen(["flock", "-F", one / "space/space_root.lock", "sleep", "600"]) as holder:
+        with subprocess.Popen(["flock", "-F", one / "space/space_root.lock", "sleep", "1000"]) as holder:
             try:
                 wait_for(lambda: not is_free(two), "the lock is taken")
             finally:

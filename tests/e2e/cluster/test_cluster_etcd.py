@@ -2,12 +2,11 @@
 import contextlib
 import os
 import re
-import time
 
 from cluster_lib import Cluster, Workload, free_port
 from etcd_server import Etcd, make_certificate
-from lib import (check, check_eq, check_in, errors_text, pause, protofs, read_text, refused, run, stats, temporary_dir, wait_for,
-                 write)
+from lib import (check, check_eq, check_in, errors_text, let_time_pass, pause, protofs, read_text, refused, run, stats,
+                 temporary_dir, wait_for, write)
 
 
 def wait_recorded(cluster, etcd):
@@ -92,7 +91,7 @@ def test_while_etcd_is_down_the_leader_goes_on_and_failover_waits():
         work.wait(10)
         term = successor.state()["term"]
         successor.kill9()
-        time.sleep(3.5)  # the embedded election would have begun after 3 s at the latest
+        let_time_pass(3.5, "the embedded election would have begun after 3 s at the latest")
         check(all(member.state()["term"] <= term for member in cluster.alive()), "the others have begun an election")
         wait_for(lambda: re.search("etcd is unreachable.*cluster promote", protofs("cluster", "status", cluster.alive()[0]).out),
                  "status names the cause and the remedy")

@@ -14,8 +14,8 @@ import uuid
 
 from cluster_lib import Cluster, Workload, wait_same
 from failing_disk import FailingDisk
-from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, new_uuid,
-                 pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_for, write)
+from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, let_time_pass,
+                 new_uuid, pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_for, write)
 from wall_clock import WallClock
 
 FETCH = 98
@@ -264,7 +264,7 @@ def test_a_longer_election_timeout_lets_a_leader_outlast_a_pause():
         with open(leader / "file", "wb", buffering=0) as file:
             pause(leader.mount.pid)
             try:
-                time.sleep(5)  # by default, the others would have begun an election after 3 s at the latest
+                let_time_pass(5, "by default, the others would have begun an election after 3 s at the latest")
             finally:
                 os.kill(leader.mount.pid, signal.SIGCONT)
             file.write(b"still the leader")

@@ -5,7 +5,8 @@ import signal
 import time
 
 from cluster_lib import Cluster, Workload, wait_same
-from lib import MIB, check, check_eq, check_errno, check_in, pause, protofs, random_bytes, read, wait_for, write
+from lib import (MIB, check, check_eq, check_errno, check_in, let_time_pass, pause, protofs, random_bytes, read, wait_blocked,
+                 wait_for, write)
 
 
 def patient_cluster():
@@ -93,7 +94,8 @@ def test_who_cannot_write_is_not_promoted_and_the_leader_is_not_disturbed():
         with open(leader / "open", "wb", buffering=0) as file:
             pause(absent.mount.pid)
             try:
-                time.sleep(1)  # for its last answer to arrive; the leader still counts it for a minute
+                wait_blocked(leader.mount)  # it has read the last answer
+                let_time_pass(1, "that answer ages; the leader still counts it for a minute")
                 check_in("cannot reach it", promote(leader, node, ok=1).err, "a member that hangs")
             finally:
                 os.kill(absent.mount.pid, signal.SIGCONT)

@@ -3,10 +3,9 @@ import concurrent.futures
 import contextlib
 import os
 import signal
-import time
 
 from cluster_lib import Cluster, wait_same
-from lib import PATIENCE, check, check_eq, pause, read, wait_for, write
+from lib import PATIENCE, check, check_eq, let_time_pass, pause, read, wait_for, write
 
 
 def test_a_leader_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
@@ -20,7 +19,7 @@ def test_a_leader_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
             late = pool.submit(os.pwrite, fd, b"stale!", 0)
             new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "another leader")
             write(new / "file", b"newest", sync=True)
-            time.sleep(60)  # longer than any timeout of a connection, and than the leader waits for its disk
+            let_time_pass(60, "longer than any timeout of a connection, and than the leader waits for its disk")
             check(not late.done(), "the write has ended though its daemon stands still")
         finally:
             os.kill(old.mount.pid, signal.SIGCONT)

@@ -5,14 +5,13 @@ import os
 import re
 import signal
 import subprocess
-import time
 import uuid
 
 import pytest
 
 from cluster_lib import Cluster, free_port
-from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, detach, errors_text, pause, protofs, read, read_text,
-                 refused, run, shell, temporary_dir, wait_for, write)
+from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, detach, errors_text, let_time_pass, pause, protofs, read,
+                 read_text, refused, run, shell, temporary_dir, wait_for, write)
 from run_lib import Supervisor, http_status, is_alive, reasons, signal_all
 
 # Appends to MNT/events when it starts and stops. Of its two children, one leaves the session, as PostgreSQL's do.
@@ -263,7 +262,7 @@ def stall_saving_the_state(leader, seconds):
     with subprocess.Popen(["rm", segment]):
         try:
             wait_for(lambda: read(state) != before, "the leader saves its state")
-            time.sleep(seconds)
+            let_time_pass(seconds, "the length of the stall")
         finally:
             with open(spare, "r+b", buffering=0):
                 os.unlink(spare)
@@ -309,7 +308,7 @@ def test_leadership_moves_to_a_supervisor_unless_that_is_paused():
         cluster.elect(bare)
         with serving(supervised) as supervisor:
             wait_for(lambda: "run_missing" in reasons(bare), "the health of the leader", interval=0.1)
-            time.sleep(1)  # nothing must happen
+            let_time_pass(1, "the leader must not hand over")
             check_eq(bare.role(), "writer", "the role while handovers are paused")
             protofs("config", "set", bare, "run_handover=", ok=(0, 1))  # on a slow disk, the handover interrupts its sync
             wait_started(supervisor, supervised, [])
@@ -318,7 +317,7 @@ def test_leadership_moves_to_a_supervisor_unless_that_is_paused():
 
             def warns():  # once the member has reported to the new leader
                 cluster.elect(supervised)
-                time.sleep(2)
+                let_time_pass(2, "members report their supervisors periodically")
                 return "run_handover=no" in protofs("cluster", "promote", bare).err
             wait_for(warns, "promote warns of the missing supervisor")
             wait_for(lambda: bare.mount.output().count("hands over to member") > 1, "the log has each handover")

@@ -7,10 +7,9 @@ import os
 import subprocess
 import sys
 import threading
-import time
 
 from cluster_lib import Cluster
-from lib import PATIENCE, check, check_eq, check_in, next_number, run, short, wait_for
+from lib import PATIENCE, check, check_eq, check_in, let_time_pass, next_number, run, short, wait_for
 
 # journal_mode and synchronous. SQLite's default is DEFAULT, with which it does not sync the removal of its journal.
 DURABLE = [("wal", "full"), ("truncate", "full"), ("delete", "extra")]
@@ -139,7 +138,7 @@ class Load:
     def _run(database, program):
         with contextlib.suppress(BrokenPipeError):
             while database.insert(program) == []:
-                time.sleep(0.005)  # SQLite's locks are not fair
+                let_time_pass(0.005, "SQLite's locks are not fair")
 
 
 def created(member, modes):
@@ -155,7 +154,7 @@ def wait_copied(cluster):
     name = f"snap/mark{next_number()}"
     os.mkdir(cluster.leader() / name)
     wait_for(lambda: all(os.path.exists(member / name) for member in cluster.members), "all members show a snapshot")
-    time.sleep(0.05)  # their kernels remember attributes for 20 ms
+    let_time_pass(0.05, "their kernels remember attributes for 20 ms")
 
 
 def test_commits_survive_each_change_of_the_leader():

@@ -8,11 +8,10 @@ import socket
 import stat
 import sys
 import threading
-import time
 
 from etcd_server import Etcd
-from lib import (LISTED_VIEWS, MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, open_files, protofs, read,
-                 read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
+from lib import (LISTED_VIEWS, MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, let_time_pass, open_files,
+                 protofs, read, read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
 
 _reserved = []
 
@@ -67,7 +66,7 @@ class Network:
                     data = end.recv(size)
                     if not data:
                         return
-                    time.sleep(max(self.slow.get(one, 0) for one in ways[end]))
+                    let_time_pass(max(self.slow.get(one, 0) for one in ways[end]), "a slow network")
                     other[end].sendall(data)
 
     def _passes(self, sender, receiver):
@@ -317,7 +316,7 @@ class Workload:
         try:
             for n in range(1 << 30):
                 while not self.ends and not self._write(f"{number}-{n}", b"%d %d " % (number, n) * (1 + n * 37 % 3000)):
-                    time.sleep(0.01)
+                    let_time_pass(0.01, "the pace of the workload")
                 if self.ends:
                     return
         except Exception as error:

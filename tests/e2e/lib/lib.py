@@ -145,6 +145,11 @@ def check_errno(want, what, function, *args, **kwargs):
     fail(f"{what}: succeeded with {short(result)}, want {names}")
 
 
+def let_time_pass(seconds, why):
+    """Only where time itself is the subject, as WHY explains. It proves nothing about other processes."""
+    time.sleep(seconds)  # sleeps: for all tests
+
+
 def wait_for(condition, what, timeout=PATIENCE, interval=None):
     """Waits until CONDITION() is true and returns its value. Without an INTERVAL, the polling backs off."""
     start = time.monotonic()
@@ -152,7 +157,7 @@ def wait_for(condition, what, timeout=PATIENCE, interval=None):
         waited = time.monotonic() - start
         if waited > timeout:
             fail(f"timed out after {timeout:g} s waiting for: {what}")
-        time.sleep(min(0.015 + waited / 20, 0.1) if interval is None else interval)
+        let_time_pass(min(0.015 + waited / 20, 0.1) if interval is None else interval, "between polls")
     return value
 
 
@@ -346,7 +351,7 @@ class Daemon:
                 self.process.kill()
                 self.process.wait()
                 fail(f"not mounted after {timeout} s: {' '.join(self.command)}\n{self.output()}")
-            time.sleep(0.002)
+            let_time_pass(0.002, "between polls")
 
     @property
     def pid(self):
@@ -417,6 +422,39 @@ def waits_for_daemon(pid):
     with open(f"/proc/{pid}/wchan") as file:
         where = file.read()
     return "fuse" in where or "request_wait" in where
+
+
+def is_being_served(mnt, pid):
+    """The daemon has read a request of PID and not answered it. The kernel delivers requests in order."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return bool(waits_for_daemon(pid) and os.statvfs(mnt / ".") and waits_for_daemon(pid))
+    return False
+
+
+def thread_states(pid):
+    """Yields the state of each thread, and how often it has gone to sleep."""
+    for task in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/status") as file:
+            yield re.search(r"\nState:\t(.).*\nvoluntary_ctxt_switches:\t(\d+)", file.read(), re.DOTALL).groups()
+
+
+def has_work(pid):
+    """Also if the machine is too busy to run it."""
+    return any(state in "RD" for state, _ in thread_states(pid))
+
+
+def wait_blocked(mnt, *callers):
+    """Waits until the daemon has done all that it can, and the pids CALLERS are blocked or have ended. Reap them only later."""
+    def of_callers():
+        return [thread for pid in callers for thread in thread_states(pid)]
+
+    def is_blocked():
+        before = of_callers()
+        if any(state == "R" for state, _ in before) or has_work(mnt.daemon.pid):
+            return False
+        let_time_pass(0.01, "one sample can miss work that moves between threads")
+        return not has_work(mnt.daemon.pid) and of_callers() == before
+    wait_for(is_blocked, "the daemon and its callers to block")
 
 
 def open_files(pid):
@@ -504,7 +542,7 @@ class Mount:
             done = subprocess.run(["fusermount3", "-u", self.path], capture_output=True, text=True, check=False)
             if done.returncode == 0 or "busy" not in done.stderr or time.monotonic() > deadline:
                 break
-            time.sleep(0.05)
+            let_time_pass(0.05, "between attempts")
         if done.returncode != 0 and is_mounted(self.path):
             fail(f"fusermount3 -u {self.path}: {done.stderr.strip()}")
         got = self.stopped_with = self.daemon.wait()
@@ -887,11 +925,11 @@ def watchdog(seconds, out=sys.stderr):
                 out.write(f"-- {mount.tail()}\n")
                 with contextlib.suppress(OSError, Failure):
                     os.kill(mount.daemon.pid, signal.SIGABRT)
-        time.sleep(20)
+        let_time_pass(20, "the test may end by itself")
         out.write("watchdog: still not done, giving up\n")
         clean_up()
         signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)  # pytest then reports the failures so far
-        time.sleep(20)
+        let_time_pass(20, "pytest may end by itself")
         os._exit(1)
 
     timer = threading.Timer(seconds, bite)

@@ -31,7 +31,7 @@ int linkat(int fromfd, const char *from, int tofd, const char *to, int flags)
 	const char *request = getenv("PAUSE_COMMIT");
 
 	if (request && holds_manifests(tofd) && unlink(request) == 0) {
-		(void)usleep(HEAD_START_US);
+		(void)usleep(HEAD_START_US); /* sleeps: a slow request */
 		(void)raise(SIGSTOP);
 	}
 	return (int)syscall(SYS_linkat, fromfd, from, tofd, to, flags);

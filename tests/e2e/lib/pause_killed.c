@@ -51,6 +51,6 @@ int fuse_reply_err(fuse_req_t req, int err)
 
 	int r = next.reply_err(req, err);
 	while (err == EINTR && is_chosen(pid))
-		(void)usleep(POLL_US);
+		(void)usleep(POLL_US); /* sleeps: between polls */
 	return r;
 }

@@ -153,7 +153,7 @@ class Space:
                 if time.monotonic() > deadline:
                     os.close(fd)
                     raise TimeoutError("space_root.lock") from None
-                time.sleep(LOCK_POLL_S)
+                time.sleep(LOCK_POLL_S)  # sleeps: ProtoDB polls the lock
 
     def unlock(self, fd):
         self.sys(fcntl.flock, fd, fcntl.LOCK_UN)

@@ -19,7 +19,7 @@ fault strikes, as with an answer that got lost. One fault a request, the oldest 
     hang      seconds, answer    nothing for so long; then the answer, or the connection ends
     reset                        the connection is reset without an answer
     close                        the connection ends without an answer
-    late      seconds            the connection is reset; a PUT takes effect so much later
+    late      seconds, until     a PUT takes effect so much later, or once the event UNTIL is set; the connection is reset
     stall     at, seconds        stops reading a request's body behind AT bytes, then resets
     cut       at, reset          of a body, AT bytes come, then the connection ends, or is reset
     drip      at, rate           from AT on, a body comes with RATE bytes a second
@@ -86,6 +86,7 @@ class Fault:
         self.kind, self.method, self.key, self.skip, self.times, self.chance = kind, method, key, skip, times, chance
         self.effect, self.prefix, self.args = effect, prefix, args
         self.hits = 0
+        self.delayed = []  # the threads that perform late requests
 
     def strikes(self, request, rng):
         if self.method not in (None, request.kind) or not fnmatch.fnmatchcase(request.key, self.key):
@@ -246,6 +247,10 @@ class FaultServer:
     def sent(self, kind=None, key="*", since=0):
         return sum(s.sent for s in self.log(kind, key, since))
 
+    def open_connections(self):
+        with self._lock:
+            return len(self._open)
+
     def mark(self):
         with self._lock:
             return len(self.seen)
@@ -338,6 +343,7 @@ class Connection:
                 answer = refused.answer
             self.reply(answer)
             if self.fault and self.fault.kind == "unkeep":
+                self.sock.shutdown(socket.SHUT_WR)
                 raise Gone()
             if self.request.headers.get("connection", "").lower() == "close":
                 return
@@ -471,12 +477,16 @@ class Connection:
         self.maybe_perform()
         raise Gone()
 
-    def fault_late(self, seconds):
+    def fault_late(self, seconds=0, until=None):
         def later():
+            if until:
+                until.wait()
             with contextlib.suppress(Gone, Refused):
                 self.server.wait(seconds)
                 perform(self.server, self.request)
-        threading.Thread(target=later, daemon=True).start()
+        thread = threading.Thread(target=later, daemon=True)
+        thread.start()
+        self.fault.delayed.append(thread)
         raise Gone(reset=True)
 
     def fault_stall(self, **_):

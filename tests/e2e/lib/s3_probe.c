@@ -11,7 +11,7 @@
  *   put KEY FILE [FIRST_FRAME]   replace KEY FILE    get KEY FILE    range KEY OFFSET SIZE FILE
  *   head KEY   list PREFIX|- [AFTER]   delete KEY   status
  *   many UUID COUNT SIZE THREADS           puts COUNT blocks of SIZE bytes of a segment, THREADS at a time
- *   sleep MS   stop MS                      in so much time from now, whatever runs then
+ *   stop MS                                 in so much time from now, whatever runs then
  *
  * Each answers with one line of JSON: {"code": 0 or -errno, "error": "...", "retry_after_ms": N, ...}. Exit code: 0 the last
  * one succeeded, 1 it failed, 2 wrong use.
@@ -231,17 +231,6 @@ static int do_status(struct probe *p)
 	return 0;
 }
 
-static int do_sleep(struct probe *p)
-{
-	uint64_t ms;
-
-	if (number(p->words[1], &ms) < 0)
-		return -EINVAL;
-	struct timespec t = {.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
-	(void)nanosleep(&t, NULL);
-	return 0;
-}
-
 struct stop {
 	struct block_store *store;
 	uint64_t ms;
@@ -253,7 +242,7 @@ static void *stop_later(void *arg)
 	struct timespec t = {.tv_sec = (time_t)(stop->ms / 1000),
 			     .tv_nsec = (long)(stop->ms % 1000) * 1000000};
 
-	(void)nanosleep(&t, NULL);
+	(void)nanosleep(&t, NULL); /* sleeps: the delay that the test asked for */
 	block_store_stop(stop->store);
 	return NULL;
 }
@@ -347,7 +336,7 @@ static const struct command {
 	{"put", 3, do_put},       {"replace", 3, do_put},   {"get", 3, do_get},
 	{"range", 5, do_range},   {"head", 2, do_head},     {"list", 2, do_list},
 	{"delete", 2, do_delete}, {"status", 1, do_status}, {"many", 5, do_many},
-	{"sleep", 2, do_sleep},   {"stop", 2, do_stop},
+	{"stop", 2, do_stop},
 };
 
 static int run_command(struct probe *p)

@@ -204,7 +204,7 @@ class Server:
                 return
             if time.monotonic() > deadline:
                 raise ServerFailed(f"{name} does not listen at port {port} after {START_TIMEOUT_S} s\n{self.log()}")
-            time.sleep(0.02)
+            time.sleep(0.02)  # sleeps: between polls
 
     def _await_service(self):
         """Until it answers a signed request as it should."""
@@ -224,7 +224,7 @@ class Server:
             dead = [name for name, process in self.processes.items() if process.poll() is not None]
             if dead or time.monotonic() > deadline:
                 raise ServerFailed(f"{self.name} does not work ({why}; ended: {dead or 'none'})\n{self.log()}")
-            time.sleep(0.05)
+            time.sleep(0.05)  # sleeps: between polls
 
 
 # ---- Ceph's RADOS gateway ------------------------------------------------------------------------

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster_lib import Cluster, free_port
-from lib import MIB, Mount, Store, check, check_eq, close_dead, protofs, read, read_text, remove_tree, wait_for, write, write_all
+from lib import (MIB, Mount, Store, check, check_eq, close_dead, has_work, let_time_pass, protofs, read, read_text, remove_tree,
+                 wait_for, write, write_all)
 from s3_fault_server import FaultServer
 
 TIMEOUT_S = 3600  # of one task
@@ -39,15 +40,6 @@ def cpu_seconds(pid: int) -> float:
     return sum(map(int, read_text(f"/proc/{pid}/stat").rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
-def has_work(pid: int) -> bool:
-    """Also if the machine is too busy to run it."""
-    for task in os.listdir(f"/proc/{pid}/task"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            if read_text(f"/proc/{pid}/task/{task}/stat").rpartition(")")[2].split()[0] in "RD":
-                return True
-    return False
-
-
 class Meter:
     """Passes the cost of each task to REPORT. Background work counts as done after QUIET_S without any."""
 
@@ -68,7 +60,7 @@ class Meter:
         def is_quiet() -> bool:
             mark, cpu, busy = self.server.mark(), self._cpu_seconds(), 0
             for _ in range(10):
-                time.sleep(self.quiet_s / 10)
+                let_time_pass(self.quiet_s / 10, "between samples")
                 busy += any(map(has_work, self._pids()))
                 if busy > 4 or self.server.mark() > mark or self._cpu_seconds() - cpu > 0.025 + self.quiet_s / 20:
                     return False

@@ -11,7 +11,7 @@ from typing import Iterator
 
 from browser import browser
 from cluster_lib import Cluster, Member, free_port
-from lib import MIB, append, put, wait_for, write
+from lib import MIB, append, let_time_pass, put, wait_for, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -36,7 +36,7 @@ def work(leader: Member) -> Iterator[int]:
             write(path, os.urandom(size), sync=True)
             if 20 < second % 45 < 32:
                 read_uncached(path, size)
-            time.sleep(max(0.0, start + second + (tenth + 1) / 10 - time.monotonic()))
+            let_time_pass(max(0.0, start + second + (tenth + 1) / 10 - time.monotonic()), "the pace of the workload")
         if second in SNAPSHOTS:
             os.mkdir(leader / f"snap/{SNAPSHOTS[second]}")
         if second == 13:  # so that the bucket has a history

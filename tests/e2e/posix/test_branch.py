@@ -10,15 +10,15 @@ import stat
 import struct
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import unpacked
 from cluster_lib import Cluster, wait_same
-from lib import (CHECKOUT, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, need, open_files, protofs, random_bytes,
-                 read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for, write, xxh3)
+from lib import (CHECKOUT, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, let_time_pass, need, open_files,
+                 protofs, random_bytes, read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for, write,
+                 xxh3)
 from run_lib import family, signal_all
 
 
@@ -270,7 +270,7 @@ def test_a_slow_branch_shows_progress_and_excludes_another():
             refused("branch", mnt / "a", mnt / "b", says=["in progress"])
             protofs("branch", mnt, mnt / "all")
             assert os.listdir(mnt / "all") == ["a"]
-            time.sleep(0.4)  # shorter work shows no bar
+            let_time_pass(0.4, "shorter work shows no bar")
         assert first.returncode == 0 and describe(mnt / "b") == want
         assert re.search(rb"branching .*% .* of 3 files", screen.read(4096))
 

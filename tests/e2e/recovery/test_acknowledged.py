@@ -1,7 +1,7 @@
 """What fsync has acknowledged is there when the daemon is killed at once; only what is durable leaves the machine."""
 import os
-import time
 
+from file_bucket import durable
 from lib import JSON, Store, append, check, check_eq, frame, new_uuid, protofs, random_bytes, read, wait_for, write
 
 # Nothing becomes durable by itself meanwhile.
@@ -68,5 +68,8 @@ def test_only_durable_bytes_leave_the_machine():
             append(mnt / f"space/{pending}", frame(b"nobody waits for this"), sync=False)
             append(mnt / f"space/{synced}", frame(b"synced"), sync=True)
             wait_for(lambda: os.path.exists(f"{bucket}/wal/{synced}"), "the segment that was synced in the bucket")
-            time.sleep(0.5)  # several rounds
+            for _ in range(3):
+                append(mnt / f"space/{synced}", frame(b"more"), sync=True)
+                size = os.path.getsize(mnt / f"space/{synced}")
+                wait_for(lambda: durable(mnt / f"wal/{synced}")["cloud"] == size, "another round of uploads")
             check(not os.path.exists(f"{bucket}/wal/{pending}"), "bytes that are not durable are in the bucket")

@@ -18,7 +18,7 @@ import protodb_client as pdb
 from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
 from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in,
                  die_with_parent, errors_text, flip, frame, need, new_uuid, open_files, parse_frames, protofs, publish, put,
-                 random_bytes, read, read_text, rng, run, shell, short, wait_for, write)
+                 random_bytes, read, read_text, rng, run, shell, short, wait_blocked, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 
@@ -185,7 +185,7 @@ def test_without_sums_it_enters_when_accepted():
     with Store() as store, store.mount() as mnt:
         name, data = new_uuid(), b"".join(frame(random_bytes(1000)) for _ in range(30))
         write(mnt / f"wal/in/{name}", data)
-        time.sleep(0.2)
+        wait_blocked(mnt)  # the kernel does not wait for the RELEASE
         check(not os.path.exists(mnt / f"wal/{name}"), "a segment without .sum entered by itself")
         write(mnt / ".ctl/accept", name.encode() + b"\n", os.O_WRONLY)
         wait_for(lambda: os.path.exists(mnt / f"wal/{name}"), "the accepted segment")

@@ -16,12 +16,11 @@ import os
 import random
 import subprocess
 import threading
-import time
 
 import pytest
 
-from lib import (HEADER, LONG, MIB, PATIENCE, PROTOFS, RAW, Pointer, Store, check, check_eq, check_output, frame, new_uuid,
-                 publish, random_bytes, read, rng, write, write_all)
+from lib import (HEADER, LONG, MIB, PATIENCE, PROTOFS, RAW, Pointer, Store, check, check_eq, check_output, frame, let_time_pass,
+                 new_uuid, publish, random_bytes, read, rng, write, write_all)
 
 ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 100))
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EIO, errno.EINTR)
@@ -162,7 +161,7 @@ class Writers:
             thread.start()
         if with_put:
             self.start_put(base)
-        time.sleep(rng.choice([0.002, 0.01, 0.03]) * rng.random() * 2)
+        let_time_pass(rng.choice([0.002, 0.01, 0.03]) * rng.random() * 2, "the kill lands anywhere")
         self.killed = True
         mnt.kill9(clean=False)
         for thread in threads:

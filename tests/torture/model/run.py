@@ -152,7 +152,7 @@ class Run:
         for process, mine in lists.items():
             self.workers.pipes[process].send((start, mine))
         if kill_after is not None:
-            time.sleep(kill_after)
+            lib.let_time_pass(kill_after, "the kill lands anywhere")
             self.mnt.daemon.kill9()
         arguments = {index: (kind, args) for mine in lists.values() for index, kind, args in mine}
         done = {}
@@ -233,8 +233,8 @@ class Run:
             self.look()
         elif kind == "remount":
             self.remount()
-        elif kind == "pause":  # lets the once-a-second work run
-            time.sleep(1.1)
+        elif kind == "pause":
+            lib.let_time_pass(1.1, "the once-a-second work runs")
         elif kind == "kill":
             self.kill(args[0])
         else:
@@ -296,7 +296,7 @@ class Run:
         process = subprocess.Popen([lib.PROTOFS, "mount", self.mnt.store.dir, self.mnt.path, "-f"],
                                    stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                                    stderr=subprocess.DEVNULL, preexec_fn=lib.die_with_parent)
-        time.sleep(seconds)
+        lib.let_time_pass(seconds, "the kill lands anywhere")
         process.kill()
         process.wait()
         self.mnt.clean()

@@ -174,7 +174,6 @@ int writer_control(struct writer *writer)
 	(void)close(fd);
 	for (unsigned i = 0; r == 0 && i < count; i++)
 		r = acknowledge(work, work->tallies[i].uuid, lengths[i]);
-	/* Let the other writers run for a while. */
-	(void)usleep(1000 * (10 + work_random(writer, 60)));
+	(void)usleep(1000 * (10 + work_random(writer, 60))); /* sleeps: the other writers run */
 	return r;
 }

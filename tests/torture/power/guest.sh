@@ -65,7 +65,7 @@ start_daemon() {
 	daemon=$!
 	until mountpoint -q "$mnt"; do
 		kill -0 $daemon 2>/dev/null || die "phase $phase: the daemon does not start"
-		sleep 0.05
+		sleep 0.05 # sleeps: between polls
 	done
 }
 

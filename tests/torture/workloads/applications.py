@@ -17,10 +17,9 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
-import time
 
 import unpacked
-from lib import MIB, check, check_eq, read, run, wait_for, write
+from lib import MIB, check, check_eq, let_time_pass, read, run, wait_for, write
 
 
 def sync(path):
@@ -217,7 +216,7 @@ class Garbage(Client):
     def work(self, chance):
         while True:
             write(f"{self.directory}/{chance.randrange(4)}", chance.randbytes(MIB) * chance.randrange(6))
-            time.sleep(0.1)
+            let_time_pass(0.1, "the pace of the workload")
 
     def check(self, lines, _):
         for name in os.listdir(self.directory):

@@ -31,7 +31,7 @@ def try_lock(fd):
 
 def lock(fd):
     while not try_lock(fd):  # the kernel would poll too, but ever more rarely
-        time.sleep(0.05)
+        time.sleep(0.05)  # sleeps: between attempts
     return fd
 
 
@@ -90,7 +90,7 @@ def bulk(me, number):
     with open(f"bulk/{me}.{number}", "wb", buffering=0) as file:
         file.write(bulk_content(number))
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        time.sleep(0.5)
+        time.sleep(0.5)  # sleeps: the pace of the workload
         os.fsync(file.fileno())
 
 
@@ -108,10 +108,10 @@ def repeat(name, me):
             except (OSError, ValueError, sqlite3.Error) as raised:
                 error = errno.errorcode.get(getattr(raised, "errno", 0), repr(raised))
             print(json.dumps([number, time.monotonic(), result, error]), file=log)
-            time.sleep(random.random() / 4)
+            time.sleep(random.random() / 4)  # sleeps: the pace of the workload
     os.seteuid(0)
     os.mkdir(f"/run/out/{name}.stopped")
-    time.sleep(86400)  # keeps its lock
+    time.sleep(86400)  # sleeps: keeps its lock
 
 
 if __name__ == "__main__":

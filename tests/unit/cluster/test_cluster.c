@@ -12,6 +12,7 @@
 #include "cluster/runtime/wake.h"
 #include "tests/lib/sink_model.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/lib/wait.h"
 #include "tests/unit/cluster/memory_net.h"
 
 /* The timeout of every wait: enough for a machine that is a hundred times slower. */
@@ -309,8 +310,8 @@ static void wait_for_copy(struct node *from, struct node *to)
 		if (has_all(to, from, &err))
 			return;
 		ck_assert_msg(clock_now_ms() < until_ms, "%s", err.text);
-		/* Nothing arrives while the stores are compared. */
-		(void)usleep((useconds_t)(1 + 4 * (clock_now_ms() - began_ms)) * 1000);
+		let_time_pass_us((1 + 4 * (clock_now_ms() - began_ms)) * 1000,
+				 "nothing arrives while the stores are compared");
 	}
 }
 
@@ -386,7 +387,7 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 	struct link *link;
 
 	while (memory_dial(&from->world->hub.ports[from->identity.node], &member, &link, NULL) < 0)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_int_eq(machines_handshake(from->cluster, link, NULL, NULL), 0);
 	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, NULL), 0);
 	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, NULL);
@@ -430,7 +431,7 @@ static void wait_for_vote(struct node *leader, uint32_t node)
 			votes |= status.members[i].member.node == node &&
 				 status.members[i].member.votes;
 		ck_assert_msg(clock_now_ms() < until_ms, "member %u gets no vote", node);
-		(void)usleep(1000);
+		poll_pause();
 	}
 }
 
@@ -455,7 +456,7 @@ static void wait_in_sync(struct node *leader)
 		while (!is_in_sync_with(node, &config)) {
 			ck_assert_msg(clock_now_ms() < until_ms, "member %u stays behind",
 				      node->identity.node);
-			(void)usleep(1000);
+			poll_pause();
 		}
 	}
 }
@@ -482,7 +483,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 	struct node *second = leader_besides(world, first);
 	int r;
 	while ((r = cluster_remove(second->cluster, 1, &err)) == -EAGAIN)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_msg(r == 0, "%s", err.text);
 	write_and_keep(&second, 100);
 
@@ -491,7 +492,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	while (!atomic_load(&first->removed)) {
 		ck_assert_msg(clock_now_ms() < until_ms, "the removed member is not told");
-		(void)usleep(1000);
+		poll_pause();
 	}
 
 	/* It can lead only if its removal was undone, which another member has to confirm. */
@@ -503,7 +504,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 	until_ms = clock_now_ms() + PATIENCE_MS;
 	do { /* it learns of the commit again until it misses member 3 */
 		ck_assert_msg(clock_now_ms() < until_ms, "the confirmed leader is not followed");
-		(void)usleep(1000);
+		poll_pause();
 		forget_commit(second);
 	} while (!is_accepted_as_leader(first, second, undone.term));
 	end(world);
@@ -707,7 +708,7 @@ START_TEST(saving_the_machine_table_blocks_no_other_thread)
 	ck_assert_int_eq(mkfifo(path, 0600), 0);
 	ck_assert_int_eq(pthread_create(&thread, NULL, fail_to_record, cluster), 0);
 	while (table.count == 0) {
-		(void)usleep(1000);
+		poll_pause();
 		mutex_lock(&cluster->lock);
 		table = cluster->machines;
 		mutex_unlock(&cluster->lock);

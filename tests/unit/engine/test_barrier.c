@@ -11,6 +11,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/remote_model.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10 };
 
@@ -121,7 +122,7 @@ START_TEST(locally_durable_bytes_still_wait_for_the_barrier)
 	struct engine_pointer pointer = append("x");
 	struct engine_segment_info info;
 	do {
-		(void)usleep(1000); /* the flusher commits it without waiting for the barrier */
+		poll_pause(); /* the flusher commits it without waiting for the barrier */
 		engine_segment_info(e, engine_segment_find(e, &pointer.segment), &info);
 	} while (info.durable < info.length);
 	ck_assert_str_eq(model.log, "");
@@ -285,7 +286,7 @@ START_TEST(no_caller_waits_for_a_dangling_root)
 	iov = (struct iovec){.iov_base = header, .iov_len = 4};
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	while (newest() == 0)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_str_eq(model.log, "");
 }
 END_TEST
@@ -355,7 +356,7 @@ static atomic_bool listener_gone, appender_done;
 static void slow_listener(void *arg)
 {
 	(void)arg;
-	(void)usleep(300);
+	let_time_pass_us(300, "a slow listener");
 	ck_assert(!atomic_load(&listener_gone));
 }
 
@@ -379,7 +380,7 @@ START_TEST(no_call_runs_after_the_listener_has_left)
 	for (unsigned i = 0; i < 50; i++) {
 		atomic_store(&listener_gone, false);
 		engine_listen(e, slow_listener, NULL);
-		(void)usleep(1000);
+		let_time_pass_us(1000, "the removal lands anywhere in a call");
 		engine_listen(e, NULL, NULL);
 		atomic_store(&listener_gone, true);
 	}

@@ -9,6 +9,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, PART_DATA_SIZE = 64 * BLOCK };
 
@@ -365,7 +366,7 @@ START_TEST(a_dangling_root_is_held_until_its_bytes_come)
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	/* The flusher shows the root first, and then stops holding it. */
 	while (engine_root_dangling(e, &root) == 0)
-		(void)usleep(10000);
+		poll_pause();
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_int_eq(engine_root_dangling(e, &root), -ENOENT);
 	ck_assert_uint_eq(root.seq, 1);
@@ -527,7 +528,7 @@ START_TEST(unsynced_bytes_become_durable)
 	(void)append_text("nobody waits");
 	struct engine_stats stats;
 	for (engine_stats(e, &stats); stats.bytes_pending > 0; engine_stats(e, &stats))
-		(void)usleep(10000);
+		poll_pause();
 }
 END_TEST
 

@@ -12,6 +12,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/fake_clock.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, READERS = 140, PIECE = 10, SEGMENTS = 300, CREATORS = 8, OPEN_MAX = 220 };
 
@@ -75,17 +76,11 @@ static bool is_allowed(const char *path)
 	return allowed;
 }
 
-static void sleep_ms(long ms)
-{
-	struct timespec time = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-	(void)nanosleep(&time, NULL);
-}
-
 static int hooked_rename(struct disk *d, const char *from, const char *to)
 {
 	if (strncmp(to, "sealed/", 7) == 0) {
 		if (slow_ms)
-			sleep_ms(slow_ms);
+			let_time_pass_us((uint64_t)slow_ms * 1000, "a slow disk");
 		if (!is_allowed(to))
 			return -EIO;
 	}
@@ -102,7 +97,7 @@ static pthread_t tester;
 static int hooked_commit(struct disk *d, struct disk_job *jobs, size_t count)
 {
 	if (background_ms && !pthread_equal(pthread_self(), tester))
-		sleep_ms(background_ms);
+		let_time_pass_us((uint64_t)background_ms * 1000, "a slow disk");
 	return memory_ops->commit(d, jobs, count);
 }
 
@@ -220,7 +215,7 @@ START_TEST(unsealable_parts_do_not_block_sealing)
 	allow_only(uuid_format(engine_segment_uuid(oldest), text));
 	while (info.state == ENGINE_SEGMENT_OPEN) {
 		fake_clock_advance_ms(&fake, 61 * 1000);
-		sleep_ms(50);
+		let_time_pass_us(50000, "the pace of the fake clock");
 		engine_segment_info(e, oldest, &info);
 	}
 	ck_assert_int_eq(info.state, ENGINE_SEGMENT_SEALED);

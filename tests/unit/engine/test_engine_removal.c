@@ -10,6 +10,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, OLD_SIZE = 10000, NEW_SIZE = 20000 };
 
@@ -212,27 +213,16 @@ static void *remove_it(void *arg)
 	return NULL;
 }
 
-static atomic_bool made;
-
 static void *make_it(void *arg)
 {
 	(void)create('n', NEW_SIZE);
-	atomic_store(&made, true);
 	return arg;
 }
 
 static void *make_small(void *arg)
 {
 	(void)create('n', 1);
-	atomic_store(&made, true);
 	return arg;
-}
-
-static void wait_for(atomic_bool *flag)
-{
-	struct timespec tick = {.tv_nsec = 10 * 1000000};
-	for (int i = 0; i < 30 && !atomic_load(flag); i++)
-		(void)nanosleep(&tick, NULL);
 }
 
 START_TEST(a_slow_removal_does_not_hit_the_new_segment)
@@ -240,12 +230,11 @@ START_TEST(a_slow_removal_does_not_hit_the_new_segment)
 	pthread_t remover, maker;
 	struct engine_segment *old = create('o', OLD_SIZE);
 
-	atomic_store(&made, false);
 	close_gate(GATE_UNLINK);
 	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, old), 0);
 	await_gate_reached();
 	ck_assert_int_eq(pthread_create(&maker, NULL, make_it, NULL), 0);
-	wait_for(&made);
+	wait_until_others_block();
 	open_gate();
 	ck_assert_int_eq(pthread_join(remover, NULL), 0);
 	ck_assert_int_eq(pthread_join(maker, NULL), 0);
@@ -261,26 +250,16 @@ static void *seal_it(void *arg)
 	return NULL;
 }
 
-static atomic_bool removed;
-
-static void *remove_and_tell(void *arg)
-{
-	remove_it(arg);
-	atomic_store(&removed, true);
-	return NULL;
-}
-
 START_TEST(a_seal_under_way_leaves_no_table_of_a_removed_segment)
 {
 	pthread_t sealer, remover;
 	struct engine_segment *old = create('o', OLD_SIZE);
 
-	atomic_store(&removed, false);
 	close_gate(GATE_MKDIR);
 	ck_assert_int_eq(pthread_create(&sealer, NULL, seal_it, old), 0);
 	await_gate_reached();
-	ck_assert_int_eq(pthread_create(&remover, NULL, remove_and_tell, old), 0);
-	wait_for(&removed);
+	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, old), 0);
+	wait_until_others_block();
 	open_gate();
 	ck_assert_int_eq(pthread_join(sealer, NULL), 0);
 	ck_assert_int_eq(pthread_join(remover, NULL), 0);
@@ -413,9 +392,8 @@ START_TEST(a_root_in_flight_does_not_depend_on_a_recreated_segment)
 	ck_assert_int_eq(pthread_create(&publisher, NULL, publish_it, NULL), 0);
 	await_gate_reached();
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
-	atomic_store(&made, false);
 	ck_assert_int_eq(pthread_create(&maker, NULL, make_small, NULL), 0);
-	wait_for(&made);
+	wait_until_others_block();
 	open_gate();
 	ck_assert_int_eq(pthread_join(publisher, NULL), 0);
 	ck_assert_int_eq(pthread_join(maker, NULL), 0);

@@ -10,6 +10,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/wait.h"
 
 /* Table copies of 1 MiB, which are zero-written in windows that grow. A late one has room for many commits before it. */
 enum {
@@ -30,12 +31,6 @@ static struct engine_segment *segment;
 static pthread_mutex_t gate_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t gate_changed = PTHREAD_COND_INITIALIZER;
 static bool gate_open, gate_reached;
-
-static void sleep_ms(long ms)
-{
-	struct timespec time = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-	(void)nanosleep(&time, NULL);
-}
 
 /*
  * A commit whose pages the kernel cannot write, while the gate is closed. As on Linux, each open
@@ -171,7 +166,7 @@ static void commit_until_gate_is_reached(void)
 {
 	while (!is_gate_reached()) {
 		if (are_zeros_due())
-			sleep_ms(1);
+			poll_pause();
 		else
 			commit_bytes(1);
 	}
@@ -186,10 +181,8 @@ static uint64_t length_of(void)
 
 static void *seal_it(void *arg)
 {
-	atomic_bool *done = arg;
 	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	atomic_store(done, true);
-	return NULL;
+	return arg;
 }
 
 /* Sealed, the part has exactly its length: `cat` of a stopped store shows nothing else. */
@@ -197,15 +190,13 @@ START_TEST(zeros_ahead_of_the_table_never_land_behind_a_sealed_part)
 {
 	struct uuid uuid = *engine_segment_uuid(segment);
 	char text[UUID_TEXT_LENGTH + 1], path[DISK_PATH_MAX];
-	atomic_bool done = false;
 	struct disk_file *file;
 	pthread_t sealer;
 	uint64_t size;
 
 	commit_until_gate_is_reached();
-	ck_assert_int_eq(pthread_create(&sealer, NULL, seal_it, &done), 0);
-	for (int i = 0; i < 30 && !atomic_load(&done); i++)
-		sleep_ms(10);
+	ck_assert_int_eq(pthread_create(&sealer, NULL, seal_it, NULL), 0);
+	wait_until_others_block();
 	open_gate();
 	ck_assert_int_eq(pthread_join(sealer, NULL), 0);
 	uint64_t length = length_of();
@@ -240,7 +231,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 	/* Either all is committed while the zeros are on their way, or the commits wait for them. */
 	for (uint64_t seen = 0; !atomic_load(&committer_done);) {
 		struct engine_segment_info info;
-		sleep_ms(200);
+		wait_until_others_block();
 		engine_segment_info(e, segment, &info);
 		if (info.durable == seen)
 			break;
@@ -290,7 +281,7 @@ START_TEST(no_zeroing_is_in_flight_for_a_removed_part)
 	atomic_store(&removed, false);
 	commit_until_gate_is_reached();
 	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, NULL), 0);
-	sleep_ms(300);
+	wait_until_others_block();
 	ck_assert(!atomic_load(&removed));
 	open_gate();
 	ck_assert_int_eq(pthread_join(remover, NULL), 0);

@@ -17,6 +17,7 @@
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, PART = 64 * BLOCK, ATOM = 65536 - 9, ATOMS = 160, PAGE = 64 << 10 };
 
@@ -1039,7 +1040,7 @@ static void *grow_main(void *arg)
 	for (unsigned i = 0; i < 40; i++) {
 		/* The growth must not be over before the other thread has had its turn. */
 		while (i == 20 && atomic_load(&evicted) == 0)
-			(void)usleep(1000);
+			poll_pause();
 		ck_assert_int_eq(append_foreign(segment, 1 << 20), 0);
 		if (i % 4 == 3)
 			ck_assert_int_eq(engine_seal(e, segment, NULL), 0);

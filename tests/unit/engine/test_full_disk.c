@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/wait.h"
 
 enum { STREAMS = 3, PIECE = 5000, ROUNDS = 3, FRAME = 100 };
 
@@ -251,8 +252,8 @@ START_TEST(pending_bytes_become_durable_without_a_sync)
 	commit(&streams[0]);
 	ck_assert_uint_eq(refused, 1);
 	set_full(SIM_WRITE, 0);
-	for (unsigned i = 0; i < 60 * 100 && info.durable < streams[0].accepted; i++) {
-		(void)nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+	for (unsigned i = 0; i < 60 * 1000 && info.durable < streams[0].accepted; i++) {
+		poll_pause();
 		engine_segment_info(e, streams[0].segment, &info);
 	}
 	ck_assert_uint_eq(info.durable, streams[0].accepted);

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/part/list.h"
 #include "tests/lib/fake_clock.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, SIZE = 4096 };
 
@@ -61,12 +62,10 @@ static void append(void)
  */
 static void await_witness(void)
 {
-	const struct timespec pause = {.tv_nsec = 1000000};
-
 	for (bool told = false; !told;) {
 		fake_clock_advance_ms(&fake, 100);
 		background_seal(e);
-		(void)nanosleep(&pause, NULL);
+		poll_pause();
 		segment_lock(segment);
 		told = segment->wal->recorded == segment->wal->durable &&
 		       !segment_claimed(segment, SEGMENT_APPENDING);

@@ -13,6 +13,7 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/wait.h"
 
 enum {
 	BLOCK = 64 << 10,    /* so that a part has 4 MiB */
@@ -530,7 +531,7 @@ START_TEST(a_follower_keeps_parts_open_for_longer)
 		       state_in(original, &(struct uuid){{name}}) != ENGINE_SEGMENT_SEALED;
 		     minutes++) {
 			fake_clock_advance_ms(&clock, 60 * 1000);
-			(void)usleep(200 * 1000);
+			let_time_pass_us(200000, "the pace of the fake clock");
 		}
 	}
 	ck_assert_int_eq(state_in(e, &(struct uuid){{1}}), ENGINE_SEGMENT_OPEN);

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/rootlog/state.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/wait.h"
 
 enum {
 	FRAME = ENGINE_FRAME_HEADER_SIZE + 3,
@@ -72,10 +73,10 @@ static int test_commit(struct disk *d, struct disk_job *jobs, size_t count)
 							       : NULL;
 	if (segment) {
 		ck_assert_int_eq(pthread_create(&remover, NULL, remove_segment, segment), 0);
-		(void)usleep(SLOW_US);
+		wait_until_others_block();
 	}
 	if (atomic_load(&flusher_is_slow) && !pthread_equal(pthread_self(), test_thread))
-		(void)usleep(SLOW_US);
+		let_time_pass_us(SLOW_US, "a slow disk");
 	if (!has_root(jobs, count) || atomic_load(&failing_roots) == 0)
 		return sim_ops->commit(d, jobs, count);
 	(void)atomic_fetch_sub(&failing_roots, 1);
@@ -201,7 +202,7 @@ START_TEST(a_held_root_is_tried_again_after_a_failure)
 	atomic_store(&failing_roots, 1);
 	append_frame(segment);
 	while (engine_root_dangling(e, &root) == 0)
-		(void)usleep(10000);
+		poll_pause();
 	ck_assert_int_eq(atomic_load(&failing_roots), 0);
 	check_current(1, 0);
 }
@@ -287,7 +288,7 @@ START_TEST(a_publication_outlasts_an_earlier_removal)
 	atomic_store(&flusher_is_slow, true);
 	ck_assert_int_eq(pthread_create(&remover, NULL, remove_segment, segment), 0);
 	while (atomic_load(&segment->removers) == 0 && engine_segment_find(e, &uuid))
-		(void)usleep(100);
+		poll_pause();
 	ck_assert_int_eq(publish(kept, 0), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &uuid));
 	ck_assert_int_eq(pthread_join(remover, NULL), 0);

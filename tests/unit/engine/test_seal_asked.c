@@ -12,6 +12,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/wait.h"
 
 /*
  * A part has 4 MiB. The thread that requests the seal wakes up after the other one has failed, and
@@ -44,8 +45,6 @@ static bool is_asked_for(void)
 /* The first table of a segment cannot have its name. */
 static int hooked_rename(struct disk *d, const char *from, const char *to)
 {
-	const struct timespec pause = {.tv_nsec = 1000000};
-
 	(void)pthread_mutex_lock(&lock);
 	bool is_first = !held && strncmp(to, "sealed/", 7) == 0;
 	held |= is_first;
@@ -54,7 +53,7 @@ static int hooked_rename(struct disk *d, const char *from, const char *to)
 	if (!is_first)
 		return memory_ops->rename(d, from, to);
 	while (!is_asked_for())
-		(void)nanosleep(&pause, NULL);
+		poll_pause();
 	return -EIO;
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "engine/disk.h"
+#include "tests/lib/wait.h"
 #include "tree/core.h"
 
 static struct disk *disk;
@@ -70,7 +71,7 @@ START_TEST(a_full_disk_recovers_after_a_deletion)
 	const uint64_t runs_size = atomic_load(&tree->gc->runs_size);
 	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "large"), 0);
 	while (tree_is_full(tree) || atomic_load(&tree->gc->runs_size) == runs_size)
-		clock_sleep_ms(10);
+		poll_pause();
 }
 END_TEST
 

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
+#include "tests/lib/wait.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
 #include "tree/loss.h"
@@ -203,7 +204,7 @@ START_TEST(a_mount_rewrites_a_run_by_itself)
 	close_tree();
 	open_tree_with((struct tree_options){0});
 	while (engine_damage_bytes(engine, ENGINE_DAMAGE_ANY) > 0)
-		clock_sleep_ms(10);
+		poll_pause();
 	ck_assert_int_eq(read_file("large"), LARGE);
 }
 END_TEST

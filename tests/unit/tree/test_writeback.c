@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/wait.h"
 #include "tree/core.h"
 #include "tree/tree.h"
 
@@ -86,7 +87,7 @@ START_TEST(dirty_pages_are_counted_until_they_are_logged)
 
 	ck_assert_uint_eq(dirty().files, 0);
 	ck_assert_int_eq(tree_write(tree, inode, data, sizeof(data), 0, 0), 0);
-	clock_sleep_ms(5);
+	let_time_pass_us(5000, "the pages age");
 	ck_assert_int_eq(tree_write(tree, inode, data, 2, sizeof(data) - 1, 0), 0);
 	ck_assert_uint_eq(dirty().files, 1);
 	ck_assert_uint_eq(dirty().bytes, sizeof(data) + 4096);
@@ -105,7 +106,7 @@ START_TEST(writeback_follows_the_flush_interval)
 		const uint64_t start_ms = clock_now_ms();
 		ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
 		while (dirty().files > 0)
-			clock_sleep_ms(1);
+			poll_pause();
 		if (clock_now_ms() - start_ms < 300)
 			break;
 		ck_assert_int_lt(tries, 30);

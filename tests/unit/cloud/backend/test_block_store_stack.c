@@ -12,6 +12,7 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/faulty_store.h"
+#include "tests/lib/wait.h"
 
 #define KEY "wal/01234567-89ab-cdef-0123-456789abcdef/00000000000000000000"
 
@@ -464,7 +465,7 @@ START_TEST(stop_ends_a_sleep)
 	ck_assert_int_eq(pthread_create(&thread, NULL, put_it, &r), 0);
 	struct block_store_status status = {0};
 	while (!status.retrying) {
-		(void)usleep(1000);
+		poll_pause();
 		block_store_status(store, &status);
 	}
 	block_store_stop(store);

@@ -19,6 +19,7 @@
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/lib/wait.h"
 
 #define U "01234567-89ab-cdef-0123-456789abcdef"
 
@@ -532,7 +533,7 @@ START_TEST(a_killed_process)
 			for (unsigned i = 0;; i++)
 				check_read(i * 7 % 40, 0, 100);
 		}
-		(void)usleep(5000 + round * 3000);
+		let_time_pass_us(5000 + round * 3000, "the kill lands anywhere");
 		ck_assert_int_eq(kill(child, SIGKILL), 0);
 		ck_assert_int_eq(waitpid(child, NULL, 0), child);
 		open_cache(6);
@@ -610,7 +611,7 @@ START_TEST(mappings_are_added_at_run_time)
 	check_read(2, 0, 10);
 	char *text = NULL;
 	while (!text) {
-		(void)usleep(10000);
+		poll_pause();
 		text = mappings();
 	}
 	free(text);
@@ -622,7 +623,7 @@ END_TEST
 static void wait_for(bool (*done)(void))
 {
 	while (!done())
-		(void)usleep(5000);
+		poll_pause();
 }
 
 static bool ten_are_there(void)
@@ -824,7 +825,7 @@ static void hang_for_late_blocks(void *arg, enum block_request kind, const char 
 	(void)arg;
 	while (before && kind == BLOCK_REQUEST_GET && strcmp(key, key_of(10, first)) >= 0 &&
 	       atomic_load(&hanging))
-		(void)usleep(1000);
+		poll_pause();
 }
 
 START_TEST(reads_do_not_wait_for_prefetch)
@@ -1159,7 +1160,7 @@ static void *read_hanging(void *arg)
 static void *stop_soon(void *arg)
 {
 	(void)arg;
-	(void)usleep(100000);
+	wait_until_others_block();
 	block_cache_stop(cache);
 	block_store_stop(store);
 	return NULL;

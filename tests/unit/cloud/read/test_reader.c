@@ -13,6 +13,7 @@
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, SEGMENT_MAX = 40 * BLOCK };
 
@@ -487,7 +488,7 @@ static void await_cached(uint64_t blocks)
 	struct block_cache_status status;
 	for (block_cache_status(cache, &status); status.blocks < blocks;
 	     block_cache_status(cache, &status))
-		(void)usleep(100);
+		poll_pause();
 }
 
 START_TEST(frames)
@@ -570,7 +571,7 @@ static void read_in_order(void)
 {
 	for (uint64_t at = 0; at < SEGMENT_MAX; at += 4096) {
 		while (at == SEGMENT_MAX / 2 && cache_status().read_ahead == 0)
-			(void)usleep(100);
+			poll_pause();
 		ck_assert_uint_eq(check_read(at, 4096), 4096);
 	}
 }
@@ -665,7 +666,7 @@ static void *upload(void *arg)
 		for (uint64_t at = 0; at < BLOCK; at += step) {
 			put_delta(block, at, at + step, 0);
 			atomic_store(&uploaded, block * BLOCK + at + step);
-			(void)usleep(300);
+			let_time_pass_us(300, "the pace of the uploads");
 		}
 		put_block(block, BLOCK, 0);
 		for (uint64_t at = 0; at < BLOCK; at += step)
@@ -682,7 +683,7 @@ START_TEST(a_reader_and_an_uploader)
 	while (at < 20 * BLOCK) {
 		uint64_t length = atomic_load(&uploaded);
 		if (at == length)
-			(void)usleep(100);
+			let_time_pass_us(100, "the reader outpaces the uploads");
 		else
 			at += check_read(at, (size_t)(length - at));
 	}
@@ -696,7 +697,7 @@ END_TEST
 static void *stop_soon(void *arg)
 {
 	(void)arg;
-	(void)usleep(50000);
+	wait_until_others_block();
 	reader->ops->stop(reader);
 	block_store_stop(store);
 	return NULL;

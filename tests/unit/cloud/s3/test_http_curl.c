@@ -18,6 +18,7 @@
 #include "base/buf.h"
 #include "base/hash.h"
 #include "cloud/s3/http_transport.h"
+#include "tests/lib/wait.h"
 
 /* ---- The server: a thread for each connection ---- */
 
@@ -327,7 +328,7 @@ START_TEST(uploads)
 		ck_assert(was_asked("\r\nExpect: 100-continue\r\n"));
 		reply_done(&reply);
 		while (atomic_load(&closed) == 0)
-			(void)usleep(1000);
+			poll_pause();
 	}
 	ck_assert_uint_eq(atomic_load(&connections), 2);
 	ck_assert_int_eq(ask_with("PUT", NULL, 0, &reply), 0);
@@ -635,8 +636,9 @@ START_TEST(stop_ends_all_calls)
 	for (unsigned i = 0; i < 3; i++)
 		ck_assert_int_eq(pthread_create(&threads[i], NULL, ask_in_thread, &results[i]), 0);
 	while (atomic_load(&requests) == 0)
-		(void)usleep(1000);
-	(void)usleep(300000); /* The timers that libcurl has set for connecting run out. */
+		poll_pause();
+	let_time_pass_us(300000, "libcurl's timers for connecting run out");
+	wait_until_others_block();
 	uint64_t begin_ms = now_ms();
 	transport->ops->stop(transport);
 	for (unsigned i = 0; i < 3; i++) {

@@ -11,6 +11,7 @@
 #include "cloud/s3/providers/provider.h"
 #include "cloud/s3/providers/renewer.h"
 #include "cloud/s3/settings.h"
+#include "tests/lib/wait.h"
 
 static char dir[64];
 static struct s3_settings settings;
@@ -299,10 +300,10 @@ START_TEST(renewal_holds_up_no_request)
 	write_file("script", "until [ -e go ]; do sleep 0.05; done; exit 7");
 	atomic_store(&fake_s, 45 * 60);
 	while (runs() < 2)
-		clock_sleep_ms(10);
+		poll_pause();
 	ck_holds(renewer, "first");
 	write_file("go", "");
-	for (err.code = 0; err.code == 0; clock_sleep_ms(10))
+	for (err.code = 0; err.code == 0; poll_pause())
 		s3_renewer_error(renewer, &err);
 	ck_text("status 7");
 	ck_holds(renewer, "first");
@@ -324,7 +325,7 @@ START_TEST(renewal_holds_up_no_request)
 	write_file("script", "sleep 1000");
 	atomic_store(&fake_s, 7000);
 	while (runs() < 5)
-		clock_sleep_ms(10);
+		poll_pause();
 	s3_renewer_free(renewer);
 }
 END_TEST

@@ -7,6 +7,7 @@
 
 #include "cloud/upload/evict_pass.h"
 #include "cloud/upload/uploader.h"
+#include "tests/lib/wait.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct source_model source;
@@ -102,7 +103,7 @@ static struct uploader_status wait_state(enum uploader_state state)
 		uploader_status(uploader, &status);
 		if (status.state == state)
 			return status;
-		(void)usleep(1000);
+		poll_pause();
 	} while (real_ms() < until_ms);
 	ck_abort_msg("state %d: %s", (int)status.state, status.error.text);
 	return status;
@@ -158,7 +159,7 @@ START_TEST(test_no_wake_up_is_lost)
 		source_model_append(&source, log_number, 1);
 		while (keeper->ops->safe_length(keeper, &source.segments[0].info.uuid) < i) {
 			ck_assert_msg(real_ms() < until_ms, "commit %u stays here", i);
-			(void)usleep(100);
+			let_time_pass_us(100, "the next commit races with the end of this round");
 		}
 	}
 }
@@ -183,7 +184,7 @@ START_TEST(test_commits_leave_idle_threads_asleep)
 	for (unsigned i = 0; i < SCANS; i++) {
 		source_model_append(&source, log_number, 1);
 		while (atomic_load(&uploader->changed))
-			(void)usleep(1000);
+			poll_pause();
 	}
 	ck_assert_int_lt(sleeps_of_others() - before, (long)SCANS * CLOUD_TRANSFERS_MAX * 3 / 4);
 }
@@ -205,14 +206,14 @@ START_TEST(test_behind)
 	flush();
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 12345);
-	(void)usleep(30000);
+	(void)wait_state(UPLOADER_WAITING);
 	/* Bytes that were not scanned yet count too. */
 	source_model_append(&source, log_number, 5);
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.bytes_behind, 12350);
 	/* The lag counts from the first scan, which a busy machine delays. */
 	while (status.ms_behind < 25) {
-		(void)usleep(1000);
+		poll_pause();
 		uploader_status(uploader, &status);
 	}
 	status = wait_state(UPLOADER_WAITING);
@@ -242,7 +243,7 @@ static bool next_after_the_planner(struct segment_source *from, uint32_t after,
 		adds_a_segment = false;
 		source_model_append(&source, log_number, 12345);
 		while (!uploader_knows(uploader, &uuid))
-			(void)usleep(1000);
+			poll_pause();
 	}
 	return model_ops->next(from, after, ret);
 }
@@ -341,7 +342,7 @@ START_TEST(test_barrier_stop)
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 100);
 	wait_begin(&waiter, 100, 0);
-	(void)usleep(20000);
+	wait_until_others_block();
 	ck_assert_int_eq(atomic_load(&waiter.result), 1);
 	uploader_keeper(uploader)->ops->stop(uploader_keeper(uploader));
 	ck_assert_int_eq(wait_end(&waiter), -ECANCELED);
@@ -367,10 +368,10 @@ START_TEST(test_barrier_caller_left)
 	wait_begin_for(&bytes, 100, 0, &callers[0]);
 	wait_begin_for(&root, 0, source.root.seq, &callers[0]);
 	wait_begin_for(&other, 100, 0, &callers[1]);
-	(void)usleep(20000);
+	wait_until_others_block();
 	struct remote_keeper *keeper = uploader_keeper(uploader);
 	keeper->ops->caller_left(keeper);
-	(void)usleep(20000);
+	wait_until_others_block();
 	ck_assert_int_eq(atomic_load(&bytes.result), 1);
 	atomic_store(&gone[0], true);
 	keeper->ops->caller_left(keeper);
@@ -391,7 +392,7 @@ static void hold_puts(void *arg, enum block_request kind, const char *key, bool 
 		return;
 	atomic_store(&holding, true);
 	while (atomic_load(&held))
-		(void)usleep(1000);
+		poll_pause();
 }
 
 /*
@@ -416,7 +417,7 @@ START_TEST(test_removed_while_waited_for)
 	atomic_store(&waiter.result, 1);
 	ck_assert_int_eq(pthread_create(&waiter.thread, NULL, wait_thread, &waiter), 0);
 	while (!atomic_load(&holding))
-		(void)usleep(1000);
+		poll_pause();
 	(void)pthread_mutex_lock(&source.lock);
 	source.segments[1].removed = true;
 	(void)pthread_mutex_unlock(&source.lock);
@@ -455,7 +456,7 @@ START_TEST(test_fenced)
 	ck_assert_ptr_nonnull(strstr(status.error.text, "there"));
 	ck_assert_int_eq(uploader_flush(uploader, 1000, NULL, NULL), -EROFS);
 	while (source.fences == 0)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(source.fences, 1);
 	stop();
 
@@ -490,7 +491,9 @@ START_TEST(test_stalled)
 	faulty_store_set(net, &stalled);
 	for (unsigned i = 0; i < 200; i++)
 		source_model_append(&source, log_number, BLOCK);
-	(void)usleep(100000);
+	while (faulty_store_faults(net) == 0)
+		poll_pause();
+	wait_until_others_block();
 	uploader_status(uploader, &status);
 	ck_assert_uint_le(status.in_flight, 4);
 	ck_assert_uint_eq(status.bytes_behind, 200 * BLOCK);
@@ -533,7 +536,7 @@ START_TEST(test_evict)
 	start_with((struct uploader_options){.disk_max = BLOCK});
 	flush();
 	while (source.evictions < 4)
-		(void)usleep(1000);
+		poll_pause();
 	/* Sealed parts whose blocks are all whole: three of the log, one of the other. */
 	pthread_mutex_lock(&source.lock);
 	ck_assert_uint_eq(source.segments[0].evicted, 6 * BLOCK);
@@ -541,7 +544,7 @@ START_TEST(test_evict)
 	pthread_mutex_unlock(&source.lock);
 	/* The data still does not fit, which is reported. */
 	while (atomic_load(&reports) == 0)
-		(void)usleep(1000);
+		poll_pause();
 	pthread_mutex_lock(&report_lock);
 	ck_assert_int_eq(last_report.code, -ENOSPC);
 	pthread_mutex_unlock(&report_lock);
@@ -579,7 +582,7 @@ START_TEST(test_evict_fails)
 	source_model_append(&source, other, 101 * BLOCK);
 	flush();
 	while (evicted_of(1) < 83 * BLOCK || !told_why_kept()) /* 26 of 109 stay */
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(evicted_of(0), 0);
 	ck_assert_uint_lt(evicted_of(1), 87 * BLOCK);
 	ck_assert_uint_lt(source.disk_used_calls, source.evictions);
@@ -624,7 +627,7 @@ START_TEST(test_evict_asks_first)
 	delete_block(&uuid, 7 * BLOCK);
 	start_again_with((struct uploader_options){.disk_max = BLOCK});
 	while (source.evictions < 4)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(source.evictions, 4);
 	check_bytes(below, &source, &uuid, 7 * BLOCK + 10);
 }
@@ -641,7 +644,7 @@ START_TEST(test_evict_keeps_the_last_copy)
 	source.segments[0].evicted = BLOCK + 5;
 	start_again_with((struct uploader_options){.disk_max = BLOCK});
 	while (atomic_load(&reports) == 0)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(source.evictions, 0);
 	pthread_mutex_lock(&report_lock);
 	ck_assert_msg(strstr(last_report.text, "cannot be uploaded again"), "%s", last_report.text);
@@ -799,7 +802,7 @@ START_TEST(test_idle)
 	flush();
 	(void)wait_state(UPLOADER_IDLE);
 	unsigned before = atomic_load(&requests);
-	(void)usleep(300000);
+	let_time_pass_us(300000, "60 idle intervals");
 	ck_assert_uint_eq(atomic_load(&requests), before);
 	ck_assert_uint_gt(before, 0);
 }

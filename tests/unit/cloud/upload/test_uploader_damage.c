@@ -8,6 +8,7 @@
 #include "cloud/upload/uploader.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/upload/usage.h"
+#include "tests/lib/wait.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 enum { LENGTH = 6 * BLOCK + 150 }; /* six blocks and two deltas */
@@ -207,7 +208,7 @@ START_TEST(old_bytes_or_no_object_in_a_lost_range_stop_nothing)
 	start();
 	flush();
 	while (source.evictions < 4)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(uploader_audit_status(uploader).problems, 0);
 	check_whole();
 	ck_assert_uint_eq(listed_as_lost(), 4 * BLOCK + 110);
@@ -313,7 +314,7 @@ START_TEST(what_the_audit_has_found_missing_is_not_evicted)
 	blocks_refused = true;
 	start();
 	while (uploader_audit_status(uploader).problems == 0)
-		(void)usleep(1000);
+		poll_pause();
 	ck_assert_uint_eq(evict_as((enum evict_role)_i), 0);
 	stop();
 	blocks_refused = false;
@@ -357,7 +358,7 @@ START_TEST(a_repaired_segment_is_evicted_again)
 	options.disk_max = 1;
 	start();
 	while (source.evictions < 3)
-		(void)usleep(1000);
+		poll_pause();
 	check_bytes(remote, &source, &uuid, LENGTH);
 }
 END_TEST
@@ -388,7 +389,7 @@ START_TEST(an_idle_uploader_audits_daily)
 		damage(block(day), MISSING);
 		skipped_ms += UPLOAD_AUDIT_MS;
 		while (block_store_head(remote, block(day), &head, NULL) < 0)
-			(void)usleep(1000);
+			poll_pause();
 		ck_assert_uint_eq(uploader_audit_status(uploader).ended_ns, skipped_ns(&clock));
 	}
 }
@@ -431,7 +432,7 @@ START_TEST(a_deposed_owner_repairs_nothing)
 		damage(manifest(3), SHORT);
 	uploader_audit(uploader);
 	do {
-		(void)usleep(1000);
+		poll_pause();
 		uploader_status(uploader, &status);
 	} while (status.state != UPLOADER_FENCED);
 	ck_assert_int_eq(block_store_head(remote, block(1), &head, NULL), -ENOENT);
@@ -603,7 +604,7 @@ START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
 		uint64_t offset = BLOCK;
 		stale.segment = source.segments[i].info.uuid;
 		while (has_object(block_key_format(&stale, key_text)))
-			(void)usleep(1000);
+			poll_pause();
 		rewritten += has_object(block_key_of_block(&stale.segment, BLOCK, key_text));
 		ck_assert_int_eq(uploader_scrub(uploader, &stale.segment, &offset, NULL), 0);
 	}

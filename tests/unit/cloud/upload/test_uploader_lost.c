@@ -1,6 +1,7 @@
 /* The upload journal as evidence of local loss: segments that are shorter on disk than in the bucket. */
 #include <unistd.h>
 
+#include "tests/lib/wait.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct source_model source;
@@ -62,7 +63,7 @@ static struct uploader_status wait_state(enum uploader_state state)
 		uploader_status(uploader, &status);
 		if (status.state == state)
 			return status;
-		(void)usleep(1000);
+		poll_pause();
 	}
 	ck_abort_msg("state %d: %s", (int)status.state, status.error.text);
 	return status;
@@ -248,7 +249,7 @@ static void wait_safe(const struct uuid *uuid, uint64_t length)
 {
 	struct remote_keeper *keeper = uploader_keeper(uploader);
 	while (keeper->ops->safe_length(keeper, uuid) != length)
-		(void)usleep(1000);
+		poll_pause();
 }
 
 static void check_lost(const struct uuid *uuid, const char *at)
@@ -378,9 +379,10 @@ START_TEST(a_silently_restored_segment_is_compared)
 	start();
 	int r = uploader_flush(uploader, 100000, NULL, &err);
 	wait_safe(&foreign_uuid, 10);
-	/* Parts are looked for once a second. */
-	for (unsigned i = 0; i < (_i == 0 ? 100000 : 1500) && source.evictions < 2; i++)
-		(void)usleep(1000);
+	if (_i > 0)
+		let_time_pass_us(1500000, "parts are looked for once a second");
+	while (_i == 0 && source.evictions < 2)
+		poll_pause();
 	ck_assert_uint_eq(source.evictions, _i == 0 ? 2 : 0);
 	ck_assert_int_eq(r, _i == 0 ? 0 : -EROFS);
 	ck_assert_msg(_i == 0 || strstr(err.text, "local data differs"), "%s", err.text);

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "cluster/transport/resolver.h"
+#include "tests/lib/wait.h"
 
 static atomic_uint first;     /* the first of the two addresses of every name; 0: no name exists */
 static atomic_bool hangs;     /* until it is cleared */
@@ -25,7 +26,7 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
 		return EAI_NONAME;
 	atomic_fetch_add(&questions, 1);
 	while (atomic_load(&hangs))
-		clock_sleep_ms(1);
+		poll_pause();
 	const unsigned address = atomic_load(&first);
 	struct {
 		struct addrinfo info;
@@ -69,7 +70,7 @@ static unsigned find(const char *host)
 static void await_refresh(const char *host, unsigned expected)
 {
 	for (const unsigned asked = atomic_load(&questions); atomic_load(&questions) < asked + 2;
-	     clock_sleep_ms(20))
+	     poll_pause())
 		ck_assert_uint_eq(find(host), expected);
 }
 
@@ -77,13 +78,13 @@ START_TEST(a_known_name_never_waits_and_follows_a_change)
 {
 	ck_assert_uint_eq(find("hangs"), 10);
 	atomic_store(&hangs, true);
-	for (; atomic_load(&questions) < 2; clock_sleep_ms(20))
+	for (; atomic_load(&questions) < 2; poll_pause())
 		ck_assert_uint_eq(find("hangs"), 10);
 	ck_assert_uint_eq(find("hangs"), 10);
 	atomic_store(&first, 20);
 	atomic_store(&hangs, false);
 	while (find("hangs") != 20)
-		clock_sleep_ms(1);
+		poll_pause();
 }
 END_TEST
 

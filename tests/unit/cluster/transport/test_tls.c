@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -13,6 +12,7 @@
 #include "cluster/transport/address.h"
 #include "cluster/transport/dial.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/lib/wait.h"
 #include "tests/unit/cluster/members.h"
 
 enum { PATIENCE_MS = 120000 }; /* reached only by a hang */
@@ -373,19 +373,12 @@ START_TEST(a_timeout_loses_nothing)
 }
 END_TEST
 
-struct waiting {
-	struct link *link;
-	atomic_int thread; /* its number, when it runs */
-};
-
 static void *receive_one(void *arg)
 {
 	CLEANUP(buf_done) struct buf got = {.max = LINK_FRAME_MAX};
-	struct waiting *waiting = arg;
+	struct link *link = arg;
 	uint8_t type;
 
-	atomic_store(&waiting->thread, gettid());
-	struct link *link = waiting->link;
 	ck_assert_int_eq(link->ops->receive(link, PATIENCE_MS, &type, &got, NULL), -EPIPE);
 	return NULL;
 }
@@ -393,49 +386,28 @@ static void *receive_one(void *arg)
 /* The peer does not read, so the socket's buffer fills. */
 static void *send_without_end(void *arg)
 {
-	struct waiting *waiting = arg;
+	struct link *link = arg;
 	uint8_t *data = calloc(1, LARGE);
 	int r;
 
 	ck_assert_ptr_nonnull(data);
-	atomic_store(&waiting->thread, gettid());
 	do
-		r = send_bytes(waiting->link, 1, data, LARGE);
+		r = send_bytes(link, 1, data, LARGE);
 	while (r == 0);
 	ck_assert_int_eq(r, -EPIPE);
 	free(data);
 	return NULL;
 }
 
-/* Returns when the kernel says that the thread sleeps. */
-static void await_sleep(struct waiting *waiting)
-{
-	char path[64], state = 0;
-
-	while (state != 'S') {
-		(void)snprintf(path, sizeof(path), "/proc/self/task/%d/stat",
-			       atomic_load(&waiting->thread));
-		FILE *file = fopen(path, "re");
-		if (file && fscanf(file, "%*d %*s %c", &state) != 1)
-			state = 0;
-		if (file)
-			(void)fclose(file);
-		(void)sched_yield();
-	}
-}
-
 START_TEST(shut_ends_all_waits)
 {
-	struct waiting receiver = {0}, sender = {0};
 	struct link *a, *b;
 	pthread_t threads[2];
 
 	connect_two(&a, &b);
-	receiver.link = sender.link = a;
-	ck_assert_int_eq(pthread_create(&threads[0], NULL, receive_one, &receiver), 0);
-	ck_assert_int_eq(pthread_create(&threads[1], NULL, send_without_end, &sender), 0);
-	await_sleep(&receiver);
-	await_sleep(&sender);
+	ck_assert_int_eq(pthread_create(&threads[0], NULL, receive_one, a), 0);
+	ck_assert_int_eq(pthread_create(&threads[1], NULL, send_without_end, a), 0);
+	wait_until_others_block();
 	a->ops->shut(a);
 	ck_assert_int_eq(pthread_join(threads[0], NULL), 0);
 	ck_assert_int_eq(pthread_join(threads[1], NULL), 0);

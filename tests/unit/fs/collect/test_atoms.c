@@ -11,6 +11,7 @@
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
+#include "tests/lib/wait.h"
 #include "tree/hidden.h"
 
 static struct disk *disk;
@@ -224,7 +225,7 @@ START_TEST(a_named_atom_with_unknown_pointers_ends_the_run)
 
 static void *name_once_awaited(void *arg)
 {
-	for (bool is_awaited = false; !is_awaited; clock_sleep_ms(1)) {
+	for (bool is_awaited = false; !is_awaited; poll_pause()) {
 		mutex_lock(&naming.lock);
 		is_awaited = naming.state == NAMING_DRAINING;
 		mutex_unlock(&naming.lock);
