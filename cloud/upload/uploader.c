@@ -384,6 +384,7 @@ static void init_sync(struct uploader *u, unsigned transfers)
 	cond_init_monotonic(&u->left);
 	init_gate(&u->reading, 1);
 	init_gate(&u->sending, transfers);
+	u->transfers_max = transfers;
 }
 
 static void destroy(struct uploader *u)

@@ -24,6 +24,7 @@ struct uploader {
 	/* Fixed. */
 	struct upload_io io; /* each thread has a copy, with a buffer of its own */
 	struct upload_gate reading, sending;
+	unsigned transfers_max; /* that SENDING admits */
 	const struct clock *clock;
 	uint64_t bandwidth;
 	void (*report)(void *arg, const struct reterr *event);

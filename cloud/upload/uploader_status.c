@@ -395,7 +395,9 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		.manifests = plan->manifests,
 		.manifest = plan->chain.n,
 		.root_seq = plan->chain.root.seq,
-		.in_flight = plan->transfers_out,
+		/* Threads that read ahead send nothing, so counting them would hide an outage. */
+		.in_flight = plan->transfers_out < u->transfers_max ? plan->transfers_out
+								    : u->transfers_max,
 		.segments = plan->table.count - plan->table.vacant - plan->removals.spent,
 		.segments_max = UPLOAD_SEGMENTS_MAX,
 		.removed = plan->removals.waiting + upload_archive_count(plan),

@@ -495,7 +495,9 @@ START_TEST(test_stalled)
 		poll_pause();
 	wait_until_others_block();
 	uploader_status(uploader, &status);
-	ck_assert_uint_le(status.in_flight, 4);
+	mutex_lock(&uploader->lock);
+	ck_assert_uint_le(uploader->plan.transfers_out, 4);
+	mutex_unlock(&uploader->lock);
 	ck_assert_uint_eq(status.bytes_behind, 200 * BLOCK);
 	uint64_t began_ms = real_ms();
 	stop();
