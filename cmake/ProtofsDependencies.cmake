@@ -78,3 +78,7 @@ protofs_require_module(libarchive 3.4.1 ARCHIVE libarchive libarchive-dev libarc
 if(protofs_unmet)
 	message(FATAL_ERROR "docs/internals/dependencies.md lists the minimum versions.")
 endif()
+
+if(URING_VERSION VERSION_LESS 2.2)	# its headers may use a keyword that C17 lacks
+	target_compile_definitions(PkgConfig::URING INTERFACE typeof=__typeof__)
+endif()

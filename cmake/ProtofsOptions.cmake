@@ -24,6 +24,11 @@ target_compile_options(protofs_warnings INTERFACE
 	-Wmissing-prototypes -Wvla -Wundef -Wformat=2 -Wswitch-enum
 	$<$<BOOL:${PROTOFS_WERROR}>:-Werror>)
 
+# gcc 11 checks the size of the wrong argument if a function returns a struct.
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 12)
+	target_compile_options(protofs_warnings INTERFACE -Wno-stringop-overflow -Wno-stringop-overread)
+endif()
+
 add_library(protofs_options INTERFACE)
 target_link_libraries(protofs_options INTERFACE protofs_warnings Threads::Threads)
 target_compile_definitions(protofs_options INTERFACE
