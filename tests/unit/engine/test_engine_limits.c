@@ -153,7 +153,7 @@ static void *read_piece(void *arg)
 
 START_TEST(more_readers_of_parts_than_open_files)
 {
-	char bytes[PIECE] = "0123456789";
+	char bytes[PIECE + 1] = "0123456789";
 	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
 	pthread_t threads[READERS];
 	uint64_t numbers[READERS];
@@ -183,7 +183,7 @@ END_TEST
 
 static struct engine_segment *append_to_new(void)
 {
-	char bytes[PIECE] = "0123456789";
+	char bytes[PIECE + 1] = "0123456789";
 	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
 	struct engine_segment *made;
 	struct uuid uuid;

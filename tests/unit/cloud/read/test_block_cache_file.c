@@ -97,7 +97,7 @@ START_TEST(a_hostile_header_is_refused)
 		uint8_t bytes[8];
 		size_t size;
 	} changes[] = {
-		{0, "Protoblk", 8},
+		{0, {'P', 'r', 'o', 't', 'o', 'b', 'l', 'k'}, 8},
 		{8, {2, 0, 0, 0}, 4},
 		{16, {1, 0, 0, 4, 0, 0, 0, 0}, 8}, /* 64 MiB + 1 */
 		{16, {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, 8},
