@@ -485,19 +485,17 @@ static void count_puts(void *arg, enum block_request kind, const char *key, bool
 START_TEST(test_stalled)
 {
 	struct uploader_status status;
+	source_model_append(&source, log_number, BLOCK); /* or the first manifest would hang */
 	start();
 	flush();
 	const struct faulty_options stalled = {.seed = 1, .hang = 1000};
 	faulty_store_set(net, &stalled);
-	for (unsigned i = 0; i < 200; i++)
-		source_model_append(&source, log_number, BLOCK);
-	while (faulty_store_faults(net) == 0)
+	source_model_append(&source, log_number, 200 * BLOCK);
+	while (faulty_store_faults(net) < 4)
 		poll_pause();
 	wait_until_others_block();
 	uploader_status(uploader, &status);
-	mutex_lock(&uploader->lock);
-	ck_assert_uint_le(uploader->plan.transfers_out, 4);
-	mutex_unlock(&uploader->lock);
+	ck_assert_uint_eq(status.in_flight, 4); /* without the threads that read ahead */
 	ck_assert_uint_eq(status.bytes_behind, 200 * BLOCK);
 	uint64_t began_ms = real_ms();
 	stop();
