@@ -35,7 +35,7 @@ static int split(const char *text, struct reterr *err, struct http_proxy *ret)
 int s3_proxy_check(const char *url, struct reterr *err)
 {
 	static const char *const schemes[] = {"http://", "https://", "socks5://", "socks5h://"};
-	struct http_proxy proxy;
+	struct http_proxy proxy = {0};
 
 	if (strchr(url, '@'))
 		return reterr_set(err, -EINVAL,
