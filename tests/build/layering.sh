@@ -13,7 +13,7 @@ declare -A may_include=(
 	[tree]="tree engine base"
 	[codec]="codec engine base"
 	[status]="status codec tree engine base"
-	[process]="process codec engine base"
+	[process]="process status codec tree engine base"
 	[fs]="fs process status codec tree engine base"
 )
 may_include[store]="store cloud cluster ${may_include[fs]}"
