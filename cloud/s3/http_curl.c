@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/lock.h"
+#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/http_pool.h"
 #include "cloud/s3/http_transport.h"
 
@@ -508,7 +509,8 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	(void)pthread_once(&once, global_init);
 	if (global_result != CURLE_OK)
-		return reterr_set(err, -EIO, "libcurl: %s", curl_easy_strerror(global_result));
+		return reterr_set(err, -EIO, "libcurl: %s. Most likely %s",
+				  curl_easy_strerror(global_result), crypto_strerror(-EIO));
 
 	struct http_curl *curl = calloc(1, sizeof(*curl));
 	if (!curl)
