@@ -50,6 +50,8 @@ bool engine_limit_is_auto(const struct engine *e);
 uint64_t engine_disk_max(const struct engine *e);
 /* The same, after fitting an automatic limit to the disk. */
 uint64_t engine_limit_update(struct engine *e);
+/* Changes a fixed limit. SIZE is not 0. */
+void engine_limit_resize(struct engine *e, uint64_t size);
 /* An automatic limit must leave SIZE bytes of the disk free. */
 void engine_limit_leave(struct engine *e, uint64_t size);
 

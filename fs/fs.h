@@ -104,7 +104,7 @@ struct fs_properties {
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
 	/* Appends the text of .ctl/config. */
 	int (*describe)(void *arg, struct tree *tree, struct buf *out, struct reterr *err);
-	/* Stores and applies the lines "NAME=VALUE". The caller syncs TREE. -EINVAL. */
+	/* Stores and applies the lines "NAME=VALUE". 0: the caller syncs TREE; 1: no need. -EINVAL. */
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
 	bool (*is_portable)(void *arg);

@@ -11,7 +11,6 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "fs/fs.h"
-#include "process/mountinfo.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
@@ -68,7 +67,7 @@ static int set_direct(struct target *target, const char *text, struct reterr *er
 		r = target_direct_tree(target, &tree, err);
 	if (r == 0)
 		r = p->change(p->arg, tree, text, err);
-	if (r == 0)
+	if (r >= 0)
 		r = tree_sync(tree, TREE_SPACE, NULL, err);
 	if (r < 0)
 		return r;
@@ -111,13 +110,8 @@ static int edit_file(const char *path, struct settings *changes, struct reterr *
 
 int target_config_set_machine(const char *where, struct settings *changes, struct reterr *err)
 {
-	struct mountinfo mount;
 	char *path = NULL;
 
-	if (locate_mount(where, &mount, NULL) == 0) {
-		mountinfo_done(&mount);
-		return option_refuse(settings_first_given(changes, SCOPE_MACHINE)->name, err);
-	}
 	int r = locate_path(where, &path, err);
 	if (r == 0)
 		r = edit_file(path, changes, err);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cloud/s3/proxy.h"
+#include "cloud/s3/resolved.h"
 
 /* State of s3_settings_load(). */
 struct loading {
@@ -293,12 +294,16 @@ static int take_ca_bundle(struct loading *loading)
 	return r;
 }
 
+static const char *profile_name(const struct s3_options *options)
+{
+	return first_of(options->profile, s3_variable("AWS_PROFILE"),
+			s3_variable("AWS_DEFAULT_PROFILE"), "default");
+}
+
 static int take_identity(struct loading *loading)
 {
-	const char *name = first_of(loading->options->profile, s3_variable("AWS_PROFILE"),
-				    s3_variable("AWS_DEFAULT_PROFILE"), "default");
-	return s3_chain_resolve(loading->options, name, loading->err, &loading->profile,
-				&loading->settings->chain);
+	return s3_chain_resolve(loading->options, profile_name(loading->options), loading->err,
+				&loading->profile, &loading->settings->chain);
 }
 
 bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_STS_URL_SIZE])
@@ -329,6 +334,29 @@ bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_
 		return false;
 	(void)snprintf(ret, S3_PROXY_URL_SIZE, "%s", settings.proxy.url);
 	return s3_proxy_check(ret, NULL) == 0;
+}
+
+void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *arg)
+{
+	CLEANUP(s3_settings_done) struct s3_settings settings = {.bucket = "any"};
+	struct loading loading = {.options = options, .settings = &settings};
+	const struct s3_endpoint *server = &settings.endpoint;
+	char url[S3_STS_URL_SIZE];
+
+	found(arg, "profile", profile_name(options));
+	found(arg, "proxy_bypass",
+	      first_of(s3_variable("no_proxy"), s3_variable("NO_PROXY"), "none", NULL));
+	if (take_identity(&loading) < 0 || take_region(&loading) < 0 ||
+	    take_endpoint(&loading) < 0 || take_sts(&loading) < 0 || take_proxies(&loading) < 0 ||
+	    take_ca_bundle(&loading) < 0)
+		return;
+	found(arg, "region", settings.region);
+	found(arg, "proxy", *settings.proxy.url ? settings.proxy.url : "none");
+	found(arg, "ca_bundle", *settings.ca_bundle ? settings.ca_bundle : "system");
+	(void)snprintf(url, sizeof(url), "%s://%s", server->tls ? "https" : "http", server->host);
+	found(arg, "endpoint", server->aws ? "AWS" : url);
+	s3_endpoint_sts_url(&settings.chain.sts, url);
+	found(arg, "sts_endpoint", settings.chain.role_count > 0 ? url : "none");
 }
 
 static int load(struct loading *loading)

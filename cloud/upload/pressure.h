@@ -28,5 +28,7 @@ struct upload_pressure {
 struct upload_pressure uploader_pressure(struct uploader *uploader);
 /* A writer waits for eviction, which needs manifests. For a while, they follow each other closely. */
 void uploader_press(struct uploader *uploader);
+/* Replaces these two of uploader_options, also for transfers that are waiting. */
+void uploader_set_limits(struct uploader *uploader, uint64_t bandwidth, uint64_t disk_max);
 
 #endif

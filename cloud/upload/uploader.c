@@ -120,6 +120,10 @@ static void take_policy(struct uploader *u)
 
 	upload_removals_set_keep(plan, policy->keep_ms > 0 ? policy->keep_ms : KEEP_DEFAULT_MS);
 	plan->interval_ms = policy->interval_ms > 0 ? policy->interval_ms : INTERVAL_DEFAULT_MS;
+	if (plan->eviction.disk_max != u->disk_max) {
+		plan->eviction.disk_max = u->disk_max;
+		upload_eviction_hasten(&plan->eviction);
+	}
 	if (uploader_now_ms(u) < u->pressed_until_ms) {
 		if (plan->interval_ms > INTERVAL_PRESSED_MS)
 			plan->interval_ms = INTERVAL_PRESSED_MS;
@@ -138,6 +142,18 @@ void uploader_set_policy(struct uploader *u, const struct cloud_policy *policy)
 	mutex_lock(&u->lock);
 	u->policy = *policy;
 	u->held = false;
+	(void)pthread_cond_signal(&u->planner_work);
+	mutex_unlock(&u->lock);
+}
+
+void uploader_set_limits(struct uploader *u, uint64_t bandwidth, uint64_t disk_max)
+{
+	mutex_lock(&u->lock);
+	if (bandwidth != u->bandwidth)
+		u->free_us = u->owed_until_ms = 0;
+	u->bandwidth = bandwidth;
+	u->disk_max = disk_max;
+	(void)pthread_cond_broadcast(&u->throttle);
 	(void)pthread_cond_signal(&u->planner_work);
 	mutex_unlock(&u->lock);
 }
@@ -206,9 +222,15 @@ static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 /* Sleeps until the reserved time. Temporarily releases the lock. */
 static void wait_bandwidth(struct uploader *u, uint64_t size)
 {
-	const uint64_t at_ms = take_bandwidth(u, size) / 1000, end_ms = u->free_us / 1000;
-	while (!u->stopping && bandwidth_now_ms(u) < at_ms)
-		uploader_wait(u, &u->throttle, at_ms - u->waived_ms);
+	uint64_t bandwidth, end_ms;
+
+	do { /* a new limit cancels the reservation */
+		const uint64_t at_ms = take_bandwidth(u, size) / 1000;
+		end_ms = u->free_us / 1000;
+		bandwidth = u->bandwidth;
+		while (!u->stopping && bandwidth == u->bandwidth && bandwidth_now_ms(u) < at_ms)
+			uploader_wait(u, &u->throttle, at_ms - u->waived_ms);
+	} while (bandwidth != u->bandwidth);
 	if (end_ms > u->owed_until_ms)
 		u->owed_until_ms = end_ms;
 }
@@ -436,6 +458,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->io.pace = pace;
 	u->io.pace_arg = u;
 	u->bandwidth = options->bandwidth;
+	u->disk_max = options->disk_max;
 	u->policy = options->policy;
 	u->held = options->held;
 	u->report = options->report;

@@ -26,7 +26,6 @@ struct uploader {
 	struct upload_gate reading, sending;
 	unsigned transfers_max; /* that SENDING admits */
 	const struct clock *clock;
-	uint64_t bandwidth;
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
 	pthread_t threads[1 + CLOUD_TRANSFERS_MAX + UPLOADER_AHEAD];
@@ -37,7 +36,7 @@ struct uploader {
 
 	struct mutex lock;           /* guards the rest */
 	pthread_cond_t work;         /* for idle transfer threads */
-	pthread_cond_t throttle;     /* for those that wait for bandwidth; signalled at the stop */
+	pthread_cond_t throttle;     /* for those that wait for bandwidth */
 	pthread_cond_t planner_work; /* for the planner */
 	pthread_cond_t done;         /* for callers that wait for an upload */
 	pthread_cond_t left;         /* the last such caller has returned */
@@ -45,6 +44,8 @@ struct uploader {
 	bool keeper_stopped;
 	bool held;                  /* as in struct uploader_options */
 	struct cloud_policy policy; /* the planner passes it to the plan */
+	uint64_t disk_max;          /* likewise */
+	_Atomic uint64_t bandwidth; /* also read without the lock */
 	uint64_t pressed_until_ms;  /* see uploader_press() */
 	bool fence_reported;
 	unsigned waiting;       /* callers waiting on DONE */

@@ -13,7 +13,9 @@
 #include "cmd/subcommand.h"
 #include "process/child.h"
 #include "process/log.h"
+#include "process/mountinfo.h"
 #include "store/config/settings.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_S = 300, WAIT_MAX_MS = 86400000 };
@@ -154,17 +156,28 @@ static int run_get(const struct config *config, struct reterr *err)
 
 /* ---- set ------------------------------------------------------------------------------------- */
 
-static int set_properties(void *arg, struct reterr *err)
+/* An unset value is empty, as older daemons expect, unless the daemon has to judge the word. */
+static int print_change(const struct settings *changes, const struct option_row *row,
+			struct buf *out)
+{
+	char text[OPTION_LINE_MAX + 1];
+	const char *value = row->scope == SCOPE_MACHINE ? option_show(row, changes, text)
+							: changes->options.of[row->property].value;
+
+	return buf_printf(out, "%s=%s\n", row->name,
+			  changes->doubts[row - option_table] == DOUBT_FOREVER ? "none" : value);
+}
+
+static int send_changes(void *arg, struct reterr *err)
 {
 	const struct config *config = arg;
 	CLEANUP(buf_done) struct buf text = {.max = PROPERTY_TEXT_MAX};
 	struct target *target;
 	int r = 0;
 
-	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
-		if (config->changes.options.of[id].stamp)
-			r = buf_printf(&text, "%s=%s\n", property_name(id),
-				       config->changes.options.of[id].value);
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
+		if (config->changes.given[row - option_table])
+			r = print_change(&config->changes, row, &text);
 	if (r == 0)
 		r = buf_append(&text, "", 1);
 	if (r == 0)
@@ -188,13 +201,19 @@ static void warn_of_defaults(const struct property_set *changes)
 static int run_set(struct config *config, struct reterr *err)
 {
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
+	struct mountinfo mount;
 
-	/* No single write could store both kinds. */
-	if (local && settings_first_given(&config->changes, SCOPE_FILESYSTEM))
-		return option_refuse(local->name, err);
-	if (local)
+	const bool mounted = local && locate_mount(config->where, &mount, NULL) == 0;
+	if (mounted)
+		mountinfo_done(&mount);
+	int r = settings_check_changes(&config->changes, mounted, err);
+	if (r < 0)
+		return r;
+	if (local && !mounted)
 		return target_config_set_machine(config->where, &config->changes, err);
-	int r = child_call(set_properties, config, config->wait_s, err);
+	r = child_call(send_changes, config, config->wait_s, err);
+	if (r == -EROFS && local) /* the advice to ask the leader would change another machine */
+		return option_refuse(local->name, err);
 	if (r == 0)
 		warn_of_defaults(&config->changes.options);
 	return r;
@@ -277,8 +296,9 @@ const struct command command_config = {
 		 "set WHERE SETTING=VALUE...",
 	.doc = "Show or change the settings of a filesystem.\v"
 	       "get lists them, and `protofs init --help` describes them. Those of the filesystem "
-	       "apply at once, and are stored with it. Those of this machine, such as disk_max, are "
-	       "saved in the cloud.conf of an unmounted store. `none` or an empty VALUE restores "
+	       "apply at once, and are stored with it. Those of this machine, such as endpoint, are "
+	       "saved in cloud.conf; of these, only bandwidth and the size of disk_max change on a "
+	       "mount. `none` or an empty VALUE restores "
 	       "the default; portable=yes is permanent.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},

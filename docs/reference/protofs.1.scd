@@ -315,6 +315,8 @@ Write long options in full. Only the abbreviations that worked up to 0.4.0 are a
 *set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
 On an unmounted store, *set* also changes the other settings of *THE BUCKET*, in _cloud.conf_. One command cannot change both kinds.
+On a writable mount, it can change *bandwidth*, and *disk_max* from one size to another.
+It refuses *none* and *off* if they would shorten a retention.
 
 # SNAPSHOTS
 

@@ -36,6 +36,11 @@ uint64_t engine_disk_max(const struct engine *e)
 	return atomic_load(&e->limit.bytes);
 }
 
+void engine_limit_resize(struct engine *e, uint64_t size)
+{
+	atomic_store(&e->limit.bytes, size);
+}
+
 void engine_limit_leave(struct engine *e, uint64_t size)
 {
 	atomic_store(&e->limit.floor, size);

@@ -269,6 +269,8 @@ static int do_config(struct fs_request *request, const char *text)
 		r = engine_check_writable(request->engine, &request->err);
 	if (r == 0)
 		r = properties->change(properties->arg, tree, text, &request->err);
+	if (r > 0) /* only settings of this machine, which must not wait for the upload */
+		return 0;
 	scrubber_wake(ctl_of(request->fs)->scrubber);
 	if (r == 0)
 		r = fs_store_names(request);

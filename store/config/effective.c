@@ -107,20 +107,24 @@ static int describe_property(const struct settings *settings, const struct prope
 }
 
 static int describe_local(const struct settings *settings, const struct option_row *option,
-			  struct buf *out)
+			  const char *fallback, struct buf *out)
 {
-	const uint64_t derived = option->derive ? option->derive(settings) : 0;
-	char value[OPTION_LINE_MAX + 1];
+	const struct live_value *live = settings_live(settings, option);
+	const uint64_t number = live ? live->number : 0;
+	char text[OPTION_LINE_MAX + 1];
+	const char *value = !live    ? option_show(option, settings, text)
+			    : number ? value_print(option->unit, number, text)
+				     : "";
 
-	if (!*option_show(option, settings, value))
-		return buf_printf(out, "%s\t%s\tdefault\n", option->name,
-				  derived ? value_print(option->unit, derived, value) : "");
+	if (!*value)
+		return buf_printf(out, "%s\t%s\tdefault\n", option->name, fallback);
 	return buf_printf(out, "%s\t%s\t%s\n", option->name, value,
-			  settings->given[option - option_table] ? "option" : SETTINGS_FILE);
+			  settings->given[option - option_table] && !live ? "option"
+									  : SETTINGS_FILE);
 }
 
 int effective_describe(const struct settings *settings, const struct property_set *values,
-		       bool is_member, struct buf *out)
+		       bool is_member, const struct resolved_defaults *defaults, struct buf *out)
 {
 	int r = 0;
 
@@ -132,6 +136,6 @@ int effective_describe(const struct settings *settings, const struct property_se
 			       settings->format.compressed ? "zstd" : "none");
 	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
 		if (row->scope == SCOPE_MACHINE)
-			r = describe_local(settings, row, out);
+			r = describe_local(settings, row, defaults->of[row - option_table], out);
 	return r;
 }

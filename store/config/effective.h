@@ -29,9 +29,14 @@ MUST_CHECK int effective_check(const struct settings *settings, const struct pro
 			       const struct property_set *changes, bool is_member,
 			       struct reterr *err);
 
+/* By row, the defaults that depend on the store or the machine. "": see the row. */
+struct resolved_defaults {
+	char of[OPTION_ROWS_MAX][OPTION_LINE_MAX + 1];
+};
+
 /* Appends "NAME\tVALUE\tSOURCE\n" for every setting. -ENOMEM; -EFBIG. */
 MUST_CHECK int effective_describe(const struct settings *settings,
 				  const struct property_set *values, bool is_member,
-				  struct buf *out);
+				  const struct resolved_defaults *defaults, struct buf *out);
 
 #endif

@@ -60,11 +60,6 @@ static int check_class(const struct option_row *option, const char *value, struc
 	return s3_options_check_storage(&(struct s3_options){.storage_class = value}, err);
 }
 
-static uint64_t derive_transfers(const struct settings *settings)
-{
-	return settings->format.encrypted || settings->format.compressed ? 6 : 0;
-}
-
 #define KIB UINT64_C(1024)
 #define MIB (KIB * KIB)
 #define GIB (MIB * KIB)
@@ -136,17 +131,17 @@ const struct option_row option_table[] = {
 	 .fallback = "none", .traits = TRAIT_CONNECTS | TRAIT_LITERAL,
 	 HELP(BUCKET, "The bucket: s3://BUCKET/PREFIX or file:///DIR")},
 	{"transfers", MACHINE(transfers), NUMBER(VALUE_COUNT, "N", 1, CLOUD_TRANSFERS_MAX),
-	 .fallback = "8", .derive = derive_transfers, .traits = NEEDS_BUCKET,
+	 .fallback = "8", .traits = NEEDS_BUCKET,
 	 HELP(UPLOAD, "Concurrent transfers, up to 64; 6 by default with encryption or compression")},
 	{"bandwidth", MACHINE(bandwidth), NUMBER(VALUE_RATE, "RATE", KIB, UINT64_MAX),
-	 .fallback = "none", .traits = NEEDS_BUCKET,
+	 .fallback = "none", .traits = TRAIT_LIVE | NEEDS_BUCKET,
 	 HELP(UPLOAD, "Upload limit in bytes per second")},
 	{"disk_max", MACHINE(disk_max),
 	 RANGE(OPTION_LIMIT, VALUE_SIZE, "SIZE|auto|off", 16 * MIB, UINT64_MAX), .fallback = "off",
+	 .traits = TRAIT_LIVE,
 	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL saves auto")},
 	{"cache_max", MACHINE(cache_max), SIZE(MIB, UINT64_MAX),
-	 .fallback = "<=500MB", .derive = settings_cache_share,
-	 .traits = NEEDS_BUCKET,
+	 .fallback = "<=500MB", .traits = NEEDS_BUCKET,
 	 HELP(SPACE, "Disk space for downloaded blocks; by default a tenth of disk_max, or else of the disk")},
 	{"endpoint", MACHINE(endpoint), TEXT("URL"), .check = check_endpoint,
 	 .fallback = "${AWS_ENDPOINT_URL:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
@@ -322,7 +317,7 @@ int option_refuse(const char *name, struct reterr *err)
 		[SCOPE_CREATION] =
 			"is fixed when a filesystem is created: give it to `protofs init`, or to the first mount of a URL",
 		[SCOPE_MACHINE] =
-			"belongs to this machine's cloud.conf, which a mount reads at its start: unmount, and run `protofs config set STORE` with only such settings",
+			"belongs to this machine's cloud.conf, which a mount reads at its start: unmount, and run `protofs config set STORE`",
 		[SCOPE_FILESYSTEM] =
 			"belongs to the filesystem: change it with `protofs config set`",
 	};

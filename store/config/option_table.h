@@ -15,8 +15,6 @@
 #include "base/reterr.h"
 #include "store/config/value.h"
 
-struct settings;
-
 /* What a setting belongs to, and so where it is stored. */
 enum option_scope {
 	SCOPE_MOUNT,      /* nowhere; a field of struct options */
@@ -54,15 +52,16 @@ enum option_trait {
 	TRAIT_UNSHARED = 1 << 5,  /* a joining member does not inherit it */
 	TRAIT_SINCE_0_5 = 1 << 6, /* earlier versions would refuse its line in cloud.conf */
 	TRAIT_REMOUNTS = 1 << 7,  /* a remount can change it */
+	TRAIT_LIVE = 1 << 8, /* a number of this machine that `config set` changes while mounted */
 
-	TRAIT_LITERAL = 1 << 8, /* `none` and `off` are values like any other */
-	TRAIT_MONTHS = 1 << 9,  /* so long that "6m" may be meant as months */
+	TRAIT_LITERAL = 1 << 9, /* `none` and `off` are values like any other */
+	TRAIT_MONTHS = 1 << 10, /* so long that "6m" may be meant as months */
 
 	/* What it needs in order to have an effect. */
-	NEEDS_BUCKET = 1 << 10,
-	NEEDS_S3 = 1 << 11,
-	NEEDS_CLUSTER = 1 << 12,
-	NEEDS_WRITER = 1 << 13,
+	NEEDS_BUCKET = 1 << 11,
+	NEEDS_S3 = 1 << 12,
+	NEEDS_CLUSTER = 1 << 13,
+	NEEDS_WRITER = 1 << 14,
 };
 
 /* The headings of the help, in their order. */
@@ -123,8 +122,6 @@ struct option_row {
 	unsigned traits;
 	/* The default; NULL for a plain switch. One word, if `config get` shows it. */
 	const char *fallback;
-	/* Optional: a default that follows from other settings, or 0. */
-	uint64_t (*derive)(const struct settings *settings);
 	const char *help;
 	const char *alias; /* another name, with '-' between words; or NULL */
 
@@ -172,12 +169,13 @@ MUST_CHECK int option_normalize(const struct option_row *option, const char *val
 void option_unset(const struct option_row *option, void *record);
 MUST_CHECK int option_copy(const struct option_row *option, void *to,
 			   const void *from); /* -ENOMEM */
+uint64_t option_number(const struct option_row *option, const void *record);
 /* Writes the canonical value, with units and without quotes; "" if it is unset. Returns RET. */
 const char *option_show(const struct option_row *option, const void *record,
 			char ret[static OPTION_LINE_MAX + 1]);
 
-/* How the unit of a valid value may be mistaken. */
-enum option_doubt { DOUBT_NONE, DOUBT_MILLISECONDS, DOUBT_MINUTES };
+/* How a valid value may be mistaken. */
+enum option_doubt { DOUBT_NONE, DOUBT_MILLISECONDS, DOUBT_MINUTES, DOUBT_FOREVER };
 
 enum option_doubt option_doubt(const struct option_row *option, const char *value);
 

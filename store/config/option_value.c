@@ -224,6 +224,8 @@ enum option_doubt option_doubt(const struct option_row *option, const char *valu
 {
 	if (!value || !*value)
 		return DOUBT_NONE;
+	if (option->traits & TRAIT_RETENTION && means_unset(option, value))
+		return DOUBT_FOREVER;
 	const char *unit = value + strspn(value, "0123456789. ");
 	if (option->unit == VALUE_TIME && !*unit)
 		return DOUBT_MILLISECONDS;
@@ -306,6 +308,11 @@ static union value value_of(const struct option_row *option, const void *record)
 	union value value = {.number = 0};
 	memcpy(&value, (const char *)record + option->field, size_of(option));
 	return value;
+}
+
+uint64_t option_number(const struct option_row *option, const void *record)
+{
+	return value_of(option, record).number;
 }
 
 void option_unset(const struct option_row *option, void *record)

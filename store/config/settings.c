@@ -19,6 +19,7 @@ void settings_done(struct settings *settings)
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (row->scope == SCOPE_MACHINE)
 			option_unset(row, settings);
+	free(settings->live);
 	bucket_format_done(&settings->format);
 	*settings = (struct settings){0};
 }
@@ -61,6 +62,7 @@ int settings_assign(struct settings *settings, const char *assignment, struct re
 				  "%.100s could be minutes or months: write min, or d for days",
 				  assignment);
 	settings->given[option - option_table] = true;
+	settings->doubts[option - option_table] = option_doubt(option, value);
 	if (option->scope == SCOPE_FILESYSTEM)
 		return property_set_put(&settings->options, option->property, value, err);
 	option_unset(option, settings);
@@ -74,6 +76,57 @@ const struct option_row *settings_first_given(const struct settings *settings,
 		if (row->scope == scope && settings->given[row - option_table])
 			return row;
 	return NULL;
+}
+
+int settings_check_changes(const struct settings *changes, bool mounted, struct reterr *err)
+{
+	const struct option_row *property = settings_first_given(changes, SCOPE_FILESYSTEM);
+
+	for (const struct option_row *row = option_table; row->name; row++) {
+		if (row->scope != SCOPE_MACHINE || !changes->given[row - option_table])
+			continue;
+		if (property) /* no single write could store both */
+			return reterr_set(
+				err, -EINVAL,
+				"%s belongs to this machine's " SETTINGS_FILE
+				", and %s to the filesystem: set them in separate commands",
+				row->name, property->name);
+		if (mounted && !(row->traits & TRAIT_LIVE))
+			return option_refuse(row->name, err);
+	}
+	return 0;
+}
+
+void settings_change_live(const struct settings *settings, const struct settings *changes)
+{
+	for (size_t i = 0; option_table[i].name; i++) {
+		if (!changes->given[i])
+			continue;
+		settings->live[i].number = option_number(&option_table[i], changes);
+		settings->live[i].changed = true;
+	}
+}
+
+const struct live_value *settings_live(const struct settings *settings,
+				       const struct option_row *option)
+{
+	const struct live_value *live = settings->live ? &settings->live[option - option_table]
+						       : NULL;
+
+	return live && live->changed ? live : NULL;
+}
+
+static uint64_t number_now(const struct settings *settings, const char *name)
+{
+	const struct option_row *option = option_find(name);
+	const struct live_value *live = settings_live(settings, option);
+
+	return live ? live->number : option_number(option, settings);
+}
+
+uint64_t settings_bandwidth(const struct settings *settings)
+{
+	return number_now(settings, "bandwidth");
 }
 
 static const char *property_line(const struct settings *settings, enum property_id id)
@@ -159,7 +212,7 @@ static const char *variable(const char *name, const char *fallback)
 	return value && *value ? value : NULL;
 }
 
-static bool is_s3(const struct settings *settings)
+bool settings_is_s3(const struct settings *settings)
 {
 	return settings->cloud && strncmp(settings->cloud, "s3://", strlen("s3://")) == 0;
 }
@@ -168,17 +221,19 @@ const char *settings_endpoint(const struct settings *settings)
 {
 	const char *ignored = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", NULL);
 
-	if (!is_s3(settings))
+	if (!settings_is_s3(settings))
 		return NULL;
 	if (settings->endpoint || (ignored && strcasecmp(ignored, "true") == 0))
 		return settings->endpoint;
 	return variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
 }
 
-/* The settings that select a profile, and the servers to contact. */
-static struct s3_options route_of(const struct settings *settings)
+struct s3_options settings_route(const struct settings *settings)
 {
 	return (struct s3_options){.endpoint = settings->endpoint,
+				   .sts_endpoint = settings->sts_endpoint,
+				   .region = settings->region,
+				   .ca_bundle = settings->ca_bundle,
 				   .proxy = settings->proxy,
 				   .profile = settings->profile,
 				   .credentials_file = settings->credentials,
@@ -188,12 +243,12 @@ static struct s3_options route_of(const struct settings *settings)
 /* A proxy is saved only with its exceptions, so that later mounts take the same route. */
 static void take_proxy(struct settings *settings)
 {
-	const struct s3_options s3 = route_of(settings);
+	const struct s3_options s3 = settings_route(settings);
 	const char *bypass = settings->proxy_bypass ? NULL : variable("no_proxy", "NO_PROXY");
 	char url[S3_PROXY_URL_SIZE];
 	struct reterr why;
 
-	if (!is_s3(settings) || !s3_find_proxy_to_save(&s3, url))
+	if (!settings_is_s3(settings) || !s3_find_proxy_to_save(&s3, url))
 		return;
 	if ((bypass && settings_set(settings, "proxy_bypass", bypass, &why) < 0) ||
 	    (!settings->proxy && settings_set(settings, "proxy", url, &why) < 0))
@@ -205,10 +260,10 @@ static void take_proxy(struct settings *settings)
 /* Saved only if a role is assumed, since earlier versions refuse a cloud.conf with this line. */
 static int take_sts(struct settings *settings, struct reterr *err)
 {
-	const struct s3_options s3 = route_of(settings);
+	const struct s3_options s3 = settings_route(settings);
 	char url[S3_STS_URL_SIZE];
 
-	if (!is_s3(settings) || settings->sts_endpoint || !s3_find_sts_to_save(&s3, url))
+	if (!settings_is_s3(settings) || settings->sts_endpoint || !s3_find_sts_to_save(&s3, url))
 		return 0;
 	return settings_set(settings, "sts_endpoint", url, err);
 }
@@ -228,7 +283,7 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	};
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && is_s3(settings) && i < ARRAY_SIZE(rows); i++)
+	for (size_t i = 0; r == 0 && settings_is_s3(settings) && i < ARRAY_SIZE(rows); i++)
 		if (!rows[i].given && rows[i].value)
 			r = settings_set(settings, rows[i].name, rows[i].value, err);
 	if (r < 0)
@@ -262,12 +317,12 @@ void settings_default_disk_max(struct settings *settings, const char *store)
 
 uint64_t settings_disk_size(const struct settings *settings)
 {
-	return settings->disk_max > LIMIT_AUTO ? settings->disk_max : 0;
+	return settings->disk_max > LIMIT_AUTO ? number_now(settings, "disk_max") : 0;
 }
 
 uint64_t settings_cache_share(const struct settings *settings)
 {
-	return settings_disk_size(settings) / 10;
+	return settings->disk_max > LIMIT_AUTO ? settings->disk_max / 10 : 0;
 }
 
 bool settings_evict(const struct settings *settings)
@@ -295,10 +350,11 @@ int settings_check(const struct settings *settings, struct reterr *err)
 	const struct s3_options s3 = {.sse = property_line(settings, PROPERTY_SSE),
 				      .sse_kms_key = property_line(settings, PROPERTY_SSE_KMS_KEY)};
 
-	if (is_s3(settings) && s3_check_bucket_kind(settings->cloud + strlen("s3://"), err) < 0)
+	if (settings_is_s3(settings) &&
+	    s3_check_bucket_kind(settings->cloud + strlen("s3://"), err) < 0)
 		return -EINVAL;
 	if (settings->cloud)
-		return is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;
+		return settings_is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;
 	if (durability_of(settings) == DURABILITY_CLOUD)
 		return reterr_set(
 			err, -EINVAL,

@@ -21,8 +21,15 @@
 
 struct buf;
 struct cloud_policy;
+struct s3_options;
 
 #define SETTINGS_FILE "cloud.conf"
+
+/* What `config set` has given a setting with TRAIT_LIVE since the mount. */
+struct live_value {
+	_Atomic bool changed;
+	_Atomic uint64_t number;
+};
 
 /* 0 and NULL mean "unset". */
 struct settings {
@@ -47,6 +54,7 @@ struct settings {
 	/* By the row in option_table. */
 	bool given[OPTION_ROWS_MAX]; /* as an option, and not in cloud.conf */
 	enum option_doubt doubts[OPTION_ROWS_MAX];
+	struct live_value *live; /* from settings_resolve(); outlasts a daemon's changes of role */
 
 	struct property_set lines;   /* the properties in cloud.conf, undated */
 	struct property_set options; /* the properties among the options, stamped when given */
@@ -66,6 +74,16 @@ MUST_CHECK int settings_assign(struct settings *settings, const char *assignment
 const struct option_row *settings_first_given(const struct settings *settings,
 					      enum option_scope scope);
 
+/* -EINVAL one `config set` cannot make these CHANGES, to a store that is MOUNTED or not. */
+MUST_CHECK int settings_check_changes(const struct settings *changes, bool mounted,
+				      struct reterr *err);
+/* Makes the given values of CHANGES the live values of resolved SETTINGS. Others may be reading. */
+void settings_change_live(const struct settings *settings, const struct settings *changes);
+/* NULL unless OPTION was changed so. */
+const struct live_value *settings_live(const struct settings *settings,
+				       const struct option_row *option);
+uint64_t settings_bandwidth(const struct settings *settings);
+
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,
 			  char ret[static OPTION_LINE_MAX + 1]);
@@ -84,6 +102,9 @@ MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_po
 void settings_warn_of_retention(enum property_id id, const char *value,
 				const struct property_set *stored);
 
+bool settings_is_s3(const struct settings *settings);
+/* The settings that select a profile, and the servers to contact. Borrows their strings. */
+struct s3_options settings_route(const struct settings *settings);
 /* The S3 endpoint that the option or else the environment names; NULL if neither does. */
 const char *settings_endpoint(const struct settings *settings);
 /* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
@@ -93,7 +114,7 @@ MUST_CHECK int settings_take_environment(struct settings *settings, struct reter
 void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */
 uint64_t settings_disk_size(const struct settings *settings);
-/* The part of that which the cache gets by default. */
+/* The part of that which the cache gets by default. A live change does not resize the cache. */
 uint64_t settings_cache_share(const struct settings *settings);
 /* Whether uploaded data is evicted, above a size or when the disk is short. */
 bool settings_evict(const struct settings *settings);

@@ -5,6 +5,7 @@
 #include <ini.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -420,7 +421,8 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 	if (r == 0)
 		r = check_url(store, has_uploaded, &stored, given, err);
 	if (r == 0) {
-		r = settings_override(&stored, given);
+		stored.live = calloc(OPTION_ROWS_MAX, sizeof(*stored.live));
+		r = stored.live ? settings_override(&stored, given) : -ENOMEM;
 		if (r < 0)
 			(void)reterr_set(err, r, "out of memory");
 	}

@@ -2,12 +2,10 @@
 #include "store/remote/cloud.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <protofs/remote.h>
@@ -16,7 +14,6 @@
 #include "cloud/evictor.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
-#include "engine/part/format.h"
 #include "engine/resident.h"
 #include "process/log.h"
 #include "store/config/settings.h"
@@ -25,13 +22,7 @@
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
 
-#define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
-#define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
-
 enum {
-	CACHE_PART = 10,             /* without disk_max, the cache gets this part of the disk */
-	DISK_PARTS_MIN = 4,          /* small parts that must fit into disk_max */
-	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
 	HOST_SIZE = 65,
 	REMOTE_NAME_SIZE = 1024,
@@ -42,29 +33,6 @@ enum {
 static bool cache_is_temporary(const struct store_cloud *cloud)
 {
 	return cloud->options.read_only || !cloud->options.store;
-}
-
-/* The size of the store's filesystem, or UINT64_MAX if it is unknown. */
-static uint64_t disk_capacity(const struct store_cloud *cloud)
-{
-	struct statvfs disk;
-
-	if (!cloud->store || statvfs(cloud->store, &disk) < 0 || disk.f_blocks == 0)
-		return UINT64_MAX;
-	return (uint64_t)disk.f_blocks * disk.f_frsize;
-}
-
-static uint64_t cache_max(const struct store_cloud *cloud)
-{
-	const struct settings *settings = cloud->options.settings;
-
-	if (settings->cache_max)
-		return settings->cache_max;
-	if (settings_disk_size(settings))
-		return settings_cache_share(settings);
-	/* Writers cannot shrink the cache, so it must not fill a small disk. */
-	const uint64_t share = disk_capacity(cloud) / CACHE_PART;
-	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;
 }
 
 /* Decrypted blocks never reach a disk outside the store. */
@@ -88,7 +56,7 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.temporary = temporary,
 		.server = settings_server_id(settings, cloud->options.node, number),
 		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
-				      : cache_max(cloud),
+				      : store_cloud_cache_max(settings, cloud->store),
 		.block_size = cloud->options.block_size,
 		.keep_all = cloud->options.keep_all,
 	};
@@ -238,26 +206,6 @@ int store_cloud_remote(struct store_cloud *cloud, struct reterr *err, struct blo
 
 /* ---- Lifecycle ------------------------------------------------------------------------------- */
 
-int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
-			    struct reterr *err)
-{
-	/* Large open parts are sealed early, so one full part is enough of them. */
-	const uint64_t part = PART_BLOCKS * block_size;
-	const uint64_t parts_min = DISK_PARTS_MIN * part <= DISK_MIN_ENOUGH ? DISK_PARTS_MIN * part
-				   : part > DISK_MIN_ENOUGH                 ? part
-									    : DISK_MIN_ENOUGH;
-	const uint64_t disk_max = settings_disk_size(settings);
-
-	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
-		return 0;
-	return reterr_set(
-		err, -EINVAL,
-		"disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
-		", but with blocks of %" PRIu64 " at least %" PRIu64
-		" must be left: open parts cannot be evicted. Raise it, or use disk_max=auto",
-		disk_max, settings->cache_max, block_size, parts_min);
-}
-
 static void announce_eviction(void *arg)
 {
 	const struct store_cloud *cloud = arg;
@@ -296,36 +244,12 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 					 .throttle = backpressure_throttle};
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
-	if (!options->read_only && settings_disk_size(options->settings) > disk_capacity(cloud))
-		log_warning(
-			"disk_max exceeds the disk of '%s', which will fill up before anything is evicted: lower it, or use disk_max=auto",
-			store);
+	if (!options->read_only)
+		store_cloud_warn_of_size(cloud);
+	if (options->properties)
+		properties_attach_limits(options->properties, store_cloud_change_limits, cloud);
 	*ret = cloud;
 	return 0;
-}
-
-/* The share of disk_max that the cache leaves for segments. 0: it is no size. */
-static uint64_t parts_max(const struct store_cloud *cloud)
-{
-	uint64_t disk_max = settings_disk_size(cloud->options.settings);
-	return disk_max ? disk_max - cache_max(cloud) : 0;
-}
-
-/* The uploader's limit. It is lower, so that concurrent writes still find space. */
-static uint64_t uploader_disk_max(const struct store_cloud *cloud)
-{
-	if (cloud->options.member) /* it has an evictor instead */
-		return 0;
-	return cloud->eviction.automatic ? UPLOAD_DISK_MAX_AUTO
-					 : parts_max(cloud) - parts_max(cloud) / EVICT_EARLY_PART;
-}
-
-void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret)
-{
-	ret->reader = &cloud->reader;
-	ret->disk_max = parts_max(cloud);
-	ret->wait_for_room = backpressure_await_room;
-	ret->room_arg = cloud;
 }
 
 void store_cloud_skip_audit(struct store_cloud *cloud)
@@ -352,8 +276,8 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	const struct uploader_options options = {
 		.block_size = stats.block_size,
 		.transfers = (unsigned)settings->transfers,
-		.bandwidth = settings->bandwidth,
-		.disk_max = uploader_disk_max(cloud),
+		.bandwidth = settings_bandwidth(settings),
+		.disk_max = store_cloud_upload_disk_max(cloud),
 		.store = stats.store,
 		.host = host,
 		.remote_name = remote,

@@ -68,4 +68,12 @@ uint64_t store_cloud_generation(struct store_cloud *cloud);
 
 void store_cloud_init_fs(struct store_cloud *cloud);
 
+/* limits.c. STORE is NULL for mem:. */
+uint64_t store_cloud_cache_max(const struct settings *settings, const char *store);
+/* The uploader's limit. It is below the engine's, so that concurrent writes still find space. */
+uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud);
+void store_cloud_warn_of_size(const struct store_cloud *cloud);
+/* A properties_limits_fn; ARG is the cloud. */
+MUST_CHECK int store_cloud_change_limits(void *arg, struct settings *changes, struct reterr *err);
+
 #endif

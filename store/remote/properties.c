@@ -20,6 +20,7 @@
 #include "process/log.h"
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
+#include "store/remote/defaults.h"
 #include "tree/tree.h"
 
 #define ATTRIBUTE "protofs.properties"
@@ -33,6 +34,9 @@ struct properties {
 	_Atomic(enum option_durability) durability;
 	atomic_bool portable;
 	struct engine *opened; /* for its superblock */
+	struct resolved_defaults defaults;
+	properties_limits_fn *change_limits; /* NULL without a bucket */
+	void *limits_arg;
 
 	struct mutex changing;       /* serializes changes, and guards the next seven */
 	struct property_file file;   /* as last saved */
@@ -136,10 +140,20 @@ void properties_attach_uploader(struct properties *p, struct engine *engine,
 	mutex_unlock(&p->changing);
 }
 
+void properties_attach_limits(struct properties *p, properties_limits_fn *change_limits, void *arg)
+{
+	p->change_limits = change_limits;
+	p->limits_arg = arg;
+}
+
 /* ---- The copies ------------------------------------------------------------------------------ */
 
 void properties_attach_superblock(struct properties *p, struct engine *engine)
 {
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	defaults_set_node(&p->defaults, stats.node);
 	p->opened = engine;
 	if (!engine_is_portable(engine) || property_set_is_portable(&p->values))
 		return;
@@ -349,21 +363,46 @@ int properties_check_known(struct properties *p, struct reterr *err)
 
 /* ---- struct fs_properties -------------------------------------------------------------------- */
 
-static int parse_changes(const char *text, struct property_set *ret, struct reterr *err)
+static int parse_changes(const char *text, struct settings *given, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings given = {0};
 	char line[FS_PROPERTIES_TEXT_MAX];
 	int r = 0;
 
 	while (r == 0 && *text) {
 		const size_t length = strcspn(text, "\r\n");
 		(void)snprintf(line, sizeof(line), "%.*s", (int)length, text);
-		r = settings_assign(&given, line, err);
+		r = settings_assign(given, line, err);
 		text += length + strspn(text + length, "\r\n");
 	}
-	const struct option_row *local = settings_first_given(&given, SCOPE_MACHINE);
-	*ret = given.options;
-	return r == 0 && local ? option_refuse(local->name, err) : r;
+	return r < 0 ? r : settings_check_changes(given, true, err);
+}
+
+/* Returns 1, since the tree needs no sync. */
+static int change_machine(struct properties *p, struct settings *given, struct reterr *err)
+{
+	if (!p->change_limits)
+		return reterr_set(err, -EINVAL,
+				  "%s needs a bucket, and this store has no cloud=URL",
+				  settings_first_given(given, SCOPE_MACHINE)->name);
+	mutex_lock(&p->changing);
+	int r = p->change_limits(p->limits_arg, given, err);
+	mutex_unlock(&p->changing);
+	return r < 0 ? r : 1;
+}
+
+/* `off` may be meant as "never delete", and a warning would come after the deletion. */
+static int check_retentions(const struct properties *p, const struct settings *given,
+			    struct reterr *err)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (given->doubts[row - option_table] == DOUBT_FOREVER &&
+		    property_shortens(row->property, "", &p->values))
+			return reterr_set(
+				err, -EINVAL,
+				"`none` and `off` would shorten %s from %s to its default, %s, and delete what is older: write %s=%s for that, or 3650d for the longest time",
+				row->name, p->values.of[row->property].value, row->fallback,
+				row->name, row->fallback);
+	return 0;
 }
 
 /* Validates a change of `portable`, and removes it from CHANGES if it changes nothing. */
@@ -421,15 +460,20 @@ static int change_locked(struct properties *p, struct tree *tree,
 static int change(void *arg, struct tree *tree, const char *text, struct reterr *err)
 {
 	struct properties *p = arg;
-	struct property_set changes = {0};
+	CLEANUP(settings_done) struct settings given = {0};
 
-	int r = parse_changes(text, &changes, err);
+	int r = parse_changes(text, &given, err);
+	if (r == 0 && settings_first_given(&given, SCOPE_MACHINE))
+		return change_machine(p, &given, err);
+	struct property_set changes = given.options;
 	if (r == 0)
 		r = reconcile(p, tree, false, err);
 	if (r < 0)
 		return r;
 	mutex_lock(&p->changing);
-	r = check_portable(p, tree, &changes, err);
+	r = check_retentions(p, &given, err);
+	if (r == 0)
+		r = check_portable(p, tree, &changes, err);
 	if (r == 0)
 		r = change_locked(p, tree, &changes, err);
 	mutex_unlock(&p->changing);
@@ -448,7 +492,7 @@ static int describe(void *arg, struct tree *tree, struct buf *out, struct reterr
 	if (r < 0)
 		return r;
 	const struct property_set values = values_now(p);
-	return effective_describe(p->settings, &values, p->is_member, out);
+	return effective_describe(p->settings, &values, p->is_member, &p->defaults, out);
 }
 
 static uint64_t duration_ms(const struct properties *p, const struct property_set *values,
@@ -504,6 +548,7 @@ int properties_new(const char *store, const struct settings *settings,
 				       .is_portable = is_portable,
 				       .arg = p};
 	p->settings = settings;
+	defaults_resolve(settings, store, &p->defaults);
 	p->store = path;
 	p->is_member = store && identity_exists(store);
 	p->follows = options->member == ENGINE_FOLLOWER;

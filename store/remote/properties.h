@@ -50,6 +50,11 @@ void properties_attach_majority(struct properties *properties, struct engine *en
 void properties_attach_uploader(struct properties *properties, struct engine *engine,
 				struct uploader *uploader);
 
+/* Saves and applies CHANGES of settings with TRAIT_LIVE. The uploader stays attached meanwhile. */
+typedef int properties_limits_fn(void *arg, struct settings *changes, struct reterr *err);
+void properties_attach_limits(struct properties *properties, properties_limits_fn *change_limits,
+			      void *arg);
+
 enum option_durability properties_durability(struct properties *properties);
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);

@@ -178,7 +178,47 @@ def test_set_edits_the_settings_of_an_unmounted_machine():
             check_eq(get(mnt, *want), want, "the settings")
             shown = {name: value for name, value, _ in map(str.split, protofs("config", "get", mnt).out.splitlines())}
             check_eq((shown["transfers"], shown["cache_max"], get(mnt)["cache_max"][0]), ("8", str(2**30 // 10), ""), "defaults")
-            refused("config", "set", mnt, "disk_max=2G", code=2, says=["unmount"])
+            for word in "transfers=2", "disk_max=off", "disk_max=auto", "disk_max=100M":
+                refused("config", "set", mnt, "bandwidth=1M", word, code=2, says=["unmount"])
+            check_eq(get(mnt, *want), want, "after the refusals")
+            edit(store, "# ours", "quota = 1G")
+            refused("config", "set", mnt, "bandwidth=1M", code=2, says=["edited"])
+
+
+def test_bandwidth_and_disk_max_change_on_a_mount():
+    def status():
+        return json.loads(protofs("status", mnt, "--json").out)
+
+    want = {"bandwidth": ("1G", "cloud.conf"), "disk_max": ("20M", "cloud.conf")}
+    data = random_bytes(24 << 20)
+    with with_bucket("--cache-max", "1M") as store:
+        with store.mount(QUICK, "disk_max=1G") as mnt:
+            change(mnt, bandwidth="1K")
+            write(mnt / "f", data, sync=True)
+            change(mnt, disk_max="2G")  # does not wait for the upload, which would take hours
+            change(mnt, bandwidth="1G")
+            flush(mnt)
+            change(mnt, disk_max="20M")
+            check_eq(status()["disk_max_bytes"], 19 << 20, "the limit beside the cache")
+            wait_for(lambda: status()["disk_used_bytes"] < 19 << 20, "the eviction")
+            check_eq(get(mnt, *want), want, "the mount")
+            check(read(mnt / "f") == data, "the file differs")
+        check_eq(get(store, *want), want, "the saved settings")
+
+
+def test_get_resolves_defaults():
+    with faulty() as (_, store):
+        change(store, region="")
+        rows = json.loads(protofs("config", "get", store, "--json", env={**store.env, "AWS_REGION": "eu-west-3"}).out)
+        want = {"region": "eu-west-3", "proxy": "none", "key_path": "none", "server_id": "1"}
+        check_eq({name: rows[name]["default"] for name in want}, want, "the defaults")
+
+
+def test_off_does_not_shorten_a_retention():
+    with with_bucket("--bucket-keep", "30d", "--snapshot-keep", "2d") as store, store.mount() as mnt:
+        refused("config", "set", mnt, "bucket_keep=off", code=2, says=["from 30d", "bucket_keep=1d"])
+        change(mnt, snapshot_keep="none")
+        check_eq(list(get(mnt, "bucket_keep", "snapshot_keep").values()), [("30d", "filesystem"), ("30d", "default")], "both")
 
 
 def test_no_start_shortens_a_retention():
@@ -265,6 +305,8 @@ def test_settings_survive_a_failover():
         follower = next(member for member in cluster.members if member is not leader)
         refused("config", "set", follower, "sse=", says=["leader"])
         refused("config", "set", leader, "durability=local", code=2, says=["quorum"])
+        refused("config", "set", follower, "bandwidth=1G", code=2, says=["unmount"])
+        change(leader, bandwidth="1G")
         change(leader, **ALL)
         wait_for(lambda: all(cloud_of(member)["durability"] == "cloud" for member in cluster.members), "the followers to apply it")
         leader.kill9()
