@@ -259,7 +259,7 @@ def main(report):
     lib.rng.seed(report.seed)
     try:
         lan = Lan(rejects=report.random.random() < 0.25)
-    except cluster_lib.Skip as reason:
+    except lib.Skip as reason:
         raise part.Skip(reason) from None
     with lib.temporary_dir() as top, lib.Store("--cloud", f"file://{top}/bucket") as first:
         with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=lan,

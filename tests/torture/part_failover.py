@@ -305,7 +305,7 @@ def main(report):
     try:
         for coordinator in [report.args.coordinator] if report.args.coordinator else SHORT:
             run_with(report, coordinator)
-    except cluster_lib.Skip as reason:
+    except lib.Skip as reason:
         raise part.Skip(reason) from None
 
 
