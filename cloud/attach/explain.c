@@ -18,7 +18,7 @@ static int explain_emptied(const struct attach_store *store, struct reterr *err)
 		"the bucket is empty, though this store was uploaded: it may be a bucket of the "
 		"same name on another server. Correct the endpoint, the region or the profile, or "
 		"restore its contents, and the upload resumes. To upload everything again instead, "
-		"run `echo cloud > MOUNTPOINT/.ctl/allow-data-loss`";
+		"run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
 
 	if (store->role == ATTACH_CLONE)
 		text = "the bucket was emptied, or is a bucket of the same name on another server. "

@@ -771,7 +771,7 @@ START_TEST(test_another_bucket)
 	start();
 	struct uploader_status status = wait_state(UPLOADER_PAUSED);
 	ck_assert_int_eq(status.error.code, -ENOMEDIUM);
-	ck_assert_ptr_nonnull(strstr(status.error.text, ".ctl/allow-data-loss"));
+	ck_assert_ptr_nonnull(strstr(status.error.text, ".ctl/attach-bucket"));
 	ck_assert_int_eq(block_store_list(below, "", "", count_key, &objects, NULL), 0);
 	ck_assert_uint_eq(objects, 0);
 
