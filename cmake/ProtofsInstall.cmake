@@ -133,7 +133,7 @@ elseif(pages)
 	message(STATUS "No scdoc: the man pages are left out")
 endif()
 
-# --- packages: cpack -G DEB, or TGZ ---
+# --- packages: cpack ---
 
 # The maintainer is the person who builds the package, looked up as Debian's tools do.
 function(protofs_maintainer ret)
@@ -181,8 +181,8 @@ set(CPACK_DEBIAN_PROTOFS_PACKAGE_SECTION admin)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_DEPENDS "fuse3, libarchive13t64 | libarchive13")
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_RECOMMENDS ca-certificates)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_SUGGESTS "nfs-ganesha, nfs-ganesha-vfs")
-set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA
-	"${CMAKE_SOURCE_DIR}/packaging/deb/postinst;${CMAKE_SOURCE_DIR}/packaging/deb/prerm;${CMAKE_SOURCE_DIR}/packaging/deb/postrm")
+set(scripts "${CMAKE_SOURCE_DIR}/packaging/scripts")
+set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA "${scripts}/postinst;${scripts}/prerm;${scripts}/postrm")
 set(CPACK_DEBIAN_PROTOFS_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_PROTOFS_DESCRIPTION
 	"protofs commits to a write-ahead log on the local disk, and replicates it
@@ -205,7 +205,7 @@ set(CPACK_COMPONENT_ENGINE-DEV_DESCRIPTION
 set(CPACK_DEBIAN_PYTHON_PACKAGE_NAME python3-protofs)
 set(CPACK_DEBIAN_PYTHON_PACKAGE_SECTION python)
 set(CPACK_DEBIAN_PYTHON_PACKAGE_ARCHITECTURE all)
-set(CPACK_DEBIAN_PYTHON_PACKAGE_DEPENDS "python3 (>= 3.11)")
+set(CPACK_DEBIAN_PYTHON_PACKAGE_DEPENDS "python3 (>= 3.9)")
 set(CPACK_DEBIAN_PYTHON_PACKAGE_RECOMMENDS "protofs, python3-msgpack")
 set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA
 	"${CMAKE_SOURCE_DIR}/packaging/python3/postinst;${CMAKE_SOURCE_DIR}/packaging/python3/prerm")
@@ -219,4 +219,7 @@ if(NOT FILE_PROGRAM)
 	message(STATUS "No program \"file\": cpack cannot make .deb packages (the Debian package is called file, too)")
 endif()
 
+if(PROTOFS_BUNDLE)
+	include(ProtofsPortable)
+endif()
 include(CPack)

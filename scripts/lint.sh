@@ -94,7 +94,7 @@ lint_shell() {
 	for script in scripts/*.sh; do
 		printf 'source %s\n' dev "$script" | shellcheck --shell bash --external-sources --check-sourced - || return
 	done
-	shellcheck .ci/run packaging/{mount,umount}.protofs packaging/{umount.fuse,protofs-generator} packaging/deb/* || return
+	shellcheck .ci/run packaging/{mount,umount}.protofs packaging/{umount.fuse,protofs-generator} packaging/scripts/* || return
 	find packaging tests bench docker \( -name '*.sh' -o -name '*.bash' \) -exec shellcheck {} +
 }
 
@@ -106,7 +106,7 @@ lint_python() {
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --strict --allow-untyped-calls --follow-imports silent \
 			--ignore-missing-imports tests/e2e/lib/{damage_sweep,computed_*.py,scale_lib.py} &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
-		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py &&
+		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py packaging/portable/libraries.py &&
 		(cd clients/python && "${mypy[@]}" --strict --python-version 3.9 protofs)
 }
 

@@ -1,15 +1,48 @@
 # shellcheck shell=bash
 # ./dev torture [MINUTES] [OPTION...]: the long form of the fault-injection tests; see tests/torture/README.md.
 
+source scripts/lib/debian.sh
+
 # ./dev torture boot: the package in a virtual machine.
 torture_boot() {
 	need build guest
 	need_fuse
-	"$root/dev" package
+	"$root/dev" package deb
 	PROTOFS=$root/build/release/bin/protofs exec python3 -B tests/torture/boot.py "$@" build/release/packages/protofs_*.deb
 }
 
+# ./dev torture archive [SYSTEM...]: the archive and the rpm on other systems.
+torture_archive() {
+	local system machines=(x86_64) roots=$root/build/roots
+	local bare=(bash dash coreutils diffutils grep tar gzip mount util-linux fuse3 libexpat1 libzstd1)
+	[[ $EUID == 0 && $(uname -m) == x86_64 ]] || die "this needs root on x86-64"
+	(($# > 0)) || set -- old new arm64 kernel
+	umask 022
+	need build guest ceph
+	need_fuse
+	for system; do
+		case $system in
+		old) debian_unpack "$roots/old" bullseye amd64 "${bare[@]}" libcurl4 ;;
+		new) debian_unpack "$roots/new" sid amd64 "${bare[@]}" libcurl4t64 libarchive13t64 ;;
+		arm64)
+			debian_unpack "$roots/arm64" bookworm amd64 "${bare[@]}" qemu-user-static
+			debian_unpack "$roots/arm64/emulated" bookworm arm64 libcurl4 libexpat1 libmount1 libzstd1
+			machines+=(aarch64)
+			;;
+		kernel) ;;
+		*) die "unknown system \"$system\": use old, new, arm64 or kernel" ;;
+		esac
+		if [[ $system =~ old|kernel && ! -e $roots/el9/lib/libssl.so.3 ]]; then
+			command -v micromamba >/dev/null || die "install micromamba, which fetches the glibc of Enterprise Linux 9"
+			micromamba create -qy -p "$roots/el9" --override-channels -c conda-forge sysroot_linux-64=2.34 openssl=3.0 >&2
+		fi
+	done
+	"$root/dev" package "${machines[@]}"
+	exec python3 -B tests/torture/archive.py "$@"
+}
+
 main() {
+	[[ ${1-} != archive ]] || torture_archive "${@:2}"
 	[[ ${1-} != boot ]] || torture_boot "${@:2}"
 	need build torture
 	need_fuse

@@ -288,6 +288,7 @@ if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
 			${CMAKE_C_COMPILER} $<TARGET_FILE:protofs_engine_shared>)
 	protofs_script(build interfaces build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
 	protofs_script(build minimums build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/minimums.py")
+	protofs_script(build portable build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/portable.py")
 	protofs_test(build.install LABELS build
 		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/install.sh" ${CMAKE_COMMAND} "${CMAKE_BINARY_DIR}")
 	protofs_test(build.consumer LABELS build

@@ -22,8 +22,9 @@ declare -A installed_groups=(
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-cryptography python3-zstandard"
 	[bench]="@postgres git rsync fio"
 	[package]="file dpkg-dev"
+	[rpm]="@package rpm debian-archive-keyring" # only for ./dev package, so not in "all"
 	[lintian]="lintian" # only for ./dev package, so not in "all"
-	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot, so not in "all"
+	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot and archive, so not in "all"
 	[pjdfstest]="@build @loop autoconf automake perl openssl" # this and the next: only for ./dev conformance
 	[xfstests]="@pjdfstest libtool-bin xfsprogs xfslibs-dev libacl1-dev libattr1-dev libaio-dev uuid-dev acl attr bc gawk
 		libcap2-bin psmisc iproute2"

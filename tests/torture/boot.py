@@ -5,19 +5,19 @@ Each mount but the automount has a service that appends to a file in it from boo
 writes more than the bandwidth limit lets the daemon upload at once.
 """
 
-import ctypes
 import os
 import platform
+import shutil
 from pathlib import Path
 
 import part
-from boot_guest import HOST, Guest, make_root
-from lib import check, check_eq, protofs, read, run, temporary_dir
+from boot_guest import HOST, Guest, make_root, own_network
+from lib import check, check_eq, protofs, read, temporary_dir
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
-CLONE_NEWNET = 0x40000000
 CACHE = part.TOP / "build" / "guest"
+PACKAGES = "ca-certificates,fuse3,libarchive13,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs"
 LAST_SIZE = 2 << 20
 FSTAB = """
 LABEL=data /disk ext4 nofail,x-systemd.requires=late.service 0 0
@@ -150,11 +150,10 @@ def removal(guest, server):
 def main(report):
     if os.geteuid() != 0 or platform.machine() != "x86_64":
         raise part.Skip("needs root on x86-64")
-    make_root(CACHE / "root")
-    # From here on, the guest can reach nothing but the S3 server.
-    check(ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "cannot make a network namespace")
-    run(["ip", "link", "set", "lo", "up"])
-    with temporary_dir() as scratch, FaultServer() as server, Guest(CACHE / "root", report.args.package, scratch, CACHE) as guest:
+    make_root(CACHE / "root", "bookworm", PACKAGES)
+    shutil.copy(report.args.package, CACHE / "root/protofs.deb")
+    own_network()
+    with temporary_dir() as scratch, FaultServer() as server, Guest(CACHE / "root", scratch, CACHE) as guest:
         server.make_bucket("bucket")
         for step in (first_boot, resized, removal):
             report.note(step.__doc__)

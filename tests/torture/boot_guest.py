@@ -1,17 +1,17 @@
-"""A Debian 12 guest under qemu, with its own kernel and systemd. It takes shell commands on its second serial port."""
+"""A Debian guest under qemu, with its own kernel and systemd. It takes shell commands on its second serial port."""
 
 import base64
+import ctypes
 import os
 import select
-import shutil
 import subprocess
 from pathlib import Path
 
 from lib import check, die_with_parent, fail, run
 
-PACKAGES = ("linux-image-cloud-amd64,systemd-sysv,udev,dbus,ifupdown,mount,procps,e2fsprogs,ca-certificates,"
-            "fuse3,libarchive13,libcurl4,libexpat1,libinih1,libmicrohttpd12,liburing2,libxxhash0,libyajl2,nfs-ganesha-vfs")
+BASE = "linux-image-cloud-amd64,systemd-sysv,udev,dbus,ifupdown,mount,procps,e2fsprogs"
 HOST = "10.0.2.2"  # the host's loopback, as the guest sees it
+CLONE_NEWNET = 0x40000000
 PATIENCE_S = 900
 # Set QEMU_ACCEL=tcg where nested virtualization is present but does not work.
 ACCELERATOR = os.environ.get("QEMU_ACCEL") or ("kvm" if os.access("/dev/kvm", os.W_OK) else "tcg")
@@ -38,30 +38,36 @@ done
 }
 
 
-def make_root(root):
+def make_root(root, suite, packages):
     """Installs Debian from the mirror that this machine's apt uses, unless an earlier run has."""
+    packages = f"{BASE},{packages}"
     stamp = root / "packages"
-    if not stamp.exists() or stamp.read_text() != PACKAGES:
+    if not stamp.exists() or stamp.read_text() != packages:
         mirrors = run(["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]).out.split()
         check(mirrors, "apt knows no Debian mirror: run apt-get update")
         partial = root.with_suffix(".partial")
         run(["rm", "-rf", "--one-file-system", partial, root])
         root.parent.mkdir(parents=True, exist_ok=True)
-        run(["mmdebstrap", "--variant=essential", f"--include={PACKAGES}", "bookworm", partial, mirrors[0]], timeout=3600)
+        run(["mmdebstrap", "--variant=essential", f"--include={packages}", suite, partial, mirrors[0]], timeout=3600)
         partial.rename(root)
-        stamp.write_text(PACKAGES)
+        stamp.write_text(packages)
     for name, text in FILES.items():
         (root / name).write_text(text)
 
 
-class Guest:
-    """Has the disks LABEL=root, a copy of ROOT with /protofs.deb, and the empty LABEL=data. Its console goes to LOGS."""
+def own_network():
+    """From here on, a guest can reach only the servers that this process starts."""
+    check(ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "cannot make a network namespace")
+    run(["ip", "link", "set", "lo", "up"])
 
-    def __init__(self, root, package, scratch, logs):
+
+class Guest:
+    """Has the disks LABEL=root, a copy of ROOT, and the empty LABEL=data. Its console goes to LOGS."""
+
+    def __init__(self, root, scratch, logs):
         self.root, self.scratch, self.logs = root, Path(scratch), logs
         self.qemu = None
         self.boots = 0
-        shutil.copy(package, root / "protofs.deb")
         run(["mke2fs", "-t", "ext4", "-L", "root", "-d", root, self.scratch / "root", "8G"])
         run(["mke2fs", "-t", "ext4", "-L", "data", self.scratch / "data", "4G"])
 
@@ -80,7 +86,7 @@ class Guest:
     def boot(self, hardware, driver):
         """HARDWARE is a number that becomes the machine's UUID. DRIVER is qemu's device for the disks."""
         self.boots += 1
-        command = ["qemu-system-x86_64", "-accel", ACCELERATOR, "-m", "1536",
+        command = ["qemu-system-x86_64", "-accel", ACCELERATOR, "-m", "1536", "-cpu", "Nehalem",  # Enterprise Linux 9 needs x86-64-v2
                    "-nodefaults", "-display", "none", "-no-reboot", "-uuid", f"10000000-0000-4000-8000-{hardware:012}",
                    "-serial", f"file:{self.console}", "-serial", "stdio", "-append", KERNEL_OPTIONS,
                    "-kernel", self.root / "vmlinuz", "-initrd", self.root / "initrd.img",

@@ -1,0 +1,17 @@
+# The toolchain file of ./dev package. It builds for PROTOFS_MACHINE (x86_64 or aarch64) against the Debian packages that
+# are unpacked in CMAKE_SYSROOT.
+set(CMAKE_TRY_COMPILE_PLATFORM_VARIABLES PROTOFS_MACHINE)
+set(triplet ${PROTOFS_MACHINE}-linux-gnu)
+
+set(CMAKE_SYSTEM_NAME Linux)
+set(CMAKE_SYSTEM_PROCESSOR ${PROTOFS_MACHINE})
+set(CMAKE_C_COMPILER ${triplet}-gcc)
+set(CMAKE_LIBRARY_ARCHITECTURE ${triplet})
+set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
+foreach(kind LIBRARY INCLUDE PACKAGE)
+	set(CMAKE_FIND_ROOT_PATH_MODE_${kind} ONLY)
+endforeach()
+
+set(ENV{PKG_CONFIG_SYSROOT_DIR} "${CMAKE_SYSROOT}")
+set(ENV{PKG_CONFIG_LIBDIR} "${CMAKE_SYSROOT}/usr/lib/${triplet}/pkgconfig:${CMAKE_SYSROOT}/usr/share/pkgconfig")
+unset(ENV{PKG_CONFIG_PATH})
