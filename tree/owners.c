@@ -19,6 +19,7 @@
 #include "base/array.h"
 #include "base/layout.h"
 #include "base/utf8.h"
+#include "engine/part/class.h"
 #include "tree/core.h"
 
 #define PRESENT (UINT64_MAX - 1) /* a read point that only the newest versions include */
@@ -329,16 +330,30 @@ MUST_CHECK static int find_files(struct search *search)
 
 /* ---- Segments of atoms ---------------------------------------------------------------------- */
 
-static bool holds_atoms(struct engine *e, const struct uuid *uuid)
+/* Without its first frame, SEGMENT counts as the tree's: an obsolete log must not fail a restore. */
+static bool begins_with_atom(struct tree *tree, struct engine_segment *segment)
 {
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	size_t got;
+
+	if (!segment || tree_names_segment(tree, segment))
+		return false;
+	const int r = engine_read(tree->engine, segment, header, sizeof(header), 0, 0, &got, NULL);
+	return r == 0 && got == sizeof(header) &&
+	       class_by_first_frame(engine_segment_uuid(segment), header) == ENGINE_CLASS_FOREIGN;
+}
+
+static bool holds_atoms(struct tree *tree, const struct uuid *uuid)
+{
+	struct engine *e = tree->engine;
 	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
 	struct engine_segment_info info = {.class = ENGINE_CLASS_RESTORED};
 
 	if (segment)
 		engine_segment_info(e, segment, &info);
-	/* An import does not keep the class, but only the tree orders its UUIDs. */
+	/* An import does not keep the class. The tree orders its UUIDs, and a client may. */
 	if (info.class == ENGINE_CLASS_RESTORED)
-		return !uuid_is_ordered(uuid);
+		return !uuid_is_ordered(uuid) || begins_with_atom(tree, segment);
 	return !engine_class_is_tree(info.class);
 }
 
@@ -374,7 +389,7 @@ int tree_owners(struct tree *tree, const struct segment_ranges *ranges, tree_own
 	search.views = layout_of(&stats.store) == LAYOUT_FILES ? LAYOUT_DIRECTORY : NULL;
 	int r = find_files(&search);
 	for (size_t i = 0; r == 0 && i < ranges->count; i++) {
-		if (holds_atoms(tree->engine, &ranges->items[i].segment))
+		if (holds_atoms(tree, &ranges->items[i].segment))
 			r = announce_segment(&search, &ranges->items[i]);
 	}
 	free(search.hits.items);

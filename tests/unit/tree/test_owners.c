@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "engine/engine.h"
+#include "engine/part/class.h"
 #include "tests/lib/sim_disk.h"
 #include "tree/hidden.h"
 #include "tree/owners.h"
@@ -142,6 +143,22 @@ START_TEST(attributes_atoms_and_odd_names)
 }
 END_TEST
 
+START_TEST(a_restored_ordered_segment_is_named_if_it_begins_with_an_atom)
+{
+	const uint8_t frame[] = {1, 0, 0, 0, 0, 0, 0, 0, _i ? CLASS_FORMAT_DATA : 0, 'x'};
+	const struct uuid uuid = {{[6] = 0x70, [8] = 0x80}};
+	struct engine_stage *stage;
+
+	ck_assert(uuid_is_ordered(&uuid));
+	ck_assert_int_eq(engine_stage_new(engine, &stage), 0);
+	ck_assert_int_eq(engine_stage_write(stage, frame, sizeof(frame), 0), 0);
+	ck_assert_int_eq(engine_import(engine, &uuid, stage, NULL), 0);
+	engine_stage_free(stage);
+	hit_everything();
+	check_owners(_i ? "" : "'wal/00000000-0000-7000-8000-000000000000', from byte 0 on\n");
+}
+END_TEST
+
 static int count_owner(void *arg, const struct tree_owner *owner)
 {
 	((unsigned *)arg)[owner->snapshot != NULL]++;
@@ -175,6 +192,8 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, each_snapshot_has_its_own_paths, 0, 2);
 	tcase_add_test(tcase, attributes_atoms_and_odd_names);
+	tcase_add_loop_test(tcase, a_restored_ordered_segment_is_named_if_it_begins_with_an_atom, 0,
+			    2);
 	tcase_add_test(tcase, the_list_has_no_limit);
 	suite_add_tcase(suite, tcase);
 
