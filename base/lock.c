@@ -3,8 +3,6 @@
 
 #include "base/lock_check.h"
 
-void locks_assert_may_replicate(void);
-
 #ifdef NDEBUG
 #define CHECKED(call) (false ? (call) : (void)0)
 #else
@@ -164,15 +162,15 @@ void rwlock_assert_held(const struct rwlock *lock)
 
 void locks_assert_may_flush(void)
 {
-	CHECKED(lock_check_wait(LOCK_MAY_FLUSH));
-}
-
-void locks_assert_may_replicate(void)
-{
-	CHECKED(lock_check_wait(LOCK_MAY_REPLICATE));
+	CHECKED(lock_check_wait(LOCK_MAY_FLUSH, "a flush"));
 }
 
 void locks_assert_may_request(void)
 {
-	CHECKED(lock_check_wait(LOCK_MAY_REQUEST));
+	CHECKED(lock_check_wait(LOCK_MAY_REQUEST, "a request"));
+}
+
+void locks_assert_may_replicate(void)
+{
+	CHECKED(lock_check_wait(LOCK_MAY_REPLICATE, "a wait for remote durability"));
 }

@@ -24,6 +24,7 @@ void lock_check_order(struct lock_id *lock);
 void lock_check_taken(struct lock_id *lock);
 void lock_check_released(const struct lock_id *lock);
 void lock_check_held(const struct lock_id *lock);
-void lock_check_wait(enum lock_hold wait);
+/* Before WHAT, which is slow. */
+void lock_check_wait(enum lock_hold needed, const char *what);
 
 #endif

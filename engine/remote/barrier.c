@@ -63,7 +63,6 @@ static int wait_for(struct remote_keeper *keeper, const struct lengths *lengths,
 {
 	if (lengths->count == 0)
 		return 0;
-	void locks_assert_may_replicate(void);
 	locks_assert_may_replicate();
 	return keeper->ops->wait_bytes(keeper, lengths->items, lengths->count, caller, err);
 }

@@ -7,6 +7,7 @@ The mutations are the tables of the *.toml files in this folder:
     fault = "what goes wrong"
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
     case = "order"                      # optional for a unit test; an end-to-end case without its "test_"
+    always = true                       # optional: part of every sample
     [[NAME.edits]]
     file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -51,6 +52,7 @@ class Mutation:
     test: str
     edits: list[dict[str, str]]
     case: str = ""
+    always: bool = False
 
     @property
     def mounts(self) -> bool:

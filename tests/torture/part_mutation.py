@@ -20,7 +20,8 @@ SAMPLE = 8  # one in so many
 
 
 def one_round(report):
-    chosen = [mutation for mutation in mutations.load() if not report.short or zlib.crc32(mutation.name.encode()) % SAMPLE == 0]
+    chosen = [mutation for mutation in mutations.load()
+              if not report.short or mutation.always or zlib.crc32(mutation.name.encode()) % SAMPLE == 0]
     with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
         for mutation, run in [(mutation, pool.submit(mutation.run, part.build_dir())) for mutation in chosen]:
             try:

@@ -248,7 +248,7 @@ def need_full_run(what):
 
 
 BAD_OUTPUT = re.compile(
-    r"ERROR: (Address|Leak)Sanitizer|WARNING: ThreadSanitizer|runtime error:|invariant broken|"
+    r"ERROR: (Address|Leak)Sanitizer|WARNING: ThreadSanitizer|runtime error:|invariant broken|lock rule broken|"
     r"SUMMARY: \w+Sanitizer|stack smashing detected|corrupted size|double free|free\(\): invalid")
 
 
