@@ -13,6 +13,7 @@ static void setup(void)
 {
 	engine.clock = clock_system();
 	segment_slots_init(&engine.slots);
+	disk_usage_init(&engine.usage);
 	change_log_init(&engine.changes);
 	segment = slot_new(&engine, 1);
 	ck_assert_ptr_nonnull(segment);
@@ -23,6 +24,7 @@ static void setup(void)
 static void teardown(void)
 {
 	segment_unlock(segment);
+	disk_usage_done(&engine.usage);
 	change_log_done(&engine.changes);
 	segment_slots_done(&engine.slots);
 }
