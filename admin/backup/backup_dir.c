@@ -172,6 +172,9 @@ int backup_dir_make(const char *path, const struct uuid *store, struct backup_di
 	struct backup_dir dir = {.path = path, .top = -1, .segments = -1};
 	int r = mkdir(path, DIR_MODE) == 0 || errno == EEXIST ? 0 : -errno;
 
+	if (r == -ENOENT)
+		return reterr_set(err, r,
+				  "the directory above '%s' does not exist: create it first", path);
 	if (r == 0)
 		r = dir.top = open_below(AT_FDCWD, path);
 	if (r >= 0) {
