@@ -885,4 +885,5 @@ $ protofs root set mnt "$pointer" --expect "$seq"
 
 # SEE ALSO
 
-*mount*(8), *fusermount3*(1), *protofs-engine*(3). The guides, semantics and limits are in _/usr/share/doc/protofs_.
+*mount*(8), *fusermount3*(1), *protofs-engine*(3). The guides, semantics and limits are in _share/doc/protofs_, below _/usr_
+or wherever protofs is installed.

@@ -133,10 +133,14 @@ def start_units(guest):
     guest.run("ls /run/systemd/generator/srv-fstab.mount.d/50-protofs.conf")
 
 
-def install_archive(guest, server):
-    """Runs the manual's commands."""
+def manual_blocks():
+    """The manual's commands that install the archive, link its helpers, and remove it."""
     manual = (part.TOP / "docs/guide/installation.md").read_text()
-    commands = re.findall(r"^sudo (.*)", manual.split("\n## The archive\n")[1].split("\n## ")[0], re.MULTILINE)
+    return manual.split("\n## The archive\n")[1].split("\n## ")[0].replace("sudo ", "").split("```")[1::2]
+
+
+def install_archive(guest, server):
+    *commands, removal = manual_blocks()
     guest.write("/etc/fstab", "/var/lib/protofs/fstab /srv/fstab protofs nofail 0 0")
     guest.run("\n".join(["cd /trial; ln protofs.tar.gz protofs-1-linux-x86_64.tar.gz", *commands]))
     guest.write("/etc/protofs/unit.conf", "\n".join(settings(server)))
@@ -145,10 +149,11 @@ def install_archive(guest, server):
     start_units(guest)
     guest.run("echo kept | tee /srv/{unit,fstab}/file; umount /srv/fstab; systemctl disable --now protofs@unit")
     guest.run("ls /usr/local/share/{man/man1/protofs.1,bash-completion/completions/protofs,licenses/protofs/LGPL-2.1}")
+    guest.run(f"cd /trial{removal}systemctl daemon-reload")
+    check_eq(guest.run("find /usr/local /sbin/ -name '*protofs*' -o -name umount.fuse"), "", "what the removal leaves")
 
 
 def check_rpm(guest):
-    guest.run("find /usr/local /sbin/ '(' -name '*protofs*' -o -name umount.fuse ')' -prune -exec rm -r {} +; systemctl daemon-reload")
     guest.run("mkdir -p /etc/rpm; echo %_dbpath /var/lib/rpm >/etc/rpm/macros")
     guest.run(SYSTEM_RPM)
     guest.run("rpm -i /trial/first.rpm; rpm -V protofs; rpm -qL protofs | grep LGPL")
