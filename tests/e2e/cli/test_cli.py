@@ -626,7 +626,7 @@ def test_backup_spares_what_it_does_not_know():
         flip(f"{base}/second/wal/{pointer.segment}", 70)
         check_in(pointer.segment, protofs("backup", store, f"{base}/second", "--verify").err, "the repaired segment")
         put(other, b"x")
-        refused("backup", store, f"{base}/none/deeper", says=["No such file"])
+        refused("backup", store, f"{base}/none/deeper", says=["directory above"])
 
 
 def test_an_init_that_is_killed_leaves_no_store_without_its_cloud():
