@@ -32,8 +32,8 @@ static const struct lock_rule rules[] = {
 	{"engine.quota", .hold = LOCK_MAY_REPLICATE},
 
 	/* tree: its locks may be held during a fetch of evicted metadata (tree/lsm/fetch.h) */
-	{"tree.snapshot_gate", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc", .hold = LOCK_MAY_REPLICATE},
+	{"tree.snapshot_gate", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc.promise", .hold = LOCK_MAY_REQUEST},
 	{"tree.files.writeback", .hold = LOCK_MAY_REQUEST},
 	{"tree.file", .hold = LOCK_MAY_REQUEST, NEST_BY_ADDRESS},

@@ -264,12 +264,16 @@ START_TEST(a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space)
 	OK(tree_set(tree, big, TREE_SET_SIZE, &(struct tree_attr){.size = SIZE - MIB / 2},
 		    &unused));
 	atomic_store(&tree->gc->writer_collects, true);
+	mutex_lock(&tree->gc->lock);
 	OK(gc_collect(tree->gc, &goal));
+	mutex_unlock(&tree->gc->lock);
 	ck_assert(!is_rewritten());
 	/* The collection's own checkpoint moves the free space, so approach it from above. */
 	for (int64_t lack = MIB; !is_rewritten() && lack > -MIB; lack -= MIB / 8) {
 		goal.size = (uint64_t)(free_space_for(tree->gc, USE_GROWTH) + lack);
+		mutex_lock(&tree->gc->lock);
 		OK(gc_collect(tree->gc, &goal));
+		mutex_unlock(&tree->gc->lock);
 	}
 	ck_assert(is_rewritten());
 }

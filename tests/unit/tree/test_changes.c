@@ -62,7 +62,9 @@ static void teardown(void)
 static void compact_all(void)
 {
 	OK(tree_flush(tree));
+	mutex_lock(&tree->gc->lock);
 	OK(checkpoint(tree->gc, COMPACT_ALL, NULL));
+	mutex_unlock(&tree->gc->lock);
 }
 
 /* The attributes are zero if there is no such entry. */
@@ -342,7 +344,9 @@ START_TEST(a_stop_abandons_a_long_compaction)
 	const uint64_t last = make(TREE_TOP, "b", S_IFREG);
 	tree->gc->large_size = 1;
 	atomic_store(&tree->gc->stop_wanted, true);
+	mutex_lock(&tree->gc->lock);
 	ck_assert_int_eq(checkpoint(tree->gc, COMPACT_ALL, NULL), -ECANCELED);
+	mutex_unlock(&tree->gc->lock);
 	close_store();
 	open_store();
 	ck_assert(!checkpoint_has_changes(tree->gc));

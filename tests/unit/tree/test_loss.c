@@ -333,7 +333,9 @@ static bool checkpoints_at(uint64_t now_ms)
 {
 	const uint32_t before = engine_number_last(engine);
 
+	mutex_lock(&tree->gc->lock);
 	ck_assert_int_eq(checkpoint_if_old(tree->gc, now_ms), 0);
+	mutex_unlock(&tree->gc->lock);
 	return engine_number_last(engine) != before;
 }
 
