@@ -7,12 +7,13 @@
 
 #include "base/invariant.h"
 
-static _Thread_local struct held_locks held;
+/* The engine locks all segments on a page of memory, which may have 64 KiB. */
+enum { HELD_LOCKS_MAX = 128 };
 
-struct held_locks *held_locks(void)
-{
-	return &held;
-}
+static _Thread_local struct {
+	struct lock_id *items[HELD_LOCKS_MAX];
+	size_t count;
+} held;
 
 static const struct lock_rule *rule_of(struct lock_id *lock)
 {

@@ -8,17 +8,6 @@
 #include "base/lock.h"
 #include "base/lock_order.h"
 
-/* The engine locks all segments on a page of memory, which may have 64 KiB. */
-enum { HELD_LOCKS_MAX = 128 };
-
-struct held_locks {
-	struct lock_id *items[HELD_LOCKS_MAX];
-	size_t count;
-};
-
-/* Those of the calling thread. A scheduler of coroutines exchanges them at each switch. */
-struct held_locks *held_locks(void);
-
 /* Before a thread may block on LOCK. */
 void lock_check_order(struct lock_id *lock);
 void lock_check_taken(struct lock_id *lock);

@@ -11,7 +11,6 @@
 #include <ucontext.h>
 
 #include "base/invariant.h"
-#include "base/lock_check.h"
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/sim_disk_internal.h"
 
@@ -79,7 +78,7 @@ static unsigned choose_thread(void)
 }
 
 /* The program's thread-local variables, which all start as zeros. Each coroutine needs its own. */
-enum { LOCALS_MAX = 256 };
+enum { LOCALS_MAX = 2048 };
 static void *locals;
 static size_t locals_size;
 
@@ -111,10 +110,7 @@ static void switch_thread(void)
 	invariant(locals != NULL);
 	memcpy(saved, locals, locals_size);
 	memset(locals, 0, locals_size);
-	const struct held_locks held = *held_locks();
-	held_locks()->count = 0;
 	(void)swapcontext(&contexts[previous], &contexts[current]);
-	*held_locks() = held;
 	memcpy(locals, saved, locals_size);
 }
 
