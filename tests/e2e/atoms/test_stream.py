@@ -13,7 +13,9 @@ from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame,
 
 STREAM = int(os.environ.get("STREAM_MB") or 768) * MIB
 ATOMS = int(os.environ.get("ATOMS") or 400_000)
-BUSY_MAX, IDLE_MAX = 64 * MIB, 16 * MIB
+IDLE_MAX = 16 * MIB
+# All at once: the write buffers, the scan of a part that is being sealed, the page cache, and the requests in flight.
+BUSY_MAX = IDLE_MAX + (24 + 16 + 8 + 16) * MIB
 
 
 def check_memory(mnt, most, what):
