@@ -210,6 +210,7 @@ static void classify_tail(struct journal_scan *scan, struct slice bytes)
 		    record.sequence > scan->sequence)
 			scan->damaged = true;
 	}
+	scan->torn |= !slice_is_zero(bytes); /* the file may end between two words */
 }
 
 static int scan_tail(struct reader *reader)
