@@ -161,14 +161,14 @@ main() {
 	link_mtab
 	case ${1-} in
 	'' | --quick)
-		say "This takes 10 to 15 minutes on two idle processors"
+		say "This takes about 20 minutes on two idle processors"
 		test_short
 		echo "Left to ./dev test --rest: the release build, the sanitizers, fuzzing, the cases below that say so," \
 			"and these suites: $(suites dev -L '^full$' | xargs)" | fold -s -w 120
 		;;
 	--rest) test_rest ;;
 	--full)
-		say "This takes about 40 minutes on two idle processors"
+		say "This takes about an hour on two idle processors"
 		test_short
 		outcomes=("${outcomes[@]/#dev=/short=}")
 		outcomes=("${outcomes[@]/#skipped:dev/skipped:short}")
