@@ -140,16 +140,18 @@ def manual_blocks():
 
 
 def install_archive(guest, server):
-    *commands, removal = manual_blocks()
     guest.write("/etc/fstab", "/var/lib/protofs/fstab /srv/fstab protofs nofail 0 0")
-    guest.run("\n".join(["cd /trial; ln protofs.tar.gz protofs-1-linux-x86_64.tar.gz", *commands]))
+    guest.run("\n".join(["cd /trial; ln protofs.tar.gz protofs-1-linux-x86_64.tar.gz", *manual_blocks()[:-1]]))
     guest.write("/etc/protofs/unit.conf", "\n".join(settings(server)))
     guest.run(f"{shlex.join(settings(server))} protofs init /var/lib/protofs/unit --cloud s3://bucket/unit")
     guest.run("protofs init /var/lib/protofs/fstab")
     start_units(guest)
     guest.run("echo kept | tee /srv/{unit,fstab}/file; umount /srv/fstab; systemctl disable --now protofs@unit")
     guest.run("ls /usr/local/share/{man/man1/protofs.1,bash-completion/completions/protofs,licenses/protofs/LGPL-2.1}")
-    guest.run(f"cd /trial{removal}systemctl daemon-reload")
+
+
+def remove_archive(guest):
+    guest.run(f"cd /trial{manual_blocks()[-1]}systemctl daemon-reload")
     check_eq(guest.run("find /usr/local /sbin/ -name '*protofs*' -o -name umount.fuse"), "", "what the removal leaves")
 
 
@@ -187,6 +189,7 @@ def kernel(server):
             guest.run(shlex.join(as_user))
             install_archive(guest, server)
             flags = check_short_init(guest)
+            remove_archive(guest)
             check_rpm(guest)
     return f"Linux {system}\nINIT flags {flags:#x}"
 
