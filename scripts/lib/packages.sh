@@ -95,7 +95,7 @@ apt_update() {
 # apt_install (install PACKAGE... | satisfy DEPENDENCIES): some tools, such as e2fsprogs, ship a service or a timer. For
 # this one call, dpkg finds stubs in place of the helpers that would enable and start them.
 apt_install() {
-	local stubs helper result=0
+	local action=$1 stubs helper result=0
 	apt_update
 	stubs=$(mktemp -d) || exit
 	for helper in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d; do
@@ -104,7 +104,7 @@ apt_install() {
 	[[ -z ${CI-} ]] || set -- -o DPkg::Options::=--force-unsafe-io "$@" # a disposable machine needs no fsync
 	apt_as_root -y --no-install-recommends --no-remove -o "DPkg::Path=$stubs:/usr/sbin:/usr/bin:/sbin:/bin" "$@" || result=$?
 	rm -r -- "$stubs"
-	((result == 0)) || die "apt-get failed"
+	((result == 0)) || die "apt-get $action failed"
 }
 
 # unpack GROUP: extracts the group's servers, and installs the libraries that they depend on. The file "depends" lists
