@@ -60,7 +60,6 @@ static const struct lock_rule rules[] = {
 	{"store.cloud.connecting", .hold = LOCK_MAY_FLUSH},
 	{"store.cloud.backpressure", .hold = LOCK_HOT},
 	{"store.cloud.engine", .hold = LOCK_HOT},
-	{"store.properties", .hold = LOCK_HOT},
 
 	/* engine */
 	{"engine.append", .hold = LOCK_HOT},
