@@ -11,6 +11,7 @@
 #include "base/core_dump.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "cloud/backend/crypto_error.h"
 #include "store/config/key_files.h"
 #include "store/config/superblock_file.h"
 
@@ -167,9 +168,13 @@ int bucket_format_take(struct slice *text, struct bucket_format *ret, struct ret
 	if (!begin)
 		return 0;
 	struct slice rest = {.data = begin, .size = text->size - (size_t)(begin - text->data)};
-	if (slice_take(&rest, SHARED_FIXED, &fixed) < 0 ||
-	    fixed.data[1] > (SHARED_COMPRESSED | SHARED_ENCRYPTED) ||
-	    (rest.size > 0 && key_object_parse(rest, &ret->record.object) < 0))
+	int r = slice_take(&rest, SHARED_FIXED, &fixed);
+	if (r == 0 && rest.size > 0)
+		r = key_object_parse(rest, &ret->record.object);
+	if (r == -EIO || r == -ENOMEM)
+		return reterr_set(err, r, "the cluster's key cannot be checked: %s",
+				  crypto_strerror(r));
+	if (r < 0 || fixed.data[1] > (SHARED_COMPRESSED | SHARED_ENCRYPTED))
 		return reterr_set(
 			err, -EBADMSG,
 			"the cluster's bucket has an unknown format: use a newer protofs");
