@@ -110,6 +110,12 @@ lint_python() {
 		(cd clients/python && "${mypy[@]}" --strict --python-version 3.9 protofs)
 }
 
+# A subshell, so that the other checks run even without micromamba.
+lint_chart() (
+	need_conda helm kubernetes-helm=4
+	/usr/bin/python3 tests/lint/chart.py build/servers/helm/bin/helm
+)
+
 lint_includes() {
 	tests/build/includes.sh "$root" &&
 		ctest --test-dir build/lint --output-on-failure -R '^build\.layering$' >&2
@@ -123,7 +129,7 @@ main() {
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
 	mkdir -p build/lint/{cppcheck,once}
 	jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
-	for check in format includes shell planted cppcheck python tidy analyzer; do
+	for check in format includes shell chart planted cppcheck python tidy analyzer; do
 		timed "lint $check" "lint_$check" >&2 || failed+=("$check")
 	done
 	((${#failed[@]} == 0)) || die "lint: ${failed[*]}"

@@ -32,10 +32,7 @@ torture_archive() {
 		kernel) ;;
 		*) die "unknown system \"$system\": use old, new, arm64 or kernel" ;;
 		esac
-		if [[ $system =~ old|kernel && ! -e $roots/el9/lib/libssl.so.3 ]]; then
-			command -v micromamba >/dev/null || die "install micromamba, which fetches the glibc of Enterprise Linux 9"
-			micromamba create -qy -p "$roots/el9" --override-channels -c conda-forge sysroot_linux-64=2.34 openssl=3.0 >&2
-		fi
+		[[ ! $system =~ old|kernel ]] || need_conda el9 sysroot_linux-64=2.34 openssl=3.0
 	done
 	"$root/dev" package "${machines[@]}"
 	exec python3 -B tests/torture/archive.py "$@"

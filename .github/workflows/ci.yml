@@ -23,6 +23,11 @@ jobs:
         with:
           persist-credentials: false
 
+      # ./dev lint takes Helm from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+
       # The sanitizers of Debian 12 fail with more than 28 bits of address randomization.
       - name: Prepare the kernel
         run: |
@@ -35,5 +40,6 @@ jobs:
         run: >
           docker run --rm --init --privileged
           --volume /dev:/dev --volume /tmp --volume /var/tmp
+          --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro"
           --volume "$PWD:/src" --workdir /src
           debian:12 .ci/run

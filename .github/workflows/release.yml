@@ -1,6 +1,5 @@
-# A tag vVERSION publishes the packages and the container image. The repository's variable REGISTRY names the host of the
-# forge's own container registry, which accepts the workflow's token. Only the last job can write, and it runs no code
-# of the repository.
+# A tag vVERSION publishes the packages, the container image and the Helm chart. CONTRIBUTING.md lists the repository's
+# variables that this reads. Only the last job can write, and it runs no code of the repository.
 name: Release
 
 on:
@@ -106,8 +105,32 @@ jobs:
           name: image-${{ matrix.architecture }}
           path: image-*.tar
 
+  chart:
+    needs: notes
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Fill in the images, and package
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+          CSI_SIDECARS: ${{ vars.CSI_SIDECARS }}
+        run: |
+          : "${CSI_SIDECARS:?set this variable in the settings of the repository}"
+          sed -i -e "s|^  repository: .*|  repository: $REGISTRY/${GITHUB_REPOSITORY,,}|" \
+            -e "s|^  sidecarRepository: .*|  sidecarRepository: $CSI_SIDECARS|" packaging/helm/protofs-csi/values.yaml
+          helm package packaging/helm/protofs-csi --destination out/packages
+      - uses: actions/upload-artifact@v4
+        with:
+          name: chart
+          path: out
+
   publish:
-    needs: [test, packages, image]
+    needs: [test, packages, image, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

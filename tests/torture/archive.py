@@ -54,9 +54,10 @@ def only(directory, pattern):
 
 def add_el9(root):
     """Makes all programs of ROOT use the glibc of Enterprise Linux 9, and adds OpenSSL 3.0."""
-    shutil.copytree(only(ROOTS, "el9/x86_64-conda-linux-gnu/sysroot/lib64"), root / "opt/el9", dirs_exist_ok=True)
+    el9 = ROOTS.parent / "servers/el9"
+    shutil.copytree(only(el9, "x86_64-conda-linux-gnu/sysroot/lib64"), root / "opt/el9", dirs_exist_ok=True)
     for name in ("libssl.so.3", "libcrypto.so.3"):
-        shutil.copy(ROOTS / "el9/lib" / name, root / "opt/el9")
+        shutil.copy(el9 / "lib" / name, root / "opt/el9")
     (root / "etc/ld.so.conf").write_text("/opt/el9\n/lib/x86_64-linux-gnu\n/usr/lib/x86_64-linux-gnu\n")
     run(["ln", "-sfn", "/opt/el9/ld-linux-x86-64.so.2", root / "lib64/ld-linux-x86-64.so.2"])
     run(["ldconfig", "-X", "-r", root])

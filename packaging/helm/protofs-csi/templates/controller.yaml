@@ -1,0 +1,55 @@
+{{- if .Values.controller.enabled }}
+{{- $sidecars := required "Set controller.sidecarRepository to the registry and path of the images csi-provisioner and csi-resizer" .Values.controller.sidecarRepository -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: protofs-csi-controller
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "protofs.labels" . | nindent 4 }}
+spec:
+  # Volumes mount and move without the controller, and its calls are idempotent, so it needs no standby or election.
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app.kubernetes.io/name: protofs-csi-controller}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: protofs-csi-controller
+        {{- include "protofs.labels" . | nindent 8 }}
+    spec:
+      {{- include "protofs.pod" (list . "controller") | nindent 6 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: driver
+          {{- include "protofs.image" . | nindent 10 }}
+          command: [protofs-csi, controller]
+          args: [--socket=/csi/csi.sock, --state-dir=/tmp/state]
+          env: {{ toJson .Values.env }}
+          {{- include "protofs.unprivileged" . | nindent 10 }}
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+            - {name: tmp, mountPath: /tmp}
+        - name: provisioner
+          image: {{ print $sidecars "/csi-provisioner:" .Values.controller.provisionerTag | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [--csi-address=/csi/csi.sock, --timeout=5m, --worker-threads=4, --snapshot-orphan-sweep-interval=0]
+          {{- include "protofs.unprivileged" . | nindent 10 }}
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+        - name: resizer
+          image: {{ print $sidecars "/csi-resizer:" .Values.controller.resizerTag | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          # Volumes grow while in use, so the resizer need not watch pods.
+          args: [--csi-address=/csi/csi.sock, --handle-volume-inuse-error=false]
+          {{- include "protofs.unprivileged" . | nindent 10 }}
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+      volumes:
+        - {name: socket, emptyDir: {medium: Memory}}
+        - {name: tmp, emptyDir: {medium: Memory}}
+{{- end }}
