@@ -7,6 +7,7 @@ enum exit_code {
 	EXIT_CODE_FAILED = 1,    /* the work failed */
 	EXIT_CODE_USAGE = 2,     /* usage error: a retry cannot help */
 	EXIT_CODE_DATA_LOST = 3, /* fsck has repaired the store, and data was lost */
+	EXIT_CODE_HELD = 4,      /* another store holds the bucket */
 };
 
 #endif

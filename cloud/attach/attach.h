@@ -11,6 +11,7 @@ enum attach_intent {
 	ATTACH_READ,      /* clone, follow */
 	ATTACH_WRITE,     /* mount, roll back, found or lead a cluster */
 	ATTACH_TAKE_OVER, /* to take back is the same, for a store that has dropped its position */
+	ATTACH_CLAIM,     /* write, but depose no owner unless it is named */
 	ATTACH_INTENTS
 };
 
@@ -31,8 +32,9 @@ struct attach_store {
 	struct cloud_position position;
 	struct hash pending; /* of a manifest after it, whose upload is unconfirmed; zero: none */
 	uint64_t seen; /* without a position: a manifest from which to search for the newest, or 0 */
-	uint64_t root_seq; /* of a clone */
-	bool encrypts;     /* without a store: a new one would */
+	uint64_t root_seq;   /* of a clone */
+	uint64_t claim_from; /* the session that ATTACH_CLAIM may depose; 0: none */
+	bool encrypts;       /* without a store: a new one would */
 };
 
 enum attach_content {
@@ -58,17 +60,21 @@ struct attach_bucket {
 /* The rows of the table. The first that matches applies. */
 enum attach_case {
 	CASE_UNREADABLE,
-	CASE_VACANT,      /* no store, and nothing in the bucket */
-	CASE_REMAINS,     /* no store, and objects without a manifest */
-	CASE_FOUND,       /* no store, and a filesystem */
-	CASE_UNUSED,      /* a new store, and no manifest */
-	CASE_EMPTIED,     /* any other store, and no manifest */
+	CASE_VACANT,  /* no store, and nothing in the bucket */
+	CASE_REMAINS, /* no store, and objects without a manifest */
+	CASE_FOUND,   /* no store, and a filesystem */
+	CASE_UNUSED,  /* a new store, and no manifest */
+	CASE_EMPTIED, /* any other store, and no manifest */
+	CASE_DESTROYING,
 	CASE_ROLLED_BACK, /* the bucket ends before the store's position */
 	CASE_DIVERGED,
-	CASE_FOLLOWED,   /* the store is a clone */
-	CASE_LATER_TERM, /* a later leader of the store's cluster wrote last */
+	CASE_INTERRUPTED, /* a clone holds the bucket: its claim or its release is unfinished */
+	CASE_AVAILABLE,   /* a clone, and the bucket is released, or held by CLAIM_FROM */
+	CASE_FOLLOWED,    /* any other clone */
+	CASE_LATER_TERM,  /* a later leader of the store's cluster wrote last */
 	CASE_UNCOVERED,
 	CASE_OURS,
+	CASE_OUTDATED,  /* as the next, but the bucket is available */
 	CASE_SUCCEEDED, /* another writer has continued from the store's position */
 	CASE_FOREIGN,   /* another's, and the store has no position */
 	ATTACH_CASES
@@ -81,6 +87,7 @@ enum attach_verdict {
 	VERDICT_CLONE,
 	VERDICT_FOLLOW,
 	VERDICT_CLAIM,
+	VERDICT_WAIT,      /* serve nothing, and decide again later */
 	VERDICT_STEP_DOWN, /* stop uploading; the cluster's election does the rest */
 	VERDICT_FENCE,     /* become read-only */
 	VERDICT_DEPOSED,   /* the same, and a clone of the bucket may replace the store */
@@ -105,8 +112,8 @@ struct attach_decision attach_decide(const struct attach_store *store,
 
 /*
  * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to
- * do: -ENOENT no filesystem; -ENOMEDIUM emptied; -EBADMSG rolled back; -EROFS another's; or the error
- * that made the bucket unreadable.
+ * do: -ENOENT no filesystem; -ENOMEDIUM emptied; -EBADMSG rolled back; -EROFS another's; -EUSERS the
+ * verdict is WAIT; -EIDRM being destroyed; or the error that made the bucket unreadable.
  */
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
 		   struct attach_decision decision, struct reterr *err);

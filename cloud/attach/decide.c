@@ -2,27 +2,47 @@
 #include "cloud/attach/attach.h"
 
 static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
-	/* read, write, take over */
-	[CASE_UNREADABLE] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
-	[CASE_VACANT] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_REFUSE},
-	[CASE_REMAINS] = {VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE},
-	[CASE_FOUND] = {VERDICT_CLONE, VERDICT_CLONE, VERDICT_CLONE},
-	[CASE_UNUSED] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_CREATE},
-	[CASE_EMPTIED] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
-	[CASE_ROLLED_BACK] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE},
-	[CASE_DIVERGED] = {VERDICT_HOLD, VERDICT_FENCE, VERDICT_REFUSE},
-	[CASE_FOLLOWED] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM},
-	[CASE_LATER_TERM] = {VERDICT_REFUSE, VERDICT_STEP_DOWN, VERDICT_STEP_DOWN},
-	[CASE_UNCOVERED] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_FENCE},
-	[CASE_OURS] = {VERDICT_REFUSE, VERDICT_CLAIM, VERDICT_CLAIM},
-	[CASE_SUCCEEDED] = {VERDICT_REFUSE, VERDICT_DEPOSED, VERDICT_DEPOSED},
-	[CASE_FOREIGN] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_CLAIM},
+	/* read, write, take over, claim */
+	[CASE_UNREADABLE] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
+	[CASE_VACANT] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_REFUSE, VERDICT_CREATE},
+	[CASE_REMAINS] = {VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_FOUND] = {VERDICT_CLONE, VERDICT_CLONE, VERDICT_CLONE, VERDICT_CLONE},
+	[CASE_UNUSED] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_CREATE, VERDICT_CREATE},
+	[CASE_EMPTIED] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE},
+	[CASE_DESTROYING] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_ROLLED_BACK] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_DIVERGED] = {VERDICT_HOLD, VERDICT_FENCE, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_INTERRUPTED] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM, VERDICT_CLAIM},
+	[CASE_AVAILABLE] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM, VERDICT_CLAIM},
+	[CASE_FOLLOWED] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM, VERDICT_WAIT},
+	[CASE_LATER_TERM] = {VERDICT_REFUSE, VERDICT_STEP_DOWN, VERDICT_STEP_DOWN, VERDICT_REFUSE},
+	[CASE_UNCOVERED] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_FENCE, VERDICT_REFUSE},
+	[CASE_OURS] = {VERDICT_REFUSE, VERDICT_CLAIM, VERDICT_CLAIM, VERDICT_CLAIM},
+	[CASE_OUTDATED] = {VERDICT_REFUSE, VERDICT_DEPOSED, VERDICT_DEPOSED, VERDICT_DEPOSED},
+	[CASE_SUCCEEDED] = {VERDICT_REFUSE, VERDICT_DEPOSED, VERDICT_DEPOSED, VERDICT_WAIT},
+	[CASE_FOREIGN] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_CLAIM, VERDICT_REFUSE},
 };
 
 /* Whether the bucket is older than what the store knows. Clones of 0.3.0 know only their root. */
 static bool went_back(const struct attach_store *store, const struct manifest *newest)
 {
 	return newest->n < store->position.n || newest->root.seq < store->root_seq;
+}
+
+static bool is_available(const struct attach_store *store, const struct manifest *newest)
+{
+	return newest->mark == MARK_RELEASED ||
+	       (store->claim_from != 0 && store->claim_from == newest->session);
+}
+
+static enum attach_case classify_clone(const struct attach_store *store,
+				       const struct manifest *newest)
+{
+	/* The answer to one manifest may be lost. Any further one is that of a copy of the store. */
+	if (newest->mark != MARK_RELEASED && uuid_equal(&newest->owner, &store->uuid) &&
+	    newest->n - store->position.n <= 1)
+		return CASE_INTERRUPTED;
+	return is_available(store, newest) ? CASE_AVAILABLE : CASE_FOLLOWED;
 }
 
 static enum attach_case classify_writer(const struct attach_store *store,
@@ -37,11 +57,12 @@ static enum attach_case classify_writer(const struct attach_store *store,
 	if (bucket->uncovered)
 		return CASE_UNCOVERED;
 	/* A copy of the store has the same UUID, so a position outranks the name. */
-	if (store->position.n > 0)
-		return newest->n == store->position.n || hash_equal(&bucket->hash, &store->pending)
-			       ? CASE_OURS
-			       : CASE_SUCCEEDED;
-	return same_cluster || uuid_equal(&newest->owner, &store->uuid) ? CASE_OURS : CASE_FOREIGN;
+	if (store->position.n == 0)
+		return same_cluster || uuid_equal(&newest->owner, &store->uuid) ? CASE_OURS
+										: CASE_FOREIGN;
+	if (newest->n == store->position.n || hash_equal(&bucket->hash, &store->pending))
+		return CASE_OURS;
+	return is_available(store, newest) ? CASE_OUTDATED : CASE_SUCCEEDED;
 }
 
 static enum attach_case classify(const struct attach_store *store,
@@ -55,11 +76,14 @@ static enum attach_case classify(const struct attach_store *store,
 		return bucket->content == ATTACH_NOTHING ? CASE_VACANT : CASE_REMAINS;
 	if (bucket->content != ATTACH_FILESYSTEM)
 		return store->role == ATTACH_NEW_STORE ? CASE_UNUSED : CASE_EMPTIED;
+	if (bucket->newest.mark == MARK_DESTROYING)
+		return CASE_DESTROYING;
 	if (went_back(store, &bucket->newest))
 		return CASE_ROLLED_BACK;
 	if (bucket->diverged || bucket->newest.block_size != store->block_size)
 		return CASE_DIVERGED;
-	return store->role == ATTACH_CLONE ? CASE_FOLLOWED : classify_writer(store, bucket);
+	return store->role == ATTACH_CLONE ? classify_clone(store, &bucket->newest)
+					   : classify_writer(store, bucket);
 }
 
 struct attach_decision attach_decide(const struct attach_store *store,

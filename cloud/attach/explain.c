@@ -108,12 +108,28 @@ static int explain_diverged(const struct attach_store *store, const struct manif
 			  "a new, empty bucket (`cloud =` in cloud.conf)");
 }
 
+static int explain_holder(const struct manifest *newest, struct reterr *err)
+{
+	return reterr_set(err, -EUSERS,
+			  "host %s holds the bucket%s. %s If that host is gone for good, add -o "
+			  "claim_from=%016" PRIx64 ", which gives up what it has not uploaded",
+			  newest->host,
+			  newest->mark == MARK_STOPPED ? ", and has stopped without releasing it"
+						       : "",
+			  uuid_is_zero(&newest->cluster)
+				  ? "Unmount it there, or run `protofs release STORE` there."
+				  : "It leads a cluster, which never releases its bucket.",
+			  newest->session);
+}
+
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
 		   struct attach_decision decision, struct reterr *err)
 {
 	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_CLONE ||
 	    decision.verdict == VERDICT_FOLLOW || decision.verdict == VERDICT_CLAIM)
 		return 0;
+	if (decision.verdict == VERDICT_WAIT)
+		return explain_holder(&bucket->newest, err);
 	switch (decision.found) {
 	case CASE_UNREADABLE:
 	case CASE_UNCOVERED:
@@ -130,6 +146,11 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 			"the manifests; for a new filesystem, choose an empty prefix");
 	case CASE_EMPTIED:
 		return explain_emptied(store, err);
+	case CASE_DESTROYING:
+		return reterr_set(err, -EIDRM,
+				  "host %s has begun to destroy this filesystem. If that was "
+				  "interrupted, repeat `protofs destroy URL`",
+				  bucket->newest.host);
 	case CASE_ROLLED_BACK:
 		return explain_rolled_back(store, &bucket->newest, err);
 	case CASE_DIVERGED:
@@ -139,10 +160,13 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 				  "this member has stopped uploading: the member on host %s is now "
 				  "the leader",
 				  bucket->newest.host);
+	case CASE_OUTDATED:
 	case CASE_SUCCEEDED:
 	case CASE_FOREIGN:
 		return explain_other_owner(store, &bucket->newest, err);
 	case CASE_FOUND:
+	case CASE_INTERRUPTED:
+	case CASE_AVAILABLE:
 	case CASE_FOLLOWED:
 	case CASE_OURS:
 	case ATTACH_CASES:

@@ -76,8 +76,21 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 		json_name_string(w, "storage_class", policy->storage.class);
 }
 
+const char *manifest_mark_name(enum manifest_mark mark)
+{
+	static const char *const names[MANIFEST_MARKS] = {
+		[MARK_HELD] = "held",
+		[MARK_STOPPED] = "stopped",
+		[MARK_RELEASED] = "released",
+		[MARK_DESTROYING] = "destroying",
+	};
+	return names[mark];
+}
+
 static void put_timeline(struct json_writer *w, const struct manifest *m)
 {
+	if (m->mark != MARK_HELD)
+		json_name_string(w, "state", manifest_mark_name(m->mark));
 	if (m->is_claim)
 		json_name_bool(w, "claim", true);
 	if (m->last_claim.n > 0)

@@ -95,6 +95,17 @@ static inline size_t manifest_delta_size(const struct manifest_delta *delta)
 	return (size_t)(delta->key.to - delta->key.from);
 }
 
+/* What a manifest says of its writer. Only that of the newest one counts. Older readers ignore it. */
+enum manifest_mark {
+	MARK_HELD,       /* it runs, or has died */
+	MARK_STOPPED,    /* it ended with everything uploaded, but may have written offline since */
+	MARK_RELEASED,   /* the same, and it writes nothing before it has claimed again */
+	MARK_DESTROYING, /* it deletes the filesystem */
+	MANIFEST_MARKS
+};
+
+const char *manifest_mark_name(enum manifest_mark mark);
+
 struct manifest {
 	uint64_t n;             /* 1 is the first */
 	struct hash previous;   /* of the bytes of n-1; zeros for n = 1 */
@@ -105,6 +116,7 @@ struct manifest {
 	struct manifest_archive archive;
 	struct uuid owner; /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
+	enum manifest_mark mark;
 	uint64_t epoch;                /* grows with each session that writes here */
 	uint64_t session;              /* random; distinguishes copies of one store */
 	struct uuid cluster;           /* which the owner leads; zero: none */

@@ -40,6 +40,7 @@ enum member {
 	MEMBER_SESSION,
 	MEMBER_CLUSTER,
 	MEMBER_TERM,
+	MEMBER_STATE,
 	MEMBER_CLAIM,
 	MEMBER_LAST_CLAIM,
 	MEMBER_LAST_SESSION,
@@ -110,6 +111,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SESSION] = {"session", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_CLUSTER] = {"cluster", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_TERM] = {"term", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_STATE] = {"state", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_CLAIM] = {"claim", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_LAST_CLAIM] = {"last_claim", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_LAST_SESSION] = {"last_session", AT_TOP, KIND_STRING, 0, false},
@@ -394,6 +396,17 @@ static bool take_host(const unsigned char *text, size_t size, char *host)
 	return true;
 }
 
+/* A mark of a later version permits nothing. */
+static enum manifest_mark mark_of(const unsigned char *text, size_t size)
+{
+	for (enum manifest_mark mark = 0; mark < MANIFEST_MARKS; mark++) {
+		const char *name = manifest_mark_name(mark);
+		if (size == strlen(name) && memcmp(text, name, size) == 0)
+			return mark;
+	}
+	return MARK_HELD;
+}
+
 static bool take_setting(const unsigned char *text, size_t size, char *ret, size_t capacity)
 {
 	if (size >= capacity)
@@ -436,6 +449,9 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_uuid(text, size, &m->archive.last);
 	case MEMBER_HOST:
 		return take_host(text, size, m->host);
+	case MEMBER_STATE:
+		m->mark = mark_of(text, size);
+		return true;
 	case MEMBER_SSE:
 		return take_setting(text, size, m->policy.storage.sse,
 				    sizeof(m->policy.storage.sse));

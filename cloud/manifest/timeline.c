@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include "cloud/manifest/carried.h"
 
@@ -73,6 +75,20 @@ int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err
 	return reterr_set(err, -EEXIST, "manifest %" PRIu64 " follows manifest %" PRIu64, next, n);
 }
 
+const char *timeline_host(char ret[static MANIFEST_HOST_MAX + 1])
+{
+	const char *given = getenv("PROTOFS_HOSTNAME");
+
+	if (given && *given)
+		(void)snprintf(ret, MANIFEST_HOST_MAX + 1, "%s", given);
+	else if (gethostname(ret, MANIFEST_HOST_MAX + 1) < 0)
+		ret[0] = '\0';
+	for (char *c = ret; *c != '\0'; c++)
+		if (*c <= ' ' || *c > '~')
+			*c = '?';
+	return ret;
+}
+
 int timeline_append(struct block_store *store, const struct cloud_position *last,
 		    const struct manifest *content, const struct timeline_writer *writer,
 		    struct reterr *err)
@@ -94,6 +110,7 @@ int timeline_append(struct block_store *store, const struct cloud_position *last
 	claim.owner = writer->store;
 	claim.cluster = writer->cluster;
 	claim.term = writer->term;
+	claim.mark = writer->mark;
 	(void)snprintf(claim.host, sizeof(claim.host), "%s", writer->host);
 	r = manifest_print(&claim, &text);
 	if (r < 0)

@@ -29,7 +29,11 @@ struct timeline_writer {
 	const char *host;
 	struct uuid cluster; /* zero: none */
 	uint64_t term;
+	enum manifest_mark mark;
 };
+
+/* This machine's name in manifests: $PROTOFS_HOSTNAME or the host's, in printable ASCII. Returns RET. */
+const char *timeline_host(char ret[static MANIFEST_HOST_MAX + 1]);
 
 /*
  * Appends a claim of WRITER that changes nothing to LAST, whose bytes have HASH. -EEXIST another

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
@@ -235,13 +234,11 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 	int r = store_cloud_remote(store->cloud, err, &remote);
 	if (r < 0)
 		return r;
-	if (gethostname(host, sizeof(host) - 1) < 0)
-		host[0] = '\0';
 	engine_stats(store->engine, &stats);
 	store_segments_init(&segments, store->engine);
 	const struct upload_candidate whole = {
 		.writer = {.store = stats.store,
-			   .host = host,
+			   .host = timeline_host(host),
 			   .cluster = candidate->cluster,
 			   .term = candidate->term},
 		.block_size = stats.block_size,

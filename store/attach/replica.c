@@ -5,7 +5,6 @@
 #include "store/attach/replica.h"
 
 #include <errno.h>
-#include <unistd.h>
 
 #include "cloud/manifest/rebuild.h"
 #include "engine/damage.h"
@@ -110,20 +109,11 @@ static int inherit(const struct catch_up *clone, struct properties *properties, 
 				  has_manifest ? &clone->newest.policy : &fetched.policy, err);
 }
 
-static struct timeline_writer writer_of(const struct uuid *store,
-					char host[static MANIFEST_HOST_MAX + 1])
-{
-	if (gethostname(host, MANIFEST_HOST_MAX) < 0)
-		host[0] = '\0';
-	host[MANIFEST_HOST_MAX] = '\0';
-	return (struct timeline_writer){.store = *store, .host = host};
-}
-
 int replica_repair_bucket(const struct settings *settings, const struct restore_point *point,
 			  const struct uuid *store, struct reterr *err)
 {
 	char host[MANIFEST_HOST_MAX + 1];
-	const struct timeline_writer writer = writer_of(store, host);
+	const struct timeline_writer writer = {.store = *store, .host = timeline_host(host)};
 	struct block_store *remote;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
@@ -141,7 +131,7 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	struct engine_stats stats;
 
 	engine_stats(clone->engine, &stats);
-	const struct timeline_writer writer = writer_of(&stats.store, host);
+	const struct timeline_writer writer = {.store = stats.store, .host = timeline_host(host)};
 	int r = catch_up(clone, err);
 	if (r == 0)
 		r = inherit(clone, properties, err);

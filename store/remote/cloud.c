@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <protofs/remote.h>
 
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
+#include "cloud/manifest/timeline.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
@@ -24,7 +24,6 @@
 
 enum {
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
-	HOST_SIZE = 65,
 	REMOTE_NAME_SIZE = 1024,
 };
 
@@ -262,7 +261,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 {
 	const struct settings *settings = cloud->options.settings;
 	struct engine_stats stats;
-	char host[HOST_SIZE] = "", remote[REMOTE_NAME_SIZE];
+	char host[MANIFEST_HOST_MAX + 1], remote[REMOTE_NAME_SIZE];
 
 	engine_stats(engine, &stats);
 	if (stats.read_only)
@@ -271,15 +270,13 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	(void)!properties_learn(cloud->options.properties, engine, NULL);
 	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
 		       settings->endpoint ? settings->endpoint : "");
-	if (gethostname(host, sizeof(host) - 1) < 0)
-		host[0] = '\0';
 	const struct uploader_options options = {
 		.block_size = stats.block_size,
 		.transfers = (unsigned)settings->transfers,
 		.bandwidth = settings_bandwidth(settings),
 		.disk_max = store_cloud_upload_disk_max(cloud),
 		.store = stats.store,
-		.host = host,
+		.host = timeline_host(host),
 		.remote_name = remote,
 		.take_over = take_over,
 		.take_back = take_back,

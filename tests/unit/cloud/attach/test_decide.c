@@ -6,10 +6,11 @@
 
 #include "cloud/attach/attach.h"
 
-/* Store 1, perhaps of cluster 9, meets a bucket whose manifest 10 store OWNER wrote in term 5. */
+/* Store 1, perhaps of cluster 9, meets a bucket whose manifest 10 store OWNER wrote in term 5, session 6. */
 static const struct example {
 	const char *row;
-	uint64_t position, term, root, block_size;
+	uint64_t position, term, root, block_size, from;
+	enum manifest_mark mark;
 	enum attach_role role;
 	enum attach_content content;
 	uint8_t owner, cluster;
@@ -31,8 +32,15 @@ static const struct example {
 	{"| any | diverged", WRITER, .owner = 1, .position = 10, .diverged = true},
 	{"| any | diverged", CLONE, .position = 3, .diverged = true},
 	{"| any | diverged", CLONE, .block_size = 65536},
-	{"| a clone |", CLONE, .position = 10},
-	{"| a clone |", CLONE, .position = 3},
+	{"| any | being destroyed", CLONE, .position = 9, .from = 6, .mark = MARK_DESTROYING},
+	{"| any | being destroyed", WRITER, .owner = 1, .mark = MARK_DESTROYING},
+	{"| a clone | held by it", CLONE, .owner = 1, .position = 10, .mark = MARK_STOPPED},
+	{"| a clone | held by it", CLONE, .owner = 1, .position = 9},
+	{"| a clone | available", CLONE, .owner = 1, .position = 9, .mark = MARK_RELEASED},
+	{"| a clone | available", CLONE, .position = 3, .from = 6},
+	{"| a clone | continues", CLONE, .owner = 1, .position = 8},
+	{"| a clone | continues", CLONE, .position = 10, .mark = MARK_STOPPED},
+	{"| a clone | continues", CLONE, .position = 3, .from = 5},
 	{"| a member |", WRITER, .cluster = 9, .term = 4, .uncovered = true},
 	{"| about to claim |", WRITER, .owner = 1, .uncovered = true},
 	{"| about to claim |", WRITER, .cluster = 9, .term = 6, .uncovered = true},
@@ -40,8 +48,10 @@ static const struct example {
 	{"| any | written last", WRITER, .owner = 1, .position = 9, .pending = true},
 	{"| any | written last", WRITER, .owner = 1},
 	{"| any | written last", WRITER, .owner = 2, .cluster = 9, .term = 5},
-	{"| with a position |", WRITER, .owner = 2, .position = 9},
-	{"| with a position |", WRITER, .owner = 1, .position = 9},
+	{"| with a position | available", WRITER, .position = 9, .mark = MARK_RELEASED},
+	{"| with a position | available", WRITER, .position = 9, .from = 6},
+	{"| with a position | continued", WRITER, .owner = 2, .position = 9},
+	{"| with a position | continued", WRITER, .owner = 1, .position = 9},
 	{"| without a position |", WRITER, .owner = 2},
 	{"| without a position |", WRITER, .owner = 2, .cluster = 8, .term = 4},
 	{"| without a position |", .role = ATTACH_NEW_STORE, .content = ATTACH_FILESYSTEM},
@@ -52,7 +62,7 @@ static const char *const verdicts[] = {
 	[VERDICT_CREATE] = "create",       [VERDICT_CLONE] = "clone",
 	[VERDICT_FOLLOW] = "follow",       [VERDICT_CLAIM] = "claim",
 	[VERDICT_STEP_DOWN] = "step down", [VERDICT_FENCE] = "fence",
-	[VERDICT_DEPOSED] = "deposed",
+	[VERDICT_DEPOSED] = "deposed",     [VERDICT_WAIT] = "wait",
 };
 
 static char rows[ATTACH_CASES][512];
@@ -83,14 +93,19 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 					   .block_size = e->block_size,
 					   .position.n = e->position,
 					   .pending = {{e->pending ? 7 : 0}},
+					   .claim_from = e->from,
 					   .root_seq = e->root};
-	const struct attach_bucket bucket = {
-		.content = e->content,
-		.newest = {.n = 10, .owner = {{e->owner}}, .cluster = {{e->cluster}}, .term = 5},
-		.hash = {{7}},
-		.diverged = e->diverged,
-		.uncovered = e->uncovered,
-		.detail = {.code = -EIO, .text = "the detail"}};
+	const struct attach_bucket bucket = {.content = e->content,
+					     .newest = {.n = 10,
+							.owner = {{e->owner}},
+							.cluster = {{e->cluster}},
+							.term = 5,
+							.session = 6,
+							.mark = e->mark},
+					     .hash = {{7}},
+					     .diverged = e->diverged,
+					     .uncovered = e->uncovered,
+					     .detail = {.code = -EIO, .text = "the detail"}};
 	const struct attach_decision decision = attach_decide(&store, &bucket, intent);
 	const bool stops = !strstr("create clone follow claim", verdicts[decision.verdict]);
 	struct reterr err = {0};
@@ -109,10 +124,11 @@ START_TEST(the_manual_has_the_table)
 	for (size_t i = 0; i < ARRAY_SIZE(examples); i++) {
 		const struct example *e = &examples[i];
 		const enum attach_case found = decide(e, ATTACH_READ).found;
-		(void)snprintf(cells, sizeof(cells), "| %s | %s | %s |\n",
+		(void)snprintf(cells, sizeof(cells), "| %s | %s | %s | %s |\n",
 			       verdicts[decide(e, ATTACH_READ).verdict],
 			       verdicts[decide(e, ATTACH_WRITE).verdict],
-			       verdicts[decide(e, ATTACH_TAKE_OVER).verdict]);
+			       verdicts[decide(e, ATTACH_TAKE_OVER).verdict],
+			       verdicts[decide(e, ATTACH_CLAIM).verdict]);
 		ck_assert_msg(strstr(rows[found], e->row) && strstr(rows[found], cells),
 			      "example %zu (%s) gives %sby the row %s", i, e->row, cells,
 			      rows[found]);
