@@ -659,8 +659,8 @@ int member_run(struct serve *serve)
 					   .id = &self.identity.cluster,
 					   .store = &self.store,
 					   .settings = &serve->options->settings,
-					   .take_over = serve->options->take_over ||
-							serve->options->take_back};
+					   .take_over = serve->options->take_over,
+					   .take_back = serve->options->take_back};
 	self.stop.cluster = self.cluster;
 	self.placement =
 		(struct placement){.cluster = self.cluster,

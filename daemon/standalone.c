@@ -11,6 +11,7 @@
 #include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
+#include "store/attach/attach.h"
 #include "store/attach/replica.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
@@ -40,6 +41,36 @@ static int open_replica(const struct serve *serve, struct store *store, struct r
 	return store_cloud_start_replica(store->cloud, notify_replicated, err);
 }
 
+static int refuse_ownership(const struct reterr *why, int r, struct reterr *err)
+{
+	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %.420s%s",
+			  store_why(why, r),
+			  r == -ENOMEDIUM ? " on a mount without take_over and take_back" : "");
+}
+
+/* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
+static int check_reachable(const struct settings *settings, struct reterr *err)
+{
+	const struct attach_store copy = {.role = ATTACH_WRITER};
+	struct attach_bucket bucket;
+
+	store_attach_survey(settings, &copy, &bucket);
+	return bucket.content == ATTACH_UNREADABLE
+		       ? refuse_ownership(&bucket.detail, bucket.detail.code, err)
+		       : 0;
+}
+
+/* A store that turns out to be fenced is mounted read-only, so that its files can be copied out. */
+static int await_ownership(const struct store *store, bool is_copy, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	if (!is_copy && !store_cloud_must_claim(store->cloud))
+		return 0;
+	const int r = store_cloud_claim(store->cloud, notify_sleep, &why);
+	return r == 0 || r == -EROFS ? 0 : refuse_ownership(&why, r, err);
+}
+
 static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct options *options = serve->options;
@@ -51,6 +82,10 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 			? replica_fence_owner(store, serve->store, &options->settings,
 					      options->cloned, err)
 			: 0;
+	const bool is_copy = engine_options.take_over && options->settings.cloud &&
+			     engine_was_moved(store->disk) && store_is_in_cloud(serve->store);
+	if (r == 0 && is_copy)
+		r = check_reachable(&options->settings, err);
 	if (r == 0)
 		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
 					  &engine_options, err);
@@ -62,7 +97,7 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	}
 	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
 		r = settings_remember(serve->store, &options->settings, err);
-	return r;
+	return r == 0 && store->cloud ? await_ownership(store, is_copy, err) : r;
 }
 
 static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)

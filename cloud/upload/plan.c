@@ -64,8 +64,7 @@ void upload_plan_done(struct upload_plan *plan)
 int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 {
 	/* A store that has owned the remote before cannot take over again. */
-	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back &&
-	    !upload_is_member(plan))
+	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back)
 		plan->take_over = false;
 	if (!plan->journal.has_chain && !upload_is_member(plan))
 		plan->take_back = false; /* it never was the owner, so it only takes over */

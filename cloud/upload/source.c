@@ -264,8 +264,8 @@ static int remember_some(struct segment_source *source, struct upload_plan *plan
 }
 
 /*
- * A clone is writable before RECOVER has checked its take-over. This record distinguishes a segment
- * that it has collected by then from one that it never had.
+ * If a take-over is interrupted, the next mount can write before RECOVER has checked it. This record
+ * distinguishes a segment that the store has collected by then from one that it never had.
  */
 static int remember_inherited(struct segment_source *source, struct upload_plan *plan,
 			      struct reterr *err)

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cloud/upload/claim.h"
 #include "cloud/upload/hurry.h"
 #include "cloud/upload/uploader.h"
 
@@ -174,6 +175,41 @@ uint64_t uploader_holds(struct uploader *u, const struct source_segment *segment
 	const uint64_t length = intact && s->listed_n > 0 ? s->listed : 0;
 	mutex_unlock(&u->lock);
 	return length;
+}
+
+/* ---- The claim ---- */
+
+bool uploader_must_claim(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	const bool pending = u->plan.take_over;
+	mutex_unlock(&u->lock);
+	return pending;
+}
+
+static int judge_claim(const struct uploader *u, struct reterr *err)
+{
+	const struct upload_plan *plan = &u->plan;
+	const struct reterr *why = &plan->backoff.error;
+
+	if (plan->backoff.state == UPLOADER_FENCED)
+		return u->fence_reported ? reterr_set(err, -EROFS, "%s", why->text) : 0;
+	if (plan->phase == PHASE_RUN && plan->journal.saving != SAVING_CONFIRM)
+		return 1;
+	if (!upload_in_backoff(&plan->backoff))
+		return 0;
+	/* A directory on a read-only disk fences nothing. */
+	return reterr_set(err, why->code == -EROFS ? -EACCES : why->code, "%s", why->text);
+}
+
+int uploader_claim(struct uploader *u, struct reterr *err)
+{
+	mutex_lock(&u->lock);
+	upload_plan_claim(&u->plan);
+	(void)pthread_cond_signal(&u->planner_work);
+	const int r = judge_claim(u, err);
+	mutex_unlock(&u->lock);
+	return r;
 }
 
 /* ---- The durability barrier ---- */

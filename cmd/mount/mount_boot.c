@@ -115,8 +115,6 @@ int mount_boot_resume(struct mount *mount)
 	struct options *options = &mount->options;
 	int r = 0;
 
-	if (watcher_is_restart() && identity_exists(mount->store))
-		options->take_over = false; /* for a member, it means take_back */
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
 		if (options->settings.options.of[id].stamp)
 			r = date_option(&options->settings, id);

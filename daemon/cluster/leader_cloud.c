@@ -49,6 +49,24 @@ static bool owns_bucket(const struct leader_cloud *leader, uint64_t wait_ms)
 	return status.manifest > 0;
 }
 
+/* A leader that asks for the bucket and does not get it is read-only. */
+static bool takes_bucket(struct leader_cloud *leader)
+{
+	struct reterr why = {0}, reason;
+
+	const int r = store_cloud_claim(leader->store->cloud, notify_sleep, &why);
+	if (r == 0)
+		leader->take_over = leader->take_back = false;
+	if (r < 0 && !atomic_load(&leader->fenced)) {
+		(void)reterr_set(&reason, -EROFS,
+				 "the leader could not take the bucket, and must be mounted again "
+				 "with take_back once this is fixed: %.350s",
+				 store_why(&why, r));
+		fence(leader, &reason, false);
+	}
+	return r == 0;
+}
+
 int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 {
 	struct cluster_status status;
@@ -66,18 +84,23 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 					       .majority = cluster_barrier(leader->cluster),
 					       .fence = fence,
 					       .fence_arg = leader};
+	/* A member's journal cannot show whether another member has owned the bucket. */
+	const bool take_over = leader->take_over && leader->alone && !status.fenced[0];
 	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 	int r = store_cloud_start_member(leader->store->cloud, leader->store->engine, &member,
-					 leader->take_over, notify_report, err);
+					 take_over, leader->take_back, notify_report, err);
 	if (r < 0)
 		return r;
-	const bool owns = owns_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
+	const bool owns =
+		leader->take_back || store_cloud_must_claim(leader->store->cloud)
+			? takes_bucket(leader)
+			: owns_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
 	if (!status.fenced[0] || atomic_load(&leader->fenced))
 		return 0;
-	if (owns || leader->take_over)
+	if (owns)
 		cluster_set_fenced(leader->cluster, "");
 	/* The uploader may have been fenced since the test above. */
-	if (!(owns || leader->take_over) || atomic_load(&leader->fenced)) {
+	if (!owns || atomic_load(&leader->fenced)) {
 		(void)reterr_set(&reason, -EROFS, "%s", status.fenced);
 		fence(leader, &reason, false);
 	}

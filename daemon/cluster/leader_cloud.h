@@ -13,8 +13,8 @@ struct leader_cloud {
 	const struct uuid *id; /* of the cluster */
 	struct store *store;
 	const struct settings *settings;
-	bool take_over;
-	bool alone;         /* no other member had a vote when the current role began */
+	bool take_over, take_back; /* cleared once they have worked */
+	bool alone;                /* no other member had a vote when the current role began */
 	atomic_bool fenced; /* the bucket, not the disk, has made the current engine read-only */
 };
 

@@ -12,6 +12,7 @@
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "cloud/manifest/timeline.h"
+#include "cloud/upload/claim.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
@@ -25,6 +26,7 @@
 enum {
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
 	REMOTE_NAME_SIZE = 1024,
+	CLAIM_POLL_MS = 5,
 };
 
 /* ---- Backend, cache and reader --------------------------------------------------------------- */
@@ -300,14 +302,32 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 }
 
 int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
-			     const struct uploader_member *member, bool take_over,
+			     const struct uploader_member *member, bool take_over, bool take_back,
 			     void (*report)(void *arg, const struct reterr *event),
 			     struct reterr *err)
 {
 	cloud->member = *member;
 	cloud->options.report = report;
 	cloud->options.report_arg = NULL;
-	return store_cloud_start(cloud, engine, take_over, false, err);
+	return store_cloud_start(cloud, engine, take_over, take_back, err);
+}
+
+bool store_cloud_must_claim(struct store_cloud *cloud)
+{
+	return cloud->uploader && uploader_must_claim(cloud->uploader);
+}
+
+int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms), struct reterr *err)
+{
+	if (!cloud->uploader)
+		return reterr_set(err, -EROFS, "a read-only store cannot claim its bucket");
+	int r = properties_check_known(cloud->options.properties, err);
+	while (r == 0) {
+		r = uploader_claim(cloud->uploader, err);
+		if (r == 0 && !wait(CLAIM_POLL_MS))
+			return reterr_set(err, -ECANCELED, "the mount was interrupted");
+	}
+	return r < 0 ? r : 0;
 }
 
 int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),

@@ -82,12 +82,22 @@ bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment,
 MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
 				 bool take_back, struct reterr *err);
 
+/* As uploader_must_claim(); false without an uploader. */
+bool store_cloud_must_claim(struct store_cloud *cloud);
+/*
+ * Waits until this session owns the bucket. Call it before the first write. -ECANCELED WAIT, which
+ * sleeps, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
+ */
+MUST_CHECK int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
+				 struct reterr *err);
+
 /* Call before store_cloud_start(): the uploader does not audit the bucket. */
 void store_cloud_skip_audit(struct store_cloud *cloud);
 
 /* As store_cloud_start(), for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
 MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
 					const struct uploader_member *member, bool take_over,
+					bool take_back,
 					void (*report)(void *arg, const struct reterr *event),
 					struct reterr *err);
 

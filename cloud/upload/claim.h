@@ -1,0 +1,21 @@
+/* For a mount that must own its remote before it accepts a write. Any thread; nothing blocks. */
+#ifndef PROTOFS_CLOUD_UPLOAD_CLAIM_H
+#define PROTOFS_CLOUD_UPLOAD_CLAIM_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+struct uploader;
+
+/* Whether a take-over is pending. False if that option is spent. */
+bool uploader_must_claim(struct uploader *uploader);
+
+/*
+ * Asks for this session's claim, even with nothing to upload. Returns 1 once it is confirmed and
+ * journaled, and 0 until then. -EROFS the source is fenced; otherwise the error of a failed attempt.
+ */
+MUST_CHECK int uploader_claim(struct uploader *uploader, struct reterr *err);
+
+#endif
