@@ -316,7 +316,7 @@ static int refuse_key(const char *name, const uint8_t *theirs, const uint8_t *ou
 				  name, one);
 	return reterr_set(err, -EKEYREJECTED,
 			  "wrong key: %s is encrypted with key ID %s, not %s: check the URL and "
-			  "the key",
+			  "the key. A new or restored store needs an empty prefix",
 			  name, one, hex_format(ours, CODEC_KEY_ID_SIZE, other));
 }
 
@@ -335,7 +335,7 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 	if (options->encrypt)
 		return reterr_set(err, -EKEYREJECTED,
 				  "%s is not encrypted, and a store with a key accepts no "
-				  "plaintext: check the URL",
+				  "plaintext: check the URL. A new or restored store needs an empty prefix",
 				  name);
 	if (compressed == options->compress)
 		return 0;

@@ -70,27 +70,7 @@ static void publish(struct keeper *keeper, uint64_t ticket, const struct key_aud
 	mutex_unlock(&keeper->lock);
 }
 
-/* ---- The thread ------------------------------------------------------------------------------- */
-
-/* Returns the pause until the next check. The store below reports a failed request in its status. */
-static uint64_t check(void *arg)
-{
-	struct keeper *keeper = arg;
-	struct block_store_status status;
-	struct key_record known;
-	struct key_audit audit;
-
-	const uint64_t ticket = recall(keeper, &known);
-	if (key_audit_check(keeper->wrapper.below, &keeper->id, &known, &audit, NULL) < 0)
-		return PAUSE_MS;
-	publish(keeper, ticket, &audit);
-	block_store_status(keeper->wrapper.below, &status);
-	if (strcmp(status.place, "s3") != 0)
-		return PAUSE_MS;
-	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
-}
-
-/* ---- The wrapper ------------------------------------------------------------------------------ */
+/* ---- Whose key the bucket has ---- */
 
 /* What the manifests show of the bucket's key. In rising order of precedence. */
 enum bucket { BUCKET_EMPTY, BUCKET_UNKNOWN, BUCKET_FOREIGN, BUCKET_OURS };
@@ -140,6 +120,31 @@ static int identify(struct block_store *remote, uint64_t next, struct reterr *er
 		r = sample_manifest(&sample, block_key_of_manifest(next - 1, key), err);
 	return r < 0 ? r : (int)sample.bucket;
 }
+
+/* ---- The thread ------------------------------------------------------------------------------- */
+
+/* Returns the pause until the next check. The store below reports a failed request in its status. */
+static uint64_t check(void *arg)
+{
+	struct keeper *keeper = arg;
+	struct block_store_status status;
+	struct key_record known;
+	struct key_audit audit;
+
+	const uint64_t ticket = recall(keeper, &known);
+	if (key_audit_check(keeper->wrapper.below, &keeper->id, &known, &audit, NULL) < 0)
+		return PAUSE_MS;
+	/* Another filesystem's bucket never had this key. The uploader reports that bucket. */
+	if (audit.problem.code && identify(keeper->wrapper.below, 0, NULL) == BUCKET_FOREIGN)
+		audit.problem = (struct reterr){0};
+	publish(keeper, ticket, &audit);
+	block_store_status(keeper->wrapper.below, &status);
+	if (strcmp(status.place, "s3") != 0)
+		return PAUSE_MS;
+	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
+}
+
+/* ---- The wrapper ------------------------------------------------------------------------------ */
 
 /*
  * If the passphrase opens the bucket, a failed repair does not stop the upload. An unknown bucket
