@@ -2,6 +2,9 @@
  * Lazy access times. A read must not cause a write or an upload, so access times are logged only
  * along with other changes, when the table is full, or at unmount. A crash may lose them.
  *
+ * Nor may a read prevent a take-back. So a new owner logs none before its first change. And since a
+ * successor may have ended any segment that is wholly uploaded, they never extend such a segment.
+ *
  * An entry is removed only under log.lock, once the logged inode has that time or a newer one.
  */
 #include <errno.h>
@@ -110,11 +113,39 @@ static size_t take(struct atimes *atimes, struct access *ret)
 	return count;
 }
 
-MUST_CHECK static int write_all(struct tree *tree)
+static bool may_be_uploaded(const struct tree *tree)
+{
+	const struct tree_log *log = tree->log;
+	struct engine_segment_info info;
+
+	if (tree->options.only_copy || !log->segment)
+		return false;
+	engine_segment_info(log->engine, log->segment->engine, &info);
+	return info.durable == info.length;
+}
+
+/* -EAGAIN they must wait for a change. Only URGENT ones are worth a new segment. */
+MUST_CHECK static int prepare_log(struct tree *tree, bool urgent)
+{
+	int r = 0;
+
+	if (log_is_inherited(tree->log))
+		return -EAGAIN;
+	mutex_lock(&tree->log->lock);
+	if (may_be_uploaded(tree)) {
+		r = urgent ? log_commit_local(tree->log) : -EAGAIN;
+		if (r == 0)
+			r = log_rotate(tree->log);
+	}
+	mutex_unlock(&tree->log->lock);
+	return r;
+}
+
+MUST_CHECK static int write_all(struct tree *tree, bool urgent)
 {
 	struct access accesses[WRITTEN_AT_ONCE];
 	unsigned batches = PENDING_MAX / WRITTEN_AT_ONCE; /* readers may keep refilling the table */
-	int r = 0;
+	int r = atomic_load(&tree->atimes->count) > 0 ? prepare_log(tree, urgent) : 0;
 
 	while (r == 0 && batches-- > 0 && atomic_load(&tree->atimes->count) > 0) {
 		struct transaction txn;
@@ -140,7 +171,10 @@ MUST_CHECK static int write_all(struct tree *tree)
 
 void atimes_flush(struct tree *tree)
 {
-	if (log_last_seq(tree->log) != atomic_load(&tree->atimes->settled) && write_all(tree) == 0)
+	const bool stops = atomic_load(&tree->gc->stop_wanted) || atomic_load(&tree->gc->stopping);
+
+	if (log_last_seq(tree->log) != atomic_load(&tree->atimes->settled) &&
+	    write_all(tree, stops) == 0)
 		atomic_store(&tree->atimes->settled, log_last_seq(tree->log));
 }
 
@@ -166,6 +200,6 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 		if (access)
 			return;
 		/* A failure loses only this access time. */
-		(void)!write_all(tree);
+		(void)!write_all(tree, true);
 	}
 }

@@ -92,7 +92,7 @@ void owners_report_lost(struct tree *tree);
 void last_checkpoint(struct tree *tree); /* that of a stop; reports its failure */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_request_compaction(struct flusher *flusher);
-/* A file is about to be read or written, which may make work due at once. Accepts NULL. */
+/* A file is about to be written, which may make work due at once. Accepts NULL. */
 void flusher_note_use(struct flusher *flusher);
 /* Starts to copy remote metadata to the local disk, and waits a while if there is little of it. */
 void flusher_localize(struct flusher *flusher);

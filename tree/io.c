@@ -74,7 +74,6 @@ void tree_release(struct tree *tree, uint64_t inode)
 int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
 	      size_t *ret)
 {
-	flusher_note_use(tree->flusher);
 	return files_read(tree->files, inode, data, size, offset, ret);
 }
 

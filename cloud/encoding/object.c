@@ -333,10 +333,11 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 			       ? 0
 			       : refuse_key(name, found->key_id, key_id, err);
 	if (options->encrypt)
-		return reterr_set(err, -EKEYREJECTED,
-				  "%s is not encrypted, and a store with a key accepts no "
-				  "plaintext: check the URL. A new or restored store needs an empty prefix",
-				  name);
+		return reterr_set(
+			err, -EKEYREJECTED,
+			"%s is not encrypted, and a store with a key accepts no "
+			"plaintext: check the URL. A new or restored store needs an empty prefix",
+			name);
 	if (compressed == options->compress)
 		return 0;
 	return reterr_set(err, -EMEDIUMTYPE,

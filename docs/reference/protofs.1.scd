@@ -129,14 +129,14 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the layout differs.
 
 *take_over*
-	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first,
-	so its bucket must be reachable. It works once, so it is safe in fstab: if another store takes over later, this one stays
-	read-only.
+	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first.
+	The mount fails if it cannot reach the bucket. It works once, also on a member, so it is safe in fstab: later mounts need no
+	bucket, and if another store takes over, this one stays read-only.
 
 *take_back*
 	Reclaim the bucket from a store that took over and is out of use. Never put this in fstab. If that store has uploaded
 	data, a _STORE_ stays read-only. A mount by _URL_ then renames its store to _NAME.deposed-TIME_, and goes on with the
-	bucket's state.
+	bucket's state. If the bucket is unreachable, the mount fails, and a cluster's leader is read-only.
 
 *no_create*
 	With a _URL_ or *cluster start*: fail unless the local store exists, instead of creating one. Use this in fstab.

@@ -78,7 +78,7 @@ struct collector {
 	atomic_bool stop_wanted; /* see tree_prepare_stop() */
 	atomic_bool stopping;    /* the tree is closing: end after the current step */
 	_Atomic enum locality locality;
-	atomic_bool used; /* a file was read or written while LOCALITY was not METADATA_LOCAL */
+	atomic_bool used; /* a file was written while LOCALITY was not METADATA_LOCAL */
 
 	atomic_ullong runs_size;
 	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */

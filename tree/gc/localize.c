@@ -5,10 +5,10 @@
  * Runs are downloaded, without gc.lock and without an upload. The log that a mount replays is
  * replaced by a small checkpoint. Its states, in gc.locality:
  *
- *    REMOTE --- unused ---> CACHED --- first use ---> REMOTE --- checkpoint ---> LOCAL
+ *    REMOTE --- unchanged ---> CACHED --- first change ---> REMOTE --- checkpoint ---> LOCAL
  *
  * A checkpoint is uploaded, after which the former owner cannot take the remote back. A tree that
- * was not used since its take-over therefore relies on the cache, into which replay has read the log.
+ * is unchanged since its take-over therefore relies on the cache, into which replay has read the log.
  */
 #include <errno.h>
 

@@ -7,8 +7,8 @@ import shutil
 
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, make_dir, put_json
-from lib import (MIB, Failure, Store, check, check_eq, check_errno, check_in, is_read_only, need, need_root, put, random_bytes,
-                 read, refused, run, temporary_dir, wait_for, write)
+from lib import (MIB, Failure, Store, check, check_eq, check_errno, check_in, is_read_only, need, need_root, protofs, put,
+                 random_bytes, read, refused, run, temporary_dir, wait_for, write)
 
 
 def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
@@ -144,6 +144,48 @@ def test_take_over_works_once_and_take_back_by_hand():
             with other.mount("take_back", QUICK) as there:
                 wait_for(lambda: cloud_of(there)["state"] == "fenced", "the clone to be fenced")
                 check_in("lone", cloud_of(there)["error"]["text"], "why it cannot be taken back")
+
+
+def test_only_a_spent_take_over_mounts_without_its_bucket():
+    with clouded() as store, Store(base=store.base, init=False) as copy:
+        with store.mount("take_over") as mnt:
+            check(store.cloud.manifests(), "the mount is there before its claim")
+            write(mnt / "file", b"old")
+            flush(mnt)
+        shutil.copytree(store.dir, copy.dir)
+        os.rename(store.cloud.dir, f"{store.base}/away")
+        mountpoint = make_dir(store, "m")
+        for which, option in (store, "take_back"), (copy, "take_over"), (copy, "take_over"):
+            refused("mount", which.dir, mountpoint, "-o", option, says=["cannot take over"])
+        with store.mount("take_over") as mnt:
+            write(mnt / "file", b"new", sync=True)
+
+
+def test_reads_on_either_side_prevent_no_take_back():
+    with clouded() as store, store.mount(QUICK, "durability=cloud") as mnt:
+        write(mnt / "file", b"one", sync=True)
+        with cloned(store) as other, other.mount("take_over", QUICK) as there:
+            read(there / "file")
+            flush(there)
+        read(mnt / "file")
+        os.listdir(mnt)
+        mnt.umount()
+        with store.mount("take_back") as again:
+            write(again / "file", b"two")
+            flush(again)
+
+
+def test_a_restored_store_with_a_new_key_is_sent_to_an_empty_prefix():
+    with temporary_dir() as top, Store(init=False) as restored:
+        url, key = f"file://{top}/bucket", ("--key-file", f"{top}/passphrase")
+        write(key[1], b"a passphrase", mode=0o600)
+        with Store("--cloud", url, "--encrypt", *key) as store, store.mount() as mnt:
+            write(mnt / "file", b"one")
+            flush(mnt)
+        protofs("restore", url, restored.dir, *key)
+        with restored.mount(f"cloud={url}") as mnt:
+            check_in("empty prefix", wait_for(lambda: cloud_of(mnt)["error"], "the refusal")["text"], "the advice")
+            check("no passphrase opens" not in protofs("status", mnt, ok=None).out, "a healthy key object is blamed")
 
 
 def test_an_older_copy_of_the_store_takes_nothing_back():

@@ -207,6 +207,28 @@ def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload()
         check_files(leader, files)
 
 
+def test_a_member_takes_over_once_and_takes_back_only_a_bucket_that_answers():
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
+        protofs("cluster", "create", store)
+        with store.mount("take_over") as mnt:
+            write(mnt / "file", b"before")
+            flush(mnt)
+        protofs("clone", f"file://{top}/bucket", f"{top}/clone", "--take-over")
+        with store.mount("take_over") as mnt:
+            wait_for(state_is(mnt, "fenced"), "the member is fenced")
+        os.rename(f"{top}/bucket", f"{top}/away")
+        with store.mount("take_back") as mnt:
+            check_errno(errno.EROFS, "a write", write, mnt / "refused", b"x")
+        os.rename(f"{top}/away", f"{top}/bucket")
+        with store.mount("take_back") as mnt:
+            write(mnt / "file", b"taken back")
+            flush(mnt)
+            protofs("clone", f"file://{top}/bucket", f"{top}/later", "--take-over")
+            with contextlib.suppress(OSError):
+                put(mnt, b"in a new segment, which fits the bucket")
+            wait_for(state_is(mnt, "fenced"), "the running member is fenced")
+
+
 def test_a_cloud_is_added_to_a_cluster():
     files = {}
     with faulty() as (_, store), Cluster(env=store.env) as cluster:

@@ -67,8 +67,7 @@ class Machine:
                                            preexec_fn=die_with_parent)
 
     def start(self, *flags):
-        """Access times are changes that the model does not track: unsent ones can prevent a take-back."""
-        self.spawn("mount", "-f", self.target, self.mnt, "-o", "noatime", *self.flags, *flags)
+        self.spawn("mount", "-f", self.target, self.mnt, *self.flags, *flags)
 
     def comes_up(self):
         until(lambda: self.daemon.poll() is not None or os.path.exists(f"{self.mnt}/.ctl"), f"{self.name} mounts or refuses")

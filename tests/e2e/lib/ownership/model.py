@@ -28,8 +28,8 @@ TABLE = {
     ("clone", "continues"): (FOLLOW, READ_ONLY, CLAIM, None),
 
     # A store takes over only once, so for a writer that option changes nothing.
-    ("writer", "unreadable"): (REFUSE, HOLD, HOLD, HOLD),
-    ("writer", "empty"): (REFUSE, HOLD, HOLD, HOLD),
+    ("writer", "unreadable"): (REFUSE, HOLD, HOLD, REFUSE),
+    ("writer", "empty"): (REFUSE, HOLD, HOLD, REFUSE),
     ("writer", "rolled back"): (REFUSE, HOLD, HOLD, COMPARE),
     ("writer", "diverged"): (REFUSE, FENCE, FENCE, FENCE),
     ("writer", "ours"): (REFUSE, CLAIM, CLAIM, CLAIM),
