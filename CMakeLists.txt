@@ -10,6 +10,7 @@ option(PROTOFS_WERROR "Treat warnings as errors" OFF)
 option(PROTOFS_HARDEN "Build with the usual hardening flags" ON)
 option(PROTOFS_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
 option(BUILD_TESTING "Build the tests" ON)
+set(PROTOFS_CSI AUTO CACHE STRING "Build the Kubernetes driver: ON, OFF, or AUTO if its libraries are installed")
 set(PROTOFS_SANITIZE "" CACHE STRING "Sanitizers to build with, as -fsanitize takes them")
 set(PROTOFS_SOVERSION 1)	# of libprotofs_engine.so; tests/build/abi.py guards it
 
@@ -33,6 +34,9 @@ add_subdirectory(store)
 add_subdirectory(daemon)
 add_subdirectory(admin)
 add_subdirectory(cmd)
+if(protofs_builds_csi)
+	add_subdirectory(csi)
+endif()
 add_subdirectory(bench)
 include(ProtofsInstall)
 

@@ -127,6 +127,7 @@ main() {
 	export GLIBC_TUNABLES=$huge_pages
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
+	cmake --build build/lint --target csi_messages >&2 # generates a header
 	mkdir -p build/lint/{cppcheck,once}
 	jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
 	for check in format includes shell chart planted cppcheck python tidy analyzer; do

@@ -8,10 +8,11 @@
 declare -A installed_groups=(
 	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev libzstd-dev check
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev libarchive-dev scdoc
-		python3 ca-certificates"
+		libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler python3 ca-certificates"
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime netbase
-		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone tinyproxy-bin"
+		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone tinyproxy-bin
+		python3-grpcio python3-protobuf"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"

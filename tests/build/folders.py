@@ -31,6 +31,7 @@ LAYERS = """
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target admin/nfs admin/branch admin/backup admin/export admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
+    csi/config.h csi/grpc csi/volume csi/kube csi/node csi
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}
 MODULES = {layer.split("/")[0] for layer in LAYERS}
@@ -56,7 +57,8 @@ def symbols(files, build):
     sources = {}
     for file in files:
         module, name = file.split("/", 1)
-        if file.endswith(".c") and file != "cmd/main.c":
+        # The driver may not have been built, so only its includes are checked.
+        if file.endswith(".c") and file != "cmd/main.c" and module != "csi":
             sources[f"{module}/CMakeFiles/protofs_{module}_objects.dir/{name}.o"] = file
     table = re.findall(r"^(\S+): ([a-z]\w*) (\w)", subprocess.check_output(["nm", "-AgP", *sources], cwd=build, text=True), re.M)
     defined = {symbol: sources[path] for path, symbol, kind in table if kind != "U"}

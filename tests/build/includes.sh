@@ -11,7 +11,7 @@ cd "$1"
 declare -A owners=(
 	['xxhash\.h']="base"
 	['liburing\.h|liburing/.*']="engine bench"
-	['curl/.*|openssl/.*']="cloud cluster bench"
+	['curl/.*|openssl/.*']="cloud cluster csi bench"
 	['zstd(_errors)?\.h']="cloud"
 	['expat\.h']="cloud"
 	['archive(_entry)?\.h']="admin"
@@ -19,7 +19,8 @@ declare -A owners=(
 	['(libmount/)?libmount\.h']="process"
 	['microhttpd\.h']="daemon cmd"
 	['(fuse3/)?fuse(_.*)?\.h']="fs cmd bench e2e"
-	['yajl/.*']="cloud cluster codec fs admin cmd"
+	['yajl/.*']="cloud cluster codec fs admin cmd csi"
+	['nghttp2/.*|protobuf-c/.*']="csi"
 	['check\.h']="tests"
 )
 

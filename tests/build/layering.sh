@@ -16,6 +16,7 @@ declare -A may_include=(
 	[process]="process status codec tree engine base"
 	[fs]="fs process status codec tree engine base"
 )
+may_include[csi]="csi ${may_include[process]}"
 may_include[store]="store cloud cluster ${may_include[fs]}"
 may_include[daemon]="daemon ${may_include[store]}"
 may_include[admin]="admin ${may_include[store]}"

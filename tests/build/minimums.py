@@ -24,7 +24,7 @@ def numbers(version):
 
 
 def test_the_stated_minimums_are_the_checked_ones():
-    checked = dict(re.findall(r'protofs_require\w*\("?([A-Za-z ]+)"? ([\d.]+) ', source("cmake/ProtofsDependencies.cmake")))
+    checked = dict(re.findall(r'protofs_require\w*\("?([\w -]+?)"? ([\d.]+) ', source("cmake/ProtofsDependencies.cmake")))
     checked["CMake"] = re.search(r"cmake_minimum_required\(VERSION (\d+\.\d+)", source("CMakeLists.txt"))[1]
     check_eq(checked, stated(), "minimum versions")
     presets = json.loads(source("CMakePresets.json"))

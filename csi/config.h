@@ -1,0 +1,18 @@
+/* The driver's command line. It is constant once the driver serves, and its paths are absolute. */
+#ifndef PROTOFS_CSI_CONFIG_H
+#define PROTOFS_CSI_CONFIG_H
+
+struct csi_config {
+	const char *name;    /* of the driver */
+	const char *program; /* protofs: a path, or a name to find in PATH */
+	const char *host;    /* the node's name, or the controller's; manifests record it */
+	const char *socket;
+	const char *state_dir; /* exists */
+	const char *file_root; /* NULL: file:// is refused */
+
+	/* only on a node */
+	const char *run_dir; /* exists */
+	const char *service_account;
+};
+
+#endif

@@ -1,0 +1,232 @@
+/* protofs-csi: reads the command line, and serves as the controller or as a node. */
+#include <argp.h>
+#include <ctype.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/core_dump.h"
+#include "base/fd.h"
+#include "csi/config.h"
+#include "csi/identity.h"
+#include "csi/signals.h"
+#include "process/exit_code.h"
+#include "process/inherited.h"
+#include "process/log.h"
+
+enum { DRIVER_NAME_MAX = 63 };
+
+enum {
+	KEY_SOCKET = 256,
+	KEY_STATE_DIR,
+	KEY_NAME,
+	KEY_FILE_ROOT,
+	KEY_NODE,
+	KEY_RUN_DIR,
+	KEY_SERVICE_ACCOUNT,
+};
+
+static const struct argp_option options[] = {
+	{"socket", KEY_SOCKET, "PATH", 0, "Listen on this Unix socket", 0},
+	{"state-dir", KEY_STATE_DIR, "DIR", 0,
+	 "A node's stores, or the controller's temporary files", 0},
+	{"name", KEY_NAME, "NAME", 0, "The driver's name (default csi.protofs)", 0},
+	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
+	{.doc = "On a node:"},
+	{"node", KEY_NODE, "NAME", 0, "The node's name in Kubernetes", 0},
+	{"run-dir", KEY_RUN_DIR, "DIR", 0, "A tmpfs for mountpoints and Secrets", 0},
+	{"service-account", KEY_SERVICE_ACCOUNT, "DIR", 0,
+	 "The token and ca.crt for the API server (default: the pod's)", 0},
+	{.doc = "General options:", .group = -1},
+	{"verbose", 'v', NULL, 0, "Log each step", 0},
+	{"version", 'V', NULL, 0, "Print the version", 0},
+	{0},
+};
+
+struct driver {
+	enum { ROLE_NONE, ROLE_CONTROLLER, ROLE_NODE } role;
+	struct csi_config config;
+};
+
+static const char *parse_path(struct argp_state *state, char *path)
+{
+	if (*path != '/')
+		argp_error(state, "the path '%s' must be absolute", path);
+	for (size_t length = strlen(path); length > 1 && path[length - 1] == '/';)
+		path[--length] = '\0';
+	return path;
+}
+
+static const char *parse_name(struct argp_state *state, const char *name)
+{
+	const size_t length = strlen(name);
+	bool valid = length > 0 && length <= DRIVER_NAME_MAX;
+
+	for (size_t i = 0; valid && i < length; i++)
+		valid = isalnum((unsigned char)name[i]) ||
+			(i > 0 && i < length - 1 && strchr(".-", name[i]));
+	if (!valid)
+		argp_error(state, "--name must be a domain name of at most %d characters",
+			   DRIVER_NAME_MAX);
+	return name;
+}
+
+static void parse_role(struct argp_state *state, const char *word, struct driver *driver)
+{
+	if (state->arg_num == 0 && strcmp(word, "controller") == 0)
+		driver->role = ROLE_CONTROLLER;
+	else if (state->arg_num == 0 && strcmp(word, "node") == 0)
+		driver->role = ROLE_NODE;
+	else
+		argp_error(state, "unexpected argument '%s'", word);
+}
+
+static void check_complete(struct argp_state *state, const struct driver *driver)
+{
+	const struct csi_config *config = &driver->config;
+
+	if (driver->role == ROLE_NONE)
+		argp_error(state, "specify controller or node");
+	if (!config->socket || !config->state_dir)
+		argp_error(state, "--socket and --state-dir are required");
+	if (driver->role == ROLE_NODE && (!config->host || !*config->host || !config->run_dir))
+		argp_error(state, "a node requires --node and --run-dir");
+	if (driver->role == ROLE_CONTROLLER && (config->host || config->run_dir))
+		argp_error(state, "--node and --run-dir apply only to a node");
+}
+
+static error_t parse_option(int key, char *arg, struct argp_state *state)
+{
+	struct driver *driver = state->input;
+	struct csi_config *config = &driver->config;
+
+	switch (key) {
+	case KEY_SOCKET:
+		config->socket = parse_path(state, arg);
+		return 0;
+	case KEY_STATE_DIR:
+		config->state_dir = parse_path(state, arg);
+		return 0;
+	case KEY_NAME:
+		config->name = parse_name(state, arg);
+		return 0;
+	case KEY_FILE_ROOT:
+		config->file_root = parse_path(state, arg);
+		return 0;
+	case KEY_NODE:
+		config->host = arg;
+		return 0;
+	case KEY_RUN_DIR:
+		config->run_dir = parse_path(state, arg);
+		return 0;
+	case KEY_SERVICE_ACCOUNT:
+		config->service_account = parse_path(state, arg);
+		return 0;
+	case 'v':
+		log_adjust(1);
+		return 0;
+	case 'V':
+		(void)puts("protofs-csi " PROTOFS_VERSION);
+		exit(fflush(stdout) == 0 ? EXIT_CODE_DONE : EXIT_CODE_FAILED);
+	case ARGP_KEY_ARG:
+		parse_role(state, arg, driver);
+		return 0;
+	case ARGP_KEY_END:
+		check_complete(state, driver);
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+static const struct argp parser = {
+	.options = options,
+	.parser = parse_option,
+	.args_doc = "controller --socket PATH --state-dir DIR\n"
+		    "node --socket PATH --state-dir DIR --node NAME --run-dir DIR",
+	.doc = "Provide protofs filesystems as Kubernetes volumes.\v"
+	       "The Helm chart starts this program. See protofs-csi(8).",
+};
+
+/* Prefers the protofs beside this program, which has the same version. */
+static const char *find_protofs(void)
+{
+	static const char name[] = "protofs";
+	static char path[PATH_MAX + sizeof(name)];
+
+	char *slash = realpath("/proc/self/exe", path) ? strrchr(path, '/') : NULL;
+	if (!slash)
+		return name;
+	strcpy(slash + 1, name);
+	return access(path, X_OK) == 0 ? path : name;
+}
+
+static int make_directory(const char *path, struct reterr *err)
+{
+	if (!path ||
+	    ((mkdir(path, 0700) == 0 || errno == EEXIST) && access(path, W_OK | X_OK) == 0))
+		return 0;
+	return reterr_set(err, -errno, "cannot use the directory '%s': %s", path, strerror(errno));
+}
+
+static int run_controller(struct csi_config *config, int stop_fd, struct reterr *err)
+{
+	const struct grpc_service services[] = {
+		{identity_methods, config},
+		{0},
+	};
+
+	return grpc_serve(config->socket, services, stop_fd, err);
+}
+
+static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
+{
+	const struct grpc_service services[] = {
+		{identity_methods, config},
+		{registration_methods, config},
+		{0},
+	};
+
+	return grpc_serve(config->socket, services, stop_fd, err);
+}
+
+static int run(struct driver *driver, struct reterr *err)
+{
+	struct csi_config *config = &driver->config;
+
+	CLEANUP(fd_close) int stop_fd = signals_open();
+	if (stop_fd < 0)
+		return reterr_set(err, stop_fd, "cannot start: %s", strerror(-stop_fd));
+	inherited_limits();
+	core_dump_disable();
+
+	int r = make_directory(config->state_dir, err);
+	if (r == 0)
+		r = make_directory(config->run_dir, err);
+	if (r < 0)
+		return r;
+	if (driver->role == ROLE_NODE)
+		return run_node(config, stop_fd, err);
+	return run_controller(config, stop_fd, err);
+}
+
+int main(int argc, char **argv)
+{
+	struct driver driver = {
+		.config.name = "csi.protofs",
+		.config.program = find_protofs(),
+		.config.service_account = "/var/run/secrets/kubernetes.io/serviceaccount",
+	};
+	struct reterr err = {0};
+
+	argp_err_exit_status = EXIT_CODE_USAGE;
+	if (argp_parse(&parser, argc, argv, 0, NULL, &driver) != 0)
+		return EXIT_CODE_USAGE;
+	if (run(&driver, &err) < 0) {
+		log_error("%s", err.text);
+		return EXIT_CODE_FAILED;
+	}
+	return EXIT_CODE_DONE;
+}

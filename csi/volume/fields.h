@@ -1,0 +1,50 @@
+/*
+ * The fields that requests of both services have. Errors are INVALID_ARGUMENT from grpc_fail(),
+ * unless stated. Returned strings belong to the request.
+ */
+#ifndef PROTOFS_CSI_VOLUME_FIELDS_H
+#define PROTOFS_CSI_VOLUME_FIELDS_H
+
+#include "csi.pb-c.h"
+#include "csi/grpc/grpc.h"
+
+/* The value of KEY in a map, or NULL. */
+const char *fields_find(Csi__Entry *const *entries, size_t count, const char *key);
+
+/* A StorageClass's parameters */
+struct parameters {
+	const char *url;
+	const char *durability; /* "local" or "cloud" */
+};
+
+/* A PersistentVolume's volumeAttributes */
+struct attributes {
+	const char *durability;
+	const char *subdir; /* "." or a plain path; symbolic links are the caller's concern */
+	bool create;
+};
+
+/* Both refuse unknown keys, except those that Kubernetes adds. */
+MUST_CHECK int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
+				 struct parameters *ret);
+MUST_CHECK int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
+				 struct attributes *ret);
+
+enum { ACCESS_OPTIONS_SIZE = 1024 };
+
+struct access {
+	bool read_only;                    /* by the access mode, or the option ro */
+	char options[ACCESS_OPTIONS_SIZE]; /* for `protofs mount -o`, without ro; may be empty */
+};
+
+/* Checks the access mode, the type and the mount options. A NULL CAPABILITY is an error. */
+MUST_CHECK int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
+				 struct access *ret);
+
+/* The quota in bytes for RANGE; 0 if that is NULL or empty. Also OUT_OF_RANGE. */
+MUST_CHECK int fields_quota(struct grpc_call *call, const Csi__CapacityRange *range, uint64_t *ret);
+
+/* Answers ControllerGetCapabilities or NodeGetCapabilities. RPCS ends with 0. */
+MUST_CHECK int fields_reply_rpcs(struct grpc_call *call, const int *rpcs);
+
+#endif
