@@ -6,16 +6,21 @@
 
 #include <errno.h>
 
+#include "base/clock.h"
+#include "cloud/upload/hurry.h"
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
+#include "daemon/stop/final_release.h"
 #include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
+#include "store/attach/release.h"
 #include "store/attach/replica.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
+#include "store/remote/stop.h"
 #include "store/store.h"
 
 struct standalone {
@@ -71,10 +76,43 @@ static int await_ownership(const struct store *store, bool is_copy, struct reter
 	return r == 0 || r == -EROFS ? 0 : refuse_ownership(&why, r, err);
 }
 
+/* After one signal the claim goes on, so that the stop can release the bucket. */
+static bool sleep_until_second_signal(uint64_t ms)
+{
+	clock_sleep_ms(ms);
+	return !notify_signalled_again();
+}
+
+/* Unlike a take-over, a claim never ends in a read-only mount. */
+static int confirm_claim(const struct store *store, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
+		return reterr_set(err, -EROFS, "without claim, it can be read: %.450s", why.text);
+	const int r = store_cloud_claim(store->cloud, sleep_until_second_signal, err);
+	if (r < 0)
+		return r == -EROFS ? -EUSERS : r;
+	return release_check_server(store, err);
+}
+
+static int start_upload(const struct options *options, struct store *store, struct reterr *err)
+{
+	engine_shed_evicted(store->engine);
+	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
+	const int r = store_cloud_start(store->cloud, store->engine,
+					options->take_over || options->take_back,
+					options->take_back, err);
+	struct uploader *uploader = store_cloud_uploader(store->cloud);
+	if (uploader)
+		uploader_resume(uploader);
+	return r;
+}
+
 static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct options *options = serve->options;
-	const struct engine_options engine_options = serve_engine_options(serve);
+	struct engine_options engine_options = serve_engine_options(serve);
 
 	if (options->follow)
 		return open_replica(serve, store, err);
@@ -86,18 +124,18 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 			     engine_was_moved(store->disk) && store_is_in_cloud(serve->store);
 	if (r == 0 && is_copy)
 		r = check_reachable(&options->settings, err);
+	/* The mount command has put the claim of such a clone, so its uploader deposes nobody. */
+	engine_options.take_over |= options->claim && store_is_clone(serve->store);
 	if (r == 0)
 		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
 					  &engine_options, err);
-	if (r == 0 && store->cloud) {
-		engine_shed_evicted(store->engine);
-		notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
-		r = store_cloud_start(store->cloud, store->engine, engine_options.take_over,
-				      options->take_back, err);
-	}
+	if (r == 0 && store->cloud)
+		r = start_upload(options, store, err);
 	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
 		r = settings_remember(serve->store, &options->settings, err);
-	return r == 0 && store->cloud ? await_ownership(store, is_copy, err) : r;
+	if (r < 0 || !store->cloud)
+		return r;
+	return options->claim ? confirm_claim(store, err) : await_ownership(store, is_copy, err);
 }
 
 static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)
@@ -155,9 +193,38 @@ static int run_role(void *arg)
 	return code;
 }
 
+static enum final_goal goal_of(const struct options *options)
+{
+	if (options->claim)
+		return FINAL_GOAL_RELEASE;
+	return options_count(options, "stop_timeout") ? FINAL_GOAL_OUTLAST : FINAL_GOAL_STOP;
+}
+
+/* Uploads, and closes the engine. CODE and the result are as those of serve_engine(). */
+static int finish(struct standalone *self, int code)
+{
+	struct serve *serve = self->serve;
+	const bool releases = serve->options->claim && code >= 0;
+	struct reterr obstacle = {0};
+	struct backlog backlog;
+
+	if (releases)
+		final_release_upload(&serve->upload, &obstacle);
+	else if (serve->upload.state == FINAL_UPLOAD_RUNNING)
+		final_upload_run(&serve->upload, NULL, NULL);
+	final_upload_report(&serve->upload, &backlog);
+	const int r = store_finish(&self->store, code < 0 ? NULL : self->err);
+	if (code < 0 || r < 0)
+		return code < 0 ? code : r;
+	if (releases)
+		final_release(&serve->upload, &serve->options->settings, &obstacle, &backlog);
+	if (!store_is_memory(serve->store))
+		lock_owner_closed(serve->store, &backlog);
+	return backlog.unreleased ? EXIT_CODE_FAILED : code;
+}
+
 int standalone_run(struct serve *serve)
 {
-	struct backlog backlog;
 	struct reterr err = {0};
 	struct standalone self = {.serve = serve, .err = &err};
 
@@ -168,20 +235,17 @@ int standalone_run(struct serve *serve)
 	if (r < 0) {
 		notify_set_fs(NULL);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+		return exit_code_of(r);
 	}
-	int code = serve_loop(serve, run_role, &self);
-	if (serve->upload.state == FINAL_UPLOAD_RUNNING)
-		final_upload_run(&serve->upload, NULL, NULL);
-	final_upload_report(&serve->upload, &backlog);
-	r = store_finish(&self.store, code < 0 ? NULL : &err);
-	if (code < 0)
-		r = code;
-	if (r == 0 && !store_is_memory(serve->store))
-		lock_owner_closed(serve->store, &backlog);
-	int closed = store_close(&self.store, r == 0 ? &err : NULL);
-	if (r == 0)
-		r = closed;
+	serve->upload.goal = goal_of(serve->options);
+	if (serve->options->claim) { /* it releases even if it never serves */
+		final_upload_arm(&serve->upload, serve->store, &self.store,
+				 serve->options->stop_timeout_ms);
+		final_upload_disarm(&serve->upload, true);
+	}
+	const int code = finish(&self, serve_loop(serve, run_role, &self));
+	const int closed = store_close(&self.store, code < 0 ? NULL : &err);
+	r = code < 0 ? code : closed;
 	if (r < 0) {
 		log_error("'%s' was not closed cleanly: %s", serve->store, store_why(&err, r));
 		return EXIT_CODE_FAILED;

@@ -2,6 +2,8 @@
 #ifndef PROTOFS_PROCESS_EXIT_CODE_H
 #define PROTOFS_PROCESS_EXIT_CODE_H
 
+#include <errno.h>
+
 enum exit_code {
 	EXIT_CODE_DONE = 0,
 	EXIT_CODE_FAILED = 1,    /* the work failed */
@@ -9,5 +11,15 @@ enum exit_code {
 	EXIT_CODE_DATA_LOST = 3, /* fsck has repaired the store, and data was lost */
 	EXIT_CODE_HELD = 4,      /* another store holds the bucket */
 };
+
+/* For the result R of a command that may find its bucket held. */
+static inline enum exit_code exit_code_of(int r)
+{
+	if (r >= 0)
+		return EXIT_CODE_DONE;
+	if (r == -EUSERS)
+		return EXIT_CODE_HELD;
+	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+}
 
 #endif

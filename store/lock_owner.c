@@ -26,7 +26,8 @@ enum {
 };
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
-		  stopping_word[] = "stopping ", cause_word[] = "cause ";
+		  unreleased_line[] = "unreleased\n", stopping_word[] = "stopping ",
+		  cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -100,6 +101,7 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	copy_line(closed, ret->backlog.size, sizeof(ret->backlog.size));
 	copy_line(after(text, cause_word), ret->backlog.cause, sizeof(ret->backlog.cause));
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
+	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
 	(void)parse_progress(text, &ret->progress);
 	return 0;
 }
@@ -187,8 +189,10 @@ void lock_owner_closed(const char *path, const struct backlog *backlog)
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%s%s%s", closed_line, backlog->size,
-		       *backlog->size ? "\n" : "", backlog->fenced ? fenced_line : "");
+	(void)snprintf(text, sizeof(text), "%s%s%s%s%s", closed_line, backlog->size,
+		       *backlog->size || backlog->unreleased ? "\n" : "",
+		       backlog->fenced ? fenced_line : "",
+		       backlog->unreleased ? unreleased_line : "");
 	const size_t used = strlen(text);
 	if (*backlog->cause)
 		(void)snprintf(text + used, sizeof(text) - used, "%s%.*s\n", cause_word,

@@ -27,7 +27,8 @@ int manifest_feed_poll(struct block_store *store, uint64_t applied, struct reter
 struct fence {
 	struct block_store *store;
 	const struct timeline_writer *writer;
-	bool asked; /* the owner, to yield */
+	uint64_t session; /* the only one that may be fenced; 0: any */
+	bool asked;       /* the owner, to yield */
 };
 
 /* Otherwise the object "owner" is the fence itself (cloud/upload/owner.c). */
@@ -60,9 +61,12 @@ static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
 	int r = manifest_get(fence->store, n, err, &manifest, &hash, NULL);
 	if (r < 0)
 		return r;
+	if (fence->session != 0 && manifest.session != fence->session)
+		return reterr_set(err, -EUSERS, "host %s has claimed the bucket first",
+				  manifest.host);
 	r = timeline_claim(fence->store, &manifest, &hash, fence->writer, err);
-	if (r != -EEXIST || !manifest.policy.synchronous || !is_conditional(fence->store) ||
-	    fence->asked)
+	if (r != -EEXIST || !manifest.policy.synchronous || manifest.mark != MARK_HELD ||
+	    !is_conditional(fence->store) || fence->asked)
 		return r;
 	fence->asked = true;
 	manifest.owner = fence->writer->store;
@@ -74,10 +78,10 @@ static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
  * An attempt puts its claim in two round trips, and an ordinary round of the owner takes at least
  * three. An owner that carries deltas needs only one, so it is asked to yield (upload/carry.h).
  */
-int manifest_feed_fence(struct block_store *store, uint64_t n, const struct timeline_writer *writer,
-			struct reterr *err)
+int manifest_feed_fence(struct block_store *store, uint64_t n, uint64_t session,
+			const struct timeline_writer *writer, struct reterr *err)
 {
-	struct fence fence = {.store = store, .writer = writer};
+	struct fence fence = {.store = store, .writer = writer, .session = session};
 	struct reterr why = {0};
 	const uint64_t seen = n;
 	int r = -EEXIST;

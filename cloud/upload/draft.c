@@ -49,10 +49,17 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 	return false;
 }
 
+/* Whether the remote has everything once the round of SCAN is whole. */
+static bool is_last(const struct upload_plan *plan, uint64_t scan)
+{
+	return plan->last_round > 0 && scan >= plan->last_round;
+}
+
 bool upload_has_news(const struct upload_plan *plan)
 {
+	const bool stops = is_last(plan, plan->round.scan) && plan->mark != MARK_STOPPED;
 	bool news = !upload_round_reached(&plan->round) ||
-		    (!plan->round.lacks && (plan->round.root.seq > plan->chain.root.seq ||
+		    (!plan->round.lacks && (stops || plan->round.root.seq > plan->chain.root.seq ||
 					    plan->audit.chain == CHAIN_PARTLY_READ));
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
@@ -203,6 +210,8 @@ static int prepare(struct upload_plan *plan, bool claim)
 	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));
 	plan->draft.closes = !claim && upload_round_reached(&plan->round) && all;
 	bool whole = plan->draft.closes && !plan->round.lacks;
+	if (!claim && is_last(plan, whole ? plan->round.scan : plan->round.closed))
+		plan->draft.manifest.mark = MARK_STOPPED;
 	if (whole && plan->round.root.seq > chain->root.seq)
 		plan->draft.manifest.root = plan->round.root;
 	if (whole && plan->round.point_ns > 0)
@@ -281,6 +290,16 @@ int upload_draft_parse(struct upload_draft *draft, struct reterr *err)
 	draft->state = DRAFT_SAVED;
 	return manifest_parse((struct slice){draft->text.data, draft->text.size}, &draft->manifest,
 			      err);
+}
+
+enum manifest_mark upload_draft_loaded_mark(const struct upload_draft *draft)
+{
+	CLEANUP(manifest_done) struct manifest last = {0};
+	struct reterr ignored = {0};
+
+	if (draft->text.size == 0 || manifest_parse(buf_slice(&draft->text), &last, &ignored) < 0)
+		return MARK_HELD;
+	return last.mark;
 }
 
 static void push_run(struct upload_plan *plan)

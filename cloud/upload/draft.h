@@ -59,6 +59,8 @@ MUST_CHECK int upload_draft_print(struct upload_plan *plan, struct buf *record);
 /* The journal holds TEXT as manifest N. It is parsed after replay, unless superseded. */
 MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
 MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);
+/* After replay: the mark of the last manifest that was journaled, confirmed or not. */
+enum manifest_mark upload_draft_loaded_mark(const struct upload_draft *draft);
 /* The upload succeeded: extends the chain, and updates the table. */
 void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms);
 void upload_draft_done(struct upload_draft *draft);

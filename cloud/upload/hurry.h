@@ -9,7 +9,13 @@ struct uploader;
 
 /* Asks for a round now, and returns its ticket. RETRY also ends a backoff. */
 uint64_t uploader_hurry(struct uploader *uploader, bool retry);
-/* Whether that round has ended. It may lack segments that are unreadable. */
+/* The same once the source will change no more. The remote then records a clean stop. */
+uint64_t uploader_finish(struct uploader *uploader);
+/* For a daemon that starts: withdraws such a record, even if nothing changes. */
+void uploader_resume(struct uploader *uploader);
+/* Whether it is uploading objects again that the remote has lost. */
+bool uploader_repairs(struct uploader *uploader);
+/* Whether the round of TICKET has ended. It may lack segments that are unreadable. */
 bool uploader_round_ended(struct uploader *uploader, uint64_t ticket);
 
 /* Under a bandwidth limit, a pause follows each transfer. This ends the current one. */

@@ -38,6 +38,7 @@ static int manifest_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	bool claim = plan->draft.manifest.session == plan->session && plan->phase == PHASE_CLAIM;
 	if (plan->chain.n < plan->draft.manifest.n) {
 		plan->manifests++;
+		plan->mark = plan->draft.manifest.mark;
 		plan->deltas_uploaded += plan->draft.manifest.carried_count;
 		plan->verified_ms = now_ms;
 		plan->owner_fresh = false;
@@ -331,6 +332,12 @@ void upload_plan_claim(struct upload_plan *plan)
 {
 	plan->claim |= plan->phase != PHASE_RUN;
 	plan->look |= plan->phase == PHASE_VERIFY;
+}
+
+uint64_t upload_plan_finish(struct upload_plan *plan, uint64_t now_ms)
+{
+	plan->last_round = upload_plan_want(plan, now_ms);
+	return plan->last_round;
 }
 
 void upload_plan_reverify(struct upload_plan *plan)

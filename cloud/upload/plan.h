@@ -67,14 +67,16 @@ struct upload_plan {
 	/* The session. plan.c and outcome.c own this, and the steps and counters at the end. */
 	enum upload_phase phase;
 	enum upload_emptiness emptiness;
-	uint64_t verified_ms; /* when the chain was last seen to end with ours */
-	bool look;            /* verify now, even with nothing to upload */
-	bool verify_alone;    /* the remote seems empty: verify with no transfer in flight */
-	bool remote_empty;    /* the remote was empty when this session began */
-	bool recovered;       /* this session began without a journal */
-	bool overtaken;       /* another member wrote a manifest: restart once transfers end */
-	bool owner_fresh;     /* the owner object was ours after the last manifest */
-	bool owner_mine;      /* ... and of this session */
+	uint64_t last_round;     /* the ticket from which the source changes no more; 0: none */
+	enum manifest_mark mark; /* of the newest manifest, as far as this store knows */
+	uint64_t verified_ms;    /* when the chain was last seen to end with ours */
+	bool look;               /* verify now, even with nothing to upload */
+	bool verify_alone;       /* the remote seems empty: verify with no transfer in flight */
+	bool remote_empty;       /* the remote was empty when this session began */
+	bool recovered;          /* this session began without a journal */
+	bool overtaken;          /* another member wrote a manifest: restart once transfers end */
+	bool owner_fresh;        /* the owner object was ours after the last manifest */
+	bool owner_mine;         /* ... and of this session */
 
 	/* What is known. */
 	struct upload_table table;
@@ -151,6 +153,8 @@ uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
 
 /* Enters PHASE_RUN, which eviction needs, even with nothing to upload. */
 void upload_plan_claim(struct upload_plan *plan);
+/* As upload_plan_want(), for a source that will change no more. Its manifest has MARK_STOPPED. */
+uint64_t upload_plan_finish(struct upload_plan *plan, uint64_t now_ms);
 /* Forces a verification of the remote. */
 void upload_plan_reverify(struct upload_plan *plan);
 

@@ -268,7 +268,9 @@ bool upload_compact_due(const struct upload_plan *plan)
 	/* A replay also enters the segments that were dropped since the last compaction. */
 	const bool crowded = plan->table.dropped >
 			     (UPLOAD_SEGMENTS_MAX - plan->table.count + plan->table.vacant) / 2;
-	return plan->journal.compact || crowded || plan->journal.bytes > limit;
+	/* The next session reads the mark from the last manifest, which a compaction drops. */
+	return plan->journal.compact || crowded ||
+	       (plan->journal.bytes > limit && plan->mark == MARK_HELD);
 }
 
 static int compact_segments(struct upload_plan *plan, size_t *next)

@@ -470,6 +470,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (r == 0)
 		r = upload_load_journal(source, &u->plan, err);
 	if (r == 0) {
+		u->plan.mark = upload_draft_loaded_mark(&u->plan.draft);
 		upload_usage_load(u);
 		take_policy(u);
 		source->ops->listen(source, source_changed, u);

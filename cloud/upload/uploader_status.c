@@ -129,6 +129,32 @@ uint64_t uploader_hurry(struct uploader *u, bool retry)
 	return ticket;
 }
 
+uint64_t uploader_finish(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	const uint64_t ticket = upload_plan_finish(&u->plan, uploader_now_ms(u));
+	(void)pthread_cond_signal(&u->planner_work);
+	mutex_unlock(&u->lock);
+	return ticket;
+}
+
+void uploader_resume(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	if (u->plan.mark == MARK_STOPPED)
+		upload_plan_claim(&u->plan);
+	(void)pthread_cond_signal(&u->planner_work);
+	mutex_unlock(&u->lock);
+}
+
+bool uploader_repairs(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	const bool repairs = upload_audit_repairs(&u->plan);
+	mutex_unlock(&u->lock);
+	return repairs;
+}
+
 bool uploader_round_ended(struct uploader *u, uint64_t ticket)
 {
 	mutex_lock(&u->lock);

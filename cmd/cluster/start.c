@@ -469,6 +469,8 @@ static int prepare(struct start *start, struct reterr *err)
 	const bool known = !blank && identity_read(start->mount.slots[0], &identity, NULL) == 0;
 	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
 
+	if (start->mount.options.claim)
+		return reterr_set(err, -EINVAL, "option claim does not apply to a cluster");
 	if (start->mount.options.no_create && !store_exists(start->mount.slots[0]))
 		return reterr_set(
 			err, -ENOENT,

@@ -6,12 +6,14 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/mount/mount_boot.h"
+#include "cmd/mount/mount_claim.h"
 #include "cmd/mount/mount_unused.h"
 #include "cmd/mount/mount_url.h"
 #include "cmd/subcommand.h"
@@ -247,7 +249,10 @@ static int prepare_url(struct mount *mount, struct reterr *err)
 	int r = is_repeated(mount) ? -EALREADY : mount_find_mountpoint(mount, err);
 	if (r == 0)
 		r = mount_check_apart(mount, mount->store, err);
-	return r < 0 ? r : mount_url_prepare(mount, err);
+	if (r < 0)
+		return r;
+	return mount->options.claim ? mount_claim_await(mount, mount_url_prepare, err)
+				    : mount_url_prepare(mount, err);
 }
 
 /* -EALREADY there is nothing to do. */
@@ -264,6 +269,8 @@ static int check(struct mount *mount, struct reterr *err)
 	    (mount->options.take_over || mount->options.take_back))
 		r = reterr_set(err, -EINVAL,
 			       "option follow cannot be combined with take_over or take_back");
+	if (r == 0)
+		r = mount_claim_check(mount, err);
 	if (r == 0 && locate_is_url(mount->slots[0]))
 		r = prepare_url(mount, err);
 	if (r == 0)
@@ -290,7 +297,7 @@ static void probe(const struct mount *mount)
 	const bool shared = options->take_over || options->take_back ||
 			    identity_exists(mount->store);
 
-	if (!options->follow) /* a replica uploads nothing */
+	if (!options->follow && !options->claim) /* a replica uploads nothing, and a claim fails */
 		store_attach_warn(mount->store, &options->settings,
 				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT,
 				  options->read_only);
@@ -317,14 +324,17 @@ int mount_run(struct mount *mount)
 
 	struct daemon daemon = {.pipe_fd = -1};
 	struct reterr err = {0};
+	mount->began_ms = clock_now_ms();
 	int r = check(mount, &err);
+	if (r == 0 && mount->options.claim)
+		r = mount_claim_await(mount, mount_claim_try, &err);
 	if (r == -EALREADY)
 		return EXIT_CODE_DONE;
 	if (r < 0) {
 		log_error("cannot mount '%s': %s",
 			  cloud_url_has_password(mount->slots[0]) ? "URL" : mount->slots[0],
 			  store_why(&err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+		return exit_code_of(r);
 	}
 
 	rehost_store(mount->store, &mount->options);

@@ -19,6 +19,7 @@ struct mount {
 	char *mountpoint;
 	bool foreground;
 	bool is_helper; /* called by mount(8) */
+	uint64_t began_ms;
 	struct options options;
 	struct key_args keys;
 	enum layout layout;          /* options.layout, or the default */

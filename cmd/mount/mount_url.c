@@ -126,9 +126,18 @@ static int create_owner(struct mount *mount, const struct destination *to, struc
 
 static enum attach_intent intent_of(const struct options *options)
 {
+	if (options->claim)
+		return ATTACH_CLAIM;
 	if (options->take_over || options->take_back)
 		return ATTACH_TAKE_OVER;
 	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
+}
+
+int mount_url_refuse_creation(struct reterr *err)
+{
+	return reterr_set(
+		err, -ENOENT,
+		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
 }
 
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
@@ -153,6 +162,8 @@ static int create(void *arg, struct reterr *err)
 				     err);
 	if (r < 0)
 		return r;
+	if (r == VERDICT_CREATE && mount->options.no_create)
+		return mount_url_refuse_creation(err);
 	settings_default_disk_max(settings, mount->store);
 	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
 				  : create_owner(mount, &to, err);
@@ -199,8 +210,8 @@ static bool is_replaceable(const struct mount *mount)
 {
 	struct mountinfo there;
 
-	if ((mount->options.store && !mount->options.take_back) || store_is_clone(mount->store) ||
-	    identity_exists(mount->store))
+	if (mount->options.claim || (mount->options.store && !mount->options.take_back) ||
+	    store_is_clone(mount->store) || identity_exists(mount->store))
 		return false;
 	if (mountinfo_serving(mount->store, mount->mountpoint, &there) < 0)
 		return true;
@@ -280,10 +291,21 @@ static int replace(void *arg, struct reterr *err)
 		return reterr_set(err, r,
 				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
 				  mount->store, aside, strerror(-r));
+	if (store_is_clone(aside)) { /* it has nothing of its own */
+		io_remove_tree(aside);
+		return 0;
+	}
 	log_warning("another machine has taken over '%s'. Changes that this one never uploaded are "
 		    "only in '%s': mount that with -o ro to copy them out, then delete it",
 		    deposed->settings->cloud, aside);
 	return 0;
+}
+
+int mount_url_replace(struct mount *mount, struct reterr *err)
+{
+	struct deposed deposed = {.mount = mount, .settings = &mount->options.settings};
+
+	return replace(&deposed, err);
 }
 
 static int handle_deposed(const struct mount *mount, struct settings *saved, struct reterr *err)
@@ -342,7 +364,7 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	struct options *options = &mount->options;
 	CLEANUP(fd_close) int lock = -1;
 
-	if (options->no_create && !store_exists(mount->store))
+	if (options->no_create && !options->claim && !store_exists(mount->store))
 		return reterr_set(
 			err, -ENOENT,
 			"there is no store at '%.250s', and no_create forbids creating one. Is its disk mounted, and the URL right? The first mount must be without no_create",
@@ -355,7 +377,8 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
 	if (r == 0 && !store_exists(mount->store))
 		r = create_in_child(mount, err);
-	if (r < 0 || options->take_over || options->take_back || !store_is_clone(mount->store))
+	if (r < 0 || options->claim || options->take_over || options->take_back ||
+	    !store_is_clone(mount->store))
 		return r;
 	if (!options->follow && !options->read_only)
 		log_warning("'%s' belongs to another machine, so this mount is a read replica. To "

@@ -16,4 +16,9 @@ MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
  */
 MUST_CHECK int mount_url_prepare(struct mount *mount, struct reterr *err);
 
+/* In a child, once the settings are resolved: puts a new clone in the store's place. */
+MUST_CHECK int mount_url_replace(struct mount *mount, struct reterr *err);
+/* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
+int mount_url_refuse_creation(struct reterr *err);
+
 #endif

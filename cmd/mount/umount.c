@@ -135,6 +135,11 @@ static int report_closed(const struct umount *umount, const char *store,
 			  store);
 		return EXIT_CODE_FAILED;
 	}
+	if (daemon->backlog.unreleased) {
+		log_error("'%s' is unmounted, but has not released its bucket%s%s%s", store,
+			  daemon->backlog.fenced ? "" : ": run `protofs release`", label, cause);
+		return EXIT_CODE_FAILED;
+	}
 	if (daemon->backlog.fenced) {
 		log_warning("'%s' is unmounted. %s of it stays only in this store, since another "
 			    "store owns its bucket: mount it again to copy out what you need",

@@ -23,6 +23,7 @@ enum {
 	SHOW_MS = 200,
 	LOG_FIRST_MS = 2000,
 	LOG_MS = 10000,
+	RETRY_MS = 2000,
 	BRIEF_MS = 1000, /* for a round that has no data to upload, or will get none */
 };
 
@@ -98,6 +99,22 @@ bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes)
 	return upload->state == FINAL_UPLOAD_RUNNING;
 }
 
+/* Until the filesystem is closed, requests of the mount may be waiting for the bucket. */
+static bool outlasts(struct final_upload *upload, const struct uploader_status *uploader)
+{
+	const uint64_t now_ms = clock_now_ms();
+
+	if (upload->goal < FINAL_GOAL_OUTLAST || uploader->state == UPLOADER_PAUSED ||
+	    uploader->state == UPLOADER_FAILED ||
+	    (upload->local == LOCAL_DIRTY && now_ms >= upload->began_ms + STALL_MS))
+		return false;
+	if (now_ms >= upload->retried_ms + RETRY_MS) {
+		upload->retried_ms = now_ms;
+		(void)uploader_hurry(store_cloud_uploader(upload->store->cloud), true);
+	}
+	return true;
+}
+
 /* Takes one sample. True if this uploader is given up. */
 static bool watch(struct final_upload *upload)
 {
@@ -114,7 +131,8 @@ static bool watch(struct final_upload *upload)
 		store_cloud_cancel(upload->store->cloud);
 		return true;
 	}
-	if (!stall_sample(&upload->stall, &uploader, &status.remote, clock_now_ms()))
+	if (!stall_sample(&upload->stall, &uploader, &status.remote, clock_now_ms()) ||
+	    outlasts(upload, &uploader))
 		return false;
 	abandon(upload, uploader.error.code             ? uploader.error.text
 			: status.remote.last_error.code ? status.remote.last_error.text
@@ -150,8 +168,10 @@ static bool start_watchdog(void *arg)
 void final_upload_arm(struct final_upload *upload, const char *path, struct store *store,
 		      uint64_t timeout_ms)
 {
-	*upload = (struct final_upload){
-		.path = path, .store = store, .timeout_ms = store->cloud ? timeout_ms : 0};
+	*upload = (struct final_upload){.goal = upload->goal,
+					.path = path,
+					.store = store,
+					.timeout_ms = store->cloud ? timeout_ms : 0};
 	if (store->cloud)
 		store_cloud_on_stop(store->cloud, start_watchdog, upload);
 }
@@ -177,11 +197,17 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	upload->bandwidth = uploader_bandwidth(uploader);
 	upload->shown_ms = 0;
 	uploader_waive_pause(uploader);
-	const uint64_t ticket = uploader_hurry(uploader, false), began_ms = clock_now_ms();
-	const bool has_data = final_upload_backlog(store) > 0;
+	const bool is_last = upload->goal != FINAL_GOAL_MEMBER && upload->local == LOCAL_DURABLE;
+	const uint64_t ticket = is_last ? uploader_finish(uploader)
+					: uploader_hurry(uploader, false);
+	const uint64_t began_ms = clock_now_ms();
+	const bool releases = upload->goal == FINAL_GOAL_RELEASE;
+	const bool has_data = releases || final_upload_backlog(store) > 0;
 
 	stall_init(&upload->stall, began_ms);
-	while (!uploader_round_ended(uploader, ticket) && !watch(upload)) {
+	while ((!uploader_round_ended(uploader, ticket) ||
+		(releases && uploader_repairs(uploader))) &&
+	       !watch(upload)) {
 		const uint64_t now_ms = clock_now_ms(), idle_ms = now_ms - upload->stall.busy_ms;
 		if (!has_data && now_ms >= began_ms + BRIEF_MS)
 			return;

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/utc.h"
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
 #include "process/child.h"
@@ -219,6 +220,72 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 
 	return !settings->format.unusable.code &&
 	       child_call(is_deposed, &probe, patient ? 0 : TIMEOUT_S, &err) > 0;
+}
+
+static int describe_claimant(const struct store *store, const char *path, struct attach_store *ret,
+			     struct cloud_position *ret_cloned, struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r < 0)
+		return r;
+	r = describe_open(store, ret);
+	if (r < 0)
+		return reterr_set(err, r, "its upload journal cannot be read; see `protofs fsck`");
+	if (!geometry.clone && ret->position.n > 0)
+		return 0;
+	r = position_load(path, ret_cloned, err);
+	ret->seen = ret_cloned->n;
+	if (geometry.clone)
+		ret->position = *ret_cloned;
+	else if (ret_cloned->n ==
+		 0) /* its first manifest is unconfirmed; the uploader decides again */
+		ret->role = ATTACH_NEW_STORE;
+	if (geometry.clone && engine_was_moved(store->disk))
+		ret->uuid = (struct uuid){{0}}; /* a manifest with its UUID may be the original's */
+	return r;
+}
+
+int store_attach_claim(const struct store *store, const char *path, const struct settings *settings,
+		       uint64_t claim_from, struct attach_bucket *ret_bucket,
+		       struct attach_decision *ret, struct reterr *err)
+{
+	struct cloud_position cloned = {0};
+	struct attach_store self = {0};
+
+	*ret = (struct attach_decision){CASE_UNREADABLE, VERDICT_REFUSE};
+	const int r = describe_claimant(store, path, &self, &cloned, err);
+	if (r < 0)
+		return r;
+	self.claim_from = claim_from;
+	store_attach_survey(settings, &self, ret_bucket);
+	*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);
+	if (ret->found == CASE_FOREIGN && cloned.n > 0) { /* as in run_probe() */
+		self.position = cloned;
+		store_attach_survey(settings, &self, ret_bucket);
+		*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);
+	}
+	return attach_explain(&self, ret_bucket, *ret, err);
+}
+
+bool store_attach_is_outage(int r)
+{
+	return r == -EAGAIN || r == -ETIMEDOUT || r == -EIO;
+}
+
+void store_attach_warn_of_loss(const struct manifest *newest, const struct uuid *self)
+{
+	char time[UTC_TEXT_SIZE];
+
+	if (newest->mark != MARK_HELD || uuid_equal(&newest->owner, self))
+		return;
+	log_warning(
+		"the last owner, on host %s, has not recorded a clean stop. What it wrote after "
+		"%s%s stays only in its store",
+		newest->host,
+		newest->point_ns ? utc_format(newest->point_ns, time) : "its last upload",
+		newest->policy.synchronous ? " without fsync" : ", even with fsync,");
 }
 
 /* ---- An open store --------------------------------------------------------------------------- */

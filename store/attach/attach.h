@@ -38,6 +38,19 @@ void store_attach_warn(const char *path, const struct settings *settings,
  */
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient);
 
+/*
+ * Decides for ATTACH_CLAIM, after store_disk() of PATH. CLAIM_FROM is as in struct attach_store. Returns
+ * as attach_explain(), and always sets RET. Writes nothing.
+ */
+MUST_CHECK int store_attach_claim(const struct store *store, const char *path,
+				  const struct settings *settings, uint64_t claim_from,
+				  struct attach_bucket *ret_bucket, struct attach_decision *ret,
+				  struct reterr *err);
+/* Whether the error R may end without the operator's help. */
+bool store_attach_is_outage(int r);
+/* Warns unless the writer of NEWEST, whom the store SELF deposes, had uploaded everything. */
+void store_attach_warn_of_loss(const struct manifest *newest, const struct uuid *self);
+
 struct store_attach_candidate {
 	enum attach_intent intent;
 	struct uuid cluster; /* zero: none */

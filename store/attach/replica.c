@@ -10,6 +10,8 @@
 #include "engine/damage.h"
 #include "process/log.h"
 #include "store/adapters/segments.h"
+#include "store/attach/attach.h"
+#include "store/attach/release.h"
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
 #include "store/remote/cloud.h"
@@ -48,7 +50,11 @@ static int begin(struct store *store, const char *path, const struct settings *s
 {
 	const struct engine_options options = {.member = ENGINE_FOLLOWER, .report = log_event};
 
-	int r = replica_check(store, settings, err);
+	int r = store_lock(store, true, err);
+	if (r == 0)
+		r = replica_check(store, settings, err);
+	if (r == 0)
+		r = release_drop_journal(store, err);
 	if (r == 0)
 		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)
@@ -94,19 +100,19 @@ int replica_refresh(struct store *store, const char *path, const struct settings
 }
 
 /* The fence is a PUT, and so needs the filesystem's server-side encryption. */
-static int inherit(const struct catch_up *clone, struct properties *properties, struct reterr *err)
+static int inherit(struct catch_up *clone, struct properties *properties, struct reterr *err)
 {
 	CLEANUP(manifest_done) struct manifest fetched = {0};
-	const bool has_manifest = clone->newest.n == clone->applied;
 	struct hash hash;
 
-	int r = has_manifest
-			? 0
-			: manifest_get(clone->remote, clone->applied, err, &fetched, &hash, NULL);
-	if (r < 0)
-		return r;
-	return properties_inherit(properties, clone->engine,
-				  has_manifest ? &clone->newest.policy : &fetched.policy, err);
+	if (clone->newest.n != clone->applied) {
+		const int r =
+			manifest_get(clone->remote, clone->applied, err, &fetched, &hash, NULL);
+		if (r < 0)
+			return r;
+		clone->newest = manifest_head(&fetched);
+	}
+	return properties_inherit(properties, clone->engine, &clone->newest.policy, err);
 }
 
 int replica_repair_bucket(const struct settings *settings, const struct restore_point *point,
@@ -136,13 +142,32 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	if (r == 0)
 		r = inherit(clone, properties, err);
 	if (r == 0)
-		r = manifest_feed_fence(clone->remote, clone->applied, &writer, err);
-	if (r == 0)
-		r = catch_up(clone, err);
+		r = manifest_feed_fence(clone->remote, clone->applied,
+					clone->intent == ATTACH_CLAIM ? clone->newest.session : 0,
+					&writer, err);
+	if (r < 0)
+		return r;
+	store_attach_warn_of_loss(&clone->newest, &stats.store);
+	clone->intent = ATTACH_TAKE_OVER; /* the fenced owner may have written until now */
+	r = catch_up(clone, err);
 	if (r == 0 && !uuid_equal(&clone->newest.owner, &stats.store))
 		return reterr_set(err, -ESTALE, "host %s has taken over at the same time",
 				  clone->newest.host);
 	return r;
+}
+
+int replica_claim(struct store *store, const char *path, const struct settings *settings,
+		  uint64_t claim_from, struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	struct catch_up clone = {.intent = ATTACH_CLAIM, .claim_from = claim_from};
+
+	int r = begin(store, path, settings, &clone, err);
+	if (r == 0)
+		r = check_objects(&clone, &point, err);
+	if (r == 0)
+		r = fence(&clone, store->properties, err);
+	return end(store, r, err);
 }
 
 int replica_fence_owner(struct store *store, const char *path, const struct settings *settings,

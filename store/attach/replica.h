@@ -35,6 +35,10 @@ MUST_CHECK int replica_fence_owner(struct store *store, const char *path,
 				   const struct settings *settings, uint64_t manifest,
 				   struct reterr *err);
 
+/* The same for ATTACH_CLAIM, as a compare-and-swap. -EUSERS another store holds the bucket. */
+MUST_CHECK int replica_claim(struct store *store, const char *path, const struct settings *settings,
+			     uint64_t claim_from, struct reterr *err);
+
 /* Fences the owner of a damaged bucket for the new clone STORE, as rebuild_claim(). */
 MUST_CHECK int replica_repair_bucket(const struct settings *settings,
 				     const struct restore_point *point, const struct uuid *store,

@@ -38,6 +38,16 @@ static int check_proxy(const struct option_row *option, const char *url, struct 
 	return s3_proxy_check(url, err);
 }
 
+static int check_claim(const struct option_row *option, const char *id, struct reterr *err)
+{
+	if (strlen(id) == 16 && strspn(id, "0123456789abcdef") == 16)
+		return 0;
+	return reterr_set(
+		err, -EINVAL,
+		"option %s: expected the 16 digits that `protofs owner` prints, not '%.100s'",
+		option->name, id);
+}
+
 /* The flag --bucket abbreviates --bucket-keep. */
 static int check_not_url(const struct option_row *option, const char *value, struct reterr *err)
 {
@@ -249,6 +259,13 @@ const struct option_row option_table[] = {
 	 HELP(FAILOVER, "When a leader steps down, open files and working directories become stale")},
 	{"follow", MOUNT(follow), FLAG,
 	 HELP(OWNERSHIP, "Mount a clone as a read replica, which follows its bucket")},
+	{"claim", MOUNT(claim), FLAG,
+	 HELP(OWNERSHIP, "Wait until the bucket is empty, released or this store's; release it at the stop")},
+	{"claim_timeout", MOUNT(claim_timeout_ms), NUMBER(VALUE_TIMEOUT, "TIME", 0, 365 * (uint64_t)DAY_MS),
+	 .fallback = "365d",
+	 HELP(OWNERSHIP, "How long claim may wait; 0: it tries once")},
+	{"claim_from", MOUNT(claim_from), TEXT("ID"), .check = check_claim,
+	 HELP(OWNERSHIP, "Also claim a bucket that this claim holds, and lose what it has not uploaded")},
 	{"take_over", MOUNT(take_over), FLAG,
 	 HELP(OWNERSHIP, "Make a clone or copied store writable, fencing the original")},
 	{"take_back", MOUNT(take_back), FLAG,

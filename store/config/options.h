@@ -31,6 +31,9 @@ struct options {
 	unsigned long atime_flags; /* MS_RELATIME and what overrides it; 0 if none was given */
 	bool remount;              /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;
+	bool claim;
+	char *claim_from; /* owned; 16 hexadecimal digits, or NULL */
+	uint64_t claim_timeout_ms;
 	uint64_t cloned; /* no option: the manifest that this command has cloned the store at, or 0 */
 	bool no_create;
 	struct option_owner uid, gid;

@@ -149,6 +149,7 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 	struct attach_store store = {.role = ATTACH_CLONE,
 				     .uuid = stats.store,
 				     .block_size = stats.block_size,
+				     .claim_from = clone->claim_from,
 				     .root_seq = stats.roots_last};
 	int r = position_load(clone->path, &store.position, err);
 	if (r < 0)

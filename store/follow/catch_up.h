@@ -12,6 +12,7 @@ struct catch_up {
 	struct block_store *remote;
 	const char *path; /* of the clone */
 	enum attach_intent intent;
+	uint64_t claim_from;    /* as in struct attach_store */
 	uint64_t applied;       /* the manifest whose state the clone is known to have; 0: none */
 	struct manifest newest; /* the last one that was applied here, without its list */
 };

@@ -356,6 +356,28 @@ int properties_inherit(struct properties *p, struct engine *engine,
 	return r;
 }
 
+int properties_publish(struct properties *p, struct engine *engine, struct reterr *err)
+{
+	const struct tree_options options = {.no_flusher = true};
+	struct tree *tree;
+
+	mutex_lock(&p->changing);
+	struct property_set values = p->values, stored = p->in_tree;
+	mutex_unlock(&p->changing);
+	if (property_set_equal(&values, &stored))
+		return 0;
+	int r = tree_open(engine, &options, err, &tree);
+	if (r < 0)
+		return r;
+	r = read_tree(tree, &stored, err);
+	if (r == 0)
+		property_set_merge(&values, &stored);
+	if (r == 0 && !property_set_equal(&values, &stored))
+		r = write_tree(tree, &values, false);
+	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	return r < 0 ? r : closed;
+}
+
 int properties_check_known(struct properties *p, struct reterr *err)
 {
 	return atomic_load(&p->known) ? 0 : unreachable(err);

@@ -40,6 +40,9 @@ MUST_CHECK int properties_learn(struct properties *properties, struct engine *en
 /* The same for a clone that is about to take over from an owner with POLICY. */
 MUST_CHECK int properties_inherit(struct properties *properties, struct engine *engine,
 				  const struct cloud_policy *policy, struct reterr *err);
+/* Writes the values into the tree, which is closed: a mount defers that until its first change. */
+MUST_CHECK int properties_publish(struct properties *properties, struct engine *engine,
+				  struct reterr *err);
 /* -EIO the values are not known, so nothing is uploaded. */
 MUST_CHECK int properties_check_known(struct properties *properties, struct reterr *err);
 

@@ -1,0 +1,175 @@
+/*
+ * Each attempt asks attach_decide() anew, in a child, so a kill at any point needs no cleanup:
+ *
+ *    CREATE, CLAIM   an owner goes on to its daemon; a clone first puts its claim
+ *    DEPOSED         a clone replaces the store, and decides again
+ *    WAIT, HOLD      the next attempt follows after a pause
+ */
+#include "cmd/mount/mount_claim.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/backoff.h"
+#include "base/clock.h"
+#include "cluster/transport/identity.h"
+#include "cmd/mount/mount.h"
+#include "cmd/mount/mount_url.h"
+#include "daemon/state/notify.h"
+#include "engine/engine.h"
+#include "process/child.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/attach/attach.h"
+#include "store/attach/replica.h"
+#include "store/lock_owner.h"
+#include "store/store.h"
+
+enum {
+	PAUSE_FIRST_MS = 100,
+	PAUSE_MAX_MS = 2000,
+	REMIND_MS = 60000,
+	EXIT_SIGNALLED = 128, /* as in a shell */
+};
+
+int mount_claim_check(const struct mount *mount, struct reterr *err)
+{
+	const struct options *options = &mount->options;
+
+	if (!options->claim && (options->claim_from || options_count(options, "claim_timeout")))
+		return reterr_set(err, -EINVAL, "options claim_from and claim_timeout need claim");
+	if (!options->claim)
+		return 0;
+	if (options->read_only || options->follow || options->take_over || options->take_back)
+		return reterr_set(
+			err, -EINVAL,
+			"option claim cannot be combined with ro, follow, take_over or take_back");
+	if (store_is_memory(mount->store) || identity_exists(mount->store))
+		return reterr_set(err, -EINVAL,
+				  "option claim applies neither to a mem: store nor to a cluster");
+	return 0;
+}
+
+/* ---- One attempt ---- */
+
+static uint64_t claim_from(const struct mount *mount)
+{
+	return mount->options.claim_from ? strtoull(mount->options.claim_from, NULL, 16) : 0;
+}
+
+/* -EAGAIN its last daemon has not ended yet, or runs in another container. */
+static int check_unused(const struct mount *mount, struct reterr *err)
+{
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	struct lock_owner user;
+
+	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
+		return 0;
+	if (mountinfo_serving(mount->store, mount->mountpoint, &there) == 0)
+		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
+				  there.mountpoint);
+	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)user.pid);
+}
+
+/* Returns 1 if the store is now a clone, and 0 if it is an owner. */
+static int prepare(void *arg, struct reterr *err)
+{
+	struct mount *mount = arg;
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+	struct store store;
+
+	int r = check_unused(mount, err);
+	if (r == 0)
+		r = store_disk(mount->store, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_attach_claim(&store, mount->store, &mount->options.settings, claim_from(mount),
+			       &bucket, &decision, err);
+	const bool moved = engine_was_moved(store.disk);
+	store_abandon(&store);
+	if (decision.verdict == VERDICT_CREATE && mount->options.no_create)
+		return mount_url_refuse_creation(err);
+	/* Copies of a clone share its UUID, and could mistake each other's claim for their own. */
+	if (decision.verdict == VERDICT_DEPOSED || (decision.found == CASE_AVAILABLE && moved))
+		r = mount_url_replace(mount, err);
+	return r < 0 ? r : store_is_clone(mount->store);
+}
+
+static int put_claim(void *arg, struct reterr *err)
+{
+	const struct mount *mount = arg;
+	struct store store;
+
+	int r = store_disk(mount->store, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = replica_claim(&store, mount->store, &mount->options.settings, claim_from(mount), err);
+	store_abandon(&store);
+	return r;
+}
+
+int mount_claim_try(struct mount *mount, struct reterr *err)
+{
+	sigset_t before;
+
+	if (!mount->options.settings.cloud && store_exists(mount->store))
+		return reterr_set(err, -EINVAL, "option claim needs a bucket");
+	int r = child_call(prepare, mount, 0, err);
+	if (r <= 0)
+		return r;
+	/* A signal now waits for the daemon, which releases what was claimed. */
+	(void)sigprocmask(SIG_BLOCK, NULL, &before);
+	if (mount->foreground)
+		notify_block_signals();
+	r = child_call(put_claim, mount, 0, err);
+	if (r < 0)
+		(void)sigprocmask(SIG_SETMASK, &before, NULL);
+	return r;
+}
+
+/* ---- Waiting ---- */
+
+static void exit_at_once(int number)
+{
+	_exit(EXIT_SIGNALLED + number);
+}
+
+static uint64_t time_left_ms(const struct mount *mount)
+{
+	const uint64_t waited_ms = clock_now_ms() - mount->began_ms;
+	const uint64_t timeout_ms = mount->options.claim_timeout_ms;
+
+	return timeout_ms > waited_ms ? timeout_ms - waited_ms : 0;
+}
+
+int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err)
+{
+	uint64_t pause_ms = 0, told_ms = 0;
+	struct reterr told = {0};
+
+	/* The kernel ignores the default action for a container's first process. */
+	if (getpid() == 1) {
+		(void)signal(SIGTERM, exit_at_once);
+		(void)signal(SIGINT, exit_at_once);
+	}
+	for (;;) {
+		struct reterr why = {0};
+		const int r = step(mount, &why);
+		const uint64_t left_ms = time_left_ms(mount);
+		if (r == 0)
+			return 0;
+		if ((r != -EUSERS && !store_attach_is_outage(r)) || left_ms == 0)
+			return reterr_set(err, r, "%s", store_why(&why, r));
+		if (r != told.code || (r == -EUSERS && strcmp(why.text, told.text) != 0) ||
+		    clock_now_ms() - told_ms >= REMIND_MS) {
+			(void)reterr_set(&told, r, "%s", store_why(&why, r));
+			told_ms = clock_now_ms();
+			log_warning("waiting to claim '%s': %s", mount->slots[0], told.text);
+		}
+		pause_ms = backoff_next(pause_ms, PAUSE_FIRST_MS, PAUSE_MAX_MS);
+		clock_sleep_ms(pause_ms < left_ms ? pause_ms : left_ms);
+	}
+}

@@ -1,0 +1,115 @@
+/* protofs owner: prints what the newest manifest of a bucket says of its writer. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/utc.h"
+#include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/attach/attach.h"
+#include "store/store.h"
+
+struct owner {
+	const char *url;
+	bool json;
+	struct settings settings;
+	struct key_args keys;
+};
+
+static error_t parse_owner(int key, char *arg, struct argp_state *state)
+{
+	struct owner *owner = state->input;
+	struct reterr err = {0};
+
+	if (key == ARGP_KEY_ARG && settings_set(&owner->settings, "cloud", arg, &err) < 0)
+		argp_error(state, "%s", err.text);
+	if (key == 'j')
+		owner->json = true;
+	else if (!key_args_parse(key, arg, state, &owner->keys) &&
+		 settings_flag(state, key, arg, &owner->settings) != 0)
+		return args_positional(state, key, arg, &owner->url, 1);
+	return 0;
+}
+
+static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr *err)
+{
+	const struct attach_store reader = {.role = ATTACH_CLONE};
+
+	*ret = (struct attach_bucket){.content = ATTACH_NOTHING};
+	int r = store_attach_new(&owner->settings, ATTACH_CLAIM, true, err);
+	if (r != VERDICT_CLONE)
+		return r < 0 ? r : 0;
+	r = key_args_unlock(&owner->keys, &owner->settings, err);
+	if (r < 0)
+		return r;
+	store_attach_survey(&owner->settings, &reader, ret);
+	if (ret->content == ATTACH_UNREADABLE)
+		return reterr_set(err, ret->detail.code, "%s", ret->detail.text);
+	return 0;
+}
+
+static void print(const struct attach_bucket *bucket, bool json)
+{
+	const struct manifest *newest = &bucket->newest;
+	const bool exists = bucket->content == ATTACH_FILESYSTEM;
+	const char *state = exists ? manifest_mark_name(newest->mark) : "empty";
+	char claim[2 * sizeof(newest->session) + 1], time[UTC_TEXT_SIZE];
+
+	(void)snprintf(claim, sizeof(claim), "%016" PRIx64, newest->session);
+	if (json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_string(&w, "state", state);
+		json_name_string(&w, "host", exists ? newest->host : NULL);
+		json_name_string(&w, "claim", exists ? claim : NULL);
+		at_json(&w, "time", newest->point_ns);
+		json_line_end(&w);
+		return;
+	}
+	(void)printf("state  %s\n", state);
+	if (exists)
+		(void)printf("host   %s\nclaim  %s\n", newest->host, claim);
+	if (newest->point_ns > 0)
+		(void)printf("time   %s\n", utc_format(newest->point_ns, time));
+}
+
+static int owner_main(int argc, char **argv)
+{
+	struct owner owner = {0};
+	struct attach_bucket bucket;
+	struct reterr err = {0};
+
+	args_parse(&command_owner, argc, argv, &owner);
+	const int r = survey(&owner, &bucket, &err);
+	if (r < 0)
+		log_error("cannot find the owner of '%s': %s", owner.url, store_why(&err, r));
+	else
+		print(&bucket, owner.json);
+	settings_done(&owner.settings);
+	return exit_code_of(r);
+}
+
+static const struct argp_option owner_options[] = {
+	{"json", 'j', NULL, 0, "Print the owner as JSON", 0},
+	KEY_SECRET_OPTIONS,
+	{0},
+};
+
+const struct command command_owner = {
+	.name = "owner",
+	.summary = "show which machine holds a bucket",
+	.usage = "URL",
+	.doc = "Print the state of the bucket at URL, the host that wrote last, the ID of its "
+	       "claim, and the time of the newest uploaded state.\v"
+	       "The state is empty, held, stopped, released or destroying. A stopped owner has "
+	       "uploaded everything, but keeps the bucket.",
+	.examples = {"owner s3://bucket/data"},
+	.options = owner_options,
+	.rows = ROWS_CONNECTION,
+	.common = "json key-file ask-passphrase",
+	.parser = parse_owner,
+	.run = owner_main,
+};

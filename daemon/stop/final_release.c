@@ -1,0 +1,59 @@
+/* Takes the steps of store/attach/release.h for a daemon that stops. */
+#include "daemon/stop/final_release.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "process/log.h"
+#include "store/attach/attach.h"
+#include "store/attach/release.h"
+#include "store/lock_owner.h"
+#include "store/remote/properties.h"
+#include "store/store.h"
+
+enum { PAUSE_MS = 500 };
+
+void final_release_upload(struct final_upload *upload, struct reterr *ret_obstacle)
+{
+	const struct store *store = upload->store;
+	struct reterr why = {0};
+
+	const int published = properties_publish(store->properties, store->engine, &why);
+	final_upload_run(upload, NULL, NULL);
+	const int uploaded = release_check_uploaded(store, &why);
+	const int r = uploaded < 0 ? uploaded : published;
+	*ret_obstacle = (struct reterr){0};
+	if (r < 0)
+		(void)reterr_set(ret_obstacle, r, "%s%s%s", store_why(&why, r),
+				 upload->why.code ? ": " : "", upload->why.text);
+	else if (upload->state == FINAL_UPLOAD_ABANDONED)
+		*ret_obstacle = upload->why;
+}
+
+static int persist(struct final_upload *upload, const struct settings *settings, struct reterr *err)
+{
+	for (;;) {
+		const int r = release_closed(upload->store, upload->path, settings, err);
+		if (!store_attach_is_outage(r) || !final_upload_goes_on(upload, 0))
+			return r;
+		clock_sleep_ms(PAUSE_MS);
+	}
+}
+
+void final_release(struct final_upload *upload, const struct settings *settings,
+		   const struct reterr *obstacle, struct backlog *backlog)
+{
+	struct reterr why = *obstacle;
+
+	const int r = why.code ? why.code : persist(upload, settings, &why);
+	if (r == 0) {
+		log_info("'%s' has released its bucket", upload->path);
+		return;
+	}
+	backlog->unreleased = true;
+	backlog->fenced = r == -EUSERS;
+	(void)snprintf(backlog->cause, sizeof(backlog->cause), "%s", store_why(&why, r));
+	log_error("'%s' has not released its bucket%s. The cause: %s", upload->path,
+		  backlog->fenced ? "" : ": run `protofs release`", backlog->cause);
+}

@@ -1,0 +1,218 @@
+/* Turns an owner into a clone, and then marks its bucket. release.h has the steps. */
+#include "store/attach/release.h"
+
+#include <errno.h>
+
+#include "base/clock.h"
+#include "cloud/manifest/timeline.h"
+#include "cloud/upload/hurry.h"
+#include "codec/text.h"
+#include "engine/disk.h"
+#include "engine/engine.h"
+#include "engine/meta/journal_format.h"
+#include "engine/meta/superblock.h"
+#include "process/log.h"
+#include "store/attach/attach.h"
+#include "store/config/settings.h"
+#include "store/follow/position.h"
+#include "store/remote/cloud.h"
+#include "store/remote/properties.h"
+#include "store/remote/stop.h"
+#include "store/store.h"
+
+enum { RETRY_DEADLINE_MS = 3000 };
+
+int release_check_server(const struct store *store, struct reterr *err)
+{
+	struct uploader *uploader = store_cloud_uploader(store->cloud);
+	struct uploader_status status = {0};
+
+	if (uploader)
+		uploader_status(uploader, &status);
+	if (status.conditional)
+		return 0;
+	return reterr_set(err, -ENOTSUP,
+			  "the server lacks conditional writes, so two machines could claim at "
+			  "once. Mount this store without claim, and move it with take_over");
+}
+
+int release_check_uploaded(const struct store *store, struct reterr *err)
+{
+	struct uploader *uploader = store_cloud_uploader(store->cloud);
+	struct uploader_status status;
+	struct engine_stats stats;
+	char size[TEXT_SIZE_LENGTH];
+
+	if (!uploader)
+		return reterr_set(err, -EROFS, "the store cannot upload");
+	engine_stats(store->engine, &stats); /* first: a commit moves bytes from here to STATUS */
+	uploader_status(uploader, &status);
+	const uint64_t bytes = status.bytes_behind + stats.bytes_pending;
+	if (status.state == UPLOADER_FENCED || status.state == UPLOADER_FAILED)
+		return reterr_set(err, status.state == UPLOADER_FENCED ? -EUSERS : -EBUSY, "%s",
+				  status.error.text);
+	if (bytes > 0 || status.root_seq < stats.roots_last)
+		return reterr_set(err, -EBUSY, "the bucket lacks %s",
+				  bytes > 0 ? text_size(bytes, size) : "the newest root");
+	if (uploader_repairs(uploader))
+		return reterr_set(err, -EBUSY,
+				  "the bucket has lost objects that only this store has");
+	return engine_check_writable(store->engine, err);
+}
+
+int release_drop_journal(const struct store *store, struct reterr *err)
+{
+	struct disk *disk = store->disk;
+
+	int r = disk->ops->unlink(disk, JOURNAL_PATH);
+	if (r == 0)
+		r = disk->ops->sync_dir(disk, "");
+	if (r == 0 || r == -ENOENT)
+		return 0;
+	return reterr_set(err, r, "cannot delete the upload journal: %s", strerror(-r));
+}
+
+/* The superblock is the commit point: an owner's journal outranks the position's file. */
+static int demote(const struct store *store, const char *path, const struct attach_bucket *bucket,
+		  struct reterr *err)
+{
+	const struct cloud_position position = manifest_position(&bucket->newest, &bucket->hash);
+	struct superblock superblock;
+
+	int r = position_save(path, &position, err);
+	if (r == 0)
+		r = superblock_read(store->disk, &superblock, err);
+	if (r < 0)
+		return r;
+	superblock.compat |= SUPERBLOCK_COMPAT_INHERITS;
+	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
+	superblock.incompat |= SUPERBLOCK_INCOMPAT_REMOTE;
+	r = superblock_write(store->disk, &superblock, err);
+	return r < 0 ? r : release_drop_journal(store, err);
+}
+
+static void storage_of(void *manifest, struct cloud_storage *ret)
+{
+	*ret = ((const struct manifest *)manifest)->policy.storage;
+}
+
+/* The mark is a claim, so it also fences every copy of this store. */
+static int put_mark(const struct settings *settings, const struct attach_bucket *bucket,
+		    struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest last = {0};
+	struct cloud_options options = store_cloud_backend_options(settings);
+	char host[MANIFEST_HOST_MAX + 1];
+	const struct timeline_writer writer = {
+		.store = bucket->newest.owner, .host = timeline_host(host), .mark = MARK_RELEASED};
+	struct block_store *remote;
+	struct hash hash;
+
+	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	options.await = true;
+	options.s3.storage = storage_of; /* SETTINGS may predate a `config set` */
+	options.s3.storage_arg = &last;
+	int r = cloud_open(settings->cloud, &options, err, &remote);
+	if (r < 0)
+		return r;
+	r = manifest_get(remote, bucket->newest.n, err, &last, &hash, NULL);
+	if (r == 0)
+		r = hash_equal(&hash, &bucket->hash)
+			    ? timeline_claim(remote, &last, &hash, &writer, err)
+			    : reterr_set(err, -ESTALE, "the bucket was replaced meanwhile");
+	block_store_free(remote);
+	return r;
+}
+
+/* Returns 1 if the store holds the bucket or may create it, and 0 for any other clone. */
+static int holds(const struct store *store, const char *path, const struct settings *settings,
+		 struct attach_bucket *ret, struct reterr *err)
+{
+	struct attach_decision decision;
+	struct reterr why = {0};
+
+	const int r = store_attach_claim(store, path, settings, 0, ret, &decision, &why);
+	if (decision.found == CASE_AVAILABLE || decision.found == CASE_FOLLOWED)
+		return 0;
+	if (decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED ||
+	    decision.found == CASE_FOREIGN)
+		return reterr_set(err, -EUSERS,
+				  "another store, on host %s, has taken the bucket. Mount this one "
+				  "with -o ro to copy out what it never uploaded",
+				  ret->newest.host);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 1;
+}
+
+static int release_once(const struct store *store, const char *path,
+			const struct settings *settings, struct reterr *err)
+{
+	struct attach_bucket bucket;
+
+	int r = holds(store, path, settings, &bucket, err);
+	if (r <= 0 || bucket.content != ATTACH_FILESYSTEM)
+		return r < 0 ? r : 0;
+	r = demote(store, path, &bucket, err);
+	return r < 0 ? r : put_mark(settings, &bucket, err);
+}
+
+int release_closed(const struct store *store, const char *path, const struct settings *settings,
+		   struct reterr *err)
+{
+	const int r = release_once(store, path, settings, err);
+
+	/* A claim has followed the mark at once, or a cancelled manifest has arrived late. */
+	return r == -EEXIST ? release_once(store, path, settings, err) : r;
+}
+
+static bool sleep_ms(uint64_t ms)
+{
+	clock_sleep_ms(ms);
+	return true;
+}
+
+static int upload_all(struct store *store, const char *path, const struct settings *settings,
+		      struct reterr *err)
+{
+	const struct engine_options options = {.report = log_event};
+
+	int r = store_open_with_cloud(store, path, settings, STORE_CLOUD_UPLOAD, &options, err);
+	if (r == 0)
+		r = engine_check_writable(store->engine, err);
+	if (r == 0)
+		r = store_cloud_claim(store->cloud, sleep_ms, err);
+	if (r == 0)
+		r = release_check_server(store, err);
+	if (r == 0)
+		r = properties_publish(store->properties, store->engine, err);
+	if (r == 0)
+		r = engine_sync_here(store->engine, err);
+	if (r == 0)
+		r = store_cloud_flush_all(store->cloud, err);
+	if (r == -EROFS && release_check_uploaded(store, NULL) == -EUSERS)
+		return -EUSERS;
+	if (r == 0)
+		r = release_check_uploaded(store, err);
+	return r < 0 ? r : store_shut(store, err);
+}
+
+int release_store(const char *path, const struct settings *settings, struct reterr *err)
+{
+	struct store_geometry geometry = {0};
+	struct attach_bucket bucket;
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_lock(&store, true, err);
+	if (r == 0)
+		r = store_geometry(&store, &geometry, err);
+	if (r == 0 && !geometry.clone)
+		r = holds(&store, path, settings, &bucket, err);
+	if (r > 0)
+		r = upload_all(&store, path, settings, err);
+	if (r == 0)
+		r = release_closed(&store, path, settings, err);
+	store_abandon(&store);
+	return r;
+}
