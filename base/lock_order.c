@@ -6,6 +6,9 @@
 #include "base/attr.h"
 
 static const struct lock_rule rules[] = {
+	/* the CSI driver */
+	{"csi.node", .hold = LOCK_HOT},
+
 	/* daemon and admin */
 	{"daemon.member", .hold = LOCK_MAY_REQUEST},
 	{"daemon.timeline", .hold = LOCK_HOT},

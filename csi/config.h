@@ -2,6 +2,8 @@
 #ifndef PROTOFS_CSI_CONFIG_H
 #define PROTOFS_CSI_CONFIG_H
 
+#include <stdint.h>
+
 struct csi_config {
 	const char *name;    /* of the driver */
 	const char *program; /* protofs: a path, or a name to find in PATH */
@@ -13,6 +15,7 @@ struct csi_config {
 	/* only on a node */
 	const char *run_dir; /* exists */
 	const char *service_account;
+	uint64_t check_interval_ms, hang_timeout_ms, keep_released_ms;
 };
 
 #endif

@@ -11,12 +11,13 @@
 #include "base/fd.h"
 #include "csi/config.h"
 #include "csi/identity.h"
+#include "csi/node/node.h"
 #include "csi/signals.h"
 #include "process/exit_code.h"
 #include "process/inherited.h"
 #include "process/log.h"
 
-enum { DRIVER_NAME_MAX = 63 };
+enum { DRIVER_NAME_MAX = 63, DAY_S = 86400 };
 
 enum {
 	KEY_SOCKET = 256,
@@ -26,6 +27,9 @@ enum {
 	KEY_NODE,
 	KEY_RUN_DIR,
 	KEY_SERVICE_ACCOUNT,
+	KEY_CHECK_INTERVAL,
+	KEY_HANG_TIMEOUT,
+	KEY_KEEP_RELEASED,
 };
 
 static const struct argp_option options[] = {
@@ -36,9 +40,15 @@ static const struct argp_option options[] = {
 	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
 	{.doc = "On a node:"},
 	{"node", KEY_NODE, "NAME", 0, "The node's name in Kubernetes", 0},
-	{"run-dir", KEY_RUN_DIR, "DIR", 0, "A tmpfs for mountpoints and Secrets", 0},
+	{"run-dir", KEY_RUN_DIR, "DIR", 0, "A tmpfs for mountpoints", 0},
 	{"service-account", KEY_SERVICE_ACCOUNT, "DIR", 0,
 	 "The token and ca.crt for the API server (default: the pod's)", 0},
+	{"check-interval", KEY_CHECK_INTERVAL, "SECONDS", 0,
+	 "Check each volume this often (default 5)", 0},
+	{"hang-timeout", KEY_HANG_TIMEOUT, "SECONDS", 0,
+	 "Kill a daemon that is silent for this long (default 120)", 0},
+	{"keep-released", KEY_KEEP_RELEASED, "SECONDS", 0,
+	 "Keep the store of a released volume for this long (default 86400)", 0},
 	{.doc = "General options:", .group = -1},
 	{"verbose", 'v', NULL, 0, "Log each step", 0},
 	{"version", 'V', NULL, 0, "Print the version", 0},
@@ -71,6 +81,18 @@ static const char *parse_name(struct argp_state *state, const char *name)
 		argp_error(state, "--name must be a domain name of at most %d characters",
 			   DRIVER_NAME_MAX);
 	return name;
+}
+
+/* Returns milliseconds. */
+static uint64_t parse_seconds(struct argp_state *state, const char *text, double min, double max)
+{
+	char *end;
+	const double seconds = strtod(text, &end);
+
+	if (end == text || *end || !(seconds >= min && seconds <= max))
+		argp_error(state, "'%s' is not a number of seconds from %g to %.0f", text, min,
+			   max);
+	return (uint64_t)(seconds * 1000);
 }
 
 static void parse_role(struct argp_state *state, const char *word, struct driver *driver)
@@ -123,6 +145,15 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case KEY_SERVICE_ACCOUNT:
 		config->service_account = parse_path(state, arg);
+		return 0;
+	case KEY_CHECK_INTERVAL:
+		config->check_interval_ms = parse_seconds(state, arg, 0.01, DAY_S);
+		return 0;
+	case KEY_HANG_TIMEOUT:
+		config->hang_timeout_ms = parse_seconds(state, arg, 1, DAY_S);
+		return 0;
+	case KEY_KEEP_RELEASED:
+		config->keep_released_ms = parse_seconds(state, arg, 0, 365.0 * DAY_S);
 		return 0;
 	case 'v':
 		log_adjust(1);
@@ -183,13 +214,20 @@ static int run_controller(struct csi_config *config, int stop_fd, struct reterr 
 
 static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
 {
+	struct node *node = NULL;
+
+	int r = node_open(config, &node, err);
+	if (r < 0)
+		return r;
 	const struct grpc_service services[] = {
 		{identity_methods, config},
 		{registration_methods, config},
+		{node_methods, node},
 		{0},
 	};
-
-	return grpc_serve(config->socket, services, stop_fd, err);
+	r = grpc_serve(config->socket, services, stop_fd, err);
+	node_close(node);
+	return r;
 }
 
 static int run(struct driver *driver, struct reterr *err)
@@ -218,6 +256,9 @@ int main(int argc, char **argv)
 		.config.name = "csi.protofs",
 		.config.program = find_protofs(),
 		.config.service_account = "/var/run/secrets/kubernetes.io/serviceaccount",
+		.config.check_interval_ms = 5000,
+		.config.hang_timeout_ms = 120000,
+		.config.keep_released_ms = DAY_S * UINT64_C(1000),
 	};
 	struct reterr err = {0};
 

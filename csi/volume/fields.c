@@ -117,7 +117,7 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 			call, GRPC_INVALID_ARGUMENT,
 			"unknown volumeAttribute '%.100s'; a volume has durability, subdir and create",
 			unknown);
-	if (subdir && strcmp(subdir, ".") != 0 && !volume_path_is_plain(subdir))
+	if (subdir && !volume_path_is_plain(subdir))
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
 			"subdir must be a relative path without an empty, . or .. component");

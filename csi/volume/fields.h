@@ -20,7 +20,7 @@ struct parameters {
 /* A PersistentVolume's volumeAttributes */
 struct attributes {
 	const char *durability;
-	const char *subdir; /* "." or a plain path; symbolic links are the caller's concern */
+	const char *subdir; /* a plain path; symbolic links are the caller's concern */
 	bool create;
 };
 

@@ -7,7 +7,10 @@ metadata:
   labels: {{- include "protofs.labels" . | nindent 4 }}
 rules:
   # To decide on a take-over: the holder's taints and pod, and the volume's annotation.
-  - {apiGroups: [""], resources: [nodes, pods, persistentvolumes], verbs: [get]}
+  - {apiGroups: [""], resources: [nodes, pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods, persistentvolumes], verbs: [get]}
+  # Its UID tells this cluster from others that use the bucket.
+  - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
   # To replace a pod whose mount has died, and say why.
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
   - {apiGroups: [""], resources: [events], verbs: [create]}

@@ -1,0 +1,25 @@
+/* Reads JSON with yajl. The accessors accept NULL, so that they can be chained. */
+#ifndef PROTOFS_CSI_KUBE_JSON_H
+#define PROTOFS_CSI_KUBE_JSON_H
+
+#include <stdbool.h>
+
+#include <yajl/yajl_tree.h>
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+/* Appends a NUL to TEXT, and parses it. -EBADMSG: not an object. */
+MUST_CHECK int json_parse(struct buf *text, yajl_val *ret);
+/* For CLEANUP. */
+void json_free(yajl_val *value);
+
+/* The member NAME, or NULL. */
+yajl_val json_get(yajl_val object, const char *name);
+/* The same if it is a string, or else "". */
+const char *json_get_text(yajl_val object, const char *name);
+bool json_has_text(yajl_val object, const char *name, const char *text);
+/* NULL past the end. */
+yajl_val json_at(yajl_val array, size_t index);
+
+#endif

@@ -1,0 +1,84 @@
+/*
+ * A volume on this node: its record and its one process. All functions need the volume's lock,
+ * except attachment_close() and attachment_report().
+ */
+#ifndef PROTOFS_CSI_NODE_ATTACHMENT_H
+#define PROTOFS_CSI_NODE_ATTACHMENT_H
+
+#include "base/lock.h"
+#include "csi/node/probe.h"
+#include "csi/node/runner.h"
+#include "csi/node/stores.h"
+
+enum {
+	ATTACHMENT_POLL_MS = 10,
+	/* For a claim or a release. The next attempt goes on where this one was killed. */
+	ATTACHMENT_ATTEMPT_MS = 3600 * 1000,
+};
+
+enum attachment_task {
+	TASK_NONE,
+	TASK_SERVING,   /* `protofs mount` */
+	TASK_STOPPING,  /* the same after SIGTERM */
+	TASK_RELEASING, /* `protofs release` */
+};
+
+struct attachment_report {
+	char target[PATH_MAX]; /* empty unless a pod has the volume */
+	struct statvfs usage;
+	struct reterr trouble;
+	uint64_t time_ms;
+	bool released;
+};
+
+struct attachment {
+	const struct csi_config *config;
+	const struct kube *kube; /* NULL outside a cluster */
+	struct volume volume;    /* never locked itself; a thread locks a copy */
+	struct store_paths paths;
+	struct periodic *watcher;
+	struct attachment *next; /* under the node's lock */
+
+	/* under the volume's lock */
+	struct record record;
+	enum attachment_task task;
+	struct runner *runner; /* NULL if and only if TASK_NONE */
+	struct probe probe;
+	struct reterr trouble;  /* why the mount was lost, or the release has failed */
+	uint64_t idle_since_ms; /* of TASK_NONE */
+	unsigned failures;      /* of this release */
+	uint64_t retry_ms;      /* the time of its next attempt */
+
+	struct mutex lock;
+	struct attachment_report report; /* under LOCK, since a hung daemon blocks the other */
+};
+
+/* Loads the record. */
+MUST_CHECK int attachment_open(const struct csi_config *config, const struct kube *kube,
+			       const struct volume *volume, struct attachment **ret,
+			       struct reterr *err);
+/* Waits for a daemon that is stopping, and kills any other process. */
+void attachment_close(struct attachment *a);
+
+MUST_CHECK int attachment_move(struct attachment *a, enum record_state state, struct reterr *err);
+void attachment_report(struct attachment *a, struct attachment_report *ret);
+/* Logs, and posts an event about POD or, if that is NULL, about the node. */
+void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
+		     const char *format, ...) PRINTF_LIKE(4, 5);
+
+/* Adds the volume's Secret and holder to COMMAND, and starts it. */
+MUST_CHECK int attachment_start(struct attachment *a, enum attachment_task task,
+				struct csi_command command, struct reterr *err);
+/* Asks the daemon, if one serves, to upload, release and exit. */
+void attachment_stop(struct attachment *a);
+/* As runner_finish(). */
+int attachment_finish(struct attachment *a, struct reterr *why);
+/* Notices that the daemon of a published volume has ended. */
+MUST_CHECK int attachment_check(struct attachment *a, struct reterr *err);
+
+/* Both need TASK_SERVING, and update A->probe. */
+MUST_CHECK int attachment_probe(struct attachment *a, struct reterr *err);
+MUST_CHECK int attachment_set_quota(struct attachment *a, const struct grpc_call *call,
+				    uint64_t quota, struct reterr *err);
+
+#endif

@@ -1,0 +1,170 @@
+/* Bind mounts and fsGroup. A volume's contents are untrusted: an earlier pod wrote them. */
+#include "csi/node/bind.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/dir_iter.h"
+#include "base/fd.h"
+#include "process/mountinfo.h"
+
+enum { FD_PATH_SIZE = 32, FILE_BITS = 0660, DIRECTORY_BITS = S_ISGID | 0770 };
+
+static int fail(struct reterr *err, const char *verb, const char *path)
+{
+	return reterr_set(err, -errno, "cannot %s '%.300s': %s", verb, path, strerror(errno));
+}
+
+static const char *path_of(int dir, char path[static FD_PATH_SIZE])
+{
+	(void)snprintf(path, FD_PATH_SIZE, "/proc/self/fd/%d/.", dir);
+	return path;
+}
+
+int bind_open(const char *mountpoint, const char *subdir, struct reterr *err)
+{
+	const int flags = O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+	CLEANUP(fd_close) int dir = open(mountpoint, flags);
+	char names[PATH_MAX], *rest = names;
+
+	if (dir < 0)
+		return fail(err, "open", mountpoint);
+	(void)snprintf(names, sizeof(names), "%s", subdir);
+	for (const char *name; (name = strsep(&rest, "/"));) {
+		CLEANUP(fd_close) int parent = fd_take(&dir);
+
+		/* The mode must not depend on the umask. */
+		if (mkdirat(parent, name, 0755) == 0 ? fchmodat(parent, name, 0755, 0) < 0
+						     : errno != EEXIST)
+			return fail(err, "create the subdir", subdir);
+		dir = openat(parent, name, flags);
+		if (dir < 0 && errno == ENOTDIR)
+			return reterr_set(
+				err, -ENOTDIR,
+				"'%.200s' is a file or a symbolic link: choose another subdir",
+				name);
+		if (dir < 0)
+			return fail(err, "open the subdir", subdir);
+	}
+	return fd_take(&dir);
+}
+
+/* ---- fsGroup --------------------------------------------------------------------------------- */
+
+struct regroup {
+	gid_t group;
+	void (*progress)(void *arg);
+	void *arg;
+	int result;
+};
+
+static int regroup_file(const char *path, mode_t mode, gid_t group)
+{
+	const mode_t bits = S_ISDIR(mode) ? DIRECTORY_BITS : FILE_BITS;
+
+	if (lchown(path, (uid_t)-1, group) < 0)
+		return -errno;
+	return S_ISLNK(mode) || chmod(path, (mode & ALLPERMS) | bits) == 0 ? 0 : -errno;
+}
+
+static enum dir_walk_step regroup_entry(void *arg, const struct dir_walk_entry *entry)
+{
+	struct regroup *walk = arg;
+
+	walk->progress(walk->arg);
+	walk->result = entry->error;
+	if (walk->result == 0 && entry->parent)
+		walk->result = regroup_file(entry->path, entry->st.st_mode, walk->group);
+	return walk->result < 0 ? DIR_WALK_STOP : DIR_WALK_CONTINUE;
+}
+
+int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg, struct reterr *err)
+{
+	struct regroup walk = {.group = group, .progress = progress, .arg = arg};
+	char path[FD_PATH_SIZE];
+	struct stat top;
+
+	if (stat(path_of(dir, path), &top) < 0)
+		return fail(err, "examine", path);
+	if (top.st_gid == group && (top.st_mode & DIRECTORY_BITS) == DIRECTORY_BITS)
+		return 0;
+	dir_walk(path, regroup_entry, &walk);
+	/* The top changes last, so that an interrupted walk is repeated. */
+	const int r = walk.result < 0 ? walk.result : regroup_file(path, top.st_mode, group);
+	return r < 0 ? reterr_set(err, r, "cannot apply the fsGroup %u: %s", group, strerror(-r))
+		     : 0;
+}
+
+/* ---- Mounts ---------------------------------------------------------------------------------- */
+
+/* Resolves only the parent, since PATH itself may hang. */
+static int find_mount(const char *path, struct mountinfo *ret)
+{
+	char copy[PATH_MAX], parent[PATH_MAX], resolved[2 * PATH_MAX];
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	if (!realpath(dirname(copy), parent))
+		return -errno;
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	(void)snprintf(resolved, sizeof(resolved), "%s/%s", parent[1] ? parent : "",
+		       basename(copy));
+	return mountinfo_at(resolved, ret);
+}
+
+int bind_exists(const char *path, struct reterr *err)
+{
+	const int r = find_mount(path, NULL);
+
+	if (r < 0 && r != -ENOENT)
+		return reterr_set(err, r, "cannot look up the mount at '%.300s': %s", path,
+				  strerror(-r));
+	return r == 0;
+}
+
+int bind_detach(const char *path, struct reterr *err)
+{
+	int r;
+
+	while ((r = bind_exists(path, err)) > 0)
+		if (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) < 0)
+			return fail(err, "unmount", path);
+	return r;
+}
+
+static int restrict_mount(const char *path, bool read_only, struct reterr *err)
+{
+	const unsigned long flags = MS_NOSUID | MS_NODEV | (read_only ? MS_RDONLY : 0);
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+
+	int r = find_mount(path, &there);
+	if (r == 0 && mount(NULL, path, NULL, MS_REMOUNT | MS_BIND | there.flags | flags, NULL) < 0)
+		r = -errno;
+	return r < 0 ? reterr_set(err, r, "cannot remount '%.300s': %s", path, strerror(-r)) : 0;
+}
+
+/* A remount would not propagate to the host, so the mount gets its flags before it is at TARGET. */
+int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
+		struct reterr *err)
+{
+	char source[FD_PATH_SIZE];
+
+	if (mount(path_of(dir, source), scratch, NULL, MS_BIND, NULL) < 0)
+		return fail(err, "mount", scratch);
+	int r = restrict_mount(scratch, read_only, err);
+	if (r == 0)
+		r = bind_detach(target, err);
+	if (r == 0 && mkdir(target, 0750) < 0 && errno != EEXIST)
+		r = fail(err, "create", target);
+	if (r == 0 && mount(scratch, target, NULL, MS_BIND, NULL) < 0)
+		r = fail(err, "mount", target);
+	(void)umount2(scratch, MNT_DETACH);
+	return r;
+}

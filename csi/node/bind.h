@@ -1,0 +1,34 @@
+/* Shows one directory of a volume to its pod. */
+#ifndef PROTOFS_CSI_NODE_BIND_H
+#define PROTOFS_CSI_NODE_BIND_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#include "base/reterr.h"
+
+#define BIND_NO_GROUP ((gid_t)-1)
+
+/*
+ * Opens SUBDIR, and creates it if necessary. Follows no symbolic link. Returns an O_PATH
+ * descriptor, or -errno.
+ */
+MUST_CHECK int bind_open(const char *mountpoint, const char *subdir, struct reterr *err);
+
+/*
+ * Applies a pod's fsGroup as the kubelet does with the policy OnRootMismatch. No pod may be using
+ * the mount. Calls PROGRESS for each file.
+ */
+MUST_CHECK int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
+			      struct reterr *err);
+
+/* Replaces the mount at TARGET by DIR. SCRATCH is a directory whose mounts do not propagate. */
+MUST_CHECK int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
+			   struct reterr *err);
+
+/* 1 if a volume is mounted at PATH, dead or alive; else 0. Asks no daemon. */
+MUST_CHECK int bind_exists(const char *path, struct reterr *err);
+/* Detaches all volumes from PATH. */
+MUST_CHECK int bind_detach(const char *path, struct reterr *err);
+
+#endif

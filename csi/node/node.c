@@ -1,0 +1,402 @@
+/* The node's calls, and its list of attachments. An attachment is freed under its volume's lock. */
+#include "csi/node/node.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/periodic.h"
+#include "base/utf8.h"
+#include "csi/node/bind.h"
+#include "csi/node/publish.h"
+#include "csi/node/release.h"
+#include "csi/node/watch.h"
+#include "process/log.h"
+
+enum {
+	/* Together below the kubelet's timeout of two minutes, so that it gets the reason. */
+	LOCK_WAIT_MS = 20000,
+	UNPUBLISH_WAIT_MS = 90000,
+};
+
+struct node {
+	const struct csi_config *config;
+	struct kube *kube;
+	int state_lock;
+	struct periodic *sweeper;
+
+	struct mutex lock;
+	struct attachment *attachments; /* under LOCK; includes all that are not RELEASED */
+};
+
+/* ---- Attachments ----------------------------------------------------------------------------- */
+
+static struct attachment **link_of(struct node *node, const struct volume *volume)
+{
+	struct attachment **link = &node->attachments;
+
+	mutex_assert_held(&node->lock);
+	while (*link && strcmp((*link)->volume.key, volume->key) != 0)
+		link = &(*link)->next;
+	return link;
+}
+
+/* Finds or opens the attachment of VOLUME, which is locked. */
+static struct attachment *attach(struct node *node, const struct volume *volume, struct reterr *err)
+{
+	mutex_lock(&node->lock);
+	struct attachment *a = *link_of(node, volume);
+	mutex_unlock(&node->lock);
+
+	if (a || attachment_open(node->config, node->kube, volume, &a, err) < 0)
+		return a;
+	if (watch_start(a, err) < 0) {
+		attachment_close(a);
+		return NULL;
+	}
+	mutex_lock(&node->lock);
+	*link_of(node, volume) = a;
+	mutex_unlock(&node->lock);
+	return a;
+}
+
+/* Unlocks VOLUME, and frees its attachment if that is released. */
+static void leave(struct node *node, struct volume *volume)
+{
+	mutex_lock(&node->lock);
+	struct attachment **link = link_of(node, volume), *a = *link;
+	const bool released = a && a->record.state == RECORD_RELEASED;
+	if (released)
+		*link = a->next;
+	mutex_unlock(&node->lock);
+
+	if (released)
+		attachment_close(a);
+	volume_unlock(volume);
+}
+
+/* Locks VOLUME until leave(). It waits, since the watcher takes that lock too. */
+static int enter(struct node *node, struct grpc_call *call, struct volume *volume,
+		 struct attachment **ret)
+{
+	const uint64_t deadline_ms = clock_now_ms() + LOCK_WAIT_MS;
+	struct reterr err = {0};
+
+	while (!volume_trylock(volume)) {
+		if (grpc_cancelled(call) || clock_now_ms() >= deadline_ms)
+			return grpc_fail(
+				call, GRPC_ABORTED,
+				"the volume is still being mounted, checked or released: see the log of protofs-csi on node %s",
+				node->config->host);
+		clock_sleep_ms(ATTACHMENT_POLL_MS);
+	}
+	*ret = attach(node, volume, &err);
+	if (*ret)
+		return 0;
+	volume_unlock(volume);
+	return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
+}
+
+/* Finds the volume ID that is published at PATH, without waiting for it. */
+static int find_published(struct node *node, struct grpc_call *call, const char *id,
+			  const char *path, struct volume *volume, struct attachment_report *report)
+{
+	if (!*path)
+		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "volume_path is required");
+	const int r = volume_from_id(call, node->config, id, volume);
+	if (r < 0)
+		return r;
+	mutex_lock(&node->lock);
+	struct attachment *a = *link_of(node, volume);
+	if (a)
+		attachment_report(a, report);
+	mutex_unlock(&node->lock);
+	if (!a || strcmp(report->target, path) != 0)
+		return grpc_fail(call, GRPC_NOT_FOUND, "the volume is not published at '%s'", path);
+	return 0;
+}
+
+/* ---- Calls ----------------------------------------------------------------------------------- */
+
+static int publish_volume(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodePublishVolumeRequest *request = message;
+	struct node *node = arg;
+	struct attachment *a = NULL;
+	struct volume volume;
+	struct order order;
+
+	int r = order_parse(call, request, &order);
+	if (r == 0)
+		r = volume_from_id(call, node->config, request->volume_id, &volume);
+	if (r == 0)
+		r = enter(node, call, &volume, &a);
+	if (!a)
+		return r;
+	r = publish_run(a, call, volume.url, &order);
+	leave(node, &volume);
+	return r;
+}
+
+/* A pod that was refused has another target, and must not end the current pod's use. */
+static int unpublish(struct attachment *a, const struct grpc_call *call, const char *target,
+		     struct reterr *err)
+{
+	int r = bind_detach(target, err);
+	if (r == 0 && (strcmp(a->record.target, target) == 0 || !*a->record.target))
+		r = release_wait(a, call, UNPUBLISH_WAIT_MS, err);
+	if (r == 0 && rmdir(target) < 0 && errno != ENOENT)
+		r = reterr_set(err, -errno, "cannot remove '%.300s': %s", target, strerror(errno));
+	return r;
+}
+
+static int unpublish_volume(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodeUnpublishVolumeRequest *request = message;
+	struct node *node = arg;
+	struct attachment *a = NULL;
+	struct reterr err = {0};
+	struct volume volume;
+
+	int r = order_check_target(call, request->target_path);
+	if (r == 0)
+		r = volume_from_id(call, node->config, request->volume_id, &volume);
+	if (r == 0)
+		r = enter(node, call, &volume, &a);
+	if (!a)
+		return r;
+	r = unpublish(a, call, request->target_path, &err);
+	leave(node, &volume);
+	return r < 0 ? grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text) : 0;
+}
+
+static Csi__VolumeUsage usage_of(Csi__VolumeUsage__Unit unit, uint64_t factor, uint64_t total,
+				 uint64_t unused, uint64_t available)
+{
+	Csi__VolumeUsage usage = CSI__VOLUME_USAGE__INIT;
+
+	usage.unit = unit;
+	usage.total = (int64_t)(total * factor);
+	usage.used = (int64_t)((total - unused) * factor);
+	usage.available = (int64_t)(available * factor);
+	return usage;
+}
+
+static Csi__VolumeCondition condition_of(const struct csi_config *config,
+					 struct attachment_report *report)
+{
+	const uint64_t late_ms = config->check_interval_ms + config->hang_timeout_ms / 4;
+	Csi__VolumeCondition condition = CSI__VOLUME_CONDITION__INIT;
+	struct reterr *trouble = &report->trouble;
+	const struct slice text = {.data = (uint8_t *)trouble->text, .size = strlen(trouble->text)};
+	size_t valid;
+
+	if (!utf8_valid(text, &valid))
+		trouble->text[valid] = '\0';
+	if (!trouble->code && clock_now_ms() - report->time_ms > late_ms)
+		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
+	condition.abnormal = trouble->code != 0;
+	condition.message = grpc_text(trouble->code ? trouble->text : "ok");
+	return condition;
+}
+
+/* Answers from the watcher's last probe. */
+static int get_volume_stats(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodeGetVolumeStatsRequest *request = message;
+	Csi__NodeGetVolumeStatsResponse response = CSI__NODE_GET_VOLUME_STATS_RESPONSE__INIT;
+	struct node *node = arg;
+	struct attachment_report report = {0};
+	const struct statvfs *fs = &report.usage;
+	struct volume volume;
+
+	const int r = find_published(node, call, request->volume_id, request->volume_path, &volume,
+				     &report);
+	if (r < 0)
+		return r;
+	Csi__VolumeCondition condition = condition_of(node->config, &report);
+	Csi__VolumeUsage bytes = usage_of(CSI__VOLUME_USAGE__UNIT__BYTES, fs->f_frsize,
+					  fs->f_blocks, fs->f_bfree, fs->f_bavail);
+	Csi__VolumeUsage inodes = usage_of(CSI__VOLUME_USAGE__UNIT__INODES, 1, fs->f_files,
+					   fs->f_ffree, fs->f_favail);
+	Csi__VolumeUsage *usage[] = {&bytes, &inodes};
+
+	response.volume_condition = &condition;
+	response.usage = usage;
+	response.n_usage = fs->f_frsize ? ARRAY_SIZE(usage) : 0;
+	return grpc_reply(call, &response.base);
+}
+
+/* Sets an equal quota again, since an earlier call may have ended before its upload. */
+static int expand(struct attachment *a, struct grpc_call *call, uint64_t quota)
+{
+	Csi__NodeExpandVolumeResponse response = CSI__NODE_EXPAND_VOLUME_RESPONSE__INIT;
+	struct reterr err = {0};
+
+	if (a->task != TASK_SERVING)
+		return grpc_fail(call, GRPC_UNAVAILABLE, "the mount is lost: %s", a->trouble.text);
+	if (quota == 0 || quota < a->probe.quota)
+		quota = a->probe.quota;
+	else if (attachment_set_quota(a, call, quota, &err) < 0)
+		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
+	response.capacity_bytes = (int64_t)quota;
+	return grpc_reply(call, &response.base);
+}
+
+static int expand_volume(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodeExpandVolumeRequest *request = message;
+	struct node *node = arg;
+	struct attachment *a = NULL;
+	struct attachment_report report;
+	struct volume volume = {0};
+	uint64_t quota = 0;
+
+	int r = find_published(node, call, request->volume_id, request->volume_path, &volume,
+			       &report);
+	if (r == 0)
+		r = fields_quota(call, request->capacity_range, &quota);
+	if (r == 0)
+		r = enter(node, call, &volume, &a);
+	if (!a)
+		return r;
+	r = expand(a, call, quota);
+	leave(node, &volume);
+	return r;
+}
+
+/* Without VOLUME_MOUNT_GROUP, the kubelet would change the mode of every file at each republish. */
+static int get_capabilities(void *arg, struct grpc_call *call, const void *message)
+{
+	static const int rpcs[] = {
+		CSI__NODE__RPC__GET_VOLUME_STATS,   CSI__NODE__RPC__EXPAND_VOLUME,
+		CSI__NODE__RPC__VOLUME_CONDITION,   CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER,
+		CSI__NODE__RPC__VOLUME_MOUNT_GROUP, 0};
+
+	(void)arg;
+	(void)message;
+	return fields_reply_rpcs(call, rpcs);
+}
+
+static int get_info(void *arg, struct grpc_call *call, const void *message)
+{
+	Csi__NodeGetInfoResponse response = CSI__NODE_GET_INFO_RESPONSE__INIT;
+	const struct node *node = arg;
+
+	(void)message;
+	response.node_id = grpc_text(node->config->host);
+	return grpc_reply(call, &response.base);
+}
+
+#define SERVICE "/csi.v1.Node/Node"
+
+const struct grpc_method node_methods[] = {
+	{SERVICE "PublishVolume", &csi__node_publish_volume_request__descriptor, publish_volume},
+	{SERVICE "UnpublishVolume", &csi__node_unpublish_volume_request__descriptor,
+	 unpublish_volume},
+	{SERVICE "GetVolumeStats", &csi__node_get_volume_stats_request__descriptor,
+	 get_volume_stats},
+	{SERVICE "ExpandVolume", &csi__node_expand_volume_request__descriptor, expand_volume},
+	{SERVICE "GetCapabilities", &csi__empty__descriptor, get_capabilities},
+	{SERVICE "GetInfo", &csi__empty__descriptor, get_info},
+	{0},
+};
+
+/* ---- Start and stop -------------------------------------------------------------------------- */
+
+/* One damaged record must not stop the other volumes. */
+static void resume(void *node, struct volume *volume)
+{
+	struct reterr err = {0};
+
+	if (!volume_trylock(volume))
+		return;
+	if (!attach(node, volume, &err))
+		log_event(NULL, &err);
+	leave(node, volume);
+}
+
+/* A watcher that has finished a release cannot free its own attachment. */
+static void free_released(struct node *node)
+{
+	for (;;) {
+		struct attachment_report report = {0};
+		struct volume volume = {0};
+
+		mutex_lock(&node->lock);
+		for (struct attachment *a = node->attachments; a && !report.released; a = a->next) {
+			attachment_report(a, &report);
+			volume = a->volume;
+		}
+		mutex_unlock(&node->lock);
+		if (!report.released || !volume_trylock(&volume))
+			return;
+		leave(node, &volume);
+	}
+}
+
+static uint64_t sweep(void *arg)
+{
+	struct node *node = arg;
+	struct reterr err = {0};
+
+	free_released(node);
+	const int r = stores_sweep(node->config, &err);
+	if (r < 0)
+		log_event(NULL, &err);
+	return r > 0 ? 0 : node->config->check_interval_ms;
+}
+
+int node_open(const struct csi_config *config, struct node **ret, struct reterr *err)
+{
+	struct node *node = malloc(sizeof(*node));
+
+	if (!node)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	*node = (struct node){.config = config, .state_lock = stores_open(config, err)};
+	mutex_init(&node->lock, "csi.node");
+	int r = node->state_lock < 0 ? node->state_lock
+				     : kube_open(config->service_account, &node->kube, err);
+	if (r == 0)
+		r = stores_list(config, resume, node, err);
+	if (r == 0 && periodic_start("sweeper", sweep, node, 0, &node->sweeper) < 0)
+		r = reterr_set(err, -EAGAIN, "cannot start a thread");
+	if (r < 0) {
+		node_close(node);
+		return r;
+	}
+	if (!node->kube)
+		log_warning(
+			"KUBERNETES_SERVICE_HOST is not set: no volume is taken over, and no pod is replaced");
+	*ret = node;
+	return 0;
+}
+
+/* The records stay as they are, so the next driver replaces the pods. */
+void node_close(struct node *node)
+{
+	periodic_stop(&node->sweeper);
+	/* A watcher that waits for a hung daemon must not delay the other volumes' uploads. */
+	for (struct attachment *a = node->attachments; a; a = a->next) {
+		CLEANUP(volume_unlock) struct volume volume = a->volume;
+
+		periodic_cancel(a->watcher);
+		if (volume_trylock(&volume) && periodic_join(a->watcher))
+			attachment_stop(a);
+	}
+	for (struct attachment *a = node->attachments; a; a = a->next) {
+		periodic_stop(&a->watcher);
+		attachment_stop(a);
+	}
+	for (struct attachment *a; (a = node->attachments);) {
+		node->attachments = a->next;
+		attachment_close(a);
+	}
+	kube_close(node->kube);
+	fd_close(&node->state_lock);
+	mutex_done(&node->lock);
+	free(node);
+}

@@ -1,0 +1,18 @@
+/* The CSI node service. */
+#ifndef PROTOFS_CSI_NODE_NODE_H
+#define PROTOFS_CSI_NODE_NODE_H
+
+#include "csi/config.h"
+#include "csi/grpc/grpc.h"
+
+struct node;
+
+/* Their argument is a struct node. */
+extern const struct grpc_method node_methods[];
+
+/* Resumes the volumes in the state directory. CONFIG is borrowed. */
+MUST_CHECK int node_open(const struct csi_config *config, struct node **ret, struct reterr *err);
+/* Stops all daemons, which upload and release their volumes. No call may be running. */
+void node_close(struct node *node);
+
+#endif

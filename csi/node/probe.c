@@ -1,0 +1,50 @@
+/* Reads .ctl/stats.json, which costs far less than a run of `protofs status`. */
+#include "csi/node/probe.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/fd.h"
+#include "base/io.h"
+#include "csi/kube/json.h"
+#include "process/views.h"
+
+enum { STATS_MAX = 1 << 20 };
+
+static int decode(yajl_val stats, struct probe *probe)
+{
+	yajl_val cloud = json_get(stats, "cloud"), quota = json_get(stats, "quota_bytes");
+	yajl_val reasons = json_get(json_get(stats, "health"), "reasons");
+	yajl_val worst = json_at(reasons, 0);
+	const char *cause = json_get_text(worst, "cause");
+
+	if (!YAJL_IS_OBJECT(cloud) || !reasons)
+		return -EBADMSG;
+	probe->quota = YAJL_IS_INTEGER(quota) ? (uint64_t)YAJL_GET_INTEGER(quota) : 0;
+	probe->lossless = json_has_text(cloud, "durability", "cloud");
+	probe->fenced = json_has_text(cloud, "state", "fenced");
+	if (worst)
+		(void)reterr_set(&probe->trouble, -EIO, "%s%s%s", json_get_text(worst, "text"),
+				 *cause ? ": " : "", cause);
+	return 0;
+}
+
+int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err)
+{
+	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
+	CLEANUP(buf_done) struct buf text = {.max = STATS_MAX};
+	CLEANUP(json_free) yajl_val stats = NULL;
+	struct probe probe = {0};
+
+	int r = views < 0 ? views : io_read_file(views, ".ctl/stats.json", &text);
+	if (r == 0)
+		r = json_parse(&text, &stats);
+	if (r == 0)
+		r = decode(stats, &probe);
+	if (r == 0 && fstatvfs(views, &probe.usage) < 0)
+		r = -errno;
+	if (r < 0)
+		return reterr_set(err, r, "cannot read the daemon's status: %s", strerror(-r));
+	*ret = probe;
+	return 0;
+}

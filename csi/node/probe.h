@@ -1,0 +1,20 @@
+/* Asks a daemon for its usage and health. */
+#ifndef PROTOFS_CSI_NODE_PROBE_H
+#define PROTOFS_CSI_NODE_PROBE_H
+
+#include <sys/statvfs.h>
+
+#include "base/reterr.h"
+
+struct probe {
+	struct statvfs usage;
+	uint64_t quota;        /* 0: none */
+	bool lossless;         /* durability=cloud is in force */
+	bool fenced;           /* another store has taken over */
+	struct reterr trouble; /* the worst reason of its health, if it has one */
+};
+
+/* Blocks while the daemon hangs. */
+MUST_CHECK int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err);
+
+#endif

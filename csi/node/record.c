@@ -1,0 +1,115 @@
+/* Reads and writes a volume's record. */
+#include "csi/node/record.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/fd.h"
+#include "base/invariant.h"
+#include "base/io.h"
+#include "base/json_writer.h"
+
+enum { TEXT_MAX = 64 << 10 };
+
+#define FROM(state) (1U << RECORD_##state)
+#define WITH_POD (FROM(PUBLISHED) | FROM(BROKEN) | FROM(EVICTED))
+
+static const struct {
+	const char *name;
+	unsigned follows;
+} states[RECORD_STATES] = {
+	[RECORD_RELEASED] = {"released", FROM(CLAIMING) | FROM(RELEASING)},
+	[RECORD_CLAIMING] = {"claiming", FROM(RELEASED) | FROM(CLAIMING)},
+	[RECORD_PUBLISHED] = {"published", FROM(CLAIMING)},
+	[RECORD_BROKEN] = {"broken", FROM(PUBLISHED)},
+	[RECORD_EVICTED] = {"evicted", FROM(BROKEN)},
+	[RECORD_RELEASING] = {"releasing", WITH_POD},
+};
+
+static const struct {
+	const char *name;
+	size_t offset, size;
+} texts[] = {
+	{"url", offsetof(struct record, url), VOLUME_URL_SIZE},
+	{"target", offsetof(struct record, target), PATH_MAX},
+	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE},
+	{"namespace", offsetof(struct record, pod.space), KUBE_NAME_SIZE},
+	{"pod", offsetof(struct record, pod.name), KUBE_NAME_SIZE},
+	{"uid", offsetof(struct record, pod.uid), KUBE_NAME_SIZE},
+};
+
+bool record_has_pod(const struct record *record)
+{
+	return WITH_POD & 1U << record->state;
+}
+
+static int decode(yajl_val object, struct record *ret)
+{
+	yajl_val read_only = json_get(object, "read_only");
+	struct record record = {.read_only = YAJL_IS_TRUE(read_only)};
+
+	while (!json_has_text(object, "state", states[record.state].name))
+		if (++record.state == RECORD_STATES)
+			return -EBADMSG;
+	for (size_t i = 0; i < ARRAY_SIZE(texts); i++) {
+		const char *text = json_get_text(object, texts[i].name);
+		if (!json_get(object, texts[i].name) || strlen(text) >= texts[i].size)
+			return -EBADMSG;
+		memcpy((char *)&record + texts[i].offset, text, strlen(text) + 1);
+	}
+	*ret = record;
+	return 0;
+}
+
+int record_load(const char *dir, struct record *ret, struct reterr *err)
+{
+	CLEANUP(fd_close) int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	CLEANUP(json_free) yajl_val object = NULL;
+
+	int r = at < 0 ? -errno : io_read_file(at, RECORD_FILE, &text);
+	if (r == 0)
+		r = json_parse(&text, &object);
+	if (r == 0)
+		r = decode(object, ret);
+	if (r == 0)
+		return 0;
+	return reterr_set(err, r,
+			  "cannot read '%.300s/" RECORD_FILE
+			  "': %s. If it is damaged, delete only that file, and restart the driver",
+			  dir, strerror(-r));
+}
+
+static int save(const char *dir, const struct buf *text)
+{
+	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
+		return -errno;
+	CLEANUP(fd_close) int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	const int r = at < 0 ? -errno : io_sync_parent(dir);
+	return r < 0 ? r : io_replace_file(at, RECORD_FILE, text->data, text->size, 0600);
+}
+
+int record_move(const char *dir, struct record *record, enum record_state state, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	struct json_writer w = {.out = &text, .style = JSON_INDENT_2};
+
+	invariant(states[state].follows & 1U << record->state);
+	json_open(&w, JSON_MAP);
+	json_name_string(&w, "state", states[state].name);
+	for (size_t i = 0; i < ARRAY_SIZE(texts); i++)
+		json_name_string(&w, texts[i].name, (const char *)record + texts[i].offset);
+	json_name_bool(&w, "read_only", record->read_only);
+	int r = json_close(&w, JSON_MAP);
+	if (r == 0)
+		r = save(dir, &text);
+	if (r < 0)
+		return reterr_set(err, r, "cannot write '%.300s/" RECORD_FILE "': %s", dir,
+				  strerror(-r));
+	record->state = state;
+	return 0;
+}

@@ -1,0 +1,87 @@
+/*
+ * A daemon that stops cleanly has released its volume. Otherwise `protofs release` runs until it
+ * succeeds or finds that another node has taken over. A call and the watcher take the same steps, so
+ * the release goes on when the call is cancelled.
+ */
+#include "csi/node/release.h"
+
+#include <errno.h>
+
+#include "base/backoff.h"
+#include "base/clock.h"
+#include "process/exit_code.h"
+
+enum { RETRY_FIRST_MS = 500, RETRY_MAX_MS = 15000 };
+
+int release_keep_deposed(struct attachment *a, bool current, struct reterr *err)
+{
+	char path[STORES_PATH_SIZE];
+	int r;
+
+	while ((r = stores_keep(a->config, a->volume.key, current, path, err)) > 0)
+		attachment_tell(
+			a, NULL, "VolumeStoreKept",
+			"%s was taken over. Writes that this node had not uploaded are only in '%s': mount that with -o ro to copy them out, then delete it",
+			a->record.url, path);
+	return r;
+}
+
+static int conclude(struct attachment *a, bool deposed, struct reterr *err)
+{
+	const int r = release_keep_deposed(a, deposed, err);
+
+	return r < 0 ? r : attachment_move(a, RECORD_RELEASED, err);
+}
+
+static int collect(struct attachment *a, struct reterr *err)
+{
+	const bool was_daemon = a->task == TASK_STOPPING;
+	const int status = attachment_finish(a, &a->trouble);
+
+	if (status == EXIT_CODE_DONE || status == EXIT_CODE_HELD)
+		return conclude(a, status == EXIT_CODE_HELD, err);
+	if (was_daemon)
+		return 0;
+	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
+	if (a->failures == 1 && a->record.state == RECORD_RELEASING)
+		attachment_tell(
+			a, &a->record.pod, "VolumeReleaseFailed",
+			"%s. The driver keeps trying. If the bucket is gone for good, move '%s' away on node %s",
+			a->trouble.text, a->paths.store, a->config->host);
+	return 0;
+}
+
+int release_step(struct attachment *a, struct reterr *err)
+{
+	const char *const args[] = {"release", a->paths.store, NULL};
+	const struct csi_command command = {.args = args};
+
+	/* First: the daemon can release even if a full disk keeps the record from changing. */
+	attachment_stop(a);
+	int r = record_has_pod(&a->record) ? attachment_move(a, RECORD_RELEASING, err) : 0;
+	if (r == 0 && a->task != TASK_NONE && runner_has_ended(a->runner))
+		r = collect(a, err);
+	if (r < 0 || a->record.state == RECORD_RELEASED || a->task != TASK_NONE ||
+	    clock_now_ms() < a->retry_ms)
+		return r;
+	return stores_has_store(&a->paths) ? attachment_start(a, TASK_RELEASING, command, err)
+					   : conclude(a, false, err);
+}
+
+int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wait_ms,
+		 struct reterr *err)
+{
+	const uint64_t deadline_ms = clock_now_ms() + wait_ms;
+
+	a->retry_ms = 0;
+	for (;;) {
+		const int r = release_step(a, err);
+		if (r < 0 || a->record.state == RECORD_RELEASED)
+			return r;
+		if (a->task == TASK_NONE || grpc_cancelled(call) || clock_now_ms() >= deadline_ms)
+			return reterr_set(err, -EAGAIN,
+					  "this node has yet to upload and release the volume%s%s",
+					  a->trouble.code ? ": " : "", a->trouble.text);
+		clock_sleep_ms(ATTACHMENT_POLL_MS);
+	}
+}

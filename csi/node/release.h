@@ -1,0 +1,16 @@
+/* Gives a volume back to its bucket. All functions need the volume's lock. */
+#ifndef PROTOFS_CSI_NODE_RELEASE_H
+#define PROTOFS_CSI_NODE_RELEASE_H
+
+#include "csi/node/attachment.h"
+
+/* Takes the volume from its pod, and advances the release. Waits for no process. */
+MUST_CHECK int release_step(struct attachment *a, struct reterr *err);
+/* Repeats that until an attempt ends, CALL is cancelled, or WAIT_MS have passed. 0: RELEASED. */
+MUST_CHECK int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wait_ms,
+			    struct reterr *err);
+
+/* Moves and reports all that stores_keep() finds. */
+MUST_CHECK int release_keep_deposed(struct attachment *a, bool current, struct reterr *err);
+
+#endif

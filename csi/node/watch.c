@@ -1,0 +1,92 @@
+/* Probes the daemon, replaces a pod whose mount is lost, and releases a volume that no pod uses. */
+#include "csi/node/watch.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/periodic.h"
+#include "csi/node/bind.h"
+#include "csi/node/release.h"
+#include "process/log.h"
+
+enum { LOCKED_PAUSE_MS = 200 };
+
+static bool knows_pod(const struct attachment *a)
+{
+	return a->kube && *a->record.pod.uid;
+}
+
+/* A fenced daemon would go on serving stale data. */
+static int check_daemon(struct attachment *a, struct reterr *err)
+{
+	if (a->task == TASK_SERVING && attachment_probe(a, err) == 0 && a->probe.fenced) {
+		(void)reterr_set(&a->trouble, -ESTALE, "another node has taken over");
+		attachment_stop(a);
+	}
+	return attachment_check(a, err);
+}
+
+/*
+ * A running container never sees a new mount. The pod is deleted rather than evicted: it is
+ * disrupted already, and a disruption budget could keep it so for ever.
+ */
+static int replace_pod(struct attachment *a, struct reterr *err)
+{
+	const struct kube_pod *pod = &a->record.pod;
+	const int r = kube_pod_delete(a->kube, pod, err);
+
+	if (r < 0)
+		return r;
+	attachment_tell(a, pod, "VolumeMountLost",
+			"deleted pod %s/%s, which has lost its mount of %s: %s", pod->space,
+			pod->name, a->record.url, a->trouble.text);
+	return attachment_move(a, RECORD_EVICTED, err);
+}
+
+/*
+ * A kubelet that has restarted may never unpublish. Unlike a take-over, a release on a timeout is
+ * safe: it loses nothing, and the pod can claim again.
+ */
+static int is_abandoned(const struct attachment *a, struct reterr *err)
+{
+	if (a->task == TASK_NONE && clock_now_ms() - a->idle_since_ms >= a->config->hang_timeout_ms)
+		return 1;
+	/* The containers of a pod that was deleted by force may still be writing. */
+	int used = a->task == TASK_SERVING ? bind_exists(a->record.target, err) : 0;
+	if (used == 0)
+		used = knows_pod(a) ? kube_pod_exists(a->kube, &a->record.pod, err) : 1;
+	return used < 0 ? used : !used;
+}
+
+static int step(struct attachment *a, struct reterr *err)
+{
+	if (!record_has_pod(&a->record))
+		return release_step(a, err);
+	int r = check_daemon(a, err);
+	if (r == 0 && a->record.state == RECORD_BROKEN && knows_pod(a))
+		r = replace_pod(a, err);
+	if (r == 0)
+		r = is_abandoned(a, err);
+	return r <= 0 ? r : release_step(a, err);
+}
+
+static uint64_t watch(void *arg)
+{
+	struct attachment *a = arg;
+	CLEANUP(volume_unlock) struct volume volume = a->volume;
+	struct reterr err = {0};
+
+	if (!volume_trylock(&volume))
+		return LOCKED_PAUSE_MS;
+	if (step(a, &err) < 0)
+		log_warning("%s: %s", a->record.url, err.text);
+	return a->config->check_interval_ms;
+}
+
+int watch_start(struct attachment *a, struct reterr *err)
+{
+	const int r = periodic_start("volume", watch, a, 0, &a->watcher);
+
+	return r < 0 ? reterr_set(err, r, "cannot start a thread: %s", strerror(-r)) : 0;
+}
