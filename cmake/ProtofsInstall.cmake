@@ -1,8 +1,9 @@
-# Installation and packaging. Four components, each a package:
+# Installation and packaging. Five components, each a package:
 #   protofs      the program and what belongs to it
 #   engine       libprotofs_engine.so, for programs that embed the engine
 #   engine-dev   its headers, static library and pkg-config file
 #   python       the package protofs for Debian's Python, by request only: elsewhere pip installs it
+#   csi          the Kubernetes driver, by request only: docker/Dockerfile installs it
 
 # The two libraries contain base and engine. Only what is marked PROTOFS_API is visible outside; in
 # the static one the other names become local, lest they collide with a program's own.
@@ -100,6 +101,10 @@ if(TARGET protofs)
 	endforeach()
 endif()
 
+if(TARGET protofs-csi)
+	install(TARGETS protofs-csi RUNTIME COMPONENT csi EXCLUDE_FROM_ALL)
+endif()
+
 install(DIRECTORY clients/python/protofs DESTINATION lib/python3/dist-packages
 	COMPONENT python EXCLUDE_FROM_ALL
 	FILES_MATCHING PATTERN *.py PATTERN py.typed PATTERN __pycache__ EXCLUDE)
@@ -124,6 +129,8 @@ if(pages AND SCDOC)
 		set(component protofs)
 		if(section EQUAL 3)
 			set(component engine-dev)
+		elseif(name STREQUAL "protofs-csi.8")
+			set(component csi EXCLUDE_FROM_ALL)
 		endif()
 		install(FILES "${output}" COMPONENT ${component}
 			DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section})
@@ -211,6 +218,12 @@ set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA
 	"${CMAKE_SOURCE_DIR}/packaging/python3/postinst;${CMAKE_SOURCE_DIR}/packaging/python3/prerm")
 set(CPACK_COMPONENT_PYTHON_DESCRIPTION
 	"Durable storage on protofs for ProtoBase (the Python package proto_db)")
+
+set(CPACK_DEBIAN_CSI_PACKAGE_NAME protofs-csi)
+set(CPACK_DEBIAN_CSI_PACKAGE_SECTION admin)
+set(CPACK_DEBIAN_CSI_PACKAGE_DEPENDS "protofs (= ${PROJECT_VERSION})")
+set(CPACK_DEBIAN_CSI_DEBUGINFO_PACKAGE ON)
+set(CPACK_COMPONENT_CSI_DESCRIPTION "CSI driver that provides protofs filesystems as Kubernetes volumes")
 
 # CPack needs file(1) to find shared library dependencies, and fails obscurely without it.
 find_program(FILE_PROGRAM file)

@@ -10,6 +10,7 @@
 #include "base/core_dump.h"
 #include "base/fd.h"
 #include "csi/config.h"
+#include "csi/controller/controller.h"
 #include "csi/identity.h"
 #include "csi/node/node.h"
 #include "csi/signals.h"
@@ -206,9 +207,11 @@ static int run_controller(struct csi_config *config, int stop_fd, struct reterr 
 {
 	const struct grpc_service services[] = {
 		{identity_methods, config},
+		{controller_methods, config},
 		{0},
 	};
 
+	config->host = CONTROLLER_HOST;
 	return grpc_serve(config->socket, services, stop_fd, err);
 }
 

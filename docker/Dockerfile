@@ -20,15 +20,15 @@ COPY scripts/lib scripts/lib
 RUN ./dev deps package
 COPY . .
 RUN cmake --preset release -DBUILD_TESTING=OFF -DPROTOFS_WERROR=OFF \
-	&& cmake --build build/release --target protofs man \
-	&& cd build/release && cpack -D CPACK_COMPONENTS_ALL=protofs
+	&& cmake --build build/release --target protofs protofs-csi man \
+	&& cd build/release && cpack -D 'CPACK_COMPONENTS_ALL=protofs;csi'
 
-# The package names the libraries that it needs on this base.
+# The packages of protofs and of its Kubernetes driver name the libraries that they need on this base.
 FROM $BASE AS protofs
-COPY --from=build /src/build/release/packages/protofs_*.deb /tmp/
+COPY --from=build /src/build/release/packages/protofs*.deb /tmp/
 RUN apt-get update \
-	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/protofs_*.deb ca-certificates openssl \
-	&& rm -rf /tmp/protofs_*.deb /var/lib/apt/lists/*
+	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/protofs*.deb ca-certificates openssl \
+	&& rm -rf /tmp/protofs*.deb /var/lib/apt/lists/*
 RUN mkdir -p /srv/data /var/lib/protofs
 COPY docker/healthy.sh docker/setup.sh /usr/local/bin/
 ENTRYPOINT ["protofs"]

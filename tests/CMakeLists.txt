@@ -152,9 +152,9 @@ endforeach()
 # --- tests/e2e ---
 # Patterns of the suites that CI also runs under a sanitizer. `PRESET=asan ./dev test SUITE` runs any other.
 if(PROTOFS_SANITIZE STREQUAL "thread")
-	set(sanitized "atoms/(client|concurrent)" cloud/cloud_back cluster/cluster "posix/(collector|mappings|snapshots)")
+	set(sanitized "atoms/(client|concurrent)" cloud/cloud_back cluster/cluster csi/csi_server "posix/(collector|mappings|snapshots)")
 else()
-	set(sanitized posix/.*
+	set(sanitized posix/.* "csi/csi_(controller|server)"
 		"atoms/(atoms|atoms_in|client|concurrent|lock|names|roots|space_.*|wal_in)"
 		"cli/(bad_input|config|ctl|gc|http|readme_tour|snapshot_command|stats|url_as_store)"
 		"cloud/cloud_(back|file_eviction|file_owners|health|removal)"

@@ -3,19 +3,10 @@
 
 #include <stdio.h>
 
-#include <yajl/yajl_tree.h>
-
+#include "csi/kube/json.h"
 #include "csi/volume/command.h"
 
 enum { OWNER_TIMEOUT_MS = 60000, OUTPUT_SIZE_MAX = 16384 };
-
-static const char *text_of(yajl_val object, const char *key)
-{
-	const char *path[] = {key, NULL};
-	yajl_val value = yajl_tree_get(object, path, yajl_t_string);
-
-	return value ? value->u.string : "";
-}
 
 static bool parse(yajl_val object, struct owner *ret)
 {
@@ -26,11 +17,12 @@ static bool parse(yajl_val object, struct owner *ret)
 	};
 
 	for (unsigned state = 0; state < ARRAY_SIZE(states); state++) {
-		if (strcmp(states[state], text_of(object, "state")) != 0)
+		if (!json_has_text(object, "state", states[state]))
 			continue;
 		ret->state = state;
-		(void)snprintf(ret->host, sizeof(ret->host), "%s", text_of(object, "host"));
-		(void)snprintf(ret->claim, sizeof(ret->claim), "%s", text_of(object, "claim"));
+		(void)snprintf(ret->host, sizeof(ret->host), "%s", json_get_text(object, "host"));
+		(void)snprintf(ret->claim, sizeof(ret->claim), "%s",
+			       json_get_text(object, "claim"));
 		return true;
 	}
 	return false;
@@ -40,6 +32,7 @@ int owner_read(struct grpc_call *call, const struct csi_config *config, const ch
 	       const char *secret_dir, struct owner *ret)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
+	CLEANUP(json_free) yajl_val object = NULL;
 	const char *const args[] = {"owner", url, "--json", NULL};
 	const struct csi_command command = {
 		.config = config,
@@ -54,10 +47,7 @@ int owner_read(struct grpc_call *call, const struct csi_config *config, const ch
 
 	if (command_run(&command, &err) != 0)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
-	yajl_val object = yajl_tree_parse((const char *)output.data, NULL, 0);
-	const bool parsed = object && parse(object, ret);
-	yajl_tree_free(object);
-	if (!parsed)
+	if (json_parse(&output, &object) < 0 || !parse(object, ret))
 		return grpc_fail(
 			call, GRPC_INTERNAL,
 			"cannot parse the output of `protofs owner`; install the same version "

@@ -46,6 +46,8 @@ static const char *url_fault(const struct csi_config *config, const char *url)
 		return "must be s3://BUCKET/PREFIX or file:///DIR";
 	if (!volume_path_is_plain(bucket ? bucket : path + 1))
 		return "must have no control character, and no empty, . or .. component";
+	if (strchr(url, ';') || url[strlen(url) - 1] == ' ') /* cloud.conf cannot hold them */
+		return "must not contain a semicolon or end with a space";
 	if (bucket && strcspn(bucket, "@:") < strcspn(bucket, "/"))
 		return "must name only a bucket; put credentials and the endpoint into the Secret";
 	if (bucket)

@@ -6,10 +6,15 @@
 set -euo pipefail
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
-for component in protofs engine engine-dev; do
+for component in protofs engine engine-dev csi; do
 	DESTDIR=$top/$component "$1" --install "$2" --prefix /usr --component "$component" >/dev/null
 done
+[[ ! -e $2/bin/protofs-csi ]] || ls "$top"/csi/usr/bin/protofs-csi
 cd "$top"
+if find protofs -name protofs-csi -o -name protofs-csi.8 | grep .; then
+	echo "these files belong in the driver's package"
+	exit 1
+fi
 
 ls -d protofs/var/lib/protofs protofs/usr/share/doc/protofs/{README.md,docs/guide/{s3,cluster,backups}.md} \
 	protofs/usr/sbin/{{mount,umount}.fuse.protofs,umount.fuse} protofs/etc/protofs/{run,nfs} protofs/usr/lib/systemd/system-generators/protofs-generator \

@@ -1,0 +1,159 @@
+/*
+ * Creates, inspects and destroys filesystems by running protofs.
+ *
+ * A command outlives its client's deadline. Otherwise, one that needs longer would never finish.
+ * Retries get ABORTED meanwhile, and then find the work done.
+ */
+#include "csi/controller/job.h"
+
+#include <stdio.h>
+
+#include "base/decimal.h"
+#include "base/io.h"
+#include "csi/kube/json.h"
+#include "csi/volume/command.h"
+#include "csi/volume/secret.h"
+#include "process/exit_code.h"
+
+enum {
+	STEP_TIMEOUT_MS = 2 * 60 * 1000,
+	DESTROY_TIMEOUT_MS = 60 * 60 * 1000, /* a retry resumes it */
+	OUTPUT_SIZE_MAX = 4096,
+};
+
+int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count)
+{
+	char dir[sizeof(job->dir)];
+
+	int r = volume_lock(job->call, &job->volume);
+	if (r < 0)
+		return r;
+	if ((size_t)snprintf(dir, sizeof(dir), "%s/%s", job->config->state_dir, job->volume.key) >=
+	    sizeof(dir))
+		return grpc_fail(job->call, GRPC_INTERNAL, "the path of --state-dir is too long");
+	strcpy(job->dir, dir);
+	(void)snprintf(job->store, sizeof(job->store), "%s/store", dir);
+
+	io_remove_tree(dir); /* a killed controller may have left it */
+	r = secret_save(job->call, secrets, count, dir);
+	return r < 0 ? r : owner_read(job->call, job->config, job->volume.url, dir, &job->owner);
+}
+
+void job_done(struct job *job)
+{
+	if (*job->dir)
+		io_remove_tree(job->dir);
+	volume_unlock(&job->volume);
+}
+
+bool job_is_unfinished(const struct job *job)
+{
+	return (job->owner.state == OWNER_HELD || job->owner.state == OWNER_STOPPED) &&
+	       strcmp(job->owner.host, job->config->host) == 0;
+}
+
+/* The provisioner takes most codes as proof that nothing was created, but not UNAVAILABLE. */
+static int run(const struct job *job, struct csi_command command, enum grpc_status if_held)
+{
+	struct reterr err = {0};
+
+	command.config = job->config;
+	command.call = job->call;
+	command.secret_dir = job->dir;
+	if (command.timeout_ms == 0)
+		command.timeout_ms = STEP_TIMEOUT_MS;
+	const int status = command_run(&command, &err);
+	if (status == EXIT_CODE_DONE)
+		return 0;
+	return grpc_fail(job->call, status == EXIT_CODE_HELD ? if_held : GRPC_UNAVAILABLE, "%s",
+			 err.text);
+}
+
+int job_create(const struct job *job, const struct job_settings *settings)
+{
+	char quota[DECIMAL_SIZE];
+	const char *const init_args[] = {
+		"init",
+		job->store,
+		"--cloud",
+		job->volume.url,
+		"--layout",
+		"files",
+		"--durability",
+		settings->durability,
+		settings->quota ? "--quota" : NULL,
+		decimal_format(settings->quota, quota),
+		NULL,
+	};
+	const char *const release_args[] = {"release", job->store, NULL};
+	const struct csi_command init = {.args = init_args, .with_key = true, .encrypts = true};
+	const struct csi_command release = {.args = release_args};
+
+	int r = run(job, init, GRPC_ABORTED);
+	return r < 0 ? r : run(job, release, GRPC_ABORTED);
+}
+
+/* Parses a size as `protofs config get` prints it. */
+static bool parse_quota(const char *text, uint64_t *ret)
+{
+	static const char *const units[] = {"", "K", "M", "G", "T"};
+	uint64_t count;
+
+	if (strcmp(text, "none") == 0)
+		text = "0";
+	if (decimal_take_digits(&text, &count) < 0)
+		return false;
+	for (unsigned i = 0; i < ARRAY_SIZE(units); i++) {
+		if (strcmp(text, units[i]) == 0 && count <= (uint64_t)INT64_MAX >> (10 * i)) {
+			*ret = count << (10 * i);
+			return true;
+		}
+	}
+	return false;
+}
+
+static const char *value_of(yajl_val settings, const char *name)
+{
+	yajl_val setting = json_get(settings, name);
+	const char *value = json_get_text(setting, "value");
+
+	return *value ? value : json_get_text(setting, "default");
+}
+
+/* Only a store shows the settings. A clone fetches little, and leaves the bucket unchanged. */
+int job_inspect(const struct job *job, struct job_settings *ret)
+{
+	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
+	CLEANUP(json_free) yajl_val settings = NULL;
+	const char *const clone_args[] = {"clone", job->volume.url, job->store, NULL};
+	const char *const get_args[] = {"config",     "get",    job->store, "quota",
+					"durability", "--json", NULL};
+	const struct csi_command clone = {.args = clone_args, .with_key = true};
+	const struct csi_command get = {.args = get_args, .output = &output};
+
+	int r = run(job, clone, GRPC_ABORTED);
+	if (r == 0)
+		r = run(job, get, GRPC_ABORTED);
+	if (r < 0)
+		return r;
+	if (json_parse(&output, &settings) < 0 ||
+	    !parse_quota(value_of(settings, "quota"), &ret->quota))
+		return grpc_fail(job->call, GRPC_INTERNAL, "cannot parse the settings of %s",
+				 job->volume.url);
+	(void)snprintf(ret->durability, sizeof(ret->durability), "%s",
+		       value_of(settings, "durability"));
+	return 0;
+}
+
+int job_destroy(const struct job *job)
+{
+	const char *const args[] = {
+		"destroy",        job->volume.url,
+		"--yes",          job_is_unfinished(job) ? "--claim-from" : NULL,
+		job->owner.claim, NULL,
+	};
+	const struct csi_command destroy = {
+		.args = args, .with_key = true, .timeout_ms = DESTROY_TIMEOUT_MS};
+
+	return run(job, destroy, GRPC_FAILED_PRECONDITION);
+}

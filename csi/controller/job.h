@@ -1,0 +1,42 @@
+/*
+ * One call's work on a filesystem in its bucket. A job holds the volume's lock, and a temporary
+ * directory with the Secret and a store. Errors: grpc_fail().
+ */
+#ifndef PROTOFS_CSI_CONTROLLER_JOB_H
+#define PROTOFS_CSI_CONTROLLER_JOB_H
+
+#include <limits.h>
+
+#include "csi.pb-c.h"
+#include "csi/volume/owner.h"
+
+struct job {
+	/* the caller sets these before job_begin() */
+	const struct csi_config *config;
+	struct grpc_call *call;
+	struct volume volume;
+
+	struct owner owner; /* at job_begin() */
+	char dir[PATH_MAX], store[PATH_MAX + sizeof("/store")];
+};
+
+struct job_settings {
+	uint64_t quota; /* 0: none */
+	char durability[16];
+};
+
+MUST_CHECK int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count);
+/* For CLEANUP: accepts a job that has not begun. */
+void job_done(struct job *job);
+
+/* An earlier job_create() was interrupted. No node has used the filesystem. */
+bool job_is_unfinished(const struct job *job);
+
+/* Creates a released filesystem where there is none. */
+MUST_CHECK int job_create(const struct job *job, const struct job_settings *settings);
+/* Reads the settings of an existing filesystem, whoever holds it. */
+MUST_CHECK int job_inspect(const struct job *job, struct job_settings *ret);
+/* Succeeds if there is no filesystem. FAILED_PRECONDITION a node holds it. */
+MUST_CHECK int job_destroy(const struct job *job);
+
+#endif

@@ -1,0 +1,139 @@
+protofs-csi(8)
+
+# NAME
+
+protofs-csi - provide protofs filesystems as Kubernetes volumes
+
+# SYNOPSIS
+
+```
+protofs-csi controller --socket PATH --state-dir DIR
+protofs-csi node --socket PATH --state-dir DIR --node NAME --run-dir DIR
+```
+
+# DESCRIPTION
+
+*protofs-csi* is a driver for the Container Storage Interface, which the Helm chart starts. A volume is a filesystem in a
+bucket, and its ID (_volumeHandle_) is its URL. It serves one pod at a time, as ReadWriteOncePod or ReadWriteOnce. Its size is
+its quota: at least 1 MiB, and it can grow while in use. Block volumes, snapshots and clones are not supported.
+
+*controller*
+	Creates and deletes volumes for the sidecars csi-provisioner and csi-resizer. It needs no privileges. Run only one.
+
+*node*
+	Registers with the kubelet, and mounts volumes. It needs root and _/dev/fuse_.
+
+Both run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT
+stop them; a node first unmounts and releases its volumes.
+
+# OPTIONS
+
+Paths must be absolute.
+
+*--socket* _PATH_
+	The Unix socket to listen on, with mode 0600. A node's socket belongs in the kubelet's _plugins_registry_.
+
+*--state-dir* _DIR_
+	A node keeps its stores here, so it must be on a disk and outlive the pod. The controller keeps a Secret and
+	an empty store here during each call, so it should be a tmpfs.
+
+*--name* _NAME_
+	The driver's name. Default: csi.protofs.
+
+*--file-root* _DIR_
+	Allow file:// volumes below _DIR_, which the controller and all nodes must share. Their URLs cannot contain %.
+
+*-v*, *--verbose*
+	Log each step.
+
+*--help*, *--usage*, *--version*
+	Print the options or the version.
+
+## On a node
+
+*--node* _NAME_
+	The node's name in Kubernetes.
+
+*--run-dir* _DIR_
+	A tmpfs of the driver's own, for mountpoints.
+
+*--service-account* _DIR_
+	The _token_ and _ca.crt_ for the API server. Default: the pod's.
+
+*--check-interval* _SECONDS_
+	How often to check each volume. Default: 5.
+
+*--hang-timeout* _SECONDS_
+	Kill a daemon that does not answer for this long. Default: 120.
+
+*--keep-released* _SECONDS_
+	How long to keep the store of a released volume, in case its pod returns. Default: 86400.
+
+# VOLUMES
+
+An unknown parameter, attribute, key or mount option is an error.
+
+## Parameters of a StorageClass
+
+*url*
+	Required: s3://BUCKET/PREFIX. A volume is created at URL/NAME. In NAME, each byte other than an ASCII letter, a digit
+	or a dash becomes an underscore and two hex digits.
+
+*durability*
+	Required. With *local*, a dead node loses the writes that it has not uploaded. With *cloud*, fsync waits for the bucket.
+
+## Attributes of a static volume
+
+*durability*
+	Required, as above.
+
+*subdir*
+	The directory that the pod sees. Default: data.
+
+*create*
+	If "true", the node creates the filesystem when the URL has none.
+
+## Keys of the Secret
+
+Values are UTF-8 text. A byte-order mark and final line ends are ignored.
+
+*AWS_ACCESS_KEY_ID*, *AWS_SECRET_ACCESS_KEY*, *AWS_SESSION_TOKEN*
+	The credentials. A volume never uses the identity of the driver's pod or of its node.
+
+*AWS_ENDPOINT_URL*, *AWS_REGION*
+	The server and the bucket's region.
+
+*ca.crt*
+	The certificates to trust, instead of the system's.
+
+*passphrase*
+	Encrypts new volumes, and opens encrypted ones.
+
+## Mount options
+
+Each item of _mountOptions_ is one of these options of *protofs*(1):
+
+```
+ro rw noexec nosuid nodev sync dirsync
+noatime nodiratime relatime strictatime
+bandwidth= bucket_keep= cache_max= cache_size= disk_max= download=
+flush_interval= max_read= read_ahead= receivers= scrub_bucket=
+scrub_interval= snapshot_interval= snapshot_keep= spin=
+storage_class= transfers= upload_interval=
+```
+
+# ENVIRONMENT
+
+*KUBERNETES_SERVICE_HOST*, *KUBERNETES_SERVICE_PORT*
+	The API server. Without it, a node never takes a volume over or deletes a pod.
+
+*PROTOFS_S3_ALLOW_HTTP*, *PROTOFS_DISK_PATH*, *PATH*, *TMPDIR*, *https_proxy*, *http_proxy*, *all_proxy*, *no_proxy*
+	Passed on to *protofs*. The variables of AWS are not.
+
+# EXIT STATUS
+
+0 after a clean stop; 1 after a failure; 2 for a usage error.
+
+# SEE ALSO
+
+*protofs*(1), and _docs/guide/kubernetes.md_ in the manual.

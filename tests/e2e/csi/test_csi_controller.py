@@ -1,0 +1,205 @@
+"""The driver's controller service, with the real protofs."""
+import itertools
+import json
+import os
+import shutil
+import signal
+import threading
+from pathlib import Path
+
+import pytest
+
+from csi_lib import Driver, capability
+from lib import MIB, children_of, protofs, read_text, temporary_dir, wait_for
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
+from s3_servers import Authority
+
+SIZE = 64 * MIB
+
+
+@pytest.fixture
+def driver():
+    with temporary_dir() as base, Driver(base, "controller") as started:
+        yield started
+        assert os.listdir(started.state) == []
+
+
+@pytest.fixture
+def s3():
+    with FaultServer() as server:
+        server.make_bucket("bucket")
+        yield server
+
+
+def creation(url, size=SIZE, durability="local", **more):
+    return {"name": "a", "parameters": {"url": url, "durability": durability}, "capacity_range": {"required_bytes": size},
+            "volume_capabilities": [capability()], **more}
+
+
+def state_of(url, **secrets):
+    return json.loads(protofs("owner", url, "--json", env=clean_environment(**secrets)).out)["state"]
+
+
+def test_the_life_of_a_volume(driver):
+    top, mnt = f"file://{driver.base}/volumes", f"{driver.base}/mnt"
+    url, request = f"{top}/a", creation(f"{top}/", durability="cloud")
+    created = {"volume": {"volume_id": url, "capacity_bytes": SIZE, "volume_context": {"durability": "cloud"}}}
+    assert driver.call("CreateVolume", **request) == created
+    assert state_of(url) == "released"
+    assert driver.call("CreateVolume", **creation(top, SIZE - 1, "cloud")) == created
+    driver.refuses("CreateVolume", "ALREADY_EXISTS", f"quota={SIZE}", **creation(top, SIZE + 1, "cloud"))
+    driver.refuses("CreateVolume", "ALREADY_EXISTS", **request | {"capacity_range": {"limit_bytes": SIZE - 1}})
+    driver.refuses("CreateVolume", "ALREADY_EXISTS", "durability=cloud", **creation(top))
+
+    good = [capability("noatime", "upload_interval=1.5s", "ro", mode=mode) for mode in (1, 2, 6, 7)]
+    assert driver.call("ValidateVolumeCapabilities", volume_id=url, volume_capabilities=good)["confirmed"]["volume_capabilities"] == good
+    answer = driver.call("ValidateVolumeCapabilities", volume_id=url, volume_capabilities=[*good, capability(mode=5)])
+    assert "confirmed" not in answer and "ReadWriteOnce" in answer["message"]
+
+    os.mkdir(mnt)
+    protofs("mount", url, mnt, "--store", f"{driver.base}/store", "-o", "claim,no_create")
+    assert os.statvfs(mnt).f_blocks * os.statvfs(mnt).f_frsize == SIZE
+    assert driver.call("CreateVolume", **request) == created
+    driver.refuses("DeleteVolume", "FAILED_PRECONDITION", os.uname().nodename, volume_id=url)
+    protofs("umount", mnt)
+
+    for volume_id in url, url, "never-a-volume":
+        driver.call("DeleteVolume", volume_id=volume_id)
+    assert [path for path in Path(driver.base, "volumes").rglob("*") if path.is_file()] == []
+    driver.refuses("ValidateVolumeCapabilities", "NOT_FOUND", volume_id=url, volume_capabilities=good)
+
+
+def test_sizes(driver):
+    for size, quota in (0, 0), (1, MIB), (10**9 + 1, 10**9 + 1), (2**60, 2**60):
+        for _ in "new", "repeated":
+            assert driver.call("CreateVolume", **creation(f"file://{driver.base}/{size}", size))["volume"]["capacity_bytes"] == quota
+
+
+def test_growth_is_left_to_the_node(driver):
+    url = f"file://{driver.base}/a"
+    assert [item["rpc"]["type"] for item in driver.call("ControllerGetCapabilities")["capabilities"]] == [1, 9, 13]
+    answer = driver.call("ControllerExpandVolume", volume_id=url, capacity_range={"required_bytes": SIZE})
+    assert answer == {"capacity_bytes": SIZE, "node_expansion_required": True}
+    driver.refuses("ControllerExpandVolume", "INVALID_ARGUMENT", "size", volume_id=url)
+    driver.refuses("ControllerExpandVolume", "OUT_OF_RANGE", "1 MiB", volume_id=url, capacity_range={"limit_bytes": 1})
+
+
+def test_names_stay_text(driver, s3):
+    prefix, secrets = "-o ro,a=%2e #größe", s3.environment()
+    names = {"..": "_2e_2e", "_2e_2e": "_5f2e_5f2e", "--a,b/%ö": "--a_2cb_2f_25_c3_b6"}
+    for name, encoded in names.items():
+        volume = driver.call("CreateVolume", **creation(f"s3://bucket/{prefix}", name=name, secrets=secrets))["volume"]
+        assert volume["volume_id"] == f"s3://bucket/{prefix}/{encoded}"
+    while names:
+        assert {tuple(key.split("/")[:2]) for key in s3.buckets["bucket"]} == {(prefix, encoded) for encoded in names.values()}
+        driver.call("DeleteVolume", volume_id=f"s3://bucket/{prefix}/{names.popitem()[1]}", secrets=secrets)
+    assert s3.buckets["bucket"] == {}
+
+
+def test_bad_requests_create_nothing(driver):
+    url = f"file://{driver.base}/volumes"
+    options = "log=confidential", "take_over", "quota=1T", "spin=1,take_over", "spin=1\\", "noatime,suid", "spin", ""
+    for says, change in [
+        ("name is missing", {"name": ""}),
+        ("too long", {"name": "x" * 256}),
+        ("parameter url", {"parameters": {"durability": "local"}}),
+        ("set durability", {"parameters": {"url": url}}),
+        ("set durability", {"parameters": {"url": url, "durability": "local,ro"}}),
+        ("'size'", {"parameters": {"url": url, "durability": "local", "csi.storage.k8s.io/pv/name": "a", "size": "1"}}),
+        ("capability is missing", {"volume_capabilities": []}),
+        ("Filesystem", {"volume_capabilities": [{"block": {}, "access_mode": {"mode": 1}}]}),
+        ("fsType", {"volume_capabilities": [capability(fs_type="ext4")]}),
+        ("too long", {"volume_capabilities": [capability(*["noatime"] * 200)]}),
+        *(("mount option", {"volume_capabilities": [capability(option)]}) for option in options),
+        ("negative", {"capacity_range": {"required_bytes": -1}}),
+        ("limit", {"capacity_range": {"required_bytes": SIZE, "limit_bytes": MIB}}),
+        ("dataSource", {"volume_content_source": {}}),
+        ("VolumeAttributesClass", {"mutable_parameters": {"a": "b"}}),
+        ("'Passphrase'", {"secrets": {"Passphrase": "confidential"}}),
+        ("empty", {"secrets": {"passphrase": "\n"}}),
+        ("both", {"secrets": {"AWS_SECRET_ACCESS_KEY": "confidential"}}),
+        ("one line", {"secrets": {"AWS_SESSION_TOKEN": "confidential\nregion=a"}}),
+        ("password", {"secrets": {"AWS_ENDPOINT_URL": "http://a:confidential@127.0.0.1"}}),
+    ]:
+        assert "confidential" not in driver.refuses("CreateVolume", "INVALID_ARGUMENT", says, **creation(url, **change))
+    assert "confidential" not in driver.log() and not os.path.exists(f"{driver.base}/volumes")
+
+
+def test_bad_urls(s3):
+    with temporary_dir() as base, Driver(base, "controller", f"--file-root={base}/root/") as driver:
+        paths = "other", "root2", "root/../other", "root/%2e%2e/other", "root//a", "root/./a", "root/a\nb", "root/;", "root/" + "x" * 999
+        for url in *(f"file://{base}/{path}" for path in paths), "s3://", "s3://a:confidential@bucket/a", "mem://", "file://a/b":
+            driver.refuses("CreateVolume", "INVALID_ARGUMENT", "URL", **creation(url, secrets=s3.environment()))
+            driver.refuses("DeleteVolume", "INVALID_ARGUMENT", "URL", volume_id=url, secrets=s3.environment())
+        assert "confidential" not in driver.log() and s3.count() == 0
+
+
+def test_a_secret_as_an_editor_saves_it(driver):
+    authority = Authority(f"{driver.base}/ca")
+    with FaultServer(tls=authority.certificate("s3"), secret_key="#confidential;=", region="eu-west-1") as s3:
+        s3.make_bucket("bucket")
+        s3.tokens[s3.access_key] = s3.secret_key, "confidential-token"
+        plain = s3.environment(AWS_SESSION_TOKEN="confidential-token") | {"ca.crt": read_text(authority.ca)}
+        secrets = plain | {"passphrase": " confidential größe "}
+        edited = {key: "\ufeff" + f"{value}\n".replace("\n", "\r\n") for key, value in secrets.items()}
+        driver.call("CreateVolume", **creation("s3://bucket", secrets=edited))
+        driver.refuses("DeleteVolume", "UNAVAILABLE", "encrypted", volume_id="s3://bucket/a", secrets=plain)
+        driver.call("DeleteVolume", volume_id="s3://bucket/a", secrets=secrets)
+        assert s3.buckets["bucket"] == {} and "confidential" not in driver.log()
+
+
+def test_an_unreadable_bucket_is_not_an_empty_one(driver, s3):
+    wrong = s3.environment(AWS_SECRET_ACCESS_KEY="confidential")
+    driver.refuses("CreateVolume", "UNAVAILABLE", "Signature", **creation("s3://bucket", secrets=wrong))
+    driver.refuses("DeleteVolume", "UNAVAILABLE", "Signature", volume_id="s3://bucket/a", secrets=wrong)
+    driver.refuses("DeleteVolume", "UNAVAILABLE", "NoSuchBucket", volume_id="s3://missing/a", secrets=s3.environment())
+    assert "confidential" not in driver.log()
+
+
+def replace_pod_at_put(driver, s3, number, method, **request):
+    """Kills the controller once its PUT of that number has taken effect. False if the call finishes before."""
+    killed = threading.Event()
+    fault = s3.fault("hold", method="PUT", skip=number, until=killed)
+    call = driver.begin(method, **request)
+    try:
+        wait_for(lambda: fault.hits or call.done(), "the request")
+        if call.done():
+            call.result()
+            return False
+        commands = children_of(driver.process.pid)
+        driver.kill()
+        for pid in commands:
+            os.killpg(pid, signal.SIGKILL)
+    finally:
+        s3.clear()
+        killed.set()
+    wait_for(lambda: s3.open_connections() == 0, "the last request to take effect")
+    if number % 2 == 0:  # a restarted container keeps its emptyDir
+        shutil.rmtree(driver.state)
+    driver.start()
+    return True
+
+
+def test_a_killed_creation_is_repeated(driver, s3):
+    secrets, states = s3.environment(), set()
+    for number in itertools.count():
+        url, request = f"s3://bucket/{number}/a", creation(f"s3://bucket/{number}", secrets=secrets)
+        if not replace_pod_at_put(driver, s3, number, "CreateVolume", **request):
+            break
+        states.add(state_of(url, **secrets))
+        for _ in "finishes", "reads the quota from the bucket":
+            assert driver.call("CreateVolume", **request)["volume"]["capacity_bytes"] == SIZE
+        assert state_of(url, **secrets) == "released"
+    assert states >= {"held", "released"}
+
+
+@pytest.mark.parametrize("then", ["CreateVolume", "DeleteVolume"])
+def test_a_killed_deletion_is_finished(driver, s3, then):
+    url, secrets = "s3://bucket/a", s3.environment()
+    requests = {"CreateVolume": creation("s3://bucket", secrets=secrets), "DeleteVolume": {"volume_id": url, "secrets": secrets}}
+    driver.call("CreateVolume", **requests["CreateVolume"])
+    assert replace_pod_at_put(driver, s3, 0, "DeleteVolume", **requests["DeleteVolume"])
+    assert state_of(url, **secrets) == "destroying"
+    driver.call(then, **requests[then])
+    assert state_of(url, **secrets) == ("released" if then == "CreateVolume" else "empty")
