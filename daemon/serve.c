@@ -98,7 +98,7 @@ static void log_state(const struct serve *serve, struct engine *engine)
 		log_info("'%s' was not closed cleanly: recovered", serve->store);
 	if (stats.clone && stats.read_only)
 		log_warning("'%s' is a clone and read-only: it does not change until it is mounted "
-			    "with `-o follow`, and `-o take_over` makes it writable",
+			    "with `-o follow`, and `-o claim` or `-o take_over` makes it writable",
 			    serve->store);
 	else if (stats.copied && stats.read_only)
 		log_warning("'%s' was copied or moved and is read-only: `protofs mount -o "

@@ -147,7 +147,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
 		(void)reterr_set(
 			reason, -EROFS,
-			"it is a clone and read-only: --follow keeps it up to date, and --take-over "
+			"it is a clone and read-only: --follow keeps it up to date, and --claim or --take-over "
 			"makes it the bucket's owner");
 	if (!remote && !clone && writes && journal > 0)
 		complete(e, &here);

@@ -24,7 +24,7 @@ static void add_backlog(struct engine *engine, const struct engine_stats *stats,
 				 store_why(&err, r));
 		return;
 	}
-	cloud->bytes_behind = backlog.bytes;
+	cloud->bytes_behind = stats->clone ? 0 : backlog.bytes;
 	cloud->manifest = backlog.manifest;
 	cloud->root_seq = stats->clone ? stats->roots_last : backlog.root_seq;
 	cloud->root_behind = cloud->root_seq < stats->roots_last;

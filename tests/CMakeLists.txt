@@ -158,7 +158,7 @@ else()
 		"atoms/(atoms|atoms_in|client|concurrent|lock|names|roots|space_.*|wal_in)"
 		"cli/(bad_input|config|ctl|gc|http|readme_tour|snapshot_command|stats|url_as_store)"
 		"cloud/cloud_(back|file_eviction|file_owners|health|removal)"
-		"cloud/(bare_restore|copied_bucket|credentials|large_bucket|mount_url|one_round_trip|restore_url|s3_dialects)"
+		"cloud/(bare_restore|claim|copied_bucket|credentials|large_bucket|mount_url|one_round_trip|restore_url|s3_dialects)"
 		"cluster/cluster(_addresses|_inherited|_roles|_tier)?" cluster/kill_before_error
 		"recovery/(acknowledged|backup_lost|backup_restore|copy_back|damaged_copies|dirsync|fsck_files)")
 endif()

@@ -287,14 +287,15 @@ static int replace(void *arg, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = exchange(aside, mount->store);
+	const bool is_spare = store_is_clone(aside); /* a clone has nothing of its own */
+	if (is_spare)
+		io_remove_tree(aside);
 	if (r < 0)
 		return reterr_set(err, r,
 				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
 				  mount->store, aside, strerror(-r));
-	if (store_is_clone(aside)) { /* it has nothing of its own */
-		io_remove_tree(aside);
+	if (is_spare)
 		return 0;
-	}
 	log_warning("another machine has taken over '%s'. Changes that this one never uploaded are "
 		    "only in '%s': mount that with -o ro to copy them out, then delete it",
 		    deposed->settings->cloud, aside);
@@ -381,10 +382,10 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	    !store_is_clone(mount->store))
 		return r;
 	if (!options->follow && !options->read_only)
-		log_warning("'%s' belongs to another machine, so this mount is a read replica. To "
-			    "write here instead, unmount it and mount it with --take-over, which "
-			    "makes the other machine read-only",
-			    options->settings.cloud);
+		log_warning("'%s' is released or belongs to another machine, so this mount is a read replica. To "
+"write here instead, unmount it and mount it with --claim, which waits for a release, or with --take-over, which "
+"makes the other machine read-only",
+options->settings.cloud);
 	options->follow = true;
 	return 0;
 }

@@ -10,6 +10,8 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 protofs init|fsck STORE
 protofs mount STORE|URL MNT
 protofs umount|flush MNT
+protofs owner URL
+protofs release STORE
 protofs warm PATH...
 protofs config get WHERE [SETTING...]
 protofs config set WHERE SETTING=VALUE...
@@ -106,7 +108,7 @@ in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, upl
 With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
 _~/.local/state/protofs_. The first mount creates it, and saves the options of *THE BUCKET* in it, with the endpoints, region,
 profile and CA bundle of the environment. An empty prefix becomes a new filesystem. One that another machine owns is mounted as a
-read replica, unless *take_over* is given. A store in that directory whose bucket was taken over is renamed to
+read replica, unless *claim* or *take_over* is given. A store in that directory whose bucket was taken over is renamed to
 _NAME.deposed-TIME_, and replaced by a replica.
 
 Each option is also a flag: *-o ro,uid=1000* is *--ro --uid 1000*, and '-' equals '\_' in names. The options of *THE BUCKET*
@@ -128,8 +130,23 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *layout*=standard|files, *-L*
 	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the layout differs.
 
+*claim*
+	Mount only as the bucket's owner: create the filesystem, resume this store's, or claim a released one. While another
+	store holds the bucket, or it is unreachable, nothing is mounted: the command waits and says why, until a signal ends it.
+	A stop uploads everything and releases the bucket. If it cannot, the daemon and *umount* exit with 1; finish with *release*.
+	A store that was deposed is renamed to _NAME.deposed-TIME_ before it claims again. This needs a server with conditional
+	writes, and excludes *ro*, *follow*, *take_over*, *take_back* and clusters.
+
+*claim_timeout*=_TIME_
+	How long *claim* may wait (default 365d; 0: it tries once). The exit status is then 4 if the bucket is held, and otherwise 1.
+
+*claim_from*=_ID_
+	With *claim*: also take the bucket from the claim _ID_, which *owner* prints. What its store has not uploaded is left
+	behind. Each mount with *claim* has a new ID, so the option can stay set.
+
 *take_over*
-	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first.
+	Make a clone, or a copied or moved store, writable, and fence the previous owner of its bucket. A clone catches up first,
+	and warns unless that owner has stopped with everything uploaded.
 	The mount fails if it cannot reach the bucket. It works once, also on a member, so it is safe in fstab: later mounts need no
 	bucket, and if another store takes over, this one stays read-only.
 
@@ -140,6 +157,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *no_create*
 	With a _URL_ or *cluster start*: fail unless the local store exists, instead of creating one. Use this in fstab.
+	With *claim*, it forbids only a new filesystem.
 
 *flush_interval*=_TIME_
 	How soon data becomes durable without *fsync* (default 1s).
@@ -214,7 +232,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *stop_timeout*=_TIME_
 	How long the daemon may upload its backlog after an unmount or a signal (default 4min; 0: not at all). It gives up
-	earlier if the bucket refuses or makes no progress for 8 s, and at a second SIGTERM or SIGINT. Commands that need the
+	earlier if the bucket refuses, and at a second SIGTERM or SIGINT. After 8 s without progress it gives up too, unless
+	this option or *claim* is given outside a cluster. Commands that need the
 	store wait meanwhile, and *status* shows only what is left.
 
 *election_timeout*=_TIME_
@@ -250,7 +269,7 @@ Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime
 ## umount
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
-bucket lacks. Fails if data could not be made durable locally.
+bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
@@ -265,6 +284,18 @@ bucket lacks. Fails if data could not be made durable locally.
 *--flush*
 	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
 	writes did not reach the bucket.
+
+## owner
+
+Prints the bucket's state, the host that wrote last, the ID of its claim, and the time of the newest recovery point. It only reads.
+The state is *empty*, *held*, *stopped*, *released* or *destroying*. A stopped owner has uploaded everything, but keeps the bucket,
+and may have written offline since. An encrypted bucket needs *--key-file* or *--ask-passphrase*.
+
+## release
+
+Uploads an unmounted store and releases its bucket, as the stop of a mount with *claim* does. The store becomes a clone that
+keeps its data. After *init*, this creates an empty filesystem. The command needs no FUSE, and can be repeated: it does nothing
+to a clone that does not hold the bucket. It exits with 4 if the store was deposed.
 
 ## flush
 
@@ -861,6 +892,9 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 *PROTOFS_S3_ALLOW_HTTP*
 	1 allows an unencrypted http:// endpoint beyond loopback.
 
+*PROTOFS_HOSTNAME*
+	The name under which this machine appears as a bucket's owner: up to 64 bytes (default: the host name).
+
 *PROTOFS_STOP_TIMEOUT*
 	The default of the mount option *stop_timeout*.
 
@@ -874,7 +908,7 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 # EXIT STATUS
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
-and data was lost.
+and data was lost; 4 if another store holds the bucket.
 
 # EXAMPLES
 

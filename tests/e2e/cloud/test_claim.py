@@ -1,0 +1,285 @@
+"""The option `claim`, `protofs owner` and `protofs release`: a filesystem moves without a lost write."""
+import contextlib
+import errno
+import glob
+import json
+import os
+import shutil
+import signal
+import subprocess
+import threading
+
+import pytest
+
+from cloud_lib import flush
+from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_errno, check_in, detach, die_with_parent, is_mounted, protofs,
+                 read, read_text, refused, temporary_dir, wait_for, write)
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
+
+URL = "s3://bucket/data"
+MANIFEST = {"method": "PUT", "key": "*roots/*"}
+DENIED = {"status": 403, "code": "AccessDenied", "times": None}
+
+
+class Machine:
+    def __init__(self, base, name, server):
+        self.store, self.mnt, self.log = f"{base}/{name}", f"{base}/{name}-mnt", f"{base}/{name}.log"
+        self.env = clean_environment(**server.environment(), HOME=base, PROTOFS_HOSTNAME=name)
+        self.args = ["mount", URL, self.mnt, "--store", self.store, "--upload-interval=1h"]
+        self.daemon = None
+        os.mkdir(self.mnt)
+
+    def start(self, *args):
+        with open(self.log, "wb") as log:
+            self.daemon = subprocess.Popen([PROTOFS, *self.args, "-f", *args], stderr=log, env=self.env,
+                                           preexec_fn=die_with_parent, start_new_session=True)
+
+    def await_mount(self):
+        wait_for(lambda: is_mounted(self.mnt) or self.daemon.poll() is not None, "the mount")
+        check(is_mounted(self.mnt), read_text(self.log))
+
+    def mount(self, *args):
+        self.start(*args)
+        self.await_mount()
+
+    def says(self, text):
+        wait_for(lambda: text in read_text(self.log), f"'{text}' in the log")
+
+    def stop(self, code=0):
+        self.daemon.terminate()
+        check_eq(self.daemon.wait(PATIENCE), code, f"the exit status after {read_text(self.log)}")
+
+    def kill(self):
+        if self.daemon and self.daemon.poll() is None:
+            os.killpg(self.daemon.pid, signal.SIGKILL)
+            self.daemon.wait(PATIENCE)
+        if is_mounted(self.mnt):
+            detach(self.mnt)
+
+    def refuses(self, *args, **expected):
+        refused(*self.args, "--claim", "--claim-timeout=0", *args, env=self.env, **expected)
+
+    def run(self, *args, **how):
+        return protofs(*args, env=self.env, **how)
+
+    def owner(self, *args):
+        return json.loads(self.run("owner", URL, "--json", *args).out)
+
+    def save(self, name):
+        write(f"{self.mnt}/{name}", name.encode(), sync=True)
+
+    def has(self, *names):
+        for name in names:
+            check_eq(read(f"{self.mnt}/{name}"), name.encode(), "a file")
+
+    def litter(self):
+        return glob.glob(f"{self.store}.*/")
+
+
+@pytest.fixture
+def site():
+    with temporary_dir() as base, FaultServer(seed=SEED) as server, contextlib.ExitStack() as stack:
+        server.make_bucket("bucket")
+        machines = [Machine(base, name, server) for name in "ab"]
+        for machine in machines:
+            stack.callback(machine.kill)
+        yield server, *machines
+
+
+def create_released(machine, *args):
+    machine.run("init", machine.store, "--cloud", URL, "--endpoint", machine.env["AWS_ENDPOINT_URL"], *args)
+    machine.run("release", machine.store)
+
+
+@contextlib.contextmanager
+def held_manifests(server, **which):
+    gate = threading.Event()
+    try:
+        yield server.fault("hold", until=gate, **MANIFEST | which)
+    finally:
+        gate.set()
+
+
+def test_one_command_starts_moves_and_returns(site):
+    _, a, b = site
+    write(f"{a.store}-key", b"correct horse battery staple\n", mode=0o600)
+    args = "--claim", "--quota=100M", "--key-file", f"{a.store}-key"
+    a.mount(*args)
+    a.save("one")
+    b.start(*args)
+    b.says("host a holds the bucket")
+    a.stop()
+    b.await_mount()
+    b.save("two")
+    a.start(*args)
+    a.says("host b holds the bucket")
+    a.stop(-signal.SIGTERM)
+    b.run("umount", b.mnt)
+    a.mount(*args)
+    a.has("one", "two")
+    a.stop()
+    check_eq(a.litter() + b.litter(), [], "stores that were set aside")
+
+
+def test_a_released_store_writes_nothing(site):
+    _, a, b = site
+    check_eq(a.owner()["state"], "empty", "the state")
+    b.refuses("--no-create", says=["no_create"])
+    create_released(a, "--quota=64M")
+    check_eq([a.owner()[field] for field in ("state", "host")], ["released", "a"], "the owner")
+    check("degraded" not in a.run("status", a.store).out, "a released store seems to have a backlog")
+    for command in ["put", a.store, __file__], ["gc", a.store], ["config", "set", a.store, "quota=1G"]:
+        refused(*command, env=a.env, says=["read-only"])
+    a.mount()
+    check_errno(errno.EROFS, "a write without a claim", a.save, "file")
+    a.stop()
+    b.mount("--claim", "--no-create")
+    check_eq(shutil.disk_usage(b.mnt).total, 64 << 20, "the quota")
+    a.run("release", a.store)
+    check_eq(a.owner()["state"], "held", "the state after a repeated release")
+
+
+@pytest.mark.parametrize("bucket", ["empty", "released", "released, and the store copied"])
+def test_one_of_two_claimants_wins(site, bucket):
+    server, a, b = site
+    if bucket != "empty":
+        create_released(a)
+    if "copied" in bucket:
+        shutil.copytree(a.store, b.store)
+    with held_manifests(server, times=2) as claims:
+        a.start("--claim")
+        b.start("--claim")
+        wait_for(lambda: claims.hits == 2, "both claims")
+    wait_for(lambda: is_mounted(a.mnt) or is_mounted(b.mnt), "a winner")
+    winner, loser = (a, b) if is_mounted(a.mnt) else (b, a)
+    loser.says("holds the bucket")
+    winner.save("file")
+    winner.stop()
+    loser.await_mount()
+    loser.has("file")
+    check_eq(a.litter() + b.litter(), [], "stores that were set aside")
+
+
+@pytest.mark.parametrize("arrives", [False, True])
+def test_a_claim_and_a_release_are_killed_at_their_manifests(site, arrives):
+    def kill_at(act, **which):
+        lost = server.fault("hang", seconds=PATIENCE, effect=arrives, **MANIFEST | which)
+        act()
+        wait_for(lambda: lost.hits, "the manifest")
+        if arrives:
+            wait_for(lambda: a.owner()["claim"] != before, "its effect")
+        check(not is_mounted(a.mnt), "it serves without a claim")
+        a.kill()
+
+    server, a, b = site
+    create_released(a)
+    for skip in 0, 2:  # the clone's claim, which is sent twice to test the server, and that of its daemon
+        before = a.owner()["claim"]
+        kill_at(lambda: a.start("--claim"), skip=skip)
+    a.mount("--claim", "--stop-timeout=0")  # the mark is then the stop's only manifest
+    a.save("file")
+    flush(a.mnt)
+    before = a.owner()["claim"]
+    kill_at(a.daemon.terminate)
+    refused("put", a.store, __file__, env=a.env, says=["read-only"])
+    if not arrives:
+        b.refuses(code=4)
+    a.run("release", a.store)
+    b.mount("--claim")
+    b.has("file")
+
+
+def test_a_stop_that_cannot_upload_keeps_the_bucket(site):
+    server, a, b = site
+    a.mount("--claim")
+    server.fault("status", method="PUT", **DENIED)
+    a.save("file")
+    refused("umount", a.mnt, says=["has not released", "AccessDenied"])
+    check_eq(a.daemon.wait(PATIENCE), 1, "the daemon's exit status")
+    a.refuses(says=["AccessDenied"])
+    server.clear()
+    b.refuses(code=4, says=["host a", a.owner()["claim"]])
+    a.run("release", a.store)
+    b.mount("--claim")
+    b.has("file")
+
+
+def test_claim_from_deposes_only_the_named_claim(site):
+    _, a, b = site
+    a.mount("--claim")
+    earlier = a.owner()["claim"]
+    a.kill()
+    a.mount("--claim")
+    a.save("sent")
+    flush(a.mnt)
+    a.save("unsent")
+    a.kill()
+    b.refuses("--claim-from", earlier, code=4)
+    b.mount("--claim", "--claim-from", a.owner()["claim"])
+    b.says("has not recorded a clean stop")
+    a.refuses(code=4, says=["host b"])
+    a.run("release", a.store, ok=4)
+    b.stop()
+    a.mount("--claim")
+    a.has("sent")
+    a.stop()
+    deposed, = a.litter()
+    a.args = ["mount", deposed, a.mnt]
+    a.mount("--ro")
+    a.has("unsent")
+
+
+def test_a_take_over_warns_unless_the_owner_has_stopped(site):
+    def stop(machine):
+        machine.save("file")
+        machine.stop()
+        check_eq(machine.owner()["state"], "stopped", "the state")
+
+    _, a, b = site
+    a.mount()
+    stop(a)
+    b.refuses(code=4, says=["stopped without releasing"])
+    b.mount("--take-over")
+    stop(b)
+    check("clean stop" not in read_text(b.log), "a warning after a clean stop")
+    b.mount()
+    wait_for(lambda: b.owner()["state"] == "held", "an idle mount to withdraw the mark")
+    b.kill()
+    a.mount("--take-back")
+    check_in("host b, has not recorded a clean stop", read_text(a.log), "the warning")
+
+
+def test_a_given_stop_timeout_outlasts_an_outage(site):
+    _, a, b = site
+    bucket = f"{a.store}-bucket"
+    a.args[1] = b.args[1] = f"file://{bucket}"
+    a.mount("--stop-timeout=4min")
+    os.rename(bucket, f"{bucket}-away")
+    a.save("file")
+    a.daemon.terminate()
+    a.says("waits for the upload")
+    os.rename(f"{bucket}-away", bucket)
+    check_eq(a.daemon.wait(PATIENCE), 0, "the exit status")
+    b.mount()
+    b.has("file")
+
+
+def test_a_signal_during_the_claim_releases(site):
+    server, a, _ = site
+    create_released(a)
+    with held_manifests(server) as claim:
+        a.start("--claim")
+        wait_for(lambda: claim.hits, "the claim")
+        a.daemon.terminate()
+    check_eq(a.daemon.wait(PATIENCE), 0, f"the exit status after {read_text(a.log)}")
+    check_eq(a.owner()["state"], "released", "the state")
+
+
+def test_what_cannot_be_claimed(site):
+    server, a, _ = site
+    for option in "--ro", "--follow", "--take-over", "--claim-from=a":
+        a.refuses(option, code=2)
+    server.conditional = False
+    a.refuses(says=["conditional writes"])
+    refused("release", a.store, env=a.env, says=["conditional writes"])
