@@ -65,6 +65,19 @@ static int check_reachable(const struct settings *settings, struct reterr *err)
 		       : 0;
 }
 
+/* A clone warns when it fences. Other stores leave the fence to their uploader. */
+static void warn_of_take_back(const struct store *store, const struct settings *settings)
+{
+	const struct attach_store former = {.role = ATTACH_WRITER};
+	struct attach_bucket bucket;
+	struct engine_stats stats;
+
+	engine_stats(store->engine, &stats);
+	store_attach_survey(settings, &former, &bucket);
+	if (bucket.content == ATTACH_FILESYSTEM)
+		store_attach_warn_of_loss(&bucket.newest, &stats.store);
+}
+
 /* A store that turns out to be fenced is mounted read-only, so that its files can be copied out. */
 static int await_ownership(const struct store *store, bool is_copy, struct reterr *err)
 {
@@ -98,6 +111,8 @@ static int confirm_claim(const struct store *store, struct reterr *err)
 
 static int start_upload(const struct options *options, struct store *store, struct reterr *err)
 {
+	if (options->take_back)
+		warn_of_take_back(store, &options->settings);
 	engine_shed_evicted(store->engine);
 	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 	const int r = store_cloud_start(store->cloud, store->engine,

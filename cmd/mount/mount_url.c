@@ -165,8 +165,13 @@ static int create(void *arg, struct reterr *err)
 	if (r == VERDICT_CREATE && mount->options.no_create)
 		return mount_url_refuse_creation(err);
 	settings_default_disk_max(settings, mount->store);
-	return r == VERDICT_CLONE ? clone_store(mount->store, settings, &mount->keys, err)
-				  : create_owner(mount, &to, err);
+	if (r == VERDICT_CLONE)
+		return clone_store(mount->store, settings, &mount->keys, err);
+	r = create_owner(mount, &to, err);
+	if (r < 0 && mount->options.claim &&
+	    store_attach_new(settings, ATTACH_CLAIM, true, NULL) == VERDICT_CLONE)
+		return reterr_set(err, -EUSERS, "another store has created the filesystem first");
+	return r;
 }
 
 /* A take-over need not check the bucket again that a new clone has just checked. */
@@ -382,10 +387,11 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	    !store_is_clone(mount->store))
 		return r;
 	if (!options->follow && !options->read_only)
-		log_warning("'%s' is released or belongs to another machine, so this mount is a read replica. To "
-"write here instead, unmount it and mount it with --claim, which waits for a release, or with --take-over, which "
-"makes the other machine read-only",
-options->settings.cloud);
+		log_warning(
+			"'%s' is released or belongs to another machine, so this mount is a read replica. To "
+			"write here instead, unmount it and mount it with --claim, which waits for a release, or with --take-over, which "
+			"makes the other machine read-only",
+			options->settings.cloud);
 	options->follow = true;
 	return 0;
 }

@@ -232,12 +232,12 @@ def test_claim_from_deposes_only_the_named_claim(site):
 
 def test_a_take_over_warns_unless_the_owner_has_stopped(site):
     def stop(machine):
-        machine.save("file")
         machine.stop()
         check_eq(machine.owner()["state"], "stopped", "the state")
 
     _, a, b = site
     a.mount()
+    a.save("file")
     stop(a)
     b.refuses(code=4, says=["stopped without releasing"])
     b.mount("--take-over")
@@ -248,6 +248,7 @@ def test_a_take_over_warns_unless_the_owner_has_stopped(site):
     b.kill()
     a.mount("--take-back")
     check_in("host b, has not recorded a clean stop", read_text(a.log), "the warning")
+    check_eq(a.litter(), [], "stores that were set aside")
 
 
 def test_a_given_stop_timeout_outlasts_an_outage(site):
