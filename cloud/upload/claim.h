@@ -9,7 +9,7 @@
 
 struct uploader;
 
-/* Whether a take-over is pending. False if that option is spent. */
+/* Whether this session takes over. False if that option is spent. */
 bool uploader_must_claim(struct uploader *uploader);
 
 /*

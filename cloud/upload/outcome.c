@@ -48,10 +48,8 @@ static int manifest_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	if (r < 0)
 		return r;
 	upload_draft_done(&plan->draft);
-	if (claim) {
+	if (claim)
 		plan->phase = PHASE_RUN;
-		plan->take_over = false; /* a leader that is overtaken returns to PHASE_RECOVER */
-	}
 	if (plan->emptiness == EMPTY_CONFIRMED)
 		plan->emptiness = EMPTY_UNCONFIRMED;
 	return 0;

@@ -198,6 +198,8 @@ static bool restart_session(struct upload_plan *plan)
 	if (plan->transfers_out > 0 || plan->journal.saving != SAVING_NOTHING)
 		return false;
 	upload_forget_remote(plan);
+	if (plan->phase == PHASE_RUN) /* it has worked, and must not depose a later owner */
+		plan->take_over = false;
 	plan->phase = PHASE_RECOVER;
 	plan->overtaken = plan->owner_fresh = plan->owner_mine = false;
 	return true;

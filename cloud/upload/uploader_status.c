@@ -208,9 +208,9 @@ uint64_t uploader_holds(struct uploader *u, const struct source_segment *segment
 bool uploader_must_claim(struct uploader *u)
 {
 	mutex_lock(&u->lock);
-	const bool pending = u->plan.take_over;
+	const bool takes_over = u->plan.take_over;
 	mutex_unlock(&u->lock);
-	return pending;
+	return takes_over;
 }
 
 static int judge_claim(const struct uploader *u, struct reterr *err)

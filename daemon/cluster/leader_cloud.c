@@ -92,7 +92,7 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 	if (r < 0)
 		return r;
 	const bool owns =
-		leader->take_back || store_cloud_must_claim(leader->store->cloud)
+		store_cloud_must_claim(leader->store->cloud)
 			? takes_bucket(leader)
 			: owns_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
 	if (!status.fenced[0] || atomic_load(&leader->fenced))
