@@ -11,6 +11,7 @@
 
 #include "base/fd.h"
 #include "cloud/s3/ini.h"
+#include "base/secret_file.h"
 #include "cloud/s3/secret.h"
 
 /* ---- Credentials ---- */
@@ -311,15 +312,7 @@ static int check_private(int fd, const char *path, struct reterr *err)
 		return reterr_set(err, -EACCES, "cannot stat %s: %s", path, strerror(errno));
 	if (!S_ISREG(st.st_mode))
 		return reterr_set(err, -EACCES, "%s is not a regular file", path);
-	if (st.st_uid != geteuid() && st.st_uid != 0)
-		return reterr_set(
-			err, -EACCES,
-			"%s belongs to user %u, not to the user running protofs: chown it", path,
-			(unsigned)st.st_uid);
-	if (st.st_mode & (S_IRWXG | S_IRWXO))
-		return reterr_set(err, -EACCES, "%s has mode %04o and holds secrets: chmod 600 %s",
-				  path, (unsigned)st.st_mode & 07777, path);
-	return 0;
+	return secret_file_check(fd, path, err);
 }
 
 static int read_all(int fd, const char *path, uint8_t *to, size_t size_max, size_t *ret,

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "admin/target/target.h"
 #include "cmd/subcommand.h"
@@ -82,15 +81,4 @@ int cluster_exit_code(const char *what, const char *where, int r, const struct r
 		return EXIT_CODE_DONE;
 	log_error("cannot %s '%s': %s", what, where, store_why(err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-}
-
-/* Container engines often make secrets world-readable, so this is no error. */
-void cluster_warn_of_mode(const char *secret_file, const char *what)
-{
-	struct stat st;
-
-	if (stat(secret_file, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IROTH))
-		log_warning(
-			"the secret file '%s' is world-readable, and grants access to %s: `chmod o-r` it",
-			secret_file, what);
 }

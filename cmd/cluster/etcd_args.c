@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cluster/coordinator/etcd_client.h"
-#include "cmd/cluster/action.h"
+#include "cmd/common/secret_args.h"
 #include "process/log.h"
 
 /* Symbolic links stay: tools that renew certificates change where they point. */
@@ -49,7 +49,8 @@ static void check_all(struct argp_state *state, const struct etcd_settings *sett
 		argp_error(state, "a user and a password for etcd need its URLs too");
 	if (settings->urls[0] && etcd_settings_check(settings, &err) < 0)
 		argp_error(state, "%s", err.text);
-	cluster_warn_of_mode(settings->password_file, "etcd");
+	secret_args_warn(settings->password_file);
+	secret_args_warn(settings->key);
 }
 
 bool etcd_args_parse(int key, const char *arg, struct argp_state *state,

@@ -28,6 +28,7 @@
 #include "store/attach/destination.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
+#include "cmd/common/secret_args.h"
 #include "store/store.h"
 
 enum { OPTION_LEAVE = 256 };
@@ -459,7 +460,8 @@ static void warn_of_etcd(const struct joining *joining)
 	const struct etcd_settings *etcd = &joining->membership.state.config.etcd;
 	struct reterr err = {0};
 
-	cluster_warn_of_mode(etcd->password_file, "etcd");
+	secret_args_warn(etcd->password_file);
+	secret_args_warn(etcd->key);
 	if (etcd->urls[0] && etcd_probe(etcd, &err) < 0)
 		log_warning("%s. This member cannot take over until it reaches etcd", err.text);
 }

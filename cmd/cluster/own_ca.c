@@ -1,6 +1,8 @@
 /* Parses --ca-cert and --ca-key, and loads their files. */
 #include "cmd/cluster/own_ca.h"
 
+#include "cmd/common/secret_args.h"
+
 bool own_ca_parse(int key, const char *arg, struct argp_state *state, struct own_ca *own)
 {
 	if (key == OWN_CA_CERTIFICATE_KEY)
@@ -16,6 +18,8 @@ int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err)
 {
 	int r = own->key_path ? ca_load(own->certificate_path, own->key_path, &own->ca, err) : 0;
 
+	if (r == 0 && own->key_path)
+		secret_args_warn(own->key_path);
 	if (r == 0)
 		*ret = own->key_path ? &own->ca : NULL;
 	return r;

@@ -30,6 +30,7 @@
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"
+#include "cmd/common/secret_args.h"
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
@@ -487,7 +488,7 @@ static int prepare(struct start *start, struct reterr *err)
 		r = key_args_create(&start->mount.keys, &start->founder, err);
 	if (r < 0)
 		return r;
-	cluster_warn_of_mode(start->secret_file, "all data");
+	secret_args_warn(start->secret_file);
 	cover(&start->mount);
 	if (blank || survivor)
 		return make_store(start, err);

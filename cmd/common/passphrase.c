@@ -10,6 +10,7 @@
 
 #include "base/core_dump.h"
 #include "base/fd.h"
+#include "cmd/common/secret_args.h"
 #include "cloud/keys/key_object.h"
 
 void passphrase_done(struct passphrase *passphrase)
@@ -70,6 +71,8 @@ static int read_file(const char *file, struct passphrase *ret, struct reterr *er
 	if (r < 0)
 		return reterr_set(err, r, "cannot read the key file '%.300s': %s", file,
 				  strerror(-r));
+	if (strcmp(file, "-") != 0)
+		secret_args_warn(file);
 	if (ret->text.size >= 2 && (memcmp(ret->text.data, "\xff\xfe", 2) == 0 ||
 				    memcmp(ret->text.data, "\xfe\xff", 2) == 0))
 		return reterr_set(err, -EINVAL, "the key file '%.300s' is UTF-16: save it as UTF-8",

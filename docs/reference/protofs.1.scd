@@ -745,7 +745,8 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	put *proxy_login* = _NAME_:_PASSWORD_ into the credentials file or profile.
 
 *profile*=_NAME_, *credentials*=_FILE_
-	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600, which is reloaded when its keys expire. A profile
+	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600 or 0440, or on a read-only mount,
+	which is reloaded when its keys expire. A profile
 	may name a role, a web identity or a *credential_process*. Temporary credentials are renewed before they expire.
 
 *instance_role*

@@ -394,7 +394,7 @@ START_TEST(a_private_file)
 	ck_assert_str_eq(settings.region, "eu-west-7");
 	ck_assert_str_eq(settings.endpoint.host, "f.example");
 
-	static const mode_t open_to_others[] = {0640, 0604, 0660, 0644, 0601};
+	static const mode_t open_to_others[] = {0620, 0604, 0660, 0644, 0601};
 	for (size_t i = 0; i < ARRAY_SIZE(open_to_others); i++) {
 		ck_assert_int_eq(chmod(file, open_to_others[i]), 0);
 		ck_assert_int_eq(load(options), -EACCES);

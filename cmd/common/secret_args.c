@@ -1,0 +1,17 @@
+/* Released versions accept these files with any mode, so an open one is no error. */
+#include "cmd/common/secret_args.h"
+
+#include <fcntl.h>
+
+#include "base/fd.h"
+#include "base/secret_file.h"
+#include "process/log.h"
+
+void secret_args_warn(const char *path)
+{
+	CLEANUP(fd_close) int fd = open(path, O_PATH | O_CLOEXEC);
+	struct reterr why = {0};
+
+	if (fd >= 0 && secret_file_check(fd, path, &why) < 0)
+		log_warning("%s", why.text);
+}
