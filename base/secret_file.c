@@ -31,8 +31,9 @@ int secret_file_check(int fd, const char *path, struct reterr *err)
 			"%s belongs to user %u, not to the user running protofs: chown it", path,
 			(unsigned)st.st_uid);
 	if (st.st_mode & (S_IRWXG | S_IRWXO) & ~tolerated_bits(fd, &st))
-		return reterr_set(err, -EACCES, "%s has mode %04o%s and holds secrets: chmod 600 %s",
-				  path, (unsigned)st.st_mode & 07777,
+		return reterr_set(err, -EACCES,
+				  "%s has mode %04o%s and holds secrets: chmod 600 %s", path,
+				  (unsigned)st.st_mode & 07777,
 				  st.st_mode & S_IROTH ? " (world-readable)" : "", path);
 	return 0;
 }

@@ -15,6 +15,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cloud/backend/dir_remove.h"
 #include "cloud/cloud.h"
 #include "cloud/usage/metering.h"
 
@@ -73,6 +74,8 @@ static int make_remote(const char *dir, struct reterr *err)
 		return reterr_set(err, -ENOMEM, "cannot create %s: out of memory", dir);
 	int r = make_dirs(roots, err);
 	free(roots);
+	if (r == 0)
+		block_dir_unseal(dir);
 	return r;
 }
 

@@ -18,6 +18,7 @@ extern const struct command command_cat;
 extern const struct command command_clone;
 extern const struct command command_cluster;
 extern const struct command command_config;
+extern const struct command command_destroy;
 extern const struct command command_flush;
 extern const struct command command_fsck;
 extern const struct command command_gc;

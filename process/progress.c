@@ -14,8 +14,8 @@ enum { REDRAW_MS = 100, FIRST_DRAW_MS = 300, BAR_WIDTH_MAX = 40, LINE_WIDTH_DEFA
 enum { AMOUNT_SIZE = 32 };
 
 static struct {
-	const char *what; /* NULL: no bar */
-	bool counts_files;
+	const char *what;  /* NULL: no bar */
+	const char *units; /* NULL: bytes */
 	uint64_t done, total;
 	uint64_t begun_ms, drawn_ms;
 } bar;
@@ -25,23 +25,23 @@ void progress_begin(const char *what, uint64_t total)
 	if (!isatty(STDERR_FILENO) || !log_shows(LOG_LEVEL_WARNING))
 		return;
 	bar.what = what;
-	bar.counts_files = false;
+	bar.units = NULL;
 	bar.total = total;
 	bar.done = 0;
 	bar.begun_ms = clock_now_ms();
 	bar.drawn_ms = bar.begun_ms + FIRST_DRAW_MS - REDRAW_MS; /* short work shows nothing */
 }
 
-void progress_begin_files(const char *what, uint64_t total)
+void progress_begin_count(const char *what, const char *units, uint64_t total)
 {
 	progress_begin(what, total);
-	bar.counts_files = true;
+	bar.units = units;
 }
 
 static void format_amount(uint64_t amount, char text[static AMOUNT_SIZE])
 {
-	if (bar.counts_files)
-		(void)snprintf(text, AMOUNT_SIZE, "%" PRIu64 " files", amount);
+	if (bar.units)
+		(void)snprintf(text, AMOUNT_SIZE, "%" PRIu64 " %s", amount, bar.units);
 	else
 		(void)text_size(amount, text);
 }

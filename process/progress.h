@@ -9,8 +9,8 @@
 
 /* WHAT is borrowed until progress_end(). TOTAL is in bytes, or 0 if unknown. */
 void progress_begin(const char *what, uint64_t total);
-/* The same for a number of files. */
-void progress_begin_files(const char *what, uint64_t total);
+/* The same for a number of UNITS, such as "files". */
+void progress_begin_count(const char *what, const char *units, uint64_t total);
 void progress_at(uint64_t done);
 void progress_total(uint64_t total);
 void progress_add(uint64_t more);

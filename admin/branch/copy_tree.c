@@ -318,14 +318,14 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 	path_at(to, name, copy->to);
 	copy->below = copy->from + strlen(copy->from);
 
-	progress_begin_files("counting", 0);
+	progress_begin_count("counting", "files", 0);
 	int r = count_current(copy);
 	forget_linked(copy);
 	result->quota_bytes = copy->demand.bytes;
 	if (r == 0)
 		r = demand_check(&copy->demand);
 	if (r == 0) {
-		progress_begin_files("branching", copy->demand.names - 1);
+		progress_begin_count("branching", "files", copy->demand.names - 1);
 		r = copy_current(copy);
 	}
 	progress_end();

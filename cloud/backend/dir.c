@@ -33,6 +33,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/backend/dir.h"
+#include "cloud/backend/dir_remove.h"
 #include "cloud/cloud.h"
 
 #define XATTR_HASH "user.protofs.xxh3"
@@ -252,6 +253,12 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 		r = block_check_size(key, size, err);
 	if (r < 0)
 		return r;
+	if (faccessat(store->dir_fd, BLOCK_DIR_SEAL, F_OK, 0) == 0)
+		return reterr_set(
+			err, -EACCES,
+			"the filesystem in %.200s was destroyed. To upload there again, delete " BLOCK_DIR_SEAL
+			" in it",
+			store->path);
 
 	CLEANUP(way_done) struct way way;
 	r = way_open(store, key, true, &way);
@@ -443,22 +450,51 @@ static void remove_empty(const struct way *way, const char *key)
 	(void)unlinkat(way->fds[way->count - 2], name, AT_REMOVEDIR);
 }
 
-static int dir_delete(struct block_store *base, const char *key, struct reterr *err)
+/* Deletes the valid KEYS, which share a directory, with one flush. */
+static int delete_siblings(struct dir_store *store, const char *const *keys, size_t count,
+			   struct reterr *err)
 {
-	int r = block_dir_admit(block_dir_of(base), key, err);
+	int r = block_dir_admit(store, NULL, err);
 	if (r < 0)
 		return r;
 	CLEANUP(way_done) struct way way;
-	r = way_open(block_dir_of(base), key, false, &way);
-	if (r == -ENOENT)
-		return 0;
-	if (r == 0 && unlinkat(way.fds[way.count - 1], way.name, 0) < 0 && errno != ENOENT)
-		r = -errno;
-	if (r == 0 && fsync(way.fds[way.count - 1]) < 0)
-		r = -errno;
-	if (r == 0)
-		remove_empty(&way, key);
-	return r < 0 ? fail(block_dir_of(base), err, r, "delete", key) : 0;
+	r = way_open(store, keys[0], false, &way);
+	if (r < 0)
+		return r == -ENOENT ? 0 : fail(store, err, r, "delete", keys[0]);
+	const int parent = way.fds[way.count - 1];
+	for (size_t i = 0; i < count; i++)
+		if (unlinkat(parent, keys[i] + (way.name - keys[0]), 0) < 0 && errno != ENOENT)
+			return fail(store, err, -errno, "delete", keys[i]);
+	if (fsync(parent) < 0)
+		return fail(store, err, -errno, "delete", keys[0]);
+	remove_empty(&way, keys[0]);
+	return 0;
+}
+
+static bool are_siblings(const char *a, const char *b)
+{
+	const char *slash = strrchr(a, '/');
+	return slash && strncmp(a, b, (size_t)(slash + 1 - a)) == 0;
+}
+
+static int dir_delete_all(struct block_store *base, const char *const *keys, size_t count,
+			  struct reterr *err)
+{
+	int r = 0;
+
+	for (size_t from = 0, i = 0; r == 0 && i < count; i++) {
+		r = block_check_key(keys[i], err);
+		if (r < 0 || (i + 1 < count && are_siblings(keys[i], keys[i + 1])))
+			continue;
+		r = delete_siblings(block_dir_of(base), keys + from, i + 1 - from, err);
+		from = i + 1;
+	}
+	return r;
+}
+
+static int dir_delete(struct block_store *base, const char *key, struct reterr *err)
+{
+	return dir_delete_all(base, &key, 1, err);
 }
 
 /* ---- Open ---- */
@@ -502,6 +538,7 @@ static const struct block_store_ops dir_ops = {
 	.head = dir_head,
 	.list = block_dir_list,
 	.delete = dir_delete,
+	.delete_all = dir_delete_all,
 	.check_write = dir_check_write,
 	.status = dir_status,
 	.stop = dir_stop,

@@ -297,10 +297,20 @@ int object_format(struct slice start, struct codec_format *ret)
 		memcpy(ret->key_id, start.data + AT_KEY_ID, CODEC_KEY_ID_SIZE);
 		return 0;
 	}
-	if (!starts_with(start, "{\"version\":1,") && !starts_with(start, "{\"version\":2,"))
+	if (starts_with(start, "{\"version\":1000,"))
+		return -EIDRM;
+	if (!starts_with(start, "{\"version\":1,") && !starts_with(start, "{\"version\":2,") &&
+	    !starts_with(start, "{\"version\":4,"))
 		return -EBADMSG;
 	*ret = (struct codec_format){.kind = CODEC_PLAIN};
 	return 0;
+}
+
+int object_refuse_tombstone(struct reterr *err)
+{
+	return reterr_set(
+		err, -EIDRM,
+		"this filesystem is being destroyed. If that was interrupted, repeat `protofs destroy URL`");
 }
 
 static int refuse_key(const char *name, const uint8_t *theirs, const uint8_t *ours,
@@ -405,6 +415,8 @@ int object_open(struct object_coder *coder, const char *name, struct slice start
 	struct codec_format format;
 
 	int r = object_format(start, &format);
+	if (r == -EIDRM)
+		return object_refuse_tombstone(err);
 	if (r == -EPROTONOSUPPORT)
 		return reterr_set(err, r, "%s has an unknown format: use a newer protofs", name);
 	if (r < 0)

@@ -182,6 +182,8 @@ int codec_probe(struct block_store *store, struct reterr *err, struct codec_form
 			r = object_format((struct slice){.data = start, .size = got}, ret);
 		if (r == 0)
 			return 0;
+		if (r == -EIDRM)
+			return object_refuse_tombstone(err);
 		if (r != -EBADMSG && r != -ENOENT)
 			return reterr_set(
 				err, r, "%s",
@@ -366,8 +368,8 @@ static int get_range(struct codec_store *store, struct workspace *work,
 }
 
 /*
- * Fetches the header of an object of STORED_SIZE bytes. A damaged object still exists, which
- * matters to fencing and repair. It gets the header of an empty one that no checksum matches.
+ * Fetches the header of an object of STORED_SIZE bytes. A damaged object or a tombstone exists,
+ * which matters to fencing and repair. It gets the header of an empty one that no checksum matches.
  */
 static int inspect(struct codec_store *store, struct workspace *work, const char *key,
 		   uint64_t stored_size, struct reterr *err, struct object_header *ret)
@@ -375,7 +377,7 @@ static int inspect(struct codec_store *store, struct workspace *work, const char
 	struct reterr why = {0};
 	int r = blame(store, work, fetch_header(store, work, key, &why, ret), &why);
 
-	if (r == -EBADMSG || (r == 0 && ret->stored_size != stored_size)) {
+	if (r == -EBADMSG || r == -EIDRM || (r == 0 && ret->stored_size != stored_size)) {
 		*ret = (struct object_header){.first_frame = BLOCK_NO_FRAME};
 		return 0;
 	}

@@ -183,8 +183,8 @@ static int fetch(struct block_store *store, const char *key, struct buf *buffer,
 	return r == -EFBIG ? reterr_set(err, -EBADMSG, "%s grew while it was read", key) : r;
 }
 
-int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, struct manifest *ret,
-		 struct hash *ret_hash, struct block_head *ret_head)
+static int get_from(struct block_store *store, uint64_t n, struct reterr *err, struct manifest *ret,
+		    struct hash *ret_hash, struct block_head *ret_head)
 {
 	CLEANUP(buf_done) struct buf buffer = {.max = MANIFEST_SIZE_MAX};
 	char key[BLOCK_KEY_MAX + 1];
@@ -212,6 +212,23 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	}
 	if (ret_head)
 		*ret_head = head;
+	return 0;
+}
+
+int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, struct manifest *ret,
+		 struct hash *ret_hash, struct block_head *ret_head)
+{
+	int r = get_from(store, n, err, ret, ret_hash, ret_head);
+	if (r != -EIDRM)
+		return r;
+	/* A tombstone is never encoded. Nothing authenticates it, so it can only make a store stop. */
+	CLEANUP(manifest_done) struct manifest plain = {0};
+	r = get_from(codec_stored(store), n, err, &plain, ret_hash, ret_head);
+	if (r < 0)
+		return r;
+	*ret = (struct manifest){
+		.n = n, .mark = MARK_DESTROYING, .is_claim = true, .session = plain.session};
+	memcpy(ret->host, plain.host, sizeof(ret->host));
 	return 0;
 }
 
@@ -375,6 +392,8 @@ static int start(struct block_store *store, struct manifest_chain *chain, uint64
 		return reterr_set(err, -EBADMSG, "all its manifests (roots/) are corrupt");
 	if (r < 0)
 		return r;
+	if (newest.mark == MARK_DESTROYING)
+		return object_refuse_tombstone(err);
 	chain->gap = newest.n < n ? n : 0;
 	chain->has_metadata = head.recorded;
 	chain->newest = manifest_head(&newest);

@@ -197,6 +197,8 @@ static void put_lost(struct json_writer *w, const struct segment_ranges *lost)
 /* The oldest version whose readers understand M. */
 static enum manifest_version version_of(const struct manifest *m)
 {
+	if (m->mark == MARK_DESTROYING)
+		return MANIFEST_VERSION_TOMBSTONE;
 	if (m->lost.count > 0)
 		return MANIFEST_VERSION_LOST;
 	if (m->policy.portable)

@@ -52,6 +52,7 @@ enum manifest_version {
 	MANIFEST_VERSION_LOST = 4,
 	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added these */
 	MANIFEST_VERSION_SLICES = MANIFEST_VERSION_LOST,
+	MANIFEST_VERSION_TOMBSTONE = 1000, /* MARK_DESTROYING, which older readers must refuse */
 };
 
 /* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */

@@ -344,7 +344,8 @@ static int on_number(void *arg, const char *text, size_t size)
 	uint64_t other;
 	*number_of(p, &other) = value;
 	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
-	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_LOST) {
+	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_LOST &&
+	    value != MANIFEST_VERSION_TOMBSTONE) {
 		p->error = reterr_set(
 			p->err, -EPROTONOSUPPORT,
 			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);

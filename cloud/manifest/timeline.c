@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cloud/backend/block_list.h"
 #include "cloud/manifest/carried.h"
 
 /* Reads manifest N without its lists. Returns 1, or 0 if it is missing or damaged. */
@@ -75,6 +76,40 @@ int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err
 	return reterr_set(err, -EEXIST, "manifest %" PRIu64 " follows manifest %" PRIu64, next, n);
 }
 
+struct neighbours {
+	uint64_t n;
+	bool before, after;
+};
+
+static int note_neighbour(void *arg, const struct block_object *manifest)
+{
+	struct neighbours *found = arg;
+
+	found->before |= manifest->key.position < found->n;
+	found->after = manifest->key.position > found->n;
+	return found->after ? -EEXIST : 0;
+}
+
+int timeline_check_claim(struct block_store *store, uint64_t n, struct reterr *err)
+{
+	struct neighbours found = {.n = n, .before = n == 1};
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+
+	int r = block_list_manifests(store, n > 2 ? block_key_of_manifest(n - 2, key) : "",
+				     note_neighbour, &found, err);
+	if (found.after)
+		return reterr_set(err, -EEXIST, "another manifest follows manifest %" PRIu64, n);
+	if (r < 0 || found.before)
+		return r;
+	/* The listings of some servers lag. */
+	r = block_store_head(store, block_key_of_manifest(n - 1, key), &head, err);
+	if (r != -ENOENT)
+		return r;
+	r = block_store_delete(store, block_key_of_manifest(n, key), err);
+	return r < 0 ? r : reterr_set(err, -EEXIST, "the filesystem was destroyed meanwhile");
+}
+
 const char *timeline_host(char ret[static MANIFEST_HOST_MAX + 1])
 {
 	const char *given = getenv("PROTOFS_HOSTNAME");
@@ -117,7 +152,11 @@ int timeline_append(struct block_store *store, const struct cloud_position *last
 		return reterr_set(err, r, "out of memory for a manifest");
 	r = block_store_put(store, block_key_of_manifest(claim.n, key), text.data, text.size,
 			    BLOCK_NO_FRAME, err);
-	return r < 0 ? r : timeline_check_end(store, claim.n, err);
+	if (r < 0)
+		return r;
+	/* A full list repairs a chain, whose last manifest may be lost. */
+	return claim.since == 0 ? timeline_check_end(store, claim.n, err)
+				: timeline_check_claim(store, claim.n, err);
 }
 
 int timeline_claim(struct block_store *store, const struct manifest *last, const struct hash *hash,

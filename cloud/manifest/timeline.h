@@ -2,11 +2,12 @@
  * The timeline of a remote: the sequence of sessions that wrote its manifests. A *claim* is the
  * first manifest of a session, and every manifest names the last claim before it.
  *
- * Two rules fence a writer, however long it was paused:
+ * Three rules fence a writer, however long it was paused:
  *
  * 1. A claim is never deleted. It occupies the number that the previous writer needs next.
  * 2. A claim counts only if no manifest follows it once it is there. Otherwise its number was free
  *    because it had been pruned.
+ * 3. It counts only if its predecessor is still there. Otherwise the filesystem was destroyed.
  */
 #ifndef PROTOFS_CLOUD_MANIFEST_TIMELINE_H
 #define PROTOFS_CLOUD_MANIFEST_TIMELINE_H
@@ -21,8 +22,10 @@ MUST_CHECK int timeline_includes(struct block_store *store, const struct manifes
 				 const struct hash *hash, const struct cloud_position *position,
 				 struct reterr *err);
 
-/* -EEXIST there is a manifest after N. For a claim that was just put, this is rule 2. */
+/* -EEXIST there is a manifest after N. */
 MUST_CHECK int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err);
+/* Rules 2 and 3 for the claim N that was just put. -EEXIST; under rule 3 the claim is also deleted. */
+MUST_CHECK int timeline_check_claim(struct block_store *store, uint64_t n, struct reterr *err);
 
 struct timeline_writer {
 	struct uuid store;

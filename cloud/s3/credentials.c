@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "cloud/s3/ini.h"
 #include "base/secret_file.h"
+#include "cloud/s3/ini.h"
 #include "cloud/s3/secret.h"
 
 /* ---- Credentials ---- */

@@ -280,7 +280,7 @@ static int put_draft(struct upload_io *io, const struct upload_plan *plan,
 	block_store_status(io->store, &status);
 	ret->weak = !status.conditional;
 	if (r == 0 && draft->manifest.is_claim)
-		r = timeline_check_end(io->store, draft->manifest.n, &ret->err);
+		r = timeline_check_claim(io->store, draft->manifest.n, &ret->err);
 	return r;
 }
 

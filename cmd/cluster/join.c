@@ -20,6 +20,7 @@
 #include "cmd/cluster/own_ca.h"
 #include "cmd/common/args.h"
 #include "cmd/common/layout_args.h"
+#include "cmd/common/secret_args.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -28,7 +29,6 @@
 #include "store/attach/destination.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
-#include "cmd/common/secret_args.h"
 #include "store/store.h"
 
 enum { OPTION_LEAVE = 256 };

@@ -22,6 +22,7 @@
 #include "cmd/common/args.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
+#include "cmd/common/secret_args.h"
 #include "cmd/mount/mount.h"
 #include "daemon/guard/cover.h"
 #include "daemon/guard/hidden.h"
@@ -30,7 +31,6 @@
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"
-#include "cmd/common/secret_args.h"
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };

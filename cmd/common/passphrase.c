@@ -10,8 +10,8 @@
 
 #include "base/core_dump.h"
 #include "base/fd.h"
-#include "cmd/common/secret_args.h"
 #include "cloud/keys/key_object.h"
+#include "cmd/common/secret_args.h"
 
 void passphrase_done(struct passphrase *passphrase)
 {

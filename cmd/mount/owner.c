@@ -44,12 +44,12 @@ static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr 
 	if (r != VERDICT_CLONE)
 		return r < 0 ? r : 0;
 	r = key_args_unlock(&owner->keys, &owner->settings, err);
-	if (r < 0)
+	if (r < 0 && r != -EIDRM) /* a tombstone needs no key */
 		return r;
 	store_attach_survey(&owner->settings, &reader, ret);
 	if (ret->content == ATTACH_UNREADABLE)
 		return reterr_set(err, ret->detail.code, "%s", ret->detail.text);
-	return 0;
+	return ret->newest.mark == MARK_DESTROYING ? 0 : r;
 }
 
 static void print(const struct attach_bucket *bucket, bool json)

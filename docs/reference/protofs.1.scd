@@ -26,6 +26,7 @@ protofs restore DIR|URL STORE
 protofs clone URL STORE
 protofs export STORE|URL|BACKUP [PATH...]
 protofs history URL|DIR
+protofs destroy URL
 protofs cluster start STORE MNT
 protofs cluster create STORE
 protofs cluster invite|wait|status|rotate WHERE
@@ -527,6 +528,24 @@ then 1, as it is if an attribute is lost or the source's metadata is damaged.
 ## history
 
 Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes the options of *THE BUCKET*.
+
+## destroy
+
+Deletes the filesystem at _URL_, with its snapshots and history. Foreign objects, filesystems below or beside it, and local stores stay.
+It shows what it found, and asks first. The exit code is 0 also if nothing is there, and 4 if a machine holds the filesystem.
+Repeat an interrupted command. Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
+
+*-y*, *--yes*
+	Do not ask. Without a terminal, this is required.
+
+*-n*, *--dry-run*
+	Only show what would be deleted.
+
+*--claim-from* _ID_
+	Destroy it even if this claim holds it. The refusal prints the ID.
+
+*--force*
+	Destroy it even if its holder is unknown: the passphrase is lost, or the newest manifest is damaged, or none is left.
 
 # CLUSTERS
 

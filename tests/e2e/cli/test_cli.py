@@ -16,7 +16,7 @@ from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, 
                  close_dead, daemon_pid, exe_of, flip, frame, is_mounted, let_time_pass, need, new_uuid, protofs, publish, put,
                  random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
-VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
+VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore", "destroy",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
          "config", "export", "version")
 

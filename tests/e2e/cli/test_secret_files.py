@@ -5,6 +5,7 @@ import pytest
 
 from lib import PROTOFS, check_eq, is_root, need_root, run, write
 from s3_fault_server import FaultServer
+from s3_lib import clean_environment
 
 STRANGER = 54321
 
@@ -17,15 +18,14 @@ def complaints(top, mode, owner=(-1, -1), wrapper=()):
     with FaultServer() as server:
         server.make_bucket("bucket")
         keys = f"[default]\naws_access_key_id = {server.access_key}\naws_secret_access_key = {server.secret_key}\n"
-        for name, text in ("keys", keys), ("passphrase", "a long passphrase"):
+        for name, text in ("keys", keys), ("passphrase", "short"):  # its refusal spares scrypt
             write(volume / "..1" / name, text.encode())
             (volume / name).symlink_to(f"..data/{name}")
             os.chown(volume / name, *owner)
             os.chmod(volume / name, mode)
         said = run([*wrapper, PROTOFS, "init", top / "store", "--cloud", "s3://bucket/x", "--credentials", volume / "keys",
-                    "--key-file", volume / "passphrase"], env={**os.environ, **server.environment()}).err
-        check_eq(server.count() == 0, f"{volume}/keys" in said, "whether the credentials stayed unused")
-    return sum(f"{volume}/{name}" in said for name in ("keys", "passphrase"))
+                    "--key-file", volume / "passphrase"], env=clean_environment(**server.environment()), ok=2).err
+        return (server.count() == 0) + (f"{volume}/passphrase" in said)
 
 
 @pytest.mark.parametrize("mode", ["440", "640", "660", "444"])

@@ -1,0 +1,52 @@
+/*
+ * Deletes a filesystem from its bucket.
+ *
+ * 1. destroy_mark() appends the *tombstone*: a claim with MARK_DESTROYING. It needs the number that any
+ *    other claim needs, so exactly one of them wins. From then on nobody opens the filesystem.
+ * 2. destroy_sweep() deletes everything else, the manifests first.
+ * 3. destroy_unmark() deletes the tombstone.
+ *
+ * After a crash, the tombstone tells the next attempt to go on with step 2. It is never encoded, since
+ * the key may be lost, and step 2 deletes the key objects. STORED is the bucket, opened without a codec.
+ */
+#ifndef PROTOFS_CLOUD_DESTROY_DESTROY_H
+#define PROTOFS_CLOUD_DESTROY_DESTROY_H
+
+#include "cloud/attach/attach.h"
+
+struct destroy_census {
+	uint64_t objects, bytes;
+};
+
+struct destroy {
+	uint64_t claim_from; /* a session that may hold the filesystem; 0: none */
+	bool force;          /* go on if the holder cannot be found out */
+	void (*progress)(uint64_t more_objects);
+
+	/* Set by destroy_survey(), and advanced to the tombstone by destroy_mark(). */
+	uint64_t n;              /* of the newest manifest; 0: none */
+	struct hash stored_hash; /* of its object */
+	struct attach_bucket bucket;
+};
+
+/* Reads the newest manifest. One that is damaged, or needs another codec, makes the bucket unreadable. */
+MUST_CHECK int destroy_survey(struct destroy *destroy, struct block_store *remote,
+			      struct reterr *err);
+bool destroy_has_begun(const struct destroy *destroy);
+
+/* Whether the surveyed filesystem may be destroyed. Pure. -EUSERS it is held; -EPERM that needs FORCE. */
+MUST_CHECK int destroy_check(const struct destroy *destroy, struct reterr *err);
+
+MUST_CHECK int destroy_count(const struct destroy *destroy, struct block_store *stored,
+			     struct destroy_census *ret, struct reterr *err);
+
+/* -EUSERS a manifest was added since the survey; -EACCES, also if deletions would be denied. */
+MUST_CHECK int destroy_mark(struct destroy *destroy, struct block_store *stored,
+			    struct reterr *err);
+/* -ESTALE the tombstone is gone: another process has finished the job. */
+MUST_CHECK int destroy_sweep(const struct destroy *destroy, struct block_store *stored,
+			     struct reterr *err);
+MUST_CHECK int destroy_unmark(const struct destroy *destroy, struct block_store *stored,
+			      struct reterr *err);
+
+#endif

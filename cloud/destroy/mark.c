@@ -1,0 +1,145 @@
+/* Decides whether a filesystem may be destroyed, and puts its tombstone. */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "cloud/destroy/destroy.h"
+#include "cloud/manifest/timeline.h"
+
+/* A manifest must name one. */
+enum { TOMBSTONE_BLOCK_SIZE = 64 << 10 };
+
+/* Key objects alone are what an interrupted creation leaves, and count as nothing. */
+static int survey_remains(struct destroy *destroy, struct block_store *remote, struct reterr *err)
+{
+	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = true};
+	struct attach_bucket *bucket = &destroy->bucket;
+
+	destroy->n = 0;
+	attach_survey(remote, &none, bucket);
+	if (bucket->content == ATTACH_UNREADABLE)
+		return reterr_set(err, bucket->detail.code, "%s", bucket->detail.text);
+	return bucket->content == ATTACH_FILESYSTEM
+		       ? reterr_set(err, -EUSERS, "another machine is creating a filesystem there")
+		       : 0;
+}
+
+/* RET is zeros if manifest N is missing or unreadable. */
+static int read_stored_hash(struct block_store *stored, uint64_t n, struct hash *ret,
+			    struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head = {0};
+
+	const int r = n > 0 ? block_store_head(stored, block_key_of_manifest(n, key), &head, err)
+			    : 0;
+	*ret = head.hash;
+	return r == -ENOENT || r == -EBADMSG ? 0 : r;
+}
+
+int destroy_survey(struct destroy *destroy, struct block_store *remote, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest newest = {0};
+	struct attach_bucket *bucket = &destroy->bucket;
+
+	int r = manifest_find_newest(remote, err, &destroy->n);
+	if (r < 0)
+		return r == -ENOENT ? survey_remains(destroy, remote, err) : r;
+	r = read_stored_hash(codec_stored(remote), destroy->n, &destroy->stored_hash, err);
+	if (r < 0)
+		return r;
+	*bucket = (struct attach_bucket){.content = ATTACH_UNREADABLE};
+	r = manifest_get(remote, destroy->n, &bucket->detail, &newest, &bucket->hash, NULL);
+	if (r == -EBADMSG || r == -ENOKEY || r == -EMEDIUMTYPE)
+		return 0;
+	if (r < 0)
+		return reterr_set(err, r, "%s", bucket->detail.text);
+	bucket->content = ATTACH_FILESYSTEM;
+	bucket->newest = manifest_head(&newest);
+	return 0;
+}
+
+bool destroy_has_begun(const struct destroy *destroy)
+{
+	return destroy->bucket.newest.mark == MARK_DESTROYING;
+}
+
+/* The table decides as for the claim of a new clone. An owner that has stopped counts as named. */
+static int check_holder(const struct destroy *destroy, struct reterr *err)
+{
+	const struct manifest *newest = &destroy->bucket.newest;
+	const struct attach_store clone = {
+		.role = ATTACH_CLONE,
+		.block_size = newest->block_size,
+		.claim_from = newest->mark == MARK_STOPPED ? newest->session : destroy->claim_from,
+	};
+	const struct attach_decision decision =
+		attach_decide(&clone, &destroy->bucket, ATTACH_CLAIM);
+
+	if (decision.verdict == VERDICT_CLAIM || decision.found == CASE_DESTROYING)
+		return 0;
+	return reterr_set(
+		err, -EUSERS, "host %s holds it. %s add --claim-from %016" PRIx64, newest->host,
+		uuid_is_zero(&newest->cluster)
+			? "Unmount it there. If it is not mounted, or that host is gone for good,"
+			: "Stop all members of its cluster, and then",
+		newest->session);
+}
+
+int destroy_check(const struct destroy *destroy, struct reterr *err)
+{
+	const struct attach_bucket *bucket = &destroy->bucket;
+	const char *why = bucket->detail.text;
+
+	if (bucket->content == ATTACH_FILESYSTEM)
+		return check_holder(destroy, err);
+	if (bucket->content == ATTACH_NOTHING || destroy->force)
+		return 0;
+	if (bucket->content == ATTACH_REMAINS)
+		why = "it holds objects of a filesystem, but no manifest (roots/)";
+	else if (bucket->detail.code == -ENOKEY)
+		why = "it is encrypted, and neither --key-file nor --ask-passphrase was given";
+	return reterr_set(err, -EPERM,
+			  "%.300s, so its holder is unknown. If you are sure that it is mounted "
+			  "nowhere, add --force",
+			  why);
+}
+
+/* Deletes keys that no filesystem has. Otherwise a denial would leave it whole, but unusable. */
+static int check_may_delete(struct block_store *stored, struct reterr *err)
+{
+	const struct uuid none = {{0}};
+	char key[BLOCK_KEY_MAX + 1];
+	struct reterr why = {0};
+
+	int r = block_store_delete(stored, block_key_of_manifest(0, key), &why);
+	if (r == 0)
+		r = block_store_delete(stored, block_key_of_block(&none, 0, key), &why);
+	return r < 0 ? reterr_set(err, r, "%.400s. Nothing was changed", why.text) : 0;
+}
+
+int destroy_mark(struct destroy *destroy, struct block_store *stored, struct reterr *err)
+{
+	/* Nothing is taken from the last manifest, which may be encrypted. */
+	const struct cloud_position last = {.n = destroy->n, .epoch = 1};
+	const struct manifest content = {.since = destroy->n, .block_size = TOMBSTONE_BLOCK_SIZE};
+	char host[MANIFEST_HOST_MAX + 1];
+	const struct timeline_writer writer = {.host = timeline_host(host),
+					       .mark = MARK_DESTROYING};
+	struct hash hash;
+
+	if (destroy_has_begun(destroy))
+		return 0;
+	int r = check_may_delete(stored, err);
+	if (r == 0)
+		r = read_stored_hash(stored, destroy->n, &hash, err);
+	/* While the user was asked, another filesystem may have reached the same number. */
+	if (r == 0 && hash_equal(&hash, &destroy->stored_hash))
+		r = timeline_append(stored, &last, &content, &writer, err);
+	if (r == 0 || r == -EEXIST) /* another's tombstone is as good */
+		r = destroy_survey(destroy, stored, err);
+	if (r == 0 && !destroy_has_begun(destroy))
+		return reterr_set(
+			err, -EUSERS,
+			"another machine has changed it meanwhile, so nothing was deleted: see `protofs owner`");
+	return r;
+}

@@ -1,0 +1,277 @@
+/* protofs destroy: deletes a filesystem from its bucket. */
+#include "cloud/destroy/destroy.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/utc.h"
+#include "cloud/backend/dir_remove.h"
+#include "cmd/common/args.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/locate/locate.h"
+#include "store/remote/cloud.h"
+#include "store/store.h"
+
+#define FILE_SCHEME "file://"
+
+enum { OPTION_CLAIM_FROM = 256, OPTION_FORCE };
+
+struct request {
+	const char *url;
+	bool yes, dry_run;
+	struct settings settings;
+	struct key_args keys;
+	struct destroy destroy;
+	struct block_store *stored;
+	struct destroy_census census;
+};
+
+static error_t parse_destroy(int key, char *arg, struct argp_state *state)
+{
+	struct request *request = state->input;
+	struct reterr err = {0};
+
+	switch (key) {
+	case 'y':
+		request->yes = true;
+		return 0;
+	case 'n':
+		request->dry_run = true;
+		return 0;
+	case OPTION_FORCE:
+		request->destroy.force = true;
+		return 0;
+	case OPTION_CLAIM_FROM:
+		if (strlen(arg) != 16 || arg[strspn(arg, "0123456789abcdef")])
+			argp_error(
+				state,
+				"--claim-from needs the 16 hex digits that `protofs owner` prints");
+		request->destroy.claim_from = strtoull(arg, NULL, 16);
+		return 0;
+	case ARGP_KEY_ARG:
+		if (state->arg_num == 0 && !locate_is_url(arg))
+			argp_error(state, "expected s3://BUCKET/PREFIX or file:///DIR, not '%s'",
+				   arg);
+		if (state->arg_num == 0 && settings_set(&request->settings, "cloud", arg, &err) < 0)
+			argp_error(state, "%s", err.text);
+		break;
+	default:
+		if (key_args_parse(key, arg, state, &request->keys) ||
+		    settings_flag(state, key, arg, &request->settings) == 0)
+			return 0;
+		break;
+	}
+	return args_positional(state, key, arg, &request->url, 1);
+}
+
+/* NULL unless the bucket is a directory. */
+static const char *directory_of(const struct request *request)
+{
+	const char *url = request->settings.cloud;
+
+	return strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0 ? url + strlen(FILE_SCHEME)
+								   : NULL;
+}
+
+/* ---- Looking --------------------------------------------------------------------------------- */
+
+/* Closes the bucket again, since the search for a key forks. */
+static int survey_once(struct request *request, struct reterr *err)
+{
+	struct block_store *remote;
+
+	int r = store_cloud_open_remote(&request->settings, STORE_CLOUD_EXISTING, err, &remote);
+	if (r < 0)
+		return r;
+	r = destroy_survey(&request->destroy, remote, err);
+	block_store_free(remote);
+	return r;
+}
+
+static int survey(struct request *request, struct reterr *err)
+{
+	const struct destroy *destroy = &request->destroy;
+
+	int r = survey_once(request, err);
+	if (r < 0 || destroy->n == 0 || destroy_has_begun(destroy))
+		return r;
+	if (!request->keys.encrypt && destroy->bucket.detail.code != -EMEDIUMTYPE)
+		return 0;
+	r = key_args_unlock(&request->keys, &request->settings, err);
+	return r < 0 ? r : survey_once(request, err);
+}
+
+/* A bucket's policy may demand the filesystem's server-side encryption of the tombstone too. */
+static int open_stored(struct request *request, struct reterr *err)
+{
+	const struct cloud_storage *storage = &request->destroy.bucket.newest.policy.storage;
+	struct cloud_options options = store_cloud_backend_options(&request->settings);
+
+	options.codec = (struct codec_options){0};
+	if (storage->sse[0])
+		options.s3.sse = storage->sse;
+	if (storage->kms_key[0])
+		options.s3.sse_kms_key = storage->kms_key;
+	return cloud_open(request->settings.cloud, &options, err, &request->stored);
+}
+
+static int examine(struct request *request, struct reterr *err)
+{
+	const char *directory = directory_of(request);
+
+	if (directory && access(directory, F_OK) < 0 && errno == ENOENT)
+		return 0;
+	if (directory && (store_exists(directory) || store_cloud_is_backup(directory)))
+		return reterr_set(err, -EINVAL, "it is a store, a mount or a backup, not a bucket");
+	int r = survey(request, err);
+	if (r == 0)
+		r = destroy_check(&request->destroy, err);
+	if (r == 0)
+		r = open_stored(request, err);
+	if (r < 0)
+		return r;
+	progress_begin_count("counting", "objects", 0);
+	r = destroy_count(&request->destroy, request->stored, &request->census, err);
+	progress_end();
+	return r;
+}
+
+static void describe(const struct request *request)
+{
+	const struct attach_bucket *bucket = &request->destroy.bucket;
+	const char *endpoint = settings_endpoint(&request->settings);
+	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
+
+	(void)printf("bucket    %s\n", request->settings.cloud);
+	if (endpoint && !directory_of(request))
+		(void)printf("endpoint  %s\n", endpoint);
+	if (bucket->content == ATTACH_FILESYSTEM)
+		(void)printf("state     %s, on host %s\n", manifest_mark_name(bucket->newest.mark),
+			     bucket->newest.host);
+	else
+		(void)puts("state     unknown");
+	if (bucket->newest.point_ns)
+		(void)printf("written   %s\n", utc_format(bucket->newest.point_ns, time));
+	(void)printf("objects   %" PRIu64 ", %s\n", request->census.objects,
+		     text_size(request->census.bytes, bytes));
+	(void)fflush(stdout);
+}
+
+static int confirm(struct reterr *err)
+{
+	char answer[16];
+
+	if (!isatty(STDIN_FILENO))
+		return reterr_set(err, -EINVAL,
+				  "there is no terminal to ask for confirmation: add --yes");
+	(void)fputs("Delete this filesystem, with all its snapshots and history? Type yes: ",
+		    stderr);
+	if (!fgets(answer, sizeof(answer), stdin) || strcmp(answer, "yes\n") != 0)
+		return reterr_set(err, -ECANCELED, "it was not confirmed, so nothing was deleted");
+	return 0;
+}
+
+/* ---- Deleting -------------------------------------------------------------------------------- */
+
+static int delete_marked(const struct request *request, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	progress_begin_count("deleting", "objects", request->census.objects);
+	int r = destroy_sweep(&request->destroy, request->stored, &why);
+	progress_end();
+	if (r == 0 && directory_of(request))
+		r = block_dir_seal(directory_of(request), &why);
+	if (r == 0)
+		r = destroy_unmark(&request->destroy, request->stored, &why);
+	return r < 0 ? reterr_set(err, r, "%.400s. Repeat this command to finish", why.text) : 0;
+}
+
+static int delete_filesystem(struct request *request, struct reterr *err)
+{
+	struct block_store_status status;
+
+	int r = request->yes ? 0 : confirm(err);
+	if (r == 0)
+		r = destroy_mark(&request->destroy, request->stored, err);
+	if (r == 0)
+		r = delete_marked(request, err);
+	if (r < 0)
+		return r;
+	(void)puts("destroyed; local stores are not deleted");
+	block_store_status(request->stored, &status);
+	if (status.versions)
+		log_warning(
+			"the bucket keeps the deleted objects as noncurrent versions: they are readable and billed until a lifecycle rule expires them");
+	return 0;
+}
+
+static int run(struct request *request, struct reterr *err)
+{
+	const bool may_be_mounted = request->destroy.force || request->destroy.claim_from;
+
+	int r = examine(request, err);
+	if (r < 0)
+		return r;
+	if (request->census.objects > 0)
+		describe(request);
+	else
+		(void)printf("there is no filesystem at %s\n", request->settings.cloud);
+	if (request->dry_run)
+		return 0;
+	if (request->census.objects > 0)
+		r = delete_filesystem(request, err);
+	return r == 0 && directory_of(request)
+		       ? block_dir_remove(directory_of(request), may_be_mounted, err)
+		       : r;
+}
+
+static int destroy_main(int argc, char **argv)
+{
+	struct request request = {.destroy.progress = progress_add};
+	struct reterr err = {0};
+
+	args_parse(&command_destroy, argc, argv, &request);
+	const int r = run(&request, &err);
+	if (r < 0)
+		log_error("cannot destroy '%s': %s", request.url, store_why(&err, r));
+	block_store_free(request.stored);
+	settings_done(&request.settings);
+	if (r == -EUSERS)
+		return EXIT_CODE_HELD;
+	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+static const struct argp_option destroy_options[] = {
+	{"yes", 'y', NULL, 0, "Do not ask for confirmation", 0},
+	{"dry-run", 'n', NULL, 0, "Only show what would be deleted", 0},
+	{"claim-from", OPTION_CLAIM_FROM, "ID", 0, "Destroy it even if this claim holds it", 0},
+	{"force", OPTION_FORCE, NULL, 0,
+	 "Destroy it even if its holder is unknown, as after a lost passphrase", 0},
+	KEY_SECRET_OPTIONS,
+	{0},
+};
+
+const struct command command_destroy = {
+	.name = "destroy",
+	.summary = "delete a filesystem from its bucket",
+	.usage = "URL",
+	.doc = "Delete the filesystem at URL, with its snapshots and history. Other objects and "
+	       "local stores stay.\vThe exit code is 4 if a machine holds the filesystem. If the "
+	       "command is interrupted, repeat it.",
+	.examples = {"destroy s3://bucket/data", "destroy s3://bucket/data --dry-run"},
+	.options = destroy_options,
+	.rows = ROWS_CONNECTION,
+	.common = "yes dry-run claim-from force key-file",
+	.parser = parse_destroy,
+	.run = destroy_main,
+};
