@@ -80,7 +80,7 @@ int record_load(const char *dir, struct record *ret, struct reterr *err)
 		return 0;
 	return reterr_set(err, r,
 			  "cannot read '%.300s/" RECORD_FILE
-			  "': %s. If it is damaged, delete only that file, and restart the driver",
+			  "': %s. If it is damaged, delete only that file",
 			  dir, strerror(-r));
 }
 
