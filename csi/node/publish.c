@@ -27,6 +27,7 @@ struct publish {
 	const char *url;
 	struct holder self;
 	struct kube_volume persistent; /* zeroed if unknown */
+	bool may_hold;                 /* a mount was tried since the last release */
 	struct reterr err;
 };
 
@@ -74,6 +75,7 @@ static int mount_volume(struct publish *p, const char *claim_from)
 {
 	struct attachment *a = p->a;
 
+	p->may_hold = true;
 	if (start_daemon(p, claim_from) < 0)
 		return fail(p, GRPC_INTERNAL);
 	while (!runner_has_ended(a->runner) && !grpc_stopping(p->call)) {
@@ -85,28 +87,6 @@ static int mount_volume(struct publish *p, const char *claim_from)
 	if (status == EXIT_CODE_HELD)
 		return fail(p, GRPC_FAILED_PRECONDITION);
 	return fail(p, status == EXIT_CODE_USAGE ? GRPC_INVALID_ARGUMENT : GRPC_UNAVAILABLE);
-}
-
-static int take_over(struct publish *p)
-{
-	struct attachment *a = p->a;
-	struct inquiry inquiry = {.self = p->self,
-				  .pod = &p->order->pod,
-				  .volume_name = p->order->volume_name,
-				  .claim_from = p->persistent.claim_from};
-	char message[GRPC_ERROR_SIZE];
-
-	int r = owner_read(p->call, a->config, p->url, a->paths.secret, &inquiry.owner);
-	if (r < 0)
-		return r;
-	if (inquiry.owner.state != OWNER_HELD && inquiry.owner.state != OWNER_STOPPED)
-		return mount_volume(p, "");
-	if (!inquiry_run(&inquiry, a->kube, message))
-		return grpc_fail(p->call, GRPC_FAILED_PRECONDITION, "%s", message);
-	r = mount_volume(p, inquiry.owner.claim);
-	if (r == 0)
-		attachment_tell(a, &p->order->pod, "VolumeTakenOver", "%s", message);
-	return r;
 }
 
 /* Other nodes rely on the durability in the holder's name. */
@@ -188,22 +168,80 @@ static int begin_claim(struct publish *p)
 								: save_secret(p);
 }
 
+static int take_over(struct publish *p, const struct owner *owner)
+{
+	struct inquiry inquiry = {.owner = *owner,
+				  .self = p->self,
+				  .pod = &p->order->pod,
+				  .volume_name = p->order->volume_name,
+				  .claim_from = p->persistent.claim_from};
+	char message[GRPC_ERROR_SIZE];
+
+	if (!inquiry_run(&inquiry, p->a->kube, message))
+		return grpc_fail(p->call, GRPC_FAILED_PRECONDITION, "%s", message);
+	const int r = mount_volume(p, owner->claim);
+	if (r == 0)
+		attachment_tell(p->a, &p->order->pod, "VolumeTakenOver", "%s", message);
+	return r;
+}
+
+static int create(struct publish *p)
+{
+	if (!p->may_hold && stores_has_store(&p->a->paths))
+		return grpc_fail(
+			p->call, GRPC_NOT_FOUND,
+			"%s has no filesystem any more. If it was destroyed on purpose, delete its copy '%s' on node %s",
+			p->url, p->a->paths.store, p->a->config->host);
+	if (!p->order->attributes.create)
+		return grpc_fail(
+			p->call, GRPC_NOT_FOUND,
+			"%s has no filesystem: check the URL and the Secret's endpoint. To create one, set the volumeAttribute create: \"true\"",
+			p->url);
+	return mount_volume(p, "");
+}
+
+/* Reads the owner first, so that a wrong Secret, an outage or a refusal leaves nothing to release. */
+static int claim(struct publish *p)
+{
+	const struct attachment *a = p->a;
+	struct holder holder;
+	struct owner owner;
+
+	int r = owner_read(p->call, a->config, p->url, a->paths.secret, &owner);
+	if (r < 0)
+		return r;
+	if (owner.state == OWNER_DESTROYING)
+		return grpc_fail(p->call, GRPC_NOT_FOUND, "%s is being destroyed", p->url);
+	if (owner.state == OWNER_EMPTY)
+		return create(p);
+	if (owner.state == OWNER_RELEASED)
+		return mount_volume(p, "");
+	if (holder_parse(owner.host, &holder) < 0 || !holder_is_on(&holder, a->config->host))
+		return take_over(p, &owner);
+	r = mount_volume(p, ""); /* resumes an interrupted claim */
+	return r == -GRPC_FAILED_PRECONDITION ? take_over(p, &owner) : r;
+}
+
+static int undo_claim(struct publish *p)
+{
+	if (!p->may_hold && p->a->record.state == RECORD_CLAIMING)
+		return attachment_move(p->a, RECORD_RELEASED, &p->err);
+	return release_wait(p->a, p->call, RELEASE_WAIT_MS, &p->err);
+}
+
 static int publish_first(struct publish *p)
 {
+	p->may_hold = p->a->record.state == RECORD_CLAIMING;
 	int r = ask_cluster(p);
 	if (r == 0)
 		r = begin_claim(p);
 	if (r == 0)
-		r = mount_volume(p, "");
-	if (r == -GRPC_FAILED_PRECONDITION)
-		r = take_over(p);
+		r = claim(p);
 	if (r == 0)
 		r = prepare_filesystem(p);
 	if (r == 0)
 		r = bind_target(p);
-	if (r < 0 && release_wait(p->a, p->call, RELEASE_WAIT_MS, &p->err) < 0)
-		return -GRPC_UNAVAILABLE;
-	return r;
+	return r < 0 && undo_claim(p) < 0 ? -GRPC_UNAVAILABLE : r;
 }
 
 /* The new Secret may be what the release is waiting for. */

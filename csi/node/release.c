@@ -43,10 +43,10 @@ static int collect(struct attachment *a, struct reterr *err)
 	if (was_daemon)
 		return 0;
 	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
-	if (a->failures == 1 && a->record.state == RECORD_RELEASING)
+	if (a->failures == 1)
 		attachment_tell(
 			a, &a->record.pod, "VolumeReleaseFailed",
-			"%s. The driver keeps trying. If the bucket is gone for good, move '%s' away on node %s",
+			"%s. The driver keeps trying. If the filesystem was destroyed, move '%s' away on node %s",
 			a->trouble.text, a->paths.store, a->config->host);
 	return 0;
 }

@@ -35,14 +35,14 @@ struct runner {
 
 static void end_line(struct runner *runner)
 {
-	static const char prefix[] = "protofs: ";
+	static const char prefix[] = "protofs: ", usage_hint[] = "Try `protofs";
 	const char *text = runner->line;
 
 	runner->line[runner->length] = '\0';
 	runner->length = 0;
 	if (strncmp(text, prefix, strlen(prefix)) == 0)
 		text += strlen(prefix);
-	if (!*text)
+	if (!*text || strncmp(text, usage_hint, strlen(usage_hint)) == 0)
 		return;
 	log_warning("%s: %s", runner->label, text);
 	(void)reterr_set(&runner->last, -EIO, "%s", text);

@@ -76,7 +76,7 @@ def test_a_pod_gets_only_its_directory(cluster):
         Pod(node, volume, subdir=subdir).waits("subdir", code="INVALID_ARGUMENT")
     Pod(node, volume, group="staff").waits("numeric", code="INVALID_ARGUMENT")
     Pod(node, volume, "cache_size=much").waits("cache_size", code="INVALID_ARGUMENT")
-    Pod(node, volume, create="false").waits("no_create", code="UNAVAILABLE")
+    Pod(node, volume, create="false").waits("has no filesystem", code="NOT_FOUND")
     outside = cluster.api.account
     untouched = group_and_mode(outside)
     pod = Pod(node, volume).publish()
@@ -125,6 +125,9 @@ def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(clust
     wait_for(lambda: not node.files("volumes/*/secret"), "the release, without a call")
     pod.unpublish()
     assert read(Pod(cluster.node("b"), volume).publish().dir / "file") == b"synced"
+    volume.secret.update(AWS_ACCESS_KEY_ID="wrong")
+    pod.waits("InvalidAccessKeyId", code="UNAVAILABLE")
+    pod.unpublish()  # has nothing to release
     assert "rotated" not in node.log()
 
 
@@ -203,7 +206,7 @@ def test_an_empty_disk_or_another_cluster_needs_the_annotation(cluster):
 def test_a_pod_does_not_stay_on_a_dead_mount(cluster, fault, cause):
     node, volume = cluster.node("a"), Volume(cluster)
     pod = Pod(node, volume).publish()
-    assert f"{volume.url}: created a new" in node.log()
+    wait_for(lambda: f"{volume.url}: created a new" in node.log(), "the daemon's message")
     write(pod.dir / "file", b"synced", sync=True)
     cluster.api.faults[pod.path] = 500, {}
     fault(node)
@@ -220,8 +223,8 @@ def test_a_hung_daemon_is_killed_and_delays_no_other(cluster):
     node = cluster.node("a", "--hang-timeout=4")
     pod = Pod(node, Volume(cluster)).publish()
     pause(*node.daemons())
-    Pod(node, Volume(cluster)).publish().unpublish()
     wait_for(lambda: "not respond" in pod.stats()["volume_condition"]["message"], "the condition")
+    Pod(node, Volume(cluster)).publish().unpublish()
     assert "did not respond" in cluster.event("VolumeMountLost")
     pod.unpublish()
     assert state_of(pod.volume) == "released"

@@ -1,5 +1,6 @@
 """Nodes and pods for the tests of the node service, which call the driver as a kubelet does."""
 import contextlib
+import glob
 import os
 import re
 import signal
@@ -23,7 +24,7 @@ class Node(Driver):
         return children_of(self.process.pid)
 
     def files(self, pattern):
-        return list(Path(self.state).glob(pattern))
+        return [Path(path) for path in glob.glob(f"{self.state}/{pattern}")]
 
     def crash(self):
         """As the end of its container: the pods keep their dead mounts."""

@@ -22,7 +22,8 @@ START_TEST(test_rows)
 		{{OURS, .lossless = true, .same_pod = true}, TAKEOVER_WAIT_POD},
 		{{OURS, .lossless = true, .same_node = true}, TAKEOVER_WAIT_POD},
 		{{OURS, .lossless = true, .pod_deleted = true}, TAKEOVER_BY_DURABILITY},
-		{{OURS, .lossless = true, .same_node = true, .same_pod = true}, TAKEOVER_BY_DURABILITY},
+		{{OURS, .lossless = true, .same_node = true, .same_pod = true},
+		 TAKEOVER_BY_DURABILITY},
 		{{OURS, .pod_deleted = true}, TAKEOVER_WAIT_NODE},
 		{{OURS, .out_of_service = true}, TAKEOVER_BY_TAINT},
 		{{OURS, .out_of_service = true, .same_node = true}, TAKEOVER_WAIT_STORE},
@@ -36,7 +37,8 @@ END_TEST
 START_TEST(test_no_loss_without_consent)
 {
 	for (unsigned n = 0; n < 512; n++) {
-		const struct takeover_facts f = {n & 1, n & 2, n & 4, n & 8, n & 16, n & 32, n & 64, n & 128, n & 256};
+		const struct takeover_facts f = {n & 1,  n & 2,  n & 4,   n & 8,  n & 16,
+						 n & 32, n & 64, n & 128, n & 256};
 		const enum takeover_verdict verdict = takeover_decide(&f);
 
 		ck_assert_ptr_nonnull(takeover_reason(verdict));
@@ -44,14 +46,16 @@ START_TEST(test_no_loss_without_consent)
 			continue;
 		ck_assert(f.answered && f.wanted);
 		ck_assert(f.annotated || f.same_cluster);
-		ck_assert(f.annotated || f.out_of_service || (f.lossless && (f.pod_deleted || f.same_pod)));
+		ck_assert(f.annotated || f.out_of_service ||
+			  (f.lossless && (f.pod_deleted || f.same_pod)));
 	}
 }
 END_TEST
 
 START_TEST(test_holder_format)
 {
-	static const char *const foreign[] = {"", "worker-1", "a/b/c", "a/b/c/x", "a//c/l", "a/b/c/l/", "a,b/c/d/l", "a/123456789/c/l"};
+	static const char *const foreign[] = {"",       "worker-1", "a/b/c",     "a/b/c/x",
+					      "a//c/l", "a/b/c/l/", "a,b/c/d/l", "a/123456789/c/l"};
 	struct holder holder = holder_of("worker-1", "5d1c02aa-0000", "", true);
 	char text[HOLDER_TEXT_SIZE];
 
