@@ -111,6 +111,25 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	return 0;
 }
 
+/* Among a store's mounts, a bind mount of a subdirectory is the last choice: it has no views. */
+static struct libmnt_fs *best_match(struct libmnt_table *table, struct libmnt_iter *iter,
+				    const struct mountinfo_query *query)
+{
+	const bool by_place = query->mountpoint || query->holding || query->device;
+	struct libmnt_fs *entry = NULL, *partial = NULL;
+
+	while (mnt_table_next_fs(table, iter, &entry) == 0) {
+		if (!matches(entry, query))
+			continue;
+		const char *root = mnt_fs_get_root(entry);
+		if (by_place || !root || strcmp(root, "/") == 0)
+			return entry;
+		if (!partial)
+			partial = entry;
+	}
+	return partial;
+}
+
 int mountinfo_search(FILE *file, const struct mountinfo_query *query, struct mountinfo *ret)
 {
 	struct libmnt_table *table = mnt_new_table();
@@ -123,9 +142,8 @@ int mountinfo_search(FILE *file, const struct mountinfo_query *query, struct mou
 	if (r >= 0)
 		r = mnt_table_first_fs(table, &entry) == 0 && mnt_fs_get_root(entry) ? -ENOENT
 										     : -EINVAL;
-	while (r == -ENOENT && mnt_table_next_fs(table, iter, &entry) == 0)
-		if (matches(entry, query))
-			r = ret ? describe(entry, ret) : 0;
+	if (r == -ENOENT && (entry = best_match(table, iter, query)))
+		r = ret ? describe(entry, ret) : 0;
 	mnt_free_iter(iter);
 	mnt_unref_table(table);
 	return r;
