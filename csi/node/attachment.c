@@ -82,10 +82,7 @@ int attachment_open(const struct csi_config *config, const struct kube *kube,
 void attachment_close(struct attachment *a)
 {
 	periodic_stop(&a->watcher);
-	while (a->task == TASK_STOPPING && !runner_has_ended(a->runner))
-		clock_sleep_ms(ATTACHMENT_POLL_MS);
-	if (a->task != TASK_NONE)
-		(void)attachment_finish(a, NULL);
+	invariant(a->task == TASK_NONE);
 	mutex_done(&a->lock);
 	free(a);
 }

@@ -57,7 +57,7 @@ struct attachment {
 MUST_CHECK int attachment_open(const struct csi_config *config, const struct kube *kube,
 			       const struct volume *volume, struct attachment **ret,
 			       struct reterr *err);
-/* Waits for a daemon that is stopping, and kills any other process. */
+/* Needs TASK_NONE. */
 void attachment_close(struct attachment *a);
 
 MUST_CHECK int attachment_move(struct attachment *a, enum record_state state, struct reterr *err);

@@ -375,21 +375,29 @@ int node_open(const struct csi_config *config, struct node **ret, struct reterr 
 	return 0;
 }
 
-/* The records stay as they are, so the next driver replaces the pods. */
+/* A watcher that waits for a hung daemon must not delay the other volumes' uploads. */
+static bool wind_down(struct attachment *a)
+{
+	CLEANUP(volume_unlock) struct volume volume = a->volume;
+	struct reterr err = {0};
+
+	periodic_cancel(a->watcher);
+	if (!volume_trylock(&volume))
+		return false;
+	periodic_stop(&a->watcher);
+	const int r = release_at_exit(a, &err);
+	if (r < 0)
+		log_event(NULL, &err);
+	return r <= 0;
+}
+
 void node_close(struct node *node)
 {
 	periodic_stop(&node->sweeper);
-	/* A watcher that waits for a hung daemon must not delay the other volumes' uploads. */
-	for (struct attachment *a = node->attachments; a; a = a->next) {
-		CLEANUP(volume_unlock) struct volume volume = a->volume;
-
-		periodic_cancel(a->watcher);
-		if (volume_trylock(&volume) && periodic_join(a->watcher))
-			attachment_stop(a);
-	}
-	for (struct attachment *a = node->attachments; a; a = a->next) {
-		periodic_stop(&a->watcher);
-		attachment_stop(a);
+	for (bool done = false; !done; clock_sleep_ms(ATTACHMENT_POLL_MS)) {
+		done = true;
+		for (struct attachment *a = node->attachments; a; a = a->next)
+			done = wind_down(a) && done;
 	}
 	for (struct attachment *a; (a = node->attachments);) {
 		node->attachments = a->next;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/fd.h"
 #include "base/invariant.h"
@@ -14,6 +15,9 @@
 #include "base/json_writer.h"
 
 enum { TEXT_MAX = 64 << 10 };
+
+#define RECORD_FILE "record"
+#define RESERVE_FILE "reserve"
 
 #define FROM(state) (1U << RECORD_##state)
 #define WITH_POD (FROM(PUBLISHED) | FROM(BROKEN) | FROM(EVICTED))
@@ -84,13 +88,28 @@ int record_load(const char *dir, struct record *ret, struct reterr *err)
 			  dir, strerror(-r));
 }
 
+/* Only a release lets the driver free a full disk, so the record must be able to change there. */
+static void reserve_space(int at)
+{
+	CLEANUP(fd_close) int fd = openat(at, RESERVE_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (fd >= 0)
+		(void)posix_fallocate(fd, 0, TEXT_MAX);
+}
+
 static int save(const char *dir, const struct buf *text)
 {
 	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
 		return -errno;
 	CLEANUP(fd_close) int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	const int r = at < 0 ? -errno : io_sync_parent(dir);
-	return r < 0 ? r : io_replace_file(at, RECORD_FILE, text->data, text->size, 0600);
+	int r = at < 0 ? -errno : io_sync_parent(dir);
+	if (r == 0)
+		r = io_replace_file(at, RECORD_FILE, text->data, text->size, 0600);
+	if (r == -ENOSPC && unlinkat(at, RESERVE_FILE, 0) == 0)
+		r = io_replace_file(at, RECORD_FILE, text->data, text->size, 0600);
+	if (r == 0)
+		reserve_space(at);
+	return r;
 }
 
 int record_move(const char *dir, struct record *record, enum record_state state, struct reterr *err)

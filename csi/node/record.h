@@ -23,8 +23,6 @@
 #include "csi/node/holder.h"
 #include "csi/volume/volume.h"
 
-#define RECORD_FILE "record"
-
 enum record_state {
 	RECORD_RELEASED,
 	RECORD_CLAIMING,

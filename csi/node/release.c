@@ -33,15 +33,23 @@ static int conclude(struct attachment *a, bool deposed, struct reterr *err)
 	return r < 0 ? r : attachment_move(a, RECORD_RELEASED, err);
 }
 
+static int start_release(struct attachment *a, struct reterr *err)
+{
+	const char *const args[] = {"release", a->paths.store, NULL};
+	const struct csi_command command = {.args = args};
+
+	return attachment_start(a, TASK_RELEASING, command, err);
+}
+
 static int collect(struct attachment *a, struct reterr *err)
 {
 	const bool was_daemon = a->task == TASK_STOPPING;
 	const int status = attachment_finish(a, &a->trouble);
 
 	if (status == EXIT_CODE_DONE || status == EXIT_CODE_HELD)
-		return conclude(a, status == EXIT_CODE_HELD, err);
+		return record_has_pod(&a->record) ? 0 : conclude(a, status == EXIT_CODE_HELD, err);
 	if (was_daemon)
-		return 0;
+		return start_release(a, err);
 	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
 	if (a->failures == 1)
 		attachment_tell(
@@ -53,9 +61,6 @@ static int collect(struct attachment *a, struct reterr *err)
 
 int release_step(struct attachment *a, struct reterr *err)
 {
-	const char *const args[] = {"release", a->paths.store, NULL};
-	const struct csi_command command = {.args = args};
-
 	/* First: the daemon can release even if a full disk keeps the record from changing. */
 	attachment_stop(a);
 	int r = record_has_pod(&a->record) ? attachment_move(a, RECORD_RELEASING, err) : 0;
@@ -64,8 +69,7 @@ int release_step(struct attachment *a, struct reterr *err)
 	if (r < 0 || a->record.state == RECORD_RELEASED || a->task != TASK_NONE ||
 	    clock_now_ms() < a->retry_ms)
 		return r;
-	return stores_has_store(&a->paths) ? attachment_start(a, TASK_RELEASING, command, err)
-					   : conclude(a, false, err);
+	return stores_has_store(&a->paths) ? start_release(a, err) : conclude(a, false, err);
 }
 
 int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wait_ms,
@@ -84,4 +88,11 @@ int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wa
 					  a->trouble.code ? ": " : "", a->trouble.text);
 		clock_sleep_ms(ATTACHMENT_POLL_MS);
 	}
+}
+
+int release_at_exit(struct attachment *a, struct reterr *err)
+{
+	attachment_stop(a);
+	const int r = a->task != TASK_NONE && runner_has_ended(a->runner) ? collect(a, err) : 0;
+	return r < 0 ? r : a->task != TASK_NONE;
 }

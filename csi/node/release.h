@@ -10,6 +10,12 @@ MUST_CHECK int release_step(struct attachment *a, struct reterr *err);
 MUST_CHECK int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wait_ms,
 			    struct reterr *err);
 
+/*
+ * A step of the one attempt before the driver exits; 1 while it goes on. A pod stays in the record,
+ * so that the next driver replaces it.
+ */
+MUST_CHECK int release_at_exit(struct attachment *a, struct reterr *err);
+
 /* Moves and reports all that stores_keep() finds. */
 MUST_CHECK int release_keep_deposed(struct attachment *a, bool current, struct reterr *err);
 

@@ -1,7 +1,7 @@
 /*
  * The node's directories:
  *
- *     STATE/volumes/KEY/{record,secret/,store/}
+ *     STATE/volumes/KEY/{record,reserve,secret/,store/}
  *     STATE/deposed/KEY-TIME/     a store with unsent writes; only an administrator deletes it
  *     STATE/trash/                a released volume that is being deleted
  *     RUN/KEY/{mount,scratch}/

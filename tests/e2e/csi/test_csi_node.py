@@ -11,8 +11,9 @@ import pytest
 
 from etcd_server import make_certificate
 from kubelet import Cluster, Pod, Volume
-from lib import Daemon, check_errno, detach, is_mounted, mounted_below, pause, protofs, read, wait_for, write
+from lib import Daemon, check_errno, detach, is_mounted, mounted_below, pause, protofs, read, run, wait_for, write
 from s3_fault_server import FaultServer
+from s3_lib import clean_environment
 
 pytestmark = pytest.mark.root("to bind mounts")
 MIB = 1 << 20
@@ -24,8 +25,15 @@ def cluster():
         yield made
 
 
+@pytest.fixture
+def server(cluster):
+    made = cluster.enter_context(FaultServer())
+    made.make_bucket("bucket")
+    return made
+
+
 def state_of(volume):
-    return json.loads(protofs("owner", volume.url, "--json").out)["state"]
+    return json.loads(protofs("owner", volume.url, "--json", env=clean_environment() | volume.secret).out)["state"]
 
 
 def group_and_mode(path):
@@ -45,6 +53,7 @@ def test_a_volume_moves_and_returns_with_its_size(cluster):
     assert first.stats()["usage"][1]["used"] > 0 and not first.stats()["volume_condition"]["abnormal"]
     for size in 16 * MIB, 2 * MIB:
         assert a.call("NodeExpandVolume", capacity_range={"required_bytes": size}, **first.published) == {"capacity_bytes": 16 * MIB}
+    assert json.loads(protofs("status", volume.url, "--json").out)["quota_bytes"] == 16 * MIB
 
     before = a.daemons(), len(cluster.api.requests), mounted_below(a.root)
     first.publish()
@@ -100,9 +109,7 @@ def test_a_pod_gets_only_its_directory(cluster):
     assert os.listdir(pod.dir) == ["file"] and os.statvfs(pod.dir).f_flag & flags == flags
 
 
-def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(cluster):
-    server = cluster.enter_context(FaultServer())
-    server.make_bucket("bucket")
+def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(cluster, server):
     node, volume = cluster.node("a"), Volume(cluster, url="s3://bucket/db", secret=server.environment())
     pod = Pod(node, volume).publish()
     volume.secret.update(AWS_ACCESS_KEY_ID="new", AWS_SECRET_ACCESS_KEY="rotated")
@@ -129,6 +136,19 @@ def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(clust
     pod.waits("InvalidAccessKeyId", code="UNAVAILABLE")
     pod.unpublish()  # has nothing to release
     assert "rotated" not in node.log()
+
+
+def test_a_driver_that_stops_finishes_the_upload_of_its_daemon(cluster, server):
+    node, volume = cluster.node("a"), Volume(cluster, url="s3://bucket/db", secret=server.environment())
+    write(Pod(node, volume).publish().dir / "file", b"synced", sync=True)
+    upload = server.fault("hang", method="PUT", seconds=1000, times=None)
+    node.process.terminate()
+    wait_for(lambda: upload.hits and not mounted_below(f"{node.root}/run"), "the last upload")
+    pause(*node.daemons())
+    server.clear()
+    os.kill(*node.daemons(), signal.SIGKILL)
+    node.wait(0)
+    assert state_of(volume) == "released"
 
 
 def test_a_local_volume_leaves_a_dead_node_only_with_consent(cluster):
@@ -248,3 +268,15 @@ def test_a_reboot_resumes_pods_and_releases_the_rest(cluster):
     damaged.unpublish()
     assert state_of(damaged.volume) == "released"
     assert not any(method == "DELETE" for method, _ in cluster.api.requests)
+
+
+def test_a_full_disk_is_freed_by_a_release(cluster):
+    node = cluster.node("a")
+    node.stop()
+    run(["mount", "-t", "tmpfs", "-o", "size=160M", "state", node.state])
+    pod = Pod(node.start(), Volume(cluster, "cloud")).publish()
+    write(pod.dir / "file", b"synced", sync=True)
+    run(["cp", "--sparse=never", "/dev/zero", f"{node.state}/filler"], ok=1)
+    pod.unpublish()
+    assert state_of(pod.volume) == "released"
+    wait_for(lambda: not node.files("volumes/*"), "the store to be deleted")
