@@ -38,7 +38,24 @@ torture_archive() {
 	exec python3 -B tests/torture/archive.py "$@"
 }
 
+# ./dev torture kubernetes [PART...] [OPTION...]: the CSI driver and the StatefulSet in a real cluster.
+torture_kubernetes() {
+	local dir=$root/tests/torture/kubernetes
+	if [[ " $* " =~ \ (-h|--help)\  ]]; then
+		exec cat "$dir/README.md"
+	fi
+	"$dir/sandbox.sh" --check || exit
+	need build kubernetes
+	need_fuse
+	need_conda kubernetes kubernetes-{server,node,client}=1.34
+	need_conda helm kubernetes-helm=4
+	build release protofs protofs-csi || exit
+	cd -- "$caller_dir" || exit
+	PROTOFS=$root/build/release/bin/protofs exec "$dir/sandbox.sh" "$root/build/kubernetes" "$@"
+}
+
 main() {
+	[[ ${1-} != kubernetes ]] || torture_kubernetes "${@:2}"
 	[[ ${1-} != archive ]] || torture_archive "${@:2}"
 	[[ ${1-} != boot ]] || torture_boot "${@:2}"
 	need build torture

@@ -29,6 +29,8 @@ declare -A installed_groups=(
 	[pjdfstest]="@build @loop autoconf automake perl openssl" # this and the next: only for ./dev conformance
 	[xfstests]="@pjdfstest libtool-bin xfsprogs xfslibs-dev libacl1-dev libattr1-dev libaio-dev uuid-dev acl attr bc gawk
 		libcap2-bin psmisc iproute2"
+	[kubernetes]="@python @network @ceph @etcd @postgres @haproxy @containerd netbase python3-psycopg2 python3-yaml" # not in "all"
+	[containerd]=""
 	[ceph]="openssl"
 	[swift]=""
 	[haproxy]=""
@@ -48,6 +50,7 @@ server_packages() {
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
 	systemd) echo systemd libsystemd-shared libsystemd0 ;; # installing these libraries could upgrade the init system
+	containerd) echo containerd runc containernetworking-plugins dnsmasq-base ;;
 	etcd) echo etcd-server ;;
 	promtool) apt-cache pkgnames promtool | grep -x promtool || echo prometheus ;; # Debian 12 ships it with the server
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
@@ -148,7 +151,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }

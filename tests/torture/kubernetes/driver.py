@@ -1,0 +1,97 @@
+"""Installs the chart, and provides volumes: through the provisioner if there is one, and otherwise as an administrator would."""
+
+import json
+import os
+from pathlib import Path
+
+import images
+from api import Namespace, Object, Pod, new, until
+from cluster import Cluster
+from lib import CHECKOUT, check, protofs, run
+
+BUCKET = "volumes"
+CLASSES = {
+    "protofs-local": {"durability": "local", "secret": "plain"},
+    "protofs-cloud": {"durability": "cloud", "secret": "plain"},
+    "protofs-encrypted": {"durability": "local", "secret": "encrypted"},
+    "protofs-retained": {"durability": "local", "secret": "plain", "reclaimPolicy": "Retain"},
+}
+DAEMON = ("protofs", "mount")
+NODE_SERVICE = ("protofs-csi", "node")
+
+
+class Driver:
+    def __init__(self, cluster: Cluster, dynamic: bool) -> None:
+        self.cluster, self.dynamic = cluster, dynamic
+        self._s3 = cluster.s3.client()
+        self._s3.make_bucket(BUCKET)
+        self.namespace = Namespace(cluster.api, "protofs", "privileged")
+        self.namespace.apply(new("Secret", "plain", stringData=cluster.s3.secret()),
+                             new("Secret", "encrypted", stringData=cluster.s3.secret() | {"passphrase": "only for this test"}))
+        values = {
+            "image": {"repository": f"{images.REGISTRY}/protofs", "tag": images.TAG, "pullPolicy": "Never"},
+            "controller": {"enabled": dynamic, "sidecarRepository": images.REGISTRY, "provisionerTag": images.TAG,
+                           "resizerTag": images.TAG},
+            "storageClasses": {name: settings | {"url": f"s3://{BUCKET}/dynamic"} for name, settings in CLASSES.items()},
+            "env": [{"name": "AWS_EC2_METADATA_DISABLED", "value": "true"}],
+        }
+        run(["helm", "install", "protofs", Path(CHECKOUT, "packaging/helm/protofs-csi"), "--namespace", self.namespace.name, "--values=-"],
+            input=json.dumps(values))
+        self.await_ready()
+
+    def _serves(self, node: str) -> bool:
+        registration = self.cluster.api.get(f"/apis/storage.k8s.io/v1/csinodes/{node}")
+        return bool(registration and registration["spec"]["drivers"] and self.cluster.nodes[node].processes(*NODE_SERVICE))
+
+    def await_ready(self) -> None:
+        until(lambda: all(map(self._serves, self.cluster.nodes)), "the driver on every node")
+
+    def pod_on(self, node: str) -> Pod:
+        return next(pod for pod in self.namespace.pods("app.kubernetes.io/name=protofs-csi-node") if pod.node == node)
+
+    def static_volume(self, namespace: Namespace, claim: str, spec: Object, url: str = "") -> Object:
+        """The PersistentVolume for a claim with SPEC. Without a URL, its filesystem is new."""
+        name, settings = f"{namespace.name}-{claim}", CLASSES[spec["storageClassName"]]
+        return new("PersistentVolume", name, spec={
+            "storageClassName": spec["storageClassName"], "accessModes": spec["accessModes"], "capacity": spec["resources"]["requests"],
+            "claimRef": {"namespace": namespace.name, "name": claim},
+            "csi": {"driver": "csi.protofs", "volumeHandle": url or f"s3://{BUCKET}/static/{name}",
+                    "volumeAttributes": {"durability": settings["durability"]} | ({} if url else {"create": "true"}),
+                    "nodePublishSecretRef": {"namespace": self.namespace.name, "name": settings["secret"]}}})
+
+    def volumes_for(self, namespace: Namespace, statefulset: Object) -> list[Object]:
+        """What must exist before a StatefulSet of one pod can start."""
+        if self.dynamic:
+            return []
+        return [self.static_volume(namespace, f"{claim['metadata']['name']}-{statefulset['metadata']['name']}-0", claim["spec"])
+                for claim in statefulset["spec"]["volumeClaimTemplates"]]
+
+    def volume_of(self, namespace: Namespace, claim: str) -> tuple[str, str]:
+        """The PersistentVolume's name and URL."""
+        name = namespace.get(f"persistentvolumeclaims/{claim}")["spec"]["volumeName"]
+        return name, self.cluster.api.get(f"persistentvolumes/{name}")["spec"]["csi"]["volumeHandle"]
+
+    def objects(self, url: str) -> dict[str, int]:
+        """The size of each key."""
+        return {entry.key: entry.size for entry in self._s3.list(BUCKET, url.removeprefix(f"s3://{BUCKET}/") + "/")}
+
+    def bucket_contains(self, url: str, text: str) -> bool:
+        return any(text.encode() in self._s3.request("GET", f"/{BUCKET}/{key}").body for key in self.objects(url))
+
+    def owner(self, url: str) -> Object:
+        _, output, _ = protofs("owner", url, "--json", env=os.environ | self.cluster.s3.environment())
+        return dict(json.loads(output))
+
+    def may_delete(self, node: str, namespace: Namespace, pod: Pod) -> bool:
+        """Whether the chart lets the driver of NODE delete the pod. This is a dry run."""
+        token = self.namespace.kubectl("create", "token", "protofs-csi-node", "--bound-object-kind=Pod",
+                                       f"--bound-object-name={self.pod_on(node).name}").strip()
+        status, _, errors = run(["kubectl", f"--token={token}", "--namespace", namespace.name, "delete", "pod", pod.name,
+                                 "--dry-run=server"], ok=None)
+        check(status == 0 or "ValidatingAdmissionPolicy" in errors, errors)
+        return not status
+
+    def denials(self) -> list[str]:
+        """The requests that the chart's roles did not allow, from the logs of the present pods."""
+        logs = [self.namespace.kubectl("logs", "--all-containers", pod.name) for pod in self.namespace.pods() if pod.ready]
+        return [line for log in logs for line in log.splitlines() if "is forbidden: User" in line]
