@@ -40,9 +40,10 @@ def spawn(log: Path, *command: object) -> "subprocess.Popen[bytes]":
 
 
 @contextlib.contextmanager
-def firewall(rule: str) -> Iterator[None]:
-    """Applies RULE to the packets for HOST."""
-    run(["nft", f"table ip fault {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}"])
+def firewall(**rules: str) -> Iterator[None]:
+    """RULES are for the input and the output of HOST."""
+    chains = " ".join(f"chain {hook} {{ type filter hook {hook} priority 0; {rule}; }};" for hook, rule in rules.items())
+    run(["nft", f"table ip fault {{ {chains} }}"])
     try:
         yield
     finally:
@@ -50,7 +51,7 @@ def firewall(rule: str) -> Iterator[None]:
 
 
 def bucket_outage() -> contextlib.AbstractContextManager[None]:
-    return firewall(f"tcp dport {S3_PORT} reject with tcp reset")
+    return firewall(input=f"tcp dport {S3_PORT} reject with tcp reset")
 
 
 class Gateway(Rgw):
@@ -92,7 +93,8 @@ class Node:
 
     def cut_off(self) -> contextlib.AbstractContextManager[None]:
         """It reaches neither Kubernetes nor the bucket, but clients still reach its pods."""
-        return firewall(f"ip saddr {{ {self.address}, {self.subnet} }} tcp dport {{ {PORT}, {S3_PORT} }} drop")
+        addresses, ports = f"{{ {self.address}, {self.subnet} }}", f"{{ {PORT}, {S3_PORT} }}"
+        return firewall(input=f"ip saddr {addresses} tcp dport {ports} drop", output=f"ip daddr {addresses} tcp sport {ports} drop")
 
     def declare_out_of_service(self) -> None:
         kubectl("taint", "node", self.name, f"{OUT_OF_SERVICE}=nodeshutdown:NoExecute")

@@ -130,6 +130,7 @@ class Database:
                 else:
                     self._delete_pod("--force")
                 self.client.await_commits(newer_than=server)
+                check(node.processes("postgres"), "the old server has ended, so the two have not overlapped")
             until(lambda: not node.processes("postgres"), "the end of the old server")
 
 

@@ -57,7 +57,8 @@ def basics(trial: Trial) -> None:
 
     until(lambda: 16 * MIB <= int(statistics(trial, pod).get("usedBytes", 0)) < 32 * MIB, "the kubelet's statistics")
     check(statistics(trial, pod)["inodesUsed"] >= 2, "the kubelet counts too few inodes")
-    print("  the kubelet reports its use")
+    check_eq(statistics(trial, pod)["capacityBytes"], SIZE_MIB * MIB, "the volume's size")
+    print("  the kubelet reports its size and use")
 
     trial.cluster.nodes[pod.node].kill_process(*DAEMON)
     pod = trial.namespace.ready_pod(pod.name, other_than=pod)
@@ -89,7 +90,7 @@ def provisioning(trial: Trial) -> None:
     """the size, growth, and both reclaim policies"""
     namespace, driver, api = trial.namespace, trial.driver, trial.cluster.api
     if not driver.dynamic:
-        trial.totals.left_out.append("dynamic provisioning, the size limit, growth, reclaim policies and the controller's permissions")
+        trial.totals.left_out.append("dynamic provisioning, a full volume, growth, reclaim policies and the controller's permissions")
         print("  SKIP: needs --sidecars")
         return
     pod = start(trial, application("first", ["protofs-local", "protofs-retained"]))
