@@ -189,7 +189,7 @@ static Csi__VolumeCondition condition_of(const struct csi_config *config,
 					 struct attachment_report *report)
 {
 	const uint64_t late_ms = config->check_interval_ms + config->hang_timeout_ms / 4;
-	Csi__VolumeCondition condition = CSI__VOLUME_CONDITION__INIT;
+	Csi__VolumeCondition condition;
 	struct reterr *trouble = &report->trouble;
 	const struct slice text = {.data = (uint8_t *)trouble->text, .size = strlen(trouble->text)};
 	size_t valid;
@@ -198,6 +198,7 @@ static Csi__VolumeCondition condition_of(const struct csi_config *config,
 		trouble->text[valid] = '\0';
 	if (!trouble->code && clock_now_ms() - report->time_ms > late_ms)
 		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
+	csi__volume_condition__init(&condition);
 	condition.abnormal = trouble->code != 0;
 	condition.message = grpc_text(trouble->code ? trouble->text : "ok");
 	return condition;
@@ -283,10 +284,11 @@ static int get_capabilities(void *arg, struct grpc_call *call, const void *messa
 
 static int get_info(void *arg, struct grpc_call *call, const void *message)
 {
-	Csi__NodeGetInfoResponse response = CSI__NODE_GET_INFO_RESPONSE__INIT;
+	Csi__NodeGetInfoResponse response;
 	const struct node *node = arg;
 
 	(void)message;
+	csi__node_get_info_response__init(&response);
 	response.node_id = grpc_text(node->config->host);
 	return grpc_reply(call, &response.base);
 }

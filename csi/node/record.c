@@ -102,7 +102,9 @@ static int save(const char *dir, const struct buf *text)
 	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
 		return -errno;
 	CLEANUP(fd_close) int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	int r = at < 0 ? -errno : io_sync_parent(dir);
+	if (at < 0)
+		return -errno;
+	int r = io_sync_parent(dir);
 	if (r == 0)
 		r = io_replace_file(at, RECORD_FILE, text->data, text->size, 0600);
 	if (r == -ENOSPC && unlinkat(at, RESERVE_FILE, 0) == 0)

@@ -102,7 +102,7 @@ int stores_keep(const struct csi_config *config, const char *key, bool current,
 {
 	static const char aside[] = "store.deposed-";
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-	struct store_paths paths;
+	struct store_paths paths = {0};
 	char now[UTC_TEXT_SIZE];
 
 	stores_paths(config, key, &paths);
@@ -146,7 +146,7 @@ struct oldest {
 static void find_oldest(void *arg, struct volume *volume)
 {
 	struct oldest *oldest = arg;
-	struct store_paths paths;
+	struct store_paths paths = {0};
 	time_t since;
 
 	stores_paths(oldest->config, volume->key, &paths);
@@ -168,7 +168,7 @@ static bool is_due(const struct csi_config *config, time_t since)
 int stores_sweep(const struct csi_config *config, struct reterr *err)
 {
 	struct oldest oldest = {.config = config};
-	struct store_paths paths;
+	struct store_paths paths = {0};
 	char trash[STORES_PATH_SIZE];
 
 	io_remove_tree(in_state(config, "trash", trash));

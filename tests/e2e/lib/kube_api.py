@@ -16,10 +16,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def respond(self):
         url = urllib.parse.urlsplit(self.path)
+        query = dict(urllib.parse.parse_qsl(url.query))
         body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
         status, reply = 401, {"message": "Unauthorized"}
         if self.headers["Authorization"] == f"Bearer {self.server.token}":
-            status, reply = self.server.answer(self.command, url.path.removeprefix("/api/v1/"), dict(urllib.parse.parse_qsl(url.query)), body)
+            status, reply = self.server.answer(self.command, url.path.removeprefix("/api/v1/"), query, body)
         data = json.dumps(reply).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(data)))
