@@ -318,8 +318,8 @@ static bool lacks_descriptor(pid_t pid, const char *path)
 	return lacks;
 }
 
-/* A server locks its pid file. 0: there is none. */
-static pid_t server_pid(const struct ganesha *ganesha)
+/* A server locks its pid file. */
+pid_t ganesha_pid(const struct ganesha *ganesha)
 {
 	CLEANUP(fd_close) int fd = open(ganesha->pid_file, O_RDONLY | O_CLOEXEC);
 	struct flock lock = {.l_type = F_RDLCK};
@@ -331,12 +331,12 @@ static pid_t server_pid(const struct ganesha *ganesha)
 bool ganesha_lacks_export(const struct ganesha *ganesha, const struct nfs_export *export)
 {
 	return ganesha->major < MAJOR_STRICT &&
-	       lacks_descriptor(server_pid(ganesha), export->directory.mountpoint);
+	       lacks_descriptor(ganesha_pid(ganesha), export->directory.mountpoint);
 }
 
 bool ganesha_kill(const struct ganesha *ganesha)
 {
-	const pid_t pid = server_pid(ganesha);
+	const pid_t pid = ganesha_pid(ganesha);
 
 	return pid > 0 && kill(pid, SIGKILL) == 0;
 }

@@ -36,6 +36,8 @@ MUST_CHECK int ganesha_create_files(struct ganesha *ganesha);
 /* Call in the process that then executes ARGV. */
 MUST_CHECK int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
 			       struct reterr *err);
+/* 0: none runs. */
+pid_t ganesha_pid(const struct ganesha *ganesha);
 /* Whether a server that answers has started without its export. */
 bool ganesha_lacks_export(const struct ganesha *ganesha, const struct nfs_export *export);
 /* Makes the server fail, so that it is restarted. False: none runs yet. */

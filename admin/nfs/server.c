@@ -5,18 +5,22 @@
 #include <signal.h>
 #include <string.h>
 
+#include "admin/nfs/hang.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "process/run/run_order.h"
+#include "process/run/run_table.h"
 #include "process/run/supervisor.h"
+
+_Static_assert(RUN_SHORT_MS > HANG_BUSY_LOOKS * RUN_PRESENT_MS, "repeated hangs cause a handover");
 
 struct server {
 	struct ganesha *ganesha;
 	struct nfs_export *export;
 	struct nfs_probe probe;
 	uint64_t silent_since_ms;
+	struct hang hang;
 	struct export_status status;
 	char report[EXPORT_REPORT_SIZE];
 };
@@ -58,20 +62,47 @@ static void follow_path(struct server *self, enum supervisor_phase phase)
 				  : "replaced: mount it again on the clients");
 }
 
-/* A silent server is not killed: its workers may all be waiting for the bucket. */
+static void end_silence(struct server *self, uint64_t now_ms)
+{
+	self->silent_since_ms = now_ms;
+	self->hang = (struct hang){0};
+}
+
+/* If the server listens but the probe cannot connect, a firewall may be the cause. */
+static bool is_to_blame(const struct server *self)
+{
+	return (self->probe.fd >= 0 && self->probe.awaits_reply) ||
+	       nfs_address_check(&self->export->address, NULL) == 0;
+}
+
+/* The supervisor then restarts it, and counts a failure. */
+static void kill_if_hung(struct server *self, uint64_t now_ms)
+{
+	const enum hang_activity activity = hang_look(ganesha_pid(self->ganesha));
+
+	if (!hang_note(&self->hang, activity) || (activity != HANG_STOPPED && !is_to_blame(self)) ||
+	    !ganesha_kill(self->ganesha))
+		return;
+	log_error(
+		"the server hangs: it has not answered for %u s, and does not wait for the filesystem. Killing it",
+		(unsigned)((now_ms - self->silent_since_ms) / 1000));
+	end_silence(self, now_ms);
+}
+
+/* A server in its grace period answers the probe. */
 static enum export_state next_state(struct server *self, enum supervisor_phase phase)
 {
 	const uint64_t now_ms = clock_now_ms();
 
 	if (phase != SUPERVISOR_RUNNING) {
 		fd_close(&self->probe.fd);
-		self->silent_since_ms = now_ms;
+		end_silence(self, now_ms);
 		if (phase == SUPERVISOR_EXITING)
 			return EXPORT_NONE;
 		return phase == SUPERVISOR_RETRYING ? EXPORT_DOWN : EXPORT_STANDBY;
 	}
 	if (nfs_probe_poll(&self->probe, &self->export->address)) {
-		self->silent_since_ms = now_ms;
+		end_silence(self, now_ms);
 		if (self->status.state == EXPORT_SERVING ||
 		    !ganesha_lacks_export(self->ganesha, self->export))
 			return EXPORT_SERVING;
@@ -79,6 +110,7 @@ static enum export_state next_state(struct server *self, enum supervisor_phase p
 		(void)ganesha_kill(self->ganesha);
 		return EXPORT_DOWN;
 	}
+	kill_if_hung(self, now_ms);
 	if (now_ms - self->silent_since_ms >= EXPORT_SILENCE_MS &&
 	    self->status.state != EXPORT_DOWN) {
 		log_warning("the server has not answered for %d s: check `protofs status`",

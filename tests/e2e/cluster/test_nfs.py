@@ -15,7 +15,7 @@ from lan import Lan
 from lib import (CHECKOUT, MIB, PATIENCE, PROTOFS, Store, acl, append, check, check_eq, check_errno, check_in, pause, protofs,
                  read, read_text, refused, run, stats, temporary_dir, wait_for, write)
 from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, export_state, make_shared, program, server_environment
-from run_lib import reasons
+from run_lib import Supervisor, reasons
 
 pytestmark = pytest.mark.root("for network namespaces and file handles")
 
@@ -123,7 +123,7 @@ def test_health_follows_the_server_and_its_supervisor(mnt):
         check_in("protofs_nfs_serving 1", read_text(mnt / ".ctl/metrics"), "the metrics")
         pause(export.server())
         wait_for(lambda: "nfs_down" in reasons(mnt), "the health of a frozen server")
-        os.kill(export.server(), signal.SIGKILL)
+        export.wait_says("the server hangs")
         wait_state(mnt, "serving")
         export.kill_all()
         wait_for(lambda: "nfs_down" in reasons(mnt), "the health without a supervisor")
@@ -131,6 +131,40 @@ def test_health_follows_the_server_and_its_supervisor(mnt):
         wait_state(mnt, "serving")
         export.terminate()
         check_eq((export_state(mnt), "nfs_down" in reasons(mnt)), (None, False), "the export after a stop")
+
+
+# Stands in for a server whose workers have all blocked on the file $BLOCKS_ON.
+SILENT_SERVER = """#!/usr/bin/python3
+import fcntl, os, sys
+if "-v" in sys.argv:
+    sys.exit(print("V4.3"))
+fcntl.lockf(os.open(sys.argv[sys.argv.index("-p") + 1], os.O_RDWR), fcntl.LOCK_EX)
+print("blocking", flush=True)
+open(os.environ["BLOCKS_ON"])
+"""
+
+
+def test_a_silent_server_is_restarted_unless_it_waits_for_a_filesystem(mnt):
+    with temporary_dir() as top, Store() as second, second.mount(MOUNT_OPTIONS) as other, Store() as third, third.mount() as slow:
+        for name, content in ("bin/ganesha.nfsd", SILENT_SERVER), ("lib/ganesha/libfsalvfs.so", ""):
+            os.makedirs(os.path.dirname(f"{top}/{name}"))
+            write(f"{top}/{name}", content.encode())
+            os.chmod(f"{top}/{name}", 0o755)
+        os.mkfifo(f"{top}/fifo")
+
+        def silent(directory, port, blocks_on):
+            return Supervisor(directory, f"--listen=127.0.0.1:{port}", subcommand="nfs",
+                              wrapper=["env", f"PATH={top}/bin", f"BLOCKS_ON={blocks_on}"])
+        pause(slow.pid)
+        try:
+            with silent(mnt / "shared", 2049, slow / "file") as waiting:
+                waiting.wait_says("blocking")
+                with silent(make_shared(other), 2050, f"{top}/fifo") as hung:
+                    hung.wait_says("has failed with status 137")
+                    hung.wait_says("blocking", 2)
+                check("hangs" not in waiting.output(), "the waiting server was killed")
+        finally:
+            os.kill(slow.pid, signal.SIGCONT)
 
 
 def test_a_server_without_its_export_has_failed(mnt):
