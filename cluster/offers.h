@@ -7,7 +7,7 @@
 
 #include "cluster/cluster.h"
 
-enum { CLUSTER_OFFER_SIZE = 2049 };
+enum { CLUSTER_OFFER_SIZE = 2049, CLUSTER_LEASE_MARGIN_MS = 1000 };
 
 /* Records the offer of member NODE, which may be this one. One that is too long counts as empty. */
 void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text);
@@ -17,9 +17,14 @@ void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static C
 /* Whether this member leads, and its own offer has a line that the current one of NODE lacks. */
 bool cluster_offers_more_than(struct cluster *cluster, uint32_t node);
 
-uint64_t cluster_election_ms(struct cluster *cluster);
-/* Whether this leader was elected by a leadership transfer, so that its predecessor has stopped. */
-bool cluster_was_handed_over(struct cluster *cluster);
+/* When this member may run commands. process/run/README.md has the rules. */
+struct cluster_lease {
+	uint64_t from_ms;  /* the commands of all earlier leaders have ended by then */
+	uint64_t until_ms; /* a successor waits CLUSTER_LEASE_MARGIN_MS longer; 0: no lease */
+	bool unrivalled;   /* no other member can lead without this one's vote */
+};
+
+void cluster_renew_lease(struct cluster *cluster, struct cluster_lease *ret);
 /* Begins a leadership transfer to NODE. False: NODE is not eligible, or another transfer has begun. */
 bool cluster_yield_to(struct cluster *cluster, uint32_t node);
 

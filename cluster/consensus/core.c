@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "cluster/consensus/promise.h"
 
 enum { QUEUE_CAPACITY_MIN = 64 };
 
@@ -28,6 +29,7 @@ int core_init(struct core *core, uint32_t node, const struct member_state *state
 	}
 	core_assign_slots(core);
 	core_step_down(core);
+	promise_init(core);
 	/* A cluster of one need not wait for others. */
 	if (cluster_config_majority(&state->config) == 1)
 		core->election_due_ms = now_ms;
@@ -120,7 +122,7 @@ void core_assign_slots(struct core *core)
 			slot++;
 		core->peers[slot].node = node;
 		core->peers[slot].heard_ms = UINT64_MAX;
-		core->peers[slot].followed_ms = 0;
+		core->peers[slot].followed_ms = core->peers[slot].promised_ms = 0;
 		core->peers[slot].follows_until_ms = core->peers[slot].last_config_term = 0;
 		core->peers[slot].last_config_number = core->peers[slot].last_acked.length = 0;
 		core->peers[slot].full = false;

@@ -111,6 +111,7 @@ struct peer {
 	uint64_t sent_ms;
 	uint64_t followed_ms;      /* its last reply as a follower, in any term */
 	uint64_t follows_until_ms; /* its last reply as a follower, plus the election timeout */
+	uint64_t promised_ms;      /* the end of its last promise (promise.h) */
 	bool inventoried;          /* its inventory has arrived at least once in this term */
 	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
 
@@ -190,6 +191,15 @@ struct proposal {
 	struct cluster_config config;
 };
 
+/* See promise.h. */
+struct promises {
+	uint64_t stamp_ms, stamped_ms; /* the leader's clock, and this one on its arrival */
+	uint64_t given_ms;      /* the end of all promises of this member and of its voters */
+	uint64_t start_ms;      /* as the leader, it starts no command before this time */
+	uint64_t transfer_term; /* the term for which TIMEOUT_NOW has set START_MS */
+	uint64_t paired_ms;     /* until then, its commands rely on its lease in etcd */
+};
+
 struct core {
 	uint32_t node;
 	struct member_state state; /* as persisted */
@@ -207,9 +217,9 @@ struct core {
 	uint64_t election_due_ms; /* when the election timer expires */
 	uint64_t term_seen;       /* highest term reported by any peer */
 	uint64_t pre_vote_term;
-	bool removed;     /* a peer reported that this member was removed */
-	uint32_t target;  /* of a leadership transfer: a peer, this candidate, or 0 */
-	bool handed_over; /* this member has won its last election as such a target */
+	bool removed;    /* a peer reported that this member was removed */
+	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
+	struct promises promises;
 
 	enum core_resignation resigned; /* for the caller to report and to clear */
 	uint32_t gone_back;          /* likewise: a peer that has less than it acknowledged, or 0 */

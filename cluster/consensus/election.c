@@ -6,6 +6,7 @@
 
 #include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
+#include "cluster/consensus/promise.h"
 
 /* xorshift64*. Randomized timeouts prevent repeated split votes. */
 static uint64_t random_below(struct core *core, uint64_t limit)
@@ -35,7 +36,7 @@ static void enter(struct core *core, enum core_phase phase)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
 		core_reset_peer(core, peer);
-		peer->probe_ms = peer->follows_until_ms = 0;
+		peer->probe_ms = peer->follows_until_ms = peer->promised_ms = 0;
 		peer->inventoried = false;
 		peer->last_config_term = peer->last_config_number = peer->last_acked.length = 0;
 		if (peer->phase != PEER_DISCONNECTED)
@@ -111,7 +112,7 @@ static void next_phase(struct core *core)
 		begin_term(core);
 	if (core->phase == CORE_CANDIDATE && is_elected(core)) {
 		core->leader = core->node;
-		core->handed_over = core->target == core->node;
+		promise_begin_term(core);
 		core->target = 0;
 		enter(core, CORE_CATCH_UP);
 		core_note_progress(core);
@@ -313,6 +314,7 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 		ping(core, peer, ret);
 	if (ret->action != CORE_WAIT)
 		peer->sent_ms = now_ms;
+	promise_stamp(core, peer, &ret->message);
 }
 
 /* ---- Replies --------------------------------------------------------------------------------- */
@@ -400,6 +402,7 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 	if (!peer || peer->phase == PEER_DISCONNECTED)
 		return -ESTALE;
 	peer->heard_ms = now_ms;
+	promise_take_reply(core, peer, message);
 	switch (message->type) {
 	case MESSAGE_VOTED:
 		voted(core, peer, message);

@@ -5,6 +5,7 @@
 
 #include "cluster/consensus/lost.h"
 #include "cluster/consensus/parts.h"
+#include "cluster/consensus/promise.h"
 
 #define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
 
@@ -45,7 +46,9 @@ static int note_full(struct handler *handler, int r)
 static int send_commit(struct handler *handler, const struct message *step, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = COMMIT_RECORD_SIZE_MAX};
-	const struct message message = {.type = MESSAGE_COMMIT, .flags = step ? step->flags : 0};
+	const struct message message = {.type = MESSAGE_COMMIT,
+					.flags = step ? step->flags : 0,
+					.time_ms = step ? step->time_ms : 0};
 
 	lock(handler);
 	struct commit_record record = handler->core->commit;
@@ -178,6 +181,10 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 	lock(handler);
 	int r = core_accept_leader(handler->core, handler->peer, message->term, handler->connection,
 				   now_ms);
+	if (r == 0) {
+		promise_take_request(handler->core, message);
+		have.time_ms = promise_give(handler->core, handler->connection);
+	}
 	have.config_term = handler->core->state.config.term;
 	have.config_number = handler->core->state.config.number;
 	have.flags = handler->core->full ? MESSAGE_FULL : 0;
@@ -259,7 +266,9 @@ static int handle_commit(struct handler *handler, const struct message *message,
 	lock(handler);
 	if (core_is_led_by(handler->core, handler->connection))
 		core_accept_commit(handler->core, &record);
-	const struct message space = {.type = MESSAGE_SPACE, .number = handler->core->space};
+	const struct message space = {.type = MESSAGE_SPACE,
+				      .number = handler->core->space,
+				      .time_ms = promise_give(handler->core, handler->connection)};
 	unlock(handler);
 	return message->flags & MESSAGE_HEARTBEAT ? send_head(handler, &space, err) : 0;
 }
@@ -292,6 +301,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	if (message->type == MESSAGE_VOTE) {
 		lock(handler);
 		core_vote(handler->core, handler->peer, message, now_ms, &answer);
+		answer.time_ms = promise_disclose(handler->core, handler->version);
 		unlock(handler);
 		return send_head(handler, &answer, err);
 	}
@@ -299,6 +309,9 @@ int handler_request(struct handler *handler, struct segment_source *source,
 		return handle_lead(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	bool follows = core_follows(handler->core, handler->connection, now_ms);
+	if (follows)
+		promise_take_request(handler->core, message);
+	answer.time_ms = promise_give(handler->core, handler->connection);
 	if (follows && message->type == MESSAGE_TIMEOUT_NOW)
 		core_timeout_now(handler->core);
 	if (follows && message->type == MESSAGE_DIVERGED)
@@ -334,6 +347,7 @@ int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t b
 	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */
 	lock(handler);
 	bool follows = core_is_led_by(handler->core, handler->connection);
+	done.time_ms = promise_give(handler->core, handler->connection);
 	unlock(handler);
 	return follows ? send_head(handler, &done, err) : refuse(handler, err);
 }
@@ -342,13 +356,14 @@ int handler_keep_alive(struct handler *handler, bool occupied, uint64_t sent_ms,
 		       struct reterr *err)
 {
 	const uint64_t lately_ms = 2 * (uint64_t)CORE_PING_MS;
-	const struct message alive = {.type = MESSAGE_ACK};
+	struct message alive = {.type = MESSAGE_ACK};
 	struct core *core = handler->core;
 
 	lock(handler);
 	bool hears = occupied ? core_follows(core, handler->connection, now_ms)
 			      : core_is_led_by(core, handler->connection) &&
 					now_ms < core->heard_ms + lately_ms;
+	alive.time_ms = hears ? promise_give(core, handler->connection) : 0;
 	unlock(handler);
 	return hears && now_ms >= sent_ms + lately_ms ? send_head(handler, &alive, err) : 0;
 }

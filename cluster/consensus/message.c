@@ -28,14 +28,15 @@ enum field {
 	UUID = 32,
 	SEGMENT = 64,
 	TAIL = 128,
+	TIME = 256, /* omitted if 0; before a tail, MESSAGE_TIMED announces it */
 };
 
 static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_HELLO] = RANGE | UUID | TAIL,
 	[MESSAGE_VOTE] = FLAGS | TERM | CONFIG,
-	[MESSAGE_VOTED] = FLAGS | TERM | NUMBER,
-	[MESSAGE_LEAD] = TERM,
-	[MESSAGE_INVENTORY] = FLAGS | TERM | CONFIG | RANGE | TAIL,
+	[MESSAGE_VOTED] = FLAGS | TERM | NUMBER | TIME,
+	[MESSAGE_LEAD] = TERM | TIME,
+	[MESSAGE_INVENTORY] = FLAGS | TERM | CONFIG | RANGE | TIME | TAIL,
 	[MESSAGE_REFUSED] = TERM,
 	[MESSAGE_GET] = RANGE | UUID,
 	[MESSAGE_BYTES] = NUMBER | SEGMENT | TAIL,
@@ -45,11 +46,11 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_DELETE] = UUID,
 	[MESSAGE_FLUSH] = NUMBER,
 	[MESSAGE_IN_SYNC] = TERM | NUMBER | TAIL,
-	[MESSAGE_ACK] = NUMBER,
-	[MESSAGE_PING] = 0,
-	[MESSAGE_TIMEOUT_NOW] = 0,
-	[MESSAGE_COMMIT] = FLAGS | TAIL,
-	[MESSAGE_SPACE] = NUMBER,
+	[MESSAGE_ACK] = NUMBER | TIME,
+	[MESSAGE_PING] = TIME,
+	[MESSAGE_TIMEOUT_NOW] = TIME,
+	[MESSAGE_COMMIT] = FLAGS | TIME | TAIL,
+	[MESSAGE_SPACE] = NUMBER | TIME,
 	[MESSAGE_DIVERGED] = 0,
 	[MESSAGE_PART] = NUMBER | RANGE | SEGMENT | TAIL,
 	[MESSAGE_GET_PART] = RANGE | UUID,
@@ -119,6 +120,10 @@ size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_H
 	uint16_t fields = fields_of[message->type];
 	size_t count = numbers_of(&copy, numbers), size = 0;
 
+	if (fields & TIME && copy.time_ms != 0) {
+		numbers[count++] = &copy.time_ms;
+		copy.flags |= fields & TAIL ? MESSAGE_TIMED : 0;
+	}
 	for (size_t i = 0; i < count; i++, size += 8)
 		store_le64(ret + size, *numbers[i]);
 	if (fields & UUID) {
@@ -130,6 +135,17 @@ size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_H
 		size += SEGMENT_SIZE;
 	}
 	return size;
+}
+
+static int take_time(struct slice *payload, struct message *m)
+{
+	const bool has_tail = fields_of[m->type] & TAIL;
+
+	if (has_tail ? !(m->flags & MESSAGE_TIMED) : payload->size == 0)
+		return 0;
+	if (has_tail)
+		m->flags &= ~(uint64_t)MESSAGE_TIMED;
+	return slice_take_le64(payload, &m->time_ms) < 0 || m->time_ms == 0 ? -EBADMSG : 0;
 }
 
 int message_read(uint8_t type, struct slice payload, struct message *ret)
@@ -145,6 +161,8 @@ int message_read(uint8_t type, struct slice payload, struct message *ret)
 	for (size_t i = 0; i < count; i++)
 		if (slice_take_le64(&payload, numbers[i]) < 0)
 			return -EBADMSG;
+	if (fields & TIME && take_time(&payload, &m) < 0)
+		return -EBADMSG;
 	if (fields & UUID) {
 		if (slice_take(&payload, sizeof(m.uuid.bytes), &bytes) < 0)
 			return -EBADMSG;

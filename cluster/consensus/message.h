@@ -26,6 +26,7 @@ enum {
 }; /* the first whose leaders upload a manifest's carried deltas */
 enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5, MESSAGE_VERSION_PORTABLE = 5 };
 enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
+enum { MESSAGE_VERSION_TIMED = 5 }; /* the first that has message.time_ms */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -69,6 +70,7 @@ enum message_flags {
 	MESSAGE_TRANSFER = 32,    /* VOTE: the candidate received TIMEOUT_NOW */
 	MESSAGE_FULL = 64,        /* INVENTORY: replication has filled the disk */
 	MESSAGE_HEARTBEAT = 128,  /* COMMIT: reply with SPACE */
+	MESSAGE_TIMED = 256,      /* on the wire only: a time precedes the tail */
 	MESSAGE_ADOPTS = 1 << 20, /* INVENTORY: it evicts, and takes PART for uploaded data */
 };
 
@@ -79,6 +81,7 @@ struct message {
 	uint64_t config_term, config_number;
 	uint64_t number;               /* usually a flush barrier; 0: none */
 	uint64_t from, to;             /* half-open range of bytes, roots or versions */
+	uint64_t time_ms;              /* see promise.h; 0: none */
 	struct uuid uuid;              /* of a segment or a cluster */
 	struct source_segment segment; /* only the fields listed in message.c are sent */
 	struct slice tail;             /* borrowed from the received payload */

@@ -43,7 +43,8 @@ void lease_check(struct lease *lease, const struct core *core)
 
 bool lease_next(struct lease *lease, const struct core *core, struct etcd_request *ret)
 {
-	if (lease->spent != 0) {
+	/* A revocation lets the partner go on alone, and start its commands. */
+	if (lease->spent != 0 && core->now_ms >= core->promises.paired_ms) {
 		ret->call = ETCD_REVOKE;
 		ret->lease = lease->spent;
 		lease->spent = 0; /* if this attempt fails, the lease expires */

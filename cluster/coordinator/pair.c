@@ -36,6 +36,11 @@ bool pair_is_armed(const struct core *core, const struct lease *lease)
 	       core_lease_of(core, core->node) == lease->id;
 }
 
+uint64_t pair_holds_until(const struct core *core, const struct lease *lease)
+{
+	return pair_is_armed(core, lease) ? lease->until_ms : 0;
+}
+
 /* P3. An earlier read could have missed the partner's lease because it had not yet begun. */
 bool pair_has_survived(const struct core *core, const struct lease *lease, uint64_t asked,
 		       const struct etcd_snapshot *snapshot)

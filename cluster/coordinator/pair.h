@@ -1,7 +1,7 @@
 /*
  * Failover between two voters: rules P1 to P5 of docs/internals/coordination.md. The configuration
  * pairs them by naming the lease of each, and the one whose lease outlives the other's may go on
- * alone. All functions require a lease that is HELD, except pair_watch() and pair_is_armed().
+ * alone. All functions require a lease that is HELD, except the first three.
  */
 #ifndef PROTOFS_CLUSTER_COORDINATOR_PAIR_H
 #define PROTOFS_CLUSTER_COORDINATOR_PAIR_H
@@ -20,6 +20,8 @@ struct pair {
 
 /* Updates PAIR. A leader that may have been replaced resigns. */
 void pair_watch(struct pair *pair, struct core *core, const struct lease *lease);
+/* Until when LEASE keeps the partner from going on alone, or 0. */
+uint64_t pair_holds_until(const struct core *core, const struct lease *lease);
 /* Whether this member may go on alone once its partner's lease has ended. */
 bool pair_is_armed(const struct core *core, const struct lease *lease);
 /* Whether it may do so now. The read of SNAPSHOT began while ASKED was the partner's lease. */

@@ -1,12 +1,15 @@
-/* The newest offer of each member; see offers.h. */
+/* The newest offer of each member, and the lease of the leader; see offers.h. */
 #include "cluster/offers.h"
 
 #include <string.h>
 
+#include "cluster/consensus/promise.h"
 #include "cluster/runtime/running.h"
 
 /* The monitor repeats an offer more often than this. */
 enum { OFFER_VALID_MS = 7000 };
+
+_Static_assert((int)CLUSTER_LEASE_MARGIN_MS == (int)PROMISE_MARGIN_MS, "the margin");
 
 /* Under LOCK. NULL if NODE is no member. After a membership change, the slot may hold another's. */
 static struct offer *slot_of(struct cluster *cluster, uint32_t node)
@@ -74,18 +77,15 @@ bool cluster_offers_more_than(struct cluster *cluster, uint32_t node)
 	return more;
 }
 
-uint64_t cluster_election_ms(struct cluster *cluster)
+void cluster_renew_lease(struct cluster *cluster, struct cluster_lease *ret)
 {
-	mutex_lock(&cluster->lock);
-	const uint64_t election_ms = cluster->core.election_ms;
-	mutex_unlock(&cluster->lock);
-	return election_ms;
-}
+	struct core *core = &cluster->core;
 
-bool cluster_was_handed_over(struct cluster *cluster)
-{
 	mutex_lock(&cluster->lock);
-	const bool handed_over = cluster->core.handed_over;
+	core_set_time(core, clock_now_ms());
+	ret->until_ms =
+		promise_renew(core, pair_holds_until(core, &cluster->coordination.machine.lease));
+	ret->from_ms = core->promises.start_ms;
+	ret->unrivalled = promise_is_unrivalled(core);
 	mutex_unlock(&cluster->lock);
-	return handed_over;
 }

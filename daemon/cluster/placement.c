@@ -13,10 +13,13 @@
 enum {
 	YIELD_AGAIN_MS = 30000, /* each attempt stops all commands, and reopens the store */
 	RESUME_MS = 3000, /* for `protofs config set` to finish, which a handover would interrupt */
-	BRIDGE_MS = 20000, /* after which a disk counts as hung */
+	BRIDGE_MS = 20000,  /* after which a disk counts as hung */
+	UNPROMISED_MS = 20, /* between renewals while the leader has no promise */
 };
 
 _Static_assert((int)RUN_OFFER_SIZE == (int)CLUSTER_OFFER_SIZE, "an offer");
+_Static_assert(RUN_LEASE_SLACK_MS + RUN_LEASE_KILL_MS <= (int)CLUSTER_LEASE_MARGIN_MS,
+	       "the margin");
 
 static void publish_offer(const struct placement *self, bool takes_part)
 {
@@ -54,29 +57,21 @@ static void hand_over(struct placement *self, uint32_t node, uint64_t term)
 	fs_report(self->fs, &event);
 }
 
-static bool is_replaceable(const struct cluster_status *status, uint32_t node)
+/* Returns the pause until the next renewal. */
+static uint64_t renew(struct placement *self, const struct cluster_status *status)
 {
-	unsigned voters = 0, rivals = 0;
+	struct cluster_lease lease;
 
-	for (unsigned i = 0; i < status->count; i++) {
-		const struct cluster_member_status *one = &status->members[i];
-		voters += one->member.votes;
-		rivals += one->member.votes && one->connected && one->member.node != node;
-	}
-	return status->role != CLUSTER_LEADER ||
-	       rivals > (status->etcd && voters == 2 ? 0 : voters / 2);
-}
-
-static void renew(struct placement *self, const struct cluster_status *status)
-{
-	const uint64_t election_ms = status->count > 1 ? cluster_election_ms(self->cluster)
-						       : RUN_LEASE_FOREVER;
+	cluster_renew_lease(self->cluster, &lease);
+	const uint64_t now_ms = clock_now_ms();
+	const bool promised = lease.until_ms > now_ms, alone = status->count == 1;
 
 	mutex_lock(&self->renewing);
-	self->election_ms = election_ms;
-	self->bridge_until_ms = is_replaceable(status, self->node) ? 0 : clock_now_ms() + BRIDGE_MS;
-	run_lease_renew(&self->lease, election_ms);
+	self->promise_ms = promised ? lease.until_ms - now_ms : 0;
+	self->bridge_until_ms = lease.unrivalled && !alone ? now_ms + BRIDGE_MS : 0;
+	run_lease_renew(&self->lease, alone ? RUN_LEASE_FOREVER : lease.until_ms);
 	mutex_unlock(&self->renewing);
+	return promised ? RUN_LEASE_RENEW_MS : UNPROMISED_MS;
 }
 
 /*
@@ -89,7 +84,7 @@ static uint64_t bridge(void *arg)
 
 	mutex_lock(&self->renewing);
 	if (clock_now_ms() < self->bridge_until_ms)
-		run_lease_renew(&self->lease, self->election_ms);
+		run_lease_renew(&self->lease, clock_now_ms() + self->promise_ms);
 	mutex_unlock(&self->renewing);
 	return RUN_LEASE_RENEW_MS;
 }
@@ -102,7 +97,7 @@ static uint64_t lead(void *arg)
 	size_t count = 0;
 
 	cluster_status(self->cluster, &status);
-	renew(self, &status);
+	const uint64_t pause_ms = renew(self, &status);
 	for (unsigned i = 0; i < status.count; i++) {
 		if (status.members[i].member.node == self->node)
 			continue;
@@ -116,21 +111,31 @@ static uint64_t lead(void *arg)
 	publish_offer(self, hands_over); /* for the warning of `cluster promote` */
 	if (!hands_over) {
 		self->yield_after_ms = clock_now_ms() + RESUME_MS;
-		return RUN_LEASE_RENEW_MS;
+		return pause_ms;
 	}
 	for (size_t i = 0; i < count; i++)
 		if ((better & 1U << i) && fs_leads(self->fs))
 			hand_over(self, offers[i].node, status.term);
-	return RUN_LEASE_RENEW_MS;
+	return pause_ms;
 }
 
-/* Whether the commands of another member may still have their lease. */
-static bool may_have_rival(struct cluster *cluster)
+static void begin_lease(struct placement *self)
 {
-	struct cluster_config config;
+	struct cluster_lease lease;
 
-	cluster_get_config(cluster, &config);
-	return config.node_last > 1 && !cluster_was_handed_over(cluster);
+	cluster_renew_lease(self->cluster, &lease);
+	run_lease_init(&self->lease, self->mountpoint, lease.from_ms);
+}
+
+/* The target of a transfer starts at once, so a command that has not stopped must be killed first. */
+static void end_lease(struct placement *self)
+{
+	const uint64_t until_ms = clock_now_ms() + RUN_LEASE_KILL_MS;
+
+	run_lease_done(&self->lease);
+	while (run_table_has_programs(fs_supervisors(self->fs)) && clock_now_ms() < until_ms &&
+	       cluster_role(self->cluster) == CLUSTER_LEADER)
+		clock_sleep_ms(RUN_LEASE_KILL_MS);
 }
 
 int placement_start(struct placement *placement, struct fs *fs, struct properties *properties,
@@ -140,8 +145,7 @@ int placement_start(struct placement *placement, struct fs *fs, struct propertie
 	placement->properties = properties;
 	placement->leads = leads;
 	if (leads)
-		run_lease_init(&placement->lease, placement->mountpoint,
-			       may_have_rival(placement->cluster) ? RUN_LEASE_WAIT_MS : 0);
+		begin_lease(placement);
 	else
 		placement->yield_after_ms = 0;
 	fs_set_lease(fs, leads ? &placement->lease : NULL);
@@ -160,6 +164,6 @@ void placement_stop(struct placement *placement)
 	periodic_stop(&placement->worker);
 	periodic_stop(&placement->bridge);
 	if (placement->leads)
-		run_lease_done(&placement->lease);
+		end_lease(placement);
 	placement->leads = false;
 }

@@ -23,9 +23,9 @@ struct placement {
 	struct fs *fs;
 	struct properties *properties;
 	bool leads;
-	struct run_lease lease;                /* while it LEADS */
-	uint64_t yield_after_ms;               /* outlasts a transfer that fails */
-	uint64_t election_ms, bridge_until_ms; /* under RENEWING */
+	struct run_lease lease;               /* while it LEADS */
+	uint64_t yield_after_ms;              /* outlasts a transfer that fails */
+	uint64_t promise_ms, bridge_until_ms; /* under RENEWING */
 	struct periodic *worker, *bridge;
 };
 

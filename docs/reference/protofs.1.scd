@@ -669,7 +669,7 @@ root or as the owner of the mount. It waits while _MNT_ is not mounted. _COMMAND
 
 _COMMAND_ is stopped before a leadership transfer, and before the daemon exits on a signal. It is killed, with all its descendants,
 when the member is deposed or its disk is too full for a clean stop, or when the daemon or *protofs run* dies. Until they have all ended, the member accepts no change as a
-leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds. If the daemon of a member freezes, _COMMAND_ is killed
+leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds. If the leader is cut off or its daemon freezes, _COMMAND_ is killed
 before the next leader starts it.
 
 If _COMMAND_ fails three times in a row, or only followers have a *protofs run* of its name, health is degraded. The leader then
@@ -696,6 +696,7 @@ then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be exe
 Serves _DIR_, a directory below the top of a mount, over NFS 4.1 and 4.2, and prints the clients' mount command. It runs
 *ganesha.nfsd* from PATH as *run --kill-before-error --name nfs* would. Start it as root, on a single store or on every member.
 The mount needs *allow_other* and *dirsync*, and must not have *fence_programs*. The recovery state is in _MNT/.nfs-state_.
+A server that does not answer for 15 seconds, and does not wait for the filesystem, is killed and counts as failed.
 The unit *protofs-nfs@*_NAME_ reads DIRECTORY and OPTIONS from _/etc/protofs/nfs/NAME.conf_.
 
 *--clients* _NETWORKS_

@@ -136,6 +136,8 @@ static int execute(const struct keeper_command *command, const int sockets[stati
 		r = tripwire_arm(command->tripwire);
 	if (r == -EPIPE || (r == 0 && command->prepare && !command->prepare(command->arg)))
 		_exit(EXIT_FAILURE);
+	if (command->must_end && command->must_end(command->arg)) /* the caller was paused */
+		_exit(EXIT_FAILURE);
 	if (r == 0 && command->user)
 		r = become(command->user);
 	if (r < 0)

@@ -144,7 +144,8 @@ void programs_remove(struct programs *programs, uint64_t ticket)
 
 static enum run_order order_of_role(struct programs *programs)
 {
-	if (standing_of(programs) == PROGRAMS_FOLLOWER)
+	if (standing_of(programs) == PROGRAMS_FOLLOWER ||
+	    (programs->lease && !run_lease_is_valid(programs->lease)))
 		return RUN_ORDER_KILL;
 	if (!is_stopping(programs))
 		return RUN_ORDER_RUN;

@@ -7,7 +7,7 @@
  *               fs_stop() while this member leads           the role ends
  *    RUN ----------------------------------------> STOP ------------------> KILL
  *     |                                                                      ^
- *     +---- this member is deposed, or stops without a quorum or space ------+
+ *     +-- it is deposed, loses its lease, or stops without a quorum or space +
  *
  * 1. In STOP the role goes on until all programs have ended, for at most RUN_STOP_WAIT_MS.
  * 2. A program may have cached what another leader has changed since. So while a program of an

@@ -25,11 +25,11 @@ static struct flock range(const char *mountpoint, short type, uint64_t from_ms, 
 			      .l_len = (off_t)(until_ms - from_ms)};
 }
 
-void run_lease_init(struct run_lease *lease, const char *mountpoint, uint64_t wait_ms)
+void run_lease_init(struct run_lease *lease, const char *mountpoint, uint64_t from_ms)
 {
 	*lease = (struct run_lease){.mountpoint = mountpoint,
 				    .directory = run_lock_open_directory(mountpoint),
-				    .from_ms = clock_now_ms() + wait_ms};
+				    .from_ms = from_ms};
 }
 
 void run_lease_done(struct run_lease *lease)
@@ -38,29 +38,41 @@ void run_lease_done(struct run_lease *lease)
 	fd_close(&lease->directory);
 }
 
-void run_lease_renew(struct run_lease *lease, uint64_t election_ms)
+static uint64_t end_of(uint64_t promised_ms)
+{
+	if (promised_ms == RUN_LEASE_FOREVER)
+		return TIME_END_MS - 1;
+	return promised_ms == 0 ? 0 : promised_ms + RUN_LEASE_SLACK_MS;
+}
+
+void run_lease_renew(struct run_lease *lease, uint64_t promised_ms)
 {
 	const uint64_t now_ms = clock_now_ms(), before_ms = atomic_load(&lease->until_ms);
-	const uint64_t until_ms = election_ms == RUN_LEASE_FOREVER
-					  ? TIME_END_MS - 1
-					  : now_ms + election_ms + RUN_LEASE_SLACK_MS;
-	struct flock lock = until_ms >= before_ms
+	const uint64_t until_ms = end_of(promised_ms);
+	struct flock lock = until_ms != 0 && until_ms >= before_ms
 				    ? range(lease->mountpoint, F_RDLCK, 0, until_ms)
 				    : range(lease->mountpoint, F_UNLCK, until_ms, TIME_END_MS);
 
 	/* A daemon that was frozen has yet to learn whether it was deposed. */
-	if (before_ms != 0 && now_ms >= before_ms)
+	if (before_ms != 0 && now_ms >= before_ms &&
+	    now_ms + RUN_LEASE_WAIT_MS > atomic_load(&lease->from_ms))
 		atomic_store(&lease->from_ms, now_ms + RUN_LEASE_WAIT_MS);
 	if (lease->directory >= 0) /* on failure the lease expires, which the keeper reports */
 		(void)fcntl(lease->directory, F_OFD_SETLK, &lock);
 	atomic_store(&lease->until_ms, until_ms);
 }
 
+bool run_lease_is_valid(const struct run_lease *lease)
+{
+	return clock_now_ms() < atomic_load(&lease->until_ms);
+}
+
 bool run_lease_allows_start(const struct run_lease *lease)
 {
 	const uint64_t now_ms = clock_now_ms();
 
-	return now_ms < atomic_load(&lease->until_ms) && now_ms >= atomic_load(&lease->from_ms);
+	return now_ms + RUN_LEASE_SLACK_MS < atomic_load(&lease->until_ms) &&
+	       now_ms >= atomic_load(&lease->from_ms);
 }
 
 bool run_lease_has_expired(int directory, const char *mountpoint, uint64_t now_ms)

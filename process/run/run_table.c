@@ -139,6 +139,14 @@ void run_table_set_programs(struct run_table *table, unsigned count)
 	mutex_unlock(&table->lock);
 }
 
+bool run_table_has_programs(struct run_table *table)
+{
+	mutex_lock(&table->lock);
+	const bool has = table->programs > 0;
+	mutex_unlock(&table->lock);
+	return has;
+}
+
 static void rest(struct run_command *command, uint64_t now_ms)
 {
 	command->rest_ms = backoff_next(command->rest_ms, RUN_REST_MS, RUN_REST_MAX_MS);

@@ -69,6 +69,7 @@ void run_table_init(struct run_table *table);
 void run_table_done(struct run_table *table);
 void run_table_next_role(struct run_table *table, bool leads, uint64_t now_ms);
 void run_table_set_programs(struct run_table *table, unsigned count);
+bool run_table_has_programs(struct run_table *table);
 
 /* REPORT is "EVENT:NAME". -EINVAL; -ENOSPC: RUN_COMMANDS_MAX other supervisors are present. */
 MUST_CHECK int run_table_hear(struct run_table *table, const char *report, uint64_t now_ms);

@@ -176,7 +176,7 @@ static const char *check_lease(const void *arg)
 
 	if (!run_lease_has_expired(self->registration.lock, self->options->mountpoint, now_ms))
 		return NULL;
-	return "its lease has expired: the daemon is frozen or gone, or is no longer the leader";
+	return "its lease has expired: the daemon is frozen, cut off or gone, or is no longer the leader";
 }
 
 /* Runs in the command's process. */
@@ -377,7 +377,7 @@ static void follow_order(struct supervisor *self)
 	if (order < 0)
 		kill_command(self, "the daemon is gone");
 	else if (order != RUN_ORDER_RUN && order != RUN_ORDER_STOP)
-		kill_command(self, "this member is no longer the leader");
+		kill_command(self, "this member is no longer the leader, or its lease has expired");
 	else if (self->state == RUNNING && order == RUN_ORDER_STOP)
 		stop(self, "the daemon is handing over or unmounting");
 	else if (self->state == RUNNING && self->exits)

@@ -1,6 +1,7 @@
 """protofs run: a command runs on the leader only, stops before a handover, and changes nothing in a later leadership."""
 import contextlib
 import errno
+import itertools
 import os
 import re
 import signal
@@ -252,6 +253,26 @@ def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
         wait_only_leader(cluster, old)
 
 
+@pytest.mark.full("an election")
+def test_the_command_of_a_leader_that_is_cut_off_ends_before_the_next_starts():
+    beats = 'trap "" TERM; until ! echo "$0" >>"$1"; do sleep 0.05; done'
+    with Cluster(3, network=True) as cluster, temporary_dir() as top, contextlib.ExitStack() as stack:
+        log = f"{top}/beats"
+        write(log, b"")
+        for member in cluster.members:
+            member.supervisor = stack.enter_context(Supervisor(*PATIENT, member, "--", "sh", "-c", beats, member.name, log))
+
+        def running():
+            return [member for member in cluster.members if read_text(log).splitlines()[-1:] == [member.name]]
+        old, = wait_for(running, "the command starts")
+        cluster.network.isolated = {old}
+        write(log, b"")
+        wait_for(lambda: old.role() == "follower" and running() not in ([], [old]), "a failover")
+        later = itertools.dropwhile(old.name.__eq__, read_text(log).splitlines())
+        check(old.name not in later, "both commands have run at once")
+        cluster.network.isolated = set()
+
+
 def stall_saving_the_state(leader, seconds):
     """The removal of a segment saves the election state, which ends by opening the spare file."""
     state, segment = f"{leader.store}/cluster/state", leader / f"space/{uuid.uuid4()}"
@@ -275,7 +296,7 @@ def test_the_command_of_a_frozen_daemon_ends():
         leader = cluster.leader()
         with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
             supervisor.wait_says("child")
-            stall_saving_the_state(leader, 3.8)  # longer than the lease
+            stall_saving_the_state(leader, 4)  # longer than the lease
             check("killing" not in supervisor.output() and "lease" not in supervisor.output(), supervisor.output())
             pause(leader.mount.pid)
             try:

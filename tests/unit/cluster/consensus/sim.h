@@ -19,6 +19,7 @@
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
 #include "cluster/consensus/parts.h"
+#include "cluster/consensus/promise.h"
 #include "cluster/link.h"
 #include "tests/lib/sink_model.h"
 
@@ -60,6 +61,7 @@ struct sim_member {
 	uint64_t paused_until_ms, opens_ms;
 	uint64_t apart_until_ms;                    /* its connections fail until then */
 	uint64_t blocked_until_ms[SIM_MEMBERS_MAX]; /* nothing that it sends arrives there */
+	uint64_t lease_ms, paired_ms; /* the result and the argument of promise_renew() */
 	struct member_state disk;
 	struct commit_record record; /* on its disk */
 	struct sink_model store;
@@ -249,6 +251,8 @@ static int sim_send(void *arg, const struct message *message, struct slice tail,
 	const struct sim_end *end = arg;
 
 	(void)err;
+	if (message->type == MESSAGE_TIMEOUT_NOW) /* the daemon has stopped its commands */
+		end->sim->members[end->connection->from].lease_ms = 0;
 	if (end->connection->cut)
 		return -EPIPE;
 	sim_trace(end->sim, "%u %s %u", end->connection->from + 1,
@@ -309,6 +313,7 @@ static void sim_stop(struct sim_member *m)
 			sim_free(c, sim);
 	}
 	m->up = false;
+	m->lease_ms = m->paired_ms = 0;
 	sim_trace(sim, "%u: loses power", m->node);
 	core_done(&m->core);
 	sink_model_crash(&m->store, sim_random(sim, 4));
@@ -547,6 +552,27 @@ static void sim_check_leader(struct sim_member *m)
 	*leader = m->node;
 }
 
+static bool sim_may_start(const struct sim_member *m)
+{
+	return m->up && m->core.phase == CORE_LEADER && m->sim->now_ms < m->lease_ms &&
+	       m->sim->now_ms >= m->core.promises.start_ms;
+}
+
+/* At most one member runs commands. A deposed one keeps its lease, as if it had frozen just then. */
+static void sim_check_lease(struct sim_member *m)
+{
+	struct sim *sim = m->sim;
+
+	if (sim_runs(m) && m->core.phase == CORE_LEADER && sim->now_ms >= m->core.promises.start_ms)
+		m->lease_ms = promise_renew(&m->core, m->paired_ms);
+	if (!sim_may_start(m) || (sim->version < MESSAGE_VERSION_TIMED && !sim->calm))
+		return;
+	for (const struct sim_member *other = sim->members; other < sim->members + sim->count;
+	     other++)
+		if (other != m && sim->now_ms < other->lease_ms + PROMISE_MARGIN_MS)
+			sim_fail(sim, "two members run commands");
+}
+
 static void sim_check_totals(const struct sim_member *m)
 {
 	for (unsigned slot = 0; m->up && slot + 1 < m->sim->count; slot++) {
@@ -567,6 +593,7 @@ static void sim_round(struct sim *sim)
 	for (unsigned i = 0; i < sim->count; i++) {
 		sim_member_round(&sim->members[i]);
 		sim_check_leader(&sim->members[i]);
+		sim_check_lease(&sim->members[i]);
 		sim_check_totals(&sim->members[i]);
 	}
 	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++)

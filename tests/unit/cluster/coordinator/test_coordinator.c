@@ -490,11 +490,30 @@ START_TEST(a_paired_member_is_not_removed_behind_its_back)
 }
 END_TEST
 
+START_TEST(commands_go_on_without_the_partner_or_without_etcd)
+{
+	world_init(&world, 1, 2, 2);
+	world.program.keeps_members = true;
+	const struct sim_member *leader = world_settle(&world);
+
+	run_for(PAIR_LEASE_MS);
+	if (_i == 0)
+		power_off(&sim->members[leader == sim->members], FOREVER_MS);
+	else
+		world_stop_etcd(&world, FOREVER_MS);
+	for (const uint64_t until_ms = sim->now_ms + FAILOVER_MS; sim->now_ms < until_ms;
+	     world_round(&world))
+		ck_assert(sim_may_start(leader));
+	finish();
+}
+END_TEST
+
 int main(void)
 {
 	TCase *random = tcase_create("random"), *directed = tcase_create("directed");
 	tcase_add_test(random, nothing_acknowledged_is_lost);
 	tcase_add_loop_test(directed, commits_go_on_after_any_one_failure, 0, FAILURES);
+	tcase_add_loop_test(directed, commands_go_on_without_the_partner_or_without_etcd, 0, 2);
 	tcase_add_test(directed, a_full_partner_is_dropped);
 	tcase_add_test(directed, a_full_leader_hands_over_to_its_partner);
 	tcase_add_test(directed, one_of_two_partitioned_followers_continues);

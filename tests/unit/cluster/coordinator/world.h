@@ -141,8 +141,11 @@ static void world_round(struct world *w)
 		(void)world_call(w, &w->late, &w->discarded);
 		w->late_ms = 0;
 	}
-	for (unsigned i = 0; i < sim->count; i++)
-		agent_round(w, &sim->members[i]);
+	for (unsigned i = 0; i < sim->count; i++) {
+		struct sim_member *m = &sim->members[i];
+		agent_round(w, m);
+		m->paired_ms = pair_holds_until(&m->core, &w->agents[i].coordinator.lease);
+	}
 	check_one_sole_voter(sim);
 }
 

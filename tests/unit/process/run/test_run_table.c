@@ -181,14 +181,15 @@ START_TEST(a_lease_covers_its_time_only)
 	(void)snprintf(path, sizeof(path), "/lease-%d", (int)getpid());
 	CLEANUP(fd_close) int directory = run_lock_open_directory(path);
 	const uint64_t began_ms = clock_now_ms();
-	run_lease_init(&lease, path, HOUR_MS);
+	run_lease_init(&lease, path, began_ms + HOUR_MS);
+	run_lease_renew(&lease, 0);
+	ck_assert(!run_lease_is_valid(&lease) && run_lease_has_expired(directory, path, began_ms));
 	run_lease_renew(&lease, RUN_LEASE_FOREVER);
 	ck_assert(!run_lease_allows_start(&lease));
 	ck_assert(!run_lease_has_expired(directory, path, began_ms + HOUR_MS));
-	run_lease_renew(&lease, 1500);
+	run_lease_renew(&lease, began_ms + 1500);
 	ck_assert(!run_lease_has_expired(directory, path, began_ms + 1500));
-	ck_assert(
-		run_lease_has_expired(directory, path, clock_now_ms() + 1500 + RUN_LEASE_SLACK_MS));
+	ck_assert(run_lease_has_expired(directory, path, began_ms + 1500 + RUN_LEASE_SLACK_MS));
 	ck_assert_int_eq(run_lock_is_held(path), 0);
 	run_lease_done(&lease);
 	ck_assert(run_lease_has_expired(directory, path, began_ms));
