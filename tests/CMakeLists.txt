@@ -121,6 +121,9 @@ endforeach()
 
 # --- tests/fuzz ---
 file(GLOB sources CONFIGURE_DEPENDS fuzz/fuzz_*.c)
+if(NOT TARGET protofs-csi)
+	list(FILTER sources EXCLUDE REGEX "/fuzz_csi_")
+endif()
 add_custom_target(fuzz_targets)
 foreach(source IN LISTS sources)
 	cmake_path(GET source STEM target)
@@ -146,6 +149,9 @@ foreach(source IN LISTS sources)
 	target_link_libraries(${target} PRIVATE
 		protofs_testlib protofs_cmd
 		protofs_fs protofs_cloud protofs_cluster protofs_engine protofs_base)
+	if(name MATCHES "^csi_")
+		target_link_libraries(${target} PRIVATE protofs_csi)
+	endif()
 	protofs_test(fuzz.${name} LABELS fuzz COMMAND ${command})
 endforeach()
 

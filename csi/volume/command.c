@@ -296,9 +296,9 @@ static int report(const struct child *child, const char *name, int r, struct ret
 
 int command_run(const struct csi_command *command, struct reterr *err)
 {
-	CLEANUP(child_done)
-	struct child child = {.pipes = {{.fd = -1}, {.fd = -1}}, .output = command->output};
+	CLEANUP(child_done) struct child child = {.pipes = {{.fd = -1}, {.fd = -1}}};
 
+	child.output = command->output;
 	int r = start_child(command, &child, err);
 	if (r < 0)
 		return r;

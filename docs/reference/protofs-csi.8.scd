@@ -88,7 +88,7 @@ An unknown parameter, attribute, key or mount option is an error.
 	Required, as above.
 
 *subdir*
-	The directory that the pod sees. Default: data.
+	The directory that the pod sees. It cannot be the top directory or a view. Default: data.
 
 *create*
 	If "true", the node creates the filesystem when the URL has none.

@@ -16,6 +16,9 @@ from s3_lib import clean_environment
 from s3_servers import Authority
 
 SIZE = 64 * MIB
+MOUNT_OPTIONS = """rw noexec nosuid nodev sync dirsync noatime nodiratime relatime strictatime bandwidth=100M bucket_keep=2d cache_max=64M
+    cache_size=4M disk_max=auto download=no flush_interval=2s max_read=128K read_ahead=1M receivers=1 scrub_bucket=no scrub_interval=off
+    snapshot_interval=1h snapshot_keep=7d spin=0 transfers=2 upload_interval=1.5s""".split()
 
 
 @pytest.fixture
@@ -52,13 +55,13 @@ def test_the_life_of_a_volume(driver):
     driver.refuses("CreateVolume", "ALREADY_EXISTS", **request | {"capacity_range": {"limit_bytes": SIZE - 1}})
     driver.refuses("CreateVolume", "ALREADY_EXISTS", "durability=cloud", **creation(top))
 
-    good = [capability("noatime", "upload_interval=1.5s", "ro", mode=mode) for mode in (1, 2, 6, 7)]
+    good = [capability(*MOUNT_OPTIONS, "ro", mode=mode) for mode in (1, 2, 6, 7)]
     assert driver.call("ValidateVolumeCapabilities", volume_id=url, volume_capabilities=good)["confirmed"]["volume_capabilities"] == good
     answer = driver.call("ValidateVolumeCapabilities", volume_id=url, volume_capabilities=[*good, capability(mode=5)])
     assert "confirmed" not in answer and "ReadWriteOnce" in answer["message"]
 
     os.mkdir(mnt)
-    protofs("mount", url, mnt, "--store", f"{driver.base}/store", "-o", "claim,no_create")
+    protofs("mount", url, mnt, "--store", f"{driver.base}/store", "-o", ",".join(["claim", "no_create", *MOUNT_OPTIONS]))
     assert os.statvfs(mnt).f_blocks * os.statvfs(mnt).f_frsize == SIZE
     assert driver.call("CreateVolume", **request) == created
     driver.refuses("DeleteVolume", "FAILED_PRECONDITION", os.uname().nodename, volume_id=url)
