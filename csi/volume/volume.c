@@ -46,15 +46,12 @@ static const char *url_fault(const struct csi_config *config, const char *url)
 		return "must be s3://BUCKET/PREFIX or file:///DIR";
 	if (!volume_path_is_plain(bucket ? bucket : path + 1))
 		return "must have no control character, and no empty, . or .. component";
-	if (strchr(url, ';') || url[strlen(url) - 1] == ' ') /* cloud.conf cannot hold them */
-		return "must not contain a semicolon or end with a space";
+	/* S3 URLs cannot have these. In a directory's name, protofs would decode %2e%2e to "..". */
+	if (strpbrk(url, "%;?#") || url[strlen(url) - 1] == ' ')
+		return "must not contain '%', ';', '?' or '#', or end with a space";
 	if (bucket && strcspn(bucket, "@:") < strcspn(bucket, "/"))
 		return "must name only a bucket; put credentials and the endpoint into the Secret";
-	if (bucket)
-		return NULL;
-	if (strchr(path, '%')) /* protofs would decode it, perhaps to .. */
-		return "must not have % in a directory's name";
-	if (!config->file_root || !is_below(path, config->file_root))
+	if (!bucket && (!config->file_root || !is_below(path, config->file_root)))
 		return "may name a directory only below the driver's --file-root";
 	return NULL;
 }
@@ -103,7 +100,7 @@ int volume_from_name(struct grpc_call *call, const struct csi_config *config, co
 
 	if (!*name)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "the volume's name is missing");
-	/* Other bytes become _XX, which means the same to S3 and to a directory. %XX does not. */
+	/* Other bytes become _XX, since a URL cannot have %. */
 	for (; *name; name++) {
 		if (isalnum((unsigned char)*name) || *name == '-')
 			suffix[length++] = *name;

@@ -41,7 +41,7 @@ Paths must be absolute.
 	The driver's name. Default: csi.protofs.
 
 *--file-root* _DIR_
-	Allow file:// volumes below _DIR_, which the controller and all nodes must share. Their URLs cannot contain %.
+	Allow file:// volumes below _DIR_, which the controller and all nodes must share.
 
 *-v*, *--verbose*
 	Log each step.
@@ -76,7 +76,8 @@ An unknown parameter, attribute, key or mount option is an error.
 ## Parameters of a StorageClass
 
 *url*
-	Required: s3://BUCKET/PREFIX. A volume is created at URL/NAME. In NAME, each byte other than an ASCII letter, a digit
+	Required: s3://BUCKET/PREFIX, without "%", ";", "?", "#" or a ".." component.
+	A volume is created at URL/NAME. In NAME, each byte other than an ASCII letter, a digit
 	or a dash becomes an underscore and two hex digits.
 
 *durability*
@@ -107,7 +108,7 @@ Values are UTF-8 text. A byte-order mark and final line ends are ignored.
 	The certificates to trust, instead of the system's.
 
 *passphrase*
-	Encrypts new volumes, and opens encrypted ones.
+	At least 8 bytes. Encrypts new volumes, and opens encrypted ones. With it, an unencrypted volume is refused.
 
 ## Mount options
 

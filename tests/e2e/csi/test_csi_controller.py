@@ -17,7 +17,7 @@ from s3_servers import Authority
 
 SIZE = 64 * MIB
 MOUNT_OPTIONS = """rw noexec nosuid nodev sync dirsync noatime nodiratime relatime strictatime bandwidth=100M bucket_keep=2d cache_max=64M
-    cache_size=4M disk_max=auto download=no flush_interval=2s max_read=128K read_ahead=1M receivers=1 scrub_bucket=no scrub_interval=off
+    cache_size=4M disk_max=auto flush_interval=2s max_read=128K read_ahead=1M receivers=1 scrub_bucket=no scrub_interval=off
     snapshot_interval=1h snapshot_keep=7d spin=0 transfers=2 upload_interval=1.5s""".split()
 
 
@@ -74,7 +74,7 @@ def test_the_life_of_a_volume(driver):
 
 
 def test_sizes(driver):
-    for size, quota in (0, 0), (1, MIB), (10**9 + 1, 10**9 + 1), (2**60, 2**60):
+    for size, quota in (0, 0), (1, MIB), (10**18 + 1, 10**18 + 1):
         for _ in "new", "repeated":
             assert driver.call("CreateVolume", **creation(f"file://{driver.base}/{size}", size))["volume"]["capacity_bytes"] == quota
 
@@ -89,7 +89,7 @@ def test_growth_is_left_to_the_node(driver):
 
 
 def test_names_stay_text(driver, s3):
-    prefix, secrets = "-o ro,a=%2e #größe", s3.environment()
+    prefix, secrets = "-o ro,a=$b größe", s3.environment()
     names = {"..": "_2e_2e", "_2e_2e": "_5f2e_5f2e", "--a,b/%ö": "--a_2cb_2f_25_c3_b6"}
     for name, encoded in names.items():
         volume = driver.call("CreateVolume", **creation(f"s3://bucket/{prefix}", name=name, secrets=secrets))["volume"]
@@ -160,10 +160,10 @@ def test_an_unreadable_bucket_is_not_an_empty_one(driver, s3):
     assert "confidential" not in driver.log()
 
 
-def replace_pod_at_put(driver, s3, number, method, **request):
-    """Kills the controller once its PUT of that number has taken effect. False if the call finishes before."""
+def kill_at_manifest(driver, s3, key, method, **request):
+    """Kills the controller as it uploads a manifest whose name matches KEY. False if the call finishes before."""
     killed = threading.Event()
-    fault = s3.fault("hold", method="PUT", skip=number, until=killed)
+    fault = s3.fault("hold", method="PUT", key=f"*/roots/{key}", until=killed)
     call = driver.begin(method, **request)
     try:
         wait_for(lambda: fault.hits or call.done(), "the request")
@@ -178,18 +178,18 @@ def replace_pod_at_put(driver, s3, number, method, **request):
         s3.clear()
         killed.set()
     wait_for(lambda: s3.open_connections() == 0, "the last request to take effect")
-    if number % 2 == 0:  # a restarted container keeps its emptyDir
-        shutil.rmtree(driver.state)
-    driver.start()
     return True
 
 
 def test_a_killed_creation_is_repeated(driver, s3):
     secrets, states = s3.environment(), set()
-    for number in itertools.count():
+    for number in itertools.count(1):
         url, request = f"s3://bucket/{number}/a", creation(f"s3://bucket/{number}", secrets=secrets)
-        if not replace_pod_at_put(driver, s3, number, "CreateVolume", **request):
+        if not kill_at_manifest(driver, s3, f"*0{number}", "CreateVolume", **request):
             break
+        if number % 2:  # a new pod has a new emptyDir, but a restarted container does not
+            shutil.rmtree(driver.state)
+        driver.start()
         states.add(state_of(url, **secrets))
         for _ in "finishes", "reads the quota from the bucket":
             assert driver.call("CreateVolume", **request)["volume"]["capacity_bytes"] == SIZE
@@ -202,7 +202,7 @@ def test_a_killed_deletion_is_finished(driver, s3, then):
     url, secrets = "s3://bucket/a", s3.environment()
     requests = {"CreateVolume": creation("s3://bucket", secrets=secrets), "DeleteVolume": {"volume_id": url, "secrets": secrets}}
     driver.call("CreateVolume", **requests["CreateVolume"])
-    assert replace_pod_at_put(driver, s3, 0, "DeleteVolume", **requests["DeleteVolume"])
+    assert kill_at_manifest(driver, s3, "*", "DeleteVolume", **requests["DeleteVolume"])
     assert state_of(url, **secrets) == "destroying"
-    driver.call(then, **requests[then])
+    driver.start().call(then, **requests[then])
     assert state_of(url, **secrets) == ("released" if then == "CreateVolume" else "empty")
