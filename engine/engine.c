@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "engine/core.h"
+#include "engine/meta/unfinished.h"
 #include "engine/part/list.h"
 
 #define FLUSH_INTERVAL_MS_DEFAULT ((uint64_t)1000)
@@ -27,7 +28,7 @@ static int check_empty(void *arg, const char *name, bool is_dir)
 	int *found = arg;
 
 	/* A fresh ext4 has lost+found, which repair also uses. */
-	if (!is_dir && strcmp(name, "lock") == 0)
+	if (!is_dir && (strcmp(name, "lock") == 0 || strcmp(name, STORE_UNFINISHED_PATH) == 0))
 		return 0;
 	if (is_dir && strcmp(name, "lost+found") == 0)
 		return 0;

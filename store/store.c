@@ -28,6 +28,7 @@
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/local_loss.h"
+#include "engine/meta/unfinished.h"
 #include "store/remote/properties.h"
 
 bool store_is_memory(const char *path)
@@ -251,11 +252,25 @@ static void warn_of_limit(struct engine *engine)
 			    text_size(size_max, limit), text_size(part_size, needed));
 }
 
+/* It may lack its key or its settings. */
+static int refuse_unfinished(struct disk *disk, struct reterr *err)
+{
+	struct disk_file *marker;
+
+	if (disk_open(disk, STORE_UNFINISHED_PATH, DISK_READ, &marker) < 0)
+		return 0;
+	disk_close(marker);
+	return reterr_set(err, -EINPROGRESS,
+			  "its creation has not finished: repeat `protofs init` or `protofs cluster create`");
+}
+
 int store_open(struct store *store, const struct engine_options *options, struct reterr *err)
 {
 	struct reterr cause = {0};
-	int r = engine_open(store->disk, options, &cause, &store->engine);
 
+	int r = refuse_unfinished(store->disk, &cause);
+	if (r == 0)
+		r = engine_open(store->disk, options, &cause, &store->engine);
 	if (r == 0) {
 		engine_free_removed(store->engine);
 		warn_of_limit(store->engine);
@@ -272,7 +287,9 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 {
 	struct store_geometry geometry;
 
-	int r = store_geometry(store, &geometry, err);
+	int r = refuse_unfinished(store->disk, err);
+	if (r == 0)
+		r = store_geometry(store, &geometry, err);
 	if (r == 0)
 		r = store_lock(store, !options->read_only, err);
 	if (r < 0)

@@ -14,7 +14,6 @@
 
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_loss.h"
-#include "base/io.h"
 #include "base/json_writer.h"
 #include "base/layout.h"
 #include "base/utc.h"
@@ -39,6 +38,7 @@
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
+#include "cluster/transport/identity.h"
 #include "store/store.h"
 
 enum { OPTION_FULL = 256, OPTION_TAKE_OVER };
@@ -145,7 +145,6 @@ static int fill(struct clone *clone, struct reterr *err)
 	return finish(&store, r, err);
 }
 
-/* The store holds no data yet, so a failure simply removes it. */
 static int build(struct clone *clone, struct reterr *err)
 {
 	clone->format.block_size = clone->point.block_size;
@@ -169,11 +168,7 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r == 0 && clone->salvaged && clone->take_over)
 		r = replica_repair_bucket(&clone->settings, &clone->point, &clone->format.store,
 					  err);
-	if (r == 0)
-		r = destination_take(&clone->destination, err);
-	if (r < 0)
-		io_remove_tree(clone->destination.partial);
-	return r;
+	return r < 0 ? r : destination_take(&clone->destination, err);
 }
 
 static int find_point(struct clone *clone, struct reterr *err)
@@ -265,7 +260,7 @@ static void print_summary(const struct clone *clone)
 
 static int create(struct clone *clone, struct reterr *err)
 {
-	int r = destination_check(clone->slots[1], &clone->destination, err);
+	int r = destination_open(clone->slots[1], &clone->destination, err);
 	if (r == 0 && !clone->settings.format.encrypted)
 		r = key_args_unlock(&clone->keys, &clone->settings, err);
 	if (r == 0)
@@ -274,6 +269,7 @@ static int create(struct clone *clone, struct reterr *err)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
 	if (r == 0)
 		r = build(clone, err);
+	destination_close(&clone->destination);
 	return r;
 }
 
@@ -324,13 +320,32 @@ static int refresh(struct clone *clone, struct reterr *err)
 	return finish(&store, r, err);
 }
 
+/* Whether STORE is a clone of the URL whose take-over has begun, and may have been interrupted. */
+static bool is_taking_over(const struct clone *clone)
+{
+	struct cloud_position cloned = {0};
+
+	return clone->take_over && !clone->options.accept && has_same_url(clone) &&
+	       !identity_exists(clone->slots[1]) &&
+	       position_load(clone->slots[1], &cloned, NULL) == 0 && cloned.n > 0;
+}
+
+static int prepare(struct clone *clone, struct reterr *err)
+{
+	if (is_refreshed(clone))
+		return refresh(clone, err);
+	if (is_taking_over(clone)) {
+		const int r = settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+		return r < 0 ? r : find_point(clone, err);
+	}
+	if (!clone->full)
+		settings_default_disk_max(&clone->settings, clone->slots[1]);
+	return create(clone, err);
+}
+
 static int run(struct clone *clone, struct reterr *err)
 {
-	const bool exists = is_refreshed(clone);
-
-	if (!exists && !clone->full)
-		settings_default_disk_max(&clone->settings, clone->slots[1]);
-	int r = exists ? refresh(clone, err) : create(clone, err);
+	int r = prepare(clone, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {

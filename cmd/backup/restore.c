@@ -1,6 +1,6 @@
 /*
  * protofs restore: creates a store from a backup, a copy of a mount, or a bucket. It is
- * built as STORE.partial and renamed when complete, so a partial store is never mounted.
+ * built in STORE.partial and renamed when complete, so a partial store is never mounted.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -13,7 +13,6 @@
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/portable_copy.h"
 #include "admin/backup/restore.h"
-#include "base/io.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -203,7 +202,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
-	int r = destination_check(restore->slots[1], &restore->destination, err);
+	int r = destination_open(restore->slots[1], &restore->destination, err);
 	if (r == 0)
 		r = layout_new_uuid(restore->from->layout, &format.store);
 	if (r == 0)
@@ -213,11 +212,10 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	r = fill(restore, err);
 	if (r == 0 && !restore->no_encrypt)
 		r = bucket_keys_install(restore->destination.partial, &restore->settings, err);
-	if (r < 0) {
-		io_remove_tree(restore->destination.partial);
+	if (r < 0)
 		return r;
-	}
 	r = destination_take(&restore->destination, err);
+	destination_keep(&restore->destination); /* after a failure, the user can rename it */
 	if (r < 0)
 		return r;
 	if (restore->result.has_atoms && !restore->result.has_root &&
@@ -333,6 +331,7 @@ static int restore_main(int argc, char **argv)
 	int r = open_from(&restore, &err);
 	if (r == 0) {
 		r = restore_all(&restore, &err);
+		destination_close(&restore.destination);
 		restore.from->ops->close(restore.from);
 	}
 	settings_done(&restore.settings);

@@ -10,7 +10,6 @@
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "base/io.h"
 #include "cluster/admin/membership.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/transport/address.h"
@@ -164,6 +163,7 @@ static int create_new(struct joining *joining, struct reterr *err)
 {
 	struct engine_format_options format = {
 		.node = 1, .prepare = write_membership, .arg = joining};
+	CLEANUP(destination_close) struct destination to = {0};
 
 	int r = layout_new_uuid(joining->layout, &format.store);
 	if (r < 0)
@@ -173,10 +173,12 @@ static int create_new(struct joining *joining, struct reterr *err)
 	if (r < 0)
 		return r;
 	joining->membership.state.config.etcd = joining->etcd;
-	r = store_make(joining->directory, &format, err);
-	if (r == -EEXIST)
+	r = destination_open_in_place(joining->directory, &to, err);
+	if (r == 0)
 		r = store_format(joining->directory, &format, err);
-	return r == 0 && joining->portable ? store_mark_portable(joining->directory, err) : r;
+	if (r == 0 && joining->portable)
+		r = store_mark_portable(joining->directory, err);
+	return r < 0 ? r : destination_take(&to, err);
 }
 
 static int check_settings(const struct joining *joining, struct reterr *err)
@@ -357,7 +359,7 @@ int cluster_make_store(const struct membership *membership, const char *director
 }
 
 /* Creates the store of a member that the cluster has already added. */
-static int build(const struct joining *joining, const struct destination *destination,
+static int build(const struct joining *joining, struct destination *destination,
 		 struct reterr *err)
 {
 	const struct identity *identity = &joining->membership.identity;
@@ -368,7 +370,6 @@ static int build(const struct joining *joining, const struct destination *destin
 		r = destination_take(destination, &cause);
 	if (r == 0)
 		return 0;
-	io_remove_tree(destination->partial);
 	return reterr_set(err, r,
 			  "%.250s. Its cluster expects it as member %" PRIu32
 			  ": remove that member with `protofs cluster remove`, and invite again",
@@ -424,11 +425,11 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 
 static int join(struct joining *joining, struct reterr *err)
 {
-	struct destination destination;
+	CLEANUP(destination_close) struct destination destination = {0};
 	struct join_token token;
 	struct uuid uuid;
 
-	int r = destination_check(joining->slots[0], &destination, err);
+	int r = destination_open(joining->slots[0], &destination, err);
 	if (r == -ENOTEMPTY)
 		(void)reterr_set(
 			err, r,
@@ -447,6 +448,8 @@ static int join(struct joining *joining, struct reterr *err)
 		r = uuid_random(&uuid);
 	if (r == 0)
 		r = membership_join(&token, &uuid, &joining->membership, err);
+	if (r < 0 && destination.interrupted)
+		log_warning("an interrupted attempt may have used its token. If `protofs cluster status` lists this member, run `protofs cluster remove`, and invite again");
 	if (r == 0)
 		r = build(joining, &destination, err);
 	if (r < 0 && joining->mountpoint && joining->made_mountpoint)

@@ -187,12 +187,9 @@ static int found_in(const struct recovery *recovery, const char *path,
 /* The clone of an earlier attempt was never mounted, so it holds nothing that the bucket lacks. */
 static int take_bucket(struct recovery *recovery, struct reterr *err)
 {
-	char partial[PATH_MAX + sizeof(".partial")];
 	int r = 0;
 
 	if (!recovery->resumes) {
-		(void)snprintf(partial, sizeof(partial), "%s.partial", recovery->clone);
-		io_remove_tree(partial);
 		io_remove_tree(recovery->clone);
 		/* A clone would store them. As at any restart, they only override. */
 		const struct property_set options = recovery->settings.options;

@@ -6,13 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/fd.h"
-#include "base/io.h"
 #include "cluster/admin/bootstrap.h"
 #include "cluster/admin/peer_registry.h"
 #include "cmd/cluster/action.h"
@@ -37,7 +34,7 @@ enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
 enum { MEMBERS_DEFAULT = 3 };
 enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
 
-#define SCRATCH_SUFFIX ".bootstrap"
+
 
 struct start {
 	struct mount mount;
@@ -52,7 +49,6 @@ struct start {
 	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
 	struct identity addresses;
 	struct destination destination;
-	char scratch[PATH_MAX - 16]; /* STORE.bootstrap: a temporary certificate, the new store */
 	struct reterr waits_for;     /* as last logged */
 	uint64_t logged_ms, pause_ms;
 	uint64_t listed_ms;     /* since when etcd has answered with PEERS; 0: it does not */
@@ -277,7 +273,7 @@ static int attempt(struct start *start, struct bootstrap **bootstrap, struct mem
 		.peers = &start->peers,
 		.peers_min = start->members,
 		.addresses = &start->addresses,
-		.scratch = start->scratch,
+		.scratch = start->destination.site,
 		.encrypts = start->mount.keys.encrypt || start->recovery.settings.format.encrypted,
 		.recovers = recovers(start),
 		.survivor = start->recovery.survivor};
@@ -317,37 +313,9 @@ static int await_membership(struct start *start, struct membership *ret, struct 
 	return r;
 }
 
-/* Creates, locks and empties the scratch directory. Returns the descriptor that holds the lock. */
-static int take_scratch(struct start *start, struct reterr *err)
-{
-	struct destination *destination = &start->destination;
-	const char *sibling = start->recovery.clone;
-	const int length = (int)(strrchr(sibling, '.') - sibling);
-	char certificates[PATH_MAX];
-
-	if (snprintf(start->scratch, sizeof(start->scratch), "%.*s" SCRATCH_SUFFIX, length,
-		     sibling) >= (int)sizeof(start->scratch))
-		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
-	CLEANUP(fd_close)
-	int fd = mkdir(start->scratch, 0700) < 0 && errno != EEXIST
-			 ? -1
-			 : open(start->scratch, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0)
-		return reterr_set(err, -errno, "cannot create the directory '%.300s': %s",
-				  start->scratch, strerror(errno));
-	if (flock(fd, LOCK_EX | LOCK_NB) < 0)
-		return reterr_set(err, -EBUSY, "another `protofs cluster start` is creating it");
-	(void)snprintf(certificates, sizeof(certificates), "%s/" CLUSTER_DIRECTORY, start->scratch);
-	(void)snprintf(destination->partial, sizeof(destination->partial), "%s/store",
-		       start->scratch);
-	io_remove_tree(certificates);
-	io_remove_tree(destination->partial);
-	return fd_take(&fd);
-}
-
 static int check_blank(struct start *start, struct reterr *err)
 {
-	int r = destination_check(start->mount.slots[0], &start->destination, err);
+	int r = destination_check(start->mount.slots[0], err);
 	if (r == -ENOTEMPTY)
 		return reterr_set(err, r,
 				  "it is neither empty nor a member. If it is a store, `protofs "
@@ -360,20 +328,18 @@ static int make_store(struct start *start, struct reterr *err)
 	CLEANUP(membership_done) struct membership membership = {0};
 	const char *store = start->mount.slots[0];
 
-	CLEANUP(fd_close) int lock = take_scratch(start, err);
-	if (lock < 0)
-		return lock;
+	int r = destination_lock(store, &start->destination, err);
+	if (r == 0)
+		r = destination_clear(&start->destination, err);
+	if (r < 0)
+		return r;
 	const int outcome = await_membership(start, &membership, err);
-	if (outcome == BOOTSTRAP_FOUNDER && recovers(start)) {
-		const int recovered = recovery_run(&start->recovery, &start->addresses, err);
-		io_remove_tree(start->scratch);
-		return recovered;
-	}
-	int r = outcome < 0 ? outcome
+	if (outcome == BOOTSTRAP_FOUNDER && recovers(start))
+		return recovery_run(&start->recovery, &start->addresses, err);
+	r = outcome < 0 ? outcome
 			    : cluster_make_store(&membership, start->destination.partial, err);
 	if (r == 0)
 		r = destination_take(&start->destination, err);
-	io_remove_tree(start->scratch);
 	if (r < 0)
 		return r;
 	log_warning("'%s' has %s cluster, as member %" PRIu32 " at %s", store,
@@ -521,6 +487,7 @@ static int start_main(int argc, char **argv)
 	start.recovery.store = start.mount.slots[0];
 	start.recovery.keys = &start.mount.keys;
 	int r = prepare(&start, &err);
+	destination_close(&start.destination);
 	recovery_done(&start.recovery);
 	settings_done(&start.founder);
 	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)

@@ -77,7 +77,7 @@ static int check_settings(const struct init *init, struct reterr *err)
 	return r < 0 ? r : settings_check_member(&init->settings, false, err);
 }
 
-/* Runs before the superblock is written, so that a crash leaves no store without its cloud.conf. */
+/* Runs before the superblock is written: earlier versions would open an unfinished store. */
 static int save_settings(void *arg, struct reterr *err)
 {
 	const struct init *init = arg;
@@ -87,40 +87,48 @@ static int save_settings(void *arg, struct reterr *err)
 	return r == 0 && settings_any(settings) ? settings_save(init->store, settings, err) : r;
 }
 
-static int make(struct init *init, struct reterr *err)
+static int build(struct init *init, const struct destination *to, struct reterr *err)
 {
+	struct settings *settings = &init->settings;
+	const char *path = init->store;
+
 	init->format.prepare = save_settings;
 	init->format.arg = init;
-	int r = layout_new_uuid(init->layout, &init->format.store);
+	int r = key_args_create(&init->keys, settings, err);
+	if (r == 0 && settings->key_path)
+		r = destination_note_key(to, settings->key_path, &settings->format.id, err);
 	if (r == 0)
-		r = store_make(init->store, &init->format, err);
-	if (r == -EEXIST)
-		r = store_format(init->store, &init->format, err);
+		r = layout_new_uuid(init->layout, &init->format.store);
 	if (r == 0)
-		r = settings_save_properties(init->store, &init->settings, err);
-	if (r == 0 && init->portable)
-		r = store_mark_portable(init->store, err);
-	return r < 0 ? r : bucket_keys_mark(init->store, &init->settings.format, err);
+		r = to->state == DESTINATION_IN_PLACE ? store_format(path, &init->format, err)
+						      : store_make(path, &init->format, err);
+	if (r == 0)
+		r = bucket_keys_mark(path, &settings->format, err);
+	if (r == 0)
+		r = settings_save_properties(path, settings, err);
+	return r == 0 && init->portable ? store_mark_portable(path, err) : r;
 }
 
 static int create(struct init *init, struct reterr *err)
 {
+	CLEANUP(destination_close) struct destination to = {0};
+
 	int r = check_settings(init, err);
 	if (r == 0)
-		r = key_args_create(&init->keys, &init->settings, err);
-	return r < 0 ? r : make(init, err);
+		r = destination_open_in_place(init->store, &to, err);
+	if (r == 0)
+		r = build(init, &to, err);
+	return r < 0 ? r : destination_take(&to, err);
 }
 
-int init_store(const char *path, struct settings *settings, const struct key_args *keys,
+int init_store(const struct destination *to, struct settings *settings, const struct key_args *keys,
 	       enum layout layout, bool portable, struct reterr *err)
 {
-	struct init init = {.store = path,
-			    .settings = *settings,
-			    .keys = *keys,
-			    .layout = layout,
-			    .portable = portable};
+	struct init init = {.store = to->partial, .settings = *settings, .keys = *keys, .layout = layout, .portable = portable};
 
-	int r = create(&init, err);
+	int r = check_settings(&init, err);
+	if (r == 0)
+		r = build(&init, to, err);
 	*settings = init.settings;
 	return r;
 }

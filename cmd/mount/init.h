@@ -4,9 +4,10 @@
 
 #include "base/layout.h"
 #include "cmd/common/key_args.h"
+#include "store/attach/destination.h"
 
-/* Creates a store with the default geometry in PATH. May prompt. Completes SETTINGS. */
-MUST_CHECK int init_store(const char *path, struct settings *settings, const struct key_args *keys,
+/* Builds a store with the default geometry in TO. May prompt. Completes SETTINGS. */
+MUST_CHECK int init_store(const struct destination *to, struct settings *settings, const struct key_args *keys,
 			  enum layout layout, bool portable, struct reterr *err);
 
 #endif

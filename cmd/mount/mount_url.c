@@ -102,26 +102,86 @@ static int claim(const char *path, struct reterr *err)
 	return r;
 }
 
-static int create_owner(struct mount *mount, const struct destination *to, struct reterr *err)
+/* Returns 1 if the new store in TO has uploaded the newest manifest, else 0; -errno if that is unknown. */
+static int owns_bucket(const struct mount *mount, const struct destination *to, struct reterr *err)
 {
-	struct options *options = &mount->options;
+	struct settings settings = mount->options.settings; /* borrows the strings */
+	struct store_geometry geometry;
+	struct attach_bucket bucket;
 
-	int r = init_store(to->partial, &options->settings, &mount->keys, mount->layout,
-			   options->portable == OPTION_YES, err);
+	if (store_geometry_at(to->partial, &geometry) < 0 || !geometry.in_cloud || geometry.clone)
+		return 0;
+	const struct attach_store store = {
+		.role = ATTACH_NEW_STORE, .uuid = geometry.uuid, .block_size = geometry.block_size};
+	bucket_format_load(to->partial, settings.key_path, &settings.format);
+	store_attach_survey(&settings, &store, &bucket);
+	bucket_format_done(&settings.format);
+	const int r = bucket.content == ATTACH_UNREADABLE ? bucket.detail.code : 0;
+	if (r < 0 && r != -EKEYREJECTED && r != -ENOKEY && r != -EMEDIUMTYPE)
+		return reterr_set(err, r, "%s", bucket.detail.text);
+	return attach_decide(&store, &bucket, ATTACH_WRITE).found == CASE_OURS;
+}
+
+/* Without its store, a bucket that has the first manifest would be held for ever. */
+static int finish_owner(const struct mount *mount, struct destination *to, struct reterr *err)
+{
+	const struct options *options = &mount->options;
+	CLEANUP(bucket_format_done) struct bucket_format format;
+
+	bucket_format_load(to->partial, options->settings.key_path, &format);
+	int r = key_args_check_store(&mount->keys, to->partial, err);
 	if (r == 0)
 		r = claim(to->partial, err);
 	if (r == 0)
 		r = destination_take(to, err);
 	if (r < 0) {
-		io_remove_tree(to->partial);
+		if (owns_bucket(mount, to, NULL) != 0)
+			destination_keep(to);
 		return r;
 	}
 	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
-		    options->settings.format.encrypted ? "encrypted" : "unencrypted",
+		    format.encrypted ? "encrypted" : "unencrypted",
 		    options->settings.cloud, mount->store);
-	if (mount->keys.encrypt)
+	if (format.encrypted)
 		key_args_advise(mount->store);
 	return 0;
+}
+
+static int create_owner(struct mount *mount, struct destination *to, struct reterr *err)
+{
+	struct options *options = &mount->options;
+
+	int r = destination_clear(to, err);
+	if (r == 0)
+		r = init_store(to, &options->settings, &mount->keys, mount->layout,
+			       options->portable == OPTION_YES, err);
+	return r < 0 ? r : finish_owner(mount, to, err);
+}
+
+/* The filesystem in the bucket may be what an interrupted mount has created here. */
+static int resume_or_clone(struct mount *mount, struct destination *to, struct reterr *err)
+{
+	const int r = to->interrupted ? owns_bucket(mount, to, err) : 0;
+
+	if (r > 0)
+		return finish_owner(mount, to, err);
+	if (r < 0) {
+		destination_keep(to);
+		return r;
+	}
+	destination_close(to);
+	return clone_store(mount->store, &mount->options.settings, &mount->keys, err);
+}
+
+static int lock_destination(const struct mount *mount, struct destination *to, struct reterr *err)
+{
+	const int r = destination_lock(mount->store, to, err);
+
+	if (r != -EEXIST || mount->options.store)
+		return r;
+	/* Only protofs writes to the state directory, but earlier versions left no marker. */
+	io_remove_tree(to->site);
+	return destination_lock(mount->store, to, err);
 }
 
 static enum attach_intent intent_of(const struct options *options)
@@ -145,16 +205,12 @@ static int create(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
 	struct settings *settings = &mount->options.settings;
-	struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {0};
 
 	/* At boot, the real store may be on a disk that is late. */
 	int r = mount->options.guard != OPTION_UNSET ? fstab_check_mounted(mount->store, err) : 0;
 	if (r == 0)
-		r = destination_check(mount->store, &to, err);
-	if (r == -EEXIST && !mount->options.store) { /* the lock shows that its creator is gone */
-		io_remove_tree(to.partial);
-		r = destination_check(mount->store, &to, err);
-	}
+		r = destination_check(mount->store, err);
 	if (r == 0)
 		r = settings_take_environment(settings, err);
 	if (r == 0)
@@ -165,8 +221,11 @@ static int create(void *arg, struct reterr *err)
 	if (r == VERDICT_CREATE && mount->options.no_create)
 		return mount_url_refuse_creation(err);
 	settings_default_disk_max(settings, mount->store);
+	const int locked = lock_destination(mount, &to, err);
+	if (locked < 0)
+		return locked;
 	if (r == VERDICT_CLONE)
-		return clone_store(mount->store, settings, &mount->keys, err);
+		return resume_or_clone(mount, &to, err);
 	r = create_owner(mount, &to, err);
 	if (r < 0 && mount->options.claim &&
 	    store_attach_new(settings, ATTACH_CLAIM, true, NULL) == VERDICT_CLONE)
@@ -180,6 +239,8 @@ static int create_in_child(struct mount *mount, struct reterr *err)
 	struct cloud_position position = {0};
 
 	int r = child_call(create, mount, 0, err);
+	if (r == -EUSERS) /* a clone finds out who has won */
+		r = child_call(create, mount, 0, err);
 	if (r == 0)
 		r = position_load(mount->store, &position, err);
 	mount->options.cloned = position.n;

@@ -1,23 +1,57 @@
-/* Atomic creation of a store: it is built as NAME.partial, and renamed when it is complete. */
+/*
+ * Atomic, repeatable creation of a store, under a marker (store/unfinished.h).
+ *
+ * A store is built as NAME.partial/store, and renamed when it is complete. An empty one can also be
+ * built *in place*, since NAME may be a mountpoint. It cannot be opened until its marker is gone.
+ */
 #ifndef PROTOFS_STORE_ATTACH_DESTINATION_H
 #define PROTOFS_STORE_ATTACH_DESTINATION_H
 
 #include <limits.h>
+#include <stdbool.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
 
+struct key_id;
+
+enum destination_state { DESTINATION_CLOSED, DESTINATION_BESIDE, DESTINATION_IN_PLACE };
+
 struct destination {
-	const char *name; /* as given; borrowed */
-	char partial[PATH_MAX];
+	enum destination_state state;
+	const char *name;         /* as given; borrowed */
+	char site[PATH_MAX - 16]; /* the directory with the marker: NAME.partial, or NAME */
+	char partial[PATH_MAX];   /* where to build */
+	int directory, marker;    /* of SITE */
+	bool made_site;
+	bool interrupted; /* an earlier command has died here */
 };
 
 /*
  * NAME must be absent or an empty directory. -EINVAL it is "mem:"; -ENOTEMPTY; -EBUSY it is a
- * mountpoint or symlink; -EEXIST NAME.partial is left from an earlier attempt.
+ * mountpoint or symlink.
  */
-MUST_CHECK int destination_check(const char *name, struct destination *ret, struct reterr *err);
-/* Renames the store durably. */
-MUST_CHECK int destination_take(const struct destination *destination, struct reterr *err);
+MUST_CHECK int destination_check(const char *name, struct reterr *err);
+/* Locks NAME.partial, and keeps what it holds. -EBUSY; -EEXIST no command of this user made it. */
+MUST_CHECK int destination_lock(const char *name, struct destination *ret, struct reterr *err);
+/* Deletes what has been built. */
+MUST_CHECK int destination_clear(const struct destination *destination, struct reterr *err);
+/* All three. */
+MUST_CHECK int destination_open(const char *name, struct destination *ret, struct reterr *err);
+
+/* The same in the directory NAME, which is made if missing. -EEXIST it holds a store; -ENOTEMPTY. */
+MUST_CHECK int destination_open_in_place(const char *name, struct destination *ret,
+					 struct reterr *err);
+
+/* Announces that the new key ID will be written to PATH, so that it is deleted with the store. */
+MUST_CHECK int destination_note_key(const struct destination *destination, const char *path,
+				    const struct key_id *id, struct reterr *err);
+
+/* Makes NAME the finished store, durably. */
+MUST_CHECK int destination_take(struct destination *destination, struct reterr *err);
+/* Closes it, and leaves the store to the next command. */
+void destination_keep(struct destination *destination);
+/* Deletes a store that was neither taken nor kept. Accepts a zeroed one, or one that failed to open. */
+void destination_close(struct destination *destination);
 
 #endif

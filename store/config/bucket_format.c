@@ -13,6 +13,7 @@
 #include "base/io.h"
 #include "cloud/backend/crypto_error.h"
 #include "store/config/key_files.h"
+#include "base/hex.h"
 #include "store/config/superblock_file.h"
 
 /* The shared form: a NUL, the flags, the master key, and optionally a key object. */
@@ -138,6 +139,18 @@ int bucket_format_save_key(const char *store, const char *key_path,
 			 : save(store, KEY_FILE, line, sizeof(line), err);
 	explicit_bzero(line, sizeof(line));
 	return r < 0 ? r : key_files_save(store, &format->record, err);
+}
+
+int bucket_format_remove_key(const char *path, const char *key_id)
+{
+	struct master_key key;
+	struct key_id id;
+
+	int r = hex_parse(key_id, strlen(key_id), id.bytes, sizeof(id.bytes));
+	if (r == 0)
+		r = read_key(AT_FDCWD, path, &id, &key);
+	explicit_bzero(&key, sizeof(key));
+	return r == 0 && unlink(path) < 0 ? -errno : 0;
 }
 
 /* ---- Members ---------------------------------------------------------------------------------- */

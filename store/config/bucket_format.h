@@ -38,6 +38,8 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
  */
 MUST_CHECK int bucket_format_save_key(const char *store, const char *key_path,
 				      const struct bucket_format *format, struct reterr *err);
+/* Deletes the file PATH if it holds the key whose formatted ID is KEY_ID. */
+MUST_CHECK int bucket_format_remove_key(const char *path, const char *key_id);
 
 /*
  * Appends FORMAT, with its key, to the TEXT of the settings that a joining member gets. It begins

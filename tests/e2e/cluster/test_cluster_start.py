@@ -139,7 +139,7 @@ def test_a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
         a.start()
         check_eq(peers.wait_voters(without=[1])[0], 4, "the id of the blank founder")
         peers.wait_shown("kept")
-        check_eq(glob.glob(f"{peers.base}/*.bootstrap"), [], "scratch directories")
+        check_eq(glob.glob(f"{peers.base}/*.partial"), [], "scratch directories")
 
 
 @pytest.mark.full("several restarts")

@@ -192,7 +192,6 @@ class Subcommands:
 
         def judge():
             if done.code == 1:
-                remove_tree(f"{path}.partial")  # as it says
                 protofs("restore", self.sample.backup, path)
             self.sample.check(path, history=False)
 

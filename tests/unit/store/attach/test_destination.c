@@ -44,10 +44,9 @@ static const struct {
 
 START_TEST(only_a_name_that_a_store_can_take)
 {
-	struct destination destination;
 	struct reterr err = {0};
 
-	int r = destination_check(places[_i].name, &destination, &err);
+	int r = destination_check(places[_i].name, &err);
 	ck_assert_msg(r == places[_i].result, "'%s': %d, %s", places[_i].name, r, err.text);
 }
 END_TEST

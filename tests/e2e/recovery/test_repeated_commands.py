@@ -1,0 +1,141 @@
+"""Kills a command before a system call that changes a file, and repeats it unchanged.
+
+KILLS=all tries every such call. A number tries that many per command, evenly spaced.
+"""
+import collections
+import json
+import os
+import re
+import subprocess
+
+import pytest
+
+from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, need, protofs, read, read_text, refused, run, temporary_dir,
+                 wait_for, write)
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
+
+KILLS = os.environ.get("KILLS", "all" if LONG else "2")
+CHANGES = "/^(mkdir|rmdir|rename|link|symlink|unlink|flock|syncfs|fchmod)"
+
+
+def traced(base, args, *options):
+    need("strace")
+    run([*STRACE, "-f", "-o", f"{base}/trace", "-e", f"trace={CHANGES}", *options, PROTOFS, *args], ok=None, cwd=base)
+    counts = collections.Counter()
+    for thread, name in re.findall(r"^(\d+) +(\w+)\(", read_text(f"{base}/trace"), re.M):
+        counts[thread, name] += 1
+        yield name, counts[thread, name]
+
+
+def kill_at(base, args, name, number):
+    list(traced(base, args, "-e", f"inject={name}:signal=KILL:when={number}"))
+
+
+def repeated(*args, finished=None, prepare=lambda base: None):
+    """Yields a new directory for each kill, after the repetition. That may say FINISHED, if only the exit was missing."""
+    def command(base):
+        prepare(base)
+        return [str(arg).replace("BASE", base) for arg in args]
+    with temporary_dir() as base:
+        calls = list(dict.fromkeys(traced(base, command(base))))
+    check(calls, "no call was traced")
+    step = len(calls) // int(KILLS) + 1 if KILLS.isdigit() else 1
+    for call in calls[step // 2::step]:
+        print("killed at", call)
+        with temporary_dir() as base:
+            words = command(base)
+            kill_at(base, words, *call)
+            done = protofs(*words, cwd=base, ok=None)
+            check(done.code == 0 or (finished and finished in done.err), f"after a kill at {call}: {done.err}")
+            yield base
+
+
+@pytest.fixture(scope="module")
+def source():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        with store.mount("stop_timeout=60") as mnt:
+            os.makedirs(mnt / "dir/below")
+            for name in "dir/a", "dir/below/b", "file":
+                write(mnt / name, b"data")
+            os.link(mnt / "dir/a", mnt / "link")
+            os.symlink("a", mnt / "dir/symlink")
+        store.bucket = f"{base}/bucket"
+        store.copy_bucket = lambda to: run(["cp", "-a", store.bucket, to])
+        yield store
+
+
+def check_files(base, where="store"):
+    protofs("export", where, "file", "--to", "files", cwd=base)
+    check_eq(read(f"{base}/files/file"), b"data", "the file")
+
+
+def test_init():
+    for base in repeated("init", "store", "--cloud", "file://BASE/bucket", "--compression", "zstd", "--quota", "1G", "--portable"):
+        check_in("1G", protofs("config", "get", "store", "quota", cwd=base).out, "the quota")
+        protofs("fsck", "store", cwd=base)
+
+
+def test_an_unfinished_store_does_not_open_and_only_its_own_files_are_deleted(tmp_path):
+    write(tmp_path / "secret", b"a long passphrase", mode=0o600)
+    store, key = tmp_path / "store", tmp_path / "key"
+    args = ["init", store, "--cloud", f"file://{tmp_path}/bucket", "--key-file", tmp_path / "secret", "--key-path", key]
+    list(traced(tmp_path, args, "-P", ".protofs-unfinished", "-e", "inject=unlinkat:signal=KILL"))
+    first = read(key)
+    refused("put", store, input="", says=["repeat `protofs init`"])
+    for name in "notes", "segments/data":
+        write(store / name, b"mine")
+        refused(*args)
+        os.unlink(store / name)
+    protofs(*args)
+    refused(*args, says=["already holds a store"])
+    check(first != read(key) == protofs("key", "export", store).out.encode(), "the key file is not that of the new store")
+
+
+def test_cluster_create():
+    for base in repeated("cluster", "create", "store", "--portable"):
+        protofs("fsck", "store", cwd=base)
+
+
+def test_clone(source):
+    for base in repeated("clone", "file://BASE/bucket", "store", "--take-over", prepare=source.copy_bucket):
+        protofs("put", "store", input="writable", cwd=base)
+        check_files(base)
+
+
+def test_restore(source):
+    for base in repeated("restore", source.bucket, "store", finished="Directory not empty"):
+        check_files(base)
+
+
+def test_backup(source):
+    for base in repeated("backup", source, "backup"):
+        check_files(base, "backup")
+
+
+def test_destroy(source):
+    for base in repeated("destroy", "file://BASE/bucket", "--yes", prepare=source.copy_bucket):
+        check(not os.path.exists(f"{base}/bucket") or not os.listdir(f"{base}/bucket"), "the bucket is not empty")
+
+
+@pytest.mark.parametrize("stored", [False, True], ids=["before", "after"])
+@pytest.mark.parametrize("encrypted", [False, True] if KILLS == "all" else [False])
+def test_a_first_mount_that_dies_at_its_first_manifest(stored, encrypted):
+    with temporary_dir() as base, FaultServer() as server:
+        server.make_bucket("bucket")
+        os.mkdir(f"{base}/mnt")
+        write(f"{base}/secret", b"a long passphrase", mode=0o600)
+        env, key = clean_environment(**server.environment()), ["--key-file", f"{base}/secret"] * encrypted
+        args = ["mount", "s3://bucket/x", f"{base}/mnt", "--store", f"{base}/store", "-o", "claim,claim_timeout=0", *key,
+                *["--key-path", f"{base}/key"] * encrypted]
+        fault = server.fault("hang", seconds=1000, method="PUT", key="*/roots/*", skip=stored)
+        with subprocess.Popen([PROTOFS, *args, "-f"], env=env, start_new_session=True) as first:
+            try:
+                wait_for(lambda: fault.hits, "the manifest")
+            finally:
+                os.killpg(first.pid, 9)
+        protofs(*args, env=env)
+        write(f"{base}/mnt/file", b"data")
+        protofs("umount", f"{base}/mnt")
+        check_eq(json.loads(protofs("owner", "s3://bucket/x", "--json", *key, env=env).out)["state"], "released", "the state")
+        check(not os.path.exists(f"{base}/store.partial"), "store.partial is left")
