@@ -19,6 +19,7 @@
 #include "engine/engine.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
+#include "engine/meta/unfinished.h"
 #include "engine/part/format.h"
 #include "process/inherited.h"
 #include "process/log.h"
@@ -28,7 +29,6 @@
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/local_loss.h"
-#include "engine/meta/unfinished.h"
 #include "store/remote/properties.h"
 
 bool store_is_memory(const char *path)
@@ -260,8 +260,9 @@ static int refuse_unfinished(struct disk *disk, struct reterr *err)
 	if (disk_open(disk, STORE_UNFINISHED_PATH, DISK_READ, &marker) < 0)
 		return 0;
 	disk_close(marker);
-	return reterr_set(err, -EINPROGRESS,
-			  "its creation has not finished: repeat `protofs init` or `protofs cluster create`");
+	return reterr_set(
+		err, -EINPROGRESS,
+		"its creation has not finished: repeat `protofs init` or `protofs cluster create`");
 }
 
 int store_open(struct store *store, const struct engine_options *options, struct reterr *err)

@@ -34,7 +34,8 @@ static int try_lock(int directory, const char *name)
 		return errno == ENOENT ? -EAGAIN : -errno;
 	if (opened.st_ino != named.st_ino)
 		return -EAGAIN;
-	if (adopted && (!S_ISREG(opened.st_mode) || opened.st_uid != geteuid() || opened.st_nlink > 1))
+	if (adopted &&
+	    (!S_ISREG(opened.st_mode) || opened.st_uid != geteuid() || opened.st_nlink > 1))
 		return -EEXIST;
 	return fd_take(&fd);
 }
@@ -50,7 +51,8 @@ int unfinished_lock(int directory, const char *name, struct reterr *err)
 	if (r == -EAGAIN)
 		return reterr_set(err, -EBUSY, "another protofs command is creating it");
 	if (r == -EEXIST)
-		return reterr_set(err, r, "another user has begun to create it, and has left %s", name);
+		return reterr_set(err, r, "another user has begun to create it, and has left %s",
+				  name);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : r;
 }
 

@@ -123,7 +123,7 @@ bool attributes_apply(const struct new_file *file, const struct export_entry *en
 
 	bool exact = set_owner(file, &entry->attr, &mode, err);
 	exact = set_xattrs(file, entry, &mode, err) && exact;
-	if (!S_ISLNK(entry->attr.mode))
-		exact = set_mode(file, mode, err) && exact;
-	return set_times(file, &entry->attr, err) && exact;
+	exact = set_times(file, &entry->attr, err) && exact;
+	/* The mode comes last, since it tells that a directory is complete. */
+	return (S_ISLNK(entry->attr.mode) || set_mode(file, mode, err)) && exact;
 }

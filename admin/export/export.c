@@ -13,6 +13,7 @@
 #include "admin/export/node.h"
 #include "admin/export/selection.h"
 #include "admin/export/sink.h"
+#include "base/hash.h"
 #include "base/hash_table.h"
 #include "base/io.h"
 #include "base/utf8.h"
@@ -178,7 +179,7 @@ static int put_link(struct walk *walk, struct export_node node, struct export_en
 	int r = sink->ops->begin(sink, entry, &walk->why);
 	if (r == 0)
 		return sink->ops->commit(sink, entry, &walk->why);
-	if (r == -EEXIST || sink->broken)
+	if (r == -EEXIST || r == -EALREADY || sink->broken)
 		return r;
 	entry->same_as = NULL;
 	const int copied = put_copy(walk, node, entry);
@@ -198,7 +199,9 @@ static void visit_file(struct walk *walk, struct export_node node, struct export
 		return;
 	}
 	entry->same_as = has_links ? first_name_of(walk, entry->attr.inode) : NULL;
-	const int r = entry->same_as ? put_link(walk, node, entry) : put_copy(walk, node, entry);
+	int r = entry->same_as ? put_link(walk, node, entry) : put_copy(walk, node, entry);
+	if (r == -EALREADY)
+		r = 0;
 	if (r == -EEXIST && walk->options->existing == EXPORT_SKIP) {
 		walk->result.skipped++;
 		return;
@@ -315,6 +318,15 @@ static struct selection select_existing(struct walk *walk)
 	return selection_of(paths, found);
 }
 
+static uint64_t id_of(const struct export_options *options)
+{
+	uint64_t id = hash64_of(options->source, strlen(options->source));
+
+	for (size_t i = 0; i < options->path_count; i++)
+		id += hash64_of(options->paths[i], strlen(options->paths[i]));
+	return id;
+}
+
 static int run(struct walk *walk)
 {
 	const struct export_options *options = walk->options;
@@ -324,8 +336,8 @@ static int run(struct walk *walk)
 	if (walk->stop.code)
 		return walk->stop.code;
 	int r = options->directory
-			? sink_directory_open(options->directory, overwrite, &walk->sink,
-					      &walk->stop)
+			? sink_directory_open(options->directory, id_of(options), overwrite,
+					      &walk->sink, &walk->stop)
 			: sink_tar_open(options->archive, overwrite, &walk->sink, &walk->stop);
 	if (r < 0)
 		return r;

@@ -8,7 +8,8 @@
 enum export_existing { EXPORT_REFUSE, EXPORT_SKIP, EXPORT_OVERWRITE };
 
 struct export_options {
-	char **paths; /* see selection_normalize(); the export changes the array */
+	const char *source; /* its name; with PATHS, it identifies an export to resume */
+	char **paths;       /* see selection_normalize(); the export changes the array */
 	size_t path_count;
 	const char *directory; /* NULL: write a tar stream, */
 	const char *archive;   /* to this file, or to standard output if NULL */

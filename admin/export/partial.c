@@ -3,22 +3,15 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-int partial_init(struct partial *partial, bool overwrite)
+void partial_init(struct partial *partial, uint64_t id, bool overwrite)
 {
-	char text[UUID_TEXT_LENGTH + 1];
-	struct uuid uuid;
-
-	int r = uuid_random(&uuid);
-	if (r < 0)
-		return r;
-	(void)snprintf(partial->name, sizeof(partial->name), PARTIAL_PREFIX "%s",
-		       uuid_format(&uuid, text));
+	(void)snprintf(partial->name, sizeof(partial->name), PARTIAL_PREFIX "%016" PRIx64, id);
 	partial->overwrite = overwrite;
-	return 0;
 }
 
 int partial_check(const struct partial *partial, int at, const char *name)

@@ -3,18 +3,19 @@
 #define PROTOFS_ADMIN_EXPORT_PARTIAL_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "base/attr.h"
-#include "base/uuid.h"
 
 #define PARTIAL_PREFIX ".protofs-partial-"
 
 struct partial {
-	char name[sizeof(PARTIAL_PREFIX) + UUID_TEXT_LENGTH];
+	char name[sizeof(PARTIAL_PREFIX) + 2 * sizeof(uint64_t)];
 	bool overwrite;
 };
 
-MUST_CHECK int partial_init(struct partial *partial, bool overwrite);
+/* The same ID gives the same name, so that a repeated export finds what is left. */
+void partial_init(struct partial *partial, uint64_t id, bool overwrite);
 /* Tells in advance whether NAME in the directory AT can be published. -EEXIST, -EISDIR. */
 MUST_CHECK int partial_check(const struct partial *partial, int at, const char *name);
 /* Renames the temporary file in AT to NAME. Errors as above. */

@@ -20,7 +20,7 @@ struct sink;
 struct sink_ops {
 	int (*enter)(struct sink *sink, const struct export_entry *entry, struct reterr *err);
 	int (*leave)(struct sink *sink, const struct export_entry *entry, struct reterr *err);
-	/* -EEXIST the name is taken. */
+	/* -EEXIST the name is taken; -EALREADY by this entry, from an interrupted export. */
 	int (*begin)(struct sink *sink, const struct export_entry *entry, struct reterr *err);
 	int (*write)(struct sink *sink, struct slice data, uint64_t offset, struct reterr *err);
 	int (*commit)(struct sink *sink, const struct export_entry *entry, struct reterr *err);
@@ -37,8 +37,8 @@ struct sink {
 	bool broken;
 };
 
-/* Creates the directory PATH if it is missing. Follows no symbolic link below it. */
-MUST_CHECK int sink_directory_open(const char *path, bool overwrite, struct sink **ret,
+/* Creates the directory PATH if it is missing. Follows no symbolic link below it. Resumes a killed export of that ID. */
+MUST_CHECK int sink_directory_open(const char *path, uint64_t id, bool overwrite, struct sink **ret,
 				   struct reterr *err);
 /* The file PATH, which is borrowed, appears when it is finished. NULL: standard output. */
 MUST_CHECK int sink_tar_open(const char *path, bool overwrite, struct sink **ret,

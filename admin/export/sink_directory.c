@@ -13,8 +13,10 @@
 
 #include "admin/export/attributes.h"
 #include "admin/export/partial.h"
+#include "admin/export/resume.h"
 #include "admin/export/sink.h"
 #include "base/array.h"
+#include "base/clock.h"
 #include "base/fd.h"
 
 struct level {
@@ -25,6 +27,8 @@ struct level {
 struct directory {
 	struct sink sink;
 	struct partial partial;
+	struct resume resume;
+	int flushed; /* the result of flushing the files */
 	struct level top;
 	struct level *levels; /* the open directories below TOP */
 	size_t depth, capacity;
@@ -61,12 +65,16 @@ static int outcome(struct sink *sink, int r, struct reterr *err)
 
 static int level_open(int at, const char *name, int flags, struct level *ret)
 {
-	const bool is_new = mkdirat(at, name, S_IRWXU) == 0;
+	struct stat st;
+
+	bool is_new = mkdirat(at, name, RESUME_DIRECTORY_MODE) == 0;
 	if (!is_new && errno != EEXIST)
 		return -errno;
 	const int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
 	if (fd < 0)
 		return -errno;
+	is_new = is_new || (fstat(fd, &st) == 0 &&
+			    (st.st_mode & (S_ISVTX | ACCESSPERMS)) == RESUME_DIRECTORY_MODE);
 	if (is_new)
 		attributes_disinherit(&(struct new_file){.fd = fd});
 	*ret = (struct level){.fd = fd, .is_new = is_new};
@@ -92,6 +100,10 @@ static int directory_leave(struct sink *sink, const struct export_entry *entry, 
 	struct directory *out = directory_of(sink);
 	const struct new_file file = {.fd = current(out)->fd};
 
+	if (out->depth == 0) { /* later, removing the marker would change the top's times */
+		out->flushed = syncfs(file.fd) < 0 ? -errno : 0;
+		resume_end(&out->resume, file.fd);
+	}
 	const bool exact = !current(out)->is_new || attributes_apply(&file, entry, err);
 	if (out->depth > 0)
 		fd_close(&out->levels[--out->depth].fd);
@@ -139,7 +151,16 @@ static int directory_begin(struct sink *sink, const struct export_entry *entry, 
 	struct directory *out = directory_of(sink);
 
 	int r = partial_check(&out->partial, current(out)->fd, entry->name);
-	return outcome(sink, r < 0 ? r : create(out, entry), err);
+	if (r == -EEXIST && resume_has_file(&out->resume, current(out)->fd, entry))
+		return -EALREADY;
+	if (r < 0)
+		return outcome(sink, r, err);
+	r = create(out, entry);
+	if (r == -EEXIST) { /* the temporary file of a killed export */
+		partial_discard(&out->partial, current(out)->fd);
+		r = create(out, entry);
+	}
+	return outcome(sink, r, err);
 }
 
 static int directory_write(struct sink *sink, struct slice data, uint64_t offset,
@@ -196,9 +217,10 @@ static int directory_commit(struct sink *sink, const struct export_entry *entry,
 
 static int directory_finish(struct sink *sink, struct reterr *err)
 {
-	if (syncfs(directory_of(sink)->top.fd) < 0)
-		return reterr_set(err, -errno, "cannot flush the destination: %s", strerror(errno));
-	return 0;
+	const struct directory *out = directory_of(sink);
+
+	const int r = syncfs(out->top.fd) < 0 ? -errno : out->flushed;
+	return r < 0 ? reterr_set(err, r, "cannot flush the destination: %s", strerror(-r)) : 0;
 }
 
 static void directory_close(struct sink *sink)
@@ -207,6 +229,7 @@ static void directory_close(struct sink *sink)
 
 	while (out->depth > 0)
 		fd_close(&out->levels[--out->depth].fd);
+	resume_end(&out->resume, out->top.fd);
 	fd_close(&out->top.fd);
 	free(out->levels);
 	free(out);
@@ -223,19 +246,25 @@ static const struct sink_ops directory_ops = {
 	.close = directory_close,
 };
 
-int sink_directory_open(const char *path, bool overwrite, struct sink **ret, struct reterr *err)
+int sink_directory_open(const char *path, uint64_t id, bool overwrite, struct sink **ret,
+			struct reterr *err)
 {
 	struct directory *out = malloc(sizeof(*out));
 	if (!out)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	*out = (struct directory){.sink.ops = &directory_ops, .top.fd = -1, .file = -1};
-	int r = partial_init(&out->partial, overwrite);
-	if (r == 0)
-		r = level_open(AT_FDCWD, path, 0, &out->top);
+	int r = level_open(AT_FDCWD, path, 0, &out->top);
 	if (r < 0) {
 		free(out);
 		return reterr_set(err, r, "cannot write to '%s': %s", path, strerror(-r));
 	}
+	r = resume_begin(out->top.fd, id, &out->resume, err);
+	if (r < 0) {
+		directory_close(&out->sink);
+		return r;
+	}
+	/* Without the marker's lock, the same export could run twice. */
+	partial_init(&out->partial, out->resume.marker >= 0 ? id : clock_wall_ns(), overwrite);
 	*ret = &out->sink;
 	return 0;
 }

@@ -18,7 +18,9 @@
 #include "admin/export/sink.h"
 #include "admin/export/tar_header.h"
 #include "base/fd.h"
+#include "base/hash.h"
 #include "base/io.h"
+#include "store/unfinished.h"
 
 enum { BUFFER_SIZE = 64 << 10, ZEROS_SIZE = 16 << 20 };
 
@@ -175,7 +177,11 @@ static int publish(struct tar *tar)
 	if (fsync(fileno(tar->output)) < 0)
 		return -errno;
 	int r = partial_publish(&tar->partial, tar->directory, tar->name);
-	return r < 0 ? r : io_sync_dir(tar->directory);
+	if (r < 0)
+		return r;
+	r = io_sync_dir(tar->directory);
+	fd_close(&tar->directory); /* the temporary name is no longer ours */
+	return r;
 }
 
 static int tar_finish(struct sink *sink, struct reterr *err)
@@ -206,10 +212,10 @@ static void tar_close(struct sink *sink)
 	tar->discards = true;
 	writer_free(tar->portable);
 	writer_free(tar->exact);
-	if (tar->output)
-		(void)fclose(tar->output);
 	if (tar->directory >= 0)
 		partial_discard(&tar->partial, tar->directory);
+	if (tar->output)
+		(void)fclose(tar->output);
 	fd_close(&tar->directory);
 	if (tar->utf8)
 		freelocale(tar->utf8);
@@ -244,7 +250,7 @@ static int writer_open(struct tar *tar, const char *options, struct archive **re
 	return 0;
 }
 
-/* Returns the descriptor of the temporary file. */
+/* Returns the descriptor of the temporary file, which is its own marker. */
 static int create_file(struct tar *tar, const char *path, bool overwrite)
 {
 	const char *slash = strrchr(path, '/');
@@ -253,16 +259,18 @@ static int create_file(struct tar *tar, const char *path, bool overwrite)
 	tar->name = slash ? slash + 1 : path;
 	if (snprintf(parent, sizeof(parent), "%.*s.", (int)(tar->name - path), path) >= PATH_MAX)
 		return -ENAMETOOLONG;
-	int r = *tar->name ? partial_init(&tar->partial, overwrite) : -EISDIR;
+	if (!*tar->name)
+		return -EISDIR;
+	partial_init(&tar->partial, hash64_of(tar->name, strlen(tar->name)), overwrite);
+	CLEANUP(fd_close) int directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int r = directory < 0 ? -errno : partial_check(&tar->partial, directory, tar->name);
 	if (r < 0)
 		return r;
-	tar->directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	r = tar->directory < 0 ? -errno : partial_check(&tar->partial, tar->directory, tar->name);
-	if (r < 0)
-		return r;
-	r = openat(tar->directory, tar->partial.name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
-		   S_IRUSR | S_IWUSR);
-	return r < 0 ? -errno : r;
+	CLEANUP(fd_close) int fd = unfinished_lock(directory, tar->partial.name, NULL);
+	if (fd < 0)
+		return fd == -EEXIST ? -EBUSY : fd;
+	tar->directory = fd_take(&directory);
+	return ftruncate(fd, 0) < 0 ? -errno : fd_take(&fd);
 }
 
 static int output_open(struct tar *tar, const char *path, bool overwrite, struct reterr *err)

@@ -18,6 +18,7 @@
 #include "base/layout.h"
 #include "base/utc.h"
 #include "cloud/cloud.h"
+#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
@@ -38,7 +39,6 @@
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
-#include "cluster/transport/identity.h"
 #include "store/store.h"
 
 enum { OPTION_FULL = 256, OPTION_TAKE_OVER };
@@ -335,7 +335,8 @@ static int prepare(struct clone *clone, struct reterr *err)
 	if (is_refreshed(clone))
 		return refresh(clone, err);
 	if (is_taking_over(clone)) {
-		const int r = settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+		const int r =
+			settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
 		return r < 0 ? r : find_point(clone, err);
 	}
 	if (!clone->full)

@@ -51,7 +51,7 @@ static void take_arguments(struct argp_state *state, struct request *request)
 {
 	struct export_options *options = &request->options;
 
-	request->name = state->argv[state->next];
+	request->name = options->source = state->argv[state->next];
 	options->paths = state->argv + state->next + 1;
 	options->path_count = (size_t)(state->argc - state->next - 1);
 	for (size_t i = 0; i < options->path_count; i++)

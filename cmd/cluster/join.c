@@ -359,8 +359,7 @@ int cluster_make_store(const struct membership *membership, const char *director
 }
 
 /* Creates the store of a member that the cluster has already added. */
-static int build(const struct joining *joining, struct destination *destination,
-		 struct reterr *err)
+static int build(const struct joining *joining, struct destination *destination, struct reterr *err)
 {
 	const struct identity *identity = &joining->membership.identity;
 	struct reterr cause = {0};
@@ -449,7 +448,8 @@ static int join(struct joining *joining, struct reterr *err)
 	if (r == 0)
 		r = membership_join(&token, &uuid, &joining->membership, err);
 	if (r < 0 && destination.interrupted)
-		log_warning("an interrupted attempt may have used its token. If `protofs cluster status` lists this member, run `protofs cluster remove`, and invite again");
+		log_warning(
+			"an interrupted attempt may have used its token. If `protofs cluster status` lists this member, run `protofs cluster remove`, and invite again");
 	if (r == 0)
 		r = build(joining, &destination, err);
 	if (r < 0 && joining->mountpoint && joining->made_mountpoint)

@@ -34,8 +34,6 @@ enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
 enum { MEMBERS_DEFAULT = 3 };
 enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
 
-
-
 struct start {
 	struct mount mount;
 	struct peer_list peers;
@@ -49,7 +47,7 @@ struct start {
 	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
 	struct identity addresses;
 	struct destination destination;
-	struct reterr waits_for;     /* as last logged */
+	struct reterr waits_for; /* as last logged */
 	uint64_t logged_ms, pause_ms;
 	uint64_t listed_ms;     /* since when etcd has answered with PEERS; 0: it does not */
 	struct reterr occupied; /* why etcd's last answer allows no new cluster, or code 0 */
@@ -337,7 +335,7 @@ static int make_store(struct start *start, struct reterr *err)
 	if (outcome == BOOTSTRAP_FOUNDER && recovers(start))
 		return recovery_run(&start->recovery, &start->addresses, err);
 	r = outcome < 0 ? outcome
-			    : cluster_make_store(&membership, start->destination.partial, err);
+			: cluster_make_store(&membership, start->destination.partial, err);
 	if (r == 0)
 		r = destination_take(&start->destination, err);
 	if (r < 0)

@@ -124,7 +124,11 @@ static int create(struct init *init, struct reterr *err)
 int init_store(const struct destination *to, struct settings *settings, const struct key_args *keys,
 	       enum layout layout, bool portable, struct reterr *err)
 {
-	struct init init = {.store = to->partial, .settings = *settings, .keys = *keys, .layout = layout, .portable = portable};
+	struct init init = {.store = to->partial,
+			    .settings = *settings,
+			    .keys = *keys,
+			    .layout = layout,
+			    .portable = portable};
 
 	int r = check_settings(&init, err);
 	if (r == 0)

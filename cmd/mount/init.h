@@ -7,7 +7,8 @@
 #include "store/attach/destination.h"
 
 /* Builds a store with the default geometry in TO. May prompt. Completes SETTINGS. */
-MUST_CHECK int init_store(const struct destination *to, struct settings *settings, const struct key_args *keys,
-			  enum layout layout, bool portable, struct reterr *err);
+MUST_CHECK int init_store(const struct destination *to, struct settings *settings,
+			  const struct key_args *keys, enum layout layout, bool portable,
+			  struct reterr *err);
 
 #endif

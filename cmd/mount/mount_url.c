@@ -140,8 +140,8 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 		return r;
 	}
 	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
-		    format.encrypted ? "encrypted" : "unencrypted",
-		    options->settings.cloud, mount->store);
+		    format.encrypted ? "encrypted" : "unencrypted", options->settings.cloud,
+		    mount->store);
 	if (format.encrypted)
 		key_args_advise(mount->store);
 	return 0;

@@ -510,7 +510,8 @@ then 1, as it is if an attribute is lost or the source's metadata is damaged.
 *--to* _DIR_
 	Write each _PATH_ to _DIR/PATH_. Existing directories keep their attributes, and symbolic links in _DIR_ are not followed. A file's
 	name starts with _.protofs-partial-_ until it is whole. Only root preserves devices, other users' ownership and set-id bits, and
-	_trusted_ and _security_ attributes. Directories may be 1023 levels deep.
+	_trusted_ and _security_ attributes. Directories may be 1023 levels deep. The same command resumes a killed export;
+	after a reboot, add *--overwrite*.
 
 *--tar* _FILE_
 	Write a pax archive with numeric owners, without sockets or an entry for the top directory. For -, write to standard output,

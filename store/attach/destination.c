@@ -5,17 +5,17 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
-#include "base/io.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "engine/meta/superblock.h"
 #include "engine/meta/unfinished.h"
 #include "store/config/bucket_format.h"
-#include "store/unfinished.h"
 #include "store/store.h"
+#include "store/unfinished.h"
 
 #define BEGUN "begun"
 
@@ -87,8 +87,10 @@ static bool is_neutral(const char *name)
 static bool is_built(const struct destination *destination, const char *name)
 {
 	static const char *const in_place[] = {
-		SUPERBLOCK_PATH, SUPERBLOCK_CONF_PATH, "catalogue", "catalogue.mirror", "rootlog", "segments", "sealed", "staging",
-		"properties", "cloud.conf", "cloud.conf.copy", KEY_FILE, "cloud.wrapped", "cloud.keylog", "cluster"};
+		SUPERBLOCK_PATH, SUPERBLOCK_CONF_PATH, "catalogue",       "catalogue.mirror",
+		"rootlog",       "segments",           "sealed",          "staging",
+		"properties",    "cloud.conf",         "cloud.conf.copy", KEY_FILE,
+		"cloud.wrapped", "cloud.keylog",       "cluster"};
 	const char *dot = strrchr(name, '.');
 	const bool is_temporary = dot && (strcmp(dot, ".tmp") == 0 || strcmp(dot, ".new") == 0);
 	const size_t length = is_temporary ? (size_t)(dot - name) : strlen(name);
@@ -113,8 +115,9 @@ static int refuse_site(const struct destination *destination, struct reterr *err
 				  destination->site);
 	if (!destination->interrupted && has_entry(destination, SUPERBLOCK_PATH))
 		return reterr_set(err, -EEXIST, "it already holds a store");
-	return reterr_set(err, -ENOTEMPTY,
-			  "the directory is not empty; a store needs an empty directory, or a new one");
+	return reterr_set(
+		err, -ENOTEMPTY,
+		"the directory is not empty; a store needs an empty directory, or a new one");
 }
 
 /* The site must be empty, but for what an interrupted creation has built. */
@@ -153,7 +156,8 @@ int destination_clear(const struct destination *destination, struct reterr *err)
 
 	int r = unfinished_read(destination->marker, note);
 	/* An earlier version ignores the marker, and may have stored data here. Then this fails. */
-	if (r == 0 && unlinkat(destination->directory, "segments", AT_REMOVEDIR) < 0 && errno != ENOENT)
+	if (r == 0 && unlinkat(destination->directory, "segments", AT_REMOVEDIR) < 0 &&
+	    errno != ENOENT)
 		r = -errno;
 	if (r == 0)
 		r = remove_built(destination);
@@ -179,11 +183,13 @@ static int enter_site(struct destination *destination, struct reterr *err)
 
 	destination->made_site = mkdir(destination->site, 0700) == 0;
 	if (!destination->made_site && errno != EEXIST)
-		return reterr_set(err, -errno, "cannot create the directory '%.300s': %s", destination->site, strerror(errno));
-	destination->directory = open(destination->site,
-				      O_RDONLY | O_DIRECTORY | O_CLOEXEC | (beside ? O_NOFOLLOW : 0));
+		return reterr_set(err, -errno, "cannot create the directory '%.300s': %s",
+				  destination->site, strerror(errno));
+	destination->directory = open(destination->site, O_RDONLY | O_DIRECTORY | O_CLOEXEC |
+								 (beside ? O_NOFOLLOW : 0));
 	if (destination->directory < 0 || fstat(destination->directory, &st) < 0)
-		return reterr_set(err, -errno, "cannot open the directory '%.300s': %s", destination->site, strerror(errno));
+		return reterr_set(err, -errno, "cannot open the directory '%.300s': %s",
+				  destination->site, strerror(errno));
 	if (destination->made_site)
 		return failed(io_sync_parent(destination->site), err);
 	/* Another user could exchange the store. Kubernetes opens all of a volume to its group. */
@@ -224,7 +230,8 @@ static int lock_site(const char *name, enum destination_state state, struct dest
 	if (snprintf(ret->site, sizeof(ret->site), "%.*s%s", bare_length(name), name,
 		     beside ? ".partial" : "") >= (int)sizeof(ret->site))
 		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
-	(void)snprintf(ret->partial, sizeof(ret->partial), "%.*s%s", bare_length(name), name, beside ? ".partial/store" : "");
+	(void)snprintf(ret->partial, sizeof(ret->partial), "%.*s%s", bare_length(name), name,
+		       beside ? ".partial/store" : "");
 	ret->state = state;
 	int r = enter_site(ret, err);
 	if (r == 0)

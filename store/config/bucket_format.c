@@ -10,10 +10,10 @@
 
 #include "base/core_dump.h"
 #include "base/fd.h"
+#include "base/hex.h"
 #include "base/io.h"
 #include "cloud/backend/crypto_error.h"
 #include "store/config/key_files.h"
-#include "base/hex.h"
 #include "store/config/superblock_file.h"
 
 /* The shared form: a NUL, the flags, the master key, and optionally a key object. */

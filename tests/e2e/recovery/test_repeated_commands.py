@@ -82,7 +82,7 @@ def test_an_unfinished_store_does_not_open_and_only_its_own_files_are_deleted(tm
     args = ["init", store, "--cloud", f"file://{tmp_path}/bucket", "--key-file", tmp_path / "secret", "--key-path", key]
     list(traced(tmp_path, args, "-P", ".protofs-unfinished", "-e", "inject=unlinkat:signal=KILL"))
     first = read(key)
-    refused("put", store, input="", says=["repeat `protofs init`"])
+    refused("put", store, "-", input="", says=["repeat `protofs init`"])
     for name in "notes", "segments/data":
         write(store / name, b"mine")
         refused(*args)
@@ -99,7 +99,7 @@ def test_cluster_create():
 
 def test_clone(source):
     for base in repeated("clone", "file://BASE/bucket", "store", "--take-over", prepare=source.copy_bucket):
-        protofs("put", "store", input="writable", cwd=base)
+        protofs("put", "store", "-", input="writable", cwd=base)
         check_files(base)
 
 
@@ -111,6 +111,16 @@ def test_restore(source):
 def test_backup(source):
     for base in repeated("backup", source, "backup"):
         check_files(base, "backup")
+
+
+def test_export(source, tmp_path):
+    def listing(top):
+        return sorted(run(["find", top, "-mindepth", "1", "-printf", "%P %M %n %T@\\n"]).out.splitlines())
+    protofs("export", source, "--to", tmp_path)
+    for base in repeated("export", source, "--to", "out", finished="5 paths failed"):
+        check_eq(listing(f"{base}/out"), listing(tmp_path), "the files")
+    for base in repeated("export", source, "--tar", "out.tar"):
+        check_eq(sorted(os.listdir(base)), ["out.tar", "trace"], "the files")
 
 
 def test_destroy(source):
