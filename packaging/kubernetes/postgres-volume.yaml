@@ -32,7 +32,6 @@ spec:
         runAsUser: 999
         runAsGroup: 999
         fsGroup: 999
-        fsGroupChangePolicy: OnRootMismatch # or the kubelet changes every file's mode at each mount
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: postgres
