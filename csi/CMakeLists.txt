@@ -9,8 +9,6 @@ add_custom_command(OUTPUT "${generated}/csi.pb-c.c" "${generated}/csi.pb-c.h"
 add_library(csi_messages STATIC "${generated}/csi.pb-c.c")
 target_include_directories(csi_messages SYSTEM PUBLIC "${generated}")
 target_link_libraries(csi_messages PUBLIC PkgConfig::PROTOBUF_C)
-# Its initializers cast const away, which clang reports even from a system header.
-target_compile_options(csi_messages INTERFACE $<$<C_COMPILER_ID:Clang>:-Wno-cast-qual>)
 set_target_properties(csi_messages PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
 
 protofs_module(csi MODULES process base

@@ -8,9 +8,10 @@
 static int get_plugin_info(void *arg, struct grpc_call *call, const void *request)
 {
 	const struct csi_config *config = arg;
-	Csi__GetPluginInfoResponse response = CSI__GET_PLUGIN_INFO_RESPONSE__INIT;
+	Csi__GetPluginInfoResponse response;
 
 	(void)request;
+	csi__get_plugin_info_response__init(&response);
 	response.name = grpc_text(config->name);
 	response.vendor_version = PROTOFS_VERSION;
 	return grpc_reply(call, &response.base);
@@ -56,10 +57,11 @@ const struct grpc_method identity_methods[] = {
 static int get_info(void *arg, struct grpc_call *call, const void *request)
 {
 	const struct csi_config *config = arg;
-	Csi__PluginInfo response = CSI__PLUGIN_INFO__INIT;
+	Csi__PluginInfo response;
 	char *versions[] = {"1.0.0"};
 
 	(void)request;
+	csi__plugin_info__init(&response);
 	response.type = "CSIPlugin";
 	response.name = grpc_text(config->name);
 	response.supported_versions = versions;

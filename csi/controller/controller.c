@@ -63,11 +63,13 @@ static int parse_creation(struct job *job, const Csi__CreateVolumeRequest *reque
 static int reply_volume(struct job *job, const struct job_settings *settings)
 {
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
-	Csi__Volume volume = CSI__VOLUME__INIT;
-	Csi__Entry durability = CSI__ENTRY__INIT, *context[] = {&durability};
+	Csi__Volume volume;
+	Csi__Entry durability, *context[] = {&durability};
 
+	csi__entry__init(&durability);
 	durability.key = "durability";
 	durability.value = grpc_text(settings->durability);
+	csi__volume__init(&volume);
 	volume.volume_id = job->volume.url;
 	volume.capacity_bytes = (int64_t)settings->quota;
 	volume.volume_context = context;
@@ -143,8 +145,7 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 {
 	CLEANUP(job_done) struct job job = {.config = arg, .call = call};
 	const Csi__ValidateVolumeCapabilitiesRequest *request = message;
-	Csi__ValidateVolumeCapabilitiesResponse response =
-		CSI__VALIDATE_VOLUME_CAPABILITIES_RESPONSE__INIT;
+	Csi__ValidateVolumeCapabilitiesResponse response;
 	Csi__Confirmed confirmed = CSI__CONFIRMED__INIT;
 
 	if (request->n_volume_capabilities == 0)
@@ -158,6 +159,7 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 		return grpc_fail(call, GRPC_NOT_FOUND, "there is no filesystem at %s",
 				 job.volume.url);
 
+	csi__validate_volume_capabilities_response__init(&response);
 	confirmed.volume_capabilities = request->volume_capabilities;
 	confirmed.n_volume_capabilities = request->n_volume_capabilities;
 	if (check_capabilities(call, confirmed.volume_capabilities,
