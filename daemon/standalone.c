@@ -144,6 +144,8 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	if (r == 0)
 		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
 					  &engine_options, err);
+	if (r == 0 && store->cloud && options->claim)
+		r = store_cloud_expect_position(store->cloud, err);
 	if (r == 0 && store->cloud)
 		r = start_upload(options, store, err);
 	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))

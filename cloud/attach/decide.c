@@ -38,9 +38,9 @@ static bool is_available(const struct attach_store *store, const struct manifest
 static enum attach_case classify_clone(const struct attach_store *store,
 				       const struct manifest *newest)
 {
-	/* The answer to one manifest may be lost. Any further one is that of a copy of the store. */
+	/* The answer to one manifest may be lost. A new epoch shows that a copy of the store uploads. */
 	if (newest->mark != MARK_RELEASED && uuid_equal(&newest->owner, &store->uuid) &&
-	    newest->n - store->position.n <= 1)
+	    newest->n - store->position.n <= 1 && newest->epoch == store->position.epoch)
 		return CASE_INTERRUPTED;
 	return is_available(store, newest) ? CASE_AVAILABLE : CASE_FOLLOWED;
 }

@@ -7,7 +7,14 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
+struct cloud_position;
 struct uploader;
+
+/*
+ * While it is held: a store without a journal may continue only POSITION, unless that is zeroed.
+ * Otherwise it would take the manifests of its copy, which has the same UUID, for its own.
+ */
+void uploader_expect(struct uploader *uploader, const struct cloud_position *position);
 
 /* Whether this session takes over. False if that option is spent. */
 bool uploader_must_claim(struct uploader *uploader);

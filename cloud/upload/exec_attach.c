@@ -117,7 +117,9 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
 	struct attach_store store = describe(plan);
 
-	if (has_inherited(io->source))
+	if (plan->expected.n > 0)
+		store.position = plan->expected;
+	if (plan->expected.n > 0 || has_inherited(io->source))
 		store.role = ATTACH_WRITER;
 	int r = read_chain(io, plan, &ret->err);
 	if (r == 0)

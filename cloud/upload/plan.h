@@ -61,6 +61,7 @@ struct upload_plan {
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session;
 	bool take_over, take_back, claim, conditional, trust_truncated;
+	struct cloud_position expected; /* see uploader_expect() */
 	struct uploader_member member;
 	struct cloud_policy policy;
 

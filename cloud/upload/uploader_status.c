@@ -205,6 +205,14 @@ uint64_t uploader_holds(struct uploader *u, const struct source_segment *segment
 
 /* ---- The claim ---- */
 
+void uploader_expect(struct uploader *u, const struct cloud_position *position)
+{
+	mutex_lock(&u->lock);
+	if (u->plan.journal.newcomer)
+		u->plan.expected = *position;
+	mutex_unlock(&u->lock);
+}
+
 bool uploader_must_claim(struct uploader *u)
 {
 	mutex_lock(&u->lock);

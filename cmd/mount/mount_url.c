@@ -91,6 +91,9 @@ static int claim(const char *path, struct reterr *err)
 	if (r == 0) {
 		r = store_open_with_cloud(&store, path, &settings, STORE_CLOUD_CLAIM,
 					  &(struct engine_options){0}, err);
+		/* A flush would wait for ever if another creator has won, with another key. */
+		if (r == 0)
+			r = store_cloud_claim(store.cloud, NULL, err);
 		if (r == 0)
 			r = store_cloud_flush_all(store.cloud, err);
 		if (r == 0)

@@ -237,7 +237,7 @@ static int describe_claimant(const struct store *store, const char *path, struct
 		return 0;
 	r = position_load(path, ret_cloned, err);
 	ret->seen = ret_cloned->n;
-	if (geometry.clone)
+	if (geometry.clone || (ret_cloned->n > 0 && journal_exists(store->disk) == 0))
 		ret->position = *ret_cloned;
 	else if (ret_cloned->n ==
 		 0) /* its first manifest is unconfirmed; the uploader decides again */

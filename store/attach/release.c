@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "base/clock.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/hurry.h"
 #include "codec/text.h"
@@ -164,12 +163,6 @@ int release_closed(const struct store *store, const char *path, const struct set
 	return r == -EEXIST ? release_once(store, path, settings, err) : r;
 }
 
-static bool sleep_ms(uint64_t ms)
-{
-	clock_sleep_ms(ms);
-	return true;
-}
-
 static int upload_all(struct store *store, const char *path, const struct settings *settings,
 		      struct reterr *err)
 {
@@ -179,7 +172,7 @@ static int upload_all(struct store *store, const char *path, const struct settin
 	if (r == 0)
 		r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = store_cloud_claim(store->cloud, sleep_ms, err);
+		r = store_cloud_claim(store->cloud, NULL, err);
 	if (r == 0)
 		r = release_check_server(store, err);
 	if (r == 0)

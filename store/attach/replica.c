@@ -148,7 +148,8 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	if (r < 0)
 		return r;
 	store_attach_warn_of_loss(&clone->newest, &stats.store);
-	clone->intent = ATTACH_TAKE_OVER; /* the fenced owner may have written until now */
+	if (clone->newest.session == clone->claim_from) /* that owner may have written until now */
+		clone->intent = ATTACH_TAKE_OVER;
 	r = catch_up(clone, err);
 	if (r == 0 && !uuid_equal(&clone->newest.owner, &stats.store))
 		return reterr_set(err, -ESTALE, "host %s has taken over at the same time",

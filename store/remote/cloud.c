@@ -9,6 +9,7 @@
 
 #include <protofs/remote.h>
 
+#include "base/clock.h"
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "cloud/manifest/timeline.h"
@@ -19,6 +20,7 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
+#include "store/follow/position.h"
 #include "store/remote/key_keeper.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -253,6 +255,11 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	return 0;
 }
 
+int store_cloud_expect_position(struct store_cloud *cloud, struct reterr *err)
+{
+	return position_load(cloud->store, &cloud->expected, err);
+}
+
 void store_cloud_skip_audit(struct store_cloud *cloud)
 {
 	cloud->skips_audit = true;
@@ -295,6 +302,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	int r = uploader_start(&cloud->source.source, cloud->remote, &options, err, &uploader);
 	if (r < 0)
 		return r;
+	uploader_expect(uploader, &cloud->expected);
 	atomic_store(&cloud->uploader, uploader);
 	engine_set_eviction(engine, &cloud->eviction);
 	properties_attach_uploader(cloud->options.properties, engine, uploader);
@@ -324,7 +332,9 @@ int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms), stru
 	int r = properties_check_known(cloud->options.properties, err);
 	while (r == 0) {
 		r = uploader_claim(cloud->uploader, err);
-		if (r == 0 && !wait(CLAIM_POLL_MS))
+		if (r == 0 && !wait)
+			clock_sleep_ms(CLAIM_POLL_MS);
+		else if (r == 0 && !wait(CLAIM_POLL_MS))
 			return reterr_set(err, -ECANCELED, "the mount was interrupted");
 	}
 	return r < 0 ? r : 0;

@@ -86,10 +86,13 @@ MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engin
 bool store_cloud_must_claim(struct store_cloud *cloud);
 /*
  * Waits until this session owns the bucket. Call it before the first write. -ECANCELED WAIT, which
- * sleeps, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
+ * sleeps and may be NULL, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
  */
 MUST_CHECK int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
 				 struct reterr *err);
+
+/* Call before store_cloud_start(): uploader_expect() of the position that the store had as a clone. */
+MUST_CHECK int store_cloud_expect_position(struct store_cloud *cloud, struct reterr *err);
 
 /* Call before store_cloud_start(): the uploader does not audit the bucket. */
 void store_cloud_skip_audit(struct store_cloud *cloud);

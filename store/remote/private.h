@@ -22,6 +22,7 @@ struct store_cloud {
 	struct store_cloud_options options;
 	char *store; /* an owned copy of options.store */
 	bool skips_audit;
+	struct cloud_position expected; /* for uploader_expect() */
 
 	struct mutex connecting; /* serializes connecting, which sends no request */
 	atomic_bool connected;

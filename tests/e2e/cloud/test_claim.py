@@ -102,12 +102,14 @@ def held_manifests(server, **which):
 
 
 def test_one_command_starts_moves_and_returns(site):
-    _, a, b = site
+    server, a, b = site
     write(f"{a.store}-key", b"correct horse battery staple\n", mode=0o600)
     args = "--claim", "--quota=100M", "--key-file", f"{a.store}-key"
-    a.mount(*args)
+    with held_manifests(server) as creation:  # b loses the race, with a key of its own
+        b.start(*args)
+        wait_for(lambda: creation.hits, "the first manifest")
+        a.mount(*args)
     a.save("one")
-    b.start(*args)
     b.says("host a holds the bucket")
     a.stop()
     b.await_mount()
@@ -190,6 +192,15 @@ def test_a_claim_and_a_release_are_killed_at_their_manifests(site, arrives):
     b.has("file")
 
 
+def test_an_exact_copy_does_not_finish_the_claim_of_its_original(site):
+    _, a, _ = site
+    create_released(a)
+    a.mount("--claim")
+    a.kill()
+    os.remove(f"{a.store}/journal")  # as in a copy whose daemon has not claimed yet
+    a.refuses(code=4)
+
+
 def test_a_stop_that_cannot_upload_keeps_the_bucket(site):
     server, a, b = site
     a.mount("--claim")
@@ -236,6 +247,7 @@ def test_a_take_over_warns_unless_the_owner_has_stopped(site):
         check_eq(machine.owner()["state"], "stopped", "the state")
 
     _, a, b = site
+    b.args.remove("--upload-interval=1h")  # a new property is a change, which rules out a take-back in place
     a.mount()
     a.save("file")
     stop(a)

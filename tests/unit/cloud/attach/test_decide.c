@@ -9,7 +9,7 @@
 /* Store 1, perhaps of cluster 9, meets a bucket whose manifest 10 store OWNER wrote in term 5, session 6. */
 static const struct example {
 	const char *row;
-	uint64_t position, term, root, block_size, from;
+	uint64_t position, term, root, block_size, from, epoch;
 	enum manifest_mark mark;
 	enum attach_role role;
 	enum attach_content content;
@@ -38,6 +38,7 @@ static const struct example {
 	{"| a clone | held by it", CLONE, .owner = 1, .position = 9},
 	{"| a clone | available", CLONE, .owner = 1, .position = 9, .mark = MARK_RELEASED},
 	{"| a clone | available", CLONE, .position = 3, .from = 6},
+	{"| a clone | continues", CLONE, .owner = 1, .position = 9, .epoch = 1},
 	{"| a clone | continues", CLONE, .owner = 1, .position = 8},
 	{"| a clone | continues", CLONE, .position = 10, .mark = MARK_STOPPED},
 	{"| a clone | continues", CLONE, .position = 3, .from = 5},
@@ -101,6 +102,7 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 							.cluster = {{e->cluster}},
 							.term = 5,
 							.session = 6,
+							.epoch = e->epoch,
 							.mark = e->mark},
 					     .hash = {{7}},
 					     .diverged = e->diverged,
