@@ -320,7 +320,7 @@ class Driver:
         self.on(name).wait_paused()
 
     def resume(self, name):
-        self.on(name).kill(signal.SIGCONT)
+        self.on(name).resume()
 
     def resume_claim(self, name):
         self.resume(name)

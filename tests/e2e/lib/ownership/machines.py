@@ -1,4 +1,5 @@
 """The processes and directories of a machine, and of a cluster."""
+import contextlib
 import glob
 import os
 import shlex
@@ -16,6 +17,14 @@ PAUSE_LIBRARY = os.path.join(os.environ.get("PROTOFS_BUILD", f"{CHECKOUT}/build/
 
 def until(condition, what):
     return wait_for(condition, what, interval=0.01)
+
+
+def proc_text(pid, name):
+    """Empty once the process is gone."""
+    try:
+        return read_text(f"/proc/{pid}/{name}")
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
 
 
 class Site:
@@ -103,8 +112,35 @@ class Machine:
         self.site.transcript.append(f"#   {self.name} gets SIGSTOP just before its next manifest")
         write(self.pause_request, b"")
 
+    def children(self):
+        """A mount creates and claims in a child."""
+        return [int(pid) for pid in os.listdir("/proc") if pid.isdigit() and f"\nPPid:\t{self.daemon.pid}\n" in proc_text(pid, "status")]
+
+    def paused(self):
+        if os.path.exists(self.pause_request):
+            return []
+        return [pid for pid in (self.daemon.pid, *self.children()) if "(stopped)" in proc_text(pid, "status")]
+
     def wait_paused(self):
-        until(lambda: "(stopped)" in read_text(f"/proc/{self.daemon.pid}/status"), f"{self.name} stops before a manifest")
+        until(self.paused, f"{self.name} stops before a manifest")
+
+    def kill_all(self, number):
+        children = self.children()
+        self.kill(number)
+        for pid in children:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+        return children
+
+    def resume(self):
+        self.kill_all(signal.SIGCONT)
+
+    def power_off(self):
+        for pid in self.kill_all(signal.SIGKILL):
+            until(lambda: not glob.glob(f"/proc/{pid}/task/*/fd/*"), f"a child of {self.name} has closed its files")
+        self.stop()
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(self.pause_request)
 
     def lose_disk(self):
         self.stop()

@@ -49,15 +49,24 @@ class Unpredictable(Exception):
     """Ends a sequence after a step that has two right outcomes."""
 
 
-STEPS = []
+class Steps(list):
+    def declare(self, weight, when):
+        """Decorates a step, which a machine can take if WHEN(sequence, machine) holds."""
+        def decorate(function):
+            self.append((function, weight, when))
+            return function
+        return decorate
+
+    def choose(self, sequence, machines):
+        choices = [((function, machine), weight) for function, weight, when in self for machine in machines if when(sequence, machine)]
+        return sequence.random.choices(*zip(*choices))[0]
+
+    def names(self):
+        return {function.__name__ for function, _, _ in self}
 
 
-def step(weight, when):
-    """Declares a step, which a machine can take if WHEN(sequence, machine) holds."""
-    def declare(function):
-        STEPS.append((function, weight, when))
-        return function
-    return declare
+STEPS = Steps()
+step = STEPS.declare
 
 
 class Sequence:
@@ -79,9 +88,7 @@ class Sequence:
             self.take(Sequence.found, self.machines[-1])
         with contextlib.suppress(Unpredictable):
             for _ in range(LENGTH):
-                choices = [((function, machine), weight) for function, weight, when in STEPS
-                           for machine in self.machines if when(self, machine)]
-                self.take(*self.random.choices(*zip(*choices))[0])
+                self.take(*STEPS.choose(self, self.machines))
             self.audit()
 
     def take(self, function, machine):
