@@ -469,8 +469,6 @@ static uint64_t local_from(const struct check *c)
 	uint64_t low = 0, high = c->segment.durable; /* all from HIGH on are here */
 	if (!c->options->owner || !c->here)
 		return 0;
-	if (c->segment.inherited)
-		return high;
 	while (low < high) {
 		uint64_t middle = low + (high - low) / 2;
 		if (c->source->ops->here(c->source, &c->uuid, middle, c->segment.durable))

@@ -20,6 +20,7 @@
 #include "store/config/options.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
+#include "store/remote/downloader.h"
 #include "store/remote/stop.h"
 #include "store/store.h"
 
@@ -152,7 +153,8 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 		r = settings_remember(serve->store, &options->settings, err);
 	if (r < 0 || !store->cloud)
 		return r;
-	return options->claim ? confirm_claim(store, err) : await_ownership(store, is_copy, err);
+	r = options->claim ? confirm_claim(store, err) : await_ownership(store, is_copy, err);
+	return r < 0 ? r : downloader_start(store->cloud, err);
 }
 
 static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)

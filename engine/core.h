@@ -62,7 +62,7 @@ struct part {
 	uint64_t start;
 	uint64_t end;              /* once ended; the open part ends at the segment's length */
 	struct wal *wal;           /* open, or ended and not sealed yet; owned */
-	bool bare;                 /* a whole inherited segment: remote, without a table */
+	bool bare;                 /* of an inherited segment: remote, without a table */
 	atomic_bool remote;        /* evicted; table and index stay local */
 	atomic_bool copy_reported; /* a read from another copy has been reported */
 	atomic_ullong used_ns;     /* when it was last read, or sealed */
@@ -92,8 +92,9 @@ struct engine_segment {
 	uint32_t node;
 	enum engine_class class;
 
-	/* Has no local bytes or tables: it came with a clone, or was shed (shed.c). Never reverts. */
+	/* Needs no local files: it came with a clone, or was shed (shed.c). Never reverts. */
 	atomic_bool inherited;
+	atomic_bool has_parts; /* it is inherited, and may have some: see inherited_parts.h */
 
 	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
@@ -297,6 +298,10 @@ MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_sta
 /* The same with one flush, for one or more segments that are not retired. */
 MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t count,
 				  enum catalogue_state state, struct reterr *err);
+
+/* Runs STEP as the owner of SEALING. No lock held. -ENOENT the segment was removed. */
+MUST_CHECK int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg),
+				    void *arg);
 
 /* engine_segment_remove, also in a follower's engine. */
 MUST_CHECK int segment_remove(struct engine_segment *segment);

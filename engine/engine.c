@@ -9,6 +9,7 @@
 #include "engine/core.h"
 #include "engine/meta/unfinished.h"
 #include "engine/part/list.h"
+#include "engine/remote/inherited_parts.h"
 
 #define FLUSH_INTERVAL_MS_DEFAULT ((uint64_t)1000)
 #define SEGMENT_SIZE_DEFAULT ((uint64_t)1 << 30)
@@ -311,6 +312,9 @@ static int check_known(void *arg, const struct uuid *uuid)
 	struct engine_segment *segment = engine_segment_find(e, uuid);
 	if (segment)
 		segment->listed = true;
+	/* The files of a shed segment are leftovers. */
+	if (segment && segment->inherited && !(segment->flags & CATALOGUE_REMOTE))
+		return segment->has_parts ? 0 : inherited_parts_load(segment);
 	if (segment && (e->opened.catalogue_damaged || catalogue_was_torn(e->catalogue)))
 		return check_grown(e, segment);
 	int r = segment_is_known(e, uuid) ? 0 : part_list_has_bytes(e->disk, &e->geometry, uuid);

@@ -251,6 +251,22 @@ static int text_format(const struct cloud_status *status, const char *before, co
 			  status->compressed ? "compressed" : "", after);
 }
 
+static int text_download(const struct cloud_status *status, struct buf *out)
+{
+	static const char *const remarks[] = {
+		[CLOUD_DOWNLOAD_RUNNING] = "",
+		[CLOUD_DOWNLOAD_NO_ROOM] = "; paused until the disk or disk_max has more room",
+		[CLOUD_DOWNLOAD_RETRYING] = "; retrying after an error, see the log",
+	};
+	char done[TEXT_SIZE_LENGTH], left[TEXT_SIZE_LENGTH];
+
+	if (status->download == CLOUD_DOWNLOAD_IDLE)
+		return 0;
+	return buf_printf(out, "download   %s done, %s left%s\n",
+			  text_size(status->downloaded, done),
+			  text_size(status->download_pending, left), remarks[status->download]);
+}
+
 int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 {
 	int r = buf_printf(out, "cloud      %s (%s)\nstate      %s\n", status->url,
@@ -259,6 +275,8 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 		r = text_behind(status, out);
 	if (r == 0)
 		r = text_uploaded(status, out);
+	if (r == 0)
+		r = text_download(status, out);
 	if (r == 0)
 		r = text_removed(status, out);
 	if (r == 0)
@@ -318,7 +336,9 @@ static int summary_state(const struct cloud_status *status, struct buf *out)
 
 int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 {
-	const int r = summary_state(status, out);
+	int r = summary_state(status, out);
+	if (r == 0)
+		r = text_download(status, out);
 	return r < 0 ? r : text_audit(status, out);
 }
 
@@ -334,7 +354,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 static const char metric_prefix[] = "protofs_cloud_";
 
-enum { NUMBERS = 26 };
+enum { NUMBERS = 28 };
 
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
@@ -363,6 +383,10 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		 s->remote.bytes_received},
 		{"retries", COUNTER, "Request retries.", s->remote.retries},
 		{"failures", COUNTER, "Failed request attempts.", s->remote.failures},
+		{"download_pending_bytes", GAUGE, "Bytes that the background download still lacks.",
+		 s->download_pending},
+		{"download_bytes", COUNTER, "Bytes that the background download has made local.",
+		 s->downloaded},
 		{"cache_hits", COUNTER, "Block cache hits.", s->cache_hits},
 		{"cache_misses", COUNTER, "Block cache misses.", s->cache_misses},
 		{"cache_evictions", COUNTER, "Blocks evicted from the cache.", s->cache_evictions},

@@ -29,6 +29,14 @@ enum cloud_state {
 	CLOUD_STATES,
 };
 
+/* The download of inherited data. */
+enum cloud_download {
+	CLOUD_DOWNLOAD_IDLE,
+	CLOUD_DOWNLOAD_RUNNING,
+	CLOUD_DOWNLOAD_NO_ROOM,
+	CLOUD_DOWNLOAD_RETRYING,
+};
+
 struct cloud_status {
 	char url[CLOUD_URL_SIZE];
 	const char *durability; /* what fsync waits for: "local", "quorum" or "cloud" */
@@ -58,6 +66,9 @@ struct cloud_status {
 
 	struct block_store_status remote;
 	struct bucket_usage usage;
+
+	enum cloud_download download;
+	uint64_t download_pending, downloaded; /* bytes; the latter since the mount */
 
 	uint64_t cache_hits, cache_misses, cache_evictions, cache_damaged; /* since the mount */
 	uint64_t cache_blocks, cache_bytes, cache_size_max, cache_read_ahead, cache_from_peers;

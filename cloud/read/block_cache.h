@@ -92,6 +92,7 @@ struct block_cache {
 	pthread_cond_t changed; /* a fetch, entry or buffer changed state, or the cache stopped */
 	pthread_cond_t work;    /* for the threads; CLOCK_MONOTONIC */
 	bool stopped, closing;
+	bool downloading; /* see download.h */
 	struct cache_table table;
 	uint64_t used;     /* bytes of disk of all entries */
 	uint64_t reserved; /* of those that are being written */
@@ -141,7 +142,7 @@ MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char
 uint64_t cache_charge(const struct block_cache *cache, uint64_t size);
 /* Writes the fetched object to disk; false if there is no space. Temporarily releases the lock. */
 bool cache_keep(struct block_cache *cache, struct fetch *fetch);
-/* Removes a corrupt ENTRY that the caller has not pinned. Temporarily releases the lock. */
+/* Removes an ENTRY that the caller has not pinned. Temporarily releases the lock. */
 void cache_drop(struct block_cache *cache, struct cache_entry *entry);
 
 /* Where the file of ENTRY lies. */

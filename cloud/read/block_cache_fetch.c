@@ -121,11 +121,18 @@ static void end(struct block_cache *cache, struct fetch *fetch)
 	cache_fetch_unref(cache, fetch);
 }
 
+static bool has_space(const struct block_cache *cache, const struct fetch *fetch)
+{
+	return cache->used + cache->reserved + cache_charge(cache, fetch->file.head.size) <=
+	       cache->table.size_max;
+}
+
 /* Whether it is unused, and on disk or not worth writing. The lock is held. */
 static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !cache->keep_all));
+	const bool needed = cache->keep_all || (cache->downloading && has_space(cache, fetch));
+	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !needed));
 }
 
 /* Releases the oldest spent fetch; false if there is none. The lock is held. */
@@ -160,8 +167,7 @@ static void park(struct block_cache *cache, struct fetch *fetch)
 static bool is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	uint64_t disk = cache_charge(cache, fetch->file.head.size);
-	return cache->keep_all || cache->used + cache->reserved + disk <= cache->table.size_max ||
+	return cache->keep_all || has_space(cache, fetch) ||
 	       cache_table_is_worth(&cache->table, &fetch->id, cache->clock->now_ms(cache->clock));
 }
 

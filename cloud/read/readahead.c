@@ -134,6 +134,33 @@ static bool is_cached_tail(struct cloud_reader *reader, const struct location *l
 	return tail != NULL;
 }
 
+static void prefetch(struct cloud_reader *reader, const struct uuid *segment, uint64_t length,
+		     struct blocks blocks)
+{
+	for (uint64_t block = blocks.from; block < blocks.to; block++) {
+		char key[BLOCK_KEY_MAX + 1];
+		const struct location location = {.segment = segment,
+						  .position = block * reader->block_size};
+		if (!is_cached_tail(reader, &location, length) &&
+		    !reader_is_peers_tail(reader, &location))
+			block_cache_want(reader->cache, block_key_of_block(location.segment,
+									   location.position, key));
+	}
+}
+
+void reader_ahead_of(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
+		     uint64_t count)
+{
+	const uint64_t length = known_length(reader, segment);
+	const uint64_t whole = length / reader->block_size; /* the rest may be deltas */
+	struct blocks blocks = {.from = offset / reader->block_size + 1};
+
+	blocks.to = blocks.from + (count < reader->ahead_max ? count : reader->ahead_max);
+	if (blocks.to > whole)
+		blocks.to = whole;
+	prefetch(reader, segment, length, blocks);
+}
+
 bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size)
 {
@@ -145,14 +172,6 @@ bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 	struct blocks blocks = advance(reader, stream, offset, size, end_block(reader, length));
 	const bool sequential = stream->window > 0;
 	mutex_unlock(&reader->lock);
-	for (uint64_t block = blocks.from; block < blocks.to; block++) {
-		char key[BLOCK_KEY_MAX + 1];
-		const struct location location = {.segment = segment,
-						  .position = block * reader->block_size};
-		if (!is_cached_tail(reader, &location, length) &&
-		    !reader_is_peers_tail(reader, &location))
-			block_cache_want(reader->cache, block_key_of_block(location.segment,
-									   location.position, key));
-	}
+	prefetch(reader, segment, length, blocks);
 	return sequential;
 }

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "cloud/read/block_cache.h"
 
 /* Attempts before a race with the uploader is taken for a missing object. */
@@ -120,17 +121,12 @@ static struct location location_of(const struct cloud_reader *reader, const stru
 	};
 }
 
-static int read_segment(struct cloud_reader *reader, enum read_access access,
-			const struct uuid *segment, void *data, size_t size, uint64_t offset,
-			size_t *ret, struct reterr *err)
+int reader_read_blocks(struct cloud_reader *reader, enum read_access access,
+		       const struct uuid *segment, void *data, size_t size, uint64_t offset,
+		       size_t *ret, struct reterr *err)
 {
 	size_t done = 0;
-	if (offset > BLOCK_KEY_POSITION_MAX || size > BLOCK_KEY_POSITION_MAX - offset)
-		return reterr_set(err, -ENOENT,
-				  "offset %" PRIu64 " exceeds the maximum segment size", offset);
 
-	if (reader_ahead(reader, segment, offset, size))
-		access = READ_WHOLE;
 	while (done < size) {
 		struct location location = location_of(reader, segment, offset + done);
 		location.access = access;
@@ -151,6 +147,23 @@ static int read_segment(struct cloud_reader *reader, enum read_access access,
 	}
 	*ret = done;
 	return 0;
+}
+
+static int read_segment(struct cloud_reader *reader, enum read_access access,
+			const struct uuid *segment, void *data, size_t size, uint64_t offset,
+			size_t *ret, struct reterr *err)
+{
+	if (offset > BLOCK_KEY_POSITION_MAX || size > BLOCK_KEY_POSITION_MAX - offset)
+		return reterr_set(err, -ENOENT,
+				  "offset %" PRIu64 " exceeds the maximum segment size", offset);
+
+	if (reader_ahead(reader, segment, offset, size))
+		access = READ_WHOLE;
+	atomic_fetch_add(&reader->reads, 1);
+	const int r = reader_read_blocks(reader, access, segment, data, size, offset, ret, err);
+	atomic_store(&reader->read_ms, clock_now_ms());
+	atomic_fetch_sub(&reader->reads, 1);
+	return r;
 }
 
 static int reader_read(struct remote_reader *base, const struct uuid *segment, void *data,

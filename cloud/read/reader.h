@@ -69,7 +69,9 @@ struct cloud_reader {
 	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
-	struct mutex lock; /* guards the rest */
+	atomic_uint reads;             /* in progress, without those of a download */
+	atomic_uint_least64_t read_ms; /* when the last of them ended */
+	struct mutex lock;             /* guards the rest */
 	uint64_t uses;
 	struct stream streams[READER_STREAMS_MAX];
 	struct tail *tails[READER_TAILS_MAX];
@@ -90,6 +92,11 @@ struct location {
 /* The bytes that SEGMENT has in the block at POSITION, or UINT64_MAX if that is unknown. */
 uint64_t reader_block_length(const struct cloud_reader *reader, const struct uuid *segment,
 			     uint64_t position);
+
+/* As READ, without read-ahead. */
+MUST_CHECK int reader_read_blocks(struct cloud_reader *reader, enum read_access access,
+				  const struct uuid *segment, void *data, size_t size,
+				  uint64_t offset, size_t *ret, struct reterr *err);
 
 /* Maps a block store error to those of remote_reader. */
 MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
@@ -166,5 +173,8 @@ bool reader_tail_from_peers(struct cloud_reader *reader, const struct location *
 /* Records a read, and prefetches if it continues a sequential stream. Returns whether it does. */
 bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size);
+/* Prefetches up to COUNT blocks after the one that holds OFFSET. */
+void reader_ahead_of(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
+		     uint64_t count);
 
 #endif

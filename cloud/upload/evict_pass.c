@@ -22,6 +22,7 @@ struct cover {
 	uint64_t end;                 /* of the objects before the first gap */
 	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
 	size_t count, capacity;
+	bool inherited; /* its deltas count for an owner too */
 	struct buf block;
 	struct segment_ranges lost; /* need no object */
 };
@@ -35,7 +36,7 @@ static int take_object(void *arg, const struct block_object *object)
 		return -ERANGE;
 	if (upload_lost_skip(&cover->lost, &object->key.segment, object->from) >= object->to ||
 	    object->to <= cover->end || object->to > cover->durable ||
-	    (owner && object->key.kind != BLOCK_KEY_BLOCK) ||
+	    (owner && !cover->inherited && object->key.kind != BLOCK_KEY_BLOCK) ||
 	    !block_object_is_possible(object, cover->pass->block_size))
 		return 0;
 	if (array_reserve(&cover->objects, &cover->capacity, cover->count + 1, sizeof(*object)) < 0)
@@ -181,6 +182,8 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 		return UNPROVEN;
 	pass->requested = true;
 	cover->durable = segment.durable;
+	cover->inherited = pass->source->ops->find(pass->source, &part->segment, &segment) &&
+			   segment.inherited;
 	int r = list_cover(cover, part, why);
 	if (r < 0)
 		return r;

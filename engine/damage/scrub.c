@@ -46,7 +46,7 @@ void engine_damage_note(struct engine *e, const struct segment_range *range)
 
 	if (!segment || segment_load_parts(segment, NULL) < 0)
 		return; /* a read records the failure */
-	if (segment->inherited) {
+	if (segment->inherited && !segment->has_parts) {
 		damage_set_corrupt(segment, range->from, range->to);
 		return;
 	}

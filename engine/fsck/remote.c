@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "engine/fsck/fsck.h"
+#include "engine/part/inherited_list.h"
 
 /* The first bytes of RANGE that the bucket lacks. */
 static bool find_missing(const struct fsck *f, const struct segment_range *range,
@@ -102,25 +103,69 @@ int fsck_check_evicted(struct fsck *f, const struct sealed *sealed)
 	return r < 0 ? r : 0;
 }
 
+struct inherited_check {
+	struct fsck *f;
+	struct fsck_segment *segment;
+	struct segment_ranges remote; /* what no usable local part holds */
+	bool wanted;                  /* the segment should become local */
+};
+
+static int check_range(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end)
+{
+	struct inherited_check *check = arg;
+	const struct segment_range range = {check->segment->record.uuid, start, end};
+	struct reterr finding = {0};
+
+	int r = kind == INHERITED_LOCAL
+			? fsck_check_sealed(check->f, check->segment, start, &end, &finding)
+			: 0;
+	if (r > 0)
+		return 0;
+	if (r == 0 || r == -EBADMSG) /* a mount downloads a part with a bad table again */
+		r = search_copies(check->f, NULL, &range);
+	check->wanted |= r > 0;
+	return r < 0 ? r : segment_ranges_add(&check->remote, &range);
+}
+
+/* Returns 1 if the copies had all remote ranges. Until then, the new parts are ignored. */
+static int fill_ranges(const struct inherited_check *check)
+{
+	for (size_t i = 0; i < check->remote.count; i++) {
+		const struct segment_range *range = &check->remote.items[i];
+
+		check->segment->length = range->from;
+		int r = inherited_list_clear(check->f->disk, &range->segment, range->from,
+					     range->to);
+		if (r == 0)
+			r = fsck_fill(check->f, check->segment, range->to);
+		if (r < 0 || check->segment->length < range->to)
+			return r;
+	}
+	return 1;
+}
+
 int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 {
 	struct catalogue_record *record = &segment->record;
+	struct inherited_check check = {.f = f, .segment = segment};
+	uint64_t remote = 0;
 
-	int r = search_copies(f, NULL, &(struct segment_range){record->uuid, 0, record->length});
-	segment->length = 0;
-	if (r > 0)
-		r = fsck_fill(f, segment, record->length);
-	/* While the record says that it is inherited, its parts are ignored. */
-	segment->filled = r == 0 && segment->length == record->length;
+	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
+	if (r == 0 && check.wanted)
+		r = fill_ranges(&check);
+	for (size_t i = 0; i < check.remote.count; i++)
+		remote += check.remote.items[i].to - check.remote.items[i].from;
+	segment_ranges_done(&check.remote);
+	segment->length = record->length;
+	segment->filled = r > 0;
 	if (segment->filled) {
 		record->flags &= (uint8_t)~CATALOGUE_INHERITED;
 		record->epoch++; /* not an interrupted import */
 		return 0;
 	}
-	segment->length = record->length;
-	f->result.segments_remote++;
-	f->result.bytes_remote += record->length;
-	/* It has no local checksums: the bucket's reader verifies it. */
-	f->result.bytes_unverified += f->options.deep ? record->length : 0;
+	f->result.segments_remote += remote > 0;
+	f->result.bytes_remote += remote;
+	/* They have no local checksums: the bucket's reader verifies them. */
+	f->result.bytes_unverified += f->options.deep ? remote : 0;
 	return r;
 }

@@ -90,6 +90,20 @@ int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t st
 	return 0;
 }
 
+int sealed_peek_length(struct disk *disk, const struct uuid *segment, uint64_t start, uint64_t *ret)
+{
+	uint8_t header[SEALED_HEADER_SIZE];
+	struct disk_file *table = NULL;
+
+	int r = part_file_open(disk, PART_TABLE, segment, start, DISK_READ_EXACT, &table);
+	if (r == 0)
+		r = disk_read_full(table, header, sizeof(header), 0);
+	if (r == 0)
+		*ret = load_le64(header + 40);
+	disk_close(table);
+	return r;
+}
+
 static int open_table(struct sealed *sealed, struct disk *disk, const struct uuid *segment,
 		      uint64_t start, struct reterr *err)
 {

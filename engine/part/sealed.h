@@ -91,6 +91,10 @@ MUST_CHECK int sealed_header_load(const void *table, size_t size, struct sealed_
 MUST_CHECK int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t start,
 				 struct reterr *err, struct sealed_header *ret, void **ret_table);
 
+/* The length that the table's header states, unverified. */
+MUST_CHECK int sealed_peek_length(struct disk *disk, const struct uuid *segment, uint64_t start,
+				  uint64_t *ret);
+
 /* A sealed part, ready to be read. Immutable; any thread. */
 struct sealed {
 	struct sealed_header header;
@@ -146,6 +150,7 @@ struct seal_request {
 	const uint8_t *header; /* its first bytes, as far as they lie before START */
 	bool frames_bad;       /* nothing parses any more since an earlier part */
 	bool cached;           /* just read by recovery, so use the page cache */
+	bool downloaded;       /* it has no commit table, and WRITTEN covers it */
 	const void *head;      /* the segment's bytes from the last MiB boundary to START */
 	/* From write time. If FRAMES covers the part, the part is not read. */
 	const struct part_checksums *written;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/follow.h"
 
 enum { WALK_WINDOW = 4096 };
 
@@ -181,6 +182,14 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 	return r < 0 ? r : walk_frames(walk, offset, length, from, frames, count, ret);
 }
 
+/* A download has indexed the zeros of a lost range, whereas the remote knows the frames after it. */
+static bool lacks_index(struct engine_segment *segment)
+{
+	return segment->inherited &&
+	       (!engine_has_tables(segment) ||
+		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL));
+}
+
 /* The last frame may be incomplete, and those after a lost range may be spurious. */
 static int list_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
 		       struct engine_frame *frames, size_t count, size_t *ret)
@@ -190,13 +199,15 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
-	for (size_t at = 0; r == 0 && n < count && !segment->inherited; at++) {
+	bool bare = lacks_index(segment);
+	for (size_t at = 0; r == 0 && n < count && !bare; at++) {
 		uint64_t end;
 		size_t got = 0;
 		struct part *part = part_from(segment, from, at, &end);
 		if (!part)
 			break;
-		if (!part->bare)
+		bare = part->bare;
+		if (!bare)
 			r = part_frames(&walk, part, end, from, frames + n, count - n, &got);
 		part_unref(part);
 		/* Offsets must increase, or a listing would never end. */
@@ -205,7 +216,8 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 		n += got;
 	}
 	/* The segment may have been shed meanwhile. */
-	if (segment->inherited || ((r == -EBADMSG || r == -EIO) && e->options.others)) {
+	if (bare || lacks_index(segment) ||
+	    ((r == -EBADMSG || r == -EIO) && (e->options.others || segment->inherited))) {
 		n = 0;
 		r = follow_headers(&walk, from, frames, count, &n);
 	}

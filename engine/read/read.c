@@ -13,6 +13,7 @@
 #include "engine/core.h"
 #include "engine/part/block_sums.h"
 #include "engine/part/list.h"
+#include "engine/remote/inherited_parts.h"
 #include "engine/tier.h"
 
 /*
@@ -292,19 +293,29 @@ static int load_page(const struct source *source, uint64_t page, const struct pa
 	return page_cache_add(segment_engine(source->segment)->cache, key, data, size, ret);
 }
 
+/* The parts of an inherited segment are replaced, and grow on a replica: a range names its pages. */
+static struct page_key key_of(const struct source *source, uint64_t page)
+{
+	const uint64_t by_range = (uint64_t)1 << 63;
+	struct page_key key = {.segment = engine_segment_number(source->segment),
+			       .index = (uint32_t)page,
+			       .start = source->part->start};
+
+	if (source->segment->inherited) {
+		key.index += (uint32_t)(key.start / PART_PAGE_SIZE);
+		key.start = by_range | key.start % PART_PAGE_SIZE << 32 | page_size(source, page);
+	}
+	return key;
+}
+
 /* Part of one page, through the cache. */
 static int read_in_page(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			struct reterr *err)
 {
 	struct page_cache *cache = segment_engine(source->segment)->cache;
 	uint64_t page = offset / PART_PAGE_SIZE;
-	struct page_key key = {.segment = engine_segment_number(source->segment),
-			       .index = (uint32_t)page,
-			       .start = source->part->start};
+	const struct page_key key = key_of(source, page);
 
-	/* A bare part starts at 0, and grows on a read replica: a longer page is another page. */
-	if (source->part->bare)
-		key.start = page_size(source, page);
 	if (source->flags & ENGINE_READ_DISK) {
 		uint8_t *whole = malloc(PART_PAGE_SIZE);
 		int r = whole ? read_pages(source, page, 1, whole, err) : -ENOMEM;
@@ -328,9 +339,7 @@ static int read_in_page(const struct source *source, uint64_t offset, uint8_t *d
 static bool wants_blocks(const struct source *source, uint64_t offset, size_t size)
 {
 	const struct part *part = source->part;
-	const struct page_key key = {.segment = engine_segment_number(source->segment),
-				     .index = (uint32_t)(offset / PART_PAGE_SIZE),
-				     .start = part->start};
+	const struct page_key key = key_of(source, offset / PART_PAGE_SIZE);
 
 	if (source->remote || source->flags & ENGINE_READ_DISK || size > PART_PAGE_SIZE / 2 ||
 	    offset + size > source->readable - source->readable % PART_PAGE_SIZE)
@@ -455,7 +464,10 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	if (!part->wal && !part->bare) {
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
-		if (r == -EBADMSG || r == -EIO) {
+		if ((r == -EBADMSG || r == -EIO) && source->segment->inherited) {
+			r = inherited_parts_bypass(source->segment, &source->part, &why);
+			part = source->part;
+		} else if (r == -EBADMSG || r == -EIO) {
 			damage_set_corrupt(source->segment, part->start, part->end);
 			if (read_from_peer(source, offset, data, size, &why))
 				return 0;

@@ -47,6 +47,9 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 		if (r == 0) {
 			r = sealed_mib_checksum(sealed, mib, ret);
 			part_release_sealed(e, part, sealed);
+		} else if (segment->inherited) {
+			r = computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE,
+					      ret);
 		}
 	}
 	part_unref(part);

@@ -1,5 +1,5 @@
 /*
- * Downloads of remote segments, and the reads that they serve. The states of segment.download:
+ * Downloads of runs, and the reads that they serve. The states of segment.download:
  *
  *   UNKNOWN   the disk has not answered yet. The file may exist, but nothing relies on it
  *   NONE      there is no complete file
@@ -98,27 +98,9 @@ struct download {
 	bool resumable; /* the attempt was stopped, or the remote has failed */
 };
 
-MUST_CHECK static int with_claim(struct download *download, int (*step)(struct download *download))
+MUST_CHECK static int open_temporary(void *arg)
 {
-	struct engine_segment *segment = download->segment;
-
-	segment_lock(segment);
-	segment_await(segment, SEGMENT_SEALING);
-	const bool removed = segment_is_removed(segment);
-	if (!removed)
-		segment_take(segment, SEGMENT_SEALING);
-	segment_unlock(segment);
-	if (removed)
-		return -ENOENT;
-	const int r = step(download);
-	segment_lock(segment);
-	segment_release(segment, SEGMENT_SEALING);
-	segment_unlock(segment);
-	return r;
-}
-
-MUST_CHECK static int open_temporary(struct download *download)
-{
+	struct download *download = arg;
 	const struct uuid *uuid = &download->segment->uuid;
 	struct disk *disk = download->engine->disk;
 
@@ -164,8 +146,9 @@ MUST_CHECK static int copy_all(struct download *download, const atomic_bool *sto
 	return r < 0 ? r : disk_flush(download->file);
 }
 
-MUST_CHECK static int publish(struct download *download)
+MUST_CHECK static int publish(void *arg)
 {
+	const struct download *download = arg;
 	struct disk *disk = download->engine->disk;
 
 	int r = disk_rename(disk, download->temporary, download->path);
@@ -183,13 +166,13 @@ int engine_download(struct engine *e, struct engine_segment *segment, const atom
 
 	int r = engine_check_running(e, NULL);
 	if (r == 0)
-		r = with_claim(&download, open_temporary);
+		r = segment_with_sealing(segment, open_temporary, &download);
 	if (r < 0)
 		return r;
 	r = copy_all(&download, stop);
 	disk_close(download.file);
 	if (r == 0)
-		r = with_claim(&download, publish);
+		r = segment_with_sealing(segment, publish, &download);
 	/* After a failed write, pages that verify may still be missing from the device. */
 	if (r < 0 && !download.resumable)
 		(void)!disk_unlink(e->disk, download.temporary);

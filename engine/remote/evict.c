@@ -259,7 +259,8 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	}
 	if (r == 0) {
 		part_ref(part);
-		r = flag_segment(segment, CATALOGUE_REMOTE, err);
+		if (!segment->inherited) /* there the flag means that it was shed */
+			r = flag_segment(segment, CATALOGUE_REMOTE, err);
 		segment_unlock(segment);
 		if (r == 0)
 			r = evict_part(segment, part, kept, err);

@@ -1,9 +1,10 @@
 /*
  * Clones: stores that start with another store's segments, without any local bytes.
  *
- * An inherited segment is one part, [0, length), that exists on disk only as a catalogue record.
+ * An inherited segment begins as one part, [0, length), that exists on disk only as a catalogue record.
  * The remote reader supplies and verifies its bytes, and frames are found by following their
  * headers. Its bytes never change; its length does only while the clone follows its remote.
+ * inherited_parts.h says how it gains local parts.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -11,6 +12,7 @@
 
 #include "engine/core.h"
 #include "engine/follow.h"
+#include "engine/remote/inherited_parts.h"
 
 /* The longest stream that a store can have made: one atom of the largest size is one segment. */
 #define INHERITED_LENGTH_MAX (2 * ENGINE_FRAME_PAYLOAD_MAX)
@@ -159,6 +161,68 @@ static int check_follows(struct engine *e, struct reterr *err)
 	return engine_check_running(e, err);
 }
 
+bool engine_has_parts(const struct engine_segment *segment)
+{
+	return !segment->inherited || segment->has_parts;
+}
+
+bool engine_has_tables(struct engine_segment *segment)
+{
+	return inherited_parts_bare_size(segment) == 0;
+}
+
+/* Owns SEALING. */
+static int record_inherited(void *arg)
+{
+	struct engine_segment *segment = arg;
+
+	segment_lock(segment);
+	const uint8_t flags = segment->flags;
+	segment->flags &= (uint8_t)~CATALOGUE_REMOTE; /* it would mean that the segment was shed */
+	segment->has_parts = true;
+	segment->inherited = true;
+	segment->loaded = LOADED_PARTS;
+	change_log_note(segment);
+	segment_unlock(segment);
+	const int r = segment_record(segment, CATALOGUE_SEALED, NULL);
+	if (r < 0) { /* so that the caller's next attempt records it */
+		segment_lock(segment);
+		segment->flags = flags;
+		segment->inherited = false;
+		segment_unlock(segment);
+	}
+	return r;
+}
+
+/* Owns SEALING. The mark keeps damage to the record from passing for a torn write. */
+static int drop_parts(void *arg)
+{
+	const int r = catalogue_mark(segment_engine(arg)->catalogue, NULL);
+
+	return r < 0 ? r : inherited_parts_drop(arg);
+}
+
+int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool keep,
+			 struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	int r = check_follows(e, err);
+	if (r == 0 && !segment->inherited)
+		r = engine_seal(e, segment, err);
+	if (r == 0)
+		r = segment_load_parts(segment, err);
+	if (r < 0)
+		return r;
+	if (!segment->inherited)
+		r = segment_with_sealing(segment, record_inherited, segment);
+	if (r == 0 && !keep)
+		r = segment_with_sealing(segment, drop_parts, segment);
+	return r < 0 ? reterr_set(err, r, "cannot update segment %s: %s",
+				  uuid_format(&segment->uuid, text), strerror(-r))
+		     : 0;
+}
+
 /* Returns the previous length. */
 static uint64_t set_length(struct engine_segment *segment, uint64_t length)
 {
@@ -186,6 +250,8 @@ int engine_follow_segment(struct engine *e, const struct engine_inherited *inher
 	if (!segment || !segment->inherited)
 		return inherit_group(e, inherited, NULL, 1, err);
 	r = check(inherited, err);
+	if (r == 0 && segment->has_parts)
+		r = engine_follow_disown(e, segment, false, err);
 	if (r < 0)
 		return r;
 	const uint64_t before = set_length(segment, inherited->length);

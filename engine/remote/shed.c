@@ -43,7 +43,8 @@ static bool may_shed(struct engine_segment *segment)
 	if (segment->class != ENGINE_CLASS_TREE_DATA && segment->class != ENGINE_CLASS_TREE_LOG)
 		return false;
 	return segment->state == SEGMENT_SEALED && segment->full && !segment_is_removed(segment) &&
-	       !segment->inherited && segment->length > 0 && segment->remote == segment->length &&
+	       (!segment->inherited || segment->has_parts) && segment->length > 0 &&
+	       segment->remote == segment->length &&
 	       !damage_find(segment, ENGINE_DAMAGE_ANY, 0, UINT64_MAX, NULL);
 }
 
@@ -53,6 +54,8 @@ static int close_part(struct engine_segment *segment, struct part *part)
 	struct engine *e = segment_engine(segment);
 	struct sealed *sealed;
 
+	if (part->bare)
+		return 0;
 	int r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
 	if (r < 0)
 		return r;
@@ -82,6 +85,8 @@ static int make_bare(struct engine_segment *segment)
 	segment->loaded = LOADED_PARTS;
 	disk_usage_touch(segment);
 	segment->inherited = true;
+	segment->has_parts = false;
+	segment->flags |= CATALOGUE_REMOTE;
 	page_cache_drop(segment_engine(segment)->cache, engine_segment_number(segment));
 	change_log_note(segment);
 	return 0;

@@ -196,6 +196,23 @@ void engine_writer_drop(struct engine *e, struct engine_segment *segment)
 	segment_unlock(segment);
 }
 
+int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg), void *arg)
+{
+	segment_lock(segment);
+	segment_await(segment, SEGMENT_SEALING);
+	const bool removed = segment_is_removed(segment);
+	if (!removed)
+		segment_take(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
+	if (removed)
+		return -ENOENT;
+	const int r = step(arg);
+	segment_lock(segment);
+	segment_release(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
+	return r;
+}
+
 struct removing {
 	struct disk *disk;
 	char dir[DISK_PATH_MAX];

@@ -105,6 +105,30 @@ uint64_t limit_part_size(const struct engine *e)
 	return limit ? clamp(limit / SHARE, PART_MIN, UINT64_MAX) : UINT64_MAX;
 }
 
+static uint64_t excess(uint64_t value, uint64_t over)
+{
+	return value - clamp(over, 0, value);
+}
+
+/*
+ * A download stops at 5/8 of the limit, well before eviction begins at 3/4. It also leaves a fifth of
+ * the disk free for other stores and programs, unless this store is tiny beside the free space.
+ */
+uint64_t limit_download_room(struct engine *e, uint64_t *ret_total)
+{
+	enum { FREE_SHARE = 5, TINY_SHARE = 100 };
+	const uint64_t available = engine_disk_unreserved(e, ret_total);
+	const uint64_t usable = excess(available, atomic_load(&e->limit.floor));
+	const struct usage_bytes usage = disk_usage_totals(e);
+	const uint64_t limit = engine_limit_is_auto(e) ? fitting_limit(e, &usage, available)
+						       : engine_disk_max(e);
+	const uint64_t charged = charged_of(&usage, limit);
+
+	const uint64_t room = clamp(excess(usable, *ret_total / FREE_SHARE),
+				    excess(usable / TINY_SHARE, charged), UINT64_MAX);
+	return limit ? clamp(room, 0, excess(limit / 8 * 5, charged)) : room;
+}
+
 uint64_t engine_backlog_max(struct engine *e)
 {
 	const uint64_t limit = engine_disk_max(e);

@@ -23,6 +23,8 @@ struct disk_limit {
 
 /* The length at which an open part ends, so that eviction frees space in small steps. */
 uint64_t limit_part_size(const struct engine *e);
+/* How many bytes a background download may add now. RET_TOTAL is the size of the disk. */
+uint64_t limit_download_room(struct engine *e, uint64_t *ret_total);
 
 /*
  * Owns APPENDING, no lock held: enforces the limit. Returns 1 if it waited, so the caller must

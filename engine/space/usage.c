@@ -158,7 +158,7 @@ void disk_usage_touch(struct engine_segment *segment)
 {
 	struct disk_usage *usage = &segment_engine(segment)->usage;
 
-	if (segment->inherited && !download_may_exist(segment))
+	if (segment->inherited && !segment->has_parts && !download_may_exist(segment))
 		return;
 	mutex_lock(&usage->lock);
 	if (segment->usage.state == USAGE_COUNTED) {

@@ -309,6 +309,23 @@ int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start, uint
 	return r;
 }
 
+static int scan_frames(struct sealing *s, struct disk_file *data)
+{
+	const uint64_t length = s->request->length_min;
+	uint8_t *page = malloc(PART_PAGE_SIZE);
+	int r = page ? 0 : -ENOMEM;
+
+	for (uint64_t at = 0; r == 0 && at < length; at += PART_PAGE_SIZE) {
+		const size_t size = length - at < PART_PAGE_SIZE ? (size_t)(length - at)
+								 : PART_PAGE_SIZE;
+		r = disk_read_full(data, page, size, at);
+		if (r == 0)
+			frame_scan_feed(&s->scan, page, size, on_frame, s);
+	}
+	free(page);
+	return r;
+}
+
 /* Passes the part's frames to on_frame(), and settles S->sums. */
 static int collect(struct sealing *s, struct disk_file *data, struct reterr *err)
 {
@@ -317,6 +334,8 @@ static int collect(struct sealing *s, struct disk_file *data, struct reterr *err
 	const uint64_t end = request->start + request->length_min;
 	struct reterr why = {0};
 
+	if (request->downloaded)
+		return scan_frames(s, data);
 	if (summed && !request->frames_bad &&
 	    frame_sizes_cover(request->frames, request->header_start, end)) {
 		s->scan.next = frame_sizes_each(request->frames, end, on_frame, s);

@@ -42,6 +42,7 @@ struct settings {
 	char *ca_bundle;   /* the same */
 	enum option_answer instance_role;
 	enum option_answer virtual_host;
+	enum option_answer download;
 	uint64_t transfers;
 	uint64_t bandwidth; /* bytes a second */
 	uint64_t disk_max;  /* or enum option_limit */

@@ -11,6 +11,7 @@
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "store/adapters/segments.h"
+#include "store/follow/local_data.h"
 #include "store/follow/position.h"
 
 /* NODE may be 0. */
@@ -170,6 +171,8 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 	if (r <= 0)
 		return r;
 	r = advance(clone, &chain, err);
+	if (r == 0)
+		r = local_data_reconcile(clone->engine, &chain, err);
 	if (r == 0)
 		r = apply_lost(clone->engine, &chain, err);
 	if (r == 0)

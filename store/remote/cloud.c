@@ -406,6 +406,8 @@ void store_cloud_stop(struct store_cloud *cloud)
 	if (!cloud)
 		return;
 	cloud->fs.stop(cloud);
+	downloader_free(cloud->downloader);
+	cloud->downloader = NULL;
 	poller_free(cloud->poller);
 	cloud->poller = NULL;
 	store_cloud_end_upload(cloud);

@@ -99,6 +99,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 		add_upload(cloud, ret);
 	if (cloud->poller)
 		poller_status(cloud->poller, ret);
+	downloader_status(cloud->downloader, ret);
 	cloud_status_detect_outage(ret, clock_now_ms());
 	block_cache_status(cloud->cache, &cache);
 	ret->cache_hits = cache.hits;
@@ -233,6 +234,8 @@ static int fs_warm(void *arg, const struct uuid *segment, uint64_t position, str
 static void fs_stop_waiting(void *arg)
 {
 	struct store_cloud *cloud = arg;
+
+	downloader_cancel(cloud->downloader);
 	if (cloud->uploader) {
 		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
 		keeper->ops->stop(keeper);

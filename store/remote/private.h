@@ -15,6 +15,7 @@
 #include "store/remote/checksums.h"
 #include "store/remote/cloud.h"
 #include "store/remote/corruption.h"
+#include "store/remote/downloader.h"
 
 struct store_cloud {
 	struct remote_reader reader; /* for the engine: connects lazily, then forwards to BLOCKS */
@@ -48,6 +49,7 @@ struct store_cloud {
 	struct uploader_member member;
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
+	struct downloader *downloader;       /* of a standalone owner */
 	struct poller *poller;               /* of a read replica */
 };
 

@@ -215,7 +215,7 @@ def test_attach_bucket_abandons_no_data():
             put(mnt, b"atom")
             protofs("flush", mnt)
         os.rename(store.dir, f"{store.base}/original")
-        protofs("clone", f"file://{top}/bucket", store.dir, "--take-over")
+        protofs("clone", f"file://{top}/bucket", store.dir, "--take-over", "--download=no")
         with store.mount() as mnt:
             check_errno(errno.EINVAL, "another command", command, mnt, "attach-bucket", b"0")
             check_errno(errno.ENODATA, "while data is only in the bucket", command, mnt, "attach-bucket", b"1")

@@ -51,7 +51,7 @@ def test_an_object_without_a_copy_is_reported_until_it_is_back():
         write(mnt / "old", DATA)
         flush(mnt)
         mnt.umount()
-        with cloned(store, "--take-over") as owner:
+        with cloned(store, "--take-over", "--download=no") as owner:
             block, away = objects(store, f"wal/*/{BLOCK:020}")[0], f"{store.base}/away"
             with owner.mount() as there:
                 flush(there)

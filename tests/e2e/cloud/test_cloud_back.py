@@ -116,7 +116,7 @@ def test_a_mount_of_half_a_bucket_does_not_look_empty():
 def mounted_while_s3_refuses():
     with faulty() as (server, store):
         fill(store)
-        with store.clone("--take-over") as clone:
+        with store.clone("--take-over", "--download=no") as clone:
             forget_cache(clone)
             refusal = server.fault("status", status=403, code="AccessDenied", method="GET", key="*wal/*", times=None)
             with clone.mount() as mnt:

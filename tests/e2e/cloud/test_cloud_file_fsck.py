@@ -181,7 +181,7 @@ def test_what_a_cloud_has_lost_for_good_can_be_discarded():
         set_root(mnt, lost)
         flush(mnt)
         mnt.umount()
-        with cloned(store, "--take-over") as other, other.mount() as there:
+        with cloned(store, "--take-over", "--download=no") as other, other.mount() as there:
             set_root(there, put(there, b"written by the clone"))
             flush(there)
             there.umount()
@@ -250,7 +250,7 @@ def test_what_scrub_misses_in_the_cloud_is_uploaded_again():
         with cloned(store, "--accept") as other, other.mount() as there:
             check_second_block_lost(there, name, segments[name])
         store.fsck("--cloud", "--repair")
-        with cloned(store, "--take-over") as other, other.mount(QUICK) as there:
+        with cloned(store, "--take-over", "--download=no") as other, other.mount(QUICK) as there:
             os.unlink(key)
             refused("scrub", there, "--cloud", "--quick", says=[f"{BLOCK:020}"])
             wait_for(lambda: cloud_of(there)["state"] == "failed", "a failure report about bytes that exist nowhere")
@@ -269,7 +269,7 @@ def test_a_backup_of_a_clone_fetches_each_segment_once():
         set_root(mnt, pointer)
         flush(mnt)
         mnt.umount()
-        with cloned(store, "--take-over") as other, other.mount() as there:
+        with cloned(store, "--take-over", "--download=no") as other, other.mount() as there:
             backup = f"{other.base}/backup"
             protofs("backup", there, backup)
             for mounted in (True, False):

@@ -240,7 +240,7 @@ def test_fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
-        with cloned(store, "--take-over", "--upload-interval", "100ms") as other, other.mount() as there:
+        with cloned(store, "--take-over", "--download=no", "--upload-interval", "100ms") as other, other.mount() as there:
             other.cloud = store.cloud
             name, data, root = root_below_the_tail(other, there)
             tear(other, name, 35000)

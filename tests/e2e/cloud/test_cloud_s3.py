@@ -369,7 +369,7 @@ def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
         pointer = put(mnt, random_bytes(48 * MIB))
         flush(mnt)
         mnt.umount()
-        with store.clone("--take-over") as other, other.mount() as there:
+        with store.clone("--take-over", "--download=no") as other, other.mount() as there:
             hang = server.fault("hang", seconds=600, times=None, method="GET")
             path = f"{there}/wal/{pointer.segment}"
             readers = [subprocess.Popen(["dd", f"if={path}", "of=/dev/null", "bs=1M", "count=1", f"skip={n}", "iflag=direct"],

@@ -113,7 +113,7 @@ def cold(fill, prepare=lambda server, filled: filled):
             filled = fill(mnt)
             flush_and_stop(mnt)
         filled = prepare(server, filled)
-        with store.clone("--take-over") as other, other.mount("receivers=1", f"http=127.0.0.1:{port}") as there:
+        with store.clone("--take-over", "--download=no") as other, other.mount("receivers=1", f"http=127.0.0.1:{port}") as there:
             os.mkdir(there / "here")
             work_locally(there, port)
             yield server, there, port, filled

@@ -31,7 +31,7 @@ def test_a_take_over_leaves_the_listing_to_the_background():
             server.put(BUCKET, key, b"x")
         server.fault("hold", until=release, method="LIST", prefix=WAL, skip=10, times=None)
         try:
-            protofs("clone", server.url, store, "--take-over", env=env)
+            protofs("clone", server.url, store, "--take-over", "--download=no", env=env)
         finally:
             release.set()
         check(all(key in server.objects for key in leftovers), "the listing has ended")

@@ -38,7 +38,7 @@ def test_a_new_owner_copies_it():
                 if in_a_run:
                     protofs("gc", mnt)
                 flush(mnt)
-            protofs("clone", f"file://{base}/bucket", second.dir, "--take-over")
+            protofs("clone", f"file://{base}/bucket", second.dir, "--take-over", "--download=no")
             with second.mount() as mnt:
                 wait_for(lambda: "metadata_remote" not in reasons(mnt), "the fetch")
                 os.rename(f"{base}/bucket", f"{base}/away")

@@ -17,7 +17,7 @@ def recovered(shape):
     with ComputedServer(shape) as server, Store(init=False) as store:
         env = server.environment()
         protofs("clone", server.url, store, "--disk-max", "1G", env=env)
-        with store.mount("take_over", env=env) as mnt:
+        with store.mount("take_over", "download=no", env=env) as mnt:
             write(mnt / "first", b"1", sync=True)
             protofs("flush", mnt)
         with Cluster(1, QUICK, first_at=store.dir, env=env) as cluster:

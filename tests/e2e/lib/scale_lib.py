@@ -165,7 +165,7 @@ class Life:
         self.mnt.umount()
         remove_tree(self.store.dir)
         with self.task("take-over"):
-            self.command("clone", self.url, self.store, "--take-over", "--durability", "cloud", *self.unlock)
+            self.command("clone", self.url, self.store, "--take-over", "--download=no", "--durability", "cloud", *self.unlock)
             write(self.mnt.start() / "first", b"1", sync=True)
         with self.task("after-take-over"):
             self.command("config", "set", self.mnt, "durability=local")

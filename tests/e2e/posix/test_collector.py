@@ -60,7 +60,7 @@ def test_inherited_segments_are_collected_and_downloaded_once():
             write(mnt / ".ctl/flush", b"1")
         with Store(init=False) as clone:
             protofs("clone", f"file://{bucket}", clone.dir)
-            with clone.mount("take_over", "cache_max=1M") as mnt:
+            with clone.mount("take_over", "download=no", "cache_max=1M") as mnt:
                 os.unlink(mnt / "goes")
                 write(mnt / ".ctl/sweep", b"1")
                 upload = read_text(mnt / ".ctl/upload")

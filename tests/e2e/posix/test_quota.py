@@ -101,7 +101,7 @@ def test_a_take_over_counts_what_is_only_in_the_bucket():
             protofs("gc", mnt)
             flush(mnt)
         protofs("clone", f"file://{top}/b", clone)
-        with clone.mount("take_over") as mnt:
+        with clone.mount("take_over", "download=no") as mnt:
             write(mnt / "b", DATA)
             check_full(mnt)
 

@@ -24,7 +24,7 @@ def clone_of_files():
             fill(mnt)
             write(mnt / ".ctl/sweep", b"1")
             flush(mnt)
-        protofs("clone", f"file://{there}/bucket", f"{there}/clone", "--take-over")
+        protofs("clone", f"file://{there}/bucket", f"{there}/clone", "--take-over", "--download=no")
         with Store(init=False, at=f"{there}/clone") as clone:
             shutil.rmtree(clone / "cloud_page_cache", ignore_errors=True)
             yield clone, f"{there}/bucket"

@@ -194,7 +194,7 @@ def test_the_scrub_of_the_bucket_names_data_that_is_only_there():
         with store.mount() as mnt:
             write(mnt / "file", content := random_bytes(MIB))
             flush(mnt)
-        protofs("clone", f"file://{store.cloud.dir}", owner, "--take-over")
+        protofs("clone", f"file://{store.cloud.dir}", owner, "--take-over", "--download=no")
         shutil.rmtree(owner / "cloud_page_cache", ignore_errors=True)  # a cached block would repair the object
         corrupt(store.cloud.dir, content)
         with owner.mount("scrub_interval=1s", "scrub_bucket=yes") as mnt:

@@ -15,6 +15,7 @@
 #include "engine/meta/catalogue.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/superblock.h"
+#include "engine/part/list.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
@@ -763,6 +764,156 @@ START_TEST(a_failed_open_does_not_condemn_a_download)
 }
 END_TEST
 
+/* ---- Downloads into parts -------------------------------------------------------------------- */
+
+static int download(const struct uuid *uuid)
+{
+	uint64_t end;
+	int r = 0;
+
+	while (r == 0 && engine_download_pending(e, find(uuid)) > 0)
+		r = engine_download_part(e, find(uuid), &model.reader, &end, NULL);
+	return r;
+}
+
+static void own_on_sim_disk(void)
+{
+	engine_abandon(e);
+	disk_free(disk);
+	make_clone_on(sim_disk_new(1));
+	close_engine();
+	open_clone(true);
+}
+
+static void crash(uint64_t seed)
+{
+	struct disk *crashed = sim_disk_crash(disk, seed);
+
+	engine_abandon(e);
+	disk_free(disk);
+	disk = crashed;
+}
+
+static void check_fsck(uint64_t problems, const struct engine_fsck_options *options)
+{
+	struct engine_fsck_result result;
+
+	ck_assert_int_eq(engine_fsck(disk, options, &result, NULL), 0);
+	ck_assert_uint_eq(result.problems, problems);
+}
+
+START_TEST(downloaded_parts_survive_a_power_cut)
+{
+	/* The log has two parts. The other segment is small, and has no valid frame. */
+	const struct uuid *uuid = _i == 0 ? &foreign_uuid : &log_uuid;
+	const struct engine_fsck_options deep = {.deep = true};
+	int r = -EIO;
+
+	for (uint64_t operations = 0; r < 0; operations += _i == 0 ? 1 : THOROUGH ? 5 : 41) {
+		own_on_sim_disk();
+		sim_disk_cut_after(disk, operations);
+		r = download(uuid);
+		const uint64_t pending = engine_download_pending(e, find(uuid));
+		crash(operations);
+		check_fsck(0, &deep);
+		open_clone(false);
+		ck_assert_uint_le(engine_download_pending(e, find(uuid)), pending);
+		ck_assert_int_eq(download(uuid), 0);
+		const uint64_t requests = model.reads + model.hints;
+		check_bytes(uuid);
+		if (uuid == &log_uuid)
+			check_frames();
+		ck_assert_uint_eq(model.reads + model.hints, requests);
+	}
+}
+END_TEST
+
+static int read_and_remove(struct remote_reader *reader, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	(void)reader;
+	const int r = model.reader.ops->read(&model.reader, segment, data, size, offset, ret, err);
+	ck_assert_int_eq(engine_segment_remove(e, find(segment)), 0);
+	return r;
+}
+
+START_TEST(a_removal_ends_a_download_and_leaves_no_file)
+{
+	const struct remote_reader_ops ops = {.read = read_and_remove};
+	struct remote_reader reader = {.ops = &ops};
+	struct part_list list;
+	uint64_t end;
+
+	own_on_sim_disk();
+	ck_assert_int_eq(engine_download_part(e, find(&foreign_uuid), &reader, &end, NULL),
+			 -ENOENT);
+	ck_assert_int_eq(part_list_load(disk, &foreign_uuid, &list), 0);
+	ck_assert_uint_eq(list.count, 0);
+}
+END_TEST
+
+static uint64_t log_is_gone(void *arg, const struct uuid *segment)
+{
+	(void)arg;
+	return uuid_equal(segment, &log_uuid) ? 0 : UINT64_MAX;
+}
+
+/* With a copy it completes the segment. Without one, it gives up only what was not downloaded. */
+START_TEST(fsck_keeps_a_partial_download)
+{
+	struct remote_reader *copies[] = {&model.reader};
+	const struct engine_fsck_options repair = {.repair = true,
+						   .gone = log_is_gone,
+						   .copies = copies,
+						   .copy_count = (size_t)_i,
+						   .copies_verified = (size_t)_i};
+	uint64_t end;
+
+	own_on_sim_disk();
+	ck_assert_int_eq(engine_download_part(e, find(&log_uuid), &model.reader, &end, NULL), 0);
+	const uint64_t pending = engine_download_pending(e, find(&log_uuid));
+	ck_assert_uint_gt(pending, 0);
+	close_engine();
+	struct engine_fsck_result result;
+	ck_assert_int_eq(engine_fsck(disk, &repair, &result, NULL), 0);
+	model.read_error = -EIO;
+	open_clone(false);
+	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST), _i ? 0 : pending);
+	if (_i) {
+		check_bytes(&log_uuid);
+		check_frames();
+	}
+}
+END_TEST
+
+START_TEST(a_former_owner_disowns_a_segment_through_a_power_cut)
+{
+	const struct engine_options follower = {.reader = &model.reader, .member = ENGINE_FOLLOWER};
+	const struct engine_fsck_options deep = {.deep = true};
+	const bool keep = _i;
+	int r = -EIO;
+
+	for (uint64_t operations = 0; r < 0; operations++) {
+		own_on_sim_disk();
+		const struct uuid own = append(ENGINE_CLASS_LOG, 1000, 1).segment;
+		remote_model_copy(&model, e, find(&own));
+		ck_assert_int_eq(superblock_require(e, 0, 0, SUPERBLOCK_RO_COMPAT_CLONE, NULL), 0);
+		close_engine();
+		open_on(disk, &follower);
+		sim_disk_cut_after(disk, operations);
+		r = engine_follow_disown(e, find(&own), keep, NULL);
+		crash(operations);
+		check_fsck(0, &deep);
+		open_on(disk, &follower);
+		check_bytes(&own);
+		if (r < 0)
+			ck_assert_int_eq(engine_follow_disown(e, find(&own), keep, NULL), 0);
+		ck_assert(find(&own)->inherited);
+		ck_assert(engine_is_here(find(&own), 0, 1000) == keep);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("inherit");
@@ -792,6 +943,10 @@ int main(void)
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
 	tcase_add_test(tcase, a_download_is_whole_or_resumed_after_a_power_cut);
 	tcase_add_test(tcase, a_failed_open_does_not_condemn_a_download);
+	tcase_add_loop_test(tcase, downloaded_parts_survive_a_power_cut, 0, 2);
+	tcase_add_test(tcase, a_removal_ends_a_download_and_leaves_no_file);
+	tcase_add_loop_test(tcase, fsck_keeps_a_partial_download, 0, 2);
+	tcase_add_loop_test(tcase, a_former_owner_disowns_a_segment_through_a_power_cut, 0, 2);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

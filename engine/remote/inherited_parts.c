@@ -1,0 +1,176 @@
+/* Changes an inherited segment's list of parts; inherited_parts.h has their states. */
+#include "engine/remote/inherited_parts.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "engine/part/inherited_list.h"
+
+static int new_part(const struct engine_segment *segment, enum inherited_kind kind, uint64_t start,
+		    uint64_t end, struct part **ret)
+{
+	const int r = part_new(start, end, NULL, ret);
+	if (r < 0)
+		return r;
+	(*ret)->bare = kind == INHERITED_GAP;
+	atomic_store(&(*ret)->remote, kind != INHERITED_LOCAL);
+	atomic_store(&(*ret)->used_ns, segment->modified_ns);
+	return 0;
+}
+
+static void recount(struct engine_segment *segment)
+{
+	segment_assert_locked(segment);
+	segment->remote = 0;
+	for (size_t i = 0; i < segment->part_count; i++) {
+		const struct part *part = segment->parts[i];
+		if (atomic_load(&part->remote))
+			segment->remote += part->end - part->start;
+		if (!part->bare)
+			segment->has_parts = true;
+	}
+	change_log_count(segment);
+	disk_usage_touch(segment);
+}
+
+/* PART_COUNT if PART is not in the list. */
+static size_t index_of(const struct engine_segment *segment, const struct part *part)
+{
+	size_t at = 0;
+
+	segment_assert_locked(segment);
+	while (at < segment->part_count && segment->parts[at] != part)
+		at++;
+	return at;
+}
+
+static int push_range(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end)
+{
+	struct engine_segment *segment = arg;
+	struct part *part = NULL;
+
+	int r = new_part(segment, kind, start, end, &part);
+	if (r == 0)
+		r = segment_push_part(segment, part);
+	if (r < 0)
+		part_unref(part);
+	return r;
+}
+
+int inherited_parts_load(struct engine_segment *segment)
+{
+	invariant(segment->part_count == 1);
+	part_unref(segment->parts[--segment->part_count]);
+	const int r = inherited_list_walk(segment_engine(segment)->disk, &segment->uuid,
+					  segment->length, push_range, segment);
+	segment_lock(segment);
+	recount(segment);
+	segment_unlock(segment);
+	return r;
+}
+
+uint64_t inherited_parts_bare_size(struct engine_segment *segment)
+{
+	uint64_t size = 0;
+
+	segment_lock(segment);
+	for (size_t i = 0; i < segment->part_count; i++)
+		if (segment->parts[i]->bare)
+			size += segment->parts[i]->end - segment->parts[i]->start;
+	segment_unlock(segment);
+	return size;
+}
+
+int inherited_parts_add(struct engine_segment *segment, struct part *bare, uint64_t end)
+{
+	struct part *local = NULL, *rest = NULL;
+
+	segment_lock(segment);
+	const size_t at = index_of(segment, bare);
+	invariant(at < segment->part_count);
+	int r = array_reserve(&segment->parts, &segment->part_capacity, segment->part_count + 1,
+			      sizeof(*segment->parts));
+	if (r == 0)
+		r = new_part(segment, INHERITED_LOCAL, bare->start, end, &local);
+	if (r == 0 && end < bare->end)
+		r = new_part(segment, INHERITED_GAP, end, bare->end, &rest);
+	if (rest) {
+		for (size_t i = segment->part_count++; i > at + 1; i--)
+			segment->parts[i] = segment->parts[i - 1];
+		segment->parts[at + 1] = rest;
+	}
+	if (r == 0) {
+		segment->parts[at] = local;
+		recount(segment);
+	}
+	segment_unlock(segment);
+	part_unref(r == 0 ? bare : local);
+	return r;
+}
+
+int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
+			   const struct reterr *why)
+{
+	struct part *bad = *part, *bare = NULL;
+	struct reterr event;
+
+	segment_lock(segment);
+	const int r = new_part(segment, INHERITED_GAP, bad->start, bad->end, &bare);
+	const size_t at = index_of(segment, bad);
+	const bool replaced = r == 0 && at < segment->part_count &&
+			      !segment_claimed(segment, SEGMENT_SEALING);
+	if (replaced) {
+		part_ref(bare);
+		segment->parts[at] = bare;
+		recount(segment);
+	}
+	segment_unlock(segment);
+	if (r < 0)
+		return r;
+	if (replaced) {
+		part_files_removed(segment_engine(segment), bad);
+		part_unref(bad);
+		(void)reterr_set(&event, -EBADMSG,
+				 "%.350s. The part is read from the bucket again. Check the disk",
+				 why->text);
+		engine_report(segment_engine(segment), &event);
+	}
+	part_unref(bad);
+	*part = bare;
+	return 0;
+}
+
+int inherited_parts_drop(struct engine_segment *segment)
+{
+	struct engine *e = segment_engine(segment);
+	struct part **list = (struct part **)calloc(1, sizeof(*list));
+
+	int r = list ? segment_remove_dir(segment, PART_TABLE) : -ENOMEM;
+	if (r == 0)
+		r = segment_remove_dir(segment, PART_DATA);
+	atomic_store(&segment->download, DOWNLOAD_UNKNOWN);
+	if (r == 0)
+		r = part_new_bare(segment->length, &list[0]);
+	if (r < 0) {
+		free((void *)list);
+		return r;
+	}
+	segment_lock(segment);
+	struct part **old = segment->parts;
+	const size_t count = segment->part_count;
+	segment->parts = list;
+	segment->part_count = segment->part_capacity = 1;
+	recount(segment);
+	segment->has_parts = false;
+	segment_unlock(segment);
+
+	page_cache_drop(e->cache, engine_segment_number(segment));
+	for (size_t i = 0; i < count; i++) {
+		part_files_removed(e, old[i]);
+		part_unref(old[i]);
+	}
+	free((void *)old);
+	return 0;
+}

@@ -1,0 +1,70 @@
+/*
+ * A segment of the tree has a random UUID and one writer, so its name and length identify its bytes.
+ * Other segments can be removed and created again under their name, and are compared by checksum.
+ * They also become inherited: a later owner may have ended them, so they must not grow here.
+ */
+#include "store/follow/local_data.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "engine/follow.h"
+
+enum { SUMS_AT_ONCE = 64 };
+
+/* Returns 1 if SEGMENT has the checksum of ENTRY, else 0. Reads only its tables and its last MiB. */
+static int has_checksum(struct engine *engine, struct engine_segment *segment,
+			const struct manifest_segment *entry)
+{
+	struct engine_sum sums[SUMS_AT_ONCE];
+	struct hash_stream *stream;
+	size_t count = SUMS_AT_ONCE;
+
+	int r = hash_stream_new(&stream);
+	if (r < 0)
+		return r;
+	for (uint64_t at = 0; r == 0 && count == SUMS_AT_ONCE; at += count * ENGINE_SUM_SIZE) {
+		r = engine_sums(engine, segment, at, entry->length, sums, SUMS_AT_ONCE, &count);
+		for (size_t i = 0; i < count; i++)
+			hash_stream_update(stream, &sums[i].hash, sizeof(sums[i].hash));
+	}
+	const struct hash sum = hash_stream_sum(stream);
+	hash_stream_free(stream);
+	if (r < 0)
+		return r == -EBADMSG ? 0 : r;
+	return hash_equal(&sum, &entry->sum);
+}
+
+static int reconcile(struct engine *engine, const struct manifest_segment *entry,
+		     struct reterr *err)
+{
+	struct engine_segment *segment = engine_segment_find(engine, &entry->uuid);
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct engine_segment_info info;
+	int same = 0;
+
+	if (!segment || entry->length == 0 || !engine_has_parts(segment))
+		return 0;
+	engine_segment_info(engine, segment, &info);
+	if (info.length == 0)
+		return engine_copy_remove(engine, &entry->uuid, err);
+	if (info.length == entry->length && engine_class_is_tree(info.class))
+		return 0;
+	/* The checksum of an incomplete download would cost the rest of it, before the mount. */
+	if (info.length == entry->length && entry->summed && engine_has_tables(segment))
+		same = has_checksum(engine, segment, entry);
+	if (same < 0)
+		return reterr_set(err, same, "cannot compare segment %s with the bucket: %s",
+				  uuid_format(&entry->uuid, uuid), strerror(-same));
+	return engine_follow_disown(engine, segment, same, err);
+}
+
+int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
+			 struct reterr *err)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < chain->count; i++)
+		r = reconcile(engine, &chain->segments[i].segment, err);
+	return r;
+}

@@ -1,0 +1,15 @@
+/* What a clone may keep of the data that it had as the bucket's owner. */
+#ifndef PROTOFS_STORE_FOLLOW_LOCAL_DATA_H
+#define PROTOFS_STORE_FOLLOW_LOCAL_DATA_H
+
+#include "cloud/manifest/chain.h"
+#include "engine/engine.h"
+
+/*
+ * Deletes the local bytes that may differ from those in CHAIN, which must continue the clone's
+ * position. Call it before CHAIN is applied. After a failure or a crash, it can be repeated.
+ */
+MUST_CHECK int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
+				    struct reterr *err);
+
+#endif

@@ -1,0 +1,209 @@
+/*
+ * Each pass downloads the inherited segments in turn, as far as the engine has room. The parts on the
+ * disk are the only record of progress. Later passes retry, and replace parts that were damaged.
+ */
+#include "store/remote/downloader.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/backoff.h"
+#include "base/clock.h"
+#include "base/periodic.h"
+#include "cloud/read/download.h"
+#include "engine/download.h"
+#include "process/log.h"
+#include "status/cloud.h"
+#include "store/config/settings.h"
+#include "store/remote/private.h"
+
+enum {
+	RETRY_FIRST_MS = 1000,
+	RETRY_MAX_MS = 60 * 1000,
+	RETRY_DAMAGE_MAX_MS = 3600 * 1000, /* each attempt pays for the corrupt objects */
+	YIELD_MAX_MS = 200,
+};
+
+struct downloader {
+	struct remote_reader reader; /* for the engine */
+	struct store_cloud *cloud;
+	struct engine *engine;
+	struct periodic *worker;
+	_Atomic enum cloud_download state;
+	atomic_uint_least64_t pending, downloaded; /* bytes */
+
+	/* The worker's. */
+	uint64_t returned_ms; /* when the engine began to write the last piece */
+	uint64_t commits;
+	uint64_t pause_ms;
+	int logged; /* the error of the last pass */
+};
+
+/* While others commit, the download leaves them the disk for as long as it has just used it. */
+static uint64_t yield_ms(struct downloader *downloader)
+{
+	const uint64_t used_ms = clock_now_ms() - downloader->returned_ms;
+	const uint64_t before = downloader->commits;
+	struct engine_stats stats;
+
+	if (used_ms == 0)
+		return 0;
+	engine_stats(downloader->engine, &stats);
+	downloader->commits = stats.commits;
+	if (stats.commits == before)
+		return 0;
+	return used_ms < YIELD_MAX_MS ? used_ms : YIELD_MAX_MS;
+}
+
+static int read_paced(struct remote_reader *reader, const struct uuid *segment, void *data,
+		      size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct downloader *downloader = (struct downloader *)reader;
+	struct store_cloud *cloud = downloader->cloud;
+
+	if (!periodic_sleep(downloader->worker, yield_ms(downloader)))
+		return -ECANCELED;
+	const int r = cloud_download_read(cloud->blocks, segment, data, size, offset, ret, err);
+	downloader->returned_ms = clock_now_ms();
+	if (r == 0)
+		atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
+	corruption_note(&cloud->corruption, segment, offset, size, r, err);
+	return store_cloud_classify_missing(cloud, segment, r, err);
+}
+
+static struct engine_segment *segment_after(struct engine *e, const struct engine_segment *segment)
+{
+	return engine_segment_next(e, segment ? engine_segment_number(segment) : 0);
+}
+
+static uint64_t count_pending(struct downloader *downloader)
+{
+	struct engine_segment *segment = NULL;
+	uint64_t pending = 0;
+
+	while ((segment = segment_after(downloader->engine, segment)))
+		pending += engine_download_pending(downloader->engine, segment);
+	atomic_store(&downloader->pending, pending);
+	return pending;
+}
+
+static int download_segment(struct downloader *downloader, struct engine_segment *segment,
+			    struct reterr *err)
+{
+	const struct uuid uuid = *engine_segment_uuid(segment);
+	struct engine *e = downloader->engine;
+	uint64_t left = engine_download_pending(e, segment);
+	int r = 0;
+
+	while (r == 0 && left > 0) {
+		const uint64_t before = left, pending = atomic_load(&downloader->pending);
+		uint64_t end;
+
+		r = engine_download_part(e, segment, &downloader->reader, &end, err);
+		left = engine_download_pending(e, segment);
+		if (end == 0 || left >= before)
+			break;
+		cloud_download_release(downloader->cloud->blocks, &uuid, end);
+		const uint64_t added = before - left;
+		atomic_fetch_add(&downloader->downloaded, added);
+		atomic_store(&downloader->pending, pending > added ? pending - added : 0);
+		downloader->pause_ms = 0;
+	}
+	return r == -ENOENT ? 0 : r;
+}
+
+/* Damage in the bucket stops only its own segment. */
+static int download_all(struct downloader *downloader, struct reterr *err)
+{
+	struct engine_segment *segment = NULL;
+	int result = 0;
+
+	downloader->returned_ms = clock_now_ms();
+	cloud_download_set_running(downloader->cloud->blocks, true);
+	while ((result == 0 || result == -EBADMSG) &&
+	       (segment = segment_after(downloader->engine, segment))) {
+		struct reterr why = {0};
+		const int r = download_segment(downloader, segment, &why);
+		if (r < 0)
+			result = reterr_set(err, r, "%s", why.code ? why.text : strerror(-r));
+	}
+	cloud_download_set_running(downloader->cloud->blocks, false);
+	(void)count_pending(downloader);
+	return result;
+}
+
+static enum cloud_download state_after(int r)
+{
+	if (r == 0 || r == -ECANCELED || r == -EROFS)
+		return CLOUD_DOWNLOAD_IDLE;
+	return r == -ENOSPC ? CLOUD_DOWNLOAD_NO_ROOM : CLOUD_DOWNLOAD_RETRYING;
+}
+
+static uint64_t run_pass(void *arg)
+{
+	struct downloader *downloader = arg;
+	struct reterr err = {0};
+
+	const int r = count_pending(downloader) > 0 ? download_all(downloader, &err) : 0;
+	atomic_store(&downloader->state, state_after(r));
+	if (state_after(r) == CLOUD_DOWNLOAD_RETRYING && r != downloader->logged)
+		log_warning("the download of data from the bucket has failed, and is retried: %s",
+			    err.text);
+	downloader->logged = r;
+	downloader->pause_ms = backoff_next(downloader->pause_ms, RETRY_FIRST_MS,
+					    r == -EBADMSG ? RETRY_DAMAGE_MAX_MS : RETRY_MAX_MS);
+	return downloader->pause_ms;
+}
+
+static bool has_inherited(struct engine *e)
+{
+	struct engine_segment_info info = {.inherited = false};
+	struct engine_segment *segment = NULL;
+
+	while (!info.inherited && (segment = segment_after(e, segment)))
+		engine_segment_info(e, segment, &info);
+	return info.inherited;
+}
+
+int downloader_start(struct store_cloud *cloud, struct reterr *err)
+{
+	static const struct remote_reader_ops ops = {.read = read_paced};
+
+	if (!cloud->uploader || cloud->options.settings->download == OPTION_NO ||
+	    !has_inherited(cloud->engine))
+		return 0;
+	struct downloader *downloader = calloc(1, sizeof(*downloader));
+	if (!downloader)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	downloader->reader.ops = &ops;
+	downloader->cloud = cloud;
+	downloader->engine = cloud->engine;
+	if (count_pending(downloader) > 0)
+		atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
+	cloud->downloader = downloader;
+	const int r = periodic_start("downloader", run_pass, downloader, 0, &downloader->worker);
+	return r < 0 ? reterr_set(err, r, "cannot start the download: %s", strerror(-r)) : 0;
+}
+
+void downloader_status(const struct downloader *downloader, struct cloud_status *ret)
+{
+	if (!downloader)
+		return;
+	ret->download = atomic_load(&downloader->state);
+	ret->download_pending = atomic_load(&downloader->pending);
+	ret->downloaded = atomic_load(&downloader->downloaded);
+}
+
+void downloader_cancel(struct downloader *downloader)
+{
+	if (downloader)
+		periodic_cancel(downloader->worker);
+}
+
+void downloader_free(struct downloader *downloader)
+{
+	if (downloader)
+		periodic_stop(&downloader->worker);
+	free(downloader);
+}
